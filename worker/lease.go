@@ -42,9 +42,10 @@ type lease struct {
 	message  string
 	progress bool // percent and message have not been sent yet
 
-	journal     journal.Journal // has its own mutex
-	codec       journalCodec    // set before the handler starts
-	shortResult []byte          // see RawTask; set before the lease ends
+	journal     journal.Journal   // has its own mutex
+	codec       journalCodec      // set before the handler starts
+	goroutine   journal.Goroutine // runs the handler, and is the only one to use this field
+	shortResult []byte            // see RawTask; set before the lease ends
 
 	outcome rowlockv1.Outcome // the outcome to send, once the lease has ended
 }

@@ -178,7 +178,7 @@ func (lt *leaseTable) finish(l *lease, o Outcome, took time.Duration) {
 		if l.journal.Restarted() {
 			attempt = 1
 		}
-		permanent := o.Kind == FailedForGood || (limit > 0 && attempt >= limit)
+		permanent := o.Kind == FailedForGood || (limit > 0 && attempt >= limit && (attempt == 1 || !l.journal.Progressed()))
 		lt.taskLogger(l, o.Err.Error()).Warn("a task failed", "for_good", permanent)
 	}
 }

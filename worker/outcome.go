@@ -52,6 +52,9 @@ type snoozeError struct {
 
 func (e *snoozeError) Error() string { return fmt.Sprintf("snoozed for %v", e.delay) }
 
+// Transient keeps the replay of a step from snoozing the task again.
+func (*snoozeError) Transient() {}
+
 // RetryAfter wraps an error so that the task waits at least d before its next attempt, even if its backoff is shorter. It returns nil if
 // err is nil.
 func RetryAfter(err error, d time.Duration) error {
@@ -74,7 +77,7 @@ type OutcomeKind uint8
 
 // The outcomes.
 const (
-	// Completed means that the handler returned nil.
+	// Completed means that the handler returned nil, or steps.ErrTaskCancelled after a graceful cancellation.
 	Completed OutcomeKind = iota
 	// Failed means that the task is retried if it has attempts left.
 	Failed
@@ -103,14 +106,23 @@ type Outcome struct {
 
 // OutcomeOf converts a handler's return value to an Outcome, for use in middleware. ctx is the handler's context.
 func OutcomeOf(ctx context.Context, t *RawTask, err error) Outcome {
-	if verdict := t.journal.Verdict(); errors.Is(verdict, journal.ErrSuspended) {
+	v := t.journal.Verdict(err)
+	switch {
+	case v.Ending == journal.Suspended:
 		return Outcome{Kind: Suspended}
-	} else if verdict != nil {
-		err = verdict
-	}
-	if err == nil {
+	case v.Ending == journal.Snoozed:
+		return Outcome{Kind: Snoozed, Delay: v.Delay}
+	case v.Ending == journal.Released:
+		return Outcome{Kind: Released}
+	case v.Ending == journal.Cancelled: // the servers record the task as cancelled
+		return Outcome{Kind: Completed}
+	case v.Err == nil:
 		return Outcome{Kind: Completed, Result: t.result}
 	}
+	return outcomeOfError(ctx, t, v.Err)
+}
+
+func outcomeOfError(ctx context.Context, t *RawTask, err error) Outcome {
 	var (
 		snooze    *snoozeError
 		permanent *permanentError

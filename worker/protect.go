@@ -17,16 +17,24 @@ func try(ctx context.Context, handler HandlerFunc, t *RawTask) Outcome {
 	err := protect(ctx, handler, t)
 	if err == nil {
 		t.journal.Finish(nil)
-	} else {
-		t.journal.Finish(stemsFrom(err))
+		return OutcomeOf(ctx, t, nil)
 	}
-	if verdict := t.journal.Verdict(); verdict != nil {
-		err = verdict
-	}
-	if err == nil {
-		return Outcome{Kind: Completed, Result: t.result}
-	}
+	err = readable(err)
+	t.journal.Finish(err)
 	return classify(ctx, t, err)
+}
+
+// readable replaces an error that errors.Is cannot traverse.
+func readable(err error) (safe error) {
+	defer func() {
+		if v := recover(); v != nil {
+			safe = &unreadableError{err, v}
+		}
+	}()
+	if endless(err) {
+		return &unreadableError{err, "the errors that it wraps have no end"}
+	}
+	return err
 }
 
 // detached returns the outcome with Err replaced by its text, so that using it cannot run the program's code.
@@ -60,9 +68,6 @@ func classify(ctx context.Context, t *RawTask, err error) (o Outcome) {
 			o = Outcome{Kind: Failed, Err: &unreadableError{err, v}}
 		}
 	}()
-	if endless(err) {
-		return Outcome{Kind: Failed, Err: &unreadableError{err, "the errors that it wraps have no end"}}
-	}
 	return OutcomeOf(ctx, t, err)
 }
 

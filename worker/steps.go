@@ -2,8 +2,6 @@ package worker
 
 import (
 	"context"
-	"errors"
-	"strings"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/worker/internal/journal"
@@ -16,7 +14,8 @@ func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseF
 	}
 	l.task.journal, l.codec = &l.journal, journalCodec{&w.coder, &l.task}
 	return l.journal.Start(ctx, journal.Attempt{
-		Task: l.given, Store: w.journals, Codec: &l.codec, TraceContext: &l.task.TraceContext, Cancel: cancel,
+		Task: l.given, Store: w.journals, Cache: w.journalCache, Codec: &l.codec, Postponer: &l.codec, TraceContext: &l.task.TraceContext,
+		Cancel: cancel, Goroutine: l.goroutine,
 	})
 }
 
@@ -34,21 +33,8 @@ func (c *journalCodec) Decode(ctx context.Context, subject string, data []byte) 
 	return plain, nil
 }
 
-// stemsFrom returns a function that reports whether a handler's error wraps a step's. Comparing the texts also covers wrapping with %v,
-// and errors that are not comparable.
-func stemsFrom(handlerErr error) func(stepErr error) bool {
-	return func(stepErr error) (escaped bool) {
-		defer func() { _ = recover() }() // the errors' methods are the program's code
-		if endless(handlerErr) {
-			return false
-		}
-		if _, script := errors.AsType[*journal.ScriptError](handlerErr); script || errors.Is(handlerErr, stepErr) {
-			return errors.Is(handlerErr, stepErr)
-		}
-		whole, part := handlerErr.Error(), stepErr.Error()
-		if _, replayed := errors.AsType[*journal.StepFailedError](stepErr); replayed { // its text names the step
-			return strings.Contains(whole, part)
-		}
-		return whole == part || strings.HasSuffix(whole, ": "+part)
-	}
+// Postpone implements journal.Postponer.
+func (c *journalCodec) Postpone(ctx context.Context, reason string) error {
+	c.task.Progress(0, reason)
+	return c.wait(ctx, c.task, nil)
 }

@@ -22,6 +22,7 @@ type Worker struct {
 	middleware   []Middleware
 	coder        coder
 	journals     *journal.Remote
+	journalCache *journal.Cache
 	outputSender *outputSender // nil if Config.NoOutput is set
 
 	ran       atomic.Bool
@@ -58,6 +59,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 		drained:  make(chan struct{}),
 		done:     make(chan string, 2),
 	}
+	w.journalCache = journal.NewCache(journal.CacheBytes)
 	w.outputSender = newOutputSender(config, rowlockv1.NewOutputServiceClient(c.Conn()))
 	w.table = newLeaseTable(config, w.wake)
 	w.table.onTaskLimit = func() { w.done <- "it has reached its task limit" }
@@ -185,6 +187,7 @@ func (w *Worker) welcome(session uint64) {
 // work is the loop of a handler goroutine. It runs one task at a time until the lease table is closed.
 func (w *Worker) work(base context.Context, handlers handlers) {
 	var l *lease
+	goroutine := journal.CurrentGoroutine()
 	defer func() {
 		if l != nil && !l.stuck { // a handler called runtime.Goexit, so start a replacement
 			w.pool.Go(func() { w.work(base, handlers) })
@@ -196,6 +199,7 @@ func (w *Worker) work(base context.Context, handlers handlers) {
 			cancel(nil)
 			return
 		}
+		l.goroutine = goroutine
 		w.attempt(ctx, cancel, handlers.of(l.task.Kind), l)
 	}
 }
@@ -219,6 +223,9 @@ func (w *Worker) attempt(ctx context.Context, cancel context.CancelCauseFunc, ha
 	}
 	defer w.attachOutput(l)()
 	outcome = try(w.handlerContext(ctx, cancel, l), handler, &l.task).detached()
+	if outcome.Kind == Completed || outcome.Kind == FailedForGood {
+		l.journal.Uncache()
+	}
 	l.shortResult = l.task.shortResult
 }
 

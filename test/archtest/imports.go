@@ -78,6 +78,9 @@ func Imports(packages []Package) []string {
 			if !ours || slices.Contains(testTools, target) && !slices.Contains(p.Imports, path) {
 				continue
 			}
+			if rel == "worker/workertest" && target == "task" { // tests of handlers run on the servers' state machine, which is pure
+				continue
+			}
 			to := component(target)
 			if to == from || slices.Contains(allowed, to) || slices.Contains(allowed, everything) && to != "test" {
 				continue

@@ -25,5 +25,6 @@
 //
 // Each program runs in its own process group. When the task's context is cancelled, the group receives SIGTERM and, after a grace
 // period, SIGKILL. Processes that remain in the group when the program exits are killed, and named in the log and the task's output.
-// When a 'rowlock step' command suspends the task, the group receives SIGKILL as soon as no step is running.
+// When a 'rowlock step' command suspends the task, the group receives SIGKILL once its other jobs are waiting too, or have
+// used no step for 5 s.
 package exec

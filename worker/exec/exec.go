@@ -125,7 +125,7 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 	cmd.WaitDelay = drainTime
 	var killed []string
 	err = withPipes(cmd, &stdout, io.MultiWriter(&stderr, t.Output()), func() (err error) {
-		killed, err = runGroup(ctx, cmd, c.KillAfter)
+		killed, err = runGroup(ctx, cmd, c.KillAfter, socket.watcher())
 		return err
 	})
 	c.reportKilled(t, killed)
@@ -142,6 +142,12 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 		return socket.script.blame(failure, cmd.ProcessState.ExitCode())
 	}
 	return failure
+}
+
+// groupWatcher follows the process group of a program.
+type groupWatcher struct {
+	started func(leader int)
+	failed  func() // called before the processes that a failed program has left running are killed
 }
 
 // reportKilled names the background processes that were killed, in the worker's log and in the task's output.

@@ -1,14 +1,13 @@
 package exec
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"maps"
 	"os/exec"
 	"runtime"
-	"strconv"
+	"slices"
 	"syscall"
 	"time"
 
@@ -21,7 +20,7 @@ import (
 // SIGTERM and, after killAfter, SIGKILL. runGroup returns the processes that it killed because the command exited without waiting for them.
 //
 // Invariant: the group is signalled only before its leader is reaped. Afterwards, the ID could belong to an unrelated process.
-func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (killed []string, err error) {
+func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration, watcher groupWatcher) (killed []string, err error) {
 	// Pdeathsig kills the program when the thread that started it exits. Locking the thread ensures that this happens only if the worker
 	// dies.
 	runtime.LockOSThread()
@@ -31,6 +30,7 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (kill
 		return nil, err
 	}
 	pid := cmd.Process.Pid
+	watcher.started(pid)
 	exited := make(chan struct{})
 	go func() {
 		defer close(exited)
@@ -38,7 +38,10 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (kill
 	}()
 	select {
 	case <-exited:
-		killed = groupMembers(pid)
+		if killed = groupMembers(pid); len(killed) > 0 && exitFailed(pid) {
+			watcher.failed()
+			killed = groupMembers(pid)
+		}
 	case <-ctx.Done():
 		if errors.Is(context.Cause(ctx), steps.ErrSuspended) {
 			break // a script could trap SIGTERM and continue
@@ -58,24 +61,10 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration) (kill
 
 // groupMembers lists the live processes of a group other than its leader, as "name (PID)". The list is empty if /proc is not mounted.
 func groupMembers(leader int) (members []string) {
-	proc, err := os.Open("/proc")
-	if err != nil {
-		return nil
-	}
-	defer proc.Close()
-	entries, _ := proc.Readdirnames(0) // a partial list only shortens the warning
-	for _, entry := range entries {
-		pid, err := strconv.Atoi(entry)
-		if err != nil || pid == leader {
-			continue
-		}
-		if group, err := syscall.Getpgid(pid); err != nil || group != leader {
-			continue
-		}
-		stat, _ := os.ReadFile("/proc/" + entry + "/stat") // "PID (name) state …", or empty if the process has exited
-		start, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
-		if start >= 0 && end > start && !bytes.HasPrefix(stat[end:], []byte(") Z")) {
-			members = append(members, fmt.Sprintf("%s (%d)", stat[start+1:end], pid))
+	all := groupProcesses(leader)
+	for _, pid := range slices.Sorted(maps.Keys(all)) {
+		if pid != leader {
+			members = append(members, fmt.Sprintf("%s (%d)", all[pid].name, pid))
 		}
 	}
 	return members

@@ -9,7 +9,7 @@ import (
 )
 
 // runGroup runs a command and kills it when ctx is done. Unlike on Linux, processes that the program starts may outlive it.
-func runGroup(ctx context.Context, cmd *exec.Cmd, _ time.Duration) (killed []string, err error) {
+func runGroup(ctx context.Context, cmd *exec.Cmd, _ time.Duration, _ groupWatcher) (killed []string, err error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

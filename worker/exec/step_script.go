@@ -2,12 +2,11 @@ package exec
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -26,33 +25,33 @@ type script struct {
 	mu      sync.Mutex // guards what follows
 	cursors map[string]*steps.Cursor[[]byte]
 	handles []journal.Handle
-	last    []error // the errors of the commands that have failed since the latest command started
+	errors  []reported
 }
 
-// runCommand asks 'rowlock step run' to run its command.
-type runCommand func(idempotencyKey string) (stepsocket.Outcome, error)
+// runCommand asks 'rowlock step run' to run its command, and stops it when ctx times out.
+type runCommand func(ctx context.Context, idempotencyKey string) (stepsocket.Outcome, error)
 
 // do performs a command and returns its output.
 func (s *script) do(ctx context.Context, req stepsocket.Request, run runCommand) ([]byte, error) {
-	s.mu.Lock()
-	s.last = nil
-	s.mu.Unlock()
 	if req.Inside != "" {
 		return nil, journal.Fail(ctx, fmt.Errorf("steps cannot be nested: move 'rowlock step %s' out of step %q", req.Op, req.Inside))
 	}
 	switch req.Op {
 	case stepsocket.Run:
-		return runStep(ctx, req.Name, req.Retries, run)
+		return runStep(ctx, req, run)
 	case stepsocket.Checkpoint, stepsocket.Save:
 		return s.checkpoint(ctx, req)
-	case stepsocket.Sleep:
-		return nil, steps.Sleep(ctx, req.Name, req.Duration)
-	case stepsocket.Wait:
-		return steps.Wait[[]byte](ctx, req.Name, req.Duration)
-	case stepsocket.Timer:
-		return nil, s.keep(journal.Start(ctx, rowlockv1.JournalEntry_sleep, req.Name, req.Duration))
+	case stepsocket.Sleep, stepsocket.Timer:
+		h, err := journal.Timer(ctx, req.Name, req.Duration, req.Until)
+		if err != nil || req.Op == stepsocket.Timer {
+			return nil, s.keep(h, err)
+		}
+		_, err = journal.All(ctx, h)
+		return nil, err
+	case stepsocket.Wait, stepsocket.Receive:
+		return steps.Receive[[]byte](ctx, req.Name, cmp.Or(req.Mailbox, req.Name), req.Duration)
 	case stepsocket.Signal:
-		return nil, s.keep(journal.Start(ctx, rowlockv1.JournalEntry_signal, req.Name, req.Duration))
+		return nil, s.keep(journal.Signal(ctx, req.Name, cmp.Or(req.Mailbox, req.Name), req.Duration))
 	case stepsocket.Spawn:
 		return s.spawn(ctx, req)
 	case stepsocket.All:
@@ -63,15 +62,17 @@ func (s *script) do(ctx context.Context, req stepsocket.Request, run runCommand)
 	return nil, fmt.Errorf("the worker does not support 'rowlock step %s': upgrade it", req.Op)
 }
 
-func runStep(ctx context.Context, name string, r *stepsocket.Retries, run runCommand) ([]byte, error) {
-	var options []steps.StepOption
+func runStep(ctx context.Context, req stepsocket.Request, run runCommand) ([]byte, error) {
+	name, r, options := req.Name, req.Retries, []steps.StepOption{steps.Timeout(req.Duration)}
 	if r != nil {
 		backoff := client.BackoffPolicy{Initial: r.Initial, Maximum: r.Maximum, Multiplier: r.Multiplier, Delays: r.Delays}
 		options = append(options, steps.MaxAttempts(r.MaxAttempts), steps.Backoff(backoff))
 	}
 	return steps.Step(ctx, name, func(ctx context.Context) ([]byte, error) {
-		outcome, err := run(steps.IdempotencyKey(ctx, name))
+		outcome, err := run(ctx, steps.IdempotencyKey(ctx, name))
 		switch {
+		case errors.Is(err, context.DeadlineExceeded):
+			return nil, errors.New("its command was killed")
 		case err != nil:
 			return nil, fmt.Errorf("'rowlock step run' ended before its command: %w", err)
 		case outcome.Code == ExitPermanent && r != nil:
@@ -82,22 +83,6 @@ func runStep(ctx context.Context, name string, r *stepsocket.Retries, run runCom
 		return outcome.Output, nil
 	}, options...)
 }
-
-// commandError is the failure of a step's command. A replay recovers the exit code from its text.
-type commandError struct {
-	program string
-	code    int
-	cause   string
-}
-
-func (e *commandError) Error() string {
-	if e.cause == "" {
-		return fmt.Sprintf("%s: exit status %d", e.program, e.code)
-	}
-	return fmt.Sprintf("%s: exit status %d: %s", e.program, e.code, e.cause)
-}
-
-var recordedCode = regexp.MustCompile(`: exit status (\d+)(?:$|: )`)
 
 func (s *script) checkpoint(ctx context.Context, req stepsocket.Request) (_ []byte, err error) {
 	s.mu.Lock()
@@ -126,7 +111,7 @@ func (s *script) checkpoint(ctx context.Context, req stepsocket.Request) (_ []by
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, prefix := range req.Forget {
-		s.handles = slices.DeleteFunc(s.handles, func(h journal.Handle) bool { return strings.HasPrefix(h.GetName(), prefix) })
+		s.handles = slices.DeleteFunc(s.handles, func(h journal.Handle) bool { return strings.HasPrefix(h.Entry().GetName(), prefix) })
 		for name := range s.cursors {
 			if name != req.Name && strings.HasPrefix(name, prefix) {
 				delete(s.cursors, name)
@@ -156,7 +141,7 @@ func (s *script) spawn(ctx context.Context, req stepsocket.Request) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	return line([]byte(handles[0].GetChildId())), s.keep(handles[0], nil)
+	return line([]byte(handles[0].Entry().GetChildId())), s.keep(handles[0], nil)
 }
 
 // find returns the named handles. Without names, it returns all children.
@@ -165,8 +150,8 @@ func (s *script) find(ctx context.Context, names []string) (found []journal.Hand
 	defer s.mu.Unlock()
 	byName := map[string][]journal.Handle{}
 	for _, h := range s.handles {
-		byName[h.GetName()] = append(byName[h.GetName()], h)
-		if len(names) == 0 && h.GetKind() == rowlockv1.JournalEntry_child {
+		byName[h.Entry().GetName()] = append(byName[h.Entry().GetName()], h)
+		if len(names) == 0 && h.Entry().GetKind() == rowlockv1.JournalEntry_child {
 			found = append(found, h)
 		}
 	}
@@ -204,7 +189,7 @@ func (s *script) first(ctx context.Context, req stepsocket.Request) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	return line([]byte(handles[i].GetName())), nil
+	return line([]byte(handles[i].Entry().GetName())), nil
 }
 
 // line returns value with a final newline.
@@ -213,52 +198,4 @@ func line(value []byte) []byte {
 		return value
 	}
 	return append(slices.Clip(value), '\n')
-}
-
-// response converts the result of a command, and remembers its error for blame.
-func (s *script) response(output []byte, err error) stepsocket.Response {
-	if err == nil {
-		return stepsocket.Response{Output: output}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.last = append(s.last, err)
-	if _, ran := errors.AsType[*commandError](err); ran {
-		return stepsocket.Response{Code: exitCode(err)} // the command has reported its own error
-	}
-	return stepsocket.Response{Code: exitCode(err), Error: err.Error()}
-}
-
-func exitCode(err error) int {
-	if failed, ok := errors.AsType[*commandError](err); ok {
-		return failed.code
-	}
-	if replayed, ok := errors.AsType[*steps.StepFailedError](err); ok {
-		if match := recordedCode.FindStringSubmatch(replayed.Message); match != nil {
-			if code, err := strconv.Atoi(match[1]); err == nil && code > 0 && code < 256 {
-				return code
-			}
-		}
-	}
-	if _, ok := errors.AsType[*steps.ChildFailedError](err); ok {
-		return stepsocket.ExitChildFailed
-	}
-	if errors.Is(err, steps.ErrSignalTimeout) || errors.Is(err, steps.ErrCancelled) {
-		return stepsocket.ExitTimeout
-	}
-	return stepsocket.ExitError
-}
-
-// blame attaches to a script's failure the errors that escaped it: those of its last step commands. An error that makes the failure
-// permanent, such as a timeout or a failed child, counts only if the script exited with that command's code.
-func (s *script) blame(failure error, code int) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	blamed := &journal.ScriptError{Err: failure}
-	for _, err := range s.last {
-		if !journal.IsPermanent(err) || exitCode(err) == code {
-			blamed.Escaped = append(blamed.Escaped, err)
-		}
-	}
-	return blamed
 }

@@ -9,11 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
 	"github.com/rowlock/rowlock/worker/internal/journal"
-	"github.com/rowlock/rowlock/worker/steps"
 )
 
 const (
@@ -29,6 +29,8 @@ type stepSocket struct {
 	path     string
 	listener net.Listener
 	script   *script
+	jobs     jobs
+	abort    func()          // lets the running steps of a script that has failed end
 	kill     func()          // kills the script's process group
 	closed   context.Context // done when the script has exited
 	stop     context.CancelFunc
@@ -44,7 +46,10 @@ func listenForSteps(ctx context.Context, kill func()) (*stepSocket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &stepSocket{path: filepath.Join(dir, "socket"), script: &script{}, kill: kill}
+	s := &stepSocket{path: filepath.Join(dir, "socket"), script: &script{}, kill: kill, abort: func() {}}
+	if j := journal.From(ctx); j != nil {
+		s.abort = j.Abort
+	}
 	if s.listener, err = net.Listen("unix", s.path); err != nil {
 		return nil, errors.Join(err, os.Remove(dir))
 	}
@@ -79,6 +84,14 @@ func (s *stepSocket) accept(ctx context.Context) {
 	}
 }
 
+// watcher returns the hooks for runGroup. s may be nil.
+func (s *stepSocket) watcher() groupWatcher {
+	if s == nil {
+		return groupWatcher{started: func(int) {}, failed: func() {}}
+	}
+	return groupWatcher{started: s.jobs.started, failed: s.abort}
+}
+
 func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(s.closed, func() { conn.Close() })()
@@ -88,18 +101,71 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 		_ = out.Encode(stepsocket.Response{Code: stepsocket.ExitError, Error: "the worker cannot read the request: " + err.Error()})
 		return
 	}
-	output, err := s.script.do(ctx, req, func(key string) (outcome stepsocket.Outcome, err error) {
-		if err = out.Encode(stepsocket.Response{Run: true, Key: key}); err == nil {
-			err = in.Decode(&outcome)
-		}
-		return outcome, err
-	})
-	if errors.Is(err, steps.ErrSuspended) {
+	c := &connection{command: s.jobs.enter(peerOf(conn)), out: out, outcome: make(chan stepsocket.Outcome, 1)}
+	defer c.leave()
+	ctx, cancel := context.WithCancelCause(journal.WithCaller(ctx, c.command))
+	defer cancel(nil)
+	s.serving.Go(func() { c.read(in, cancel) })
+	s.script.begin(c.command)
+	output, err := s.script.do(ctx, req, c.run)
+	if journal.Pauses(err) {
 		// The command stays blocked until it is killed, so that the script cannot continue after it.
 		journal.From(ctx).Drain()
 		s.kill()
 		<-s.closed.Done()
 		return
 	}
-	_ = out.Encode(s.script.response(output, err)) // fails if the command was killed
+	_ = c.send(s.script.response(c.command, req, c.ran.Load(), output, err)) // fails if the command was killed
+}
+
+// connection is a step command that is waiting for its response.
+type connection struct {
+	*command
+	outcome chan stepsocket.Outcome // closed if the command ends without one
+	ran     atomic.Bool
+
+	sending sync.Mutex // guards out, which an abandoned run may still use
+	out     *json.Encoder
+}
+
+var errCommandEnded = errors.New("the script has ended the command")
+
+func (c *connection) send(resp stepsocket.Response) error {
+	c.sending.Lock()
+	defer c.sending.Unlock()
+	return c.out.Encode(resp)
+}
+
+// read receives the outcome of a step's program. If the command ends instead, the script has cancelled its operation.
+func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc) {
+	var outcome stepsocket.Outcome
+	if in.Decode(&outcome) == nil {
+		c.outcome <- outcome
+		return
+	}
+	cancel(errCommandEnded)
+	close(c.outcome)
+}
+
+// run implements runCommand. At a shutdown, it still waits for the program, which receives the signal too and may finish.
+func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, error) {
+	c.ran.Store(true)
+	if err := c.send(stepsocket.Response{Run: true, Key: key}); err != nil {
+		return stepsocket.Outcome{}, err
+	}
+	for done := ctx.Done(); ; {
+		select {
+		case outcome, ok := <-c.outcome:
+			if ok {
+				return outcome, nil
+			}
+			<-ctx.Done() // so that the failure is recorded as a cancellation
+			return outcome, errCommandEnded
+		case <-done:
+			if done = nil; errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				c.killChildren()
+				return stepsocket.Outcome{}, ctx.Err()
+			}
+		}
+	}
 }

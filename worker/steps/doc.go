@@ -25,15 +25,18 @@
 // A call that has to wait returns [ErrSuspended], which the handler should return. The task then holds no lease, and the attempt is not
 // counted. Ignoring the error does not help: all later calls return it too, and the task suspends whatever the handler returns.
 //
-// Steps can run in concurrent goroutines. Use [Parallel] if any of the goroutines waits.
+// Steps and waits can run in concurrent goroutines. A wait then blocks until the others have been outside this package for half a second.
+// [Parallel] knows its branches, so it needs no such delay.
 //
 // # Errors
 //
-// A step's error is returned unchanged. If the handler returns it, even wrapped, the retry runs the step again. If the handler continues
-// instead, the failure is recorded, and later attempts get a [StepFailedError]. A failed step may be tried again under the same name.
+// A step's error is returned unchanged. If the handler returns it, the retry runs the step again. If the handler calls this package
+// because of it, the failure stands: every later attempt gets the error again, and returning it fails the task permanently. errors.Is and
+// errors.As work on a replayed error, with the exported fields that JSON can encode; type assertions do not. A failed step may be tried
+// again under the same name.
 //
-// With [MaxAttempts], a step retries by itself, and the handler sees only its final failure, which every replay returns too. Use it for
-// any step whose failure the handler compensates.
+// With [MaxAttempts], a step retries by itself, and the handler sees only its final failure. Use it for any step whose failure the handler
+// compensates.
 //
 // Problems with the journal itself, such as a duplicate name or a value that is too large, fail the attempt even if the handler ignores
 // the error. So does a call that is interrupted because the attempt was cancelled, as at a shutdown: all later calls, including

@@ -19,7 +19,10 @@ import (
 
 const scenarioAttempts = 2
 
-var quick = client.BackoffPolicy{Delays: []time.Duration{time.Millisecond}}
+var (
+	quick  = client.BackoffPolicy{Delays: []time.Duration{time.Millisecond}}
+	hourly = client.BackoffPolicy{Delays: []time.Duration{time.Hour}}
+)
 
 // trace lists the side effects of a scenario, and how its task ended each time.
 type trace struct {
@@ -55,7 +58,8 @@ func loop(next func(int) int, failures int) func(context.Context, *worker.RawTas
 	return func(ctx context.Context, t *worker.RawTask, tr *trace) error {
 		cursor, err := steps.Checkpoint(ctx, "cursor", 0)
 		for err == nil && cursor.Value() < 2 {
-			if err = steps.Sleep(ctx, "it/nap", time.Millisecond); err != nil {
+			// Unlike a sleep, a timeout is not progress.
+			if _, err = steps.Wait[int](ctx, "it/nap", time.Millisecond); !errors.Is(err, steps.ErrSignalTimeout) {
 				break
 			}
 			if tr.note(fmt.Sprintf("%d@%d", cursor.Value(), t.Attempt)) > 5 {

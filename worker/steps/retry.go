@@ -15,52 +15,66 @@ import (
 )
 
 // StepOption configures Step and Do.
-type StepOption func(*retries)
+type StepOption func(*stepOptions)
+
+type stepOptions struct {
+	retries
+	retried bool // MaxAttempts or Backoff was passed
+	timeout time.Duration
+}
 
 type retries struct {
 	maxAttempts int
 	backoff     client.BackoffPolicy
 }
 
+// Timeout limits each run of a step's function. After d, its context is done, and the step fails with ErrStepTimeout. A function that
+// ignores its context is left running. 0 is unlimited.
+func Timeout(d time.Duration) StepOption { return func(o *stepOptions) { o.timeout = d } }
+
 // MaxAttempts gives a step n attempts of its own, which do not count towards the task's. The task is suspended between them. After the
 // last one, or after a worker.Permanent error, the failure is final: this and every later attempt of the task get the same
-// *StepFailedError. worker.RetryAfter extends a delay, and worker.Snooze is returned unchanged.
-func MaxAttempts(n int) StepOption { return func(r *retries) { r.maxAttempts = n } }
+// *StepFailedError. worker.RetryAfter extends a delay, and worker.Snooze is returned unchanged. An attempt that would outlast the task's
+// timeout fails with ErrStepTimeout shortly before it.
+func MaxAttempts(n int) StepOption {
+	return func(o *stepOptions) { o.maxAttempts, o.retried = n, true }
+}
 
 // Backoff sets the delays of a step with MaxAttempts. The default is 1 s, doubling up to 1 h.
 func Backoff(p client.BackoffPolicy) StepOption {
 	p.Delays = slices.Clone(p.Delays)
-	return func(r *retries) { r.backoff = p }
+	return func(o *stepOptions) { o.backoff, o.retried = p, true }
 }
 
-// policyOf returns nil if there are no options.
-func policyOf(options []StepOption) (journal.Policy, error) {
+func optionsOf(options []StepOption) (out journal.Options) {
 	if len(options) == 0 {
-		return nil, nil
+		return out
 	}
-	r := &retries{}
+	o := &stepOptions{}
 	for _, option := range options {
-		option(r)
+		option(o)
 	}
-	switch b := r.backoff; {
-	case r.maxAttempts < 1:
-		return nil, errors.New("retries require MaxAttempts of at least 1")
+	if out.Timeout = o.timeout; o.retried {
+		out.Policy = o.decide
+	}
+	switch b := o.backoff; {
+	case o.timeout < 0:
+		out.Invalid = errors.New("the timeout is negative")
+	case o.retried && o.maxAttempts < 1:
+		out.Invalid = errors.New("retries require MaxAttempts of at least 1")
 	case b.Multiplier != 0 && !(b.Multiplier >= 1), slices.Min(append([]time.Duration{b.Initial, b.Maximum}, b.Delays...)) < 0:
-		return nil, errors.New("a backoff requires a multiplier of at least 1, and durations that are not negative")
+		out.Invalid = errors.New("a backoff requires a multiplier of at least 1, and durations that are not negative")
 	}
-	return r.decide, nil
+	return out
 }
 
-func (r *retries) decide(attempt int, err error) (journal.Action, time.Duration) {
+func (r *retries) decide(attempt int, err error) (bool, time.Duration) {
 	// The error means what it would mean if a handler returned it.
 	outcome := worker.Try(context.Background(), func(context.Context, *worker.RawTask) error { return err }, &worker.RawTask{}, nil)
-	switch {
-	case outcome.Kind == worker.Snoozed:
-		return journal.Pass, 0
-	case outcome.Kind == worker.FailedForGood, attempt >= r.maxAttempts:
-		return journal.GiveUp, 0
+	if outcome.Kind == worker.FailedForGood || attempt >= r.maxAttempts {
+		return false, 0
 	}
-	return journal.Retry, max(r.delay(attempt), outcome.Delay)
+	return true, max(r.delay(attempt), outcome.Delay)
 }
 
 // delay returns the backoff after a number of failures, as the servers compute it for tasks.

@@ -205,7 +205,7 @@ func TestLogKnowsThatAttemptsRestart(t *testing.T) {
 	r.log = lines
 	r.work(1, func(ctx context.Context, t *worker.RawTask) error {
 		if cursor, err := steps.Checkpoint(ctx, "cursor", 0); err == nil && t.Attempt == 2 {
-			_, _ = steps.Sleep(ctx, "it/nap", 0), cursor.Save(ctx, 1, steps.Forget("it/"))
+			_, _ = failing("it/try", io.ErrClosedPipe)(ctx), cursor.Save(ctx, 1, steps.Forget("it/"))
 		}
 		return io.EOF
 	})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -20,11 +21,16 @@ var (
 	ErrSignalTimeout = journal.ErrSignalTimeout
 	// ErrCancelled is the result of a timer or signal that First cancelled. If the handler returns it, the task fails permanently.
 	ErrCancelled = journal.ErrLoser
+	// ErrStepTimeout means that the function of a step exceeded its Timeout.
+	ErrStepTimeout = journal.ErrStepTimeout
+	// ErrTaskCancelled is a graceful cancellation. One step or wait returns it, at every replay, and later calls work normally so that the
+	// handler can compensate. The handler should then return it. See client.Client.CancelGracefully.
+	ErrTaskCancelled = journal.ErrTaskCancelled
 )
 
 type (
-	// StepFailedError is the final failure of a step with MaxAttempts, or replays the error of another step that an earlier attempt
-	// handled. It has the step's Name and the error's Message. If the handler returns a final failure, the task fails permanently.
+	// StepFailedError is the final failure of a step with MaxAttempts. It has the step's Name and the error's Message, and wraps the
+	// error. If the handler returns it, the task fails permanently. It also replays a failure that was recorded below feature level 6.
 	StepFailedError = journal.StepFailedError
 	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's Name, task ID and error Message. If
 	// the handler returns it, the task fails permanently.
@@ -35,7 +41,7 @@ type (
 // once, and never again after that. The value is always decoded from its encoding, so the first run and a replay return the same. fn must
 // not call functions of this package, except IdempotencyKey.
 func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
-	data, err := step(ctx, name, options, func(ctx context.Context) ([]byte, error) {
+	data, err := journal.Step(ctx, name, optionsOf(options), func(ctx context.Context) ([]byte, error) {
 		value, err := fn(ctx)
 		if err != nil {
 			return nil, err
@@ -47,26 +53,23 @@ func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, 
 
 // Do is Step for a function without a value.
 func Do(ctx context.Context, name string, fn func(context.Context) error, options ...StepOption) error {
-	_, err := step(ctx, name, options, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
+	_, err := journal.Step(ctx, name, optionsOf(options), func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
 	return err
 }
 
-func step(ctx context.Context, name string, options []StepOption, fn func(context.Context) ([]byte, error)) ([]byte, error) {
-	policy, err := policyOf(options)
-	if err != nil {
-		return nil, journal.Fail(ctx, fmt.Errorf("step %q: %w", name, err))
-	}
-	return journal.Step(ctx, name, policy, fn)
-}
+// RegisterSentinels is needed only for sentinels that an error matches through its own Is method instead of wrapping them. It makes
+// errors.Is give the same result for a replay of that error. The sentinels of packages context, io/fs and client are registered.
+func RegisterSentinels(sentinels ...error) { errorrecord.Register(sentinels...) }
 
-// IdempotencyKey returns "TASK_ID/NAME", which is the same in every attempt. Pass it to other systems, because a step runs again if its
-// worker dies before the result is recorded. It returns "" outside a handler.
+// IdempotencyKey returns a key that is the same in every attempt and rerun of the task: "TASK_ID/NAME", or "TASK_ID.ITERATION/NAME" after a
+// checkpoint has forgotten the name. Pass it to other systems, because a step runs again if its worker dies before the result is recorded.
+// It returns "" outside a handler.
 func IdempotencyKey(ctx context.Context, name string) string {
 	j := journal.From(ctx)
 	if j == nil {
 		return ""
 	}
-	return j.Task().GetId() + "/" + name
+	return j.IdempotencyKey(name)
 }
 
 // Parallel runs branches concurrently, each with its own context, and returns when all have returned. A branch that waits does not stop
@@ -111,7 +114,8 @@ type SaveOption func(*saveOptions)
 type saveOptions struct{ forget []string }
 
 // Forget removes, in the same write, the entries whose names start with prefix, so that the names can be used again. It keeps the cursor
-// itself, and signals that this attempt has not waited for. An endless loop needs it to stay within the journal's limits.
+// itself, and messages and signals that the handler has not received. The steps with the prefix get new idempotency keys. An endless loop
+// needs it to stay within the journal's limits.
 func Forget(prefix string) SaveOption {
 	return func(o *saveOptions) { o.forget = append(o.forget, prefix) }
 }

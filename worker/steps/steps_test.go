@@ -182,26 +182,17 @@ func TestHandledErrorIsRecorded(t *testing.T) {
 	})
 	expect(t, r, worker.Completed, "charge:failed nap:done last:failed")
 	c.expect(t, "charge:1 last:1")
-	replayed, ok := errors.AsType[*steps.StepFailedError](errs[1])
-	if errs[0] != io.EOF || !ok || replayed.Message != "EOF" { //nolint:errorlint // it must be unchanged
+	if errs[0] != io.EOF || errs[1] != io.EOF { //nolint:errorlint // it must be unchanged
 		t.Errorf("errors: %v", errs)
 	}
 }
 
-func TestEscapedErrorIsForgotten(t *testing.T) {
+func TestOnlyFollowedFailuresAreRecorded(t *testing.T) {
 	for name, test := range map[string]struct {
 		handler func(context.Context, *calls) error
 		journal string
 	}{
 		"at once": {func(ctx context.Context, c *calls) error { return c.do(ctx, "a", io.EOF) }, ""},
-		"after a cleanup": {func(ctx context.Context, c *calls) error {
-			return errors.Join(c.do(ctx, "a", io.EOF), c.do(ctx, "cleanup", nil))
-		}, "cleanup:done"},
-		"replayed, as text": {func(ctx context.Context, c *calls) error {
-			text := c.do(ctx, "a", io.EOF).Error()
-			_ = steps.Sleep(ctx, "nap", time.Second)
-			return errors.New("wrapped: " + text)
-		}, "nap:done"},
 		"another error": {func(ctx context.Context, c *calls) error {
 			_, _ = c.do(ctx, "a", io.EOF), c.do(ctx, "b", nil)
 			return io.ErrUnexpectedEOF
@@ -381,7 +372,9 @@ func TestParallelBranchesWaitIndependently(t *testing.T) {
 		return steps.Parallel(ctx, func(ctx context.Context) error { return steps.Sleep(ctx, "nap", time.Hour) },
 			func(ctx context.Context) error { return c.do(ctx, "a", io.EOF) })
 	})
-	expect(t, r, worker.Failed, "nap:pending")
+	if r.Kind != worker.Failed || !errors.Is(r.Err, io.EOF) {
+		t.Errorf("%v (%v), want the failure instead of a suspension", r.Kind, r.Err)
+	}
 	r = run(t, func(ctx context.Context) error {
 		return steps.Parallel(ctx, func(context.Context) error { panic("x") })
 	})

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
@@ -29,13 +28,13 @@ func future[T any](entry journal.Handle, err error) (*Future[T], error) {
 func (f *Future[T]) handle() journal.Handle { return f.entry }
 
 // Name returns the name of the journal entry.
-func (f *Future[T]) Name() string { return f.entry.GetName() }
+func (f *Future[T]) Name() string { return f.entry.Entry().GetName() }
 
 // ID returns the task ID of a child, and "" for a timer or signal.
-func (f *Future[T]) ID() string { return f.entry.GetChildId() }
+func (f *Future[T]) ID() string { return f.entry.Entry().GetChildId() }
 
 // Result returns the signal's payload or the child's result, or ErrSuspended if it is not ready. The error is ErrSignalTimeout,
-// ErrCancelled or a *ChildFailedError if there will be none.
+// ErrCancelled, ErrTaskCancelled or a *ChildFailedError if there will be none.
 func (f *Future[T]) Result(ctx context.Context) (result T, err error) {
 	results, err := All(ctx, f)
 	if err != nil {
@@ -53,10 +52,24 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 	return err
 }
 
+// SleepUntil suspends the task until the time of the first call with this name, which may be in the past.
+func SleepUntil(ctx context.Context, name string, t time.Time) error {
+	timer, err := TimerAt(ctx, name, t)
+	if err == nil {
+		_, err = timer.Result(ctx)
+	}
+	return err
+}
+
 // Wait returns the payload of the named signal, which may have arrived earlier, or suspends the task until it arrives. After timeout, it
 // returns ErrSignalTimeout, and so does every replay. A timeout of 0 is unlimited. See client.Client.Signal.
 func Wait[T any](ctx context.Context, name string, timeout time.Duration) (payload T, err error) {
-	signal, err := Signal[T](ctx, name, timeout)
+	return Receive[T](ctx, name, name, timeout)
+}
+
+// Receive is like Wait, but takes the oldest message from a mailbox and records it under name. See client.Client.Send.
+func Receive[T any](ctx context.Context, name, mailbox string, timeout time.Duration) (payload T, err error) {
+	signal, err := Message[T](ctx, name, mailbox, timeout)
 	if err != nil {
 		return payload, err
 	}
@@ -65,12 +78,22 @@ func Wait[T any](ctx context.Context, name string, timeout time.Duration) (paylo
 
 // Timer starts a sleep without waiting for it.
 func Timer(ctx context.Context, name string, d time.Duration) (*Future[struct{}], error) {
-	return future[struct{}](journal.Start(ctx, rowlockv1.JournalEntry_sleep, name, d))
+	return future[struct{}](journal.Timer(ctx, name, d, time.Time{}))
+}
+
+// TimerAt is Timer for a sleep that ends at t.
+func TimerAt(ctx context.Context, name string, t time.Time) (*Future[struct{}], error) {
+	return future[struct{}](journal.Timer(ctx, name, 0, t))
 }
 
 // Signal starts the timeout of a signal without waiting for it.
 func Signal[T any](ctx context.Context, name string, timeout time.Duration) (*Future[T], error) {
-	return future[T](journal.Start(ctx, rowlockv1.JournalEntry_signal, name, timeout))
+	return Message[T](ctx, name, name, timeout)
+}
+
+// Message starts a Receive without waiting for it. If it loses a race, its message stays in the mailbox.
+func Message[T any](ctx context.Context, name, mailbox string, timeout time.Duration) (*Future[T], error) {
+	return future[T](journal.Signal(ctx, name, mailbox, timeout))
 }
 
 // Spawn enqueues a child exactly once, without waiting for it. R is the type of its result. The child runs in the parent's queue unless
@@ -91,8 +114,8 @@ type Child struct {
 	Options []client.Option
 }
 
-// SpawnAll is Spawn for many children, with up to 1,000 in one request. A task can have 10,000. After an error, some may be enqueued; a
-// retry enqueues the rest.
+// SpawnAll is Spawn for many children, with up to 1,000 in one request. A task can have 10,000. If their queue is full, the task is
+// snoozed, and enqueues the rest later.
 func SpawnAll[R any](ctx context.Context, children []Child) ([]*Future[R], error) {
 	list := make([]journal.Child, len(children))
 	for i, c := range children {
@@ -134,7 +157,7 @@ type firstOptions struct{ keep bool }
 func Keep() FirstOption { return func(o *firstOptions) { o.keep = true } }
 
 // First suspends the task until one of the handles is ready, and returns the one that became ready first, even if it failed. It records
-// the winner as the step name, and cancels the pending handles. To mix types, pass a []Handle.
+// the winner under name, and cancels the pending handles. A cancelled handle never wins. To mix types, pass a []Handle.
 func First[H Handle](ctx context.Context, name string, handles []H, options ...FirstOption) (winner H, err error) {
 	var o firstOptions
 	for _, option := range options {

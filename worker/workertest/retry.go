@@ -1,65 +1,51 @@
 package workertest
 
 import (
-	"cmp"
 	"fmt"
-	"math"
-	"slices"
 
 	"github.com/rowlock/rowlock/client"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/worker/internal/journal"
+	"github.com/rowlock/rowlock/task"
 )
 
-// Retry changes the journal as client.Client.Retry does for a dead letter. It resets a timed-out wait, a failed step or a failed child, so
-// that the next run tries it again, unless the task recorded further progress after that failure.
+// Retry changes the journal as client.Client.Retry does for a dead letter. The next run tries a timed-out wait, a failed step or a failed
+// child again, unless later work depends on that failure.
 func (j *Journal) Retry() {
-	j.mu.Lock()
+	m := j.lock()
 	defer j.mu.Unlock()
-	j.entries = slices.DeleteFunc(slices.Clone(j.entries), func(e *pb.JournalEntry) bool {
-		if e.Kind == pb.JournalEntry_step && e.State == pb.JournalEntry_failed {
-			return e.Number >= j.furthest && j.find(pb.JournalEntry_sleep, e.Name+journal.RetrySuffix) == nil
-		}
-		return e.State == pb.JournalEntry_timed_out && !j.handled[e.Number]
-	})
-	for _, s := range j.children {
-		if e := s.entry; e.State == pb.JournalEntry_failed && !j.handled[e.Number] && j.find(e.Kind, e.Name) == e {
-			e.State, e.Error, e.FinishedAt, s.started = pb.JournalEntry_pending, "", nil, false
-			s.journal.Retry()
-		}
-	}
+	j.repair(task.Outcome{Kind: task.OutcomeFailPermanent}, &task.Retry{IDs: []task.ID{m.id}})
 }
 
 // RetryFromStep changes the journal as client.Client.RetryFromStep does for a task that has not finished, or is a dead letter. It removes
 // the named entry, those that the handler reached later except signals that have arrived, and the losers of a removed First. It returns
 // client.ErrNotFound if no entry has the name.
-func (j *Journal) RetryFromStep(name string) error {
-	j.mu.Lock()
+func (j *Journal) RetryFromStep(name string) error { return j.rewind(name, false) }
+
+// RetryOnlyStep is like RetryFromStep, but keeps all other entries, as client.Client.RetryOnlyStep does.
+func (j *Journal) RetryOnlyStep(name string) error { return j.rewind(name, true) }
+
+func (j *Journal) rewind(name string, only bool) error {
+	m := j.lock()
 	defer j.mu.Unlock()
-	found, from := false, uint32(math.MaxUint32)
-	for _, e := range j.entries {
-		if e.Name == name {
-			found, from = true, min(from, cmp.Or(e.Position, from))
-		}
-	}
-	if !found {
+	switch code := j.repair(yield, &task.Rewind{ID: m.id, Name: name, Only: only}); code {
+	case task.OK:
+		return nil
+	case task.NoSuchStep:
 		return fmt.Errorf("%w: the journal has no step %q", client.ErrNotFound, name)
+	default:
+		return fmt.Errorf("%w: %w", client.ErrState, code)
 	}
-	j.entries = slices.DeleteFunc(j.entries, func(e *pb.JournalEntry) bool {
-		reached := cmp.Or(j.lostTo[e.Number], e.Position)
-		if e.Kind == pb.JournalEntry_checkpoint {
-			reached = e.Number
+}
+
+// repair ends the lease and applies an operator's command. Children that it retries run again. The caller holds mu.
+func (j *Journal) repair(o task.Outcome, command task.Command) task.Code {
+	m := j.machine
+	j.suspension = nil
+	code := m.report(o, command).Items[0].Code
+	for _, s := range j.children {
+		if s.failed && m.LiveState(s.standIn) == task.Running {
+			s.started, s.failed = false, false
+			s.journal.Retry()
 		}
-		switch {
-		case e.Name == name, e.Kind == pb.JournalEntry_sleep && e.Name == name+journal.RetrySuffix:
-		case reached < from:
-			return false
-		case e.Kind == pb.JournalEntry_signal && e.State == pb.JournalEntry_done:
-			e.Position = 0
-			return false
-		}
-		j.finish(e, pb.JournalEntry_cancelled, nil, "")
-		return true
-	})
-	return nil
+	}
+	return code
 }

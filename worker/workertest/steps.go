@@ -2,24 +2,32 @@ package workertest
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/keyring"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// maxResumes stops a handler that suspends forever.
-const maxResumes = 20_000
+const (
+	// maxResumes stops a handler that suspends forever.
+	maxResumes = 20_000
+	// patience is the real time for which a call waits for other goroutines, whose clock cannot be simulated.
+	patience = 250 * time.Millisecond
+)
 
 type signal struct {
-	after   time.Duration
-	name    string
-	payload any
+	after     time.Duration
+	name      string
+	payload   any
+	messageID string // empty for a signal
 }
+
+type cancellation struct{ after, grace time.Duration }
 
 // UseJournal runs the handler with an existing journal instead of an empty one.
 func UseJournal(j *Journal) Option { return func(a *attempt) { a.journal = j } }
@@ -29,7 +37,20 @@ func Signal(name string, payload any) Option { return SignalAfter(0, name, paylo
 
 // SignalAfter sends a signal when d has been skipped. It is dropped if its wait has timed out by then.
 func SignalAfter(d time.Duration, name string, payload any) Option {
-	return func(a *attempt) { a.signals = append(a.signals, signal{d, name, payload}) }
+	return func(a *attempt) { a.signals = append(a.signals, signal{d, name, payload, ""}) }
+}
+
+// Send sends a message to a mailbox before the handler starts.
+func Send(mailbox string, payload any) Option { return SendAfter(0, mailbox, payload) }
+
+// SendAfter sends a message when d has been skipped.
+func SendAfter(d time.Duration, mailbox string, payload any) Option {
+	return func(a *attempt) { a.signals = append(a.signals, signal{d, mailbox, payload, rand.Text()}) }
+}
+
+// CancelAfter cancels the task gracefully when d has been skipped. See Result.Cancelled.
+func CancelAfter(d, grace time.Duration) Option {
+	return func(a *attempt) { a.cancellation = &cancellation{d, grace} }
 }
 
 // StopAtSuspension ends the run at the first suspension, without skipping time or running children.
@@ -52,71 +73,94 @@ func ChildFunc(kind string, handler worker.HandlerFunc) Option {
 	}
 }
 
-func (a *attempt) sendSignals(tb TB) {
+// prepare sends or schedules the signals, messages and cancellations of the options.
+func (a *attempt) prepare(tb TB) {
 	tb.Helper()
+	j := a.journal
+	at := func(d time.Duration, apply func()) {
+		if d > 0 {
+			j.schedule(d, apply)
+			return
+		}
+		j.lock()
+		defer j.mu.Unlock()
+		apply()
+	}
 	for _, s := range a.signals {
 		value, err := encodeSignal(s.payload)
-		switch {
-		case err != nil:
+		if err != nil {
 			tb.Fatalf("workertest: payload of signal %q: %v", s.name, err)
-		case s.after <= 0:
-			_, _ = a.journal.Signal(s.name, value)
-		default:
-			a.journal.schedule(s.after, func() { _, _ = a.journal.signal(s.name, value) })
 		}
+		at(s.after, func() { _, _ = j.send(task.Signal{Name: s.name, MessageID: s.messageID, Payload: value}) })
+	}
+	if c := a.cancellation; c != nil {
+		at(c.after, func() { j.cancel(c.grace) })
 	}
 }
 
 // run runs a task, and resumes it after each suspension for as long as it can continue.
-func (a *attempt) run(tb TB, handler worker.HandlerFunc, task *worker.RawTask, j *Journal, progress func(int, string)) worker.Outcome {
+func (a *attempt) run(tb TB, handler worker.HandlerFunc, raw *worker.RawTask, j *Journal, progress func(int, string)) worker.Outcome {
 	tb.Helper()
 	for _, m := range slices.Backward(a.middleware) {
 		handler = m(handler)
 	}
+	goroutine := journal.CurrentGoroutine()
 	for range maxResumes {
-		t, view := *task, &journal.Journal{}
+		t, view := *raw, &journal.Journal{}
+		lease := j.lease(&t)
+		if lease == nil {
+			return worker.Outcome{Kind: worker.Suspended}
+		}
 		ctx := view.Start(a.ctx, journal.Attempt{
-			Task: &pb.LeasedTask{Id: t.ID, Queue: t.Queue, Token: t.Token, Journal: j.lease()}, Store: store{j}, Codec: &keyring.Keyring{},
-			TraceContext: &t.TraceContext, Cancel: func(error) {},
+			Task: lease, Store: store{j}, Codec: &keyring.Keyring{}, TraceContext: &t.TraceContext, Cancel: func(error) {},
+			Goroutine: goroutine, Patience: patience,
 		})
 		outcome := worker.Try(ctx, handler, &t, progress)
-		if view.Restarted() {
-			task.Attempt = 1
+		if j.finish(outcome, view.Suspension); view.Restarted() {
+			raw.Attempt = 1
 		}
 		if outcome.Kind != worker.Suspended || a.once {
 			return outcome
 		}
-		if a.runChildren(tb, j); !j.skip(view.Suspension()) {
+		if a.runChildren(tb, j); !j.skip() {
 			return outcome
 		}
-		task.Token++
+		raw.Token++
 	}
-	tb.Fatalf("workertest: task %s is still suspending after %d resumes: test an endless loop with StopAtSuspension", task.ID, maxResumes)
+	tb.Fatalf("workertest: task %s is still suspending after %d resumes: test an endless loop with StopAtSuspension", raw.ID, maxResumes)
 	return worker.Outcome{Kind: worker.Suspended}
 }
 
 // runChildren runs new children. Each finishes on the parent's clock after the time that it skipped.
 func (a *attempt) runChildren(tb TB, j *Journal) {
 	tb.Helper()
-	j.mu.Lock()
+	m := j.lock()
+	m.leaseAll()
 	var ready []*spawn
 	for _, s := range j.children {
-		if !s.started && s.entry.GetState() == pb.JournalEntry_pending && a.children[s.task.GetKind()] != nil {
+		if !s.started && m.LiveState(s.standIn) == task.Running && a.children[s.task.GetKind()] != nil {
 			s.started, ready = true, append(ready, s)
 		}
 	}
 	j.mu.Unlock()
 	for _, s := range ready {
-		task, before := newTask(s.task.GetKind(), s.task.GetPayload()), s.journal.Elapsed()
-		task.ID, task.Queue = s.entry.GetChildId(), s.task.GetQueue()
-		task.Labels, task.TraceContext = s.task.GetLabels(), s.task.GetTraceContext()
-		outcome := a.run(tb, a.children[task.Kind], &task, &s.journal, nil)
+		raw, before := newTask(s.task.GetKind(), s.task.GetPayload()), s.journal.Elapsed()
+		raw.ID, raw.Queue = s.id, s.task.GetQueue()
+		raw.Labels, raw.TraceContext = s.task.GetLabels(), s.task.GetTraceContext()
+		outcome := a.run(tb, a.children[raw.Kind], &raw, &s.journal, nil)
 		took := s.journal.Elapsed() - before + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
+		o := task.Outcome{ID: s.standIn, Kind: task.OutcomeComplete, Data: outcome.Result}
 		switch outcome.Kind {
 		case worker.Completed:
-			j.schedule(took, func() { j.finish(s.entry, pb.JournalEntry_done, outcome.Result, "") })
+			s.journal.machine = nil // only a child that failed can run again
 		case worker.Failed, worker.FailedForGood:
-			j.schedule(took, func() { j.finish(s.entry, pb.JournalEntry_failed, nil, outcome.Err.Error()) })
+			o.Kind, o.Data = task.OutcomeFailPermanent, []byte(outcome.Err.Error())
+		default:
+			continue
 		}
+		j.schedule(took, func() {
+			o.Token, s.failed = m.childTokens[s.standIn], o.Kind != task.OutcomeComplete
+			m.apply(&task.Finish{Outcomes: []task.Outcome{o}})
+		})
 	}
 }

@@ -27,6 +27,8 @@ type Result struct {
 	Elapsed time.Duration
 	// Attempt is the attempt number at the end of the run. It is 1 after a checkpoint has saved a new value and forgotten entries.
 	Attempt int
+	// Cancelled reports that the task ended as cancelled. Kind is then worker.Completed if the handler returned within the grace period.
+	Cancelled bool
 }
 
 // Progress is one call to Task.Progress.
@@ -40,13 +42,14 @@ func (r Result) Decode(value any) error { return json.Unmarshal(r.Outcome.Result
 
 // attempt holds the settings that options change.
 type attempt struct {
-	ctx        context.Context
-	task       worker.RawTask
-	middleware []worker.Middleware
-	journal    *Journal
-	signals    []signal
-	children   map[string]worker.HandlerFunc
-	once       bool
+	ctx          context.Context
+	task         worker.RawTask
+	middleware   []worker.Middleware
+	journal      *Journal
+	signals      []signal
+	children     map[string]worker.HandlerFunc
+	once         bool
+	cancellation *cancellation
 }
 
 // Option changes the attempt that a handler runs.
@@ -88,10 +91,11 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 	for _, o := range options {
 		o(&a)
 	}
-	a.sendSignals(tb)
+	a.prepare(tb)
 	outcome := a.run(tb, handler, &a.task, a.journal, record.take)
+	steps, cancelled := a.journal.result(outcome)
 	return Result{
-		Outcome: outcome, Progress: record.taken(), Steps: a.journal.stepsAfter(outcome), Elapsed: a.journal.Elapsed(),
+		Outcome: outcome, Progress: record.taken(), Steps: steps, Cancelled: cancelled, Elapsed: a.journal.Elapsed(),
 		Attempt: a.task.Attempt,
 	}
 }

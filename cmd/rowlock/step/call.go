@@ -29,14 +29,17 @@ const (
 	exitSignal    = 128 // plus the signal's number
 )
 
+// killTime bounds the wait for a killed command, whose descendants may keep its output open.
+const killTime = 100 * time.Millisecond
+
 // call sends a request to the script's worker, runs the command if the worker asks for it, and prints the response.
 func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command ...string) error {
 	path := p.Getenv(stepsocket.EnvSocket)
 	if path == "" {
 		return cli.Usagef("'rowlock step' works only in a script that 'rowlock worker --exec' runs: %s is not set", stepsocket.EnvSocket)
 	}
-	if !utf8.ValidString(req.Name) { // JSON would change it
-		return cli.Usagef("the name %q is not valid UTF-8", req.Name)
+	if !utf8.ValidString(req.Name + req.Mailbox) { // JSON would change it
+		return cli.Usagef("the name %q is not valid UTF-8", req.Name+req.Mailbox)
 	}
 	req.Inside = p.Getenv(stepsocket.EnvStep)
 	conn, err := net.Dial("unix", path)
@@ -46,17 +49,30 @@ func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command .
 	}
 	defer conn.Close()
 	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
-	exchange := func(message any) (resp stepsocket.Response, err error) {
-		if err = out.Encode(message); err == nil {
-			err = in.Decode(&resp)
-		}
+	receive := func() (resp stepsocket.Response, err error) {
+		err = in.Decode(&resp)
 		return resp, err
 	}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	resp, err := exchange(req)
+	var resp stepsocket.Response
+	if err = out.Encode(req); err == nil {
+		resp, err = receive()
+	}
 	stop() // At shutdown, the command also receives the signal, and may still finish.
 	if err == nil && resp.Run && len(command) > 0 {
-		resp, err = exchange(run(p, command, req.Name, resp.Key))
+		// The response comes first if the step times out.
+		running, kill := context.WithCancel(context.WithoutCancel(ctx))
+		key, ended := resp.Key, make(chan struct{})
+		go func() {
+			defer close(ended)
+			_ = out.Encode(run(running, p, command, req.Name, key)) // if it fails, so does receive
+		}()
+		resp, err = receive()
+		kill()
+		select {
+		case <-ended:
+		case <-time.After(killTime):
+		}
 	}
 	switch {
 	case err != nil:
@@ -69,10 +85,10 @@ func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command .
 }
 
 // run runs a step's command with the script's standard input and error.
-func run(p *cli.Program, command []string, name, key string) stepsocket.Outcome {
+func run(ctx context.Context, p *cli.Program, command []string, name, key string) stepsocket.Outcome {
 	var output limitedBuffer
 	var stderr tail
-	cmd := exec.Command(command[0], command[1:]...)
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin, cmd.Stdout = p.Stdin, &output
 	cmd.Env = append(slices.Clip(p.Env), stepsocket.EnvStep+"="+name, stepsocket.EnvKey+"="+key)
 	err := runWithStderr(cmd, io.MultiWriter(&stderr, p.Stderr))

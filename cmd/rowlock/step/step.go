@@ -2,7 +2,6 @@
 package step
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
 )
 
@@ -30,8 +28,9 @@ Exit codes:
 
   0      success
   2      usage error, or not running under 'rowlock worker --exec'
+  122    the task was cancelled gracefully: compensate, and exit with this code
   123    a child failed
-  124    a signal timed out, or 'step first' cancelled the timer or signal
+  124    a step or wait timed out, or 'step first' cancelled the timer or signal
   125    the journal could not be used, for example because a name was used twice
   other  the exit code of the command of 'step run'`,
 		Example: `  rowlock step run ask -- ./ask-manager
@@ -50,6 +49,7 @@ Exit codes:
 		runCommand(p), checkpointCommand(p),
 		timeCommand(p, stepsocket.Sleep, "Suspend the task for a duration, counted from the first call"),
 		signalCommand(p, stepsocket.Wait, "Suspend the task until a signal arrives, and print its payload"),
+		signalCommand(p, stepsocket.Receive, "Suspend the task until a mailbox has a message, and print the oldest"),
 		spawnCommand(p),
 		timeCommand(p, stepsocket.Timer, "Start a timer for 'step first' or 'step all', without waiting"),
 		signalCommand(p, stepsocket.Signal, "Expect a signal for 'step first' or 'step all', without waiting"),
@@ -68,8 +68,8 @@ If the command exits with code 0, its stdout (up to 1 MiB) is recorded and print
 It runs again if the worker dies before that, so pass ROWLOCK_IDEMPOTENCY_KEY to other systems.
 
 If the command fails, 'step run' exits with the same code. If the script then fails too, the retry runs the
-command again. If the script continues to another step command or completes, the failure is recorded, and
-later attempts get the same exit code.
+command again. If the script continues to another step command because of it, the failure stands, and later
+attempts get the same exit code.
 
 With --max-attempts, the step retries by itself, and the task is suspended in between. The default backoff is
 1s, doubling up to 1h. After the last attempt, or if the command exits with code 100, the failure is final:
@@ -79,6 +79,7 @@ this and all later attempts of the task get that exit code.`,
   rowlock step run ship --max-attempts 5 -- ./ship "$order"`,
 	}
 	attempts := cmd.Flags().Uint32("max-attempts", 0, "attempts before the step's failure is final (default: retry with the task)")
+	timeout := cmd.Flags().Duration("timeout", 0, "kill the command after this time, and fail with exit code 124 (default: no limit)")
 	var backoff cli.BackoffFlags
 	backoff.Add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -89,7 +90,8 @@ this and all later attempts of the task get that exit code.`,
 		if err != nil {
 			return err
 		}
-		return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.Run, Name: args[0], Retries: retries}, args[1:]...)
+		req := stepsocket.Request{Op: stepsocket.Run, Name: args[0], Retries: retries, Duration: *timeout}
+		return call(cmd.Context(), p, req, args[1:]...)
 	}
 	return cmd
 }
@@ -141,43 +143,6 @@ func checkpointCommand(p *cli.Program) *cobra.Command {
 			req.Forget = []string{*forget}
 		}
 		return call(cmd.Context(), p, req)
-	}
-	return cmd
-}
-
-// timeCommand returns the 'step sleep' or 'step timer' command.
-func timeCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command {
-	return &cobra.Command{
-		Use:     string(op) + " NAME DURATION",
-		Short:   short,
-		Example: fmt.Sprintf("  rowlock step %s trial 14d", op),
-		Args:    cli.Args(2, 2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			d, err := input.Duration(args[1])
-			if err != nil {
-				return cli.WrongValue("duration", args[1], err)
-			}
-			return call(cmd.Context(), p, stepsocket.Request{Op: op, Name: args[0], Duration: d})
-		},
-	}
-}
-
-// signalCommand returns the 'step wait' or 'step signal' command.
-func signalCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:     string(op) + " NAME",
-		Short:   short,
-		Long:    short + ".\n\nSend the signal with 'rowlock task signal'. A signal that arrived earlier is kept.",
-		Example: fmt.Sprintf("  rowlock step %s approval --timeout 3d", op),
-		Args:    cli.Args(1, 1),
-	}
-	var timeout time.Duration
-	cmd.Flags().DurationVar(&timeout, "timeout", 0, "maximum time to wait, counted from the first call (default: no limit)")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if timeout < 0 {
-			return cli.Usagef("--timeout %s: want 0s or more; 0s is no limit", timeout)
-		}
-		return call(cmd.Context(), p, stepsocket.Request{Op: op, Name: args[0], Duration: timeout})
 	}
 	return cmd
 }
@@ -238,7 +203,7 @@ func firstCommand(p *cli.Program) *cobra.Command {
 		Short: "Suspend the task until a child, timer or signal is ready, and print its name",
 		Long: `Suspend the task until a child, timer or signal is ready, and print its name.
 
-The winner is recorded as the step NAME, and the other candidates are cancelled. Print its result with
+The winner is recorded as NAME, and the other candidates are cancelled. Print its result with
 'step all'.`,
 		Example: `  rowlock step signal approved; rowlock step signal rejected; rowlock step timer expired 3d
   winner=$(rowlock step first decision approved rejected expired)`,

@@ -1,8 +1,8 @@
 // Package stepsocket defines the messages between 'rowlock step' and the worker that runs its script.
 //
 // Each command opens a connection to the attempt's Unix socket, sends a Request as JSON and receives a Response. For a step that has to
-// run, the worker first sends a Response with Run set, and the command sends the Outcome. A command that suspends the task gets no
-// response: the worker kills the script.
+// run, the worker first sends a Response with Run set, and the command sends the Outcome. If the step times out, the final Response
+// arrives before that. A command that suspends the task gets no response: the worker kills the script.
 package stepsocket
 
 import "time"
@@ -18,6 +18,7 @@ const (
 
 // Exit codes of 'rowlock step'. Like those of timeout(1), they avoid the codes that commands commonly use.
 const (
+	ExitCancelled   = 122
 	ExitChildFailed = 123
 	ExitTimeout     = 124
 	ExitError       = 125
@@ -33,6 +34,7 @@ const (
 	Save       Op = "save"
 	Sleep      Op = "sleep"
 	Wait       Op = "wait"
+	Receive    Op = "receive"
 	Timer      Op = "timer"
 	Signal     Op = "signal"
 	Spawn      Op = "spawn"
@@ -44,8 +46,10 @@ const (
 type Request struct {
 	Op       Op            `json:"op"`
 	Name     string        `json:"name,omitempty"`
-	Inside   string        `json:"inside,omitempty"` // the step whose command sent the request
-	Duration time.Duration `json:"duration,omitempty"`
+	Inside   string        `json:"inside,omitempty"`   // the step whose command sent the request
+	Duration time.Duration `json:"duration,omitempty"` // of a sleep, or the timeout of a wait or step
+	Until    time.Time     `json:"until,omitzero"`
+	Mailbox  string        `json:"mailbox,omitempty"`
 	Value    []byte        `json:"value,omitempty"` // a checkpoint's initial or new value, or a child as a protobuf NewTask
 	Forget   []string      `json:"forget,omitempty"`
 	Handles  []string      `json:"handles,omitempty"`

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -21,8 +23,11 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 	if len(writes) == 0 {
 		return nil, nil
 	}
+	// A write that is repeated may still be referenced by an abandoned request, so it is not modified again.
 	for _, w := range writes {
-		w.TaskId, w.Token = j.attempt.Task.GetId(), j.attempt.Task.GetToken()
+		if w.GetTaskId() == "" {
+			w.TaskId, w.Token, w.ConfirmsFailures = j.attempt.Task.GetId(), j.attempt.Task.GetToken(), j.level6()
+		}
 	}
 	ctx := j.ctx
 	if ctx.Err() != nil {
@@ -38,24 +43,69 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 	defer j.mu.Unlock()
 	for _, r := range results {
 		if e := r.GetEntry(); e != nil {
-			j.entries[keyOf(e)] = e
+			j.slotOf(keyOf(e)).current.Store(e)
+			j.recorded = j.recorded || !r.GetExisting()
+			if j.level6() && !r.GetExisting() && (e.GetState() == pb.JournalEntry_done || e.GetKind() == pb.JournalEntry_child) {
+				j.progressed.Store(true)
+			}
 		}
+		j.cancelRequested = j.cancelRequested || r.GetCancelRequested()
+		j.pause = max(j.pause, duration(r.GetPauseSeconds()))
 	}
 	return results, nil
 }
 
-// write is send for writes that must all succeed.
-func (j *Journal) write(writes ...*pb.JournalWrite) ([]*pb.JournalWriteResult, error) {
-	results, err := j.send(writes)
-	if err != nil {
-		return nil, j.fail(j.explain("writing the journal", err))
+// write sends a write that must succeed. It also removes the given entries, and frees their names except for the one that it writes.
+func (j *Journal) write(w *pb.JournalWrite, removed ...*slot) (*pb.JournalWriteResult, error) {
+	removed = slices.DeleteFunc(removed, func(s *slot) bool { return s.entry() == nil })
+	for _, s := range removed {
+		w.Forget = append(w.Forget, s.entry().GetNumber())
 	}
-	for i, r := range results {
-		if err := refusalOf(r); err != nil {
-			return nil, j.fail(j.explain("recording "+key{writes[i].GetKind(), writes[i].GetName()}.String(), err))
+	result, err := j.sendOne(w)
+	// The record of a step that has run is worth waiting for: without it, the step would run again.
+	for w.GetKind() == pb.JournalEntry_step && !w.GetInterrupt() && noRoom(err) && pause(j.ctx) {
+		result, err = j.sendOne(w)
+	}
+	switch k := (key{w.GetKind(), w.GetName()}); {
+	case err != nil && k.name == "":
+		return nil, j.fail(j.explain("writing the journal", err))
+	case err != nil:
+		return nil, j.fail(j.explain("recording "+k.String(), err))
+	case len(removed) > 0 && (result.GetEntry() != nil || k.name == ""):
+		j.removed(removed, k)
+	}
+	return result, nil
+}
+
+func (j *Journal) sendOne(w *pb.JournalWrite) (*pb.JournalWriteResult, error) {
+	results, err := j.send([]*pb.JournalWrite{w})
+	if err != nil {
+		return nil, err
+	}
+	return results[0], refusalOf(results[0])
+}
+
+// removed drops forgotten entries from the local view.
+func (j *Journal) removed(slots []*slot, written key) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, s := range slots {
+		if s.key != written {
+			j.reach(s)
+			delete(j.slots, s.key)
 		}
 	}
-	return results, nil
+	gone := func(f *failure) bool { return j.slots[f.slot.key] != f.slot }
+	j.open, j.standing = slices.DeleteFunc(j.open, gone), slices.DeleteFunc(j.standing, gone)
+}
+
+// noRoom reports whether a write was refused because of the cluster's load, which is not the task's fault.
+func noRoom(err error) bool {
+	if err == nil || reasonOf(err) == "too_large" || reasonOf(err) == "journal_full" {
+		return false
+	}
+	return slices.ContainsFunc([]error{client.ErrNoMemory, client.ErrNoSpace, client.ErrOverloaded, client.ErrQueueFull, client.ErrDraining},
+		func(target error) bool { return errors.Is(err, target) })
 }
 
 func refusalOf(r *pb.JournalWriteResult) error {
@@ -76,6 +126,10 @@ func (j *Journal) explain(action string, err error) error {
 	switch {
 	case j.ctx.Err() != nil:
 		return interruption(j.ctx)
+	case refusal.Reason == "journal_changed":
+		return errChanged
+	case noRoom(err):
+		return &pauseError{max(refusal.RetryAfter, time.Second) + rand.N(time.Second).Round(time.Millisecond), fmt.Errorf("%s: %w", action, err)}
 	case refusal.Code == codes.Unimplemented || refusal.Reason == "feature_level":
 		return fmt.Errorf("durable steps require feature level 5: upgrade all servers (%w)", err)
 	case refusal.Reason == "journal_full", errors.Is(err, client.ErrInvalid), refusal.Code == codes.PermissionDenied:
@@ -84,10 +138,10 @@ func (j *Journal) explain(action string, err error) error {
 	return fmt.Errorf("%s: %w", action, err)
 }
 
-// read returns the page after an entry number.
-func (j *Journal) read(after uint32) (*pb.Journal, error) {
+// read returns the page after an entry number. since is the version of a cached copy, or nil.
+func (j *Journal) read(after uint32, since []byte) (*pb.Journal, error) {
 	task := j.attempt.Task
-	page, err := j.attempt.Store.Read(j.ctx, &pb.ReadJournalRequest{TaskId: task.GetId(), Token: task.GetToken(), After: after})
+	page, err := j.attempt.Store.Read(j.ctx, &pb.ReadJournalRequest{TaskId: task.GetId(), Token: task.GetToken(), After: after, Since: since})
 	if err != nil {
 		return nil, j.fail(j.explain("reading the journal", err))
 	}
@@ -105,7 +159,7 @@ func (j *Journal) value(e *pb.JournalEntry) ([]byte, error) {
 			return nil, j.fail(fmt.Errorf("reading the result of %s (task %s): %w", keyOf(e), e.GetChildId(), err))
 		}
 	default:
-		page, err := j.read(e.GetNumber() - 1)
+		page, err := j.read(e.GetNumber()-1, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -115,6 +169,11 @@ func (j *Journal) value(e *pb.JournalEntry) ([]byte, error) {
 		}
 		stored = found[0].GetValue()
 	}
+	return j.decode(e, stored)
+}
+
+// decode passes an entry's value or error detail through the codec.
+func (j *Journal) decode(e *pb.JournalEntry, stored []byte) ([]byte, error) {
 	if len(stored) == 0 {
 		return nil, nil
 	}

@@ -2,7 +2,10 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -22,13 +25,13 @@ func OpenCheckpoint(ctx context.Context, name string) (c *Checkpoint, value []by
 	if err != nil {
 		return nil, nil, false, err
 	}
-	defer s.journal.leave()
+	defer s.leave()
 	c = &Checkpoint{key: key{pb.JournalEntry_checkpoint, name}}
-	e, err := s.journal.claim(c.key)
-	if err != nil || e == nil {
+	slot, err := s.journal.claim(c.key)
+	if slot.entry() == nil {
 		return c, nil, false, err
 	}
-	c.value, err = s.journal.value(e)
+	c.value, err = s.journal.value(slot.entry())
 	return c, c.value, true, err
 }
 
@@ -40,23 +43,30 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 		return err
 	}
 	j := s.journal
-	defer j.leave()
+	defer s.leave()
 	w, err := j.valueWrite(c.key, value)
 	if err != nil {
 		return err
 	}
 	c.saving.Lock()
 	defer c.saving.Unlock()
-	j.mu.Lock()
-	recorded, old := j.entries[c.key], j.withPrefix(prefixes, c.key)
-	j.mu.Unlock()
+	if err := j.beforeRecord(); err != nil {
+		return err
+	}
+	recorded, old := j.lookup(c.key).entry(), j.prepareForget(w, prefixes)
 	// An unchanged value keeps its revision, so that the servers do not count it as progress. They cannot compare encrypted values.
 	changed := recorded == nil || !bytes.Equal(value, c.value)
 	if w.Revision = recorded.GetRevision(); changed {
 		w.Revision++
 	}
-	if err := j.forget(w, old...); err != nil {
+	result, err := j.write(w, old...)
+	if err != nil {
 		return err
+	}
+	if n := result.GetIteration(); n > 0 {
+		j.mu.Lock()
+		j.iterations[w.GetForgetPrefix()] = n
+		j.mu.Unlock()
 	}
 	if c.value = value; changed && len(old) > 0 {
 		j.restarted.Store(true)
@@ -70,21 +80,58 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 // Restarted reports whether a checkpoint has restarted the count of attempts, which makes this attempt the first.
 func (j *Journal) Restarted() bool { return j.restarted.Load() }
 
-// withPrefix returns the entries to forget. It keeps signals that this attempt has not waited for. The caller holds mu.
-func (j *Journal) withPrefix(prefixes []string, except key) (entries []*pb.JournalEntry) {
+// Progressed reports whether the attempt has recorded a success, after which the servers count failures from zero.
+func (j *Journal) Progressed() bool { return j.progressed.Load() }
+
+// prepareForget returns the entries that a checkpoint's write forgets, and adds what follows from that to the write. It keeps signals that
+// this attempt has not waited for.
+func (j *Journal) prepareForget(w *pb.JournalWrite, prefixes []string) (old []*slot) {
 	if len(prefixes) == 0 {
 		return nil
 	}
-	for k, e := range j.entries {
-		if k == except || k.kind == pb.JournalEntry_signal && !j.used[k] {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for k, s := range j.slots {
+		signal := k.kind == pb.JournalEntry_signal
+		if s.entry() == nil || k == (key{w.GetKind(), w.GetName()}) || signal && !s.used ||
+			!slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(k.name, prefix) }) {
 			continue
 		}
-		for _, prefix := range prefixes {
-			if strings.HasPrefix(k.name, prefix) {
-				entries = append(entries, e)
-				break
-			}
+		if old = append(old, s); signal && !s.given && j.level6() { // its message returns to the mailbox
+			w.Cancel = append(w.Cancel, s.entry().GetNumber())
 		}
 	}
-	return entries
+	if j.level6() && len(old) > 0 {
+		w.ForgetPrefix = commonPrefix(prefixes)
+	}
+	return old
+}
+
+// commonPrefix returns the prefix that starts a new iteration for all of several, because a write has only one.
+func commonPrefix(prefixes []string) string {
+	common := prefixes[0]
+	for _, p := range prefixes {
+		for !strings.HasPrefix(p, common) {
+			common = common[:len(common)-1]
+		}
+	}
+	return strings.ToValidUTF8(common, "")
+}
+
+// IdempotencyKey returns the key of a step, which is the same in all attempts and differs between the iterations of a loop.
+func (j *Journal) IdempotencyKey(name string) string {
+	j.loading.Do(j.load)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	var iteration uint32
+	for prefix, n := range j.iterations {
+		if strings.HasPrefix(name, prefix) {
+			iteration = max(iteration, n)
+		}
+	}
+	prefix := cmp.Or(j.attempt.Task.GetKeyPrefix(), j.attempt.Task.GetId())
+	if iteration == 0 {
+		return prefix + "/" + name
+	}
+	return fmt.Sprintf("%s.%d/%s", prefix, iteration, name)
 }

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Errors that packages steps and worker export.
 var (
 	ErrSuspended     = errors.New("steps: the task is suspended")
 	ErrSignalTimeout = errors.New("timed out")
+	ErrStepTimeout   = errors.New("the step timed out")
+	ErrTaskCancelled = errors.New("the task was cancelled")
 	ErrLoser         = errors.New("cancelled because another handle was first")
 	ErrLeaseLost     = errors.New("worker: the lease is lost")
 )
@@ -17,12 +20,19 @@ var (
 var (
 	errNoTask   = errors.New("steps: the context does not belong to a task: pass the handler's context")
 	errFinished = errors.New("steps: the handler has already returned")
+	errChanged  = errors.New("steps: a repair has changed the journal, so the task starts again")
 )
 
-// StepFailedError is a step's recorded error.
-type StepFailedError struct{ Name, Message string }
+// StepFailedError is the final failure of a step with its own attempts, or a failure that was recorded without its type.
+type StepFailedError struct {
+	Name, Message string
+	cause         error
+}
 
 func (e *StepFailedError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Name, e.Message) }
+
+// Unwrap returns the error of the step's function, or nil if only its message was recorded.
+func (e *StepFailedError) Unwrap() error { return e.cause }
 
 // ChildFailedError is the result of a child that was dead-lettered, cancelled or deleted.
 type ChildFailedError struct{ Name, ID, Message string }
@@ -44,6 +54,16 @@ type ScriptError struct {
 func (e *ScriptError) Error() string   { return e.Err.Error() }
 func (e *ScriptError) Unwrap() []error { return append([]error{e.Err}, e.Escaped...) }
 
+// pauseError snoozes the task, because the cluster has no room for its next write.
+type pauseError struct {
+	delay time.Duration
+	cause error
+}
+
+func (e *pauseError) Error() string {
+	return fmt.Sprintf("steps: the task pauses for %v: %v", e.delay, e.cause)
+}
+
 // permanentError is an error that every retry would get too.
 type permanentError struct{ error }
 
@@ -59,6 +79,12 @@ func IsPermanent(err error) bool {
 	return errors.As(err, &permanent)
 }
 
+// Pauses reports whether the error of an operation ends the attempt without failing it, so that the handler is run again later.
+func Pauses(err error) bool {
+	_, paused := errors.AsType[*pauseError](err)
+	return paused || errors.Is(err, ErrSuspended) || errors.Is(err, errChanged)
+}
+
 // interruption returns the error of an operation whose context is done. It matches both the context's error and its cause.
 func interruption(ctx context.Context) error {
 	cause := context.Cause(ctx)
@@ -66,4 +92,10 @@ func interruption(ctx context.Context) error {
 		return cause
 	}
 	return fmt.Errorf("%w: %w", cause, ctx.Err())
+}
+
+// wraps is errors.Is for errors whose methods may panic.
+func wraps(err, target error) (is bool) {
+	defer func() { _ = recover() }()
+	return errors.Is(err, target)
 }

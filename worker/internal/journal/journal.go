@@ -1,16 +1,13 @@
 // Package journal implements durable steps on encoded values: it replays a task's journal, writes new entries, and decides when an attempt
-// suspends. Package steps is its typed, public form.
+// suspends. Package steps is its typed, public form. docs/adr/0024 states the rules for failures.
 package journal
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"unicode"
-	"unicode/utf8"
+	"time"
 
 	"github.com/rowlock/rowlock/client"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -18,9 +15,9 @@ import (
 
 // Limits of the servers.
 const (
-	MaxValueBytes = 1 << 20
-	maxNameBytes  = 256
-	maxErrorBytes = 4 << 10
+	MaxValueBytes  = 1 << 20
+	maxNameBytes   = 256
+	maxDetailBytes = 16 << 10
 )
 
 // Store holds journals. Values are as stored, without a codec.
@@ -33,43 +30,57 @@ type Store interface {
 	Result(ctx context.Context, taskID string) ([]byte, error)
 }
 
+// Postponer leaves a task for later.
+type Postponer interface {
+	// Postpone shows reason as the task's progress, and returns an error that snoozes the task.
+	Postpone(ctx context.Context, reason string) error
+}
+
 // Attempt is what a Journal needs from the attempt that it belongs to.
 type Attempt struct {
 	Task  *pb.LeasedTask
 	Store Store
+	Cache *Cache // may be nil
 	Codec client.Codec
+	// Postponer is needed only below feature level 6.
+	Postponer Postponer
 	// TraceContext points to the trace context for children, which middleware may change.
 	TraceContext *string
 	// Cancel cancels the attempt's context.
 	Cancel context.CancelCauseFunc
+	// Goroutine is the goroutine that calls the handler.
+	Goroutine Goroutine
+	// Patience, if not 0, limits the time for which an operation waits for other branches that are not in an operation.
+	Patience time.Duration
 }
-
-// key identifies an entry.
-type key struct {
-	kind pb.JournalEntry_Kind
-	name string
-}
-
-func keyOf(e *pb.JournalEntry) key { return key{e.GetKind(), e.GetName()} }
-
-func (k key) String() string { return fmt.Sprintf("%s %q", k.kind, k.name) }
 
 // Journal is one attempt's view of its task's journal. It allocates nothing until the first operation.
 type Journal struct {
-	attempt Attempt
-	ctx     context.Context
-	root    scope
-	loading sync.Once
+	attempt  Attempt
+	ctx      context.Context
+	deadline time.Time // when the attempt times out; zero if never
+	root     scope
+	loading  sync.Once
 
-	restarted atomic.Bool
+	restarted, progressed atomic.Bool
+	// settling is held while failures are written or confirmed, so that no operation starts before they are durable.
+	settling sync.Mutex
 
-	mu       sync.Mutex // guards what follows, and all scopes
-	entries  map[key]*pb.JournalEntry
-	used     map[key]bool  // the names used in this attempt
-	failures []*failure    // the steps that failed in this attempt
-	recorded int           // how many failures were recorded
+	mu         sync.Mutex // guards what follows, and all scopes and slots
+	slots      map[key]*slot
+	loaded     []slot // the entries that the attempt started with, by number
+	iterations map[string]uint32
+	replay     replay
+	open       []*failure // the delivered failures that do not stand yet
+	standing   []*failure
+
+	recorded        bool          // the attempt has recorded work
+	pause           time.Duration // the servers ask for a snooze instead of another step
+	cancelRequested bool          // a graceful cancellation waits to be delivered
+	cancelDelivered bool
+
 	active   int           // operations in progress
-	idle     chan struct{} // closed when active drops to 0; nil if Drain is not waiting
+	changed  chan struct{} // see changes
 	broken   error         // ends the attempt, whatever the handler returns
 	finished bool
 }
@@ -78,15 +89,27 @@ type Journal struct {
 type scope struct {
 	journal *Journal
 	parent  *scope
-	step    string // the step whose function this is
-	waits   []wait // the scope is suspended if there are any
+	group   *group    // set for a branch
+	step    string    // the step whose function this is
+	owner   Goroutine // the goroutine that runs the handler or the branch
+
+	active  int       // operations in progress, including the parked waits
+	started int       // operations so far
+	parked  []*wait   // waits that let the scope's other goroutines continue
+	waits   []wait    // the scope is suspended if there are any
+	forked  bool      // one of the waits is not from the owner
+	resumed time.Time // when the latest wait that a branch has passed ended
 }
 
 type scopeKey struct{}
 
 // Start prepares a zero Journal, and returns the context for the handler.
 func (j *Journal) Start(ctx context.Context, attempt Attempt) context.Context {
-	j.attempt, j.ctx, j.root.journal = attempt, ctx, j
+	j.attempt, j.ctx, j.root.journal, j.root.owner = attempt, ctx, j, attempt.Goroutine
+	j.cancelRequested = attempt.Task.GetCancelRequested()
+	if timeout := j.timeout(); timeout > 0 {
+		j.deadline = time.Now().Add(timeout)
+	}
 	return context.WithValue(ctx, scopeKey{}, &j.root)
 }
 
@@ -101,8 +124,26 @@ func From(ctx context.Context) *Journal {
 // Task returns the task as it was leased.
 func (j *Journal) Task() *pb.LeasedTask { return j.attempt.Task }
 
-// enter starts an operation, which the caller must end with leave. Starting an operation shows that the handler has handled the earlier
-// step errors, so enter records them, except for the error of the step that is being retried.
+func (j *Journal) timeout() time.Duration { return duration(j.attempt.Task.GetTimeoutSeconds()) }
+
+func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
+
+// level6 reports whether the servers know provisional failures, races and mailboxes.
+func (j *Journal) level6() bool { return j.attempt.Task.GetFeatureLevel() >= 6 }
+
+// patience limits a wait for other branches, so that it does not make the attempt time out.
+func (j *Journal) patience(d time.Duration) time.Duration {
+	if j.attempt.Patience > 0 {
+		d = min(d, j.attempt.Patience)
+	}
+	if !j.deadline.IsZero() {
+		d = min(d, time.Until(j.deadline)/3)
+	}
+	return d
+}
+
+// enter starts an operation, which the caller must end with leave. The operation may depend on earlier failures, so enter records them,
+// except for that of the step that is being called again.
 func enter(ctx context.Context, retried key) (*scope, error) {
 	s, ok := ctx.Value(scopeKey{}).(*scope)
 	if !ok {
@@ -114,25 +155,30 @@ func enter(ctx context.Context, retried key) (*scope, error) {
 	}
 	j.loading.Do(j.load)
 	j.mu.Lock()
-	err := s.refusal()
+	err, unsettled := s.refusal(), len(j.open) > 0
 	if err == nil {
-		j.active++
+		j.active, s.active, s.started = j.active+1, s.active+1, s.started+1
 	}
 	j.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	if err := s.recordFailures(retried); err != nil {
-		j.leave()
-		return nil, err
+	if unsettled {
+		if err := j.settle(s.caller(ctx), retried); err != nil {
+			s.leave()
+			return nil, err
+		}
 	}
 	return s, nil
 }
 
-// enterLive is enter for operations that must not start after ctx is done.
+// enterLive is enter for operations that must not start after the attempt was cancelled. If only the handler has cancelled ctx, recorded
+// entries are still replayed, because the first run reached them before the cancellation.
 func enterLive(ctx context.Context, retried key) (*scope, error) {
 	if ctx.Err() != nil {
-		return nil, From(ctx).interrupted(interruption(ctx))
+		if j := From(ctx); j == nil || j.ctx.Err() != nil {
+			return nil, j.interrupted(interruption(ctx))
+		}
 	}
 	return enter(ctx, retried)
 }
@@ -167,57 +213,28 @@ func (s *scope) refusal() error {
 	return nil
 }
 
-func (j *Journal) leave() {
+func (s *scope) leave() {
+	j := s.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.active--; j.active == 0 && j.idle != nil {
-		close(j.idle)
-		j.idle = nil
-	}
+	j.active, s.active = j.active-1, s.active-1
+	j.notify()
 }
 
-// load indexes the entries of the lease, and reads the rest.
-func (j *Journal) load() {
-	page := j.attempt.Task.GetJournal()
-	entries, after := make(map[key]*pb.JournalEntry, page.GetTotal()), uint32(0)
-	for {
-		for _, e := range page.GetEntries() {
-			entries[keyOf(e)], after = e, e.GetNumber()
-		}
-		if !page.GetMore() {
-			break
-		}
-		var err error
-		if page, err = j.read(after); err != nil {
-			break // the journal is broken, so no operation starts
-		}
+// changes returns a channel that is closed when an entry is reached, an operation ends or the attempt ends. The caller holds mu.
+func (j *Journal) changes() <-chan struct{} {
+	if j.changed == nil {
+		j.changed = make(chan struct{})
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.entries, j.used = entries, map[key]bool{}
+	return j.changed
 }
 
-// claim reserves a name for this attempt, and returns its entry if there is one.
-func (j *Journal) claim(k key) (*pb.JournalEntry, error) {
-	if k.name == "" || len(k.name) > maxNameBytes || !utf8.ValidString(k.name) || strings.ContainsFunc(k.name, unicode.IsControl) {
-		return nil, j.fail(permanentf("%s name %.300q: want 1 to %d bytes of UTF-8 without control characters",
-			k.kind, k.name, maxNameBytes))
+// notify closes the channel of changes. The caller holds mu.
+func (j *Journal) notify() {
+	if j.changed != nil {
+		close(j.changed)
+		j.changed = nil
 	}
-	j.mu.Lock()
-	twice, e := j.used[k], j.entries[k]
-	j.used[k] = true
-	j.mu.Unlock()
-	if twice {
-		return nil, j.fail(permanentf("%s is used twice in one attempt: in a loop, include the loop variable in the name", k))
-	}
-	return e, nil
-}
-
-// release lets the attempt use a name again.
-func (j *Journal) release(k key) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	delete(j.used, k)
 }
 
 // fail ends the attempt with err. A handler could otherwise mistake a problem with the journal for the failure of a step, and take a path
@@ -228,6 +245,7 @@ func (j *Journal) fail(err error) error {
 	if j.broken == nil {
 		j.broken = err
 	}
+	j.notify()
 	return err
 }
 
@@ -239,59 +257,11 @@ func Fail(ctx context.Context, err error) error {
 	return err
 }
 
-// Verdict returns the error that replaces the handler's, which is ErrSuspended if the attempt is suspended, or nil. j may be nil.
-func (j *Journal) Verdict() error {
-	if j == nil {
+// requireLevel6 snoozes the task until all servers have been upgraded.
+func (j *Journal) requireLevel6(what key) error {
+	if j.level6() {
 		return nil
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.broken == nil && len(j.root.waits) > 0 {
-		return ErrSuspended
-	}
-	return j.broken
-}
-
-// Drain waits until no operation is in progress, or the attempt is cancelled.
-func (j *Journal) Drain() {
-	j.mu.Lock()
-	if j.active == 0 {
-		j.mu.Unlock()
-		return
-	}
-	if j.idle == nil {
-		j.idle = make(chan struct{})
-	}
-	idle := j.idle
-	j.mu.Unlock()
-	select {
-	case <-idle:
-	case <-j.ctx.Done():
-	}
-}
-
-// Finish is called when the handler has returned. escaped is nil if the handler returned nil. Otherwise, it reports whether the handler's
-// error stems from the given error of a step. j may be nil.
-func (j *Journal) Finish(escaped func(error) bool) {
-	if j == nil {
-		return
-	}
-	j.mu.Lock()
-	j.finished = true
-	unused := j.used == nil
-	j.mu.Unlock()
-	if unused {
-		return
-	}
-	verdict := j.Verdict()
-	if errors.Is(verdict, ErrSuspended) {
-		j.Drain()
-	}
-	// These writes cannot change the outcome. If one is lost, the next attempt replays the failure and forgets it then.
-	switch {
-	case escaped != nil:
-		j.forgetEscaped(escaped)
-	case verdict == nil:
-		_, _ = j.send(j.root.takeFailures(key{}).writes())
-	}
+	reason := fmt.Sprintf("%s waits for feature level 6: upgrade all servers", what)
+	return j.fail(j.attempt.Postponer.Postpone(j.ctx, reason))
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
 // While a step waits for a retry, its entry is failed, its error starts with attemptPrefix, and there is a sleep whose name ends in
@@ -15,85 +16,77 @@ const (
 	RetrySuffix = " (retry)"
 )
 
-// Action is a Policy's decision about a step's error.
-type Action int
-
-// The actions.
-const (
-	// Retry runs the step again after a delay.
-	Retry Action = iota
-	// GiveUp records the failure as final.
-	GiveUp
-	// Pass returns the error to the handler without counting the attempt.
-	Pass
-)
-
-// Policy decides what to do after an attempt of a step fails. Attempts are numbered from 1.
-type Policy func(attempt int, err error) (Action, time.Duration)
+// Policy decides whether a step runs again after an attempt fails, and after what delay. Attempts are numbered from 1.
+type Policy func(attempt int, err error) (retry bool, delay time.Duration)
 
 func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + RetrySuffix} }
 
-// existing returns the entries for the given keys, skipping keys that have no entry.
-func (j *Journal) existing(keys ...key) (entries []*pb.JournalEntry) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for _, k := range keys {
-		if e := j.entries[k]; e != nil {
-			entries = append(entries, e)
-		}
+// backoff returns the sleep before the step's next attempt, or nil.
+func (c *stepCall) backoff() *slot {
+	if c.Policy == nil {
+		return nil
 	}
-	return entries
+	j := c.journal
+	s := j.lookup(retryKey(c.slot.name))
+	if s != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.reach(s)
+	}
+	return s
 }
 
-// awaitRetry returns nil if a step with a failed entry is due to run again.
-func (s *scope) awaitRetry(failed *pb.JournalEntry) error {
-	switch backoff := s.journal.existing(retryKey(failed.GetName())); {
-	case len(backoff) == 0:
-		return finalFailure(failed.GetName(), failed.GetError())
-	case pending(backoff[0]):
-		return s.suspend(wait{numbers: pendingNumbers(backoff)})
+// awaitRetry returns nil if the step is due to run again.
+func (c *stepCall) awaitRetry(backoff *pb.JournalEntry) error {
+	if pending(backoff) {
+		return c.suspend(c.ctx, wait{numbers: []uint32{backoff.GetNumber()}})
 	}
+	c.passed(backoff)
 	return nil
 }
 
-func finalFailure(name, message string) error {
-	return &permanentError{&StepFailedError{Name: name, Message: message}}
+func finalFailure(e *pb.JournalEntry, cause error) error {
+	return &permanentError{&StepFailedError{Name: e.GetName(), Message: e.GetError(), cause: cause}}
 }
 
-// failAttempt records the error of a step that has a policy, and returns the error for the handler.
-func (s *scope) failAttempt(name string, policy Policy, cause error, took time.Duration) error {
-	j, k, sleep := s.journal, key{pb.JournalEntry_step, name}, retryKey(name)
-	j.mu.Lock()
-	broken, previous := j.broken, j.entries[k].GetError()
-	j.mu.Unlock()
-	if broken != nil { // for example, the step's value cannot be encoded
-		return broken
-	}
+// failAttempt records the error of a step that has a policy, and returns the error for the handler. late means that the task's timeout is
+// nearly used up.
+func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
+	j, k := c.journal, c.slot.key
 	failures := 0
-	_, _ = fmt.Sscanf(previous, attemptPrefix, &failures) // there is no entry before the first failure
-	w := &pb.JournalWrite{Kind: k.kind, Name: name, Error: messageOf(cause.Error()), Seconds: took.Seconds()}
-	action, delay := policy(failures+1, cause)
-	switch action {
-	case Pass:
-		j.release(k)
-		return cause
-	case GiveUp:
-		if err := j.forget(w, j.existing(k, sleep)...); err != nil {
-			return err
-		}
-		return finalFailure(name, w.GetError())
+	if c.backoff() != nil {
+		_, _ = fmt.Sscanf(c.slot.entry().GetError(), attemptPrefix, &failures) // there is no entry if the last write was lost
+	}
+	retry, delay := c.Policy(failures+1, cause)
+	if !retry {
+		return c.giveUp(cause, run, late)
 	}
 	// The sleep comes first, because a failure without it is final.
-	backoff := &pb.JournalWrite{Kind: sleep.kind, Name: sleep.name, Seconds: min(max(delay, time.Millisecond), maxDuration).Seconds()}
-	if err := j.forget(backoff, j.existing(sleep)...); err != nil {
+	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: retryKey(k.name).name}
+	sleep.Seconds = min(max(delay, time.Millisecond), maxDuration).Seconds()
+	result, err := j.write(sleep, c.backoff())
+	if err != nil {
 		return err
 	}
-	w.Error = messageOf(fmt.Sprintf(attemptPrefix, failures+1) + w.GetError())
-	if err := j.forget(w, j.existing(k)...); err != nil {
+	message := errorrecord.Message(fmt.Sprintf(attemptPrefix, failures+1) + run.message)
+	if _, err := j.write(&pb.JournalWrite{Kind: k.kind, Name: k.name, Error: message, Seconds: run.took.Seconds()}, c.slot); err != nil {
 		return err
 	}
-	j.mu.Lock()
-	number := j.entries[sleep].GetNumber()
-	j.mu.Unlock()
-	return s.suspend(wait{numbers: []uint32{number}})
+	return c.suspend(c.ctx, wait{numbers: []uint32{result.GetEntry().GetNumber()}})
+}
+
+// giveUp records the final failure of a step.
+func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
+	j := c.journal
+	w, err := j.failureWrite(c.slot.key, run, pb.JournalWrite_by_operator)
+	if err != nil {
+		return err
+	}
+	if _, err := j.write(w, c.slot, c.backoff()); err != nil {
+		return err
+	}
+	if late { // the replay delivers the failure, with a whole timeout for the compensation
+		return c.suspend(c.ctx, yield)
+	}
+	return c.deliver(&failure{err: finalFailure(c.slot.entry(), cause)}, true)
 }

@@ -3,30 +3,98 @@ package journal
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
-	"sync"
+	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
+
+// parkPoll is how often a parked wait checks for work outside operations.
+const parkPoll = 20 * time.Millisecond
 
 // wait is a request to suspend until all of some entries are ready, or the first.
 type wait struct {
 	numbers []uint32
 	first   bool
+	forked  bool // it is not from the scope's owner
 }
 
-func (s *scope) suspend(w wait) error {
-	s.journal.mu.Lock()
-	defer s.journal.mu.Unlock()
-	s.waits = append(s.waits, w)
-	return ErrSuspended
+// yield waits for an entry that does not exist, so the task resumes at once, with a new timeout.
+var yield = wait{numbers: []uint32{math.MaxUint32}}
+
+// suspend suspends the scope, which stops all its goroutines at their next operation. It first parks the caller until they are waiting too
+// or seem to be done, so that a wait does not starve them or hide their errors. The caller has entered an operation.
+func (s *scope) suspend(ctx context.Context, w wait) error {
+	j, caller := s.journal, s.caller(ctx)
+	g, ok := caller.(*goroutineCaller)
+	owner := ok && g.owns()
+	w.forked = !owner
+	j.mu.Lock()
+	s.parked = append(s.parked, &w)
+	j.notify()
+	j.mu.Unlock()
+	s.park(ctx, caller, owner)
+
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	err := s.refusal()
+	switch {
+	case !slices.Contains(s.parked, &w): // another wait has suspended the scope
+		return ErrSuspended
+	case err == nil && ctx.Err() != nil && j.ctx.Err() == nil && !errors.Is(context.Cause(ctx), ErrSuspended):
+		err = interruption(ctx)
+	case err == nil, errors.Is(err, ErrSuspended):
+		s.unpark()
+		return ErrSuspended
+	}
+	s.parked = slices.DeleteFunc(s.parked, func(p *wait) bool { return p == &w })
+	return err
+}
+
+// unpark suspends the scope with all its parked waits. The caller holds mu.
+func (s *scope) unpark() {
+	for _, w := range s.parked {
+		s.waits, s.forked = append(s.waits, *w), s.forked || w.forked
+	}
+	s.parked = nil
+	s.journal.notify()
+}
+
+// park blocks while other goroutines of the scope are working.
+func (s *scope) park(ctx context.Context, caller Caller, owner bool) {
+	j, begin := s.journal, time.Now()
+	var least time.Duration // of the patience, once other goroutines are known to exist
+	for idleSince, started := begin, -1; ctx.Err() == nil; {
+		j.mu.Lock()
+		busy, over, changes := s.active > len(s.parked), s.refusal() != nil, j.changes()
+		if busy || started != s.started {
+			idleSince, started = time.Now(), s.started
+		}
+		if owner && s.active > 1 {
+			least = goroutineGrace
+		}
+		j.mu.Unlock()
+		if over || owner && time.Since(begin) > j.patience(maxOwnerDelay) ||
+			!busy && time.Since(idleSince) >= j.patience(max(least, caller.Patience())) {
+			return
+		}
+		select {
+		case <-changes:
+		case <-ctx.Done():
+		case <-time.After(parkPoll):
+		}
+	}
 }
 
 // Suspension returns what a suspended attempt waits for. With several waits, the task resumes when the first of them may be over.
 func (j *Journal) Suspension() *pb.Suspension {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	waits := j.root.waits
+	return suspensionOf(j.root.waits)
+}
+
+func suspensionOf(waits []wait) *pb.Suspension {
 	if len(waits) == 1 {
 		return &pb.Suspension{Entries: waits[0].numbers, First: waits[0].first}
 	}
@@ -40,60 +108,4 @@ func (j *Journal) Suspension() *pb.Suspension {
 	}
 	slices.Sort(numbers)
 	return &pb.Suspension{Entries: slices.Compact(numbers), First: true}
-}
-
-// Parallel runs branches concurrently, each until it returns or suspends. If any failed, it returns their errors. Otherwise, the caller
-// is suspended if any branch is.
-func Parallel(ctx context.Context, branches []func(context.Context) error) error {
-	s, err := enterLive(ctx, key{})
-	if err != nil {
-		return err
-	}
-	j := s.journal
-	defer j.leave()
-	scopes, errs, panics := make([]scope, len(branches)), make([]error, len(branches)), make([]any, len(branches))
-	var running sync.WaitGroup
-	for i, branch := range branches {
-		scopes[i] = scope{journal: j, parent: s}
-		errs[i] = errors.New("steps: a branch called runtime.Goexit")
-		running.Go(func() {
-			defer func() { panics[i] = recover() }()
-			errs[i] = branch(context.WithValue(ctx, scopeKey{}, &scopes[i]))
-		})
-	}
-	running.Wait()
-	for _, v := range panics {
-		if v != nil {
-			panic(v) // in the handler's goroutine, where it fails the attempt instead of ending the process
-		}
-	}
-	return s.join(scopes, errs)
-}
-
-// join takes over the waits and the unrecorded failures of branches that have returned.
-func (s *scope) join(branches []scope, errs []error) error {
-	j := s.journal
-	j.mu.Lock()
-	var waits []wait
-	for i := range branches {
-		if len(branches[i].waits) > 0 {
-			waits, errs[i] = append(waits, branches[i].waits...), nil
-		}
-		for _, f := range j.failures {
-			if f.scope == &branches[i] {
-				f.scope = s
-			}
-		}
-	}
-	j.mu.Unlock()
-	if err := errors.Join(errs...); err != nil || len(waits) == 0 {
-		return err
-	}
-	if err := s.recordFailures(key{}); err != nil {
-		return err
-	}
-	for _, w := range waits {
-		_ = s.suspend(w)
-	}
-	return ErrSuspended
 }

@@ -1,0 +1,82 @@
+package exec
+
+import (
+	"bytes"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// groupProcesses lists the live processes of a group. The list is empty if /proc is not mounted.
+func groupProcesses(leader int) processes {
+	proc, err := os.Open("/proc")
+	if err != nil {
+		return nil
+	}
+	defer proc.Close()
+	entries, _ := proc.Readdirnames(0) // a process that is missing only counts as ended
+	members := processes{}
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry)
+		if err != nil {
+			continue
+		}
+		if group, err := syscall.Getpgid(pid); err != nil || group != leader {
+			continue
+		}
+		if p := readProcess(pid); p != nil {
+			members[pid] = p
+		}
+	}
+	return members
+}
+
+// readProcess returns nil if the process has ended.
+func readProcess(pid int) *process {
+	name, fields := readStat(pid)
+	if len(fields) < 2 || fields[0] == "Z" {
+		return nil
+	}
+	p := &process{pid: pid, name: name, running: fields[0] == "R" || fields[0] == "D"}
+	p.parent, _ = strconv.Atoi(fields[1])
+	p.stdin, _ = os.Readlink("/proc/" + strconv.Itoa(pid) + "/fd/0") // empty if it is closed
+	p.stdout, _ = os.Readlink("/proc/" + strconv.Itoa(pid) + "/fd/1")
+	return p
+}
+
+// readStat parses "PID (name) state parent …". fields starts with the state.
+func readStat(pid int) (name string, fields []string) {
+	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // empty if the process has exited
+	start, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
+	if start < 0 || end < start {
+		return "", nil
+	}
+	return string(stat[start+1 : end]), strings.Fields(string(stat[end+1:]))
+}
+
+// exitFailed reports whether a child that has not been reaped yet ended with an error.
+func exitFailed(pid int) bool {
+	const exitCode = 52 - 3 // see proc_pid_stat(5)
+	_, fields := readStat(pid)
+	return len(fields) > exitCode && fields[exitCode] != "0"
+}
+
+// peerOf returns the process at the other end of a Unix socket, or 0.
+func peerOf(conn net.Conn) (pid int) {
+	socket, ok := conn.(syscall.Conn)
+	if !ok {
+		return 0
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			if peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+				pid = int(peer.Pid)
+			}
+		})
+	}
+	return pid
+}

@@ -1,0 +1,13 @@
+//go:build !linux
+
+package exec
+
+import "net"
+
+// Without the process tree, a script counts as one branch.
+
+func groupProcesses(int) processes { return nil }
+
+func readProcess(int) *process { return nil }
+
+func peerOf(net.Conn) int { return 0 }

@@ -1,0 +1,176 @@
+package exec
+
+import (
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// jobGrace is how long a wait lets other jobs of the script run without a step command.
+const jobGrace = 5 * time.Second
+
+// process is a snapshot of one process of a script.
+type process struct {
+	pid, parent   int
+	name          string
+	running       bool
+	stdin, stdout string // such as /dev/null or pipe:[123]
+}
+
+// background reports whether the process belongs to a background job, for which a shell replaces the standard input.
+func (p *process) background() bool { return p.stdin == os.DevNull }
+
+// processes are by ID.
+type processes map[int]*process
+
+// ancestry returns a process and its ancestors in the list, nearest first.
+func (all processes) ancestry(pid int) (line []*process) {
+	for p := all[pid]; p != nil && len(line) < len(all); p = all[p.parent] {
+		line = append(line, p)
+	}
+	return line
+}
+
+// jobs tracks the step commands of a script, to tell its branches apart.
+type jobs struct {
+	mu       sync.Mutex // guards what follows
+	leader   int        // of the script's process group
+	commands map[int]bool
+}
+
+func (j *jobs) started(leader int) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.leader = leader
+}
+
+// enter returns the caller for a step command, which must leave when it ends.
+func (j *jobs) enter(pid int) *command {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.commands == nil {
+		j.commands = map[int]bool{}
+	}
+	j.commands[pid] = true
+	return &command{j, pid}
+}
+
+func (j *jobs) snapshot() (all processes, commands []int) {
+	j.mu.Lock()
+	leader, commands := j.leader, slices.Collect(maps.Keys(j.commands))
+	j.mu.Unlock()
+	all = groupProcesses(leader)
+	for _, pid := range commands { // timeout(1) and job control start new groups
+		for all != nil && all[pid] == nil && pid > 1 && pid != os.Getpid() {
+			p := readProcess(pid)
+			if p == nil {
+				break
+			}
+			all[pid], pid = p, p.parent
+		}
+	}
+	return all, commands
+}
+
+// command is one 'rowlock step' process. It implements journal.Caller.
+type command struct {
+	*jobs
+	pid int // 0 if unknown
+}
+
+func (c *command) leave() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.commands, c.pid)
+}
+
+// Mark returns, for each process that exists now, whether it is waiting for the command: its ancestors, up to the background job if it is
+// in one.
+func (c *command) Mark() any {
+	all, _ := c.snapshot()
+	line := all.ancestry(c.pid)
+	if len(line) == 0 {
+		return nil
+	}
+	waiting := map[int]bool{}
+	for pid := range all {
+		waiting[pid] = false
+	}
+	for i, p := range line {
+		if i > 0 && line[i-1].background() && !p.background() {
+			break
+		}
+		waiting[p.pid] = true
+	}
+	return waiting
+}
+
+// Follows reports whether the command was started, after the mark, by a process that had been waiting for the marked command.
+func (c *command) Follows(mark any) bool {
+	waiting, _ := mark.(map[int]bool)
+	for pid := c.pid; len(waiting) > 0; {
+		if follows, existed := waiting[pid]; existed {
+			return follows
+		}
+		p := readProcess(pid)
+		if p == nil {
+			break
+		}
+		pid = p.parent
+	}
+	return true
+}
+
+// Patience looks twice, because a snapshot is not atomic and can miss a job that is between two programs.
+func (c *command) Patience() time.Duration {
+	for range 2 {
+		if c.working() {
+			return jobGrace
+		}
+	}
+	return 0
+}
+
+// working reports whether the script has a process that is not waiting for a step command, as its ancestor or through a pipe.
+func (j *jobs) working() bool {
+	all, commands := j.snapshot()
+	var idle []*process
+	for _, pid := range commands {
+		line := all.ancestry(pid)
+		if len(line) > 0 && slices.ContainsFunc(line[1:], func(p *process) bool { return p.running }) {
+			return true
+		}
+		idle = append(idle, line...)
+	}
+	for ; len(idle) > 0; idle = idle[1:] {
+		delete(all, idle[0].pid)
+		for pid, p := range all {
+			if piped(idle[0], p) || piped(p, idle[0]) {
+				idle = append(idle, p)
+				delete(all, pid)
+			}
+		}
+	}
+	return len(all) > 0
+}
+
+func piped(from, to *process) bool {
+	return from.stdout == to.stdin && strings.HasPrefix(to.stdin, "pipe:")
+}
+
+// killChildren kills the program that a 'rowlock step run' is running, with its descendants.
+func (c *command) killChildren() {
+	all, _ := c.snapshot()
+	for pid := range all {
+		if pid == c.pid || !slices.Contains(all.ancestry(pid), all[c.pid]) {
+			continue
+		}
+		if p, err := os.FindProcess(pid); err == nil {
+			_ = p.Kill() // fails only if it has exited
+			_ = p.Release()
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package exec
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/rowlock/rowlock/internal/base/stepsocket"
+	"github.com/rowlock/rowlock/worker/internal/journal"
+	"github.com/rowlock/rowlock/worker/steps"
+)
+
+// commandError is the failure of a step's command. Its fields are exported so that a replay has them.
+type commandError struct {
+	Program string
+	Code    int
+	Cause   string
+}
+
+func (e *commandError) Error() string {
+	if e.Cause == "" {
+		return fmt.Sprintf("%s: exit status %d", e.Program, e.Code)
+	}
+	return fmt.Sprintf("%s: exit status %d: %s", e.Program, e.Code, e.Cause)
+}
+
+// recordedCode finds the exit code in a failure of which only the message was recorded.
+var recordedCode = regexp.MustCompile(`: exit status (\d+)(?:$|: )`)
+
+// reported is an error that a step command has returned to the script.
+type reported struct {
+	err      error
+	mark     any
+	followed bool // its branch has continued to another step command
+}
+
+// begin notes which errors the script has passed when it starts a command.
+func (s *script) begin(c *command) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, r := range s.errors {
+		if !r.followed && c.Follows(r.mark) {
+			s.errors[i] = reported{err: r.err, followed: true}
+		}
+	}
+	s.errors = slices.DeleteFunc(s.errors, func(r reported) bool { return r.followed && !distinctive(r.err) })
+}
+
+// distinctive reports whether a script that exits with an error's code, as after a trap, is unlikely to have it from another program.
+func distinctive(err error) bool {
+	code := exitCode(err)
+	return code > 2 && code != stepsocket.ExitTimeout && code != stepsocket.ExitChildFailed && code < exitCannotRun
+}
+
+// response converts the result of a command, and remembers its error for blame. ran means that it has run a program.
+func (s *script) response(c *command, req stepsocket.Request, ran bool, output []byte, err error) stepsocket.Response {
+	if err == nil {
+		return stepsocket.Response{Output: output}
+	}
+	mark := c.Mark()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.errors = append(s.errors, reported{err: err, mark: mark})
+	resp := stepsocket.Response{Code: exitCode(err), Error: err.Error()}
+	_, named := errors.AsType[*steps.StepFailedError](err)
+	switch _, exited := errors.AsType[*commandError](err); {
+	case named:
+	case errors.Is(err, steps.ErrStepTimeout), exited && !ran:
+		resp.Error = fmt.Sprintf("step %q failed: %s", req.Name, err)
+	case exited: // the program has reported its own error
+		resp.Error = ""
+	}
+	return resp
+}
+
+func exitCode(err error) int {
+	switch {
+	case errors.Is(err, steps.ErrTaskCancelled):
+		return stepsocket.ExitCancelled
+	case errors.Is(err, steps.ErrSignalTimeout), errors.Is(err, steps.ErrCancelled), errors.Is(err, steps.ErrStepTimeout):
+		return stepsocket.ExitTimeout
+	}
+	if failed, ok := errors.AsType[*commandError](err); ok && failed.Code != 0 {
+		return failed.Code
+	}
+	if replayed, ok := errors.AsType[*steps.StepFailedError](err); ok {
+		if match := recordedCode.FindStringSubmatch(replayed.Message); match != nil {
+			if code, err := strconv.Atoi(match[1]); err == nil && code > 0 && code < 256 {
+				return code
+			}
+		}
+	}
+	if _, ok := errors.AsType[*steps.ChildFailedError](err); ok {
+		return stepsocket.ExitChildFailed
+	}
+	return stepsocket.ExitError
+}
+
+// blame attaches to a script's failure the error that escaped it: the latest one with the script's exit code.
+func (s *script) blame(failure error, code int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range slices.Backward(s.errors) {
+		if exitCode(r.err) == code {
+			return &journal.ScriptError{Err: failure, Escaped: []error{r.err}}
+		}
+	}
+	return failure
+}

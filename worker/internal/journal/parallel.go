@@ -1,0 +1,103 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// group is one call of Parallel.
+type group struct {
+	running int // branches that have not returned and are not at the barrier
+	failed  bool
+}
+
+// stalled reports whether a branch has failed, and all others have returned or are at the barrier. g may be nil. The caller holds mu.
+func (g *group) stalled() bool { return g != nil && g.failed && g.running <= 0 }
+
+func (s *scope) atBarrier(calls int) {
+	if j := s.journal; s.group != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		s.group.running -= calls
+		j.notify()
+	}
+}
+
+// passed notes that a branch continues after a wait for e.
+func (s *scope) passed(e *pb.JournalEntry) {
+	if j := s.journal; s.group != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if end := e.GetFinishedAt().AsTime(); end.After(s.resumed) {
+			s.resumed = end
+		}
+	}
+}
+
+// Parallel runs branches concurrently, each until it returns or suspends. If any failed, it returns their errors. Otherwise, the caller
+// is suspended if any branch is.
+func Parallel(ctx context.Context, branches []func(context.Context) error) error {
+	s, err := enterLive(ctx, key{})
+	if err != nil {
+		return err
+	}
+	defer s.leave()
+	g := &group{running: len(branches)}
+	scopes, errs, panics := make([]scope, len(branches)), make([]error, len(branches)), make([]any, len(branches))
+	var running sync.WaitGroup
+	for i, branch := range branches {
+		errs[i] = errors.New("steps: a branch called runtime.Goexit")
+		running.Go(func() {
+			scopes[i] = scope{journal: s.journal, parent: s, group: g, owner: CurrentGoroutine()}
+			defer func() { panics[i], errs[i] = recover(), scopes[i].end(errs[i]) }()
+			errs[i] = branch(context.WithValue(ctx, scopeKey{}, &scopes[i]))
+		})
+	}
+	running.Wait()
+	for _, v := range panics {
+		if v != nil {
+			panic(v) // in the handler's goroutine, where it fails the attempt instead of ending the process
+		}
+	}
+	return s.join(ctx, g, scopes, errors.Join(errs...))
+}
+
+// end is called when a branch has returned err. It returns nil if the branch is suspended instead.
+func (s *scope) end(err error) error {
+	if s.suspends(err) {
+		err = nil
+	}
+	j := s.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	s.group.running, s.group.failed = s.group.running-1, s.group.failed || err != nil
+	j.notify()
+	return err
+}
+
+// join takes over the open failures and the waits of branches that have returned.
+func (s *scope) join(ctx context.Context, g *group, branches []scope, err error) error {
+	j, caller := s.journal, s.caller(ctx)
+	var waits []wait
+	j.mu.Lock()
+	for i := range branches {
+		waits = append(waits, branches[i].waits...)
+	}
+	for _, f := range j.open {
+		if m, ok := f.mark.(*goroutineCaller); ok && m.scope.group == g {
+			f.mark = caller
+		}
+	}
+	j.mu.Unlock()
+	if err != nil || len(waits) == 0 {
+		return err
+	}
+	if err := j.settle(caller, key{}); err != nil {
+		return err
+	}
+	all := suspensionOf(waits)
+	return s.suspend(ctx, wait{numbers: all.GetEntries(), first: all.GetFirst()})
+}

@@ -1,0 +1,132 @@
+package journal
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// winner is the value of a race. All SDKs use this form.
+type winner struct {
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+}
+
+// First returns the index of the handle that became ready first, or suspends until one is. The others are cancelled unless keep is set.
+// The servers decide the race. Below feature level 6, the worker does, and records the winner as a step.
+func First(ctx context.Context, name string, handles []Handle, keep bool) (int, error) {
+	s, err := enterLive(ctx, key{})
+	if err != nil {
+		return 0, err
+	}
+	defer s.leave()
+	j, k := s.journal, key{pb.JournalEntry_step, name}
+	if j.level6() && j.lookup(k) == nil {
+		k.kind = pb.JournalEntry_race
+	}
+	race, err := j.claim(k)
+	if err == nil && race.entry() == nil {
+		err = s.startRace(ctx, k, handles, keep)
+	}
+	switch e := race.entry(); {
+	case err != nil:
+		return 0, err
+	case e.GetInterrupted():
+		return 0, j.deliverCancellation(k)
+	case pending(e):
+		return 0, s.suspend(ctx, wait{numbers: []uint32{e.GetNumber()}})
+	case e.GetState() == pb.JournalEntry_cancelled:
+		return 0, j.noCandidates(name, handles)
+	}
+	i, err := j.recordedWinner(race.entry(), handles)
+	if err == nil {
+		s.passed(race.entry())
+		j.give(failureOf(handles[i].Entry()), handles[i])
+	}
+	return i, err
+}
+
+func cancelled(h Handle) bool { return h.Entry().GetState() == pb.JournalEntry_cancelled }
+
+// noCandidates returns the error of a race that no handle can win.
+func (j *Journal) noCandidates(name string, handles []Handle) error {
+	if err := j.cancellationAt(handles); err != nil {
+		return err
+	}
+	return j.fail(permanentf("first %q has only cancelled handles: to use a handle in several races, pass keep to the earlier ones", name))
+}
+
+// startRace writes the entry of a race, and updates the handles if that decides it.
+func (s *scope) startRace(ctx context.Context, k key, handles []Handle, keep bool) error {
+	j := s.journal
+	switch {
+	case len(handles) == 0:
+		return j.fail(permanentf("first %q has no handles", k.name))
+	case !slices.ContainsFunc(handles, func(h Handle) bool { return !cancelled(h) }):
+		return j.noCandidates(k.name, handles)
+	}
+	if err := s.beforeEntry(ctx); err != nil {
+		return err
+	}
+	if k.kind == pb.JournalEntry_step {
+		return s.decideLocally(ctx, k, handles, keep)
+	}
+	w, byNumber := &pb.JournalWrite{Kind: k.kind, Name: k.name, Keep: keep}, map[uint32]*slot{}
+	for _, h := range handles {
+		if n := h.Entry().GetNumber(); byNumber[n] == nil {
+			w.Candidates, byNumber[n] = append(w.Candidates, n), h.slot
+		}
+	}
+	result, err := j.write(w)
+	for _, e := range result.GetCandidates() {
+		// A result omits the values of losers, which a handle that had ended already has.
+		if slot := byNumber[e.GetNumber()]; slot != nil && slot.entry().GetState() != e.GetState() {
+			slot.current.Store(e)
+		}
+	}
+	return err
+}
+
+func (s *scope) decideLocally(ctx context.Context, k key, handles []Handle, keep bool) error {
+	var best *pb.JournalEntry
+	for _, h := range handles {
+		if e := h.Entry(); !pending(e) && !cancelled(h) && (best == nil || e.GetFinishedAt().AsTime().Before(best.GetFinishedAt().AsTime())) {
+			best = e
+		}
+	}
+	if best == nil {
+		return s.suspend(ctx, wait{numbers: pendingNumbers(handles), first: true})
+	}
+	value, _ := json.Marshal(winner{best.GetKind().String(), best.GetName()}) // two strings always encode
+	w, err := s.journal.valueWrite(k, value)
+	if err != nil {
+		return err
+	}
+	if !keep {
+		w.Cancel = pendingNumbers(handles)
+	}
+	result, err := s.journal.write(w)
+	if e := result.GetEntry(); e.GetValueOmitted() { // saves reading it back
+		e.Value, e.ValueOmitted = w.GetValue(), false
+	}
+	return err
+}
+
+func (j *Journal) recordedWinner(e *pb.JournalEntry, handles []Handle) (_ int, err error) {
+	value := e.GetValue()
+	if e.GetKind() == pb.JournalEntry_step {
+		if value, err = j.value(e); err != nil {
+			return 0, err
+		}
+	}
+	var w winner
+	_ = json.Unmarshal(value, &w) // another value matches no handle
+	i := slices.IndexFunc(handles, func(h Handle) bool { return h.slot.name == w.Name && h.slot.kind.String() == w.Kind })
+	if i < 0 {
+		return 0, j.fail(permanentf("first %q recorded %.300s, which is not among its handles: retry the task from that step",
+			e.GetName(), value))
+	}
+	return i, nil
+}

@@ -1,0 +1,203 @@
+package journal
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// A replay that makes no progress for this long, plus twice what the first run took, is not going to reach the remaining entries.
+const (
+	minReplayWait = time.Second
+	maxReplayWait = 30 * time.Second
+)
+
+// replay tracks how far the handler has replayed the journal, for the calls that must not overtake it.
+type replay struct {
+	progress int   // increases when an entry is reached or a held call continues
+	held     int   // calls in an experiment
+	barrier  *slot // the first failure that new work waits for; nil once the barrier has been passed
+}
+
+// reach notes that the handler has reached a name. The caller holds mu.
+func (j *Journal) reach(s *slot) {
+	if !s.reached && s.entry() != nil {
+		j.replay.progress++
+		j.notify()
+	}
+	s.reached = true
+}
+
+// firstFailure returns the first failure after the last checkpoint that the handler may have acted on, or nil. The caller holds mu.
+func (j *Journal) firstFailure() (first *slot) {
+	for i := range j.loaded {
+		s := &j.loaded[i]
+		e := s.entry()
+		failed := e.GetState() == pb.JournalEntry_failed || e.GetState() == pb.JournalEntry_timed_out
+		switch {
+		case s.kind == pb.JournalEntry_checkpoint:
+			first = nil
+		case first != nil, !failed && !e.GetInterrupted():
+		case s.kind == pb.JournalEntry_step && j.slots[retryKey(s.name)] == nil, s.kind != pb.JournalEntry_step && !e.GetProvisional():
+			first = s
+		}
+	}
+	return first
+}
+
+// unreached returns the entries from a failure on that the handler has not reached. saved reports whether a checkpoint was saved after the
+// failure.
+func (j *Journal) unreached(failure *pb.JournalEntry) (later []*slot, saved bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for i := range j.loaded {
+		s := &j.loaded[i]
+		if e := s.entry(); e.GetPosition() != 0 && (e.GetNumber() >= failure.GetNumber() || e.GetPosition() > failure.GetNumber()) {
+			if saved = saved || s.kind == pb.JournalEntry_checkpoint; !s.reached {
+				later = append(later, s)
+			}
+		}
+	}
+	return later, saved
+}
+
+// replayWait returns how long the replay may take to get from a failure to an entry. next may be nil.
+func (j *Journal) replayWait(failure *pb.JournalEntry, d detail, next *slot) time.Duration {
+	gap := min(duration(d.Elapsed), maxReplayWait) // a failed step is replayed at once, but the other branches are not faster
+	if next != nil {
+		gap += min(max(next.entry().GetStartedAt().AsTime().Sub(failure.GetFinishedAt().AsTime()), -gap), maxReplayWait)
+	}
+	return j.patience(min(minReplayWait+2*gap, maxReplayWait))
+}
+
+// replayWatch is a wait for the handler to reach entries.
+type replayWatch struct {
+	failure *pb.JournalEntry
+	detail  detail
+	later   []*slot // the entries that remain
+	// These are called with mu held, and may be nil. stop ends the wait early, and extend continues it beyond its bound.
+	stop, extend func() bool
+}
+
+// await reports whether the handler has reached all entries. It gives up when the replay stops making progress, or ctx is done.
+func (j *Journal) await(ctx context.Context, w *replayWatch) bool {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for progress, expired := -1, false; ; {
+		j.mu.Lock()
+		for len(w.later) > 0 && w.later[0].reached {
+			w.later = w.later[1:]
+		}
+		progressed := progress != j.replay.progress || expired && w.extend != nil && w.extend()
+		over := len(w.later) == 0 || j.broken != nil || j.finished || expired && !progressed || w.stop != nil && w.stop()
+		changes := j.changes()
+		progress, expired = j.replay.progress, false
+		j.mu.Unlock()
+		if over || ctx.Err() != nil {
+			return len(w.later) == 0
+		}
+		if progressed {
+			timer.Reset(j.replayWait(w.failure, w.detail, w.later[0]))
+		}
+		select {
+		case <-changes:
+		case <-ctx.Done():
+		case <-timer.C:
+			expired = true
+		}
+	}
+}
+
+// experiment decides whether a reopened step runs again. It holds the call, so the handler does not see the failure. If the handler reaches
+// all later entries anyway, none of them depends on it. Otherwise the failure stands.
+func (c *stepCall) experiment(e *pb.JournalEntry, d detail) (runs bool, err error) {
+	j := c.journal
+	j.hold(1)
+	defer j.hold(-1)
+	later, saved := j.unreached(e)
+	reached := !saved && j.await(c.ctx, &replayWatch{failure: e, detail: d, later: later})
+	switch err := c.mayContinue(); {
+	case err != nil:
+		return false, err
+	case c.ctx.Err() != nil: // the handler has cancelled the branch, which says nothing about the failure
+		return false, nil
+	case !reached:
+		return false, j.confirm(c.slot)
+	}
+	if _, err := j.write(&pb.JournalWrite{Forget: []uint32{e.GetNumber()}}); err != nil {
+		return false, err
+	}
+	c.slot.current.Store(nil)
+	return true, nil
+}
+
+func (j *Journal) hold(calls int) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.replay.held += calls
+	j.replay.progress++
+	j.notify()
+}
+
+// mayContinue returns an error if the attempt has ended while an operation waited.
+func (s *scope) mayContinue() error {
+	j := s.journal
+	if j.ctx.Err() != nil {
+		return j.interrupted(interruption(j.ctx))
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return s.refusal()
+}
+
+// awaitCancellation delays the replay of a step that the handler cancelled until it does so again, so that errors arrive in the same order.
+func (c *stepCall) awaitCancellation(e *pb.JournalEntry, d detail) {
+	select {
+	case <-c.ctx.Done():
+	case <-time.After(c.journal.replayWait(e, d, nil)):
+	}
+}
+
+// awaitBarrier holds new work until the handler has replayed what it did about earlier failures. A branch that such a failure stopped is
+// then stopped again, instead of continuing after its compensation.
+func (s *scope) awaitBarrier(ctx context.Context) error {
+	j := s.journal
+	j.mu.Lock()
+	first := j.replay.barrier
+	j.mu.Unlock()
+	if first == nil {
+		return nil
+	}
+	w := &replayWatch{failure: first.entry(), extend: func() bool { return j.replay.held > 0 }}
+	if w.failure == nil { // an experiment has removed it, so the handler has reached all later entries
+		return nil
+	}
+	w.stop = func() bool { return j.replay.barrier == nil || s.group.stalled() }
+	var err error
+	if w.detail, err = j.detailOf(w.failure); err != nil {
+		return err
+	}
+	w.later, _ = j.unreached(w.failure)
+	s.atBarrier(1)
+	j.await(ctx, w)
+	s.atBarrier(-1)
+	if err := s.mayContinue(); err != nil || ctx.Err() != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if s.group != nil && s.group.failed && slices.ContainsFunc(w.later, s.overtakenBy) {
+		s.waits = append(s.waits, yield) // Parallel drops it, and returns the other branch's error again
+		return ErrSuspended
+	}
+	j.replay.barrier = nil
+	j.notify()
+	return nil
+}
+
+// overtakenBy reports whether an entry that the replay has not reached was written while the branch was still waiting. The caller holds mu.
+func (s *scope) overtakenBy(later *slot) bool {
+	return !later.reached && later.entry().GetStartedAt().AsTime().Before(s.resumed)
+}

@@ -1,0 +1,205 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// maxDrain bounds the time that a failed attempt waits for steps that the handler has left running.
+const maxDrain = time.Minute
+
+// Ending is how the journal ends an attempt.
+type Ending uint8
+
+// The endings.
+const (
+	Returned  Ending = iota // Verdict.Err decides
+	Suspended               // see Suspension
+	Snoozed                 // for Verdict.Delay
+	Released
+	Cancelled // a graceful cancellation has escaped the handler
+)
+
+// Verdict replaces what a handler returned.
+type Verdict struct {
+	Ending Ending
+	Err    error
+	Delay  time.Duration
+}
+
+// Verdict returns how the attempt ends if its handler returns err. j may be nil.
+func (j *Journal) Verdict(err error) Verdict {
+	if j == nil {
+		return Verdict{Err: err}
+	}
+	j.mu.Lock()
+	broken, unused, cancelled := j.broken, j.slots == nil, j.cancelDelivered
+	j.mu.Unlock()
+	switch pause, paused := broken.(*pauseError); { //nolint:errorlint // it is never wrapped
+	case paused:
+		return Verdict{Ending: Snoozed, Delay: pause.delay}
+	case broken == errChanged: //nolint:errorlint // it is never wrapped
+		return Verdict{Ending: Released}
+	case broken != nil:
+		return Verdict{Err: broken}
+	case unused:
+		return Verdict{Err: err}
+	case j.root.suspends(err):
+		return Verdict{Ending: Suspended}
+	case err == nil, j.escaped(&j.open, err) != nil:
+		return Verdict{Err: err}
+	case cancelled && wraps(err, ErrTaskCancelled) && j.escaped(&j.standing, err) == nil:
+		return Verdict{Ending: Cancelled}
+	}
+	return Verdict{Err: j.explainStanding(err)}
+}
+
+// suspends reports whether a scope that has returned err is suspended. What the waiting goroutine returns does not matter, but the error of
+// another goroutine does.
+func (s *scope) suspends(err error) (suspended bool) {
+	j := s.journal
+	j.mu.Lock()
+	if err == nil && len(s.parked) > 0 {
+		s.unpark()
+	}
+	suspended, forked := len(s.waits) > 0, s.forked
+	j.mu.Unlock()
+	if !suspended || err == nil {
+		return suspended
+	}
+	if f := j.escaped(&j.open, err); f != nil && f.ofStep() {
+		return false
+	}
+	defer func() { _ = recover() }() // the error's methods are the program's code
+	return !forked || errors.Is(err, ErrSuspended) || errors.Is(err, context.Canceled) || strings.Contains(err.Error(), ErrSuspended.Error())
+}
+
+// escaped returns the latest failure in one of the journal's lists that err wraps, or nil. A context's errors have too many other sources
+// to identify one.
+func (j *Journal) escaped(list *[]*failure, err error) *failure {
+	j.mu.Lock()
+	failures := slices.Clone(*list)
+	j.mu.Unlock()
+	for _, f := range slices.Backward(failures) {
+		ambiguous := f.err == context.Canceled || f.err == context.DeadlineExceeded //nolint:errorlint // a wrapped one is distinct
+		if !ambiguous && wraps(err, f.err) {
+			return f
+		}
+	}
+	return nil
+}
+
+// explainStanding makes err permanent if it is a failure that every retry would replay, and says how to repair the task.
+func (j *Journal) explainStanding(err error) error {
+	f := j.escaped(&j.standing, err)
+	if f == nil || !f.ofStep() || j.ctx.Err() != nil {
+		return err
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	var next *pb.JournalEntry
+	for _, s := range j.slots {
+		e := s.entry()
+		if s.kind == pb.JournalEntry_step && e.GetProvisional() {
+			return err
+		}
+		if e.GetPosition() > f.slot.entry().GetNumber() && (next == nil || e.GetPosition() < next.GetPosition()) {
+			next = e
+		}
+	}
+	if slices.ContainsFunc(j.open, (*failure).ofStep) || next == nil && IsPermanent(f.err) {
+		return err
+	}
+	work, flag := "other work", "--only-step"
+	if next != nil {
+		work = keyOf(next).String()
+	}
+	if !j.level6() {
+		flag = "--from-step"
+	}
+	advice := fmt.Sprintf("%s is not retried, because %s followed its failure; to run it again, use: rowlock task retry %s %s %s",
+		f.slot.key, work, j.attempt.Task.GetId(), flag, shellWord(f.slot.name))
+	return permanentf("%.3000w (%s)", err, advice)
+}
+
+func shellWord(s string) string {
+	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:") == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// Drain waits until no operation is in progress, or the attempt is cancelled.
+func (j *Journal) Drain() { j.drain(j.ctx) }
+
+func (j *Journal) drain(ctx context.Context) {
+	for ctx.Err() == nil {
+		j.mu.Lock()
+		if j.active == 0 {
+			j.mu.Unlock()
+			return
+		}
+		changes := j.changes()
+		j.mu.Unlock()
+		select {
+		case <-changes:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Abort is called when the handler has failed. It refuses further operations, and lets running steps end and be recorded.
+func (j *Journal) Abort() {
+	j.stop()
+	ctx, cancel := context.WithTimeout(j.ctx, maxDrain)
+	defer cancel()
+	if !j.deadline.IsZero() { // the handler's error must not turn into a timeout
+		ctx, cancel = context.WithDeadline(ctx, j.deadline.Add(-min(j.timeout()/20, maxMargin/2)))
+		defer cancel()
+	}
+	j.drain(ctx)
+}
+
+// stop refuses further operations, and reports whether there were any.
+func (j *Journal) stop() (used bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.finished = true
+	j.notify()
+	return j.slots != nil
+}
+
+// Finish is called when the handler has returned err. j may be nil.
+func (j *Journal) Finish(err error) {
+	if j == nil {
+		return
+	}
+	v := j.Verdict(err)
+	switch used := j.stop(); {
+	case !used:
+		return
+	case v.Ending == Suspended:
+		j.Drain()
+	case v.Ending != Returned || v.Err != nil:
+		j.Abort()
+	}
+	// A failed attempt leaves its last failures unwritten, so that the retry runs those steps again.
+	if v = j.Verdict(err); v.Ending == Suspended || v.Ending == Cancelled || v.Ending == Returned && v.Err == nil {
+		j.writeLastFailures()
+	}
+}
+
+// writeLastFailures writes the failures that no operation has followed. Nothing depends on them, so the outcome holds even if it fails.
+func (j *Journal) writeLastFailures() {
+	if j.settle(nil, key{}) != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.broken = nil
+	}
+}

@@ -1,0 +1,87 @@
+package workertest
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// The servers' conversions between the API and the state machine would link their storage, so these are the few that a journal needs.
+
+var (
+	kinds = []pb.JournalEntry_Kind{
+		task.EntryStep: pb.JournalEntry_step, task.EntryCheckpoint: pb.JournalEntry_checkpoint, task.EntrySleep: pb.JournalEntry_sleep,
+		task.EntrySignal: pb.JournalEntry_signal, task.EntryChild: pb.JournalEntry_child, task.EntryRace: pb.JournalEntry_race,
+		task.EntryMessage: pb.JournalEntry_message,
+	}
+	states = []pb.JournalEntry_State{
+		task.EntryPending: pb.JournalEntry_pending, task.EntryDone: pb.JournalEntry_done, task.EntryFailed: pb.JournalEntry_failed,
+		task.EntryTimedOut: pb.JournalEntry_timed_out, task.EntryCancelled: pb.JournalEntry_cancelled,
+	}
+	reopens = []task.Reopen{
+		pb.JournalWrite_never: task.ReopenNever, pb.JournalWrite_by_retry: task.ReopenByRetry, pb.JournalWrite_by_operator: task.ReopenByOperator,
+	}
+)
+
+func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
+	w := task.JournalWrite{
+		ID: lease.ID, Token: lease.Token, Kind: task.EntryKind(slices.Index(kinds, in.GetKind())), Name: in.GetName(), Value: in.GetValue(),
+		Duration: task.Duration(math.Round(in.GetSeconds() * 1e6)), Revision: in.GetRevision(), Forget: in.GetForget(), Cancel: in.GetCancel(),
+		Detail: in.GetErrorDetail(), Reopen: reopens[in.GetReopen()], Confirm: in.GetConfirm(), ConfirmsFailures: in.GetConfirmsFailures(),
+		ForgetPrefix: in.GetForgetPrefix(), Mailbox: in.GetMailbox(), Candidates: in.GetCandidates(), Keep: in.GetKeep(),
+		Interrupt: in.GetInterrupt(),
+	}
+	if in.GetError() != "" {
+		w.Failed, w.Value = true, []byte(in.GetError())
+	}
+	if in.GetUntil() != nil {
+		w.Until = in.GetUntil().AsTime().UnixMicro()
+	}
+	if in.GetChild() != nil {
+		w.Child = &task.NewTask{Queue: childQueue, Kind: "test"}
+	}
+	return w
+}
+
+// viewPage converts a page. The caller holds mu.
+func (j *Journal) viewPage(page task.JournalPage) *pb.Journal {
+	out := &pb.Journal{Total: page.Total, Iterations: map[string]uint32{}}
+	for i := range page.Entries {
+		out.Entries = append(out.Entries, j.view(&page.Entries[i]))
+	}
+	for _, i := range page.Iterations {
+		out.Iterations[i.Prefix] = i.Number
+	}
+	return out
+}
+
+// view converts an entry. A child's ID is derived from its parent's, so that it is unique among all descendants. The caller holds mu.
+func (j *Journal) view(e *task.JournalEntry) *pb.JournalEntry {
+	out := &pb.JournalEntry{
+		Number: e.Number, Position: e.Position, Kind: kinds[e.Kind], Name: e.Name, State: states[e.State], Revision: e.Revision,
+		StartedAt: stamp(e.StartedAt), FinishedAt: stamp(e.FinishedAt), Deadline: stamp(e.Deadline),
+		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
+	}
+	if text := len(e.Value) - int(e.DetailLen); e.State != task.EntryFailed {
+		out.Value, out.ValueBytes, out.ValueOmitted = e.Value, e.ValueLen, e.Omitted
+	} else if text >= 0 {
+		out.Error, out.ErrorDetail = string(e.Value[:text]), e.Value[text:]
+	}
+	if e.Child != 0 {
+		out.ChildId = fmt.Sprintf("%s.%d", j.taskID, e.Number)
+	}
+	return out
+}
+
+func stamp(t task.Time) *timestamppb.Timestamp {
+	if t == 0 {
+		return nil
+	}
+	return timestamppb.New(time.UnixMicro(t))
+}
