@@ -1,9 +1,9 @@
 import { randomUUID } from "node:crypto";
 import { fromApi, part, query } from "./api.js";
 import { Batches } from "./batches.js";
-import { type Codec, entrySubject, outputSubject } from "./codec.js";
+import { type Codec, outputSubject } from "./codec.js";
 import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
-import { type Duration, milliseconds, sleep } from "./duration.js";
+import { type Duration, milliseconds, seconds, sleep } from "./duration.js";
 import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } from "./encode.js";
 import { type ApiError, errorOf, PartialError, RowlockError } from "./errors.js";
 import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
@@ -14,13 +14,13 @@ import { Producer, type Receipt } from "./producer.js";
 import { Queues } from "./queues.js";
 import { Schedules } from "./schedules.js";
 import { type StepInfo, stepInfo } from "./steps/info.js";
+import { type Recipient, type SendOptions, type SendReceipt, sendMessage, sendSignal } from "./steps/messages.js";
 import type { Page } from "./steps/store.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
 import { checkCallOptions, optionCheck } from "./unknown-options.js";
 import { splitLabels } from "./values/hints.js";
 import { snapshot, valuePolicy } from "./values/policy.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "./values/schema.js";
-import { checkSize } from "./values/size.js";
 import { type TaskEvent, type WatchQuery, watch } from "./watch.js";
 import { currentTask } from "./worker/running.js";
 import { Worker, type WorkerConfig, type WorkerEnd } from "./worker/worker.js";
@@ -76,6 +76,8 @@ export interface Query {
   where?: string | undefined;
   batchId?: string | undefined;
   workerId?: string | undefined;
+  /** The name of a signal or mailbox that the task waits for. */
+  waitingFor?: string | undefined;
   /** Lists the most recently finished or enqueued tasks first. */
   newestFirst?: boolean | undefined;
   omitPayload?: boolean | undefined;
@@ -98,6 +100,7 @@ const checkQuery = optionCheck<Query>(
     where: true,
     batchId: true,
     workerId: true,
+    waitingFor: true,
     newestFirst: true,
     omitPayload: true,
   },
@@ -265,6 +268,7 @@ export class Client {
         where: q.where,
         batch_id: q.batchId,
         worker_id: q.workerId,
+        waiting_for: q.waitingFor,
         newest_first: q.newestFirst,
         omit_payload: q.omitPayload,
       },
@@ -387,29 +391,26 @@ export class Client {
   }
 
   /**
-   * Sends a named signal to a task, given by its ID or its unique key. The task keeps the first signal of a name, even if it does not wait
-   * for it yet; later ones are duplicates. It throws `signal_too_late` if the wait has timed out or the task has finished.
+   * Sends a named signal to a task, given by its ID or its unique key. The task keeps it even if it does not wait for it yet. A second
+   * signal of a name is a duplicate, which is queued only if its payload differs. It throws `signal_too_late` if the wait has timed out or
+   * the task has finished.
    */
   async signal(
     to: TaskRef | { queue?: string | undefined; unique: string },
     name: string,
     payload?: unknown,
     options: CallOptions = {},
-  ): Promise<{ id: string; duplicate: boolean }> {
-    const byKey = typeof to === "object" && to !== null && "unique" in to;
-    const target = byKey ? { queue: to.queue ?? "default", unique_key: to.unique } : { task_id: idOf(to) };
-    const what = `the payload of signal ${JSON.stringify(name)}`;
-    let { bytes } = snapshot(this.encoding, payload, what, "signal");
-    if (bytes.length > 0) bytes = await this.codec.encode(entrySubject("signal", name), bytes);
-    checkSize(bytes, what);
-    const body = { ...target, name, payload: Buffer.from(bytes).toString("base64") };
-    const response = await this.change<{ task_id: string; duplicate?: boolean }>(
-      "POST",
-      "/tasks:signal",
-      body,
-      options,
-    );
-    return { id: response.task_id, duplicate: response.duplicate === true };
+  ): Promise<{ id: string; duplicate: boolean; queued?: true }> {
+    return sendSignal(this, targetOf(to), name, payload, options);
+  }
+
+  /**
+   * Adds a message to one of a task's mailboxes, from which its handler takes each once and in order with `steps.receive`. Given a new task
+   * with a unique key, it sends to the task that has the key, and enqueues the new one if there is none.
+   */
+  async send(to: Recipient, mailbox: string, payload?: unknown, options: SendOptions = {}): Promise<SendReceipt> {
+    const isNew = typeof to === "object" && to !== null && "type" in to;
+    return sendMessage(this, isNew ? { start: to } : targetOf(to), mailbox, payload, options);
   }
 
   /** Returns the journal of a live or finished task: its steps, checkpoints, sleeps, signals and children. */
@@ -425,14 +426,28 @@ export class Client {
 
   /** Removes a step and all later ones from a task's journal, and retries the task. A finished task is enqueued again as `newId`. */
   async retryFromStep(ref: TaskRef, name: string, options: CallOptions = {}): Promise<Change> {
-    const id = idOf(ref);
-    const { task_id } = await this.change<{ task_id: string }>("POST", `/tasks/${part(id)}:rewind`, { name }, options);
+    return this.#rewind(idOf(ref), { name }, options);
+  }
+
+  /** Like `retryFromStep`, but repeats only the named step or child. */
+  async retryOnlyStep(ref: TaskRef, name: string, options: CallOptions = {}): Promise<Change> {
+    return this.#rewind(idOf(ref), { name, only: true }, options);
+  }
+
+  async #rewind(id: string, body: object, options: CallOptions): Promise<Change> {
+    const { task_id } = await this.change<{ task_id: string }>("POST", `/tasks/${part(id)}:rewind`, body, options);
     return task_id === id ? { id } : { id, newId: task_id };
   }
 
-  /** Cancels unfinished tasks and tells running handlers to stop. */
-  cancel(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
-    return this.#change("cancel", { ids: idsOf(ids) }, options);
+  /**
+   * Cancels unfinished tasks and tells running handlers to stop. With `grace`, a task that has started gets that long to compensate: its
+   * current wait or next step throws `TaskCancelled`.
+   */
+  cancel(
+    ids: TaskRef | readonly TaskRef[],
+    options: CallOptions & { grace?: Duration | undefined } = {},
+  ): Promise<Change[]> {
+    return this.#change("cancel", { ids: idsOf(ids), grace_seconds: seconds(options.grace, "grace") }, options);
   }
 
   /** Makes dead letters and scheduled tasks pending immediately. For a finished task, it creates a new one. */
@@ -606,6 +621,12 @@ export function idOf(ref: TaskRef): string {
   const id = typeof ref === "string" ? ref : ref?.id;
   if (typeof id === "string" && id !== "") return id;
   throw new RowlockError("invalid", `a task's ID is missing: ${JSON.stringify(ref) ?? "undefined"} was given`);
+}
+
+/** Returns the fields that identify the recipient of a signal. */
+function targetOf(to: Exclude<Recipient, NewTask>): Record<string, string> {
+  const byKey = typeof to === "object" && to !== null && "unique" in to;
+  return byKey ? { queue: to.queue ?? "default", unique_key: to.unique } : { task_id: idOf(to) };
 }
 
 function idsOf(refs: TaskRef | readonly TaskRef[]): string[] {

@@ -27,5 +27,11 @@ export function entrySubject(kind: string, name: string): string {
   return `${kind}:${name}`;
 }
 
+/** Returns the subject of an entry's value. The sender of a message knows only the mailbox. */
+export function valueSubject(entry: { kind: string; name: string; child_id?: string; mailbox?: string }): string {
+  if (entry.kind === "child") return resultSubject(entry.child_id ?? "");
+  return entrySubject(entry.kind === "message" ? "signal" : entry.kind, entry.mailbox || entry.name);
+}
+
 /** Leaves data unchanged. */
 export const PLAIN: Codec = { encode: (_, data) => data, decode: (_, data) => data };

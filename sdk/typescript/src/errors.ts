@@ -17,6 +17,7 @@ import type { Receipt } from "./producer.js";
  * | `no_space` | the servers take no new tasks because their disks are full |
  * | `no_memory` | the servers refuse new tasks because the backlog fills their memory; see `retryAfter` |
  * | `queue_full` | the queue has reached its limit of tasks or bytes |
+ * | `mailbox_full` | the task has reached its limit of unreceived messages |
  * | `position_lost` | the events after a position are no longer kept |
  * | `denied` | the credentials are missing or don't allow the call |
  * | `unavailable` | no server was available in time |
@@ -39,6 +40,7 @@ export type ErrorCode =
   | "no_space"
   | "no_memory"
   | "queue_full"
+  | "mailbox_full"
   | "position_lost"
   | "denied"
   | "unavailable"
@@ -143,6 +145,7 @@ const REASONS: Record<string, ErrorCode> = {
   no_space: "no_space",
   no_memory: "no_memory",
   queue_full: "queue_full",
+  mailbox_full: "mailbox_full",
   position_lost: "position_lost",
 };
 
@@ -171,6 +174,11 @@ export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
     existingId: code === "conflict" ? (extra.existingId ?? e.details?.task_id) : undefined,
     retryAfter: extra.retryAfter,
   });
+}
+
+/** Reports whether a request was refused because the cluster lacks memory, space or time. */
+export function isOverload(e: RowlockError): boolean {
+  return ["no_memory", "no_space", "overloaded"].includes(e.code) && e.reason !== "journal_full";
 }
 
 /** Returns the text of any thrown value. */

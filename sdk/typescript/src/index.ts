@@ -30,10 +30,11 @@ export {
   type ScheduleTick,
   schedule,
 } from "./schedules.js";
-export { ChildFailed, SignalTimeout, StepFailed, Suspended } from "./steps/errors.js";
+export { ChildFailed, SignalTimeout, StepFailed, StepTimeout, Suspended, TaskCancelled } from "./steps/errors.js";
 export type { Child, Handle } from "./steps/handles.js";
 export type { StepInfo } from "./steps/info.js";
-export type { StepOptions } from "./steps/retries.js";
+export type { Recipient, SendOptions, SendReceipt } from "./steps/messages.js";
+export type { StepOptions } from "./steps/options.js";
 export { type Checkpoint, type SignalOptions, type Steps, steps } from "./steps/steps.js";
 export { type HandledTask, type Handler, handle, type NewTask, type TaskConfig, type TaskType, task } from "./task.js";
 export type { StandardSchema } from "./values/schema.js";

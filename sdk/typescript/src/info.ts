@@ -66,6 +66,12 @@ export interface TaskInfo<Result = unknown> {
    * `waiting_for_signal`, `waiting_for_children`.
    */
   reason?: string;
+  /** The signals and mailboxes that it waits for, while it is suspended. */
+  waitingFor?: string[];
+  /** The number of accepted signals and messages that its handler has not received. */
+  unreceived?: number;
+  /** When a graceful cancellation ends it, if it has not ended by then. */
+  cancelAt?: Date;
   progress?: Progress;
   /** The finished task that this one retries. */
   retryOf?: string;

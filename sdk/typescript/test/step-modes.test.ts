@@ -25,6 +25,8 @@ async function begin(client: Client, scenario: string, queue: string): Promise<{
   const { id } = await client.enqueue(type, { scenario, log }, { queue });
   for (const [name, payload] of Object.entries(scenarios[scenario]?.early ?? {}))
     await client.signal(id, name, payload);
+  for (const [mailbox, list] of Object.entries(scenarios[scenario]?.messages ?? {}))
+    for (const payload of list) await client.send(id, mailbox, payload);
   return { id, log };
 }
 
@@ -47,6 +49,8 @@ describe("steps in the test client", () => {
     it(scenario, async () => {
       const client = new TestClient();
       const { id, log } = await begin(client, scenario, "q");
+      await client.run(handler);
+      client.advance(1); // a backoff
       await client.run(handler);
       for (const [name, payload] of Object.entries(late)) await client.signal(id, name, payload);
       await client.run(handler, { scheduled: true });

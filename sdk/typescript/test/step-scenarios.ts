@@ -1,8 +1,19 @@
 // Handlers that must behave the same in every execution mode. This is also the module of their sandbox.
 import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { setTimeout as pause } from "node:timers/promises";
-import { ChildFailed, handle, Permanent, type RunningTask, SignalTimeout, StepFailed, steps, task } from "@rowlock/sdk";
+import {
+  ChildFailed,
+  handle,
+  Permanent,
+  type RunningTask,
+  SignalTimeout,
+  StepFailed,
+  StepTimeout,
+  steps,
+  task,
+} from "@rowlock/sdk";
 import { z } from "zod";
 
 interface Scenario {
@@ -11,6 +22,8 @@ interface Scenario {
   /** Signals that are sent before the task starts, and once it waits for one. */
   early?: Record<string, unknown>;
   late?: Record<string, unknown>;
+  /** Messages that are sent before the task starts, by mailbox. */
+  messages?: Record<string, unknown[]>;
   /** Either the result, or the error of the dead letter. */
   result?: unknown;
   error?: RegExp;
@@ -30,6 +43,19 @@ const resume = (name = "resume") => steps.sleep(name, 1);
 const fail = (message: string): never => {
   throw new RangeError(message);
 };
+const SHARED = new Error("timed out");
+
+class PaymentError extends Error {
+  describe(): string {
+    return `payment ${this.message}`;
+  }
+}
+
+class Declined extends PaymentError {
+  readonly code = "card_declined";
+  readonly at = new Date(7);
+}
+
 const VALUES = [
   undefined,
   null,
@@ -62,10 +88,7 @@ export const scenarios: Record<string, Scenario> = {
   "a loop that fails at the same cursor uses up its attempts": {
     async handler(ran, t) {
       const cursor = await steps.checkpoint("cursor", 0);
-      const runs = await steps.checkpoint("runs", 0);
-      if (runs.value === 6) return "the loop does not end";
-      await runs.save(runs.value + 1);
-      await steps.step("it/poll", () => ran(`attempt ${t.attempt}`));
+      await steps.timer("it/poll", ran(`attempt ${t.attempt}`, 3_600_000));
       await cursor.save(0, { forget: "it/" });
       return fail("stuck");
     },
@@ -243,11 +266,11 @@ export const scenarios: Record<string, Scenario> = {
     result: ["go", 1, true],
     journal: [
       "child hang cancelled",
+      "race race done",
       "signal go done",
       "signal no cancelled",
       "sleep late cancelled",
       "sleep resume done",
-      "step race done",
     ],
   },
   "first keeps its winner when a kept loser becomes ready": {
@@ -280,11 +303,11 @@ export const scenarios: Record<string, Scenario> = {
   "a caught error is recorded and replayed": {
     async handler(ran) {
       const e = await steps.step("charge", () => fail("declined")).catch((e) => e);
-      ran(`${e instanceof StepFailed ? e.step : e.name} ${e.message}`);
+      ran(`${e instanceof RangeError && e.name} ${e.message}`);
       await steps.wait("go");
     },
     late: { go: 1 },
-    ran: ["RangeError declined", "charge declined"],
+    ran: ["RangeError declined", "RangeError declined"],
     journal: ["signal go done", "step charge failed"],
   },
   "a value that cannot be stored fails the attempt even if it is caught": {
@@ -299,18 +322,212 @@ export const scenarios: Record<string, Scenario> = {
     handler: () => steps.step("a", () => fail("no")).catch(() => {}),
     journal: ["step a failed"],
   },
-  "an error that escapes is not kept, even after a cleanup": {
-    async handler(ran, t) {
+  "a failure stands after a cleanup, and the task says how to repair it": {
+    async handler(ran) {
       try {
-        return await steps.step("a", () => (ran("a", t.attempt) === 1 ? fail("no") : "ok"));
+        return await steps.step("a b", () => fail(ran("a", "no")));
       } catch (cause) {
         await resume("cleanup");
         throw new Error("wrapped", { cause: new AggregateError([cause]) });
       }
     },
-    result: "ok",
-    ran: ["a", "a"],
+    error: /step "a b" is not retried, because sleep "cleanup" followed .* --only-step 'a b'\): wrapped/,
+    ran: ["a"],
+  },
+  "a failure stands after a cleanup that follows it later": {
+    async handler(ran) {
+      try {
+        await steps.step("capture", () => fail(ran("capture", "no")));
+      } finally {
+        await pause(20);
+        await steps.step("release", () => ran("release"));
+      }
+    },
+    error: /step "capture" is not retried, because step "release" followed/,
+    ran: ["capture", "release"],
+    failures: 2,
+  },
+  "a failure is retried although another branch has continued": {
+    async handler(ran, t) {
+      const upload = steps.step("upload", () => (ran("upload", t.attempt) === 1 ? fail("no") : "uploaded"));
+      await Promise.allSettled([upload, pause(100).then(() => steps.step("index", () => ran("index")))]);
+      return upload;
+    },
+    result: "uploaded",
+    ran: ["upload", "index", "upload"],
     failures: 1,
+  },
+  "a handled failure stands when a later step fails with the same error": {
+    async handler(ran, t) {
+      await steps
+        .step("pay-a", () => Promise.reject(ran("a", SHARED)))
+        .catch(() => steps.step("pay-b", () => ran("b")));
+      await steps.step("receipt", () => (ran("receipt", t.attempt) === 1 ? Promise.reject(SHARED) : undefined));
+    },
+    ran: ["a", "b", "receipt", "receipt"],
+    failures: 1,
+  },
+  "a replayed error has its class, code, fields and causes": {
+    async handler(ran) {
+      const cause = new AggregateError([new TypeError("t"), "text"], "all");
+      const e = await steps.step("card", () => Promise.reject(new Declined("declined", { cause }))).catch((e) => e);
+      assert.ok(e instanceof PaymentError && e instanceof Declined && !(e instanceof RangeError));
+      const [typeError, text] = (e.cause as AggregateError).errors;
+      ran(`${e.code} ${e.at.getTime()} ${e.describe()} ${e.cause instanceof AggregateError} ${typeError} ${text}`);
+      await steps.wait("go");
+    },
+    late: { go: 1 },
+    ran: Array(2).fill("card_declined 7 payment declined true TypeError: t text"),
+  },
+  "a final failure has the original error as its cause": {
+    async handler(ran) {
+      const e = await steps.step("card", () => Promise.reject(new Declined()), { maxAttempts: 1 }).catch((e) => e);
+      ran(`${e instanceof StepFailed && e.cause instanceof Declined}`);
+      await steps.wait("go");
+    },
+    late: { go: 1 },
+    ran: ["true", "true"],
+  },
+  "a retry loop replays all of its failures": {
+    async handler(ran) {
+      for (let i = 0; i < 3; i++) await steps.step("card", () => fail(ran("card", "no"))).catch(() => {});
+      await resume();
+    },
+    ran: ["card", "card", "card"],
+  },
+  "branches see failures in their original order, and an aborted step does not run again": {
+    async handler(ran) {
+      const stop = new AbortController();
+      const book = () => pause(60_000, ran("hotel"), { signal: steps.abortSignal() });
+      const hotel = steps.step("hotel", book, { signal: stop.signal, maxAttempts: 3 });
+      const flight = steps.step("flight", () => pause(20).then(() => fail("sold out")));
+      const e = await Promise.all([hotel, flight]).catch((e) => e);
+      stop.abort();
+      await hotel.catch(() => {});
+      await steps.step("refund", () => ran("refund"));
+      await resume();
+      return e.message;
+    },
+    result: "sold out",
+    ran: ["hotel", "refund"],
+  },
+  "a branch that stopped because of a failure stops again in the replay": {
+    async handler(ran) {
+      let hasFailed = false;
+      const hotel = async (): Promise<void> => {
+        await steps.step("quote", () => pause(100));
+        if (!hasFailed) await steps.step("hotel", () => ran("hotel"));
+      };
+      const branches = [hotel(), steps.step("flight", () => fail("sold out"))];
+      await Promise.all(branches).catch(() => {
+        hasFailed = true;
+      });
+      await Promise.allSettled(branches);
+      await steps.step("refund", () => ran("refund"));
+      await resume();
+    },
+    ran: ["refund"],
+  },
+  "steps that were aborted without a compensation are retried": {
+    async handler(ran, t) {
+      const stop = new AbortController();
+      const book = () => pause(t.attempt === 1 ? 60_000 : 0, ran("hotel"), { signal: steps.abortSignal() });
+      const branches = [
+        steps.step("hotel", book, { signal: stop.signal, maxAttempts: 3 }),
+        steps.step("flight", () => (t.attempt === 1 ? fail("503") : undefined)),
+      ];
+      try {
+        await Promise.all(branches);
+      } finally {
+        stop.abort();
+        await Promise.allSettled(branches);
+      }
+    },
+    ran: ["hotel", "hotel"],
+    failures: 1,
+  },
+  "a wait does not starve a branch that runs outside steps": {
+    async handler(ran) {
+      const request = async (): Promise<void> => {
+        await pause(30);
+        await readFile(new URL(import.meta.url));
+        await new Promise((resolve) => setTimeout(resolve, 300));
+        await steps.step("request", () => ran("request"));
+      };
+      const background = request();
+      await steps.wait("webhook");
+      ran("received");
+      await background;
+    },
+    late: { webhook: 1 },
+    ran: ["request", "received"],
+  },
+  "an uncaught error is not lost to a suspension": {
+    async handler(ran, t) {
+      const request = () => (ran("request", t.attempt) === 1 ? fail("503") : undefined);
+      try {
+        await Promise.all([steps.wait("webhook"), steps.step("request", request)]);
+      } finally {
+        await pause(30);
+      }
+    },
+    late: { webhook: 1 },
+    ran: ["request", "request"],
+    failures: 1,
+  },
+  "a sleep can end in the past, and a recorded one ignores its argument": {
+    async handler(ran) {
+      await steps.sleep("negative", -5);
+      await steps.sleepUntil("past", new Date(0));
+      const isFirst = await steps.checkpoint("first", true);
+      const end = isFirst.value ? new Date(Date.now() + 200) : new Date(Number.NaN);
+      await isFirst.save(false);
+      await (await steps.timer("date", end)).result();
+      ran("done");
+    },
+    ran: ["done"],
+  },
+  "a step is abandoned at its timeout": {
+    async handler(ran) {
+      const hang = () => new Promise(() => steps.abortSignal().addEventListener("abort", () => ran("aborted")));
+      const e = await steps.step("hang", hang, { timeout: 20 }).catch((e) => e);
+      await resume();
+      return e instanceof StepTimeout && e.step;
+    },
+    result: "hang",
+    ran: ["aborted"],
+  },
+  "a loser does not win the next race": {
+    async handler() {
+      const cancel = await steps.signal("cancel");
+      const winners: string[] = [];
+      for (const i of [1, 2]) winners.push((await steps.first(`race/${i}`, [cancel, steps.timer(`t/${i}`, 1)])).name);
+      assert.deepEqual(winners, ["t/1", "t/2"]);
+      await steps.first("last", [cancel]);
+    },
+    error: /first\("last"\) has only cancelled handles.*keep/,
+  },
+  "messages are received once and in order, with a new key in each iteration": {
+    async handler(ran, t) {
+      const n = await steps.checkpoint("n", 0);
+      while (n.value < 2) {
+        const item = await steps.receive("turn/item", "items");
+        await steps.message("turn/unread", "items");
+        await steps.step("turn/add", (key) => ran(`${item} ${key.replace(t.id, "ID")}`));
+        await resume("turn/pause");
+        await n.save(n.value + 1, { forget: "turn/" });
+      }
+      return steps.receive("last", "items");
+    },
+    messages: { items: ["a", "b", "c"] },
+    result: "c",
+    ran: ["a ID/turn/add", "b ID.1/turn/add"],
+  },
+  "progress restarts the count of attempts": {
+    async handler(_ran, t) {
+      for (let i = 1; i <= 5; i++) await steps.step(`call/${i}`, () => (t.attempt === i ? fail("429") : undefined));
+    },
+    failures: 5,
   },
   "a failed step can be tried again in the same attempt": {
     async handler(ran) {

@@ -101,7 +101,8 @@ describe("durable steps", { timeout: 240_000 }, () => {
     const { id } = receipt;
     const key = { queue: "approve", unique: "order-7" };
     assert.deepEqual(await client.signal(key, "a", 1), { id, duplicate: false });
-    assert.deepEqual(await client.signal(receipt, "a", 2), { id, duplicate: true });
+    assert.deepEqual(await client.signal(receipt, "a", 1), { id, duplicate: true });
+    assert.deepEqual(await client.signal(receipt, "a", 2), { id, duplicate: true, queued: true });
     start(t, client, type);
     await until(async () => (await client.steps(id)).some((e) => e.name === "b" && e.awaited));
     await assert.rejects(client.signal(id, "missed"), (e) => RowlockError.is(e, "signal_too_late"));
@@ -144,7 +145,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
   it("report a failure as final if the last attempt saved an unchanged checkpoint", async (t) => {
     const type = task("stuck", { queue: "stuck", maxAttempts: 2, backoff: { delays: [1] } }, async () => {
       const cursor = await steps.checkpoint("cursor", 0);
-      await steps.step("it/poll", () => {});
+      await steps.timer("it/poll", "1h");
       await cursor.save(0, { forget: "it/" });
       throw new Error("no response");
     });
@@ -258,7 +259,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
     assert.deepEqual([await client.result(receipt), writes], [0, 3]);
   });
 
-  it("fail with a retryable error if a child is refused", async () => {
+  it("snooze without using an attempt if a child is refused", async () => {
     await client.call("POST", "/queues/closed:drain", {});
     const type = task("refused", { queue: "refused", backoff: { delays: ["1h"] } }, () =>
       steps.spawn("child", "any", 1, { queue: "closed" }),
@@ -266,8 +267,7 @@ describe("durable steps", { timeout: 240_000 }, () => {
     const { id } = await client.enqueue(type);
     await client.work(type, { maxTasks: 1, stopOn: [] });
     const { state, errors } = await client.get(id);
-    assert.equal(state, "scheduled");
-    assert.match(errors[0]?.message ?? "", /drain/);
+    assert.deepEqual([state, errors], ["scheduled", []]);
   });
 
   it("encrypt their values, and leave a task to a worker that has the key", async (t) => {

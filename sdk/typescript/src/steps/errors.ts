@@ -1,4 +1,4 @@
-import { Permanent } from "../worker/outcome.js";
+import { Permanent, VERDICT } from "../worker/outcome.js";
 
 // Sandboxes throw these errors from their own copy of this package, so `instanceof` checks a brand.
 const BRAND = Symbol.for("rowlock.stepError");
@@ -11,8 +11,8 @@ function brand(type: abstract new (...args: never[]) => Error, name: string): vo
 }
 
 /**
- * The final failure of a step with `maxAttempts`, or the replay of another step's error that an earlier attempt caught. It has the error's
- * message. Unless a final failure is caught, the task becomes a dead letter.
+ * The final failure of a step with `maxAttempts`. Its cause is the step's error. Unless it is caught, the task becomes a dead letter. It
+ * also replays a failure that was recorded without its error's details.
  */
 export class StepFailed extends Error {
   static {
@@ -26,6 +26,41 @@ export class StepFailed extends Error {
     options?: ErrorOptions,
   ) {
     super(message, options);
+  }
+}
+
+/** @internal Returns the final failure of a step with its own attempts. */
+export function finalFailure(step: string, message: string, original: { cause: unknown } | undefined): StepFailed {
+  const verdict = new Permanent(`step ${JSON.stringify(step)} is not retried`);
+  const error = new StepFailed(step, message, original ?? { cause: verdict });
+  return original ? Object.defineProperty(error, VERDICT, { value: verdict }) : error;
+}
+
+/** A step's function did not return within the step's `timeout`, or before the task's. */
+export class StepTimeout extends Error {
+  static {
+    brand(StepTimeout, "StepTimeout");
+  }
+  override readonly name: string = "StepTimeout";
+
+  constructor(
+    readonly step: string,
+    /** In milliseconds. */
+    readonly timeout: number,
+  ) {
+    super(`step ${JSON.stringify(step)} timed out after ${Math.round(timeout) / 1000} s`);
+  }
+}
+
+/** The task was cancelled with a grace period. The handler may compensate with further steps, and should then rethrow this error. */
+export class TaskCancelled extends Error {
+  static {
+    brand(TaskCancelled, "TaskCancelled");
+  }
+  override readonly name: string = "TaskCancelled";
+
+  constructor() {
+    super("the task was cancelled");
   }
 }
 

@@ -1,84 +1,143 @@
 import { MAX_MESSAGE, truncate } from "../values/text.js";
-import { chainOf, failed, type StopCause } from "../worker/outcome.js";
-import { StepFailed } from "./errors.js";
+import { causesOf, type Failure, failed, Permanent } from "../worker/outcome.js";
+import { encodeError } from "./error-detail.js";
 import type { Journal } from "./journal.js";
-import type { Entry } from "./store.js";
+import { entriesOf } from "./retries.js";
+import type { Entry, Write } from "./store.js";
 
-/** How many members of nested AggregateErrors are examined. */
-const MAX_ERRORS = 100_000;
+/** A failure that has not been written. */
+interface Open {
+  readonly write: Write;
+  /** The handler aborted the step, so it has reacted to the failures before. */
+  readonly isCancelled: boolean;
+}
 
-/** Tracks the failed steps of an attempt. A failure is recorded once the handler has handled it, and removed if it escapes. */
+/** Returns the fields that record a step's error. `calls` counts the step's failed calls. */
+export function failureFields(failure: Failure, seconds: number, calls?: number): Write & { error: string } {
+  const error = truncate(failure.message, MAX_MESSAGE) || "failed";
+  return { kind: "step", error, seconds, error_detail: encodeError(failure.error, calls) };
+}
+
+/**
+ * Tracks the failed steps of an attempt. A failure is written before the next operation starts, because that operation may depend on it. If
+ * the operation evidently follows the failure, the failure stands. Otherwise it is provisional. See docs/adr/0024.
+ */
 export class StepFailures {
+  /** The step whose failure the handler is being given. Only code that follows the failure runs meanwhile. */
+  current: string | undefined;
+  /** How many errors the handler has been given. */
+  count = 0;
   /** The errors that each step has thrown to the handler, by name. */
   readonly #thrown = new Map<string, unknown[]>();
-  readonly #unrecorded = new Map<string, { error: string; seconds: number }>();
-  #recording: Promise<void> | undefined;
+  readonly #open = new Map<string, Open>();
+  #recording: Promise<unknown> | undefined;
+  /** An operation has started since the first failure. */
+  #hasContinued = false;
 
-  constructor(private readonly journal: Journal) {}
+  constructor(
+    private readonly journal: Journal,
+    private readonly taskId: string,
+  ) {}
 
   /** Whether `record` has anything to do or to wait for. */
   get isPending(): boolean {
-    return this.#unrecorded.size > 0 || this.#recording !== undefined;
+    return this.#open.size > 0 || this.#recording !== undefined || this.current !== undefined;
   }
 
-  /** Notes the error of a step's function. An interruption or a snooze is not a failure of the step. */
-  add(name: string, error: unknown, seconds: number, stopped: StopCause | undefined): void {
-    this.#throw(name, error);
-    const outcome = failed(error);
-    if (stopped || outcome.kind !== "failed") return;
-    this.#unrecorded.set(name, { error: truncate(outcome.message, MAX_MESSAGE) || "failed", seconds });
+  get hasOpen(): boolean {
+    return this.#open.size > 0;
   }
 
-  /** Returns the error to throw for a failed entry, or undefined if the handler has seen it and is trying the step again. */
-  replay(entry: Entry): StepFailed | undefined {
-    if (this.#thrown.has(entry.name)) return undefined;
-    const error = new StepFailed(entry.name, entry.error ?? "");
-    this.#throw(entry.name, error);
-    return error;
+  /** Returns how many calls of a step have failed in this attempt. */
+  calls(name: string): number {
+    return this.#thrown.get(name)?.length ?? 0;
   }
 
-  /** Records the failures so far, except that of a step which is being tried again. */
-  async record(retried?: string): Promise<void> {
-    if (retried !== undefined) this.#unrecorded.delete(retried);
-    while (this.#recording !== undefined) await this.#recording;
-    if (this.#unrecorded.size === 0) return;
-    const writes = [...this.#unrecorded].map(async ([name, failure]) => {
-      const previous = this.journal.get("step", name);
-      await this.journal.write({ kind: "step", name, ...failure }, previous && [previous]);
-      this.#unrecorded.delete(name);
-    });
-    this.#recording = Promise.allSettled(writes).then(() => {
-      this.#recording = undefined;
-    });
-    await this.#recording;
-    await Promise.all(writes);
-  }
-
-  /** Removes the recorded failures that caused an error of the handler, so that the retry runs those steps again. */
-  async forget(escaped: unknown): Promise<void> {
-    if (this.#thrown.size === 0) return;
-    const causes = causesOf(escaped);
-    const entries = [...this.#thrown].flatMap(([name, errors]) => {
-      const entry = this.journal.get("step", name);
-      return entry?.state === "failed" && errors.some((e) => causes.has(e)) ? [entry] : [];
-    });
-    if (entries.length > 0) await this.journal.write({}, entries);
-  }
-
-  #throw(name: string, error: unknown): void {
+  /** Notes that the handler is given a step's error. `write` records the failure, unless it has an entry. */
+  add(name: string, error: unknown, write?: Write, isCancelled = false): void {
+    this.count++;
     if (this.#thrown.get(name)?.push(error) === undefined) this.#thrown.set(name, [error]);
+    if (write) this.#open.set(name, { write, isCancelled });
+  }
+
+  /** Forgets the errors of the steps whose names a checkpoint has freed. */
+  forget(prefix: string): void {
+    for (const name of this.#thrown.keys()) if (name.startsWith(prefix)) this.#thrown.delete(name);
+  }
+
+  /** Records the failures so far, except that of a step which is being called again. Call it synchronously when an operation starts. */
+  record(retried?: string): Promise<void> {
+    if (retried !== undefined) this.#open.delete(retried);
+    this.#hasContinued = true;
+    const followed = this.current === undefined || this.current === retried ? [] : [this.current];
+    return this.#flush([...this.#open], followed);
+  }
+
+  /** Records the failures before the end of a running step, so that a replay can give them to the handler in the same order. */
+  async recordEarlier(): Promise<void> {
+    if (!this.journal.hasRules) return; // they would stand
+    await this.#flush(
+      [...this.#open].filter(([, o]) => !o.isCancelled),
+      [],
+    );
+  }
+
+  /** Ends a failed attempt. The retry runs the steps whose failures are open, unless they were aborted and the handler went on. */
+  recordCancelled(): Promise<void> {
+    return this.#flush(
+      [...this.#open].filter(([, o]) => o.isCancelled && this.#hasContinued),
+      [],
+    );
+  }
+
+  /** Returns the error that ends the attempt. It is permanent if every retry would replay it. */
+  conclude(error: unknown): unknown {
+    const outcome = failed(error);
+    if (this.#thrown.size === 0 || this.#open.size > 0 || outcome.kind !== "failed" || outcome.permanent) return error;
+    const causes = causesOf(error);
+    const entries = [...this.journal.entries()].sort((a, b) => a.number - b.number);
+    const failure = entries.find((e) => stands(e) && this.#thrown.get(e.name)?.some((thrown) => causes.has(thrown)));
+    if (!failure || entries.some((e) => e.provisional)) return error;
+    const later = entries.find((e) => e.number > failure.number && e.state !== "failed");
+    const step = `step ${JSON.stringify(failure.name)}`;
+    const work = later ? `${later.kind} ${JSON.stringify(later.name)}` : "other work";
+    const repair = `rowlock task retry ${this.taskId} --only-step ${shellWord(failure.name)}`;
+    const message = `${step} is not retried, because ${work} followed its failure (to run it again: ${repair})`;
+    return Object.assign(new Permanent(error), { message: `${message}: ${outcome.message}` });
+  }
+
+  /** Writes open failures, and makes those of the followed steps stand. After an error, later calls reject too. */
+  async #flush(batch: [string, Open][], followed: string[]): Promise<void> {
+    const previous = this.#recording;
+    if (batch.length === 0 && followed.length === 0) return void (await previous);
+    for (const [name] of batch) this.#open.delete(name);
+    const isAborted = batch.some(([, o]) => o.isCancelled);
+    const standing = new Set(isAborted ? this.#thrown.keys() : followed);
+    const run = async (): Promise<void> => {
+      const { journal } = this;
+      await previous;
+      await Promise.all(batch.map(([name, o]) => this.#write(name, o.write, standing.has(name))));
+      const provisional = [...standing].flatMap((name) => journal.get("step", name) ?? []).filter((e) => e.provisional);
+      for (const entry of provisional) journal.dependOn(entry);
+      if (provisional.length > 0) await journal.confirm();
+    };
+    const recording = run();
+    this.#recording = recording;
+    await recording;
+    if (this.#recording === recording) this.#recording = undefined;
+  }
+
+  #write(name: string, write: Write, isFollowed: boolean): Promise<Entry> {
+    // Work may already depend on the failure that this one replaces.
+    const reopen = isFollowed || stands(this.journal.get("step", name)) ? "never" : "by_retry";
+    return this.journal.write({ ...write, name, reopen }, entriesOf(this.journal, name));
   }
 }
 
-/** Returns an error, its causes, and the members of any AggregateError among them. */
-function causesOf(error: unknown): Set<unknown> {
-  const causes = new Set(chainOf(error));
-  try {
-    for (const e of causes) {
-      const members = (e as AggregateError | undefined)?.errors;
-      if (!Array.isArray(members) || causes.size > MAX_ERRORS) continue;
-      for (const cause of members.flatMap(chainOf)) causes.add(cause);
-    }
-  } catch {} // a getter threw
-  return causes;
+function stands(entry: Entry | undefined): boolean {
+  return entry?.kind === "step" && entry.state === "failed" && !entry.provisional;
+}
+
+function shellWord(text: string): string {
+  return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,5 +1,5 @@
 import { fromApi } from "../api.js";
-import { type Codec, entrySubject, resultSubject } from "../codec.js";
+import { type Codec, valueSubject } from "../codec.js";
 import { contentOf } from "../values/json.js";
 import { decodeRecorded } from "../values/recorded.js";
 import type { Entry, StepKind, StepState } from "./store.js";
@@ -24,20 +24,27 @@ export interface StepInfo {
   childId?: string;
   /** How often the checkpoint was saved. */
   revision?: number;
+  /** The mailbox from which a signal entry receives, if that is not its name. */
+  mailbox?: string;
+  /** No work is known to depend on the failure or timeout, so a retry may undo it. */
+  provisional?: boolean;
+  /** The entry was cancelled to deliver a graceful cancellation. */
+  interrupted?: boolean;
   /** The task is suspended and waits for this entry. */
   awaited: boolean;
 }
 
 /** Converts the API's entry. A value that the codec cannot decode is returned as bytes. */
-export async function stepInfo(codec: Codec, { value, deadline, revision, ...entry }: Entry): Promise<StepInfo> {
-  const { kind, name, child_id = "" } = entry;
+export async function stepInfo(codec: Codec, given: Entry): Promise<StepInfo> {
+  const { value, deadline, revision, error_detail: _, ...entry } = given;
+  const { kind } = entry;
   const info = { valueBytes: 0, valueOmitted: false, awaited: false, ...fromApi(entry) } as StepInfo;
   if (deadline) info.deadline = new Date(deadline);
   if (kind === "checkpoint") info.revision = Number(revision);
   if (!value) return info;
   const data = new Uint8Array(Buffer.from(value, "base64"));
   try {
-    const bytes = await codec.decode(kind === "child" ? resultSubject(child_id) : entrySubject(kind, name), data);
+    const bytes = kind === "race" ? data : await codec.decode(valueSubject(entry), data);
     info.value = kind === "step" || kind === "checkpoint" ? decodeRecorded(bytes) : contentOf(bytes);
   } catch {
     info.value = data;

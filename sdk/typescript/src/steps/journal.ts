@@ -1,31 +1,72 @@
-import { RowlockError } from "../errors.js";
+import { isOverload, RowlockError } from "../errors.js";
 import { decodeRecorded, encodeRecorded } from "../values/recorded.js";
-import { Permanent, Stopped } from "../worker/outcome.js";
-import type { Entry, JournalStore, Page, StepKind, Write } from "./store.js";
+import { type Outcome, Permanent, Stopped } from "../worker/outcome.js";
+import { Replay } from "./replay.js";
+import {
+  type Entry,
+  type JournalStore,
+  type Page,
+  type Requests,
+  RULES_LEVEL,
+  type StepKind,
+  type Write,
+  type Written,
+} from "./store.js";
 
 export const MAX_NAME = 256;
 const NAME = /^[^\p{Cc}\p{Cs}]+$/u;
 const EMPTY = new Uint8Array();
+/** The snooze after a refusal that the task is not to blame for, unless the server suggests one. */
+const REFUSAL_DELAY = 5_000;
 
-/** A value that only another worker can decrypt. The handler never sees this error. */
-export class MissingKey extends Error {}
+/** An outcome that overrides whatever the handler returns or throws. */
+export type Interruption = Extract<Outcome, { kind: "suspended" | "snoozed" | "released" }>;
+
+/** Ends the attempt without counting it. The handler never sees this error. Its message, if any, is reported as progress. */
+export class Postponed extends Error {
+  /** Without an outcome, the task waits for another worker or an upgrade. */
+  constructor(
+    message: string,
+    readonly outcome?: Interruption,
+  ) {
+    super(message);
+  }
+}
+
+/** A name of one kind. It has no entry while its operation has recorded nothing. */
+interface Slot {
+  entry: Entry | undefined;
+  /** This attempt has used the name. */
+  isUsed: boolean;
+  /** The handler has been given the signal. */
+  isReceived: boolean;
+}
 
 /** An attempt's copy of its task's journal, with the names that it has used. */
 export class Journal {
-  /** By `keyOf`. */
-  readonly #entries = new Map<string, Entry>();
-  readonly #used = new Set<string>();
+  /** Whether the cluster has the feature level for provisional failures, races and mailboxes. */
+  readonly hasRules: boolean;
+  replay = new Replay([]);
+  isLoaded = false;
+  /** A graceful cancellation waits to be delivered. */
+  isCancelRequested = false;
+  /** If it is not 0, the task must snooze for this many milliseconds instead of starting a step. */
+  pause = 0;
+  /** The last entry that this attempt has recorded and that is not pending. */
+  lastFinished: Entry | undefined;
+  /** The failures that the handler has seen, and that must be confirmed before it records more. */
+  readonly #unconfirmed = new Set<Entry>();
+  readonly #slots = new Map<StepKind, Map<string, Slot>>();
+  #iterations = new Map<string, number>();
   #problem: { error: unknown } | undefined;
-  #last = 0;
-  #more = false;
   #loading: Promise<void> | undefined;
 
   constructor(readonly store: JournalStore) {
-    if (store.page) this.#add(store.page);
-  }
-
-  get isLoaded(): boolean {
-    return !this.#more;
+    const { terms } = store;
+    this.hasRules = (terms.feature_level ?? 0) >= RULES_LEVEL;
+    this.#note(terms);
+    this.#iterations = new Map(Object.entries(terms.journal?.iterations ?? {}));
+    if (!terms.journal?.more) this.#fill(terms.journal ?? {});
   }
 
   /** The first error that `abort` has thrown. */
@@ -42,89 +83,160 @@ export class Journal {
     throw error;
   }
 
-  /** Reads the pages that did not come with the lease. */
+  /** Reads a journal that did not fit in the lease. */
   load(): Promise<void> {
-    const read = async (): Promise<void> => {
-      while (this.#more) this.#add(await this.store.read(this.#last).catch((e) => this.#raise(e)));
-    };
-    this.#loading ??= read().finally(() => {
-      this.#loading = undefined;
-    });
+    this.#loading ??= this.store.load().then(
+      (page) => this.#fill(page),
+      (e) => this.#raise(e),
+    );
     return this.#loading;
   }
 
   get(kind: StepKind, name: string): Entry | undefined {
-    return this.#entries.get(keyOf(kind, name));
+    return this.#slots.get(kind)?.get(name)?.entry;
+  }
+
+  /** Reports whether an entry has been neither forgotten nor replaced. */
+  has({ kind, name, number }: Entry): boolean {
+    return this.get(kind, name)?.number === number;
+  }
+
+  *entries(): Generator<Entry> {
+    for (const slots of this.#slots.values()) for (const { entry } of slots.values()) if (entry) yield entry;
+  }
+
+  /** Updates the copy of an entry. */
+  put(entry: Entry): void {
+    this.#slot(entry.kind, entry.name).entry = entry;
+  }
+
+  /** Returns the iteration of the loop that a name belongs to, or 0. */
+  iteration(name: string): number {
+    let highest = 0;
+    for (const [prefix, n] of this.#iterations) if (n > highest && name.startsWith(prefix)) highest = n;
+    return highest;
   }
 
   /** Marks a name as used by this attempt, and returns its entry if it has one. */
   claim(kind: StepKind, name: string): Entry | undefined {
-    if (typeof name !== "string" || !NAME.test(name) || Buffer.byteLength(name) > MAX_NAME) {
-      const shown = typeof name === "string" ? JSON.stringify(name.slice(0, 40)) : `of type ${typeof name}`;
-      this.abort(
-        new Permanent(`the ${kind} name ${shown} is invalid: use 1 to ${MAX_NAME} bytes without control characters`),
-      );
-    }
-    const key = keyOf(kind, name);
-    if (this.#used.has(key)) {
+    const slot = this.#slot(kind, name);
+    if (!slot.entry) this.checkName(kind, name);
+    if (slot.isUsed) {
       const advice = "in a loop, include the loop variable in the name";
       this.abort(new Permanent(`the ${kind} name ${JSON.stringify(name)} is used twice in one attempt: ${advice}`));
     }
-    this.#used.add(key);
-    return this.#entries.get(key);
+    slot.isUsed = true;
+    if (slot.entry) this.replay.reach(slot.entry);
+    return slot.entry;
+  }
+
+  /** Like `claim`, but only for an unused name whose entry passes a test. */
+  claimIf(kind: StepKind, name: string, test: (entry: Entry) => boolean): Entry | undefined {
+    const slot = this.#slots.get(kind)?.get(name);
+    if (!slot?.entry || slot.isUsed || !test(slot.entry)) return undefined;
+    slot.isUsed = true;
+    this.replay.reach(slot.entry);
+    return slot.entry;
+  }
+
+  checkName(what: string, name: string): void {
+    if (typeof name === "string" && NAME.test(name) && Buffer.byteLength(name) <= MAX_NAME) return;
+    const shown = typeof name === "string" ? JSON.stringify(name.slice(0, 40)) : `of type ${typeof name}`;
+    this.abort(
+      new Permanent(`the ${what} name ${shown} is invalid: use 1 to ${MAX_NAME} bytes without control characters`),
+    );
   }
 
   /** Allows a name to be used again, because its operation failed. */
   release(kind: StepKind, name: string): void {
-    this.#used.delete(keyOf(kind, name));
+    this.#slot(kind, name).isUsed = false;
+  }
+
+  /** Notes that the handler has been given a signal, so that forgetting it does not return it to its mailbox. */
+  receive(entry: Entry): void {
+    const slot = entry.kind === "signal" ? this.#slots.get("signal")?.get(entry.name) : undefined;
+    if (slot?.entry?.number === entry.number) slot.isReceived = true;
+  }
+
+  /** Notes that work may depend on a failure. The next `confirm`, or write of anything but a step, makes it stand. */
+  dependOn(entry: Entry): void {
+    if (entry.provisional || entry.reopened) this.#unconfirmed.add(entry);
+  }
+
+  get hasUnconfirmed(): boolean {
+    return this.#unconfirmed.size > 0;
+  }
+
+  async confirm(): Promise<void> {
+    if ([...this.#unconfirmed].some((e) => this.has(e))) await this.write({});
+    else this.#unconfirmed.clear();
   }
 
   /** Writes an entry, and removes others in the same write. */
-  async write(write: Write, forget?: Entry[]): Promise<Entry> {
-    write.forget = forget?.map((e) => e.number);
-    let entry: Entry | undefined;
-    try {
-      entry = await this.store.write(write);
-    } catch (e) {
-      this.#raise(e);
+  async write(write: Write, forget: Entry[] = []): Promise<Entry> {
+    return (await this.apply(write, forget)).entry as Entry;
+  }
+
+  /** Like `write`, but returns the whole result. */
+  async apply(write: Write, forget: Entry[] = []): Promise<Written> {
+    // A step has confirmed what it depends on before it started, and its record must not be refused for another branch's failure.
+    const confirm = write.kind === "step" ? [] : [...this.#unconfirmed].filter((e) => this.has(e));
+    if (confirm.length > 0) write.confirm = confirm.map((e) => e.number);
+    if (forget.length > 0) write.forget = forget.map((e) => e.number);
+    write.isProgress ??=
+      this.hasRules && (write.kind === "child" || (write.kind === "step" && write.value !== undefined));
+    const result = await this.store.write(write).catch((e) => this.#raise(e));
+    const { entry } = result;
+    this.#note(result);
+    for (const e of confirm) {
+      if (this.#unconfirmed.delete(e) && this.has(e)) this.put({ ...e, provisional: false, reopened: false });
     }
-    for (const e of forget ?? []) this.#entries.delete(keyOf(e.kind, e.name));
-    if (entry) this.#entries.set(keyOf(entry.kind, entry.name), entry);
-    return entry as Entry;
+    for (const e of entry || !write.interrupt ? forget : []) {
+      this.replay.remove(e);
+      if (this.has(e)) this.#slot(e.kind, e.name).entry = undefined;
+    }
+    if (entry) this.put(entry);
+    if (entry && entry.state !== "pending") this.lastFinished = entry;
+    return result;
   }
 
   /** Saves a checkpoint and forgets the entries with a prefix, except signals that this attempt has not waited for. */
   async save(name: string, value: Uint8Array, revision: number, prefix: string | undefined): Promise<void> {
     const changed = revision > Number(this.get("checkpoint", name)?.revision ?? 0);
-    const write: Write = { kind: "checkpoint", name, value, revision, changed };
+    const write: Write = { kind: "checkpoint", name, value, revision, isProgress: changed && this.hasRules };
     if (prefix === undefined) return void (await this.write(write));
-    const own = keyOf("checkpoint", name);
     const forget: Entry[] = [];
-    const names: string[] = [];
-    for (const [key, e] of this.#entries) {
-      if (key === own || !e.name.startsWith(prefix) || (e.kind === "signal" && !this.#used.has(key))) continue;
-      forget.push(e);
-      names.push(key);
+    const names: [StepKind, string][] = [];
+    const cancel: number[] = [];
+    for (const [kind, slots] of this.#slots) {
+      for (const [key, { entry, isUsed, isReceived }] of slots) {
+        if (!String(key).startsWith(prefix) || (kind === "checkpoint" && key === name)) continue;
+        // A checkpoint that was never saved has no entry.
+        if (entry ? kind === "signal" && !isUsed : isUsed && kind !== "checkpoint") continue;
+        names.push([kind, key]);
+        if (entry) forget.push(entry);
+        if (entry && kind === "race") names.push(["step", key]);
+        if (entry && kind === "signal" && !isReceived && this.hasRules) cancel.push(entry.number);
+      }
     }
-    // A checkpoint that was never saved has no entry.
-    for (const key of this.#used) if (key !== own && key.startsWith(keyOf("checkpoint", prefix))) names.push(key);
-    await this.write(write, forget);
-    for (const key of names) this.#used.delete(key);
+    if (cancel.length > 0) write.cancel = cancel;
+    write.isProgress ||= changed && forget.length > 0;
+    const { iteration } = await this.apply({ ...write, forget_prefix: prefix }, forget);
+    if (iteration) this.#iterations.set(prefix, iteration);
+    for (const [kind, key] of names) this.#slots.get(kind)?.delete(key);
   }
 
-  /** Returns the bytes of an entry's value. */
+  /** Returns the bytes of an entry's value. Later attempts share them, so they must not be changed. */
   async open(entry: Entry): Promise<Uint8Array> {
-    if (!entry.value && !entry.value_omitted) return EMPTY;
-    try {
-      return await this.store.open(entry);
-    } catch (e) {
-      this.#raise(e);
-    }
+    if (entry.plain || (!entry.value && !entry.value_omitted)) return entry.plain ?? EMPTY;
+    const plain = await this.store.open(entry).catch((e) => this.#raise(e));
+    if (!entry.value_omitted) entry.plain = plain; // the cache does not count the size of an omitted value
+    return plain;
   }
 
-  /** Returns the value of a step or checkpoint. */
-  async value(entry: Entry): Promise<unknown> {
-    return decodeRecorded(await this.open(entry));
+  /** Returns the bytes of a failed step's `error_detail`. */
+  openDetail({ number, kind, name, state, error_detail: value = "" }: Entry): Promise<Uint8Array> {
+    return this.open({ number, kind, name, state, value });
   }
 
   /** Encodes the value of a step or checkpoint. Errors are permanent, because a retry would repeat the work in vain. */
@@ -141,22 +253,58 @@ export class Journal {
     if (stopped) this.abort(new Stopped(stopped));
   }
 
-  #add({ entries = [], more = false }: Page): void {
-    for (const e of entries) this.#entries.set(keyOf(e.kind, e.name), e);
-    this.#last = entries.at(-1)?.number ?? this.#last;
-    this.#more = more;
+  #slot(kind: StepKind, name: string): Slot {
+    let slots = this.#slots.get(kind);
+    if (!slots) {
+      slots = new Map();
+      this.#slots.set(kind, slots);
+    }
+    let slot = slots.get(name);
+    if (!slot) {
+      slot = { entry: undefined, isUsed: false, isReceived: false };
+      slots.set(name, slot);
+    }
+    return slot;
+  }
+
+  #fill({ entries = [], iterations = {} }: Page): void {
+    for (const e of entries) this.put(e);
+    for (const [prefix, n] of Object.entries(iterations)) this.#iterations.set(prefix, n);
+    this.replay = new Replay(entries);
+    this.isLoaded = true;
+  }
+
+  #note({ cancel_requested = false, pause_seconds = 0 }: Requests): void {
+    this.isCancelRequested = cancel_requested;
+    this.pause ||= pause_seconds * 1000;
   }
 
   /** Converts an error of the store to what the handler receives. */
   #raise(e: unknown): never {
     if (!RowlockError.is(e)) this.abort(e);
     if (e.code === "stale_lease") this.abort(new Stopped(this.store.stopped ?? "lease_lost"));
-    if (e.reason === "missing_key" || e.reason === "later_format") throw new MissingKey(e.message);
+    if (e.reason === "journal_changed") throw new Postponed("", { kind: "released" });
+    if (e.reason === "missing_key" || e.reason === "later_format") {
+      throw new Postponed(`waiting for another worker: ${e.message}`);
+    }
+    if (isOverload(e) || e.code === "queue_full" || e.code === "draining") {
+      const delay = (e.retryAfter ?? REFUSAL_DELAY) * (0.5 + Math.random() / 2);
+      throw new Postponed(`waiting to try again: ${e.message}`, { kind: "snoozed", delay });
+    }
     const denied = e.code === "denied" && e.reason !== "unauthenticated";
     this.abort(denied || e.code === "invalid" || e.reason === "journal_full" ? new Permanent(e) : e);
   }
 }
 
-function keyOf(kind: StepKind, name: string): string {
-  return `${kind}:${name}`;
+/** Reports whether an entry is done and its value is known without waiting. */
+export function isOpen(entry: Entry): boolean {
+  return entry.state === "done" && (entry.plain !== undefined || (!entry.value && !entry.value_omitted));
+}
+
+/** Returns the value of a step that is open. Each call returns a new copy, unless the value is immutable. */
+export function recordedValue(entry: Entry): unknown {
+  if (entry.constant) return entry.constant.value;
+  const value = decodeRecorded(entry.plain ?? EMPTY);
+  if (typeof value !== "object" || value === null) entry.constant = { value };
+  return entry.plain && value === entry.plain ? new Uint8Array(entry.plain) : value;
 }

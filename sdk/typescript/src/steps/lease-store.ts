@@ -1,20 +1,31 @@
 import { part, query } from "../api.js";
-import { entrySubject, resultSubject } from "../codec.js";
+import { entrySubject, valueSubject } from "../codec.js";
 import { type Encoding, encodeTask } from "../encode.js";
-import { RowlockError } from "../errors.js";
+import { isOverload, RowlockError } from "../errors.js";
 import type { ApiTask } from "../info.js";
 import type { Caller } from "../link.js";
 import type { NewTask } from "../task.js";
 import { checkSize } from "../values/size.js";
 import type { StopCause } from "../worker/outcome.js";
 import { decodeStored, type LeasedTask } from "../worker/running.js";
-import type { Entry, JournalStore, Page, Write } from "./store.js";
-import type { Holder, JournalWriter } from "./writer.js";
+import type { JournalCache } from "./cache.js";
+import { MAX_DETAIL } from "./error-detail.js";
+import {
+  type Entry,
+  type JournalStore,
+  type Page,
+  RULES_LEVEL,
+  type Terms,
+  type Write,
+  type Written,
+} from "./store.js";
+import { type Holder, type JournalWriter, leaseLost, pause } from "./writer.js";
 
 /** What the journals of a worker's tasks share. */
 export interface JournalAccess {
   readonly link: Caller;
   readonly writer: JournalWriter;
+  readonly cache: JournalCache;
   readonly encoding: Encoding;
   readonly refusePlain: boolean;
 }
@@ -23,6 +34,10 @@ export interface JournalAccess {
 export interface JournalLease extends Holder {
   readonly given: LeasedTask;
   readonly stopped: StopCause | undefined;
+  /** When the attempt times out, by `performance.now`, or Infinity. */
+  readonly deadline: number;
+  /** Whether the attempt has restarted the count of the task's attempts. */
+  hasProgressed: boolean;
   /** Stops the handler, because the server has refused the lease's token. */
   revoke(): Promise<void>;
 }
@@ -34,8 +49,12 @@ export class LeaseStore implements JournalStore {
     private readonly lease: JournalLease,
   ) {}
 
-  get page(): Page | null | undefined {
-    return this.lease.given.journal;
+  get terms(): Terms {
+    return this.lease.given;
+  }
+
+  get deadline(): number {
+    return this.lease.deadline;
   }
 
   get strictValues(): boolean | undefined {
@@ -51,54 +70,60 @@ export class LeaseStore implements JournalStore {
     return this.lease.stopped;
   }
 
-  read(after: number): Promise<Page> {
-    const { id, token } = this.lease.given;
-    const path = `/journals/${part(id)}${query({ token, after })}`;
-    return this.access.writer.read(path, this.lease).catch((e) => this.#fail(e));
+  load(): Promise<Page> {
+    return this.access.cache.read(this.lease.given.id, (after, since) => this.#read(after, since));
   }
 
-  async write({
-    kind,
-    name = "",
-    value: plain,
-    error,
-    seconds,
-    revision,
-    changed,
-    child,
-    forget,
-    cancel,
-  }: Write): Promise<Entry | undefined> {
-    const { id: task_id, token } = this.lease.given;
-    let value: string | undefined;
-    if (kind && plain?.length) {
-      const encoded = this.access.encoding.codec.encode(entrySubject(kind, name), plain);
-      const bytes = encoded instanceof Uint8Array ? encoded : await encoded;
-      checkSize(bytes, `the value of ${kind} "${name}"`);
-      value = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
-    }
-    const write = { task_id, token, kind, name, value, error, seconds, revision, child, forget, cancel };
-    try {
-      const entry = await this.access.writer.write(write, this.lease);
-      // The server restarts the count when a loop finishes an iteration, so this may no longer be the last attempt.
-      if (changed && forget?.length && Number(entry?.revision) === revision) this.lease.given.attempt = 1;
-      return entry;
-    } catch (e) {
-      return this.#fail(e);
+  async write(write: Write): Promise<Written> {
+    const { lease } = this;
+    const message = await this.#encode(write);
+    for (let failures = 1; ; failures++) {
+      try {
+        const result = await this.access.writer.write(message, lease);
+        if (write.isProgress && !result.existing) lease.hasProgressed = true;
+        return result;
+      } catch (e) {
+        // The step has run, so giving up would repeat its effect.
+        if (write.kind !== "step" || write.interrupt || !RowlockError.is(e) || !isOverload(e)) return this.#fail(e);
+        await pause(e, failures);
+        if (!lease.isHeld) return this.#fail(leaseLost());
+      }
     }
   }
 
   async open(entry: Entry): Promise<Uint8Array> {
-    const { kind, name, child_id = "" } = entry;
     const value = entry.value_omitted ? await this.#fetch(entry) : entry.value;
     if (!value) return new Uint8Array();
-    const subject = kind === "child" ? resultSubject(child_id) : entrySubject(kind, name);
     const { encoding, refusePlain } = this.access;
-    return decodeStored(encoding.codec, subject, value, `the value of ${kind} "${name}"`, refusePlain);
+    const what = `the value of ${entry.kind} "${entry.name}"`;
+    return decodeStored(encoding.codec, valueSubject(entry), value, what, refusePlain);
   }
 
   encodeChild(task: NewTask): Promise<object> {
     return encodeTask(this.access.encoding, task);
+  }
+
+  /** Converts a write to the API's form, without the fields that the cluster's feature level lacks. */
+  async #encode({ value: plain, error_detail: detail, isProgress: _, ...write }: Write): Promise<object> {
+    const { id: task_id, token, feature_level = 0 } = this.lease.given;
+    const { kind, name = "", error, seconds, revision, child, forget, cancel } = write;
+    const { codec } = this.access.encoding;
+    const subject = entrySubject(kind ?? "", name);
+    // One await for all writes keeps them in order.
+    const [value, sealed] = await Promise.all(
+      [plain, detail].map((p) => (p?.length ? codec.encode(subject, p) : undefined)),
+    );
+    if (value) checkSize(value, `the value of ${kind} "${name}"`);
+    const common = { task_id, token, name, value: value && base64(value) };
+    if (feature_level < RULES_LEVEL) return { ...common, kind, error, seconds, revision, child, forget, cancel };
+    const error_detail = sealed && sealed.length <= MAX_DETAIL ? base64(sealed) : undefined;
+    return { ...common, ...write, error_detail, confirms_failures: true };
+  }
+
+  #read(after: number, since?: string): Promise<Page> {
+    const { id, token } = this.lease.given;
+    const path = `/journals/${part(id)}${query({ token, after, since })}`;
+    return this.access.writer.read(path, this.lease).catch((e) => this.#fail(e));
   }
 
   async #fetch({ kind, name, number, child_id = "" }: Entry): Promise<string | undefined> {
@@ -106,7 +131,7 @@ export class LeaseStore implements JournalStore {
       return (await this.access.link.call<{ task: ApiTask }>({ method: "GET", path: `/tasks/${part(child_id)}` })).task
         .result;
     }
-    const entry = (await this.read(number - 1)).entries?.[0];
+    const entry = (await this.#read(number - 1)).entries?.[0];
     if (entry?.number === number && !entry.value_omitted) return entry.value;
     throw new RowlockError("state", `the journal no longer has the value of ${kind} "${name}"`);
   }
@@ -117,4 +142,8 @@ export class LeaseStore implements JournalStore {
     await this.lease.revoke();
     throw new RowlockError("stale_lease", "the lease is lost", { cause: e });
   }
+}
+
+function base64(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("base64");
 }

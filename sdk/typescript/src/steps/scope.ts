@@ -1,25 +1,68 @@
 import { RowlockError } from "../errors.js";
 import { currentTask, type RunningTask, surroundingsOf } from "../worker/running.js";
+import { Branches, retainZones, zone } from "./branches.js";
 import { Suspended } from "./errors.js";
 import { Flow, type FlowOwner } from "./flow.js";
 
 // A handler may use another copy of this package than its worker.
 const SCOPE = Symbol.for("rowlock.steps");
 
-/** Connects an attempt to its steps. Until the handler uses one, it has no other state. */
+/** Watching branches slows promises, so it stops for a handler that has run this often and never used steps. */
+const TRIAL_ATTEMPTS = 16;
+
+/** What this process has learned about a handler. */
+interface Habits {
+  /** How many more of its attempts are watched. */
+  watched: number;
+  lateness: number;
+}
+
+const habits = new WeakMap<object, Habits>();
+
+/** Connects an attempt to its steps. */
 export class Scope implements FlowOwner {
   /** Undefined until the first journal operation. */
   flow: Flow | undefined;
+  /** Undefined if the handler is not watched. */
+  readonly branches: Branches | undefined;
   /** The handler and middleware calls that have not returned, the innermost last. */
   readonly #calls: ((value: unknown) => void)[] = [];
+  readonly #habits: Habits;
 
-  constructor(readonly task: RunningTask) {
+  constructor(
+    readonly task: RunningTask,
+    handler: object,
+  ) {
+    const known = habits.get(handler);
+    this.#habits = known ?? { watched: TRIAL_ATTEMPTS, lateness: 0 };
+    if (!known) habits.set(handler, this.#habits);
+    if (this.#habits.watched > 0) {
+      this.#habits.watched--;
+      this.branches = Branches.watch();
+    }
     (task as { [SCOPE]?: Scope })[SCOPE] = this;
   }
 
+  get lateness(): number {
+    return this.#habits.lateness;
+  }
+
+  set lateness(ms: number) {
+    this.#habits.lateness = ms;
+  }
+
   start(): Flow {
-    this.flow ??= new Flow(this, surroundingsOf(this.task).journal());
+    if (!this.flow) {
+      retainZones();
+      this.flow = new Flow(this, surroundingsOf(this.task).journal());
+      this.#habits.watched = Number.POSITIVE_INFINITY;
+    }
     return this.flow;
+  }
+
+  /** Calls the handler itself. What middleware awaits is not one of its branches. */
+  watch(run: () => unknown): unknown {
+    return this.branches ? zone.run(this.branches, () => Promise.resolve(run())) : run();
   }
 
   /** Calls a handler or middleware. If it is abandoned, the result is `Suspended`, so that the middleware around it can return. */

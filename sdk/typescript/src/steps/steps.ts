@@ -1,3 +1,4 @@
+import { types } from "node:util";
 import { type Duration, milliseconds } from "../duration.js";
 import { RowlockError } from "../errors.js";
 import type { TaskOptions } from "../options.js";
@@ -10,9 +11,11 @@ import { decodeResult, type StandardSchema, validateDecoded } from "../values/sc
 import { Permanent } from "../worker/outcome.js";
 import type { Flow } from "./flow.js";
 import { type Child, EntryHandle, type Handle, type Handles, type Results } from "./handles.js";
-import { Retries, type StepOptions } from "./retries.js";
+import { isOpen, Postponed } from "./journal.js";
+import type { StepOptions } from "./options.js";
 import { flowOf } from "./scope.js";
-import type { StepKind, Write } from "./store.js";
+import { keyOf, step } from "./step.js";
+import type { Entry, StepKind, Write } from "./store.js";
 
 /** A value that a handler can overwrite, such as the position of a long loop. */
 export interface Checkpoint<T> {
@@ -47,16 +50,32 @@ export interface Steps {
    * once it is recorded. It receives the step's idempotency key.
    */
   step<T>(name: string, fn: (idempotencyKey: string) => T, options?: StepOptions): Promise<Awaited<T>>;
-  /** Returns a key that is the same in every attempt of a step, for systems that deduplicate requests. */
+  /** Returns a key for systems that deduplicate requests. It is the same in every attempt of a step, and new in each iteration of a loop. */
   idempotencyKey(name: string): string;
+  /** In a step's function, returns a signal that is aborted with the step's `timeout` or `signal`, or with the task's. */
+  abortSignal(): AbortSignal;
   /** Loads a checkpoint. */
   checkpoint<T>(name: string, initial: T): Promise<Checkpoint<T>>;
   /** Suspends the task for a duration. */
   sleep(name: string, duration: Duration): Promise<void>;
+  /** Suspends the task until a time, which may have passed. */
+  sleepUntil(name: string, time: Date): Promise<void>;
   /** Waits for a signal, which may already have arrived, and returns its payload. It throws `SignalTimeout` after the timeout. */
   wait<Payload = unknown>(name: string, timeout?: Duration | SignalOptions<Payload>): Promise<Payload>;
-  /** Like `sleep`, but returns a handle without waiting. */
-  timer(name: string, duration: Duration): Promise<Handle<void, "sleep">>;
+  /** Like `wait`, but takes the oldest message from a mailbox. Each call needs a name of its own. */
+  receive<Payload = unknown>(
+    name: string,
+    mailbox: string,
+    timeout?: Duration | SignalOptions<Payload>,
+  ): Promise<Payload>;
+  /** Like `receive`, but returns a handle without waiting. If it loses a `first`, its message stays in the mailbox. */
+  message<Payload = unknown>(
+    name: string,
+    mailbox: string,
+    timeout?: Duration | SignalOptions<Payload>,
+  ): Promise<Handle<Payload, "signal">>;
+  /** Like `sleep` or `sleepUntil`, but returns a handle without waiting. */
+  timer(name: string, end: Duration | Date): Promise<Handle<void, "sleep">>;
   /** Like `wait`, but returns a handle without waiting. */
   signal<Payload = unknown>(
     name: string,
@@ -72,7 +91,7 @@ export interface Steps {
   spawn(name: string, kind: string, payload?: unknown, options?: TaskOptions): Promise<Child>;
   /** Waits until all handles are ready. It returns their results, or throws the first failure in the list. */
   all<const List extends Handles>(handles: List): Promise<Results<List>>;
-  /** Returns the handle that became ready first, and records it as a step. The other handles are cancelled unless `keep` is set. */
+  /** Returns the handle that became ready first, and records it. The other handles are cancelled unless `keep` is set. */
   first<const List extends Handles>(
     name: string,
     handles: List,
@@ -84,57 +103,15 @@ const checkSignal = optionCheck<SignalOptions<unknown>>("a signal", { timeout: t
 const checkSave = optionCheck("save", { forget: true });
 const checkFirst = optionCheck("first", { keep: true });
 
-function keyOf(flow: Flow, name: string): string {
-  return `${flow.owner.task.id}/${name}`;
-}
+const nothing = (): void => {};
 
-async function step(name: string, fn: (idempotencyKey: string) => unknown, options?: StepOptions): Promise<unknown> {
-  const flow = flowOf();
-  const { journal, failures } = flow;
-  const operation = async (): Promise<unknown> => {
-    const entry = journal.claim("step", name);
-    const retries = options && Retries.of(flow, name, options);
-    if (entry?.state === "done") return journal.value(entry);
-    if (entry && retries) await retries.due(entry);
-    try {
-      if (typeof fn !== "function") throw new Permanent(`step "${name}" needs a function, as in () => work()`);
-      const replayed = entry && !retries && failures.replay(entry);
-      if (replayed) throw replayed;
-      journal.throwIfStopped();
-      const start = performance.now();
-      let result: unknown;
-      try {
-        result = await flow.call(name, () => fn(keyOf(flow, name)));
-      } catch (e) {
-        if (!retries) failures.add(name, e, secondsSince(start), journal.store.stopped);
-        if (journal.store.stopped) journal.abort(e);
-        if (retries) return retries.fail(e, secondsSince(start)); // not awaited, so the name stays in use
-        throw e;
-      }
-      const value = journal.encode("step", name, result);
-      const replaced = retries ? retries.entries() : entry && [entry];
-      await journal.write({ kind: "step", name, value, seconds: secondsSince(start) }, replaced);
-      return decodeRecorded(value);
-    } catch (e) {
-      journal.release("step", name);
-      throw e;
-    }
-  };
-  return await flow.run(operation, name);
-}
-
-function secondsSince(start: number): number {
-  return Math.round((performance.now() - start) * 1e3) / 1e6;
-}
-
-async function checkpoint(name: string, initial: unknown): Promise<Checkpoint<unknown>> {
-  const flow = flowOf();
+function checkpoint(flow: Flow, name: string, initial: unknown): Promise<Checkpoint<unknown>> {
   const { journal } = flow;
   return flow.run(async () => {
     const entry = journal.claim("checkpoint", name);
     let revision = Number(entry?.revision ?? 0);
     let saved = revision;
-    let sent = entry && (await journal.open(entry));
+    let sent: Uint8Array | undefined = entry && new Uint8Array(await journal.open(entry));
     const cursor = {
       value: decodeRecorded(sent ?? journal.encode("checkpoint", name, initial)),
       async save(next: unknown, options: { forget?: string | undefined } = {}): Promise<void> {
@@ -145,6 +122,7 @@ async function checkpoint(name: string, initial: unknown): Promise<Checkpoint<un
         sent = value;
         await flow.run(async () => {
           await journal.save(name, value, own, options.forget);
+          if (options.forget !== undefined) flow.failures.forget(options.forget);
           if (own > saved) [saved, cursor.value] = [own, decodeRecorded(value)];
           journal.throwIfStopped();
         });
@@ -154,26 +132,21 @@ async function checkpoint(name: string, initial: unknown): Promise<Checkpoint<un
   });
 }
 
-/** Returns the handle of an entry. `fields` is called if the entry has to be written. */
-function start(
-  flow: Flow,
-  kind: StepKind,
-  name: string,
-  fields: () => Write | Promise<Write>,
-  decode: (bytes: Uint8Array) => unknown,
-): Promise<EntryHandle> {
-  return flow.run(async () => {
-    const { journal } = flow;
-    const entry = journal.claim(kind, name);
-    try {
-      // Writing a signal that arrived early records where the handler reached it.
-      if (entry?.kind === "signal" && !entry.position) await journal.write({ kind, name, ...(await fields()) });
-      return new EntryHandle(flow, entry ?? (await journal.write({ kind, name, ...(await fields()) })), decode);
-    } catch (e) {
-      journal.release(kind, name);
-      throw e;
-    }
-  });
+/** Returns an entry, within an operation. `fields` is called only if the entry has to be written. */
+async function reach(flow: Flow, kind: StepKind, name: string, fields: () => Write | Promise<Write>): Promise<Entry> {
+  const { journal } = flow;
+  const entry = journal.claim(kind, name);
+  // Writing a signal that arrived early records where the handler reached it.
+  if (entry && (kind !== "signal" || entry.position)) return entry;
+  try {
+    const write = { kind, name, ...(await fields()) };
+    if (kind === "child" && journal.replay.barrier()) await flow.admit();
+    const written = await journal.write(write);
+    return entry?.number === written.number && entry.state === written.state ? entry : written;
+  } catch (e) {
+    journal.release(kind, name);
+    throw e;
+  }
 }
 
 /** Makes an error in the handler's arguments permanent. */
@@ -189,30 +162,63 @@ function secondsOf(duration: Duration, what: string): number {
   }
 }
 
-async function timer(name: string, duration: Duration): Promise<EntryHandle> {
-  const seconds = secondsOf(duration, `sleep "${name}"`);
-  const nothing = (): void => {};
-  return start(flowOf(), "sleep", name, () => ({ seconds }), nothing);
+/** Returns a sleep's handle, within an operation. */
+async function timer(flow: Flow, name: string, end: Duration | Date): Promise<EntryHandle> {
+  const fields = (): Write => {
+    if (!types.isDate(end))
+      return { seconds: secondsOf(typeof end === "number" ? Math.max(end, 0) : end, `sleep "${name}"`) };
+    if (Number.isNaN(end.getTime())) throw new Permanent(`sleep "${name}" needs a valid Date`);
+    if (flow.journal.hasRules) return { until: new Date(Math.max(end.getTime(), 1)).toISOString() };
+    return { seconds: Math.max(end.getTime() - Date.now(), 0) / 1000 };
+  };
+  return new EntryHandle(flow, await reach(flow, "sleep", name, fields), nothing);
 }
 
-async function signal(name: string, given: Duration | SignalOptions<unknown> = {}): Promise<EntryHandle> {
+function sleep(flow: Flow, name: string, end: Duration | Date): Promise<unknown> {
+  if (flow.canReplay && flow.journal.claimIf("sleep", name, isOpen)) return flow.replayed(undefined);
+  return flow.run(async () => EntryHandle.resultOf(await timer(flow, name, end)));
+}
+
+type Timeout = Duration | SignalOptions<unknown> | undefined;
+
+/** Returns a signal's handle, within an operation. Without `from`, the mailbox has the signal's name. */
+async function signal(flow: Flow, name: string, given: Timeout, from?: { mailbox: string }): Promise<EntryHandle> {
   const options = typeof given === "object" && given !== null ? given : { timeout: given };
-  checkSignal(options, console);
   const { timeout, schema } = options;
-  // To the server, 0 means no timeout.
-  const seconds = timeout === undefined ? 0 : Math.max(secondsOf(timeout, `the timeout of signal "${name}"`), 0.001);
+  const fields = (): Write => {
+    checkSignal(options, console);
+    if (from) flow.journal.checkName("mailbox", from.mailbox);
+    if (from && !flow.journal.hasRules)
+      throw new Postponed("waiting for an upgrade: mailboxes require feature level 6");
+    if (timeout === undefined) return { ...from };
+    const seconds = secondsOf(
+      typeof timeout === "number" ? Math.max(timeout, 0) : timeout,
+      `the timeout of signal "${name}"`,
+    );
+    return { ...from, seconds: Math.max(seconds, 0.001) }; // to the server, 0 means no timeout
+  };
   const decode = (bytes: Uint8Array): Promise<unknown> =>
     validateDecoded(schema, contentOf(bytes), `the payload of signal "${name}"`, bytes).catch(permanent);
-  return start(flowOf(), "signal", name, () => ({ seconds }), decode);
+  return new EntryHandle(flow, await reach(flow, "signal", name, fields), decode);
 }
 
-async function spawn(
+function wait(flow: Flow, name: string, timeout: Timeout, from?: { mailbox: string }): Promise<unknown> {
+  const { journal } = flow;
+  const isPlain = flow.canReplay && !(timeout as SignalOptions<unknown> | undefined)?.schema;
+  const entry = isPlain && journal.claimIf("signal", name, (e) => isOpen(e) && Boolean(e.position));
+  if (!entry) return flow.run(async () => EntryHandle.resultOf(await signal(flow, name, timeout, from)));
+  journal.receive(entry);
+  const value = entry.plain && contentOf(entry.plain);
+  return flow.replayed(types.isUint8Array(value) ? new Uint8Array(value) : value);
+}
+
+function spawn(
+  flow: Flow,
   name: string,
   what: NewTask | AnyTaskType | string,
   payload?: unknown,
   options: TaskOptions = {},
 ): Promise<EntryHandle> {
-  const flow = flowOf();
   const given = typeof what === "string" ? task<unknown>(what) : what;
   if (typeof given !== "object" || given === null) throw new Permanent(`child "${name}" needs a task type or a kind`);
   const child = "type" in given ? given : { type: given, payload, options };
@@ -228,22 +234,43 @@ async function spawn(
   const encoded = flow.journal.get("child", name) ? undefined : encode();
   encoded?.catch(() => {});
   const decode = (bytes: Uint8Array): Promise<unknown> => decodeResult(child.type.result, bytes);
-  return start(flow, "child", name, () => encoded ?? encode(), decode);
+  return flow.run(
+    async () => new EntryHandle(flow, await reach(flow, "child", name, () => encoded ?? encode()), decode),
+  );
+}
+
+/** Makes a function take the calling handler's flow, and reject instead of throwing. Unlike an async function, it adds no promise. */
+function inFlow<A extends unknown[]>(
+  call: (flow: Flow, ...args: A) => Promise<unknown>,
+): (...args: A) => Promise<unknown> {
+  return (...args) => {
+    try {
+      return call(flowOf(), ...args);
+    } catch (e) {
+      return Promise.reject(e);
+    }
+  };
 }
 
 /** Durable steps, for use in handlers. */
 export const steps = {
-  step,
+  step: inFlow(step),
   idempotencyKey: (name: string) => keyOf(flowOf(), name),
-  checkpoint,
-  sleep: async (name: string, duration: Duration) => (await timer(name, duration)).result(),
-  wait: async (name: string, timeout?: Duration | SignalOptions<unknown>) => (await signal(name, timeout)).result(),
-  timer,
-  signal,
-  spawn,
-  all: async (handles: Handles) => EntryHandle.all(flowOf(), await Promise.all(handles)),
-  first: async (name: string, handles: Handles, options: { keep?: boolean } = {}) => {
+  abortSignal: () => flowOf().stepSignal ?? flowOf().owner.task.signal,
+  checkpoint: inFlow(checkpoint),
+  sleep: inFlow(sleep),
+  sleepUntil: inFlow((flow, name: string, time: Date) => sleep(flow, name, new Date(time))),
+  wait: inFlow((flow, name: string, timeout: Timeout) => wait(flow, name, timeout)),
+  receive: inFlow((flow, name: string, mailbox: string, timeout: Timeout) => wait(flow, name, timeout, { mailbox })),
+  timer: inFlow((flow, name: string, end: Duration | Date) => flow.run(() => timer(flow, name, end))),
+  signal: inFlow((flow, name: string, timeout: Timeout) => flow.run(() => signal(flow, name, timeout))),
+  message: inFlow((flow, name: string, mailbox: string, timeout: Timeout) =>
+    flow.run(() => signal(flow, name, timeout, { mailbox })),
+  ),
+  spawn: inFlow(spawn),
+  all: inFlow(async (flow, handles: Handles) => EntryHandle.all(flow, await Promise.all(handles))),
+  first: inFlow(async (flow, name: string, handles: Handles, options: { keep?: boolean } = {}) => {
     checkFirst(options, console);
-    return EntryHandle.first(flowOf(), name, await Promise.all(handles), options.keep === true);
-  },
+    return EntryHandle.first(flow, name, await Promise.all(handles), options.keep === true);
+  }),
 } satisfies Record<keyof Steps, unknown> as unknown as Steps;

@@ -3,7 +3,7 @@ import type { NewTask } from "../task.js";
 import type { ValuePolicy } from "../values/policy.js";
 import type { StopCause } from "../worker/outcome.js";
 
-export type StepKind = "step" | "checkpoint" | "sleep" | "signal" | "child";
+export type StepKind = "step" | "checkpoint" | "sleep" | "signal" | "child" | "race" | "message";
 export type StepState = "pending" | "done" | "failed" | "timed_out" | "cancelled";
 
 /** An entry of a journal. The server may omit empty fields. */
@@ -16,22 +16,44 @@ export interface Entry {
   state: StepState;
   /** Encoded by the codec, in base64. */
   value?: string;
+  value_bytes?: number;
   value_omitted?: boolean;
   error?: string;
+  /** Encoded like a value. */
+  error_detail?: string;
+  /** A retry may undo the failure. */
+  provisional?: boolean;
+  /** A retry wants the failed step to run again, unless later entries depend on the failure. */
+  reopened?: boolean;
+  /** It delivers a graceful cancellation. */
+  interrupted?: boolean;
+  mailbox?: string;
+  candidates?: number[];
   started_at?: string | null;
   finished_at?: string | null;
   deadline?: string | null;
   child_id?: string;
   revision?: string;
+  /** The value after the codec, once it has been opened. It is not part of the API. */
+  plain?: Uint8Array;
+  /** The decoded value of a step, if it is immutable. It is not part of the API. */
+  constant?: { value: unknown };
 }
 
 /** A part of a journal, ordered by entry number. */
 export interface Page {
   entries?: Entry[];
   more?: boolean;
+  version?: string;
+  unchanged?: { first?: number; last?: number }[];
+  /** By prefix. */
+  iterations?: Record<string, number>;
 }
 
-/** An atomic change of a journal. It has no kind if it only forgets entries. */
+/** The feature level that the fields of `Write` after `cancel` require. */
+export const RULES_LEVEL = 6;
+
+/** An atomic change of a journal. It has no kind if it only forgets or confirms entries. */
 export interface Write {
   kind?: StepKind;
   name?: string;
@@ -40,12 +62,44 @@ export interface Write {
   error?: string;
   seconds?: number;
   revision?: number;
-  /** Whether a checkpoint has a new value. It is not sent. */
-  changed?: boolean;
+  /** Whether it restarts the count of the task's attempts. It is not sent. */
+  isProgress?: boolean;
   /** From `encodeChild`. */
   child?: object;
   forget?: number[] | undefined;
   cancel?: number[] | undefined;
+  /** Not yet encoded by the codec. */
+  error_detail?: Uint8Array;
+  reopen?: "never" | "by_retry" | "by_operator";
+  confirm?: number[];
+  forget_prefix?: string;
+  mailbox?: string;
+  candidates?: number[];
+  keep?: boolean;
+  until?: string;
+  interrupt?: boolean;
+}
+
+/** What the server asks of an attempt, in a lease or a write's result. */
+export interface Requests {
+  cancel_requested?: boolean | undefined;
+  pause_seconds?: number | undefined;
+}
+
+/** The result of a write. */
+export interface Written extends Requests {
+  entry?: Entry | null;
+  existing?: boolean;
+  candidates?: Entry[];
+  iteration?: number;
+}
+
+/** The fields of a lease that concern its journal. */
+export interface Terms extends Requests {
+  /** The first page. */
+  journal?: Page | null | undefined;
+  feature_level?: number | undefined;
+  key_prefix?: string | undefined;
 }
 
 /** The entries that a task waits for: the first of them, or all. */
@@ -56,14 +110,15 @@ export interface Suspension {
 
 /** The journal of one lease. Its methods reject with a `RowlockError`, whose code is `stale_lease` if the lease is lost. */
 export interface JournalStore extends ValuePolicy {
-  /** The page that came with the lease. */
-  readonly page: Page | null | undefined;
+  readonly terms: Terms;
+  /** When the attempt times out, by `performance.now`, or Infinity. */
+  readonly deadline: number;
   /** Why the handler was told to stop, if it was. */
   readonly stopped: StopCause | undefined;
-  /** Returns the page after an entry number. */
-  read(after: number): Promise<Page>;
-  /** Resolves when the write is durable, with its entry if it has a kind. */
-  write(write: Write): Promise<Entry | undefined>;
+  /** Returns the whole journal. Its entries are shared with later attempts, so only `plain` and `constant` may be set. */
+  load(): Promise<Page>;
+  /** Resolves when the write is durable. */
+  write(write: Write): Promise<Written>;
   /** Returns an entry's value, decoded by the codec. It fetches an omitted value. */
   open(entry: Entry): Promise<Uint8Array>;
   /** Converts a task to the API's form. It copies the payload before it returns. */

@@ -2,7 +2,7 @@ import { setImmediate } from "node:timers";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import { backoff, type Caller } from "../link.js";
-import type { Entry, Page } from "./store.js";
+import type { Page, Written } from "./store.js";
 
 /** A lease, as its journal's requests see it. */
 export interface Holder {
@@ -14,12 +14,12 @@ interface Queued {
   /** JSON. */
   text: string;
   holder: Holder;
-  resolve(entry: Entry | undefined): void;
+  resolve(result: Written): void;
   reject(error: unknown): void;
 }
 
 interface WriteResponse {
-  results?: { entry?: Entry | null; error?: ApiError | null }[];
+  results?: (Written & { error?: ApiError | null })[];
 }
 
 /** The limits of one request. The size leaves room under the 1 MiB that nginx accepts by default. */
@@ -41,7 +41,7 @@ export class JournalWriter {
   constructor(private readonly link: Caller) {}
 
   /** Sends a JournalWrite message. */
-  write(write: object, holder: Holder): Promise<Entry | undefined> {
+  write(write: object, holder: Holder): Promise<Written> {
     return new Promise((resolve, reject) => {
       this.#queue.push({ text: JSON.stringify(write), holder, resolve, reject });
       this.#flushSoon();
@@ -127,10 +127,10 @@ export class JournalWriter {
     }
     const repeat: Queued[] = [];
     let reason: RowlockError | undefined;
-    results.forEach(({ entry, error }, i) => {
+    results.forEach(({ error, ...result }, i) => {
       const w = batch[i] as Queued;
       const refusal = error?.code ? errorOf(error) : undefined;
-      if (!refusal) w.resolve(entry ?? undefined);
+      if (!refusal) w.resolve(result);
       else if (refusal.code !== "unavailable") w.reject(refusal);
       else {
         repeat.push(w);
@@ -146,7 +146,7 @@ function held(writes: Queued[]): Queued[] {
   return writes.filter((w) => w.holder.isHeld || void w.reject(leaseLost()));
 }
 
-function leaseLost(): RowlockError {
+export function leaseLost(): RowlockError {
   return new RowlockError("stale_lease", "the lease is lost");
 }
 
@@ -173,6 +173,7 @@ function unsupported(cause: RowlockError): RowlockError {
   return new RowlockError("unavailable", message, { reason: "feature_level" });
 }
 
-function pause({ retryAfter = 0 }: RowlockError, failures: number): Promise<void> {
+/** Waits before a request is repeated. */
+export function pause({ retryAfter = 0 }: RowlockError, failures: number): Promise<void> {
   return sleep(Math.max(backoff(failures), Math.min(retryAfter, LONGEST_REQUESTED_PAUSE)));
 }

@@ -138,6 +138,8 @@ export type AttemptOptions = Partial<
   stop?: StopCause;
   /** The payloads of signals that have arrived, by name. Waits for other signals time out. */
   signals?: Readonly<Record<string, unknown>>;
+  /** The payloads of messages that have arrived, by mailbox. */
+  messages?: Readonly<Record<string, readonly unknown[]>>;
   /** The handlers of its children, if they are of other kinds. */
   children?: readonly AnyHandledTask[];
 };
@@ -153,14 +155,19 @@ export async function runTask<Input, Payload, Result>(
     : [payload: Input, options?: AttemptOptions]
 ): Promise<Attempt<Result>> {
   if (typeof type?.handler !== "function") throw new RowlockError("invalid", "runTask takes a task with a handler");
-  const { stop, signals = {}, children = [], ...changes } = options;
+  const { stop, signals = {}, messages = {}, children = [], ...changes } = options;
   const done: Attempt<Result> = { outcome: "completed", progress: [], log: [], output: [] };
   const { bytes, hints } = encodePayload(payload, "the payload");
   const memory = new Memory(loggerOf({ logger: null }));
   const client = new Client({}, memory);
-  const { id } = await client.enqueue(type.kind, undefined, { queue: changes.queue });
+  const { id } = await client.enqueue(type.kind, undefined, {
+    queue: changes.queue,
+    timeout: changes.timeout || undefined,
+  });
   const stored = memory.tasks.get(id) as Stored;
   for (const [name, value] of Object.entries(signals)) await client.signal(id, name, value);
+  for (const [mailbox, list] of Object.entries(messages))
+    for (const value of list) await client.send(id, mailbox, value);
   const given = {
     id,
     queue: "default",
@@ -176,7 +183,7 @@ export async function runTask<Input, Payload, Result>(
     labels: (hints && hintLabels(hints)) ?? {},
   };
   const run = async (): Promise<Settled> => {
-    const journal = memory.start(stored, client.encoding, stop);
+    const { journal } = memory.start(stored, client.encoding, stop);
     const task = await runningTask(PLAIN, given, {
       signal: stop ? AbortSignal.abort(new Stopped(stop)) : new AbortController().signal,
       log: (level, message) => void done.log.push({ level, message }),

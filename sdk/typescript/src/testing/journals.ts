@@ -1,21 +1,25 @@
 import { errorOf, RowlockError } from "../errors.js";
-import { SUFFIX } from "../steps/retries.js";
-import type { Entry, Page, StepKind, StepState, Suspension } from "../steps/store.js";
+import { RETRY_SUFFIX } from "../steps/replay.js";
+import {
+  type Page,
+  RULES_LEVEL,
+  type StepKind,
+  type Suspension,
+  type Terms,
+  type Write,
+  type Written,
+} from "../steps/store.js";
 import type { ApiNewTask, Stored } from "./memory.js";
+import { confirmSteps, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
+import { type Item, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
 
 /** A JournalWrite message. */
-export interface ApiWrite {
+export interface ApiWrite extends Omit<Write, "value" | "error_detail" | "child"> {
   task_id: string;
-  token: string;
-  kind?: StepKind;
   name: string;
   value?: string;
-  error?: string;
-  seconds?: number;
-  revision?: number;
+  error_detail?: string;
   child?: ApiNewTask;
-  forget?: number[];
-  cancel?: number[];
 }
 
 /** The in-memory cluster, as its journals see it. */
@@ -29,252 +33,340 @@ export interface JournalHost {
   retry(task: Stored): void;
 }
 
-interface Journal {
-  /** By kind and name, in the order of their numbers. */
-  entries: Map<string, Entry>;
-  last: number;
-  /** The number at which the handler last reached a new entry or saved a checkpoint. */
-  furthest: number;
-  /** The number of the step that cancelled each loser of a race, by the loser's number. */
-  losers: Map<number, number>;
-  /** The entries that had ended when the current attempt started, and when the last attempt that wrote anything started. */
-  seen?: Set<Entry>;
-  handled?: Set<Entry> | undefined;
-  suspension?: { entries: Entry[]; first: boolean } | undefined;
+/** A task's journal, and the state that goes with it. */
+interface State {
+  journal: TaskJournal;
+  keyPrefix?: string;
+  /** The failed attempts that progress has cancelled out. */
+  baseline: number;
+  suspension?: { entries: Item[]; first: boolean } | undefined;
+  /** A graceful cancellation. */
+  cancellation?: { reason: string; isDelivered: boolean };
+  /** The unreceived messages for which the task was started again. */
+  held?: Message[];
 }
 
-const MAX_ENTRIES = 20_000;
-
 const isFinished = (t: Stored): boolean => t.state === "completed" || t.state === "cancelled";
+const refuse = (message: string, reason: string): RowlockError => errorOf({ code: 9, message, reason });
 
 /** The journals of the test client's tasks. */
 export class Journals {
-  readonly #journals = new Map<string, Journal>();
+  readonly #states = new Map<string, State>();
 
   constructor(private readonly host: JournalHost) {}
 
   clear(): void {
-    this.#journals.clear();
+    this.#states.clear();
   }
 
   page(id: string): Page {
-    const journal = this.#journals.get(id);
-    const awaited = new Set(journal?.suspension?.entries);
-    const finished = journal && isFinished(this.host.task(id));
-    const entries = [...(journal?.entries.values() ?? [])].map((e) => ({
-      ...e,
+    const state = this.#states.get(id);
+    const awaited = new Set(state?.journal.watched(state.suspension?.entries ?? []));
+    const finished = state && isFinished(this.host.task(id));
+    const entries = (state?.journal.items ?? []).map((e) => ({
+      ...view(e),
       state: finished && e.state === "pending" && e.kind !== "child" ? "cancelled" : e.state,
-      value_bytes: Buffer.byteLength(e.value ?? "", "base64"),
-      awaited: awaited.has(e) && e.state === "pending",
+      awaited: awaited.has(e),
     }));
     return { entries };
   }
 
-  /** Returns the journal for a new attempt. */
-  lease(id: string): Page {
-    const journal = this.#journals.get(id);
-    if (journal) journal.seen = new Set([...journal.entries.values()].filter((e) => e.state !== "pending"));
-    return this.page(id);
+  /** Returns the fields of a new lease. */
+  lease(t: Stored): Terms & { max_attempts: number } {
+    const state = this.#states.get(t.id);
+    const entries = state?.journal.items.filter((e) => e.kind !== "message").map(view) ?? [];
+    return {
+      journal: { entries, iterations: Object.fromEntries(state?.journal.iterations ?? []) },
+      feature_level: RULES_LEVEL,
+      key_prefix: state?.keyPrefix,
+      cancel_requested: state?.cancellation?.isDelivered === false,
+      max_attempts: t.max_attempts + (state?.baseline ?? 0),
+    };
   }
 
   isSuspended(id: string): boolean {
-    return this.#journals.get(id)?.suspension !== undefined;
+    return this.#states.get(id)?.suspension !== undefined;
   }
 
   /** Applies a write and returns its result. */
   write(w: ApiWrite): object {
     try {
       const t = this.host.task(w.task_id);
-      if (t.state !== "running") throw errorOf({ code: 9, message: "the lease is lost", reason: "stale_token" });
-      const journal = this.#journal(t.id);
-      journal.handled = journal.seen;
-      const forget = new Set(w.forget);
-      const cancel = new Set(w.cancel);
-      const old = journal.entries.get(`checkpoint:${w.name}`);
-      const changed = !old || ((w.revision ?? 0) > Number(old.revision) && old.value !== (w.value ?? ""));
-      if (w.kind === "checkpoint" && forget.size > 0 && changed) {
-        Object.assign(t, { attempt: 1, retry_count: 0 }); // a loop has finished an iteration
-      }
-      const position = journal.entries.get(`${w.kind}:${w.name}`)?.position;
-      for (const [key, e] of forget.size + cancel.size > 0 ? journal.entries : []) {
-        if (forget.has(e.number)) journal.entries.delete(key);
-        else if (cancel.has(e.number) && e.state === "pending") {
-          journal.losers.set(e.number, journal.last + 1);
-          this.#cancel(e);
-        }
-      }
-      if (!w.kind) return {};
-      const { last } = journal;
-      const entry = this.#create(t, w.kind, w);
-      if (!position && journal.last === last) journal.last++; // the signal arrived early
-      if (!position || (w.kind === "checkpoint" && journal.last > last)) journal.furthest = journal.last;
-      entry.position = position || journal.last;
-      return { entry };
+      if (t.state !== "running") throw refuse("the lease is lost", "stale_token");
+      const result = this.#apply(t, w);
+      this.#update(t);
+      return { ...result, cancel_requested: this.#state(t).cancellation?.isDelivered === false };
     } catch (e) {
       if (!RowlockError.is(e)) throw e;
       return { error: { code: e.code === "invalid" ? 3 : 9, message: e.message, reason: e.reason } };
     }
   }
 
-  /** Delivers a signal, and reports whether it is a duplicate. */
-  signal(t: Stored, name: string, value = ""): boolean {
-    this.expire();
-    const journal = this.#journal(t.id);
-    const entry = journal.entries.get(`signal:${name}`);
-    if (entry?.state === "done") return true;
-    if (t.state === "completed" || t.state === "cancelled" || (entry && entry.state !== "pending")) {
-      const message = `task ${t.id} no longer waits for signal ${JSON.stringify(name)}`;
-      throw errorOf({ code: 9, message, reason: "signal_too_late" });
+  /** Delivers a signal, or a message if it has an ID. */
+  signal(t: Stored, name: string, message: Omit<Message, "order">): { duplicate: boolean; queued?: boolean } {
+    const { journal } = this.#state(t);
+    const own = message.id ? undefined : journal.find("signal", name);
+    const duplicate = message.id ? journal.messageIds.includes(message.id) : own?.state === "done";
+    const isCopy = (e: Item): boolean =>
+      message.id ? e.message?.id === message.id : e.name === name && e.message?.value === message.value;
+    const isLost = isFinished(t) && journal.items.some((e) => message.id && isCopy(e) && isUnreceived(e));
+    if (duplicate && !isLost && (message.id || isFinished(t) || journal.items.some(isCopy))) return { duplicate };
+    if (isFinished(t) || (own && own.state !== "pending" && !duplicate)) {
+      throw refuse(`task ${t.id} no longer waits for signal ${JSON.stringify(name)}`, "signal_too_late");
     }
-    this.#finish(entry ?? this.#add(journal, "signal", name), "done", { value });
-    this.#wake(t);
-    return false;
+    journal.accept(message.id || own ? "message" : "signal", name, message);
+    this.#update(t);
+    return { duplicate, queued: duplicate };
   }
 
   suspend(t: Stored, { entries: numbers, first }: Suspension): void {
-    const journal = this.#journal(t.id);
-    const wanted = new Set(numbers);
-    const entries = [...journal.entries.values()].filter((e) => wanted.has(e.number));
-    const has = (kind: StepKind): boolean => entries.some((e) => e.kind === kind);
-    journal.suspension = { entries, first };
+    const state = this.#state(t);
+    const entries = state.journal.numbered(numbers);
+    const has = (kind: StepKind): boolean => state.journal.watched(entries).some((e) => e.kind === kind);
+    state.suspension = { entries, first };
     t.reason = has("signal") ? "waiting_for_signal" : has("child") ? "waiting_for_children" : "sleeping";
     t.state = t.reason === "sleeping" ? "scheduled" : "blocked";
-    this.#wake(t);
+    this.#update(t);
+    this.#interrupt(t);
   }
 
-  /** Ends the sleeps and waits whose deadlines have passed. */
+  /** Notes the outcome of an attempt that is neither complete nor suspended. */
+  attempted(t: Stored, outcome: "failed" | "snoozed" | "released"): void {
+    const journal = this.#states.get(t.id)?.journal;
+    if (journal && outcome === "failed") reopenSteps(journal, "retry");
+    if (journal && outcome === "released") confirmSteps(journal);
+  }
+
+  /** Returns what becomes of a task whose handler has returned. With `pending`, it runs again for the messages that are left. */
+  completed(t: Stored): { state: "completed" | "cancelled" | "pending" | "dead_letter"; reason: string } {
+    const state = this.#states.get(t.id);
+    if (state?.cancellation?.isDelivered) return { state: "cancelled", reason: state.cancellation.reason };
+    const left = state?.journal.items.filter(isUnreceived) ?? [];
+    if (!state || !left.some((e) => e.message?.starts)) return { state: "completed", reason: "" };
+    const held = left.flatMap((e) => e.message ?? []);
+    if (state.held?.every((m) => held.includes(m))) return { state: "dead_letter", reason: "failed" };
+    Object.assign(state, { held, baseline: 0, keyPrefix: `${t.id}-${state.journal.last}` });
+    state.journal.items = left;
+    return { state: "pending", reason: "" };
+  }
+
+  /** Cancels a task, after a grace period in milliseconds if it may have something to compensate. */
+  cancel(t: Stored, reason: string, grace: number): void {
+    const hasWork = t.state === "running" || this.#states.get(t.id)?.journal.items.some((e) => e.position);
+    if (grace <= 0 || !hasWork || isFinished(t) || t.state === "dead_letter") {
+      this.host.cancel(t, reason);
+      return;
+    }
+    const state = this.#state(t);
+    state.cancellation ??= { reason, isDelivered: false };
+    t.cancel_at = new Date(Math.min(this.host.now() + grace, deadlineOf(t))).toISOString();
+    if (state.suspension) this.#interrupt(t);
+    else if (t.state === "scheduled") this.#resume(t);
+  }
+
+  /** Ends the sleeps, waits and grace periods whose deadlines have passed. */
   expire(): void {
-    for (const [id, { entries }] of this.#journals) {
-      for (const e of entries.values()) {
-        if (e.state !== "pending" || !e.deadline || Date.parse(e.deadline) > this.host.now()) continue;
-        this.#finish(e, e.kind === "sleep" ? "done" : "timed_out", { finished_at: e.deadline });
-        this.#wake(this.host.task(id));
-      }
+    for (const id of this.#states.keys()) {
+      const t = this.host.task(id);
+      if (isFinished(t)) continue;
+      this.#update(t);
+      if (deadlineOf(t) <= this.host.now() && t.state !== "dead_letter") this.host.cancel(t, "grace_expired");
     }
   }
 
   /** Returns the earliest deadline that one of some suspended tasks waits for, or Infinity. */
   nextDeadline(among: (t: Stored) => boolean): number {
     let next = Number.POSITIVE_INFINITY;
-    for (const [id, { suspension }] of this.#journals) {
+    for (const [id, { journal, suspension }] of this.#states) {
       if (!suspension || !among(this.host.task(id))) continue;
-      for (const { state, deadline } of suspension.entries) {
-        if (state === "pending" && deadline) next = Math.min(next, Date.parse(deadline));
-      }
+      next = Math.min(next, deadlineOf(this.host.task(id)));
+      for (const { deadline } of journal.watched(suspension.entries))
+        if (deadline) next = Math.min(next, Date.parse(deadline));
     }
     return next;
   }
 
   /** Reports a task's end to its parent, and cancels the children of a cancelled task. */
   ended(t: Stored): void {
-    const own = this.#journals.get(t.id);
-    if (own) own.suspension = undefined;
-    if (t.state === "cancelled") for (const e of own?.entries.values() ?? []) this.#cancel(e);
-    const entry = [...(this.#journals.get(t.spawned_by ?? "")?.entries.values() ?? [])].find(
-      (e) => e.child_id === t.id,
-    );
-    if (entry?.state !== "pending") return;
+    const own = this.#states.get(t.id);
+    if (own) [own.suspension, t.waiting_for] = [undefined, []];
+    if (t.state === "cancelled") for (const e of own?.journal.items ?? []) own?.journal.cancel(e);
+    const { parent, entry } = this.#parentOf(t);
+    if (!parent || entry?.state !== "pending") return;
+    const { journal } = this.#state(parent);
     const error = (t.errors.at(-1) as { message?: string } | undefined)?.message ?? t.reason;
-    if (t.state === "completed") this.#finish(entry, "done", { value: t.result });
-    else this.#finish(entry, t.state === "cancelled" ? "cancelled" : "failed", { error });
-    this.#wake(this.host.task(t.spawned_by ?? ""));
+    if (t.state === "completed") journal.finish(entry, "done", { value: t.result });
+    else journal.finish(entry, t.state === "cancelled" ? "cancelled" : "failed", { error });
+    this.#update(parent);
   }
 
-  /** Prepares the retry of a task. A dead letter gets another chance at the timeouts and failures that it did not handle. */
+  /** Prepares the retry of a live task. A dead letter gets another chance at its provisional failures. */
   retry(t: Stored): void {
-    const journal = this.#journals.get(t.id);
-    if (!journal) return;
-    if (journal.suspension) throw errorOf({ code: 9, message: `task ${t.id} is suspended`, reason: "wrong_state" });
+    const state = this.#states.get(t.id);
+    if (state?.suspension) throw refuse(`task ${t.id} is suspended`, "wrong_state");
     if (t.state !== "dead_letter") return;
-    for (const [key, e] of journal.entries) {
-      const final = e.kind === "step" && e.state === "failed" && !journal.entries.has(`sleep:${e.name}${SUFFIX}`);
-      if (final && e.number >= journal.furthest) journal.entries.delete(key);
-      if (journal.handled?.has(e)) continue;
-      if (e.state === "timed_out") journal.entries.delete(key);
-      else if (e.state === "failed" && e.child_id) {
-        Object.assign(e, { state: "pending", error: "", finished_at: null });
-        const child = this.host.task(e.child_id);
-        if (child.state === "dead_letter") this.host.retry(child);
-      }
-    }
+    const { entry } = this.#parentOf(t);
+    if (entry?.provisional) undoFailure(entry);
+    if (!state) return;
+    const { journal } = state;
+    reopenSteps(journal, "operator");
+    journal.remove(journal.items.filter((e) => e.provisional && e.state === "timed_out"));
+    for (const e of journal.items) if (e.provisional && e.kind === "child") this.#retryChild(journal, e);
   }
 
-  /**
-   * Removes an entry, all later ones except received signals, and the losers of the removed races. `retry` retries the task, and returns
-   * the ID that will run.
-   */
-  rewind(t: Stored, name: string, retry: () => string): string {
-    const { entries, last, furthest, losers } = this.#journal(t.id);
-    const named = [...entries.values()].filter((e) => e.name === name);
-    const from = Math.min(...named.map((e) => e.position || Number.POSITIVE_INFINITY));
-    if (t.state === "running") throw errorOf({ code: 9, message: `task ${t.id} is running`, reason: "wrong_state" });
-    if (named.length === 0) throw errorOf({ code: 5, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
-    const kept: Journal["entries"] = new Map();
-    for (const [key, e] of entries) {
-      const reached = e.kind === "checkpoint" ? e.number : (losers.get(e.number) ?? e.position ?? 0);
-      if (e.name === name || key === `sleep:${name}${SUFFIX}`) this.#cancel(e);
-      else if (reached < from) kept.set(key, { ...e });
-      else if (e.kind === "signal" && e.state === "done") kept.set(key, { ...e, position: 0 });
-      else this.#cancel(e);
-    }
-    this.#journals.set(t.id, { entries, last, furthest, losers, handled: new Set(entries.values()) });
-    const id = retry();
-    this.#journals.set(id, { entries: kept, last, furthest, losers: new Map(losers), handled: new Set(kept.values()) });
-    return id;
+  /** Gives the rerun of a finished task its keys and, unless that task completed, its recorded work. */
+  rerun(t: Stored, next: Stored): void {
+    const { journal, keyPrefix } = this.#state(t);
+    this.#state(next).keyPrefix = keyPrefix ?? t.id;
+    this.#state(next).journal.inherit(journal, t.state === "cancelled" ? withoutCancellation(journal) : []);
+  }
+
+  /** Repeats an entry and, unless `only` is set, all later ones. `rerun` enqueues a finished task again. Returns the task that will run. */
+  rewind(t: Stored, name: string, only: boolean, rerun: () => Stored): Stored {
+    const state = this.#state(t);
+    const { journal } = state;
+    if (t.state === "running") throw refuse(`task ${t.id} is running`, "wrong_state");
+    const named = journal.items.find((e) => e.name === name && e.kind !== "message");
+    if (!named) throw errorOf({ code: 5, message: `task ${t.id} has no step ${JSON.stringify(name)}` });
+    const isChildRetry = only && named.state === "failed" && named.child_id && !isFinished(t);
+    if (isChildRetry) this.#retryChild(journal, named);
+    const next = isFinished(t) ? rerun() : t;
+    const kept = isChildRetry ? journal.items : rewound(journal, name, only);
+    const undone = new Set(t.state === "cancelled" ? withoutCancellation(journal).map((e) => e.number) : undefined);
+    this.#state(next).journal.inherit(
+      journal,
+      t.state === "cancelled" ? kept.filter((e) => undone.has(e.number)) : kept,
+    );
+    next.retry_count = 0;
+    this.#resume(next);
+    return next;
   }
 
   delete(id: string): void {
-    this.#journals.delete(id);
+    this.#states.delete(id);
   }
 
-  #journal(id: string): Journal {
-    const journal = this.#journals.get(id) ?? { entries: new Map(), last: 0, furthest: 0, losers: new Map() };
-    this.#journals.set(id, journal);
-    return journal;
+  #state(t: Stored): State {
+    const found = this.#states.get(t.id);
+    if (found) return found;
+    const journal = new TaskJournal({
+      now: () => this.host.now(),
+      progress: () => {
+        state.baseline += t.retry_count;
+        t.retry_count = 0;
+      },
+      abandon: (id) => {
+        const child = this.host.find(id);
+        if (child && !isFinished(child)) this.host.cancel(child, "parent_cancelled");
+      },
+    });
+    const state: State = { journal, baseline: 0 };
+    this.#states.set(t.id, state);
+    return state;
   }
 
-  #create(t: Stored, kind: StepKind, { name, value = "", error, seconds = 0, revision = 0, child }: ApiWrite): Entry {
-    const journal = this.#journal(t.id);
-    const existing = journal.entries.get(`${kind}:${name}`);
-    if (existing && (kind !== "checkpoint" || Number(existing.revision) >= revision)) return existing;
-    if (!existing && journal.entries.size >= MAX_ENTRIES) {
-      throw errorOf({ code: 9, message: `the journal has ${MAX_ENTRIES} entries`, reason: "journal_full" });
+  #parentOf(t: Stored): { parent: Stored | undefined; entry: Item | undefined } {
+    const id = t.spawned_by ?? "";
+    return { parent: this.host.find(id), entry: this.#states.get(id)?.journal.items.find((e) => e.child_id === t.id) };
+  }
+
+  #retryChild(journal: TaskJournal, entry: Item): void {
+    const child = this.host.find(entry.child_id ?? "");
+    if (!child || child.state === "cancelled") return void journal.remove([entry]);
+    undoFailure(entry);
+    if (child.state === "completed") journal.finish(entry, "done", { value: child.result });
+    else if (child.state === "dead_letter") this.host.retry(child);
+  }
+
+  #apply(t: Stored, w: ApiWrite): Written {
+    const state = this.#state(t);
+    const { journal, cancellation } = state;
+    journal.settle();
+    if (w.interrupt && cancellation?.isDelivered !== false) return {};
+    const confirmed = journal.numbered(w.confirm);
+    if (confirmed.some((e) => e.state === "pending" || e.state === "done")) {
+      throw refuse("a repair has undone the failure", "journal_changed");
     }
-    const spawned = child && this.host.spawn(child);
-    const entry = this.#add(journal, kind, name);
-    if (kind === "step") this.#finish(entry, error ? "failed" : "done", error ? { error } : { value });
-    else if (kind === "checkpoint") this.#finish(entry, "done", { value, revision: String(revision) });
-    else if (spawned) [entry.child_id, spawned.spawned_by] = [spawned.id, t.id];
-    else if (child) this.#finish(entry, "failed", { error: `the unique key ${child.unique_key} is taken` });
-    else if (kind === "sleep" || seconds > 0) entry.deadline = new Date(this.host.now() + seconds * 1000).toISOString();
-    return entry;
+    for (const e of confirmed) Object.assign(e, { provisional: false, reopened: false });
+    const previous = w.kind && journal.find(w.kind, w.name);
+    const isNewValue = w.kind === "checkpoint" && (w.revision ?? 0) > Number(previous?.revision ?? 0);
+    const forgotten = journal.numbered(w.forget);
+    for (const e of journal.numbered(w.cancel)) e.state === "pending" ? journal.cancel(e) : journal.takeBack(e);
+    journal.remove(isNewValue && previous ? [...forgotten, previous] : forgotten);
+    const iteration = w.forget_prefix !== undefined && forgotten.length > 0 ? journal.iterate(w.forget_prefix) : 0;
+    if (isNewValue && forgotten.length > 0) [t.attempt, t.retry_count, state.baseline] = [1, 0, 0];
+    if (!w.kind) return {};
+    const existing = journal.find(w.kind, w.name);
+    const entry = existing ?? journal.add(w.kind, w.name);
+    entry.position ||= previous?.position || (existing ? ++journal.last : entry.number);
+    if (!existing) this.#fill(t, entry, w);
+    journal.settle();
+    const candidates = entry.state === "pending" ? [] : journal.numbered(entry.candidates).map(view);
+    return { entry: view(entry), existing: existing !== undefined, candidates, iteration };
   }
 
-  #add(journal: Journal, kind: StepKind, name: string): Entry {
-    const started_at = new Date(this.host.now()).toISOString();
-    const entry: Entry = { number: ++journal.last, kind, name, state: "pending", started_at };
-    journal.entries.delete(`${kind}:${name}`);
-    journal.entries.set(`${kind}:${name}`, entry);
-    return entry;
+  /** Sets the fields of a new entry. */
+  #fill(t: Stored, entry: Item, w: ApiWrite): void {
+    const { journal, cancellation } = this.#state(t);
+    const { kind, value = "", error, error_detail = "", seconds = 0, reopen = "never" } = w;
+    if (w.interrupt && cancellation) {
+      journal.finish(entry, "cancelled", { interrupted: true });
+      cancellation.isDelivered = true;
+    } else if (error) journal.finish(entry, "failed", { error, error_detail, reopen, provisional: reopen !== "never" });
+    else if (kind === "step") journal.finish(entry, "done", { value });
+    else if (kind === "checkpoint") journal.finish(entry, "done", { value, revision: String(w.revision) });
+    else if (kind === "race") Object.assign(entry, { candidates: w.candidates, keep: w.keep });
+    else if (w.child) {
+      const child = this.host.spawn(w.child);
+      if (child) [entry.child_id, child.spawned_by] = [child.id, t.id];
+      else journal.finish(entry, "failed", { error: `the unique key ${w.child.unique_key} is taken` });
+    } else {
+      if (w.mailbox && w.mailbox !== entry.name) entry.mailbox = w.mailbox;
+      journal.settle(); // a message that is already there does not time out
+      if (kind === "sleep" || seconds > 0)
+        entry.deadline = w.until ?? new Date(this.host.now() + seconds * 1000).toISOString();
+    }
   }
 
-  #finish(entry: Entry, state: StepState, fields: Partial<Entry> = {}): void {
-    Object.assign(entry, { state, finished_at: new Date(this.host.now()).toISOString(), ...fields });
+  /** Delivers a requested cancellation to the entries that a suspended task waits for. */
+  #interrupt(t: Stored): void {
+    const { journal, suspension, cancellation } = this.#state(t);
+    if (!suspension || cancellation?.isDelivered !== false) return;
+    cancellation.isDelivered = true;
+    for (const e of journal.watched(suspension.entries)) {
+      const isRetry = e.kind === "sleep" && e.name.endsWith(RETRY_SUFFIX);
+      const step = isRetry ? journal.find("step", e.name.slice(0, -RETRY_SUFFIX.length)) : undefined;
+      if (step) journal.remove([e]);
+      journal.finish(step ?? e, "cancelled", { interrupted: true });
+      const child = this.host.find(e.child_id ?? "");
+      if (child) this.cancel(child, "parent_cancelled", deadlineOf(t) - this.host.now());
+    }
+    this.#resume(t);
   }
 
-  #cancel(entry: Entry): void {
-    if (entry.state === "pending") this.#finish(entry, "cancelled");
-    else if (entry.state !== "failed") return;
-    const child = entry.child_id ? this.host.find(entry.child_id) : undefined;
-    if (child && !isFinished(child)) this.host.cancel(child, "parent_cancelled");
+  /** Brings a task up to date with its journal. */
+  #update(t: Stored): void {
+    const { journal, suspension } = this.#state(t);
+    journal.settle();
+    t.unreceived = journal.items.filter(isUnreceived).length;
+    if (!suspension) return;
+    const signals = journal.watched(suspension.entries).filter((e) => e.kind === "signal");
+    t.waiting_for = [...new Set(signals.map((e) => e.mailbox || e.name))].sort();
+    if (suspension.entries[suspension.first ? "some" : "every"]((e) => e.state !== "pending")) this.#resume(t);
   }
 
-  /** Makes a suspended task pending if its entries are ready. */
-  #wake(t: Stored): void {
-    const journal = this.#journal(t.id);
-    const { suspension } = journal;
-    if (!suspension?.entries[suspension.first ? "some" : "every"]((e) => e.state !== "pending")) return;
-    journal.suspension = undefined;
-    Object.assign(t, { state: "pending", reason: "", run_at: new Date(this.host.now()).toISOString() });
+  #resume(t: Stored): void {
+    this.#state(t).suspension = undefined;
+    Object.assign(t, {
+      state: "pending",
+      reason: "",
+      waiting_for: [],
+      run_at: new Date(this.host.now()).toISOString(),
+    });
   }
+}
+
+/** Returns the end of a task's grace period, or Infinity. */
+function deadlineOf(t: Stored): number {
+  return t.cancel_at ? Date.parse(t.cancel_at) : Number.POSITIVE_INFINITY;
 }

@@ -4,6 +4,7 @@ import type { Encoding } from "../encode.js";
 import { errorOf, RowlockError } from "../errors.js";
 import { hasEnded, type State } from "../info.js";
 import type { Call, Caller, Logger } from "../link.js";
+import { JournalCache } from "../steps/cache.js";
 import { LeaseStore } from "../steps/lease-store.js";
 import type { JournalStore } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
@@ -22,6 +23,7 @@ export interface ApiNewTask {
   delay_seconds?: number;
   run_at?: string;
   max_attempts?: number;
+  timeout_seconds?: number;
   backoff?: { initial_seconds?: number; maximum_seconds?: number; multiplier?: number; delays_seconds?: number[] };
   unique_key?: string;
   unique_mode?: string;
@@ -41,6 +43,9 @@ export interface ApiNewTask {
 export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   id: string;
   spawned_by?: string;
+  waiting_for?: string[];
+  unreceived?: number;
+  cancel_at?: string;
   state: State;
   payload: string;
   priority: number;
@@ -55,6 +60,17 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   dependencies: { task_id: string; when: string }[];
   /** The original request. */
   given: ApiNewTask;
+}
+
+/** A SignalTaskRequest. */
+interface ApiSignal {
+  task_id?: string;
+  queue?: string;
+  unique_key?: string;
+  name?: string;
+  payload?: string;
+  message_id?: string;
+  start?: ApiNewTask;
 }
 
 interface Batch {
@@ -148,12 +164,19 @@ export class Memory implements Caller {
     ["GET /tasks", (_, __, query) => ({ tasks: this.#list(query), next_cursor: "" })],
     ["GET /tasks/([^/:]+)", ([id]) => ({ task: this.#task(id) })],
     ["GET /tasks/([^/:]+):wait", ([id], _, query, call) => this.#wait(id, query.get("leaves_state"), call)],
-    ["POST /tasks:cancel", (_, { ids }) => this.#each(ids, (t) => this.#end(t, "cancelled", "cancelled"))],
+    [
+      "POST /tasks:cancel",
+      (_, { ids, grace_seconds = 0 }) =>
+        this.#each(ids, (t) => this.#journals.cancel(t, "cancelled", Number(grace_seconds) * 1000)),
+    ],
     ["POST /tasks:retry", (_, { ids }) => this.#each(ids, (t) => this.#retry(t))],
     ["POST /tasks:delete", (_, { ids }) => this.#each(ids, (t) => this.#delete(t))],
-    ["POST /tasks:signal", (_, body) => this.#signal(body as Record<string, string | undefined>)],
+    ["POST /tasks:signal", (_, body) => this.#signal(body as ApiSignal)],
     ["GET /tasks/([^/:]+)/steps", ([id]) => ({ journal: this.#journals.page(this.#task(id).id) })],
-    ["POST /tasks/([^/:]+):rewind", ([id], { name }) => this.#rewind(this.#task(id), name as string)],
+    [
+      "POST /tasks/([^/:]+):rewind",
+      ([id], { name, only }) => this.#rewind(this.#task(id), name as string, only === true),
+    ],
     [
       "POST /journals:write",
       (_, { writes }) => ({ results: (writes as ApiWrite[]).map((w) => this.#journals.write(w)) }),
@@ -275,10 +298,16 @@ export class Memory implements Caller {
   }
 
   #retry(t: Stored): string | undefined {
-    if (t.state === "completed" || t.state === "cancelled") return this.#add(t.given).id;
+    if (t.state === "completed" || t.state === "cancelled") return this.#rerun(t).id;
     this.#journals.retry(t);
     Object.assign(t, { state: "pending", reason: "", retry_count: 0, run_at: new Date(this.now).toISOString() });
     return undefined;
+  }
+
+  #rerun(t: Stored): Stored {
+    const next = this.#add(t.given);
+    this.#journals.rerun(t, next);
+    return next;
   }
 
   #delete(t: Stored): void {
@@ -287,14 +316,17 @@ export class Memory implements Caller {
     this.#journals.delete(t.id);
   }
 
-  #signal({ task_id, queue = "", unique_key = "", name = "", payload }: Record<string, string | undefined>): object {
-    const t = task_id ? this.#task(task_id) : this.#holder({ queue, kind: "", unique_key });
+  #signal({ task_id, queue = "", unique_key = "", name = "", payload = "", message_id, start }: ApiSignal): object {
+    this.#journals.expire();
+    const found = task_id ? this.#task(task_id) : this.#holder({ queue, kind: "", unique_key });
+    const t = found ?? (start && this.#add(start));
     if (!t) throw refuse(5, `no task in queue ${queue} has the unique key ${unique_key}`, "not_found");
-    return { task_id: t.id, duplicate: this.#journals.signal(t, name, payload) };
+    const message = { value: payload, id: message_id, starts: start !== undefined };
+    return { task_id: t.id, started: !found, ...this.#journals.signal(t, name, message) };
   }
 
-  #rewind(t: Stored, name: string): object {
-    return { task_id: this.#journals.rewind(t, name, () => this.#retry(t) ?? t.id) };
+  #rewind(t: Stored, name: string, only: boolean): object {
+    return { task_id: this.#journals.rewind(t, name, only, () => this.#rerun(t)).id };
   }
 
   #task(id = ""): Stored {
@@ -308,6 +340,7 @@ export class Memory implements Caller {
     return [...this.tasks.values()].filter(
       (t) =>
         (states.length > 0 ? states.includes(t.state) : !hasEnded(t.state) || t.state === "dead_letter") &&
+        (!query.has("waiting_for") || t.waiting_for?.includes(query.get("waiting_for") ?? "")) &&
         ["queue", "kind", "batch_id"].every((name) => !query.has(name) || t[name as "kind"] === query.get(name)),
     );
   }
@@ -495,12 +528,21 @@ export class Memory implements Caller {
     return due.sort((a, b) => b.priority - a.priority || (a.id < b.id ? -1 : 1))[0] ?? this.#due(kinds, later);
   }
 
-  /** Starts an attempt of a task, and returns its journal. */
-  start(t: Stored, encoding: Encoding, stopped?: StopCause): JournalStore {
+  /** Starts an attempt of a task, and returns its journal and its limit of attempts. */
+  start(t: Stored, encoding: Encoding, stopped?: StopCause): { journal: JournalStore; max_attempts: number } {
     Object.assign(t, { state: "running", attempt: t.attempt + 1 });
-    const given = { id: t.id, kind: t.kind, token: "1", journal: this.#journals.lease(t.id) } as LeasedTask;
-    const access = { link: this, writer: new JournalWriter(this), encoding, refusePlain: false };
-    return new LeaseStore(access, { given, stopped, isHeld: false, revoke: async () => {} });
+    const terms = this.#journals.lease(t);
+    const given = { id: t.id, kind: t.kind, token: "1", ...terms } as LeasedTask;
+    const access = {
+      link: this,
+      writer: new JournalWriter(this),
+      cache: new JournalCache(),
+      encoding,
+      refusePlain: false,
+    };
+    const deadline = performance.now() + ((t.timeout_seconds ?? 0) * 1000 || Number.POSITIVE_INFINITY);
+    const lease = { given, stopped, deadline, isHeld: false, hasProgressed: false, revoke: async () => {} };
+    return { journal: new LeaseStore(access, lease), max_attempts: terms.max_attempts };
   }
 
   /** Runs the due tasks and any that they enqueue, one at a time. It stops when it is the turn of the task `until`. */
@@ -523,7 +565,7 @@ export class Memory implements Caller {
       if (ran.length >= 10_000)
         throw new Error(`stopped after 10,000 attempts: is ${t.kind} enqueued or snoozed endlessly?`);
       ran.push(t.id);
-      const journal = this.start(t, encoding);
+      const { journal, max_attempts } = this.start(t, encoding);
       const parents = t.dependencies.map(({ task_id }) => {
         const { ref = "", state, result } = this.#task(task_id);
         return { task_id, ref, state, result, result_omitted: false };
@@ -535,6 +577,7 @@ export class Memory implements Caller {
         {
           timeout_seconds: 0,
           ...leased,
+          max_attempts,
           token: String(ran.length),
           related: { schedule, nominal_at, batch_id, callback_of, callback, parents } as object,
         },
@@ -556,10 +599,9 @@ export class Memory implements Caller {
     if (hasEnded(t.state)) return; // it was cancelled while it ran
     const later = (ms: number): void =>
       void Object.assign(t, { run_at: new Date(this.now + ms).toISOString(), state: ms > 0 ? "scheduled" : "pending" });
-    if (o.kind === "completed") {
-      t.result = Buffer.from(o.bytes).toString("base64");
-      this.#end(t, "completed", "");
-    } else if (o.kind === "failed") {
+    if (o.kind !== "completed" && o.kind !== "suspended") this.#journals.attempted(t, o.kind);
+    if (o.kind === "completed") this.#complete(t, o.bytes);
+    else if (o.kind === "failed") {
       t.retry_count++;
       t.errors.push({
         at: new Date(this.now).toISOString(),
@@ -575,6 +617,17 @@ export class Memory implements Caller {
       if (o.kind === "suspended") this.#journals.suspend(t, o);
       else later(o.kind === "snoozed" ? o.delay : 0);
     }
+  }
+
+  #complete(t: Stored, result: Uint8Array): void {
+    const { state, reason } = this.#journals.completed(t);
+    if (state === "completed") t.result = Buffer.from(result).toString("base64");
+    if (state === "dead_letter") {
+      const message = "the handler completed without receiving any of the messages for which it was started";
+      t.errors.push({ at: new Date(this.now).toISOString(), attempt: t.attempt, cause: "permanent", message });
+    }
+    if (state === "pending") Object.assign(t, { state, attempt: 0, retry_count: 0 });
+    else this.#end(t, state, reason);
   }
 }
 

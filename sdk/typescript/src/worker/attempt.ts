@@ -37,10 +37,12 @@ export async function attempt(
         throw new Permanent(e);
       });
     }
-    const scope = new Scope(task);
+    const scope = new Scope(task, type.handler);
     const call = (i: number): Promise<unknown> => {
       const layer = middleware[i];
-      return scope.call(() => (layer ? layer(payload, task, () => call(i + 1)) : type.handler(payload, task)));
+      return scope.call(() =>
+        layer ? layer(payload, task, () => call(i + 1)) : scope.watch(() => type.handler(payload, task)),
+      );
     };
     let value: unknown;
     let thrown: { error: unknown } | undefined;
@@ -50,9 +52,10 @@ export async function attempt(
     } catch (error) {
       thrown = { error };
     }
-    if (scope.flow) await scope.flow.close(thrown);
-    if (scope.flow?.journal.problem) throw scope.flow.journal.problem.error;
-    if (scope.flow?.interruption) return scope.flow.interruption;
+    scope.branches?.close();
+    const override = scope.flow && (await scope.flow.close(thrown));
+    if (override === "cancelled") return { kind: "completed", result: undefined, bytes: EMPTY };
+    if (override) return override;
     if (thrown) throw thrown.error;
     const outcome = returned(value);
     if (outcome.kind !== "completed") return outcome;

@@ -2,6 +2,7 @@ import type { Client } from "../client.js";
 import { outputSubject } from "../codec.js";
 import { sleep } from "../duration.js";
 import { messageOf, RowlockError } from "../errors.js";
+import { JournalCache } from "../steps/cache.js";
 import { type JournalAccess, LeaseStore } from "../steps/lease-store.js";
 import type { JournalStore } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
@@ -43,7 +44,13 @@ export class Executor {
     private readonly listener: ExecutorListener,
   ) {
     const { link, encoding } = client;
-    this.#journals = { link, encoding, writer: new JournalWriter(link), refusePlain: config.refusePlain === true };
+    this.#journals = {
+      link,
+      encoding,
+      writer: new JournalWriter(link),
+      cache: new JournalCache(),
+      refusePlain: config.refusePlain === true,
+    };
     for (const type of tasks) {
       if (type.result) this.#withSchema.add(type.kind);
       const sandbox = sandboxOf(type);
@@ -76,6 +83,9 @@ export class Executor {
     }
     this.listener.active(lease.task);
     const outcome = await attempt(this.client.codec, type, lease.task, this.config.middleware);
+    const hasEnded =
+      outcome.kind === "failed" ? outcome.permanent || lease.isLastAttempt : outcome.kind === "completed";
+    if (given.journal && (hasEnded || lease.stopped === "cancelled")) this.#journals.cache.drop(given.id);
     if (outcome.kind === "completed" && outcome.result !== undefined) this.#checkResult(lease, type, outcome.result);
     return this.#logged(lease, surroundings, outcome);
   }
@@ -101,8 +111,7 @@ export class Executor {
   #logged(lease: Lease, surroundings: Surroundings, outcome: Settled): Settled {
     if (outcome.kind !== "failed" || lease.outcome || (lease.stopped && lease.stopped !== "timeout")) return outcome;
     const trace = traceOf(outcome.error);
-    const { attempt = 0, max_attempts = 0 } = lease.given;
-    const fate = outcome.permanent || attempt >= max_attempts ? "is a dead letter" : "will be retried";
+    const fate = outcome.permanent || lease.isLastAttempt ? "is a dead letter" : "will be retried";
     const what = outcome.crashed ? "crashed its sandbox" : `${lease.stopped ? "timed out" : "failed"} and ${fate}`;
     surroundings.output(`${trace}\n`);
     this.client.link.logger.warn(`rowlock: ${lease} ${what}: ${trace}`);

@@ -15,6 +15,8 @@ export class Lease {
   outcome: Settled | undefined;
   /** Whether the server has refused an earlier outcome as invalid. */
   rejected = false;
+  /** Whether the attempt has restarted the count of the task's attempts. */
+  hasProgressed = false;
   #controller: AbortController | undefined;
 
   constructor(
@@ -27,6 +29,17 @@ export class Lease {
   /** The attempt's timeout in milliseconds, counted from the lease; 0 is none. */
   get timeout(): number {
     return (this.given.timeout_seconds ?? 0) * 1000;
+  }
+
+  /** When the attempt times out, by `performance.now`, or Infinity. */
+  get deadline(): number {
+    return this.receivedAt + (this.timeout || Number.POSITIVE_INFINITY);
+  }
+
+  /** Whether a failure makes the task a dead letter. */
+  get isLastAttempt(): boolean {
+    const { attempt = 0, max_attempts = 0 } = this.given;
+    return (this.hasProgressed ? 1 : attempt) >= max_attempts;
   }
 
   /** Created on first use: a signal costs more than a short handler. */

@@ -4,8 +4,14 @@ import { messageOf } from "../errors.js";
 
 // Unlike instanceof, a brand also identifies errors from another copy of this package.
 const brand = Symbol.for("rowlock.outcome");
+/** @internal The key of an error's kind. */
+export const OUTCOME: symbol = brand;
+/** @internal The key of an error that counts as the last cause of another, whose `cause` is taken. */
+export const VERDICT = Symbol.for("rowlock.verdict");
 /** How many causes of an error are examined. Chains can be circular. */
 const MAX_CAUSES = 20;
+/** How many members of nested AggregateErrors are examined. */
+const MAX_ERRORS = 100_000;
 /** The bounds of the snooze of a task whose payload key is missing. */
 const MIN_KEY_WAIT = 10_000;
 const MAX_KEY_WAIT = 300_000;
@@ -107,8 +113,22 @@ export function chainOf(error: unknown): unknown[] {
       if (chain.includes(e)) break;
       chain.push(e);
     }
+    chain.push(...chain.flatMap((e) => (e as { [VERDICT]?: Error } | undefined)?.[VERDICT] ?? []));
   } catch {} // a getter threw
   return chain;
+}
+
+/** Returns an error, its causes, and the members of any AggregateError among them. */
+export function causesOf(error: unknown): Set<unknown> {
+  const causes = new Set(chainOf(error));
+  try {
+    for (const e of causes) {
+      const members = (e as AggregateError | undefined)?.errors;
+      if (!Array.isArray(members) || causes.size > MAX_ERRORS) continue;
+      for (const cause of members.flatMap(chainOf)) causes.add(cause);
+    }
+  } catch {} // a getter threw
+  return causes;
 }
 
 function find<T>(chain: unknown[], kind: string): T | undefined {

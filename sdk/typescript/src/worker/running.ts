@@ -4,7 +4,7 @@ import { fromApi } from "../api.js";
 import { type Codec, payloadSubject, resultSubject } from "../codec.js";
 import { messageOf, RowlockError } from "../errors.js";
 import type { State } from "../info.js";
-import type { JournalStore, Page } from "../steps/store.js";
+import type { JournalStore, Terms } from "../steps/store.js";
 import { type Hints, splitLabels } from "../values/hints.js";
 import { contentOf } from "../values/json.js";
 import { type StopCause, Stopped } from "./outcome.js";
@@ -112,7 +112,7 @@ export function captureConsole(): () => void {
 }
 
 /** A leased task in the API's form. The server may omit empty fields. */
-export interface LeasedTask {
+export interface LeasedTask extends Terms {
   id: string;
   token: string;
   queue: string;
@@ -129,7 +129,6 @@ export interface LeasedTask {
   worker_deaths?: number;
   /** The task has been leased before. */
   redelivered?: boolean;
-  journal?: Page | null;
   related?: { parents?: { task_id: string; result?: string; result_json?: unknown }[] } | null;
 }
 

@@ -4,7 +4,7 @@ import { PLAIN } from "../codec.js";
 import { encodeTask } from "../encode.js";
 import { type ErrorCode, messageOf, RowlockError } from "../errors.js";
 import type { TaskOptions } from "../options.js";
-import type { Entry, JournalStore, Page, Write } from "../steps/store.js";
+import type { Entry, JournalStore, Page, Terms, Write, Written } from "../steps/store.js";
 import { type NewTask, task } from "../task.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
 import { snapshot } from "../values/policy.js";
@@ -12,7 +12,7 @@ import type { StopCause } from "./outcome.js";
 import { stoppedBy } from "./running.js";
 
 type Call =
-  | { read: number }
+  | { load: true }
   | { write: Write }
   | { open: Entry }
   | { warn: string; message: string }
@@ -30,13 +30,24 @@ export interface JournalResponse {
 }
 
 /** The part of a store that is sent with the task. */
-export type JournalData = Pick<JournalStore, "page" | "strictValues">;
+export interface JournalData extends Pick<JournalStore, "terms" | "strictValues"> {
+  /** Until the attempt times out, in milliseconds. The processes have different clocks. */
+  timeLeft: number;
+}
+
+/** Returns what a sandbox needs to know of a store. */
+export function journalData({ terms, strictValues, deadline }: JournalStore): JournalData {
+  const { journal, feature_level, key_prefix, cancel_requested, pause_seconds } = terms;
+  const timeLeft = deadline - performance.now();
+  return { terms: { journal, feature_level, key_prefix, cancel_requested, pause_seconds }, strictValues, timeLeft };
+}
 
 let lastId = 0;
 
 /** The sandbox's side. */
 export class SandboxStore implements JournalStore {
-  readonly page: Page | null | undefined;
+  readonly terms: Terms;
+  readonly deadline: number;
   readonly strictValues: boolean | undefined;
   readonly #calls = new Map<number, (response: JournalResponse) => void>();
 
@@ -45,7 +56,8 @@ export class SandboxStore implements JournalStore {
     private readonly signal: AbortSignal,
     private readonly send: (request: JournalRequest) => void,
   ) {
-    this.page = data.page;
+    this.terms = data.terms;
+    this.deadline = performance.now() + data.timeLeft;
     this.strictValues = data.strictValues;
   }
 
@@ -57,11 +69,11 @@ export class SandboxStore implements JournalStore {
     this.send({ id: ++lastId, call: { warn: key, message } });
   }
 
-  read(after: number): Promise<Page> {
-    return this.#call({ read: after });
+  load(): Promise<Page> {
+    return this.#call({ load: true });
   }
 
-  write(write: Write): Promise<Entry | undefined> {
+  write(write: Write): Promise<Written> {
     return this.#call({ write });
   }
 
@@ -98,7 +110,7 @@ export class SandboxStore implements JournalStore {
 /** The worker's side. It never rejects. */
 export async function serveJournal(store: JournalStore, { id, call }: JournalRequest): Promise<JournalResponse> {
   try {
-    if ("read" in call) return { id, value: await store.read(call.read) };
+    if ("load" in call) return { id, value: await loadOpened(store) };
     if ("write" in call) return { id, value: await store.write(call.write) };
     if ("open" in call) return { id, value: await store.open(call.open) };
     if ("warn" in call) return { id, value: store.warn(call.warn, call.message) };
@@ -108,4 +120,20 @@ export async function serveJournal(store: JournalStore, { id, call }: JournalReq
     const { code, reason } = RowlockError.is(e) ? e : { code: "internal" as const, reason: undefined };
     return { id, error: { code, message: messageOf(e), reason } };
   }
+}
+
+/** Loads a journal with its values decoded, which saves a round trip for each. The others fail when the handler asks for them. */
+async function loadOpened(store: JournalStore): Promise<Page> {
+  const page = await store.load();
+  const entries: Entry[] = [];
+  for (const e of page.entries ?? []) {
+    if (e.value && e.kind !== "race" && !e.plain) {
+      await store.open(e).then(
+        (plain) => Object.assign(e, { plain }),
+        () => {},
+      );
+    }
+    entries.push(e.plain ? { ...e, value: "" } : e);
+  }
+  return { ...page, entries };
 }

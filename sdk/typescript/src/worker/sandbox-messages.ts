@@ -17,6 +17,7 @@ export type SandboxOutcome =
   | { kind: "completed"; bytes: Uint8Array; raw: boolean }
   | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number }
   | { kind: "suspended"; entries: number[]; first: boolean }
+  | { kind: "released" }
   | { kind: "snoozed"; delay: number };
 
 export type FromSandbox =

@@ -3,7 +3,7 @@ import { Worker as Thread } from "node:worker_threads";
 import { PLAIN } from "../codec.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt } from "./attempt.js";
-import { chainOf, type Failure, failed, Stopped, textOf } from "./outcome.js";
+import { chainOf, failed, Stopped, textOf } from "./outcome.js";
 import { captureConsole, connect } from "./running.js";
 import { SandboxStore } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox } from "./sandbox-messages.js";
@@ -56,9 +56,9 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
   const o = await attempt(PLAIN, type, task, [], (error) => failed(error));
   let outcome: SandboxOutcome;
   if (o.kind === "completed") outcome = { kind: "completed", bytes: o.bytes, raw: o.result instanceof Uint8Array };
-  else if (o.kind === "snoozed" || o.kind === "suspended") outcome = o;
+  else if (o.kind !== "failed") outcome = o;
   else {
-    const { error, permanent, retryAfter } = o as Failure;
+    const { error, permanent, retryAfter } = o;
     outcome = { kind: "failed", chain: describe(error), permanent, retryAfter };
   }
   controller = store = undefined;

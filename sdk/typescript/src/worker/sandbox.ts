@@ -12,7 +12,7 @@ import { integer } from "./config.js";
 import { Crashed, Permanent, RetryAfter, Snooze } from "./outcome.js";
 import { sandboxProgram } from "./programs.js";
 import { hintsOf, type RunningTask, stoppedBy, surroundingsOf } from "./running.js";
-import { serveJournal } from "./sandbox-journal.js";
+import { journalData, serveJournal } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox } from "./sandbox-messages.js";
 import { findHandler, SANDBOX } from "./sandbox-module.js";
 
@@ -123,7 +123,8 @@ export class SandboxPool {
     this.#take(sandbox);
     try {
       const outcome = await sandbox.run(task);
-      return outcome.kind === "suspended" ? flowOf(task).interrupt(outcome) : resultOf(outcome);
+      if (outcome.kind === "suspended" || outcome.kind === "released") return flowOf(task).interrupt(outcome);
+      return resultOf(outcome);
     } finally {
       if (sandbox.reusable) this.#putBack(sandbox);
       else {
@@ -241,7 +242,7 @@ class Sandbox {
       });
       const end = await new Promise<SandboxOutcome | Error>((resolve) => {
         const store = surroundingsOf(task).journal();
-        const journal = { page: store.page, strictValues: store.strictValues };
+        const journal = journalData(store);
         this.#current = { task, store, resolve };
         this.#send({ run: Object.fromEntries(Object.entries(data)) as typeof data, hints: hintsOf(task), journal });
       });
@@ -300,7 +301,7 @@ function errorOf([first, ...causes]: ErrorChain): Error {
   return Object.assign(new Error(first?.message, causes.length > 0 ? { cause: errorOf(causes) } : undefined), first);
 }
 
-function resultOf(o: Exclude<SandboxOutcome, { kind: "suspended" }>): unknown {
+function resultOf(o: Exclude<SandboxOutcome, { kind: "suspended" | "released" }>): unknown {
   if (o.kind === "completed") return o.raw ? o.bytes : contentOf(o.bytes);
   if (o.kind === "snoozed") throw new Snooze(o.delay);
   const error = errorOf(o.chain);

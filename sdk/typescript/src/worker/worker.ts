@@ -332,13 +332,12 @@ export class Worker extends EventEmitter<WorkerEvents> {
     this.#onChange?.();
   }
 
-  #settled({ given, ran, task, outcome, stopped }: Lease, recorded: boolean): void {
+  #settled({ given, ran, task, outcome, stopped, isLastAttempt: last }: Lease, recorded: boolean): void {
     this.#onChange?.();
     if (!ran || !outcome) return;
     if (recorded) this.#stats[outcome.kind]++;
     else if (outcome.kind !== "released") this.#stats.refused++;
     if (!task) return;
-    const last = (given.attempt ?? 0) >= task.maxAttempts;
     if (!recorded) {
       // The server records a timeout by itself, usually just before the worker reports it.
       if (stopped === "timeout") this.#notify("failed", task, new Stopped("timeout"), last);

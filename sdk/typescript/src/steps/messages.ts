@@ -1,0 +1,84 @@
+// Sends signals and messages to tasks.
+import { randomUUID } from "node:crypto";
+import type { Client, TaskRef } from "../client.js";
+import { entrySubject } from "../codec.js";
+import { encodeTask } from "../encode.js";
+import { RowlockError } from "../errors.js";
+import type { CallOptions } from "../link.js";
+import type { NewTask } from "../task.js";
+import { CALL_OPTIONS, optionCheck } from "../unknown-options.js";
+import { snapshot } from "../values/policy.js";
+import { checkSize } from "../values/size.js";
+
+/** A task, the unique key of one, or a new task with a unique key, which is enqueued if no task has the key. */
+export type Recipient = TaskRef | { queue?: string | undefined; unique: string } | NewTask;
+
+/** How to send a message. */
+export interface SendOptions extends CallOptions {
+  /** The task ignores the message if one of its last 1,000 had this ID. Default: a random ID. */
+  messageId?: string | undefined;
+}
+
+/** The result of sending a message. */
+export interface SendReceipt {
+  /** The task's ID. */
+  id: string;
+  /** The task already had a message with this ID. */
+  duplicate: boolean;
+  /** The call enqueued the task. */
+  started: boolean;
+}
+
+interface Response {
+  task_id: string;
+  duplicate?: boolean;
+  queued?: boolean;
+  started?: boolean;
+}
+
+const checkSend = optionCheck<SendOptions>("send", { ...CALL_OPTIONS, messageId: true }, { id: "use messageId" });
+
+/** `target` has the request's fields that identify the task. */
+export async function sendSignal(
+  client: Client,
+  target: object,
+  name: string,
+  value: unknown,
+  options: CallOptions,
+): Promise<{ id: string; duplicate: boolean; queued?: true }> {
+  const body = { ...target, name, payload: await encode(client, name, value) };
+  const { task_id: id, duplicate, queued } = await client.change<Response>("POST", "/tasks:signal", body, options);
+  return { id, duplicate: duplicate === true, ...(queued && { queued }) };
+}
+
+/** `to` has the request's fields that identify the task, or the task to start. */
+export async function sendMessage(
+  client: Client,
+  to: { start?: NewTask },
+  name: string,
+  value: unknown,
+  options: SendOptions,
+): Promise<SendReceipt> {
+  checkSend(options, client.link.logger);
+  const [target, payload] = await Promise.all([
+    to.start ? starting(client, to.start) : to,
+    encode(client, name, value),
+  ]);
+  const body = { ...target, name, payload, message_id: options.messageId || randomUUID() };
+  const { task_id: id, duplicate, started } = await client.change<Response>("POST", "/tasks:signal", body, options);
+  return { id, duplicate: duplicate === true, started: started === true };
+}
+
+async function starting(client: Client, task: NewTask): Promise<object> {
+  const start = await encodeTask(client.encoding, task);
+  if (start.unique_key) return { queue: start.queue, unique_key: start.unique_key, start };
+  throw new RowlockError("invalid", "a task that a message starts needs a key, as in type.of(payload, { unique })");
+}
+
+async function encode({ encoding, codec }: Client, name: string, payload: unknown): Promise<string> {
+  const what = `the payload of signal ${JSON.stringify(name)}`;
+  let { bytes } = snapshot(encoding, payload, what, "signal");
+  if (bytes.length > 0) bytes = await codec.encode(entrySubject("signal", name), bytes);
+  checkSize(bytes, what);
+  return Buffer.from(bytes).toString("base64");
+}

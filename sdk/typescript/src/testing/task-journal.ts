@@ -1,0 +1,193 @@
+import { errorOf } from "../errors.js";
+import { RETRY_SUFFIX } from "../steps/replay.js";
+import type { Entry, StepKind, StepState } from "../steps/store.js";
+
+/** A signal or message that a task has accepted. */
+export interface Message {
+  value: string;
+  /** Orders it among the journal's other events. */
+  order: number;
+  id?: string | undefined;
+  /** It was sent together with a task to start. */
+  starts?: boolean;
+}
+
+/** An entry with the state that only the server has. */
+export interface Item extends Entry {
+  /** Orders the ends of entries. The clock's resolution is too low for that. */
+  order?: number;
+  /** Which retries reopen a provisional failure of a step. */
+  reopen?: string | undefined;
+  message?: Message | undefined;
+  /** A race keeps its losers. */
+  keep?: boolean | undefined;
+  hasWon?: boolean;
+  /** The number of the race that cancelled it. */
+  lostTo?: number;
+}
+
+export interface JournalEvents {
+  now(): number;
+  /** The task has made progress. */
+  progress(): void;
+  /** The task no longer needs a child. */
+  abandon(childId: string): void;
+}
+
+const MAX_ENTRIES = 20_000;
+const MAX_MESSAGES = 1_000;
+
+export const isUnreceived = (e: Entry): boolean =>
+  e.kind === "message" || (e.kind === "signal" && e.state === "done" && !e.position);
+
+/** The entries of one task in the test client, with its mailboxes and races. */
+export class TaskJournal {
+  /** In the order of their numbers. */
+  items: Item[] = [];
+  last = 0;
+  iterations = new Map<string, number>();
+  messageIds: string[] = [];
+  #order = 0;
+
+  constructor(private readonly events: JournalEvents) {}
+
+  /** Takes copies of the entries of another journal. */
+  inherit(other: TaskJournal, items: Item[]): void {
+    this.items = items.map((e) => ({ ...e }));
+    [this.last, this.#order, this.iterations] = [other.last, other.#order, new Map(other.iterations)];
+  }
+
+  find(kind: StepKind, name: string): Item | undefined {
+    return this.items.find((e) => e.kind === kind && e.name === name);
+  }
+
+  numbered(numbers: readonly number[] = []): Item[] {
+    const wanted = new Set(numbers);
+    return wanted.size > 0 ? this.items.filter((e) => wanted.has(e.number)) : [];
+  }
+
+  /** Returns the pending entries among some, and the pending candidates of their races. */
+  watched(items: Item[]): Item[] {
+    const pending = items.filter((e) => e.state === "pending");
+    const candidates = this.numbered(pending.flatMap((e) => e.candidates ?? []));
+    return [...new Set([...pending, ...candidates.filter((e) => e.state === "pending")])];
+  }
+
+  add(kind: StepKind, name: string): Item {
+    if (this.items.length >= MAX_ENTRIES) {
+      throw errorOf({ code: 9, message: `the journal has ${MAX_ENTRIES} entries`, reason: "journal_full" });
+    }
+    const item: Item = { number: ++this.last, kind, name, state: "pending", started_at: this.#time() };
+    this.items.push(item);
+    return item;
+  }
+
+  remove(items: readonly Item[]): void {
+    const removed = new Set(items);
+    if (removed.size > 0) this.items = this.items.filter((e) => !removed.has(e));
+  }
+
+  /** Ends an entry. Call `settle` afterwards. */
+  finish(item: Item, state: StepState, fields: Partial<Item> = {}): void {
+    const provisional = item.kind !== "step" && (state === "failed" || state === "timed_out");
+    Object.assign(item, { state, provisional, finished_at: this.#time(), order: ++this.#order, ...fields });
+    const isRetrySleep = item.kind === "sleep" && item.name.endsWith(RETRY_SUFFIX);
+    if (state === "done" && item.position && item.kind !== "race" && !isRetrySleep) this.events.progress();
+  }
+
+  /** Cancels a pending entry, and the task of a pending or failed child. */
+  cancel(item: Item): void {
+    if (item.state === "pending") this.finish(item, "cancelled");
+    else if (item.state !== "failed") return;
+    if (item.child_id) this.events.abandon(item.child_id);
+  }
+
+  /** Cancels a signal entry, and puts the message that it has received back into its mailbox. */
+  takeBack(item: Item): void {
+    const { message } = item;
+    if (!message || item.state !== "done") return;
+    this.finish(item, "cancelled", { value: "", message: undefined });
+    this.#store("message", item.mailbox || item.name, message);
+  }
+
+  /** Accepts a signal or message. Call `settle` afterwards. */
+  accept(kind: "signal" | "message", mailbox: string, message: Omit<Message, "order">): void {
+    if (this.items.filter((e) => e.kind === "message").length >= MAX_MESSAGES) {
+      throw errorOf({ code: 8, message: `the task has ${MAX_MESSAGES} unreceived messages`, reason: "mailbox_full" });
+    }
+    this.#store(kind, mailbox, { ...message, order: ++this.#order });
+    if (message.id) this.messageIds = [...this.messageIds.slice(1 - MAX_MESSAGES), message.id];
+  }
+
+  /** Starts a new iteration of a prefix, and returns its number. */
+  iterate(prefix: string): number {
+    const next = Math.max(0, ...this.iterations.values()) + 1;
+    this.iterations.set(prefix, next);
+    return next;
+  }
+
+  /** Ends the entries whose deadlines have passed, gives messages to the entries that wait for them, and decides races. */
+  settle(): void {
+    const pending = this.items.filter((e) => e.state === "pending");
+    const deadlineOf = (e: Item): number => (e.deadline ? Date.parse(e.deadline) : Number.POSITIVE_INFINITY);
+    const due = pending.filter((e) => deadlineOf(e) <= this.events.now()).sort((a, b) => deadlineOf(a) - deadlineOf(b));
+    const races = pending.filter((e) => e.kind === "race");
+    const decide = (): boolean => races.filter((race) => race.state === "pending" && this.#decide(race)).length > 0;
+    for (const e of due) {
+      decide();
+      if (e.state !== "pending") continue;
+      this.finish(e, e.kind === "sleep" ? "done" : "timed_out", { finished_at: e.deadline ?? null });
+    }
+    const receivers = pending.filter((e) => e.kind === "signal");
+    while (decide() || receivers.some((e) => e.state === "pending" && this.#receive(e)));
+  }
+
+  #store(kind: "signal" | "message", name: string, message: Message): void {
+    this.finish(this.add(kind, name), "done", { value: message.value, order: message.order, message });
+  }
+
+  /** Gives an entry the oldest message of its mailbox, and reports whether there was one. */
+  #receive(receiver: Item): boolean {
+    const waiting = this.items.filter((e) => isUnreceived(e) && e.name === (receiver.mailbox || receiver.name));
+    const [oldest] = waiting.sort(byOrder);
+    if (!oldest?.message) return false;
+    const { message } = oldest;
+    this.remove([oldest]);
+    this.finish(receiver, "done", { value: message.value, order: message.order, message });
+    return true;
+  }
+
+  /** Reports whether the race has ended. */
+  #decide(race: Item): boolean {
+    const field = this.numbered(race.candidates).filter((e) => e.state !== "cancelled");
+    const ended = field.filter((e) => e.state !== "pending").sort(byOrder);
+    // Without keep, a signal that lost to a timer would never be read.
+    const signal = ended.find((e) => e.kind === "signal" && e.state === "done");
+    const winner = ended[0]?.kind === "sleep" && !race.keep ? (signal ?? ended[0]) : ended[0];
+    if (field.length === 0) this.finish(race, "cancelled");
+    if (!winner) return field.length === 0;
+    Object.assign(winner, { hasWon: true, provisional: false });
+    const value = Buffer.from(JSON.stringify({ kind: winner.kind, name: winner.name })).toString("base64");
+    this.finish(race, "done", { value });
+    for (const loser of race.keep ? [] : field) {
+      if (loser.state === "pending") this.cancel(loser);
+      else if (loser.mailbox && !loser.hasWon) this.takeBack(loser);
+      if (loser.state === "cancelled") loser.lostTo = race.number;
+    }
+    return true;
+  }
+
+  #time(): string {
+    return new Date(this.events.now()).toISOString();
+  }
+}
+
+function byOrder(a: Item, b: Item): number {
+  return (a.order ?? 0) - (b.order ?? 0);
+}
+
+/** Returns an entry in the API's form. */
+export function view(item: Item): Entry {
+  const { order: _o, reopen: _r, message: _m, keep: _k, hasWon: _w, lostTo: _l, ...entry } = item;
+  return { ...entry, value_bytes: Buffer.byteLength(entry.value ?? "", "base64") };
+}

@@ -1,0 +1,301 @@
+// Repairs, messages and cancellations, on a server and in the test client; and how a worker reacts to a server's limits.
+import assert from "node:assert/strict";
+import { after, before, describe, it, type TestContext } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
+import {
+  type Client,
+  Permanent,
+  StepFailed,
+  StepTimeout,
+  steps,
+  TaskCancelled,
+  type TaskInfo,
+  task,
+} from "@rowlock/sdk";
+import { TestClient } from "@rowlock/sdk/testing";
+import { until } from "./programs.js";
+import { throughProxy } from "./proxy.js";
+import { Server } from "./server.js";
+
+type Types = Parameters<Client["worker"]>[0];
+/** Runs tasks until one has a state or reason. */
+type Run = (id: string, want: string) => Promise<TaskInfo>;
+
+let server: Server;
+let queues = 0;
+before(async () => {
+  server = await Server.start();
+});
+after(() => server?.stop());
+
+function work(t: TestContext, client: Client, types: Types, queue: string): Run {
+  if (!(client instanceof TestClient)) {
+    const working = client.work(types, { queues: queue, concurrency: 4, stopOn: [] });
+    t.after(() => {
+      client.close();
+      return working;
+    });
+  }
+  return async (id, want) => {
+    await until(async () => {
+      if (client instanceof TestClient) await client.run(types);
+      const { state, reason, errors } = await client.get(id);
+      if (state === want || reason === want) return true;
+      assert.doesNotMatch(
+        state,
+        /completed|cancelled|dead_letter/,
+        `${state}, want ${want}: ${errors.at(-1)?.message}`,
+      );
+      return false;
+    });
+    return client.get(id);
+  };
+}
+
+for (const [place, connect] of Object.entries({
+  "a server": () => server.client(),
+  "the test client": () => new TestClient(),
+})) {
+  const test = (name: string, body: (t: TestContext, client: Client, queue: string) => Promise<void>) =>
+    it(name, (t) => body(t, connect(), `q${++queues}`));
+
+  describe(`steps on ${place}`, { timeout: 240_000, concurrency: true }, () => {
+    test("a retry runs only the parallel step that failed", async (t, client, queue) => {
+      const paid: number[] = [];
+      const pay = (i: number) => (paid.push(i) === 1 ? Promise.reject(new Permanent("wrong account")) : pause(200));
+      const type = task("payroll", { queue }, () =>
+        Promise.all([0, 1, 2].map((i) => steps.step(`pay/${i}`, () => pay(i), { maxAttempts: 3 }))),
+      );
+      const run = work(t, client, type, queue);
+      const { id } = await client.enqueue(type);
+      await run(id, "dead_letter");
+      await client.retry(id);
+      await run(id, "completed");
+      assert.deepEqual(paid, [0, 1, 2, 0]);
+    });
+
+    test("a repair repeats only the named step, with the same key", async (t, client, queue) => {
+      const keys: string[] = [];
+      const type = task("only", { queue }, async () => {
+        for (const name of ["a", "b"]) await steps.step(name, (key) => keys.push(key));
+      });
+      const run = work(t, client, type, queue);
+      const { id } = await client.enqueue(type);
+      await run(id, "completed");
+      await run((await client.retryOnlyStep(id, "a")).newId ?? "", "completed");
+      assert.deepEqual(keys, [`${id}/a`, `${id}/b`, `${id}/a`]);
+    });
+
+    test("a parent sees that its child was retried", async (t, client, queue) => {
+      let isBroken = true;
+      const child = task("payout", { maxAttempts: 1 }, () => (isBroken ? assert.fail() : "paid"));
+      const type = task("parent", { queue }, () => steps.all([steps.spawn("ann", child), steps.signal("bank")]));
+      const run = work(t, client, [type, child], queue);
+      const { id } = await client.enqueue(type);
+      await run(id, "waiting_for_signal");
+      const ann = (await client.steps(id)).find((e) => e.name === "ann")?.childId ?? "";
+      await run(ann, "dead_letter");
+      isBroken = false;
+      await client.retry(ann);
+      await client.signal(id, "bank", 1);
+      assert.deepEqual((await run(id, "completed")).result, ["paid", 1]);
+    });
+
+    test("a new step waits until the reaction to a failure is replayed", async (t, client, queue) => {
+      let runs = 0;
+      const effects: string[] = [];
+      const type = task("barrier", { queue }, async () => {
+        const stop = new AbortController();
+        // Only the replay reaches the hotel before the abort.
+        const delay = ++runs === 1 ? 60_000 : 0;
+        const hotel = pause(delay, undefined, stop).then(() =>
+          steps.step("hotel", () => effects.push("hotel"), { signal: stop.signal }),
+        );
+        const flight = pause(50).then(() => steps.step("flight", () => assert.fail()));
+        await Promise.all([hotel, flight]).catch(() => stop.abort());
+        await steps.step("refund", () => effects.push("refund"));
+        await steps.sleep("settle", 20);
+        await hotel.catch(() => {});
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
+      assert.deepEqual([effects, runs > 1], [["refund"], true]);
+    });
+
+    test("first sees a signal that arrives during the attempt", async (t, client, queue) => {
+      const type = task("agent", { queue }, async (_, { id }) => {
+        const stop = await steps.signal("stop");
+        await steps.step("turn", () => client.signal(id, "stop", "enough"));
+        return (await steps.first("check", [stop, steps.timer("now", 0)], { keep: true })).result();
+      });
+      const done = await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
+      assert.equal(done.result, "enough");
+    });
+
+    test("messages start a task, are deduplicated, and are listed by mailbox", async (t, client, queue) => {
+      const type = task("cart", { queue }, async () => [
+        await steps.receive("1", queue),
+        await steps.receive("2", queue),
+      ]);
+      const cart = type.of(undefined, { unique: "ada" });
+      const { id, ...first } = await client.send(cart, queue, "a", { messageId: "m1" });
+      assert.deepEqual(first, { duplicate: false, started: true });
+      assert.deepEqual(await client.send(cart, queue, "x", { messageId: "m1" }), {
+        id,
+        duplicate: true,
+        started: false,
+      });
+      await assert.rejects(client.send(type.of(), queue), { code: "invalid" });
+      const run = work(t, client, type, queue);
+      assert.deepEqual((await run(id, "waiting_for_signal")).waitingFor, [queue]);
+      await client.enqueue("other", 1, { queue: "unserved" });
+      const listed: string[] = [];
+      for await (const found of client.list({ waitingFor: queue })) listed.push(found.id);
+      await client.send({ queue, unique: "ada" }, queue, "b");
+      assert.deepEqual([listed, (await run(id, "completed")).result], [[id], ["a", "b"]]);
+    });
+
+    for (const where of ["wait", "step"]) {
+      test(`a graceful cancellation arrives at a ${where}, and lets the handler compensate`, async (t, client, queue) => {
+        const effects: string[] = [];
+        const type = task("trip", { queue }, async (_, { id }) => {
+          await steps.step("book", () => (where === "step" ? client.cancel(id, { grace: "1h" }) : undefined));
+          try {
+            await (where === "step" ? steps.step("ship", () => effects.push("ship")) : steps.wait("approval"));
+          } catch (e) {
+            await steps.sleep("resume", 20);
+            if (e instanceof TaskCancelled) await steps.step("refund", () => effects.push("refund"));
+            throw e;
+          }
+        });
+        const run = work(t, client, type, queue);
+        const { id } = await client.enqueue(type);
+        if (where === "wait") await run(id, "waiting_for_signal").then(() => client.cancel(id, { grace: "1h" }));
+        const { errors } = await run(id, "cancelled");
+        assert.deepEqual([effects, errors], [["refund"], []]);
+      });
+    }
+
+    test("a step that hangs fails before its task times out", async (t, client, queue) => {
+      const type = task("hung", { queue, timeout: "3s" }, async () => {
+        const e = await steps.step("ship", () => new Promise(() => {}), { maxAttempts: 1 }).catch((e) => e);
+        // fixed wait: the compensation needs more than the rest of the first attempt
+        return steps.step("refund", () => pause(400, e instanceof StepFailed && e.cause instanceof StepTimeout));
+      });
+      const done = await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
+      assert.equal(done.result, true);
+    });
+  });
+}
+
+describe("a worker", { timeout: 240_000, concurrency: true }, () => {
+  const refused = (code: number, reason: string) => ({
+    status: 200,
+    body: { results: [{ error: { code, reason, message: reason } }] },
+  });
+
+  it("keeps the value of a step whose record is refused for lack of memory", async (t) => {
+    let [writes, calls] = [0, 0];
+    const client = await throughProxy(t, server, (path) =>
+      path.endsWith(":write") && ++writes < 3 ? refused(8, "no_memory") : undefined,
+    );
+    const type = task("full", { queue: "full" }, () => steps.step("pay", () => ++calls));
+    const { result, errors } = await work(t, client, type, "full")((await client.enqueue(type)).id, "completed");
+    assert.deepEqual([result, errors, writes], [1, [], 3]);
+  });
+
+  it("starts no step after the server has asked for a pause", async (t) => {
+    const entry = { number: 1, kind: "step", name: "a", state: "done" };
+    const paused = { status: 200, body: { results: [{ entry, pause_seconds: 3600 }] } };
+    const client = await throughProxy(t, server, (path) => (path.endsWith(":write") ? paused : undefined));
+    const ran: string[] = [];
+    const type = task("paused", { queue: "paused" }, async () => {
+      for (const name of ["a", "b"]) await steps.step(name, () => ran.push(name));
+    });
+    const { id } = await client.enqueue(type);
+    await client.work(type, { maxTasks: 1, stopOn: [] });
+    const { state, errors } = await client.get(id);
+    assert.deepEqual([ran, state, errors], [["a"], "scheduled", []]);
+  });
+
+  it("starts again if a failure that it has seen is repaired", async (t) => {
+    const client = server.client();
+    let isBroken = true;
+    const child = task("flaky", { maxAttempts: 1 }, () => (isBroken ? assert.fail() : "paid"));
+    const type = task("repaired", { queue: "repaired" }, async () => {
+      const handle = await steps.spawn("child", child);
+      return handle.result().catch(async () => {
+        isBroken = false;
+        await client.retry(handle.id);
+        return steps.step("refund", () => "refunded");
+      });
+    });
+    const { result, errors } = await work(
+      t,
+      client,
+      [type, child],
+      "repaired",
+    )((await client.enqueue(type)).id, "completed");
+    assert.deepEqual([result, errors], ["paid", []]);
+  });
+
+  it("uses only the features of level 5 until the cluster is upgraded", async (t) => {
+    const writes: string[] = [];
+    const client = await throughProxy(
+      t,
+      server,
+      (path, body) => void (path.endsWith(":write") && writes.push(String(body))),
+    );
+    const { link } = client as unknown as {
+      link: { call(request: object): Promise<{ tasks?: { feature_level?: number }[] }> };
+    };
+    const call = link.call.bind(link);
+    t.mock.method(link, "call", async (request: object) => {
+      const response = await call(request);
+      for (const leased of response.tasks ?? []) leased.feature_level = 0;
+      return response;
+    });
+    const seen: unknown[] = [];
+    const type = task("old", { queue: "old" }, async () => {
+      const e = await steps.step("card", () => assert.fail()).catch((e) => e);
+      const winner = await steps.first("race", [steps.signal("no"), steps.timer("past", new Date(0))]);
+      await (await steps.checkpoint("n", 0)).save(1, { forget: "other/" });
+      await steps.sleep("resume", 50);
+      seen.push(e instanceof StepFailed, winner.name);
+      await steps.receive("item", "items");
+    });
+    const run = work(t, client, type, "old");
+    const { id } = await client.enqueue(type);
+    await until(() => seen.length > 0);
+    const { errors } = await run(id, "scheduled");
+    assert.deepEqual([seen.slice(0, 2), errors], [[true, "past"], []]);
+    assert.doesNotMatch(writes.join(), /confirm|reopen|error_detail|forget_prefix|candidates|until|mailbox/);
+  });
+
+  it("gives a step with its own attempts most of the task's timeout", async (t) => {
+    const client = server.client();
+    let attempts = 0;
+    const type = task("fresh", { queue: "fresh", timeout: "4s" }, async () => {
+      attempts++;
+      await steps.step("slow", () => pause(2_100)); // fixed wait: more than half of the timeout
+      return steps.step("ship", () => attempts > 1, { maxAttempts: 1 });
+    });
+    assert.equal((await work(t, client, type, "fresh")((await client.enqueue(type)).id, "completed")).result, true);
+  });
+
+  it("reads only the changes of a journal that it has seen", async (t) => {
+    const reads: string[] = [];
+    const client = await throughProxy(t, server, (path) => void (/\/journals\/\w+\?/.test(path) && reads.push(path)));
+    const type = task("long", { queue: "long" }, async () => {
+      let total = 0;
+      for (let i = 0; i < 6; i++) {
+        const { list } = await steps.step(`llm/${i}`, () => ({ list: ["x".repeat(400_000)] }));
+        total += list.pop()?.length ?? 0; // must not change the worker's copy
+        await steps.sleep(`pause/${i}`, 20);
+      }
+      return total;
+    });
+    const { result } = await work(t, client, type, "long")((await client.enqueue(type)).id, "completed");
+    assert.equal(result, 2_400_000);
+    assert.ok(reads.length <= 6 && reads.slice(1).every((path) => path.includes("since=")), reads.join("\n"));
+  });
+});
