@@ -115,6 +115,8 @@ def adapt(tree: Path, version: str) -> None:
         name = re.escape(test)
         if file.suffix == ".py":
             pattern, skip = rf"^( *)(?=(def|class) {name}\()", r'\1@__import__("unittest").skip("excluded")\n\1'
+        elif file.name.endswith("-scenarios.ts"):
+            pattern, skip = rf'(?s:^  "{name}": \{{$.*?^  \}},$)', ""
         else:
             pattern, skip = rf"""\bit(?=\(["'`]{name}["'`])""", "it.skip"
         text, count = re.subn(pattern, skip, file.read_text(), flags=re.MULTILINE)
