@@ -295,7 +295,7 @@ class Dispatcher:
                 del self._running[lease.task_id]
                 self._started -= 1
                 lease.isolate = True
-                lease.message["journal"] = {"more": True}  # read it again, because the handler may have recorded steps
+                lease.message |= {"journal": {"more": True}, "restarted": True}  # the handler may have recorded steps
                 self._blocked.append(lease)
                 self._suspects[lease.task_id] = None  # in case it is snoozed and leased again
         while len(self._suspects) > MAX_SUSPECTS:

@@ -45,6 +45,17 @@ async def async_connections(_: RunningTask) -> AsyncIterator[None]:
             await sync_to_async(connections.close_all)()
 
 
+def in_own_thread(function: Callable[[], Any]) -> Any:
+    """Call a function in a thread that ends with it, and close that thread's connections."""
+    try:
+        return function()
+    finally:
+        if in_use():
+            from django.db import connections
+
+            connections.close_all()
+
+
 def open_transactions() -> list[Any]:
     """Return this thread's connections that are in an atomic block, other than the blocks in which a TestCase runs its tests."""
     if not in_use():

@@ -144,7 +144,7 @@ class Runner:
         """Prepare an attempt; `flush` starts it."""
         running, token = read_task(message), str(message["token"])
         running._note = partial(self._progress, token)
-        running._store, running._first_page = self._store, message.get("journal")
+        running._store, running._lease, running._deadline = self._store, message, message.get("timeout_at", math.inf)
         if self._output is not None:
             running._out = partial(self._output.write, running)
         self._attempts[token] = attempt = _Attempt(running, token)
@@ -276,7 +276,9 @@ class Runner:
                 log_failure(running, end.exception or RuntimeError(end.error), serious=end.state == "permanent")
         except Exception:  # a broken log filter must not lose the outcome
             traceback.print_exc()
-        running._out = running._note = running._tell_stop = running._store = running._journal = None
+        if running._journal is not None and (end.state in ("completed", "permanent") or running.stopped == "cancelled"):
+            self._store.cache.drop(running.id)
+        running._out = running._note = running._tell_stop = running._store = running._journal = running._branches = None
         if self._output is not None:
             self._output.end(running)
         del self._attempts[attempt.token]

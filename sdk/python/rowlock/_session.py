@@ -307,6 +307,7 @@ class Session:
                 token, timeout = str(message["token"]), message.get("timeout_seconds") or math.inf
                 if token not in self._held:
                     isolate = bool(message.get("worker_deaths"))
+                    message["timeout_at"] = received_at + timeout  # for the handler's process
                     lease = Lease(
                         self, message, message["id"], token, requested_at, received_at, timeout, received_at + timeout, isolate
                     )

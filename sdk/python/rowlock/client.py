@@ -242,11 +242,12 @@ class Client:
         batch_id: str = "",
         worker_id: str = "",
         newest_first: bool = False,
+        waiting_for: str = "",
     ) -> Iterator[TaskInfo]:
         """Iterate over matching tasks: live ones, unless `states` names finished states. `where` is a CEL filter."""
         query = {
             "queue": queue, "kind": kind, "states": _list(states), "where": where, "batch_id": batch_id, "worker_id": worker_id,
-            "newest_first": newest_first,
+            "newest_first": newest_first, "waiting_for": waiting_for,
         }  # fmt: skip
         for message in self.pages("/v1/tasks", "tasks", query):
             yield self._task(message)
@@ -367,12 +368,13 @@ class Client:
             raise changes[0].error
         return changes
 
-    def cancel(self, *ids: str) -> Sequence[TaskChange]:
+    def cancel(self, *ids: str, grace: Duration | None = None) -> Sequence[TaskChange]:
         """Cancel unfinished tasks. The workers of running tasks are notified.
 
+        With `grace`, a handler with durable steps gets `TaskCancelled`, and that long to compensate.
         Calls for several tasks return a result for each. With a single task, they raise its error.
         """
-        return self._change("cancel", ids)
+        return self._change("cancel", ids, **({} if grace is None else {"grace_seconds": errors.seconds(grace)}))
 
     def retry(self, *ids: str) -> Sequence[TaskChange]:
         """Make dead letters and scheduled tasks pending at once. A finished task is enqueued again as `new_id`."""
@@ -411,7 +413,7 @@ class Client:
     ) -> SignalReceipt:  # fmt: skip
         """Send a signal to a task, or with None as the ID, to the task that has the key `unique` in `queue`.
 
-        The payload is a value to encode as JSON, or raw bytes. The task keeps the first signal of a name, even if it does not wait
+        The payload is a value to encode as JSON, or raw bytes. The task keeps it, even if it does not wait
         for it yet. Raises `SignalTooLateError` if the wait has timed out or the task has finished.
         """
         body = self._signal(task_id, name, payload, queue, unique, request_id)
@@ -424,6 +426,37 @@ class Client:
         """Like `signal`, for asyncio."""
         body = self._signal(task_id, name, payload, queue, unique, request_id)
         return records.read(SignalReceipt, await self.acall("POST", "/v1/tasks:signal", body))
+
+    def send(
+        self, task_id: str | None, mailbox: str, payload: Any = None, *,
+        message_id: str | None = None, queue: str | None = None, unique: str = "", start: NewTask | None = None,
+    ) -> SignalReceipt:  # fmt: skip
+        """Add a message to a task's mailbox, or with None as the ID, to that of the task that has the key `unique` in `queue`.
+
+        If no task has the key, `start` is enqueued with the message. Its own queue and key are the defaults. A message with the
+        `message_id` of a recent one is a duplicate. Raises `MailboxFullError` if the task has too many unreceived messages.
+        """
+        body = self._send(task_id, mailbox, payload, message_id, queue, unique, start)
+        return records.read(SignalReceipt, self.call("POST", "/v1/tasks:signal", body))
+
+    async def asend(
+        self, task_id: str | None, mailbox: str, payload: Any = None, *,
+        message_id: str | None = None, queue: str | None = None, unique: str = "", start: NewTask | None = None,
+    ) -> SignalReceipt:  # fmt: skip
+        """Like `send`, for asyncio."""
+        body = self._send(task_id, mailbox, payload, message_id, queue, unique, start)
+        return records.read(SignalReceipt, await self.acall("POST", "/v1/tasks:signal", body))
+
+    def _send(
+        self, task_id: str | None, mailbox: str, payload: Any,
+        message_id: str | None, queue: str | None, unique: str, start: NewTask | None,
+    ) -> Any:  # fmt: skip
+        if start is not None and task_id:
+            raise errors.InvalidError("a message that may start a task needs a unique key, not a task ID")
+        new = {} if start is None else self._message(start)
+        queue, unique = queue or new.get("queue", "default"), unique or new.get("unique_key", "")
+        body = self._signal(task_id, mailbox, payload, queue, unique, None) | {"message_id": message_id or uuid.uuid4().hex}
+        return body | {"start": new} if new else body
 
     def _signal(self, task_id: str | None, name: str, payload: Any, queue: str, unique: str, request_id: str | None) -> Any:
         if bool(task_id) == bool(unique):
@@ -448,7 +481,10 @@ class Client:
 
     def _step(self, message: dict[str, Any]) -> StepInfo:
         step = records.read(StepInfo, message)
-        subject = f"result:{step.child_id}" if step.kind == "child" else f"{step.kind}:{step.name}"
+        if step.kind == "race":  # the server wrote its value
+            return step
+        kind = "signal" if step.kind == "message" else step.kind
+        subject = f"result:{step.child_id}" if kind == "child" else f"{kind}:{step.mailbox or step.name}"
         try:
             return dataclasses.replace(step, value=self.codec.decode(subject, step.value)) if step.value else step
         except (errors.RowlockError, errors.Permanent):
@@ -456,7 +492,14 @@ class Client:
 
     def retry_from_step(self, task_id: str, name: str, *, request_id: str | None = None) -> TaskChange:
         """Remove an entry and all later ones from a task's journal, and retry it. A finished task is enqueued again as `new_id`."""
-        body = {"name": name, "request_id": request_id or uuid.uuid4().hex}
+        return self._rewind(task_id, {"name": name}, request_id)
+
+    def retry_only_step(self, task_id: str, name: str, *, request_id: str | None = None) -> TaskChange:
+        """Like `retry_from_step`, but keep all other entries, so that only this one runs again."""
+        return self._rewind(task_id, {"name": name, "only": True}, request_id)
+
+    def _rewind(self, task_id: str, fields: dict[str, Any], request_id: str | None) -> TaskChange:
+        body = fields | {"request_id": request_id or uuid.uuid4().hex}
         retried = self.call("POST", f"/v1/tasks/{_part(task_id)}:rewind", body)["task_id"]
         return TaskChange(task_id, "" if retried == task_id else retried)
 

@@ -74,6 +74,10 @@ class SignalTooLateError(StateError):
     """The wait for the signal has timed out or was cancelled, or the task has finished."""
 
 
+class MailboxFullError(RowlockError):
+    """The task has too many messages that it has not received."""
+
+
 class OverloadedError(RowlockError):
     """The servers are overloaded."""
 
@@ -156,6 +160,7 @@ _BY_REASON: dict[str, type[RowlockError]] = {
     "draining": DrainingError,
     "batch_closed": BatchClosedError,
     "signal_too_late": SignalTooLateError,
+    "mailbox_full": MailboxFullError,
     "queue_full": QueueFullError,
     "no_space": NoSpaceError,
     "no_memory": NoMemoryError,
@@ -242,16 +247,22 @@ class Suspended(BaseException):
 
 
 class StepFailed(Exception):
-    """Raised in place of a step's error that an earlier attempt handled, and for the final failure of a step with `max_attempts`.
+    """The final failure of a step with `max_attempts`. Its cause is the step's error, and it is also `Permanent`.
 
-    It is also an instance of that error's class, with the same message but none of its attributes. If the class is not loaded or
-    cannot be subclassed, it is a plain `StepFailed` whose message starts with the name of the class. A final failure is also
-    `Permanent`.
+    If possible, it is an instance of that error's class too. It also stands in for an error that a replay cannot rebuild.
     """
 
     def __init__(self, message: str = "", *, name: str = "") -> None:
         super().__init__(message)
         self.name = name
+
+
+class StepTimeout(TimeoutError):
+    """The function of a step ran for longer than its `timeout`. It is a failure of the step like any other."""
+
+
+class TaskCancelled(Exception):
+    """The task was cancelled with a grace period. The handler may compensate with further steps, and then raise this again."""
 
 
 class SignalTimeout(Permanent):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
-import threading
 import traceback
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from concurrent.futures import Future
@@ -16,8 +15,9 @@ from types import TracebackType
 from typing import Any, Literal, TypeVar
 
 from rowlock import _text, _trace
-from rowlock._steps.failures import FinalFailure
-from rowlock._steps.journal import members
+from rowlock._steps import branches, drivers
+from rowlock._steps.failures import FinalFailure, JournalChanged
+from rowlock._steps.stacks import members
 from rowlock._threads import AsyncThread
 from rowlock._values.stored import MAX_VALUE
 from rowlock.errors import ChildFailed, Permanent, RetryAfter, SignalTimeout, Snooze, Stopped, Suspended
@@ -67,7 +67,8 @@ def run(
     Async middleware runs on `loop`. So does an awaitable that the handler returns, as an async function behind a plain decorator
     does, inside `around_await`.
     """
-    token, running._branch = _current.set(running), threading.get_ident()
+    token = _current.set(running)
+    running._branches = started = branches.Branches()
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
         with _trace.span(running), ExitStack() as stack:
@@ -76,16 +77,18 @@ def run(
                 stack.enter_context(manager if isinstance(manager, AbstractContextManager) else _OnLoop(manager, loop))
             bound = task.arguments(running.payload)
             try:
-                value = task.fn(*bound.args, **bound.kwargs)
-                if value is not None and inspect.isawaitable(value):
-                    value, error = loop.submit(_await_result(value, running, around_await)).result()
-                    if error is not None:
-                        raise error
+                with started:
+                    value = task.fn(*bound.args, **bound.kwargs)
+                    if value is not None and inspect.isawaitable(value):
+                        value, error = loop.submit(_await_result(value, running, around_await)).result()
+                        if error is not None:
+                            raise error
             except BaseException as e:
-                if not ((journal := running._journal) and (suspension := journal.run(journal.finish(e)))):
+                value, journal = None, running._journal
+                if not (journal and ((suspension := drivers.run(journal.finish(e))) or journal.is_cancellation(e))):
                     raise
             else:
-                suspension = journal.run(journal.finish(None)) if (journal := running._journal) else None
+                suspension = drivers.run(journal.finish(None)) if (journal := running._journal) else None
             # Middleware sees a suspension as a return, so it commits the work of recorded steps and reports no error.
             end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:  # sys.exit in a handler ends its attempt, not the worker
@@ -97,7 +100,8 @@ def run(
 
 async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware: Sequence[Middleware] = ()) -> Outcome:
     """Run an async handler."""
-    token, running._branch = _current.set(running), asyncio.current_task()
+    token = _current.set(running)
+    running._branches = started = branches.Branches(asyncio.current_task())
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
         with _trace.span(running):
@@ -105,17 +109,18 @@ async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware:
                 await _enter(stack, middleware, running)
                 bound = task.arguments(running.payload)
                 try:
-                    value = await task.fn(*bound.args, **bound.kwargs)
+                    with started:
+                        value = await task.fn(*bound.args, **bound.kwargs)
                 except BaseException as e:
-                    if not ((journal := running._journal) and (suspension := await journal.arun(journal.finish(e)))):
+                    value, journal = None, running._journal
+                    if not (journal and ((suspension := await drivers.arun(journal.finish(e))) or journal.is_cancellation(e))):
                         raise
                 else:
-                    suspension = await journal.arun(journal.finish(None)) if (journal := running._journal) else None
+                    suspension = await drivers.arun(journal.finish(None)) if (journal := running._journal) else None
                 end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:
         return failed(running, e)
     finally:
-        running._branch = None  # breaks a reference cycle
         _current.reset(token)
     return end
 
@@ -123,6 +128,7 @@ async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware:
 def cancellable(running: RunningTask, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Start an asyncio task that is cancelled when the handler must stop."""
     loop = asyncio.get_running_loop()
+    branches.watch(loop)
     task = loop.create_task(coroutine)
     running._tell_stop = lambda: loop.call_soon_threadsafe(task.cancel)
     if running.stopped:
@@ -213,7 +219,10 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
     """Return the outcome for an exception."""
     if isinstance(e, Suspended) and running._journal and running._journal.suspension:  # a middleware waits
         return Outcome("suspended", suspension=running._journal.suspension)
+    no_retry = running._journal.dependence.why_no_retry(e) if running._journal else ""
     e = _failed_wait(e) or e
+    if isinstance(e, JournalChanged):
+        return Outcome("released", exception=e)
     if isinstance(e, Snooze):
         return Outcome("snoozed", delay=e.delay)
     cause = running.stopped
@@ -222,6 +231,10 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
             return Outcome("failed", error=f"the attempt timed out after {running.timeout_seconds:g} s", exception=e)
         return Outcome("released", exception=e)
     text = describe(e)
+    if no_retry:
+        head, _, frames = text.partition("\n  at ")
+        text = f"{_text.truncate(head, MAX_ERROR // 2)}\n{no_retry}" + (frames and f"\n  at {frames}")
+        return Outcome("permanent", error=_text.truncate(text, MAX_ERROR), exception=e)
     if isinstance(e, Permanent):
         return Outcome("permanent", error=text, exception=e)
     return Outcome("failed", error=text, delay=e.delay if isinstance(e, RetryAfter) else 0.0, exception=e)

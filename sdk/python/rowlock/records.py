@@ -108,6 +108,12 @@ class TaskInfo:
     callback: str = ""
     spawned_by: str = ""
     """The task whose child it is."""
+    waiting_for: list[str] = field(default_factory=list)
+    """The signals and mailboxes that a suspended task waits for."""
+    cancel_at: datetime | None = None
+    """When a graceful cancellation ends the task."""
+    unreceived: int = 0
+    """The number of accepted signals and messages that the handler has not received."""
 
     @property
     def ended(self) -> bool:
@@ -129,7 +135,7 @@ class StepInfo:
 
     number: int = 0
     kind: str = ""
-    """step, checkpoint, sleep, signal or child."""
+    """step, checkpoint, sleep, signal, child, race, or message for one that was not received yet."""
     name: str = ""
     state: str = ""
     """pending, done, failed, timed_out or cancelled."""
@@ -145,6 +151,12 @@ class StepInfo:
     revision: int = 0
     awaited: bool = False
     """The task is suspended and waits for this entry."""
+    provisional: bool = False
+    """It has failed, but no work is known to depend on that, so a retry may run it again."""
+    interrupted: bool = False
+    """A graceful cancellation was delivered here."""
+    mailbox: str = ""
+    """The mailbox of a signal, if that is not its name."""
 
     def decode(self, into: Any = Any) -> Any:
         """Read the value as JSON, into a type if one is given."""
@@ -157,7 +169,11 @@ class SignalReceipt:
 
     task_id: str = ""
     duplicate: bool = False
-    """The task already had a signal of this name, which it keeps."""
+    """The task already had a message with this ID, or a signal of this name."""
+    queued: bool = False
+    """The duplicate signal has another payload, which the next wait with this name receives."""
+    started: bool = False
+    """The call enqueued the task."""
 
 
 @dataclass(frozen=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -11,9 +12,10 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from rowlock import _values
-from rowlock.errors import Duration, Stopped, seconds
+from rowlock.errors import Duration, StepTimeout, Stopped, seconds
 
 if TYPE_CHECKING:
+    from rowlock._steps.branches import Branches
     from rowlock._steps.journal import Journal
     from rowlock._steps.store import Store
 
@@ -75,10 +77,11 @@ class RunningTask:
         self._note: Callable[[int, str], None] | None = None
         self._out: Callable[[str], object] | None = None
         self._store: Store | None = None
-        self._first_page: dict[str, Any] | None = None  # of the journal
+        self._lease: dict[str, Any] = {}  # the leased task of the API
+        self._deadline = math.inf  # of the attempt, on the clock of `now`
         self._journal: Journal | None = None  # created by the first use of steps
-        self._branch: object = None  # the thread or asyncio task that calls the handler
-        self._restarted = False  # a checkpoint has restarted the count of attempts
+        self._branches: Branches | None = None
+        self._restarted = False  # progress has restarted the count of attempts
 
     def _is_last_attempt(self) -> bool:
         # Attempts that ended in a worker death do not count against max_attempts.
@@ -99,13 +102,16 @@ class RunningTask:
         """Raise `Stopped` if the handler must stop. Call it in long loops; async handlers are cancelled automatically."""
         if self._cause:
             raise Stopped(self._cause)
+        if (limit := _step_limit.get()) and time.monotonic() >= limit[0]:
+            raise StepTimeout(limit[1])
 
     def sleep(self, duration: Duration) -> None:
         """Sleep, but raise `Stopped` as soon as the handler must stop."""
         with _sleep_lock:
             stop = self._stop = self._stop or threading.Event()
         self.check()
-        stop.wait(seconds(duration))
+        limit = _step_limit.get()
+        stop.wait(min(seconds(duration), limit[0] - time.monotonic()) if limit else seconds(duration))
         self.check()
 
     def progress(self, percent: int, message: str = "") -> None:
@@ -146,6 +152,7 @@ class RunningTask:
 
 _sleep_lock = threading.Lock()
 _current: ContextVar[RunningTask | None] = ContextVar("rowlock_task", default=None)
+_step_limit: ContextVar[tuple[float, str] | None] = ContextVar("rowlock_step_limit", default=None)  # a deadline and its message
 
 
 def current_task() -> RunningTask:

@@ -13,18 +13,24 @@ the handler runs again when it can continue. Async handlers use `astep`, `asleep
 from __future__ import annotations
 
 import asyncio
-import inspect
+import json
 import math
-import time
+from base64 import b64decode
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from datetime import datetime, timezone
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
 
 from rowlock import _django, _trace, errors, records, tasks
 from rowlock._exchange import Message
-from rowlock._steps import retries
-from rowlock._steps.journal import Journal, Operation, current
+from rowlock._steps import execution
+from rowlock._steps.drivers import Operation
+from rowlock._steps.drivers import arun as _arun
+from rowlock._steps.drivers import run as _run
+from rowlock._steps.journal import Journal, current
+from rowlock._steps.waiting import suspend
 from rowlock._values import stored
-from rowlock.errors import ChildFailed, Duration, SignalTimeout, StepFailed, Suspended
+from rowlock.errors import ChildFailed, Duration, SignalTimeout, StepFailed, StepTimeout, Suspended, TaskCancelled
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.running import current_task
 from rowlock.tasks import Task
@@ -35,9 +41,10 @@ if TYPE_CHECKING:
     Args = TypeVarTuple("Args")
 
 __all__ = [
-    "Child", "ChildFailed", "Cursor", "Handle", "SignalTimeout", "StepFailed", "Suspended",
-    "aall", "acheckpoint", "afirst", "all", "asignal", "asleep", "aspawn", "aspawn_many", "astep", "atimer", "await_signal",
-    "checkpoint", "first", "idempotency_key", "signal", "sleep", "spawn", "spawn_many", "step", "timer", "wait",
+    "Child", "ChildFailed", "Cursor", "Handle", "SignalTimeout", "StepFailed", "StepTimeout", "Suspended", "TaskCancelled",
+    "aall", "acheckpoint", "afirst", "all", "areceive", "asignal", "asleep", "asleep_until", "aspawn", "aspawn_many", "astep",
+    "atimer", "atimer_until", "await_signal", "checkpoint", "first", "idempotency_key", "receive", "signal", "sleep",
+    "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
 ]  # fmt: skip
 
 P = ParamSpec("P")
@@ -63,7 +70,7 @@ def _blocking(journal: Journal | None = None) -> Journal:
 
 def step(
     name: str, fn: Callable[[Unpack[Args]], T], /, *args: Unpack[Args],
-    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None, timeout: Duration | None = None,
 ) -> T:  # fmt: skip
     """Return the recorded value of a step, or call `fn(*args)` and return its value once that is durable.
 
@@ -72,75 +79,47 @@ def step(
 
     `max_attempts` gives the step attempts of its own, and the task is suspended between them for `backoff` (by default 1 s,
     doubling up to 1 h). After the last one, or after `Permanent`, this and every later attempt of the task raise `StepFailed`.
+
+    After `timeout`, the step fails with `StepTimeout`. A function with a timeout runs in its own thread, which is then abandoned.
     """
     journal, hint = _blocking(), stored.return_type(fn) if into is None else into
-    with journal.operation(name):
-        policy = retries.policy(name, max_attempts, backoff)
-        if (entry := journal.run(journal.begin_step(name, policy))) is None:
-            started = time.monotonic()
-            try:
-                with journal.executing(name, policy), _django.refusing_uncommitted_writes(lambda: _uncommitted(journal, name)):
-                    value = fn(*args)
-            except retries.AttemptError as attempt:
-                entry = journal.run(journal.fail_attempt(name, attempt))
-            else:
-                if inspect.iscoroutine(value):
-                    value.close()
-                    raise errors.Permanent(f"the function of step {name!r} is async: use astep")
-                data = journal.encode("step", name, value, hint)
-                return cast("T", journal.run(journal.end_step(name, data, hint, seconds=time.monotonic() - started)))
-        if entry["kind"] == "step":
-            return cast("T", journal.run(journal.value(entry, hint)))
-    return cast("T", journal.run(journal.suspend([entry], first=False)))
+    if entry := journal.replayed("step", name):
+        return cast("T", _run(journal.value(entry, hint)))
+    call = execution.Step(journal, name, hint, max_attempts, backoff, timeout)
+    entry = call.run(partial(fn, *args))
+    return cast("T", call.value if entry is None else _run(suspend(journal, [entry], first=False)))
 
 
 @overload
 async def astep(
     name: str, fn: Callable[[Unpack[Args]], Awaitable[T]], /, *args: Unpack[Args],
-    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None, timeout: Duration | None = None,
 ) -> T: ...  # fmt: skip
 @overload
 async def astep(
     name: str, fn: Callable[[Unpack[Args]], Plain], /, *args: Unpack[Args],
-    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None, timeout: Duration | None = None,
 ) -> Plain: ...  # fmt: skip
 async def astep(
     name: str, fn: Callable[[Unpack[Args]], Any], /, *args: Unpack[Args],
-    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None,
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None, timeout: Duration | None = None,
 ) -> Any:  # fmt: skip
-    """Like `step`, for asyncio. A function that is not async runs on the event loop."""
+    """Like `step`, for asyncio. A function that is not async runs on the event loop. A timeout cancels an async function."""
     journal, hint = current(), stored.return_type(fn) if into is None else into
-    with journal.operation(name):
-        policy = retries.policy(name, max_attempts, backoff)
-        if (entry := await journal.arun(journal.begin_step(name, policy))) is None:
-            started = time.monotonic()
-            try:
-                with journal.executing(name, policy):
-                    value = fn(*args)
-                    if inspect.isawaitable(value):
-                        value = await value
-            except retries.AttemptError as attempt:
-                entry = await journal.arun(journal.fail_attempt(name, attempt))
-            else:
-                data = journal.encode("step", name, value, hint)
-                return await journal.arun(journal.end_step(name, data, hint, seconds=time.monotonic() - started))
-        if entry["kind"] == "step":
-            return await journal.arun(journal.value(entry, hint))
-    return await journal.arun(journal.suspend([entry], first=False))
-
-
-def _uncommitted(journal: Journal, name: str) -> Exception:
-    return journal.fail(
-        errors.Permanent(
-            f"step {name!r} writes to the database inside transaction.atomic, so a rollback would undo a recorded step: "
-            "open the transaction inside the step"
-        )
-    )
+    if not journal.store.codec_may_block and (entry := journal.replayed("step", name)):
+        return _run(journal.value(entry, hint))
+    call = execution.Step(journal, name, hint, max_attempts, backoff, timeout)
+    entry = await call.arun(partial(fn, *args))
+    return call.value if entry is None else await _arun(suspend(journal, [entry], first=False))
 
 
 def idempotency_key(name: str) -> str:
-    """Return a key that is the same in every run of a step, so that another system can ignore a repeated request."""
-    return f"{current_task().id}/{name}"
+    """Return a key that is the same in every run of a step, so that another system can ignore a repeated request.
+
+    A name that a checkpoint has forgotten gets a new key.
+    """
+    running = current_task()
+    return f"{running.id}/{name}" if running._store is None and running._journal is None else current().key(name)
 
 
 # Checkpoints
@@ -161,7 +140,7 @@ class Cursor(Generic[T]):
         """Store a value, and return when it is durable. Then raise `Stopped` if the handler must stop.
 
         `forget` removes, in the same write, the entries whose names start with that prefix, so that the names can be used again.
-        It keeps this checkpoint, and signals that this attempt has not waited for.
+        It keeps this checkpoint, and loses no signal or message that the handler has not read.
         """
         journal = _blocking(self._journal)
         if _django.open_transactions():
@@ -169,11 +148,11 @@ class Cursor(Generic[T]):
                 f"checkpoint {self.name!r} is saved inside transaction.atomic, which may still roll back: save it after the block"
             )
             raise journal.fail(errors.Permanent(text))
-        journal.run(self._save(value, forget))
+        _run(self._save(value, forget))
 
     async def asave(self, value: T, *, forget: str | None = None) -> None:
         """Like `save`, for asyncio."""
-        await self._journal.arun(self._save(value, forget))
+        await _arun(self._save(value, forget))
 
     def _save(self, value: T, forget: str | None) -> Operation[None]:
         journal = self._journal
@@ -182,10 +161,11 @@ class Cursor(Generic[T]):
             # An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
             revision = self._sent = self._sent + (data != self._data)
             self._data = data
-            yield from journal.prepare()
+            yield from journal.prepare(f"checkpoint {self.name!r}")
+            yield from journal.dependence.settle(recording=True)
             write = (yield from journal.seal("checkpoint", self.name, data)) | {"revision": revision}
             if forget is not None:
-                write["forget"] = journal.forgettable(forget, keep=("checkpoint", self.name))
+                write |= journal.forgetting(forget, keep=("checkpoint", self.name))
             yield from journal.write([write])
             if revision > self._saved:
                 self._saved, self.value = revision, stored.decode(data, self._hint)
@@ -201,7 +181,7 @@ def checkpoint(name: str, initial: object, *, into: object) -> Cursor[Any]: ...
 def checkpoint(name: str, initial: Any, *, into: Any = None) -> Cursor[Any]:
     """Return a cursor with the last saved value, or with `initial`. Its type is `into`, or else the class of `initial`."""
     journal = _blocking()
-    return journal.run(_checkpoint(journal, name, initial, into))
+    return _run(_checkpoint(journal, name, initial, into))
 
 
 @overload
@@ -213,14 +193,14 @@ async def acheckpoint(name: str, initial: object, *, into: object) -> Cursor[Any
 async def acheckpoint(name: str, initial: Any, *, into: Any = None) -> Cursor[Any]:
     """Like `checkpoint`, for asyncio."""
     journal = current()
-    return await journal.arun(_checkpoint(journal, name, initial, into))
+    return await _arun(_checkpoint(journal, name, initial, into))
 
 
 def _checkpoint(journal: Journal, name: str, initial: Any, into: Any) -> Operation[Cursor[Any]]:
     hint = stored.type_like(initial) if into is None else into
     with journal.operation():
         journal.running.check()
-        yield from journal.prepare()
+        yield from journal.prepare(f"checkpoint {name!r}")
         if (entry := journal.claim("checkpoint", name)) is None:
             return Cursor(journal, name, initial, hint, 0)
         data = yield from journal.data(entry)
@@ -244,23 +224,29 @@ class Handle(Generic[T_co]):
 
     def result(self) -> T_co:
         """Wait for the result. Raise `SignalTimeout` or `ChildFailed` if there is none."""
-        return _blocking(self._journal).run(_all(self._journal, [self]))[0]
+        return _run(_all(_blocking(self._journal), [self]))[0]
 
     async def aresult(self) -> T_co:
         """Like `result`, for asyncio."""
-        return (await self._journal.arun(_all(self._journal, [self])))[0]
+        return (await _arun(_all(self._journal, [self])))[0]
 
     def _value(self) -> Operation[T_co]:
         entry, state = self._entry, self._entry["state"]
+        failure: Exception
         if state == "done":
-            return cast("T_co", (yield from self._journal.value(entry, self._hint)))
+            value = yield from self._journal.value(entry, self._hint)
+            self._journal.given.add(entry["number"])
+            return cast("T_co", value)
         if self.kind == "child":
             ident, error = entry.get("child_id", ""), entry.get("error") or f"the task is {state}"
             text = f"child {self.name!r}{f' (task {ident})' if ident else ''} failed: {error}"
-            raise ChildFailed(text, name=self.name, task_id=ident, error=error, cancelled=state == "cancelled")
-        if state == "timed_out":
-            raise SignalTimeout(f"the signal {self.name!r} did not arrive in time", name=self.name)
-        raise errors.Permanent(f"the {self.kind} {self.name!r} was cancelled by first(): pass keep=True to wait for it later")
+            failure = ChildFailed(text, name=self.name, task_id=ident, error=error, cancelled=state == "cancelled")
+        elif state == "timed_out":
+            failure = SignalTimeout(f"the signal {self.name!r} did not arrive in time", name=self.name)
+        else:
+            raise errors.Permanent(f"the {self.kind} {self.name!r} was cancelled by first(): pass keep=True to wait for it later")
+        self._journal.dependence.deliver(entry, failure)
+        raise failure
 
 
 class Child(Handle[T_co]):
@@ -275,53 +261,100 @@ class Child(Handle[T_co]):
 def all(handles: Iterable[Handle[T]]) -> list[T]:  # noqa: A001
     """Wait until all handles are ready. Return their results in order, or raise the first failure in that order."""
     journal = _blocking()
-    return journal.run(_all(journal, list(handles)))
+    return _run(_all(journal, list(handles)))
 
 
 async def aall(handles: Iterable[Handle[T]]) -> list[T]:
     """Like `all`, for asyncio."""
     journal = current()
-    return await journal.arun(_all(journal, list(handles)))
+    return await _arun(_all(journal, list(handles)))
 
 
 def _all(journal: Journal, handles: Sequence[Handle[T]]) -> Operation[list[T]]:
     with journal.operation():
         journal.running.check()
-        yield from journal.prepare()
-        if not (pending := _pending(handles)):
+        yield from journal.prepare(f"the wait for {getattr(handles[0], 'name', '')!r}" if handles else "a wait")
+        pending = _pending(handles)
+        if interrupted := next((h._entry for h in handles if h._entry.get("interrupted")), None):
+            raise journal.interruption(interrupted)
+        if not pending:
             results = []
             for handle in handles:
                 results.append((yield from handle._value()))
             return results
-    return cast("list[T]", (yield from journal.suspend(pending, first=False)))
+    return cast("list[T]", (yield from suspend(journal, pending, first=False)))
 
 
 def first(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
-    """Return the handle that was ready first, and record that choice as a step. Cancel the others, unless `keep` is set."""
+    """Return the handle that was ready first, and record that choice. Cancel the others, unless `keep` is set."""
     journal = _blocking()
-    return journal.run(_first(journal, name, list(handles), keep))
+    return _run(_first(journal, name, list(handles), keep))
 
 
 async def afirst(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
     """Like `first`, for asyncio."""
     journal = current()
-    return await journal.arun(_first(journal, name, list(handles), keep))
+    return await _arun(_first(journal, name, list(handles), keep))
 
 
 def _first(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H]:
     if not handles:
         raise errors.Permanent(f"first({name!r}) needs at least one handle")
     with journal.operation():
+        journal.running.check()
+        yield from journal.prepare(f"first({name!r})")
         pending = _pending(handles)
-        if entry := (yield from journal.begin_step(name)):
-            return _winner(name, handles, (yield from journal.value(entry, Any)))
-        if ready := [h for h in handles if h._entry["state"] != "pending"]:
-            winner = min(ready, key=lambda h: records.read_time(h._entry["finished_at"]))
-            data = journal.encode("step", name, {"kind": winner.kind, "name": winner.name}, Any)
-            # The losers stay pending in this attempt, because one may finish just before it is cancelled.
-            cancel = [] if keep else [entry["number"] for entry in pending]
-            return _winner(name, handles, (yield from journal.end_step(name, data, Any, cancel=cancel)))
-    return cast("H", (yield from journal.suspend(pending, first=True)))
+        if ("step", name) in journal.entries or (journal.level < 6 and ("race", name) not in journal.entries):
+            if winner := (yield from _first_as_step(journal, name, handles, keep)):
+                return winner
+        elif (race := (yield from _race(journal, name, handles, keep)))["state"] == "done":
+            return _winner(name, handles, json.loads(b64decode(race["value"])))
+        else:
+            pending = [race]
+    return cast("H", (yield from suspend(journal, pending, first=True)))
+
+
+def _race(journal: Journal, name: str, handles: Sequence[Handle[Any]], keep: bool) -> Operation[Message]:
+    """Return the entry of a race, which the server decides."""
+    if (race := journal.claim("race", name)) is None:
+        _check_candidates(name, handles)
+        yield from journal.dependence.settle(recording=True)
+        numbers = list(dict.fromkeys(h._entry["number"] for h in handles))
+        [race] = yield from journal.write([{"kind": "race", "name": name, "candidates": numbers, "keep": keep}])
+        for h in handles:
+            h._entry = journal.entries.get((h.kind, h.name), h._entry)
+    if race.get("interrupted"):
+        raise journal.interruption(race)
+    if race["state"] == "cancelled":
+        raise _all_cancelled(name)
+    return race
+
+
+def _first_as_step(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H | None]:
+    """Decide a race without the server, as feature level 5 requires."""
+    if (entry := journal.claim("step", name)) is not None and entry["state"] == "done":
+        return _winner(name, handles, (yield from journal.value(entry, Any)))
+    _check_candidates(name, handles)
+    if not (ready := [h for h in handles if h._entry["state"] != "pending" and not _is_cancelled(h)]):
+        return None
+    winner = min(ready, key=lambda h: records.read_time(h._entry["finished_at"]))
+    data = journal.encode("step", name, {"kind": winner.kind, "name": winner.name}, Any)
+    # The losers stay pending in this attempt, because one may finish just before it is cancelled.
+    cancel = [] if keep else [entry["number"] for entry in _pending(handles)]
+    return _winner(name, handles, (yield from execution.record(journal, name, data, Any, cancel=cancel)))
+
+
+def _is_cancelled(handle: Handle[Any]) -> bool:
+    return bool(handle._entry["state"] == "cancelled")
+
+
+def _check_candidates(name: str, handles: Sequence[Handle[Any]]) -> None:
+    if not any(not _is_cancelled(h) for h in handles):
+        raise _all_cancelled(name)
+
+
+def _all_cancelled(name: str) -> Exception:
+    return errors.Permanent(f"all handles of first({name!r}) are cancelled: pass keep=True to the first() that they lost")
 
 
 def _winner(name: str, handles: Sequence[H], recorded: Any) -> H:
@@ -343,44 +376,84 @@ def _pending(handles: Sequence[Handle[Any]]) -> list[Message]:
 
 def timer(name: str, duration: Duration) -> Handle[None]:
     """Start a timer without waiting for it."""
-    journal = _blocking()
-    return journal.run(_timed(journal, "sleep", name, _seconds(duration, 0.0), Any))
+    return _run(_handle(_blocking(), "sleep", name, Any, lambda: {"seconds": _seconds(duration, 0.0)}))
 
 
 async def atimer(name: str, duration: Duration) -> Handle[None]:
     """Like `timer`, for asyncio."""
+    return await _arun(_handle(current(), "sleep", name, Any, lambda: {"seconds": _seconds(duration, 0.0)}))
+
+
+def timer_until(name: str, when: datetime) -> Handle[None]:
+    """Start a timer that ends at a time, which needs a time zone and may be in the past."""
+    journal = _blocking()
+    return _run(_handle(journal, "sleep", name, Any, partial(_until, journal, when)))
+
+
+async def atimer_until(name: str, when: datetime) -> Handle[None]:
+    """Like `timer_until`, for asyncio."""
     journal = current()
-    return await journal.arun(_timed(journal, "sleep", name, _seconds(duration, 0.0), Any))
+    return await _arun(_handle(journal, "sleep", name, Any, partial(_until, journal, when)))
 
 
 def sleep(name: str, duration: Duration) -> None:
     """Suspend the task until the duration has passed since the first call."""
-    timer(name, duration).result()
+    if not _blocking().replayed("sleep", name):
+        timer(name, duration).result()
 
 
 async def asleep(name: str, duration: Duration) -> None:
     """Like `sleep`, for asyncio."""
-    await (await atimer(name, duration)).aresult()
+    if not current().replayed("sleep", name):
+        await (await atimer(name, duration)).aresult()
+
+
+def sleep_until(name: str, when: datetime) -> None:
+    """Suspend the task until a time, which needs a time zone and may be in the past."""
+    timer_until(name, when).result()
+
+
+async def asleep_until(name: str, when: datetime) -> None:
+    """Like `sleep_until`, for asyncio."""
+    await (await atimer_until(name, when)).aresult()
 
 
 @overload
-def signal(name: str, timeout: Duration | None = None, *, into: type[T]) -> Handle[T]: ...
+def signal(name: str, timeout: Duration | None = None, *, into: type[T], mailbox: str = "") -> Handle[T]: ...
 @overload
-def signal(name: str, timeout: Duration | None = None, *, into: object = Any) -> Handle[Any]: ...
-def signal(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Handle[Any]:
-    """Return a handle for a signal without waiting for it. The timeout starts now."""
+def signal(name: str, timeout: Duration | None = None, *, into: object = Any, mailbox: str = "") -> Handle[Any]: ...
+def signal(name: str, timeout: Duration | None = None, *, into: Any = Any, mailbox: str = "") -> Handle[Any]:
+    """Return a handle for a signal, or for the next message in a mailbox, without waiting for it. The timeout starts now."""
     journal = _blocking()
-    return journal.run(_timed(journal, "signal", name, _timeout(timeout), into))
+    return _run(_handle(journal, "signal", name, into, partial(_reception, journal, name, mailbox, timeout)))
 
 
 @overload
-async def asignal(name: str, timeout: Duration | None = None, *, into: type[T]) -> Handle[T]: ...
+async def asignal(name: str, timeout: Duration | None = None, *, into: type[T], mailbox: str = "") -> Handle[T]: ...
 @overload
-async def asignal(name: str, timeout: Duration | None = None, *, into: object = Any) -> Handle[Any]: ...
-async def asignal(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Handle[Any]:
+async def asignal(name: str, timeout: Duration | None = None, *, into: object = Any, mailbox: str = "") -> Handle[Any]: ...
+async def asignal(name: str, timeout: Duration | None = None, *, into: Any = Any, mailbox: str = "") -> Handle[Any]:
     """Like `signal`, for asyncio."""
     journal = current()
-    return await journal.arun(_timed(journal, "signal", name, _timeout(timeout), into))
+    return await _arun(_handle(journal, "signal", name, into, partial(_reception, journal, name, mailbox, timeout)))
+
+
+@overload
+def receive(name: str, mailbox: str, timeout: Duration | None = None, *, into: type[T]) -> T: ...
+@overload
+def receive(name: str, mailbox: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
+def receive(name: str, mailbox: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
+    """Return the oldest message in a mailbox, or raise `SignalTimeout`. The message is recorded under `name`."""
+    return signal(name, timeout, into=into, mailbox=mailbox).result()
+
+
+@overload
+async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, into: type[T]) -> T: ...
+@overload
+async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
+async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
+    """Like `receive`, for asyncio."""
+    return await (await asignal(name, timeout, into=into, mailbox=mailbox)).aresult()
 
 
 @overload
@@ -401,13 +474,26 @@ async def await_signal(name: str, timeout: Duration | None = None, *, into: Any 
     return await (await asignal(name, timeout, into=into)).aresult()
 
 
-def _timed(journal: Journal, kind: str, name: str, seconds: float, hint: Any) -> Operation[Handle[Any]]:
-    [entry] = yield from journal.create(kind, [name], lambda _: {"seconds": seconds})
+def _handle(journal: Journal, kind: str, name: str, hint: Any, fields: Callable[[], Message]) -> Operation[Handle[Any]]:
+    """Return the handle of an entry. `fields` validates the arguments, which do not matter once the entry exists."""
+    [entry] = yield from journal.create(kind, [name], lambda _: fields())
     return Handle(journal, entry, hint)
 
 
-def _timeout(timeout: Duration | None) -> float:
-    return 0.0 if timeout is None else _seconds(timeout, _SHORTEST_TIMEOUT)
+def _reception(journal: Journal, name: str, mailbox: str, timeout: Duration | None) -> Message:
+    fields: Message = {"seconds": 0.0 if timeout is None else _seconds(timeout, _SHORTEST_TIMEOUT)}
+    if mailbox and mailbox != name:
+        journal.require_level6("a mailbox")
+        fields["mailbox"] = mailbox
+    return fields
+
+
+def _until(journal: Journal, when: datetime) -> Message:
+    if not isinstance(when, datetime) or when.utcoffset() is None:
+        raise errors.Permanent(f"{when!r} is not a datetime with a time zone: use datetime.now(timezone.utc) or .astimezone()")
+    if journal.level < 6:
+        return {"seconds": max((when - datetime.now(timezone.utc)).total_seconds(), 0.0)}
+    return {"until": when.astimezone(timezone.utc).isoformat()}
 
 
 def _seconds(duration: Duration, least: float) -> float:
@@ -433,7 +519,7 @@ def spawn(name: str, task: Task[..., Any, Any] | NewTask, /, *args: Any, **kwarg
     A task without a queue of its own runs in its parent's. Cancelling the parent cancels it.
     """
     journal = _blocking()
-    return journal.run(_spawn_one(journal, name, task, args, kwargs))[0]
+    return _run(_spawn_one(journal, name, task, args, kwargs))[0]
 
 
 @overload
@@ -443,7 +529,7 @@ async def aspawn(name: str, task: NewTask, /) -> Child[Any]: ...
 async def aspawn(name: str, task: Task[..., Any, Any] | NewTask, /, *args: Any, **kwargs: Any) -> Child[Any]:
     """Like `spawn`, for asyncio."""
     journal = current()
-    return (await journal.arun(_spawn_one(journal, name, task, args, kwargs)))[0]
+    return (await _arun(_spawn_one(journal, name, task, args, kwargs)))[0]
 
 
 @overload
@@ -456,7 +542,7 @@ def spawn_many(children: Mapping[str, NewTask], *, into: Any = None) -> list[Chi
     The type of the results is `into`, or else the return annotation of each task, if this program defines it.
     """
     journal = _blocking()
-    return journal.run(_spawn(journal, dict(children), into))
+    return _run(_spawn(journal, dict(children), into))
 
 
 @overload
@@ -466,30 +552,33 @@ async def aspawn_many(children: Mapping[str, NewTask], *, into: object = None) -
 async def aspawn_many(children: Mapping[str, NewTask], *, into: Any = None) -> list[Child[Any]]:
     """Like `spawn_many`, for asyncio."""
     journal = current()
-    return await journal.arun(_spawn(journal, dict(children), into))
+    return await _arun(_spawn(journal, dict(children), into))
 
 
 def _spawn_one(journal: Journal, name: str, task: Any, args: Any, kwargs: Any) -> Operation[list[Child[Any]]]:
     if isinstance(task, Task):
-        return _spawn(journal, {name: task.new(*args, **kwargs)}, task.returns)
+        [entry] = yield from journal.create(
+            "child", [name], partial(_child, journal, _trace.context(), lambda _: task.new(*args, **kwargs))
+        )
+        return [Child(journal, entry, task.returns)]
     if args or kwargs:
         raise errors.Permanent(f"child {name!r} has arguments, so it must be a function with @rowlock.task")
-    return _spawn(journal, {name: task}, None)
+    return (yield from _spawn(journal, {name: task}, None))
 
 
 def _spawn(journal: Journal, children: dict[str, NewTask], into: Any) -> Operation[list[Child[Any]]]:
     for name, new in children.items():
         if not isinstance(new, NewTask):
             raise errors.Permanent(f"child {name!r} must be the result of a task's new() method, not {type(new).__name__}")
-    defaults = {"queue": journal.running.queue or "default", "trace_context": _trace.context()}
-
-    def fields(name: str) -> Message:
-        new = children[name]
-        inherited = {option: value for option, value in defaults.items() if value and not new.options.get(option)}
-        return {"child": new.with_options(cast("TaskOptions", inherited)).message(journal.store.codec)}
 
     def result_type(new: NewTask) -> Any:
         return into if into is not None else tasks.defined[new.kind].returns if new.kind in tasks.defined else Any
 
-    entries = yield from journal.create("child", list(children), fields)
+    entries = yield from journal.create("child", list(children), partial(_child, journal, _trace.context(), children.__getitem__))
     return [Child(journal, entry, result_type(new)) for entry, new in zip(entries, children.values(), strict=True)]
+
+
+def _child(journal: Journal, trace_context: str, task_of: Callable[[str], NewTask], name: str) -> Message:
+    new, defaults = task_of(name), {"queue": journal.running.queue or "default", "trace_context": trace_context}
+    inherited = {option: value for option, value in defaults.items() if value and not new.options.get(option)}
+    return {"child": new.with_options(cast("TaskOptions", inherited)).message(journal.store.codec)}

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from typing import Any
 from urllib.parse import unquote
 from zoneinfo import ZoneInfo
@@ -33,7 +34,7 @@ from rowlock.client import Client, use_client
 from rowlock.options import NewTask
 from rowlock.outcome import Outcome
 from rowlock.records import TaskInfo
-from rowlock.running import Parent, RunningTask
+from rowlock.running import Parent, RunningTask, now
 from rowlock.tasks import Task
 
 ENDED = ("completed", "cancelled", "dead_letter")
@@ -56,6 +57,7 @@ def run(
     fields = {"id": "0000000000001", "kind": new.kind, "payload": new.data(), "max_attempts": 25, **fields}
     m = Memory()
     t = m._tasks[fields["id"]] = _Stored(fields["id"], {"kind": new.kind, "queue": fields.get("queue", "default")})
+    t.journal_fields = m._journals.view
     for name, payload in (signals or {}).items():
         m.client.signal(t.id, name, payload)
     m._handlers[new.kind] = handler = handler or _handler(new.kind)
@@ -121,6 +123,9 @@ class _Stored:
     reason: str = ""
     progress: dict[str, Any] | None = None
     more: dict[str, Any] = field(default_factory=dict)
+    journal_fields: Callable[[str], dict[str, Any]] = lambda _: {}
+    baseline: int = 0
+    """The attempts before the last progress, which do not count."""
     due: float = 0.0
     """When its delay ends, on the clock of the journals."""
     unchecked: BaseException | None = None
@@ -154,7 +159,7 @@ class _Stored:
         shown = {k: v for k, v in self.message.items() if k not in ("delay_seconds", "backoff")}
         defaults = {"priority": 5, "max_attempts": 25, "errors": self.errors, "labels": {}}
         failed = sum(e["cause"] != "released" for e in self.errors)
-        return defaults | shown | self.more | {
+        return defaults | shown | self.more | self.journal_fields(self.id) | {
             "id": self.id, "state": self.state, "attempt": self.attempt, "retry_count": failed,
             "result": b64encode(self.result).decode(), "reason": self.reason, "progress": self.progress,
         }  # fmt: skip
@@ -172,7 +177,7 @@ class Memory:
         self._now = datetime.now(timezone.utc)
         self._handlers: dict[str, Task[..., Any, Any]] = {}
         self._journals = Journals(self._now, self._spawn, self._cancel_child)
-        self._store = Store(self.client, inline=True)
+        self._store = Store(self.client, simulated=True)
         self._finished = self._skips = 0
 
     # Inspecting tasks
@@ -219,13 +224,16 @@ class Memory:
 
     def advance(self, duration: errors.Duration) -> None:
         """Move the clock of sleeps, timeouts and delays forward. Tasks that become due are pending until the next `run`."""
-        self._set_clock(self._journals.now + max(errors.seconds(duration), 0.0))
+        self._set_clock(self._journals.clock.now + max(errors.seconds(duration), 0.0))
 
-    def _set_clock(self, now: float) -> None:
-        self._journals.now = now
+    def _set_clock(self, at: float) -> None:
+        self._journals.clock.now = at
         for t in self._tasks.values():
-            if t.state == "scheduled" and t.reason not in _SUSPENDED and t.due <= now:
+            if t.state == "scheduled" and t.reason not in _SUSPENDED and t.due <= at:
                 t.state = "pending"
+            if t.state not in ENDED and self._journals.of(t.id).cancel_at <= at:
+                self._journals.of(t.id).delivered = 0  # the compensation's children are cancelled too
+                self._end(t, "cancelled", "grace_expired")
             self._resume(t)
 
     def _progress(self, among: list[_Stored], delayed: bool) -> bool:
@@ -267,18 +275,32 @@ class Memory:
 
     def _attempt(self, t: _Stored, handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
         t.state, t.reason = "running", ""
-        running._store, running._first_page = self._store, self._journals.lease(t.id)
+        running._store, running._lease = self._store, self._journals.lease(t.id)
+        running._deadline = now() + (running.timeout_seconds or math.inf)
         end = _attempt(handler, running)
         if end.suspension is not None and t.state == "running":
-            self._journals.suspend(t.id, end.suspension)
-            t.attempt, t.reason = t.attempt - 1, "sleeping"
-            self._resume(t)
+            self._suspend(t.id, {"suspension": end.suspension})
         return end
+
+    def _suspend(self, ident: str, body: Any) -> Any:
+        t = self._tasks[ident]
+        self._journals.suspend(ident, body["suspension"])
+        t.attempt, t.reason = t.attempt - 1, "sleeping"
+        self._resume(t)
+        return {"state": t.state}
+
+    def _note_progress(self, t: _Stored) -> None:
+        """Restart the count of attempts if the task has recorded work."""
+        j = self._journals.of(t.id)
+        if j.progressed and t.message.get("max_attempts") != 1:
+            t.baseline = t.attempt - 1
+        j.progressed = False
 
     def _run(self, t: _Stored) -> None:
         t.state, t.attempt = "running", t.attempt + 1
         message = {"max_attempts": 25, **t.message, **t.more, "id": t.id, "token": t.attempt, "attempt": t.attempt}
-        running = records.read(RunningTask, message)
+        self._note_progress(t)
+        running = records.read(RunningTask, message | {"max_attempts": message["max_attempts"] + t.baseline})
         running.payload = self.client.codec.decode(f"payload:{running.kind}", running.payload)
         running.enqueued_at = self._now
         running.parents = [self._parent(d) for d in message.get("dependencies", ())]
@@ -286,20 +308,51 @@ class Memory:
         end = self._attempt(t, self._handlers.get(running.kind) or _handler(running.kind), running)
         if t.state != "running":  # it is suspended, or its handler has cancelled it
             return
+        self._note_progress(t)
+        j = self._journals.of(t.id)
         if end.state == "completed":
-            t.result = end.result and self.client.codec.encode(f"result:{t.id}", end.result)
-            self._end(t, "completed")
+            self._complete(t, end.result)
         elif end.state in ("snoozed", "released"):
             t.state, t.attempt = "scheduled" if end.state == "snoozed" else "pending", t.attempt - 1
-            t.due = self._journals.now + end.delay
+            t.due = self._journals.clock.now + end.delay
+            if end.state == "released":
+                j.confirm(e for e in j.entries.values() if e["kind"] == "step" and not e.get("reopened"))
         else:
             cause = "permanent" if end.state == "permanent" else "failed"
             t.errors.append({"attempt": t.attempt, "cause": cause, "message": end.error})
-            if cause == "permanent" or t.attempt >= message.get("max_attempts", 25):
-                t.unchecked = None if cause == "permanent" else end.exception
+            j.reopen_steps(("by_retry",))
+            if cause == "permanent" or t.attempt - t.baseline >= message["max_attempts"]:
+                t.unchecked = None if isinstance(end.exception, errors.Permanent) else end.exception
                 self._end(t, "dead_letter", "failed" if cause == "permanent" else "attempts_exhausted")
             else:
                 t.state = "pending"
+
+    def _complete(self, t: _Stored, result: bytes) -> None:
+        if self._journals.of(t.id).delivered:
+            self._end(t, "cancelled", t.more.pop("cancel_reason"))
+        elif (state := self._journals.start_again(t.id)) == "pending":
+            t.state, t.attempt, t.baseline = state, 0, 0
+        elif state == "dead_letter":
+            text = "the handler completed without receiving any of the messages for which it was started"
+            t.errors.append({"attempt": t.attempt, "cause": "permanent", "message": text})
+            self._end(t, state, "failed")
+        else:
+            t.result = result and self.client.codec.encode(f"result:{t.id}", result)
+            self._end(t, state)
+
+    def _cancel(self, t: _Stored, reason: str, deadline: float) -> None:
+        """Cancel a task. If it has started and there is time until the deadline, let it compensate."""
+        j = self._journals.of(t.id)
+        started = t.state == "running" or any(e.get("position") for e in j.entries.values())
+        if deadline <= self._journals.clock.now or not started or t.state == "dead_letter":
+            j.delivered = 0
+            self._end(t, "cancelled", reason)
+            return
+        j.cancel_at = min(j.cancel_at, deadline)
+        t.more.setdefault("cancel_reason", reason)
+        if t.state == "scheduled" and t.reason not in _SUSPENDED:
+            t.state = "pending"
+        self._resume(t)
 
     def _parent(self, dependency: dict[str, Any]) -> Parent:
         p = self._tasks[dependency["task_id"]]
@@ -309,7 +362,7 @@ class Memory:
     def _end(self, t: _Stored, state: str, reason: str = "") -> None:
         t.state, t.reason = state, reason
         error = t.errors[-1]["message"] if state == "dead_letter" and t.errors else ""
-        told = self._journals.task_ended(t.id, state, b64encode(t.result).decode(), error)
+        told = self._journals.task_ended(t.id, t.more.get("spawned_by", ""), state, b64encode(t.result).decode(), error)
         if told and (parent := self._tasks.get(t.more["spawned_by"])):
             t.unchecked = None  # the parent handles the failure
             self._resume(parent)
@@ -364,12 +417,12 @@ class Memory:
 
     def _add(self, message: dict[str, Any], **more: Any) -> _Stored:
         ident = next(i for n in itertools.count(len(self._tasks) + 1) if (i := f"{n:013d}") not in self._tasks)
-        t = _Stored(ident, json.loads(json.dumps(message)), more=more)
+        t = _Stored(ident, json.loads(json.dumps(message)), more=more, journal_fields=self._journals.view)
         for d in t.message.get("dependencies", ()):
             if d.get("task_id") not in self._tasks:
                 raise errors.NotFoundError(f"no task {d.get('task_id')!r} to depend on", status="NOT_FOUND")
         self._tasks[t.id] = t
-        t.due = self._journals.now + t.message.get("delay_seconds", 0.0)
+        t.due = self._journals.clock.now + t.message.get("delay_seconds", 0.0)
         if "run_at" in t.message:
             t.due = (datetime.fromisoformat(t.message["run_at"]) - self._now).total_seconds()
         if t.message.get("dependencies"):
@@ -430,6 +483,8 @@ class Memory:
         if query.get("where"):
             raise NotImplementedError("filters are not supported in memory: test them with a server ('rowlock dev')")
         found = [t.observe() for t in self._tasks.values() if t.state in states]  # type: ignore[operator]
+        if name := query.get("waiting_for"):
+            found = [t for t in found if name in t["waiting_for"]]
         return {"tasks": [t for t in found if all(t.get(k) == v for k, v in same.items())]}
 
     def _change(self, verb: str, body: Any) -> Any:
@@ -438,8 +493,11 @@ class Memory:
             t = self._find(ident)
             ended = t.state in ("completed", "cancelled")
             if verb == "cancel" and not ended:
-                self._end(t, "cancelled", "cancelled")
-            elif verb == "retry" and not ended and t.reason not in _SUSPENDED:
+                self._cancel(t, "cancelled", self._journals.clock.now + body.get("grace_seconds", 0.0))
+            elif verb == "retry" and ended:
+                results.append({"id": ident, "new_id": self._rerun(t, keep_entries=t.state == "cancelled")})
+                continue
+            elif verb == "retry" and t.reason not in _SUSPENDED:
                 self._retry(t)
             elif verb == "delete":
                 del self._tasks[ident]
@@ -454,7 +512,14 @@ class Memory:
     def _retry(self, t: _Stored) -> None:
         for child in self._journals.reopen(t.id) if t.state == "dead_letter" else ():
             self._retry(self._find(child))
-        t.state, t.attempt, t.reason = "pending", 0, ""
+        t.state, t.attempt, t.baseline, t.reason = "pending", 0, 0, ""
+        if parent := self._tasks.get(t.more.get("spawned_by", "")):
+            self._resume(parent)
+
+    def _rerun(self, t: _Stored, keep_entries: bool = False) -> str:
+        new = self._add(t.message, retry_of=t.id)
+        self._journals.inherit(new.id, t.id, keep_entries)
+        return new.id
 
     def _spawn(self, parent: str, message: dict[str, Any]) -> dict[str, Any]:
         result: dict[str, Any] = self._enqueue({"tasks": [message]})["results"][0]
@@ -462,31 +527,38 @@ class Memory:
             self._tasks[result["task_id"]].more["spawned_by"] = parent
         return result
 
-    def _cancel_child(self, ident: str) -> None:
-        if (t := self._tasks.get(ident)) and t.state not in ("completed", "cancelled"):
-            self._end(t, "cancelled", "parent_cancelled")
+    def _cancel_child(self, ident: str, gracefully: bool) -> None:
+        if (t := self._tasks.get(ident)) is None or t.state in ("completed", "cancelled"):
+            return
+        parent = self._journals.of(t.more["spawned_by"])
+        if gracefully or not (parent.delivered and "cancel_reason" in t.more):  # otherwise it is still compensating
+            self._cancel(t, "parent_cancelled", parent.cancel_at if gracefully else 0.0)
 
     def _write_journals(self, body: Any) -> Any:
-        for w in body["writes"]:
-            if (t := self._find(w["task_id"])).state == "running" and self._journals.ends_iteration(w):
-                t.attempt = 1
-        lost = {"error": {"code": 9, "reason": "stale_token", "message": "the task is not running"}}
-        return {
-            "results": [self._journals.write(w) if self._find(w["task_id"]).state == "running" else lost for w in body["writes"]]
-        }
+        return {"results": [self._write_journal(w) for w in body["writes"]]}
+
+    def _write_journal(self, w: dict[str, Any]) -> dict[str, Any]:
+        if (t := self._find(w["task_id"])).state != "running":
+            return {"error": {"code": 9, "reason": "stale_token", "message": "the task is not running"}}
+        result = self._journals.write(w)
+        if w.get("kind") == "checkpoint" and w.get("forget") and not result.get("existing"):
+            t.attempt, t.baseline = 1, 0
+        return result
 
     def _signal(self, body: Any) -> Any:
         ident = body.get("task_id", "")
         for t in self._tasks.values() if not ident else ():
             if t.state not in ENDED and (t.message["queue"], t.message.get("unique_key")) == (body["queue"], body["unique_key"]):
                 ident = t.id
+        if started := not ident and "start" in body:
+            ident = self._add(body["start"] | {"queue": body["queue"], "unique_key": body["unique_key"]}).id
         t = self._find(ident or body["unique_key"])
-        duplicate = self._journals.signal(t.id, body["name"], body["payload"], t.state in ("completed", "cancelled"))
+        response = self._journals.signal(t.id, body, t.state in ("completed", "cancelled"))
         self._resume(t)
-        return {"task_id": t.id, "duplicate": duplicate}
+        return response | {"started": started}
 
     def _steps(self, ident: str, query: Query) -> Any:
-        entries = self._journals.page(self._find(ident).id)["entries"]
+        entries = self._journals.page(self._find(ident).id)
         for e in entries:
             if e["state"] == "pending" and e["kind"] != "child" and self._find(ident).state in ("completed", "cancelled"):
                 e |= {"state": "cancelled", "awaited": False}
@@ -500,11 +572,16 @@ class Memory:
         if t.state == "running":
             raise errors.StateError(f"task {ident} is running", status="FAILED_PRECONDITION", reason="wrong_state")
         finished = t.state in ("completed", "cancelled")
-        t = self._tasks[
-            self._journals.rewind(ident, body["name"], lambda: self._add(t.message, retry_of=ident).id if finished else ident)
-        ]
-        self._retry(t)
-        return {"task_id": t.id}
+        target = partial(self._rerun, t) if finished else lambda: ident
+        ident, children = self._journals.rewind(ident, body["name"], body.get("only", False), target)
+        for child in map(self._find, children):
+            child.more["spawned_by"] = ident
+            if child.state == "dead_letter":
+                self._retry(child)
+            elif child.state in ENDED:  # it was repaired after its parent had acted on the failure
+                self._end(child, child.state, child.reason)
+        self._retry(self._tasks[ident])
+        return {"task_id": ident}
 
     def _graph(self, body: Any) -> Any:
         left = {t["ref"]: t for t in body["tasks"]}
@@ -555,8 +632,8 @@ class Memory:
         }
         if ended:
             b["state"] = "ended"
-        for name, now in due.items():
-            if now and name in b and name not in b["called"]:
+        for name, is_due in due.items():
+            if is_due and name in b and name not in b["called"]:
                 b["called"][name] = self._add(b[name], callback_of=ident, callback=name).id
         if "on_death" in b:  # the callback handles the failures
             for t in self._tasks.values():
@@ -608,6 +685,7 @@ class Memory:
         r"GET /v1/tasks/([^/:]+):wait": _wait,
         r"POST /v1/tasks:(cancel|retry|delete)": _change,
         r"POST /v1/journals:write": _write_journals,
+        r"POST /v1/tasks/([^/:]+):suspend": _suspend,
         r"POST /v1/tasks:signal": _signal,
         r"GET /v1/tasks/([^/:]+)/steps": _steps,
         r"POST /v1/tasks/([^/:]+):rewind": _rewind,

@@ -176,8 +176,7 @@ class Scenarios:
         ident = self.begin(handles)
         self.result(ident)
         self.assertIs(caught[0], error)
-        self.assertIsInstance(caught[1], StepFailed)
-        self.assertEqual((str(caught[1]), caught[1].name), ("'card'", "charge"))
+        self.assertEqual((type(caught[1]), caught[1].args), (KeyError, ("card",)))
         self.assertEqual(self.states(ident), {"charge": "failed", "child": "done", "last": "failed"})
 
     def test_a_replayed_error_reaches_the_same_except_clause(self):
@@ -193,9 +192,9 @@ class Scenarios:
                 steps.step("charge", charge)
             except DeclinedError as e:
                 steps.sleep("grace", 0.01)
-                return str(e)
+                return [str(e), e.code]
 
-        self.assertEqual((self.result(self.begin(handles)), runs), ("402 no funds", [1]))
+        self.assertEqual((self.result(self.begin(handles)), runs), (["402 no funds", 402], [1]))
 
     def test_a_catch_all_cannot_mistake_a_journal_error_for_a_failed_step(self):
         runs = []
@@ -256,13 +255,10 @@ class Scenarios:
                 return steps.step("flaky", flaky, how)
             except Exception as e:
                 if how == "wrapped":
-                    steps.step("clean up", lambda: None)
                     raise RuntimeError("wrapped") from e
-                if how == "replayed":
-                    steps.spawn("child", double, 1).result()
                 raise
 
-        for how in ("direct", "wrapped", "replayed"):
+        for how in ("direct", "wrapped"):
             with self.subTest(how):
                 self.assertEqual(self.result(self.begin(escapes, how, max_attempts=2)), 2)
 
@@ -287,7 +283,7 @@ class Scenarios:
             for i in range(3):
                 try:
                     return steps.step("call", lambda: runs.append(1) or (fail() if len(runs) < 3 else "ok"))
-                except (ValueError, StepFailed):
+                except ValueError:
                     steps.step(f"pause {i}", lambda: None)
             return "gave up"
 

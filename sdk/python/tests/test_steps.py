@@ -5,15 +5,18 @@ import json
 import logging
 import subprocess
 import threading
+from collections import Counter
 from contextlib import contextmanager, suppress
 from unittest import mock
 
-from rowlock import Client, NewBatch, Permanent, Stopped, TaskFailedError, Worker, current_task, steps, task
+from rowlock import Client, NewBatch, Permanent, StepFailed, Stopped, TaskFailedError, Worker, current_task, steps, task
+from rowlock._runner import Runner
 from rowlock.keyring import Keyring
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.server import BINARY
-from tests.step_scenarios import Scenarios, double, make_invoice, waits_forever
+from tests.step_rules import Rules
+from tests.step_scenarios import NOON, Scenarios, double, fail, make_invoice, waits_forever
 
 CRASHING_APP = """
 import os, time
@@ -52,7 +55,7 @@ def refusal(http, code, status, reason, message="refused"):
 NO_SUCH_PATH = refusal(404, 5, "NOT_FOUND", "no_such_path")
 
 
-class Steps(Scenarios, CommandTest):
+class Steps(Scenarios, Rules, CommandTest):
     def setUp(self):
         super().setUp()
         self.serving = False
@@ -70,9 +73,9 @@ class Steps(Scenarios, CommandTest):
         self.serving = True
         return worker
 
-    def begin(self, handler, *arguments, **options):
+    def begin(self, handler, *arguments, handlers=(), **options):
         if not self.serving:
-            self.start(handler)
+            self.start(handler, *handlers)
         return self.enqueue(handler, *arguments, **{"max_attempts": 1, "backoff": [0.01]} | options).id
 
     def until(self, ident, reason, condition=lambda: True):
@@ -186,14 +189,118 @@ class Steps(Scenarios, CommandTest):
             self.until(self.begin(waits_forever), "waiting_for_signal")
         self.assertEqual(seen, ["committed"])
 
-    def test_a_refused_child_is_retryable(self):
+    @mock.patch("rowlock._steps.store.OVERLOAD_SNOOZE", 0.05)
+    def test_a_refused_child_uses_no_attempt(self):
+        attempts = []
+
         @task
         def parent():
-            steps.spawn("child", double.options(queue="draining"), 1)
+            attempts.append(current_task().attempt)
+            with suppress(Exception):
+                return steps.spawn("child", double.options(queue="draining"), 1).id
 
         self.client.enqueue("x", queue="draining")
         self.client.call("POST", "/v1/queues/draining:drain", {})
-        self.assertEqual([e.cause for e in self.client.wait(self.begin(parent, max_attempts=2), LONGEST).errors], ["failed"] * 2)
+        ident = self.begin(parent)
+        eventually("it is tried again", lambda: len(attempts) > 1)
+        self.client.queues.resume("draining")
+        self.assertEqual((self.client.get(self.result(ident)).spawned_by, set(attempts)), (ident, {1}))
+
+    def test_full_memory_delays_steps_and_never_repeats_one(self):
+        runs, full = [], {"error": {"code": 8, "reason": "no_memory", "message": "full"}}
+        replies = [refusal(429, 8, "RESOURCE_EXHAUSTED", "no_space"), (200, json.dumps({"results": [full]}).encode())]
+
+        def refuse_and_then_pause(path, body):
+            if path != "/v1/journals:write" or replies:
+                return replies.pop() if path == "/v1/journals:write" else None
+            results = [result | {"pause_seconds": 0.01} for result in self.client.call("POST", path, body)["results"]]
+            return 200, json.dumps({"results": results}).encode()
+
+        @task
+        def pays():
+            runs.append("start")
+            for name in "ab":
+                steps.step(name, runs.append, name)
+
+        self.start(pays, client=self.through(refuse_and_then_pause))
+        self.assertEqual((self.result(self.begin(pays)), runs), (None, ["start", "a", "start", "b"]))
+
+    def test_a_resume_reads_only_what_has_changed(self):
+        read = []
+
+        def count(path, _):
+            if not path.startswith("/v1/journals/"):
+                return None
+            page = self.client.call("GET", path)
+            read.append(len(page["journal"]["entries"]))
+            return 200, json.dumps(page).encode()
+
+        @task
+        def agent():
+            history = []
+            for i in range(40):
+                history.append(steps.step(f"turn/{i}", str(i).zfill, 20_000))
+                steps.sleep(f"pause/{i}", 0.001)
+            return sum(map(int, history))
+
+        self.start(agent, client=self.through(count))
+        self.assertEqual(self.result(self.begin(agent)), sum(range(40)))
+        self.assertTrue(0 < sum(read) < 400, f"read {sum(read)} entries, want far fewer than the 1,600 of all resumes")
+
+    def test_servers_at_feature_level_5(self):
+        fields, accept = set(), Runner.accept
+
+        def note_fields(path, body):
+            if path == "/v1/journals:write":
+                fields.update(*json.loads(body)["writes"])
+
+        @task
+        def older():
+            with suppress(StepFailed, ValueError):
+                steps.step("fails", fail)
+            steps.sleep_until("past", NOON.replace(year=2020))
+            steps.first("race", [steps.signal("stop"), steps.timer("timer", 0.01)])
+            steps.checkpoint("cursor", 0).save(1, forget="fails")
+            steps.receive("next", "inbox")
+
+        with mock.patch.object(Runner, "accept", lambda runner, task: accept(runner, task | {"feature_level": 0})):
+            self.start(older, client=self.through(note_fields))
+            ident = self.begin(older)
+            eventually("it says why it waits", lambda: "feature level 6" in getattr(self.client.get(ident).progress, "message", ""))
+        self.assertEqual(
+            fields - {"task_id", "token", "kind", "name", "value", "error", "seconds", "revision"}, {"forget", "cancel"}
+        )
+        self.assertEqual({s.name: s.kind for s in self.client.steps(ident)}["race"], "step")
+
+    def test_a_hung_step_is_compensated_within_the_timeout_of_its_task(self):
+        runs, gate = Counter(), threading.Event()
+        self.addCleanup(gate.set)
+
+        async def hang():
+            await asyncio.sleep(LONGEST)
+
+        @task
+        def blocks():
+            try:
+                steps.step("ship", gate.wait, max_attempts=1)
+            except StepFailed as e:
+                return type(e.__cause__).__name__
+
+        @task
+        async def awaits():
+            try:
+                await steps.astep("ship", lambda: runs.update(["ship"]) or hang(), max_attempts=2, backoff=[0.001])
+            except StepFailed as e:
+                await steps.astep("refund", asyncio.sleep, 0.6)  # longer than what the step has left of the timeout
+                return type(e.__cause__).__name__
+
+        self.start(awaits)
+        other = self.start(blocks, queues=["hung"], grace_period=0)
+        idents = [self.client.enqueue(blocks.new(), queue="hung", timeout=4, max_attempts=1).id, self.begin(awaits, timeout=4)]
+        eventually("the blocked step has failed", lambda: self.states(idents[0]) == {"ship": "failed"})
+        gate.set()
+        self.assertEqual(([self.result(ident) for ident in idents], runs), (["StepTimeout"] * 2, {"ship": 2}))
+        other.stop()
 
     def test_a_lost_lease_stops_the_handler_and_records_nothing(self):
         causes = []

@@ -1,7 +1,10 @@
 """Durable steps in the test mode, and their values."""
 
+import http
 import json
 import random
+import subprocess
+import sys
 import unittest
 import urllib.error
 from datetime import timedelta
@@ -10,8 +13,9 @@ from functools import partial
 
 import rowlock.testing
 from rowlock import Permanent, RetryAfter, SignalTimeout, StepFailed, steps, task
-from rowlock._steps import failures
+from rowlock._steps import details, failures
 from rowlock._values import stored
+from tests.step_rules import Rules
 from tests.step_scenarios import NOON, DeclinedError, Invoice, Scenarios, double, waits_forever
 
 
@@ -24,7 +28,7 @@ def review() -> str:
         return "expired"
 
 
-class InMemory(Scenarios, unittest.TestCase):
+class InMemory(Scenarios, Rules, unittest.TestCase):
     queue = "steps"
 
     def setUp(self):
@@ -33,7 +37,7 @@ class InMemory(Scenarios, unittest.TestCase):
         self.addCleanup(memory.__exit__, None, None, None)
         self.client = self.tasks.client
 
-    def begin(self, handler, *arguments, **options):
+    def begin(self, handler, *arguments, handlers=(), **options):
         return self.client.enqueue(handler.new(*arguments), **{"queue": self.queue, "max_attempts": 1} | options).id
 
     def until(self, ident, reason, condition=lambda: True):
@@ -90,6 +94,10 @@ class InMemory(Scenarios, unittest.TestCase):
         self.assertTrue(all(s.status.is_ok and not s.events for s in spans))
 
 
+def replayed(error):
+    return failures.replay("pay", failures.summary(error), detail=details.encode(error))
+
+
 class Values(unittest.TestCase):
     def test_round_trip(self):
         r = random.Random(31)
@@ -131,6 +139,67 @@ class Values(unittest.TestCase):
             self.assertEqual(
                 (str(replayed), replayed.name, failures.summary(replayed)), (str(error), "pay", failures.summary(error))
             )
+
+    def test_error_details_round_trip(self):
+        r = random.Random(44)
+
+        def value(depth=2):
+            leaves = [
+                None,
+                True,
+                r.random(),
+                r.randrange(99),
+                "é\ud800$",
+                r.randbytes(3),
+                Decimal("1.10"),
+                NOON,
+                http.HTTPStatus.GONE,
+            ]
+            if not depth:
+                return r.choice(leaves)
+            item = value(depth - 1)
+            return r.choice([item, [item], (item, 1), {"k": item}, {"$k": item, 1: 2}])
+
+        makers = [
+            lambda: KeyError(value()),
+            lambda: ValueError(value(), value()),
+            lambda: FileNotFoundError(2, "gone", "a.txt"),
+            lambda: UnicodeDecodeError("utf-8", b"x", 0, 1, "bad"),
+            lambda: json.JSONDecodeError("bad", "{", 1),
+            lambda: subprocess.CalledProcessError(3, ["ls"], b"out"),
+            lambda: urllib.error.URLError(ConnectionRefusedError(111, "refused")),
+            lambda: DeclinedError(value(), "why"),
+            lambda: RetryAfter(5),
+        ]
+        if sys.version_info >= (3, 11):
+            makers.append(lambda: ExceptionGroup("both", [r.choice(makers[:9])() for _ in range(2)]))  # noqa: F821
+
+        def shape(e):
+            return e and (type(e), str(e), repr(e.args), repr(vars(e)), getattr(e, "errno", None), shape(e.__cause__))
+
+        for _ in range(300):
+            error = r.choice(makers)()
+            error.__cause__ = r.choice([None, r.choice(makers)()])
+            self.assertEqual(shape(replayed(error)), shape(error))
+
+    def test_error_details_that_are_incomplete(self):
+        class LocalError(LookupError):
+            def __init__(self):
+                self.code, self.response, self.body = 402, object(), "x" * 100_000
+
+            def __str__(self):
+                return type(self.response).__name__
+
+        self.assertLessEqual(len(details.encode(ValueError("\U0001f600" * 100_000))), details.MAX_DETAIL)
+        error = replayed(LocalError())
+        self.assertEqual((isinstance(error, LocalError), error.code, str(error)), (True, 402, "object"))
+        with self.assertRaisesRegex(AttributeError, "catch the error inside the step"):
+            _ = error.response
+        for name in ("this.Error", "os.system", "SystemExit"):
+            detail = json.dumps({"type": name, "message": "x", "bases": ["LookupError"], "fields": {"code": 7}}).encode()
+            error = failures.replay("pay", "", detail=detail)
+            self.assertEqual((isinstance(error, StepFailed), isinstance(error, LookupError), error.code), (True, True, 7))
+        self.assertNotIn("this", sys.modules)
 
     def test_errors_that_cannot_be_restored(self):
         class LocalError(Exception):

@@ -1,221 +1,261 @@
-"""Journals in memory, with the server's rules and a clock that only tests move. Entries are in the format of the API."""
+"""The journals of all tasks in memory: the server's side of writes, signals, suspensions and repairs."""
 
 from __future__ import annotations
 
-import itertools
 import math
 import threading
 from collections import defaultdict
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from collections.abc import Callable
+from datetime import datetime
 
 from rowlock import errors
 from rowlock._exchange import Message
+from rowlock._steps.memory_journal import MAX_MESSAGES, Clock, MemoryJournal, is_unreceived, mailbox_of
 from rowlock._steps.retries import SUFFIX
 
 MAX_ENTRIES, MAX_CHILDREN = 20_000, 10_000
 
 
-@dataclass
-class _Journal:
-    entries: dict[tuple[str, str], Message] = field(default_factory=dict)  # in the order of their numbers
-    last: int = 0
-    furthest: int = 0  # the number at which the handler last reached a new entry or saved a checkpoint
-    awaited: list[Message] = field(default_factory=list)
-    first: bool = False
-    leased_at: int = 0
-    handled_before: int = 0  # when the last attempt that wrote an entry started
-
-
 class Journals:
-    """The journals of all tasks. `spawn` enqueues a parent's child and returns an Enqueue result; `cancel` cancels a child."""
+    """`spawn` enqueues a parent's child and returns an Enqueue result. `cancel` cancels a child, optionally gracefully."""
 
-    def __init__(self, start: datetime, spawn: Callable[[str, Message], Message], cancel: Callable[[str], None]) -> None:
-        self.now = 0.0
-        """Seconds since the start."""
-        self._start, self._spawn, self._cancel = start, spawn, cancel
-        self._journals: defaultdict[str, _Journal] = defaultdict(_Journal)
+    def __init__(self, start: datetime, spawn: Callable[[str, Message], Message], cancel: Callable[[str, bool], None]) -> None:
+        self.clock = Clock(start)
+        self._spawn = spawn
+        self._journals: defaultdict[str, MemoryJournal] = defaultdict(lambda: MemoryJournal(self.clock, cancel))
         self._children: dict[str, Message] = {}  # by task ID
-        self._events = itertools.count(1)
         self._lock = threading.RLock()
 
-    def page(self, task_id: str) -> Message:
-        """Return a copy of a journal."""
+    def of(self, task_id: str) -> MemoryJournal:
+        """Return a journal as it is now."""
         with self._lock:
-            j = self._expired(task_id)
+            (j := self._journals[task_id]).update()
+            return j
+
+    def page(self, task_id: str) -> list[Message]:
+        """Return copies of the entries."""
+        with self._lock:
+            j = self.of(task_id)
             awaited = {e["number"] for e in j.awaited if e["state"] == "pending"}
-            return {"entries": [e | {"awaited": e["number"] in awaited} for e in j.entries.values()]}
+            return [e | {"awaited": e["number"] in awaited} for e in j.entries.values()]
 
     def lease(self, task_id: str) -> Message:
-        """Begin an attempt, and return its journal."""
-        page, j = self.page(task_id), self._journals[task_id]
-        j.awaited, j.leased_at = [], next(self._events)
-        return page
+        """Begin an attempt, and return the fields of its lease."""
+        entries, j = [e for e in self.page(task_id) if e["kind"] != "message"], self._journals[task_id]
+        j.awaited = []
+        journal = {"entries": entries, "iterations": j.iterations}
+        return {"journal": journal, "feature_level": 6, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
+
+    # Writes
 
     def write(self, w: Message) -> Message:
         """Apply a JournalWrite, and return its result."""
         with self._lock:
-            j, key = self._expired(w["task_id"]), (w.get("kind", ""), w.get("name", ""))
-            position = j.entries.get(key, {}).get("position", 0)
-            if cancel := set(w.get("cancel", ())):
-                losers = [e for e in j.entries.values() if e["number"] in cancel and e["state"] == "pending"]
-                self._abandon(losers)
-                for e in losers:
-                    e["lost_at"] = j.last + 1  # the number of the step that records the winner
-            if forget := set(w.get("forget", ())):
-                j.entries = {k: e for k, e in j.entries.items() if e["number"] not in forget}
-            if not key[0]:
+            j = self.of(w["task_id"])
+            confirmed = j.numbered(w.get("confirm", ()))
+            if any(e["state"] in ("pending", "done") for e in confirmed):
+                return {"error": {"code": 9, "reason": "journal_changed", "message": "a repair has changed the journal"}}
+            j.confirm(confirmed)
+            if w.get("interrupt") and not j.cancel_requested:
                 return {}
-            old = j.entries.get(key)
-            if old is not None and (key[0] != "checkpoint" or w["revision"] <= old["revision"]):
-                if not position:
-                    old["position"] = j.furthest = j.last = j.last + 1
-                return {"entry": dict(old), "existing": True}
-            j.entries.pop(key, None)
-            if refusal := self._refusal(j, w):
-                return {"error": refusal}
-            entry, j.handled_before = self._append(j, *key), j.leased_at
-            entry["position"] = position or j.last
-            if not position or key[0] == "checkpoint":
-                j.furthest = j.last
-            if key[0] == "child":
-                result = self._spawn(w["task_id"], w["child"])
-                if "error" in result:
-                    self._end(entry, "failed", error=f"the unique key is taken by task {result['task_id']}")
-                else:
-                    entry["child_id"] = result["task_id"]
-                    self._children[result["task_id"]] = entry
-            elif key[0] in ("step", "checkpoint"):
-                self._end(
-                    entry, "failed" if "error" in w else "done", **{k: w[k] for k in ("value", "error", "revision") if k in w}
-                )
-            elif w["seconds"]:
-                entry |= {"due": self.now + w["seconds"], "deadline": self._time(self.now + w["seconds"])}
-            elif key[0] == "sleep":
-                self._end(entry, "done")
-            return {"entry": dict(entry)}
+            result = self._apply(j, w)
+            j.update()
+            if entry := result.get("entry"):
+                decided = entry["kind"] == "race" and entry["state"] != "pending"
+                result |= {
+                    "entry": dict(entry),
+                    "candidates": [dict(e) for e in j.numbered(entry["candidates"] if decided else ())],
+                }
+            return result | {"cancel_requested": j.cancel_requested, "iteration": j.iterations.get(w.get("forget_prefix", ""), 0)}
 
-    def ends_iteration(self, w: Message) -> bool:
-        """Report whether a JournalWrite saves a new value and forgets entries, which restarts the count of attempts."""
-        with self._lock:
-            old = self._journals[w["task_id"]].entries.get(("checkpoint", w.get("name", "")))
-            if w.get("kind") != "checkpoint" or not w.get("forget"):
-                return False
-            return not old or (w["revision"] > old["revision"] and old.get("value") != w.get("value"))
+    def _apply(self, j: MemoryJournal, w: Message) -> Message:
+        key = w.get("kind", ""), w.get("name", "")
+        position = j.entries.get(key, {}).get("position", 0)
+        for e in j.numbered(w.get("cancel", ())):
+            if e["kind"] == "signal" and e["state"] == "done":
+                j.take_back(e)
+            j.abandon([e])
+        if forgotten := j.numbered(w.get("forget", ())):
+            j.remove(forgotten)
+            if "forget_prefix" in w:
+                j.iterations = j.iterations | {w["forget_prefix"]: max(j.iterations.values(), default=0) + 1}
+        if not key[0]:
+            return {}
+        old = j.entries.get(key)
+        if old is not None and not position and w.get("mailbox"):  # the early signal belongs to the mailbox of its own name
+            j.remove([old])
+            j.post("message", old["name"], value=old["value"], origin=old["origin"])
+        elif old is not None and (key[0] != "checkpoint" or w["revision"] <= old["revision"]):
+            if not position:
+                old["position"] = j.last = j.last + 1
+            return {"entry": old, "existing": True}
+        j.entries.pop(key, None)
+        if refusal := self._refusal(j, w):
+            return {"error": refusal}
+        entry = j.append(*key)
+        entry["position"] = position or j.last
+        self._fill(j, entry, w)
+        return {"entry": entry}
 
-    def signal(self, task_id: str, name: str, payload: str, finished: bool) -> bool:
-        """Deliver a signal, and report whether it is a duplicate."""
-        with self._lock:
-            j = self._expired(task_id)
-            entry = j.entries.get(("signal", name))
-            if entry is not None and entry["state"] == "done":
-                return True
-            if finished or (entry is not None and entry["state"] != "pending"):
-                text = f"the signal is too late: task {task_id} no longer waits for {name!r}"
-                raise errors.SignalTooLateError(text, status="FAILED_PRECONDITION", reason="signal_too_late")
-            self._end(entry or self._append(j, "signal", name), "done", value=payload)
-            return False
+    def _fill(self, j: MemoryJournal, entry: Message, w: Message) -> None:
+        kind, now = entry["kind"], self.clock.now
+        entry |= {field: w[field] for field in ("mailbox", "candidates", "keep") if field in w}
+        if w.get("interrupt"):
+            j.interrupt([entry])
+        elif kind == "child":
+            result = self._spawn(w["task_id"], w["child"])
+            if "error" in result:
+                j.end(entry, "failed", error=f"the unique key is taken by task {result['task_id']}")
+            else:
+                entry["child_id"], j.progressed = result["task_id"], True
+                self._children[result["task_id"]] = entry
+        elif kind in ("step", "checkpoint"):
+            fields = {field: w[field] for field in ("value", "error", "error_detail", "reopen", "revision") if field in w}
+            j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)
+            j.progressed |= kind == "checkpoint"
+        elif kind == "sleep" or w.get("seconds"):
+            due = (datetime.fromisoformat(w["until"]) - self.clock.start).total_seconds() if "until" in w else now + w["seconds"]
+            entry |= {"due": max(due, now), "deadline": self.clock.text(max(due, now))}
 
-    def suspend(self, task_id: str, suspension: Message) -> None:
-        """Make a task wait for entries."""
-        j, numbers = self._journals[task_id], set(suspension["entries"])
-        j.awaited, j.first = [e for e in j.entries.values() if e["number"] in numbers], suspension["first"]
-
-    def waits_for(self, task_id: str) -> str:
-        """Return the reason for a task's suspension; empty if it can continue."""
-        j = self._expired(task_id)
-        kinds = [e["kind"] for e in j.awaited if e["state"] == "pending"]
-        if not kinds or (j.first and len(kinds) < len(j.awaited)):
-            return ""
-        return "waiting_for_signal" if "signal" in kinds else "waiting_for_children" if "child" in kinds else "sleeping"
-
-    def deadline(self, task_id: str) -> float:
-        """Return when the next sleep or wait of a suspended task ends."""
-        return min((e.get("due", math.inf) for e in self._journals[task_id].awaited if e["state"] == "pending"), default=math.inf)
-
-    def task_ended(self, task_id: str, state: str, result: str, error: str) -> bool:
-        """Propagate the end of a task, and report whether a parent was told."""
-        with self._lock:
-            entry = self._children.get(task_id)
-            if told := entry is not None and entry["state"] == "pending":
-                assert entry is not None
-                self._end(entry, {"completed": "done", "dead_letter": "failed"}.get(state, state), value=result, error=error)
-            if state == "cancelled":
-                self._abandon(e for e in self._journals[task_id].entries.values() if e["kind"] == "child")
-            return told
-
-    def reopen(self, task_id: str) -> list[str]:
-        """Undo the timeouts and failures that a dead letter did not handle. Return the children to retry."""
-        j, children = self._journals[task_id], []
-        for key, e in list(j.entries.items()):
-            if e["state"] == "timed_out" and e["event"] > j.handled_before:
-                del j.entries[key]
-            elif e["state"] == "failed" and e["kind"] == "step":
-                if e["number"] >= j.furthest and ("sleep", e["name"] + SUFFIX) not in j.entries:
-                    del j.entries[key]
-            elif e["state"] == "failed" and "child_id" in e and e["event"] > j.handled_before:
-                e |= {"state": "pending", "error": "", "finished_at": None}
-                children.append(e["child_id"])
-        return children
-
-    def rewind(self, task_id: str, name: str, target: Callable[[], str]) -> str:
-        """Give the task `target()` the entries that were reached before a name, and the other signals that have arrived."""
-        j = self._journals[task_id]
-        named = [e for e in j.entries.values() if e["name"] == name]
-        if not named:
-            raise errors.NotFoundError(f"task {task_id} has no step {name!r}", status="NOT_FOUND", reason="no_such_step")
-        start, kept = min(e.get("position") or math.inf for e in named), {}
-        for key, e in j.entries.items():
-            if e["name"] == name or key == ("sleep", name + SUFFIX):
-                continue
-            if (e["number"] if e["kind"] == "checkpoint" else e.get("lost_at") or e.get("position", 0)) < start:
-                kept[key] = e
-            elif e["kind"] == "signal" and e["state"] == "done":
-                kept[key] = e | {"position": 0}
-        self._abandon(e for k, e in j.entries.items() if k not in kept)
-        self._journals[ident := target()] = _Journal(kept, j.last, j.furthest)
-        return ident
-
-    def _refusal(self, j: _Journal, w: Message) -> Message | None:
+    def _refusal(self, j: MemoryJournal, w: Message) -> Message | None:
         child = w.get("child", {})
         if child.get("dependencies") or child.get("unique_mode") in ("return", "debounce"):
             return {"code": 3, "message": "a child cannot have dependencies, or the unique modes return and debounce"}
+        if len(j.numbered(w.get("candidates", ()))) < len(w.get("candidates", ())):
+            return {"code": 3, "message": "a candidate of the race does not exist"}
         many = child and len(j.entries) >= MAX_CHILDREN and sum(kind == "child" for kind, _ in j.entries) >= MAX_CHILDREN
         if many or len(j.entries) >= MAX_ENTRIES:
             text = f"the journal is full: the limits are {MAX_ENTRIES:,} entries and {MAX_CHILDREN:,} children"
             return {"code": 8, "reason": "journal_full", "message": text}
         return None
 
-    def _append(self, j: _Journal, kind: str, name: str) -> Message:
-        j.last += 1
-        j.entries[kind, name] = {
-            "number": j.last,
-            "kind": kind,
-            "name": name,
-            "state": "pending",
-            "started_at": self._time(self.now),
-        }
-        return j.entries[kind, name]
+    # Signals
 
-    def _end(self, entry: Message, state: str, **fields: object) -> None:
-        event = next(self._events)  # orders the entries that end at the same time
-        at = min(self.now, entry.get("due", math.inf)) + event / 1e6
-        entry |= {"state": state, "event": event, "finished_at": self._time(at), **fields}
+    def signal(self, task_id: str, request: Message, finished: bool) -> Message:
+        """Apply a SignalTaskRequest, and return its response."""
+        with self._lock:
+            j, name, ident = self.of(task_id), request["name"], request.get("message_id")
+            own = None if ident else j.entries.get(("signal", name))
+            duplicate = ident in j.message_ids or (own is not None and own["state"] == "done")
+            lost = finished and own is None and any(map(is_unreceived, j.entries.values()))
+            if duplicate and not lost and (own is None or own["value"] == request["payload"] or finished):
+                return {"task_id": task_id, "duplicate": True}
+            expected = any(e["kind"] == "signal" and e["state"] == "pending" and mailbox_of(e) == name for e in j.entries.values())
+            if finished or (own is not None and own["state"] != "done" and not expected):
+                text = f"the signal is too late: task {task_id} no longer waits for {name!r}"
+                raise errors.SignalTooLateError(text, status="FAILED_PRECONDITION", reason="signal_too_late")
+            if not expected and sum(kind == "message" for kind, _ in j.entries) >= MAX_MESSAGES:
+                text = f"task {task_id} has {MAX_MESSAGES:,} messages that it has not received"
+                raise errors.MailboxFullError(text, status="RESOURCE_EXHAUSTED", reason="mailbox_full")
+            j.message_ids.extend([ident] if ident else [])
+            j.post("message" if ident or own else "signal", name, value=request["payload"], starts="start" in request)
+            j.update()
+            return {"task_id": task_id, "duplicate": duplicate, "queued": duplicate}
 
-    def _abandon(self, entries: Iterable[Message]) -> None:
-        for entry in [e for e in entries if e["state"] in ("pending", "failed")]:
-            if entry["state"] == "pending":
-                self._end(entry, "cancelled")
-            if "child_id" in entry:
-                self._cancel(entry["child_id"])
+    def start_again(self, task_id: str) -> str:
+        """Return the next state of a task whose handler has completed. Messages that may start it must not be lost."""
+        j = self.of(task_id)
+        left = [e for e in j.entries.values() if is_unreceived(e)]
+        if not any(e.get("starts") for e in left):
+            return "completed"
+        if j.held and j.held <= {e["origin"] for e in left}:
+            return "dead_letter"
+        j.held, j.key_prefix, j.iterations = {e["origin"] for e in left}, f"{task_id}-{j.last}", {}
+        j.remove(e for e in j.entries.values() if not is_unreceived(e))
+        return "pending"
 
-    def _expired(self, task_id: str) -> _Journal:
+    # Suspensions
+
+    def suspend(self, task_id: str, suspension: Message) -> None:
+        """Make a task wait for entries."""
+        j = self.of(task_id)
+        j.awaited, j.first = j.numbered(suspension["entries"]), suspension["first"]
+
+    def waits_for(self, task_id: str) -> str:
+        """Return the reason for a task's suspension; empty if it can continue."""
+        j = self.of(task_id)
+        pending = sum(e["state"] == "pending" for e in j.awaited)
+        if not pending or (j.first and pending < len(j.awaited)):
+            return ""
+        if j.cancel_requested:
+            j.interrupt(j.watched())
+            return ""
+        kinds = [e["kind"] for e in j.watched()]
+        return "waiting_for_signal" if "signal" in kinds else "waiting_for_children" if "child" in kinds else "sleeping"
+
+    def deadline(self, task_id: str) -> float:
+        """Return when the next sleep or wait of a suspended task ends, or its grace period."""
         j = self._journals[task_id]
-        for entry in j.entries.values() if self.now else ():
-            if entry["state"] == "pending" and entry.get("due", math.inf) <= self.now:
-                self._end(entry, "done" if entry["kind"] == "sleep" else "timed_out")
-        return j
+        return min([j.cancel_at, *(e.get("due", math.inf) for e in j.watched())])
 
-    def _time(self, seconds: float) -> str:
-        return (self._start + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    def view(self, task_id: str) -> Message:
+        """Return the fields of a task that come from its journal."""
+        j = self._journals[task_id]
+        return {
+            "waiting_for": sorted({mailbox_of(e) for e in j.watched() if e["kind"] == "signal"}),
+            "unreceived": sum(map(is_unreceived, j.entries.values())),
+            "cancel_at": self.clock.text(j.cancel_at) if j.cancel_at < math.inf else None,
+        }
+
+    # Children and repairs
+
+    def task_ended(self, task_id: str, parent: str, state: str, result: str, error: str) -> bool:
+        """Propagate the end of a task, and report whether a parent was told."""
+        with self._lock:
+            entry, j = self._children.get(task_id), self._journals[task_id]
+            told = entry is not None and entry["state"] == "pending"
+            if told and entry is not None:
+                ending = {"completed": "done", "dead_letter": "failed"}.get(state, state)
+                self._journals[parent].end(entry, ending, value=result, error=error)
+            j.awaited = []
+            if state == "cancelled":  # children that are part of a finished compensation continue
+                j.abandon(e for e in j.entries.values() if e["kind"] == "child" and e["number"] < (j.delivered or math.inf))
+            return told
+
+    def reopen(self, task_id: str) -> list[str]:
+        """Undo the provisional failures of a dead letter, also in its parent. Return the children to retry."""
+        j = self._journals[task_id]
+        j.reopen_steps(("by_retry", "by_operator"))
+        undone = [e for e in j.entries.values() if e.get("provisional") and e["kind"] != "step"]
+        j.remove(e for e in undone if "child_id" not in e)
+        if (own := self._children.get(task_id)) and own.get("provisional"):
+            _await_child(own)
+        return [e["child_id"] for e in undone if "child_id" in e]
+
+    def rewind(self, task_id: str, name: str, only: bool, target: Callable[[], str]) -> tuple[str, list[str]]:
+        """Repeat an entry in the task `target()`, and unless `only` is set, those after it. Also return the children to retry."""
+        j = self._journals[task_id]
+        named = [e for e in j.entries.values() if e["name"] == name and e["kind"] != "message"]
+        if not named:
+            raise errors.NotFoundError(f"task {task_id} has no step {name!r}", status="NOT_FOUND", reason="no_such_step")
+        children = [e for e in named if only and e["state"] == "failed" and "child_id" in e]
+        start, kept = math.inf if only else min(e.get("position") or math.inf for e in named), {}
+        races = {e["position"] for e in j.entries.values() if e["kind"] == "race" and (e in named or e["position"] >= start)}
+        for key, e in j.entries.items():
+            if (e in named and e not in children) or key == ("sleep", name + SUFFIX) or e.get("lost_at") in races:
+                continue
+            if (e["number"] if e["kind"] == "checkpoint" else e.get("position", 0)) < start:
+                kept[key] = e
+            elif e["kind"] == "signal" and e["state"] == "done":
+                kept[key] = e if e.get("mailbox") else e | {"position": 0}
+        j.abandon(e for k, e in j.entries.items() if k not in kept)
+        new = self._journals[ident := target()]
+        new.entries = kept if new is j else {key: dict(e) for key, e in kept.items()}
+        new.last, new.awaited = j.last, []
+        for e in new.numbered(e["number"] for e in children):
+            _await_child(e)
+            self._children[e["child_id"]] = e
+        return ident, [e["child_id"] for e in children]
+
+    def inherit(self, task_id: str, original: str, entries: bool) -> None:
+        """Give a rerun the idempotency keys of its task, and optionally the work that it has recorded."""
+        j, new = self._journals[original], self._journals[task_id]
+        new.key_prefix, new.iterations = j.key_prefix or original, j.iterations
+        if entries:
+            undone = {"pending", "cancelled"}
+            done = (item for item in j.entries.items() if item[1]["number"] < (j.delivered or math.inf))
+            new.entries, new.last = {key: dict(e) for key, e in done if e["state"] not in undone}, j.last
+
+
+def _await_child(entry: Message) -> None:
+    entry |= {"state": "pending", "provisional": False, "error": "", "finished_at": None}

@@ -77,5 +77,5 @@ def policy(name: str, max_attempts: int | None, backoff: BackoffPolicy | Sequenc
 class AttemptError(Exception):
     """Carries the error of a step's function to the code that records it. Handlers never see it."""
 
-    def __init__(self, policy: Policy, error: Exception, seconds: float) -> None:
-        self.policy, self.error, self.seconds = policy, error, seconds
+    def __init__(self, error: Exception) -> None:
+        self.error = error

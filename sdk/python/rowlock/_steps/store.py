@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 import threading
 import time
 from collections import deque
@@ -16,6 +17,7 @@ from rowlock._exchange import Message, is_unacceptable
 from rowlock._failures import is_retryable
 from rowlock._http import Line, Query
 from rowlock._retry import backoff, requested_pause
+from rowlock._steps.cache import Cache
 from rowlock._threads import ThreadPool
 from rowlock.client import Client
 from rowlock.keyring import Keyring
@@ -25,6 +27,9 @@ MAX_WRITES = 1000  # per request
 MAX_BYTES = 768 << 10  # per request, below nginx's default limit
 LEVEL_WAIT = 3.0  # seconds in which a cluster that has just formed or been upgraded raises its feature level
 
+OVERLOAD_SNOOZE = 5.0  # seconds, with jitter
+
+_OVERLOADS = (errors.NoMemoryError, errors.NoSpaceError, errors.OverloadedError, errors.QueueFullError, errors.DrainingError)
 _TRANSIENT = ("", "UNAVAILABLE", "DEADLINE_EXCEEDED")
 
 
@@ -51,14 +56,16 @@ class _Retries:
 
 
 class Store:
-    """Retries each request for as long as its attempt wants it. With `inline`, requests run in the caller's thread."""
+    """Retries each request for as long as its attempt wants it. With `simulated`, requests run in the caller's thread."""
 
-    def __init__(self, client: Client, decrypt: Callable[[str, bytes], bytes] | None = None, inline: bool = False) -> None:
+    def __init__(self, client: Client, decrypt: Callable[[str, bytes], bytes] | None = None, simulated: bool = False) -> None:
+        self.simulated = simulated
+        self.cache = Cache()
         self.codec = client.codec
         self.decrypt = decrypt or client.codec.decode
         self.codec_may_block = type(client.codec) is not Keyring
         self._client = client
-        self._threads = None if inline else ThreadPool("rowlock-journal")
+        self._threads = None if simulated else ThreadPool("rowlock-journal")
         self._lock = threading.Lock()
         self._queue: deque[tuple[Write, int]] = deque()  # with their sizes
         self._senders = 0
@@ -101,6 +108,11 @@ class Store:
                 self._closed.wait(max(backoff(failures), requested_pause(e)))
                 failures += 1
 
+    def suspend(self, task_id: str, token: int, suspension: Message) -> None:
+        """Suspend a task whose handler cannot return, blocking."""
+        with self._line() as line:
+            self._client.call("POST", f"/v1/tasks/{task_id}:suspend", {"token": str(token), "suspension": suspension}, line=line)
+
     def write(self, writes: list[Write]) -> None:
         """Queue writes, and start a sender if one is free."""
         sized = [(w, _size(w.message)) for w in writes]
@@ -136,7 +148,9 @@ class Store:
                     self._send(batch[: len(batch) // 2])
                     batch = batch[len(batch) // 2 :]
                     continue
-                if not retries.allow(e):
+                if _is_overload(e) and not retries.allow(e):
+                    batch = [w for w in batch if _outlasts_overload(w, e)]
+                elif not retries.allow(e):
                     for w in batch:
                         w.done(errors.Permanent(f"the journal write was refused: {e}") if _is_refused(e) else _explained(e))
                     return
@@ -162,6 +176,8 @@ class Store:
                 w.done(result)
             elif retries.allow(e := errors.from_status(result["error"])):
                 again.append(w)
+            elif _is_overload(e):
+                again += [w] if _outlasts_overload(w, e) else []
             elif e.reason == "journal_full" or isinstance(e, (errors.InvalidError, errors.DeniedError)):
                 w.done(errors.Permanent(f"cannot record {w.message.get('kind')} {w.message.get('name')!r}: {e}"))
             else:
@@ -184,8 +200,24 @@ class Store:
 
 def _size(write: Message) -> int:
     child = len(json.dumps(write["child"], default=str)) if "child" in write else 0
-    text = len(write.get("value", "")) + 2 * (len(write.get("name", "")) + len(write.get("error", "")))
-    return 150 + child + text + 8 * (len(write.get("forget", ())) + len(write.get("cancel", ())))
+    text = len(write.get("value", "") + write.get("error_detail", "")) + 2 * (
+        len(write.get("name", "")) + len(write.get("error", ""))
+    )
+    return 150 + child + text + 8 * sum(len(write.get(numbers, ())) for numbers in ("forget", "cancel", "confirm", "candidates"))
+
+
+def _is_overload(e: errors.RowlockError) -> bool:
+    return isinstance(e, _OVERLOADS) and e.reason not in ("journal_full", "too_large") and not _is_refused(e)
+
+
+def _outlasts_overload(write: Write, e: errors.RowlockError) -> bool:
+    """Report whether to repeat a write, as for a step that has run. Any other ends with a snooze, which uses no attempt."""
+    if write.message.get("kind") == "step" and not write.message.get("interrupt"):
+        return True
+    snooze = errors.Snooze(max(e.retry_after, OVERLOAD_SNOOZE * random.uniform(0.5, 1)))
+    snooze.__cause__ = e
+    write.done(snooze)
+    return False
 
 
 def _is_unsupported(e: errors.RowlockError) -> bool:

@@ -7,6 +7,7 @@ import inspect
 import json
 import types
 import typing
+import weakref
 from collections import abc
 from typing import Any
 
@@ -18,6 +19,7 @@ MAX_VALUE = 1 << 20
 """The size limit of a payload, a result or a step's value."""
 
 _policy = Policy()
+_return_types: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
 
 
 def return_type(fn: Any) -> Any:
@@ -28,6 +30,14 @@ def return_type(fn: Any) -> Any:
         return fn
     if getattr(fn, "__name__", "") == "<lambda>":
         return Any
+    if type(function := getattr(fn, "__func__", fn)) is not types.FunctionType:
+        return _return_type(fn)
+    if (hint := _return_types.get(function)) is None:  # resolving it costs more than replaying a step
+        hint = _return_types[function] = _return_type(fn)
+    return hint
+
+
+def _return_type(fn: Any) -> Any:
     try:
         annotation = hints.signature_of(fn).return_annotation
     except (TypeError, ValueError):  # some built-in functions have no signature

@@ -197,11 +197,12 @@ class _Attempt:
 
     def fail(self, e: Exception) -> None:
         e = self._broken() or e
-        if isinstance(e, (rowlock.Snooze, rowlock.Stopped)) or self._suspended():
+        journal = self._running._journal
+        if isinstance(e, (rowlock.Snooze, rowlock.Stopped)) or self._suspended() or (journal and journal.is_cancellation(e)):
             return
         path = vars(e)[outcome.CLASS_PATH] = f"{type(e).__module__}.{type(e).__qualname__}"
         self.result.errors.append(TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(e))))
-        if isinstance(e, rowlock.Permanent) or self._running._is_last_attempt():
+        if isinstance(e, rowlock.Permanent) or self._running._is_last_attempt() or (journal and journal.dependence.why_no_retry(e)):
             _update(self.result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
 
 

@@ -1,0 +1,402 @@
+"""The rules of ADR 24 with Python's threads and asyncio tasks. They must hold in memory and on a server."""
+
+import asyncio
+import contextvars
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import datetime, timedelta, timezone
+from unittest import mock
+
+from rowlock import Permanent, StepFailed, StepTimeout, TaskCancelled, TaskFailedError, current_task, steps, task
+from tests.conformance import LONGEST
+from tests.step_scenarios import double, fail
+
+
+class Effects(list):
+    def __call__(self, name: str, failures: int = 0) -> None:
+        """Note an effect, which fails the first few times."""
+        self.append(name)
+        if self.count(name) <= failures:
+            raise ConnectionError(name)
+
+
+def submit(pool, function, *arguments):
+    return pool.submit(contextvars.copy_context().run, function, *arguments)
+
+
+class Rules:
+    """Requires what `Scenarios` does, and its methods."""
+
+    def test_a_failure_stands_once_finally_has_recorded_work(self):
+        effect = Effects()
+
+        @task
+        def capture():
+            try:
+                steps.step("capture", effect, "capture", 1)
+            finally:
+                steps.step("release", effect, "release")
+
+        ident = self.begin(capture, max_attempts=3)
+        with self.assertRaisesRegex(TaskFailedError, f"(?s)step 'release' followed.*task retry {ident} --only-step capture"):
+            self.result(ident)
+        self.assertEqual((effect, len(self.client.get(ident).errors)), (["capture", "release"], 1))
+        self.client.retry_only_step(ident, "capture")
+        self.assertEqual((self.result(ident), effect), (None, ["capture", "release", "capture"]))
+
+    def test_a_suspension_runs_no_step_in_finally(self):
+        effect = Effects()
+
+        @task
+        def holds():
+            try:
+                steps.sleep("nap", 0.05)
+                steps.step("capture", effect, "capture")
+            finally:
+                steps.step("release", effect, "release")
+
+        self.assertEqual((self.result(self.begin(holds)), effect), (None, ["capture", "release"]))
+
+    def test_a_failure_stands_after_the_join_of_its_branch(self):
+        effect = Effects()
+
+        @task
+        async def joins(how: str):
+            if how == "gather":
+                await asyncio.gather(steps.astep("pay", effect, how, 1), return_exceptions=True)
+            elif how == "to_thread":
+                with suppress(ConnectionError):
+                    await asyncio.to_thread(steps.step, "pay", effect, how, 1)
+            await asyncio.gather(steps.astep("undo", effect, f"undo {how}", 1))
+
+        for how in ("gather", "to_thread"):
+            self.result(self.begin(joins, how, max_attempts=2))
+            self.assertEqual([e for e in effect if how in e], [how, f"undo {how}", f"undo {how}"])
+
+    def test_another_task_does_not_make_a_failure_stand(self):
+        effect = Effects()
+
+        @task
+        async def uploads():
+            upload = asyncio.create_task(steps.astep("upload", effect, "upload", 1))
+            while "upload" not in effect:  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
+            await steps.astep("index", effect, "index")
+            await upload
+
+        self.assertEqual((self.result(self.begin(uploads, max_attempts=2)), effect), (None, ["upload", "index", "upload"]))
+
+    def test_another_job_of_a_pool_does_not_make_a_failure_stand(self):
+        effect = Effects()
+
+        @task
+        def payouts():
+            with ThreadPoolExecutor(2) as pool:
+                for future in [submit(pool, steps.step, str(i), effect, str(i), i == 0) for i in range(6)]:
+                    future.result()
+
+        self.assertEqual((self.result(self.begin(payouts, max_attempts=2)), sorted(effect)), (None, [*"0012345"]))
+
+    def test_a_retry_finds_out_that_work_depended_on_a_failure(self):
+        effect = Effects()
+
+        @task
+        async def hidden():
+            failed = asyncio.Event()
+
+            async def pay():
+                try:
+                    await steps.astep("pay", effect, "pay", 1)
+                except ConnectionError:
+                    failed.set()
+
+            async def refund():
+                await failed.wait()
+                await steps.astep("refund", effect, "refund")
+
+            await asyncio.gather(pay(), refund())
+            effect("end", 1)
+
+        self.assertEqual((self.result(self.begin(hidden, max_attempts=2)), effect), (None, ["pay", "refund", "end", "end"]))
+
+    def test_an_operator_retries_one_of_many_parallel_steps(self):
+        effect = Effects()
+
+        async def pay(name):
+            await asyncio.sleep(0 if name == "0" else 0.05)
+            effect(name, name == "0")
+
+        @task
+        async def payroll():
+            await asyncio.gather(*(steps.astep(name, pay, name, max_attempts=1) for name in "012"))
+
+        ident = self.begin(payroll)
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        self.client.retry(ident)
+        self.assertEqual((self.result(ident), sorted(effect)), (None, [*"0012"]))
+
+    def test_a_step_that_wait_for_cancelled_does_not_run_again(self):
+        effect = Effects()
+
+        async def book():
+            effect("book")
+            await asyncio.sleep(LONGEST)
+
+        @task
+        async def impatient():
+            try:
+                await asyncio.wait_for(steps.astep("book", book), 0.2)
+            except asyncio.TimeoutError:
+                await steps.astep("undo", effect, "undo")
+                await steps.asleep("settle", 0.05)
+                return "undone"
+
+        self.assertEqual((self.result(self.begin(impatient)), effect), ("undone", ["book", "undo"]))
+
+    if sys.version_info >= (3, 11):
+
+        def test_a_branch_that_a_task_group_cancelled_does_not_run_after_the_refund(self):
+            effect, caught = Effects(), []
+
+            async def flight():
+                while "hotel" not in effect:  # noqa: ASYNC110
+                    await asyncio.sleep(0.001)
+                raise Permanent("sold out")
+
+            async def hotel():
+                effect("hotel")
+                await asyncio.sleep(LONGEST)
+
+            async def car():
+                await asyncio.sleep(0 if caught else LONGEST)  # only the replay reaches the step
+                await steps.astep("car", effect, "car")
+
+            async def late_flight():
+                await asyncio.sleep(0.05 if caught else 0)
+                await steps.astep("flight", flight, max_attempts=3)
+
+            @task
+            async def trip():
+                try:
+                    async with asyncio.TaskGroup() as group:
+                        for branch in (steps.astep("hotel", hotel, max_attempts=3), car(), late_flight()):
+                            group.create_task(branch)
+                except Exception as e:
+                    caught.append([member.name for member in e.exceptions])
+                    await steps.astep("undo", effect, "undo")
+                    await steps.asleep("settle", 0.05)
+
+            self.assertEqual((self.result(self.begin(trip)), effect, caught), (None, ["hotel", "undo"], [["flight"]] * 2))
+
+    def test_a_wait_does_not_starve_a_task_outside_steps(self):
+        async def request():
+            await asyncio.sleep(0.2)
+            await steps.astep("request", int)
+
+        @task
+        async def webhook():
+            await asyncio.gather(steps.await_signal("webhook"), request())
+
+        ident = self.begin(webhook)
+        self.until(ident, "waiting_for_signal")
+        self.assertEqual(self.states(ident), {"webhook": "pending", "request": "done"})
+
+    def test_a_wait_does_not_starve_a_thread_outside_steps(self):
+        def request():
+            time.sleep(0.2)
+            steps.step("request", int)
+
+        @task
+        def webhook():
+            with ThreadPoolExecutor(1) as pool:
+                submit(pool, request)
+                steps.wait("webhook")
+
+        ident = self.begin(webhook)
+        self.until(ident, "waiting_for_signal")
+        self.assertEqual(self.states(ident), {"webhook": "pending", "request": "done"})
+
+    def test_only_running_branches_delay_a_suspension_and_not_forever(self):
+        async def joined():
+            await asyncio.wait_for(asyncio.gather(steps.await_signal("a"), asyncio.to_thread(steps.wait, "b")), 10 * LONGEST)
+
+        async def ticking():
+            ticker = asyncio.create_task(asyncio.sleep(10 * LONGEST))
+            try:
+                await steps.await_signal("a")
+            finally:
+                ticker.cancel()
+
+        @task
+        def waits(how: str):
+            if how == "pool":
+                with ThreadPoolExecutor(2) as pool:
+                    return [f.result() for f in [submit(pool, steps.wait, name) for name in "ab"]]
+            return asyncio.run(joined() if how == "joined" else ticking())
+
+        for how, linger in (("pool", 10 * LONGEST), ("joined", 10 * LONGEST), ("ticking", 0.1)):
+            with self.subTest(how), mock.patch("rowlock._steps.waiting.LINGER", linger):
+                self.until(self.begin(waits, how), "waiting_for_signal")
+
+    def test_an_error_is_not_lost_to_a_waiting_branch(self):
+        effect = Effects()
+
+        async def in_finally():
+            try:
+                await asyncio.gather(steps.await_signal("webhook"), steps.astep("request", effect, "finally", 1))
+            finally:
+                await asyncio.sleep(0.1)
+
+        async def unawaited():
+            request = asyncio.create_task(steps.astep("request", effect, "unawaited", 1))
+            await steps.await_signal("webhook")
+            await request
+
+        @task
+        def webhook(how: str):
+            if how in ("finally", "unawaited"):
+                return asyncio.run(in_finally() if how == "finally" else unawaited())
+            with ThreadPoolExecutor(2) as pool:
+                futures = [submit(pool, steps.wait, "webhook"), submit(pool, steps.step, "request", effect, how, 1)]
+                return [f.result() for f in futures[:: 1 if how == "wait first" else -1]]
+
+        for how in ("finally", "unawaited", "wait first", "error first"):
+            with self.subTest(how):
+                ident = self.begin(webhook, how, max_attempts=2)
+                self.until(ident, "waiting_for_signal")
+                self.assertEqual((self.states(ident)["request"], effect.count(how)), ("done", 2))
+
+    def test_progress_restarts_the_attempts(self):
+        effect = Effects()
+
+        @task
+        def agent():
+            for i in range(4):
+                steps.step(str(i), effect, str(i), 1)
+
+        self.assertIsNone(self.result(self.begin(agent, max_attempts=2)))
+
+    def test_a_parent_sees_that_its_child_was_repaired(self):
+        effect = Effects()
+
+        @task
+        def payroll(is_child: bool = False):
+            if is_child:
+                return effect("pay") or (effect.count("pay") == 1 and fail_for_good())
+            children = [steps.spawn("ann", payroll, True), steps.signal("slow")]
+            return steps.all(children)
+
+        def fail_for_good():
+            raise Permanent("wrong account")
+
+        ident = self.begin(payroll)
+        self.until(ident, "waiting_for_signal", lambda: self.states(ident).get("ann") == "failed")
+        child = self.client.steps(ident)[0].child_id
+        self.client.retry(child)
+        self.client.wait(child, LONGEST)
+        self.client.signal(ident, "slow", 1)
+        self.assertEqual(self.result(ident), [False, 1])
+
+    def test_arguments_matter_only_until_the_entry_exists(self):
+        @task
+        def dated():
+            first = "end" not in self.states(current_task().id)
+            steps.step("a", int, max_attempts=1 if first else 0)
+            steps.sleep("past", -5 if first else "soon")
+            steps.spawn("child", double, *[1][:first])
+            steps.sleep_until("end", datetime.now(timezone.utc) + timedelta(seconds=0.3) if first else None)
+            return first
+
+        self.assertIs(self.result(self.begin(dated)), False)
+
+    def test_a_race_sees_a_signal_that_arrives_during_the_attempt(self):
+        @task
+        def agent(keep: bool):
+            stop = steps.signal("stop")
+            for i in range(4):
+                steps.step(f"turn/{i}", lambda i=i: i == 1 and keep and bool(self.client.signal(current_task().id, "stop", 7)))
+                if steps.first(f"check/{i}", [stop, steps.timer(f"now/{i}", 0)], keep=keep) is stop:
+                    return [i, stop.result()]
+            return steps.first("last", [stop])
+
+        self.assertEqual(self.result(self.begin(agent, True)), [1, 7])
+        with self.assertRaisesRegex(TaskFailedError, r"first\('last'\) are cancelled: pass keep=True"):
+            self.result(self.begin(agent, False))
+
+    def test_a_mailbox_loses_no_message_when_a_loop_forgets(self):
+        items, keys = [], set()
+
+        @task
+        async def cart():
+            n = await steps.acheckpoint("n", 0)
+            while (item := await steps.areceive("turn/item", "items")) is not None:
+                await steps.asignal("turn/unread", mailbox="items")
+                await steps.astep("turn/add", items.append, item)
+                keys.add(steps.idempotency_key("turn/add"))
+                await n.asave(n.value + 1, forget="turn/")
+
+        self.result(self.begin(double, 1, handlers=[cart]))
+        start = cart.options(queue=self.queue, unique="cart").new()
+        sent = [self.client.send(None, "items", i, message_id=str(i), start=start) for i in (1, 2, 2, 3)]
+        self.assertEqual([(s.started, s.duplicate) for s in sent], [(True, False), (False, False), (False, True), (False, False)])
+        ident = sent[0].task_id
+        self.until(ident, "waiting_for_signal", lambda: len(items) == 3)
+        self.assertEqual([t.id for t in self.client.list(queue=self.queue, waiting_for="items")], [ident])
+        asyncio.run(self.client.asend(ident, "items"))
+        self.result(ident)
+        self.assertEqual((items, keys), ([1, 2, 3], {f"{ident}{suffix}/turn/add" for suffix in ("", ".1", ".2")}))
+
+    def test_a_rerun_keeps_its_keys(self):
+        @task
+        def pays():
+            return steps.step("pay", steps.idempotency_key, "pay")
+
+        ident = self.begin(pays)
+        self.assertEqual([self.result(ident), self.result(self.client.retry(ident)[0].new_id)], [f"{ident}/pay"] * 2)
+
+    def test_step_timeouts(self):
+        gate, caught = threading.Event(), []
+        self.addCleanup(gate.set)
+
+        @task
+        async def slow():
+            for call in (
+                lambda: steps.astep("async", asyncio.sleep, LONGEST, timeout=0.02),
+                lambda: asyncio.to_thread(steps.step, "sync", gate.wait, timeout="20ms"),
+                lambda: steps.astep("retried", asyncio.sleep, LONGEST, timeout=0.02, max_attempts=2, backoff=[0.001]),
+            ):
+                try:
+                    await call()
+                except StepTimeout as e:
+                    caught.append(isinstance(e, StepFailed))
+            return caught[-3:]
+
+        self.assertEqual(self.result(self.begin(slow)), [False, False, True])
+
+    def test_a_graceful_cancellation_is_raised_at_one_recorded_point(self):
+        effect = Effects()
+
+        @task
+        def order(where: str):
+            steps.step("charge", lambda: where == "step" and bool(self.client.cancel(current_task().id, grace="1h")))
+            try:
+                if where == "race":
+                    steps.first("race", [steps.signal("paid"), steps.timer("expired", "1d")])
+                steps.step("ship", lambda: where == "retry" and fail(), max_attempts=2, backoff=["1d"])
+                steps.wait("delivered")
+            except TaskCancelled as e:
+                steps.sleep("settle", 0.05)
+                steps.step("refund", effect, str(e))
+                raise
+
+        for where, reason in (("step", ""), ("retry", "sleeping"), ("race", "waiting_for_signal"), ("wait", "waiting_for_signal")):
+            ident = self.begin(order, where)
+            if reason:
+                self.until(ident, reason)
+                self.client.cancel(ident, grace="1h")
+            info = self.client.wait(ident, LONGEST)
+            self.assertEqual((info.state, info.reason, info.errors), ("cancelled", "cancelled", []))
+        self.assertEqual([text.split(" at ")[1] for text in effect], ["step 'ship'"] * 2 + ["race 'race'", "signal 'delivered'"])
