@@ -155,7 +155,7 @@ func (s *Server) newHTTP() (*http.Server, error) {
 		writeError(w, http.StatusNotFound, noSuchPath(r))
 	})
 	return &http.Server{
-		Handler:           s.closeWhenRetired(s.requireCertificate(s.checkHosts(s.fromBrowsers(mux)))),
+		Handler:           echo(s.closeWhenRetired(s.requireCertificate(s.checkHosts(s.fromBrowsers(mux))))),
 		ReadHeaderTimeout: 10 * time.Second,
 		ReadTimeout:       90 * time.Second, // also ends long polls, so it must exceed their limit of one minute
 		WriteTimeout:      2 * time.Minute,

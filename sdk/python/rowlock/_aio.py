@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextlib
+import http.client
 import io
 import math
 import os
@@ -16,13 +17,13 @@ from typing import Any
 import aiohttp
 from yarl import URL
 
-from rowlock import errors
+from rowlock import _fork, errors
 from rowlock._failures import Failure, decode, of_network, of_tunnel
 from rowlock._http import Transport, encode
 from rowlock._member import Member
 from rowlock._plan import Plan, Request, T
 from rowlock._retry import Call
-from rowlock._wire import CONNECT_TIMEOUT, TICK, USER_AGENT, NotHTTPError, Response
+from rowlock._wire import CONNECT_TIMEOUT, ECHO, TICK, USER_AGENT, NotHTTPError, Response, check_echo, new_echo
 
 # Limits for each client and event loop, so that a large `gather` does not open a connection for every call.
 MAX_CALLS, MAX_LONG_POLLS = 32, 256
@@ -42,32 +43,34 @@ class _Pool:
 
     async def _live(self, loop: asyncio.AbstractEventLoop) -> AsyncGenerator[None, None]:
         """Close the session when the loop finalizes its asynchronous generators, as `asyncio.run` does."""
+        process = os.getpid()
         try:
             yield
         finally:
-            _pools.pop(loop, None)
-            await self.session.close()
+            if process == os.getpid():
+                _pools.get().pop(loop, None)
+                await self.session.close()
 
 
-_pools: dict[asyncio.AbstractEventLoop, _Pool] = {}
-_inherited: list[_Pool] = []  # pools of the parent process, which must not be used or finalized here
+_pools: _fork.PerProcess[dict[asyncio.AbstractEventLoop, _Pool]] = _fork.PerProcess(dict)
+_still_running: list[_Pool] = []  # pools that must not be finalized from another thread
 
 
 async def _pool() -> _Pool:
-    loop = asyncio.get_running_loop()
-    pool = _pools.get(loop)
+    loop, pools = asyncio.get_running_loop(), _pools.get()
+    pool = pools.get(loop)
     if pool is None:
-        for other in list(_pools):
+        for other in list(pools):
             if other.is_closed():
                 _abandon(other)
-        pool = _pools[loop] = _Pool()
+        pool = pools[loop] = _Pool()
         await anext(pool.lifetime)
     return pool
 
 
 def _abandon(loop: asyncio.AbstractEventLoop) -> None:
     """Close the pool of a loop that was not shut down, which aiohttp would otherwise log as an error."""
-    if (pool := _pools.pop(loop, None)) is None:
+    if (pool := _pools.get().pop(loop, None)) is None:
         return
     with contextlib.suppress(StopIteration, RuntimeError):
         if loop.is_closed():
@@ -75,22 +78,13 @@ def _abandon(loop: asyncio.AbstractEventLoop) -> None:
         elif not loop.is_running():
             loop.run_until_complete(pool.lifetime.aclose())
         else:
-            _inherited.append(pool)
+            _still_running.append(pool)
 
 
 @atexit.register
 def _at_exit() -> None:
-    for loop in list(_pools):
+    for loop in list(_pools.get()):
         _abandon(loop)
-
-
-def _after_fork() -> None:
-    _inherited.extend(_pools.values())
-    _pools.clear()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
 
 
 async def run(transport: Transport, plan: Plan[T], long_poll: bool) -> T:
@@ -149,7 +143,7 @@ async def _call(transport: Transport, session: aiohttp.ClientSession, request: R
 
 async def _attempt(session: aiohttp.ClientSession, member: Member, method: str, path: str, token: str, data: bytes) -> Response:
     endpoint, proxy = member.endpoint, member.proxy
-    headers = {"Content-Type": "application/json", "User-Agent": USER_AGENT}
+    headers = {"Content-Type": "application/json", "User-Agent": USER_AGENT, ECHO: new_echo()}
     if token:
         headers["Authorization"] = f"Bearer {token}"
     if proxy and endpoint.scheme == "http":
@@ -166,6 +160,11 @@ async def _attempt(session: aiohttp.ClientSession, member: Member, method: str, 
             proxy_headers=proxy.headers if proxy and endpoint.scheme == "https" else None,
             allow_redirects=False,
         ) as response:
+            try:
+                check_echo(headers[ECHO], response.headers.get(ECHO, ""))
+            except http.client.HTTPException as e:
+                response.close()
+                raise of_network(member, e, connected=True, sent=True) from None
             return Response(response.status, response.headers.get("Retry-After", ""), await response.read())
     except aiohttp.ClientHttpProxyError as e:
         raise of_tunnel(member, e.status) from None

@@ -52,11 +52,14 @@ class Channel:
         self.socket = sock
         self._decoder = Decoder()
         self._lock = threading.Lock()
+        self._process = os.getpid()
         sock.set_inheritable(False)
         _channels.add(self)
 
     def send(self, message: Any) -> None:
         """Send a message, blocking if necessary. Safe in any thread. A closed peer is reported by `receive`."""
+        if self._process != os.getpid():  # a handler has forked
+            return
         frame = encode(message)
         with self._lock, suppress(OSError):
             self.socket.sendall(frame)
@@ -84,10 +87,9 @@ _channels: weakref.WeakSet[Channel] = weakref.WeakSet()
 
 
 def _close_after_fork() -> None:
-    """Keep processes that handlers fork from writing to a channel or holding it open."""
+    """Keep processes that handlers fork from holding a channel open."""
     for channel in list(_channels):
         channel.socket.close()
-        channel._lock = threading.Lock()
 
 
 if hasattr(os, "register_at_fork"):

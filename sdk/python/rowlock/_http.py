@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import http.client
 import json
-import os
 import re
-import socket
-import threading
 import time
-import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Protocol
 from urllib.parse import urlencode
 
-from rowlock import errors
+from rowlock import _fork, errors
 from rowlock._config import Config
 from rowlock._failures import Failure, decode, of_network, of_proxy
 from rowlock._member import Member
@@ -51,42 +47,22 @@ class Line:
     """Lets another thread cancel a blocked call."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
-        self._socket: socket.socket | None = None
+        self._lock = _fork.Lock()
+        self._connection: Connection | None = None
         self.closed = False
 
     def hang_up(self) -> None:
         """Cancel the current call and all later calls on this line."""
         with self._lock:
             self.closed = True
-            if self._socket is not None:
-                _shut_down(self._socket)
+            if self._connection is not None:
+                self._connection.shut_down()
 
-    def _hold(self, sock: socket.socket | None) -> None:
+    def _hold(self, connection: Connection | None) -> None:
         with self._lock:
-            self._socket = sock
-            if self.closed and sock is not None:
-                _shut_down(sock)
-
-
-def _shut_down(sock: socket.socket) -> None:
-    try:
-        socket.socket.shutdown(sock, socket.SHUT_RDWR)  # SSLSocket.shutdown is not thread-safe
-    except OSError:
-        pass  # already closed
-
-
-_transports: weakref.WeakSet[Transport] = weakref.WeakSet()
-
-
-def _after_fork() -> None:
-    for transport in list(_transports):
-        for member in transport.route.members:
-            member.forked()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+            self._connection = connection
+            if self.closed and connection is not None:
+                connection.shut_down()
 
 
 class Transport:
@@ -99,7 +75,6 @@ class Transport:
         self.closed = False
         tls = config.tls() if any(e.scheme == "https" for e in config.endpoints) else None
         self.route = Route([Member(e, tls) for e in config.endpoints])
-        _transports.add(self)
 
     def close(self) -> None:
         """Close the connections."""
@@ -161,7 +136,7 @@ class Transport:
             keep = False
             try:
                 if line is not None:
-                    line._hold(connection.socket)
+                    line._hold(connection)
                 response = connection.request(method, path, token, data, call.check)
                 keep = response.reusable
                 if sent and response.status != 200:
@@ -190,7 +165,7 @@ class Transport:
         try:
             connection = _connect(call, False)
             try:
-                line._hold(connection.socket)
+                line._hold(connection)
                 connection.send("GET", path, token, b"", call.check, accept="text/event-stream")
                 stream = connection.stream(call.check)
                 if stream.status != 200 or "event-stream" not in stream.headers.get("Content-Type", ""):

@@ -9,6 +9,7 @@ import ssl
 import threading
 import time
 
+from rowlock import _fork
 from rowlock._config import Endpoint, proxy_for
 from rowlock._wire import Connection, NotHTTPError
 
@@ -29,7 +30,7 @@ class Member:
         self.silent_at = -math.inf
         """When a probe last got no response."""
         self._probe_timeout = PROBE_TIMEOUT
-        self._probing = threading.Lock()
+        self._probing = _fork.PerProcess(threading.Lock)
         self._idle: list[Connection] = []  # append and pop are atomic
         self._closed = False
 
@@ -46,7 +47,7 @@ class Member:
                 connection = self._idle.pop()
             except IndexError:
                 return None
-            if time.monotonic() - connection.idle_since < IDLE:
+            if time.monotonic() - connection.idle_since < IDLE and not connection.is_inherited():
                 return connection
             connection.close()
 
@@ -65,11 +66,6 @@ class Member:
         self._closed = True
         self.drop_idle()
 
-    def forked(self) -> None:
-        """Forget the parent's state. Closing a socket in the child leaves it open in the parent."""
-        self._probing = threading.Lock()
-        self.drop_idle()
-
     def is_silent(self, since: float) -> bool:
         """Report whether a request sent at `since` should be abandoned. Starts a probe when one is due, and never blocks.
 
@@ -77,11 +73,11 @@ class Member:
         """
         if self.silent_at > since:
             return True
-        if time.monotonic() - max(since, self.heard_at) >= SUSPECT_AFTER and self._probing.acquire(blocking=False):
+        if time.monotonic() - max(since, self.heard_at) >= SUSPECT_AFTER and self._probing.get().acquire(blocking=False):
             try:
                 threading.Thread(target=self._probe, name="rowlock-probe", daemon=True).start()
             except RuntimeError:  # the interpreter is exiting; the request's own timeout still applies
-                self._probing.release()
+                self._probing.get().release()
         return False
 
     def speaks_another_protocol(self) -> bool:
@@ -111,7 +107,7 @@ class Member:
                 if self.silent_at - start >= self._probe_timeout:  # the server may only be slow: wait longer next time
                     self._probe_timeout = min(self._probe_timeout * 2, LONGEST_PROBE_TIMEOUT)
         finally:
-            self._probing.release()
+            self._probing.get().release()
 
     def _responds(self, connection: Connection | None, start: float) -> bool:
         """Request /healthz. Any response counts, because a proxy may not route that path."""

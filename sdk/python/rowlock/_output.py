@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import threading
 import time
 from base64 import b64encode
@@ -45,6 +46,7 @@ class Output:
         self._client = client
         self._attempts: dict[int, _Attempt] = {}
         self._waiting = 0
+        self._process = os.getpid()
         self._lock = threading.Lock()
         self._wake = threading.Event()
         self._quiet = 0.0
@@ -55,6 +57,8 @@ class Output:
 
     def write(self, task: RunningTask, text: str) -> None:
         """Buffer an attempt's output. Output over the limits is counted and dropped."""
+        if self._process != os.getpid():  # a forked process has no sender, and the lock may be taken
+            return
         data = text.encode("utf-8", "replace")
         with self._lock:
             a = self._attempts.get(task.token)

@@ -7,7 +7,6 @@ its requests instead.
 from __future__ import annotations
 
 import hashlib
-import os
 import socket
 import threading
 import uuid
@@ -28,16 +27,12 @@ Message = dict[str, Any]
 
 
 class Producer:
-    """Divides a client's tasks into requests. `numbered` is false for callers that have no producer sessions."""
+    """Divides the tasks of one client in one process into requests. `numbered` is false for callers that have no producer sessions."""
 
     def __init__(self, numbered: bool) -> None:
         self._numbered = numbered
         self._max_bytes = MAX_BYTES  # lowered when a proxy rejects a request
-        self._reset()
-
-    def _reset(self) -> None:
         self._lock = threading.Lock()
-        self._process = os.getpid()
         self._requests = 0
         self._id = ""
         self._opening = False
@@ -95,8 +90,6 @@ class Producer:
         return results
 
     def _send_numbered(self, tasks: list[Message]) -> Plan[Any]:
-        if self._process != os.getpid():  # the session belongs to the parent process
-            self._reset()
         self._requests += 1
         if self._numbered and self._requests > FEW and not self._id:
             yield from self._open()

@@ -18,10 +18,12 @@ LONGEST_PROXY_PAUSE = 5.0  # a maintenance page may ask for hours
 SHORTEST_CALL, SHORTEST_ATTEMPT = 1.0, 0.25  # however small retry_for is, a healthy server gets time to respond
 AVOID_SILENT = 5.0  # seconds for which failover skips a silent member
 
+_random = random.SystemRandom()  # forked processes would share the state of the default generator
+
 
 def backoff(failures: int) -> float:
     """Return the pause after a number of earlier failures, with jitter so that clients do not return together."""
-    return min(FIRST_PAUSE * 2.0 ** min(failures, 30), LONGEST_PAUSE) * random.uniform(0.5, 1)
+    return min(FIRST_PAUSE * 2.0 ** min(failures, 30), LONGEST_PAUSE) * _random.uniform(0.5, 1)
 
 
 def requested_pause(error: errors.RowlockError) -> float:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import queue
 import threading
 from collections.abc import Callable, Coroutine
@@ -22,6 +23,7 @@ class ThreadPool:
 
     def __init__(self, name: str) -> None:
         self._name = name
+        self._process = os.getpid()
         self._jobs: queue.SimpleQueue[tuple[Any, ...] | None] = queue.SimpleQueue()
         self._lock = threading.Lock()
         self._idle = 0
@@ -29,6 +31,8 @@ class ThreadPool:
 
     def submit(self, function: Callable[..., T], *arguments: Any, then: Callable[[T], object] | None = None) -> None:
         """Call a function in a thread. `then` gets the result once the thread counts as idle, so it should not block."""
+        if self._process != os.getpid():
+            raise RuntimeError("a process that a handler has forked cannot use the worker's threads, as durable steps do")
         with self._lock:
             if self._idle > 0:
                 self._idle -= 1

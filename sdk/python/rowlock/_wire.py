@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import http.client
 import io
+import os
 import socket
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from rowlock._config import Endpoint, Proxy
@@ -22,6 +24,19 @@ TICK = 0.25
 """How often a blocked request checks its deadline and its server."""
 
 USER_AGENT = f"rowlock-python/{__version__}"
+ECHO = "Rowlock-Echo"
+"""A request header that the server copies to its response."""
+
+
+def new_echo() -> str:
+    """Return a value for `ECHO` that no other request has, in any process."""
+    return os.urandom(8).hex()
+
+
+def check_echo(sent: str, received: str) -> None:
+    """Raise if a response belongs to another request. Proxies and older servers respond without the header."""
+    if received and received != sent:
+        raise http.client.HTTPException("the response belongs to another request")
 
 
 class NotHTTPError(Exception):
@@ -36,6 +51,7 @@ class Response:
         self.retry_after = retry_after
         self.parts = [body] if body else []
         self.reusable = False
+        self.echo = ""
         self._framed = False  # the end of the body does not depend on the connection closing
         self._complete = False
         self._parser: Any = None
@@ -44,12 +60,18 @@ class Response:
     def body(self) -> bytes:
         return b"".join(self.parts)
 
+    def on_message_begin(self) -> None:
+        if self._complete:
+            raise ValueError("a second response")  # httptools reports it as a parser error
+
     def on_header(self, name: bytes, value: bytes) -> None:
         name = name.lower()
         if name in (b"content-length", b"transfer-encoding"):
             self._framed = True
         elif name == b"retry-after":
             self.retry_after = value.decode("latin-1")
+        elif name == b"rowlock-echo":
+            self.echo = value.decode("latin-1")
 
     def on_body(self, part: bytes) -> None:
         self.parts.append(part)
@@ -60,7 +82,10 @@ class Response:
 
 
 class Connection:
-    """A connection to one server. `check` is called while it is blocked, and raises to abandon the request."""
+    """A connection to one server. `check` is called while it is blocked, and raises to abandon the request.
+
+    Only the process that opened it can use it. To a forked process, it appears to be broken.
+    """
 
     def __init__(self, endpoint: Endpoint, proxy: Proxy | None, tls: ssl.SSLContext | None, timeout: float) -> None:
         host, port = (proxy.host, proxy.port) if proxy else (endpoint.host, endpoint.port)
@@ -86,9 +111,26 @@ class Connection:
         self.sent = False
         """Whether the latest request was written completely, so that a server may have applied it."""
         self.idle_since = 0.0
+        self._process, self._echo = os.getpid(), ""
+
+    def is_inherited(self) -> bool:
+        return self._process != os.getpid()
 
     def close(self) -> None:
-        self.socket.close()
+        if self.is_inherited():
+            self.socket.detach()  # a daemon may have closed the descriptor, and reused its number
+        else:
+            self.socket.close()
+
+    def shut_down(self) -> None:
+        """Make a blocked request fail. Safe in any thread."""
+        if not self.is_inherited():
+            with suppress(OSError):  # already closed
+                socket.socket.shutdown(self.socket, socket.SHUT_RDWR)  # SSLSocket.shutdown is not thread-safe
+
+    def _check_owner(self) -> None:
+        if self.is_inherited():
+            raise ConnectionResetError("the connection belongs to the parent process")
 
     def request(self, method: str, path: str, token: str, body: bytes, check: Callable[[], None]) -> Response:
         """Send a request and read its response."""
@@ -98,14 +140,17 @@ class Connection:
             # A peer that rejects a large body responds and closes the connection without reading the rest.
             response = self._read(check)
             response.reusable = False
-            return response
-        return self._read(check)
+        else:
+            response = self._read(check)
+        check_echo(self._echo, response.echo)
+        return response
 
     def send(self, method: str, path: str, token: str, body: bytes, check: Callable[[], None], accept: str = "*/*") -> None:
         """Write a request."""
-        self.sent = False
+        self.sent, self._echo = False, new_echo()
+        self._check_owner()
         authorization = f"Authorization: Bearer {token}\r\n" if token else ""
-        head = f"{method} {self._base}{path} HTTP/1.1\r\n{self._headers}{authorization}Accept: {accept}\r\n"
+        head = f"{method} {self._base}{path} HTTP/1.1\r\n{self._headers}{authorization}Accept: {accept}\r\n{ECHO}: {self._echo}\r\n"
         rest: bytes | memoryview = f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
         while True:
             try:
@@ -121,6 +166,7 @@ class Connection:
     def receive(self, check: Callable[[], None], size: int = 1 << 16) -> bytes:
         """Return the next bytes, or none when the peer has closed the connection."""
         while True:
+            self._check_owner()
             try:
                 return self.socket.recv(size)
             except TimeoutError:
@@ -140,7 +186,7 @@ class Connection:
         if httptools is None:
             stream = self.stream(check)
             response = Response(stream.status, stream.headers.get("Retry-After", ""), stream.read())
-            response.reusable = not stream.will_close
+            response.reusable, response.echo = not stream.will_close, stream.headers.get(ECHO, "")
             return response
         response = Response()
         parser = response._parser = httptools.HttpResponseParser(response)

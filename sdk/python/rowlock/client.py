@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import logging
 import math
 import os
-import threading
 import time
 import uuid
 from base64 import b64decode, b64encode
@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from urllib.parse import quote
 
-from rowlock import _config, _http, _plan, _values, errors, records
+from rowlock import _config, _fork, _http, _plan, _values, errors, records
 from rowlock._plan import Plan, Request, T
 from rowlock._producer import Producer
 from rowlock.batches import Batches
@@ -110,11 +110,15 @@ class Client:
             retry_for=self.retry_for,
             attempt_timeout=errors.seconds(attempt_timeout),
         )
-        self._producer = Producer(numbered=isinstance(self._caller, _http.Transport))
+        self._producers = _fork.PerProcess(functools.partial(Producer, numbered=isinstance(self._caller, _http.Transport)))
         self.queues = Queues(self)
         self.schedules = Schedules(self)
         self.workflows = Workflows(self)
         self.batches = Batches(self)
+
+    @property
+    def _producer(self) -> Producer:
+        return self._producers.get()
 
     def __enter__(self) -> Client:
         return self
@@ -533,7 +537,7 @@ def _list(value: str | Sequence[str]) -> Any:
 
 
 _default: Client | None = None
-_default_lock = threading.Lock()
+_default_lock = _fork.Lock()
 
 
 def default_client() -> Client:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import os
 import struct
-import threading
 import time
 from base64 import urlsafe_b64decode
 from typing import Any, Protocol
 
+from rowlock import _fork
 from rowlock.errors import InvalidError, Permanent, RowlockError
 
 _MARK = b"\xf5rowlock"
@@ -62,7 +62,7 @@ class Keyring:
         self._keys: dict[bytes, Any] = {}
         self._stamp: tuple[int, int] | None = None
         self._looked = 0.0
-        self._lock = threading.Lock()
+        self._lock = _fork.Lock()
         if path:
             self._read()
 

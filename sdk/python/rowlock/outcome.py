@@ -14,7 +14,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Literal, TypeVar
 
-from rowlock import _text, _trace
+from rowlock import _fork, _text, _trace
 from rowlock._steps import branches, drivers
 from rowlock._steps.failures import FinalFailure, JournalChanged
 from rowlock._steps.stacks import members
@@ -37,7 +37,7 @@ MAX_RESULT = 64 << 10
 MAX_ERROR = 4 << 10
 FRAMES = 8  # of a traceback in an error message
 
-_shared_loop = AsyncThread()  # for callers without a worker, such as tests
+_shared_loop = _fork.PerProcess(AsyncThread)  # for callers without a worker, such as tests
 
 
 @dataclass(frozen=True)
@@ -60,14 +60,14 @@ _NO_RESULT = Outcome("completed")
 
 def run(
     task: Task[..., Any, Any], running: RunningTask, middleware: Sequence[Middleware] = (),
-    loop: AsyncThread = _shared_loop, around_await: Sequence[Middleware] = (),
+    loop: AsyncThread | None = None, around_await: Sequence[Middleware] = (),
 ) -> Outcome:  # fmt: skip
     """Run a sync handler in this thread.
 
     Async middleware runs on `loop`. So does an awaitable that the handler returns, as an async function behind a plain decorator
     does, inside `around_await`.
     """
-    token = _current.set(running)
+    token, loop = _current.set(running), loop or _shared_loop.get()
     running._branches = started = branches.Branches()
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from rowlock import _values
+from rowlock import _fork, _values
 from rowlock.errors import Duration, StepTimeout, Stopped, seconds
 
 if TYPE_CHECKING:
@@ -150,7 +150,7 @@ class RunningTask:
                 journal.on_stop()
 
 
-_sleep_lock = threading.Lock()
+_sleep_lock = _fork.Lock()
 _current: ContextVar[RunningTask | None] = ContextVar("rowlock_task", default=None)
 _step_limit: ContextVar[tuple[float, str] | None] = ContextVar("rowlock_step_limit", default=None)  # a deadline and its message
 

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, TypeVar, cast
 
-from rowlock import errors
+from rowlock import _fork, errors
 from rowlock._exchange import Message
 from rowlock._steps import drivers, failures, retries, stacks
 from rowlock._steps.branches import Branches, in_step
@@ -34,7 +34,7 @@ UPGRADE_SNOOZE = 10.0  # seconds after which a call that needs newer servers is 
 _LEASE_KEPT = ("", "shutdown", "superseded")  # causes of a stop after which writes still succeed
 _RESULTS = (errors.SignalTimeout, errors.ChildFailed, errors.TaskCancelled)  # errors that every replay raises too
 _has_control = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]").search
-_creation_lock = threading.Lock()
+_creation_lock = _fork.Lock()
 
 
 def current() -> Journal:
