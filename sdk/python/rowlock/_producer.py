@@ -27,7 +27,7 @@ Message = dict[str, Any]
 
 
 class Producer:
-    """Divides the tasks of one client in one process into requests. `numbered` is false for callers that have no producer sessions."""
+    """Divides a client's tasks into requests, in one process. `numbered` is false for callers that have no producer sessions."""
 
     def __init__(self, numbered: bool) -> None:
         self._numbered = numbered

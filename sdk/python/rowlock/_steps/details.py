@@ -155,7 +155,8 @@ def rebuild(detail: Detail, step: str) -> Exception:
     restore_fields(error, detail)
     if message_of(error)[: len(detail["message"]) or None] != detail["message"] or detail.get("omitted"):
         with suppress(Exception):
-            error = _instantiate(_incomplete(type(error)), detail, step)
+            cls: type = type(error)
+            error = _instantiate(_incomplete(cls), detail, step)
             restore_fields(error, detail)
             vars(error)["_rowlock_message"] = detail["message"]
     if isinstance(error, StepFailed):

@@ -186,7 +186,7 @@ class Journals:
     def deadline(self, task_id: str) -> float:
         """Return when the next sleep or wait of a suspended task ends, or its grace period."""
         j = self._journals[task_id]
-        return min([j.cancel_at, *(e.get("due", math.inf) for e in j.watched())])
+        return min([j.cancel_at, *(float(e.get("due", math.inf)) for e in j.watched())])
 
     def view(self, task_id: str) -> Message:
         """Return the fields of a task that come from its journal."""
