@@ -360,6 +360,7 @@ def _all_cancelled(name: str) -> Exception:
 def _winner(name: str, handles: Sequence[H], recorded: Any) -> H:
     for handle in handles:
         if recorded == {"kind": handle.kind, "name": handle.name}:
+            handle._journal.given.add(handle._entry["number"])  # the handler may need no more than to know that it arrived
             return handle
     raise errors.Permanent(f"the recorded winner of first({name!r}) is not among its handles: retry the task from that step")
 
@@ -444,6 +445,8 @@ def receive(name: str, mailbox: str, timeout: Duration | None = None, *, into: t
 def receive(name: str, mailbox: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
 def receive(name: str, mailbox: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
     """Return the oldest message in a mailbox, or raise `SignalTimeout`. The message is recorded under `name`."""
+    if entry := (journal := _blocking()).replayed("signal", name):
+        return _run(journal.value(entry, into))
     return signal(name, timeout, into=into, mailbox=mailbox).result()
 
 
@@ -453,6 +456,8 @@ async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, 
 async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
 async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
     """Like `receive`, for asyncio."""
+    if not (journal := current()).store.codec_may_block and (entry := journal.replayed("signal", name)):
+        return _run(journal.value(entry, into))
     return await (await asignal(name, timeout, into=into, mailbox=mailbox)).aresult()
 
 
@@ -462,7 +467,7 @@ def wait(name: str, timeout: Duration | None = None, *, into: type[T]) -> T: ...
 def wait(name: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
 def wait(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
     """Return the payload of a signal, which may have arrived already, or raise `SignalTimeout`. An empty payload is None."""
-    return signal(name, timeout, into=into).result()
+    return receive(name, name, timeout, into=into)
 
 
 @overload
@@ -471,7 +476,7 @@ async def await_signal(name: str, timeout: Duration | None = None, *, into: type
 async def await_signal(name: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
 async def await_signal(name: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
     """Like `wait`, for asyncio."""
-    return await (await asignal(name, timeout, into=into)).aresult()
+    return await areceive(name, name, timeout, into=into)
 
 
 def _handle(journal: Journal, kind: str, name: str, hint: Any, fields: Callable[[], Message]) -> Operation[Handle[Any]]:

@@ -349,6 +349,22 @@ class Rules:
         self.result(ident)
         self.assertEqual((items, keys), ([1, 2, 3], {f"{ident}{suffix}/turn/add" for suffix in ("", ".1", ".2")}))
 
+    def test_a_message_that_wins_a_race_is_received(self):
+        @task
+        def counter():
+            n = steps.checkpoint("n", 0)
+            while n.value < 3:
+                tick = steps.signal("turn/tick", mailbox="ticks")
+                if steps.first("turn/race", [tick, steps.timer("turn/idle", 0)]) is not tick:
+                    break
+                n.save(n.value + 1, forget="turn/")
+            return n.value
+
+        ident = self.begin(counter, delay="1h")
+        self.client.send(ident, "ticks")
+        self.client.retry(ident)
+        self.assertEqual(self.result(ident), 1)
+
     def test_a_rerun_keeps_its_keys(self):
         @task
         def pays():

@@ -9,7 +9,19 @@ from collections import Counter
 from contextlib import contextmanager, suppress
 from unittest import mock
 
-from rowlock import Client, NewBatch, Permanent, StepFailed, Stopped, TaskFailedError, Worker, current_task, steps, task
+from rowlock import (
+    ChildFailed,
+    Client,
+    NewBatch,
+    Permanent,
+    StepFailed,
+    Stopped,
+    TaskFailedError,
+    Worker,
+    current_task,
+    steps,
+    task,
+)
 from rowlock._runner import Runner
 from rowlock.keyring import Keyring
 from tests.command import CommandTest
@@ -246,6 +258,25 @@ class Steps(Scenarios, Rules, CommandTest):
         self.start(agent, client=self.through(count))
         self.assertEqual(self.result(self.begin(agent)), sum(range(40)))
         self.assertTrue(0 < sum(read) < 400, f"read {sum(read)} entries, want far fewer than the 1,600 of all resumes")
+
+    def test_a_parent_starts_again_if_a_failure_that_it_saw_is_repaired(self):
+        refunds, errors = [], [Permanent("wrong account")]
+
+        @task
+        def payout():
+            if errors:
+                raise errors.pop()
+
+        @task
+        def payroll():
+            try:
+                steps.spawn("child", payout).result()
+            except ChildFailed as e:
+                self.client.retry(e.task_id)
+                steps.step("refund", refunds.append, 1)
+
+        ident = self.begin(payroll, handlers=[payout])
+        self.assertEqual((self.result(ident), refunds, self.states(ident)), (None, [], {"child": "done"}))
 
     def test_servers_at_feature_level_5(self):
         fields, accept = set(), Runner.accept

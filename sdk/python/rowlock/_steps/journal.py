@@ -191,6 +191,10 @@ class Journal:
             entry = self.entries.get(key)
             if entry is None or entry["state"] != "done" or key in self._claimed or self.running.stopped:
                 return None
+            if kind == "signal":
+                if not entry.get("position"):
+                    return None
+                self.given.add(entry["number"])
             self.check_open()
             self.changes += 1
             self._reach(key)

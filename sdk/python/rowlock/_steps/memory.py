@@ -240,8 +240,7 @@ class Journals:
                 kept[key] = e if e.get("mailbox") else e | {"position": 0}
         j.abandon(e for k, e in j.entries.items() if k not in kept)
         new = self._journals[ident := target()]
-        new.entries = kept if new is j else {key: dict(e) for key, e in kept.items()}
-        new.last, new.awaited = j.last, []
+        new.replace(kept if new is j else {key: dict(e) for key, e in kept.items()}, j.last)
         for e in new.numbered(e["number"] for e in children):
             _await_child(e)
             self._children[e["child_id"]] = e
@@ -254,7 +253,7 @@ class Journals:
         if entries:
             undone = {"pending", "cancelled"}
             done = (item for item in j.entries.items() if item[1]["number"] < (j.delivered or math.inf))
-            new.entries, new.last = {key: dict(e) for key, e in done if e["state"] not in undone}, j.last
+            new.replace({key: dict(e) for key, e in done if e["state"] not in undone}, j.last)
 
 
 def _await_child(entry: Message) -> None:

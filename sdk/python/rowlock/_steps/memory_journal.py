@@ -43,6 +43,10 @@ def mailbox_of(e: Message) -> str:
     return str(e.get("mailbox") or e["name"])
 
 
+def _key(e: Message) -> tuple[str, str]:
+    return e["kind"], e["name"]
+
+
 class MemoryJournal:
     """`cancel_child` takes a task ID, and whether the child may compensate."""
 
@@ -62,6 +66,7 @@ class MemoryJournal:
         self.cancel_at = math.inf
         self.delivered = 0
         """The number after which the entries follow the delivery of a graceful cancellation."""
+        self._open: list[Message] = []  # the entries that `update` may end
         self._clock, self._cancel_child = clock, cancel_child
 
     @property
@@ -79,7 +84,14 @@ class MemoryJournal:
         entry = {"number": self.last, "kind": kind, "name": name, "state": "pending", "begun": next(self._clock.events)}
         self.entries[kind, str(self.last) if kind == "message" else name] = entry
         entry["started_at"] = self._clock.text(self._clock.now)
+        if kind != "child":
+            self._open.append(entry)
         return entry
+
+    def replace(self, entries: dict[tuple[str, str], Message], last: int) -> None:
+        """Start again with these entries."""
+        self.entries, self.last, self.awaited = entries, last, []
+        self._open = list(entries.values())
 
     def remove(self, entries: Iterable[Message]) -> None:
         """Delete entries."""
@@ -107,7 +119,7 @@ class MemoryJournal:
     def update(self) -> None:
         """Apply deadlines in their order, decide races, and give messages to the entries that wait for them."""
         while True:
-            pending = [e for e in self.entries.values() if e["state"] == "pending"]
+            pending = self._open = [e for e in self._open if e["state"] == "pending" and self.entries.get(_key(e)) is e]
             if any(self._decide(e) for e in pending if e["kind"] == "race"):
                 continue
             due = [e for e in pending if e.get("due", math.inf) <= self._clock.now]
