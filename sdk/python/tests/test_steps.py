@@ -251,7 +251,7 @@ class Steps(Scenarios, Rules, CommandTest):
         def agent():
             history = []
             for i in range(40):
-                history.append(steps.step(f"turn/{i}", str(i).zfill, 20_000))
+                history.append(steps.step(f"turn/{i}", str(i).ljust, 20_000))
                 steps.sleep(f"pause/{i}", 0.001)
             return sum(map(int, history))
 
@@ -432,7 +432,7 @@ class Steps(Scenarios, Rules, CommandTest):
         self.client = Client(self.server.address, codec=Keyring(keys))
         self.addCleanup(self.client.close)
 
-    def test_only_a_new_checkpoint_restarts_the_attempts(self):
+    def test_an_unchanged_checkpoint_does_not_restart_the_attempts(self):
         attempts = []
 
         @task
@@ -440,7 +440,7 @@ class Steps(Scenarios, Rules, CommandTest):
             attempts.append(current_task().attempt)
             cursor = steps.checkpoint("cursor", 0)
             if len(attempts) > 1:
-                steps.step("it/poll", int)
+                steps.timer("it/poll", "1h")
                 cursor.save(1, forget="it/")
             raise Permanent("the loop does not end") if len(attempts) > 5 else ConnectionError
 
