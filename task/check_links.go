@@ -258,8 +258,8 @@ func (c *checker) journals() {
 		awaited := uint32(0)
 		c.stepRules(r, &cold, alarms)
 		for _, e := range j.all() {
-			if value := m.cachedValue(valueKey{r.id, e.origin()}); value != nil {
-				if cached++; !e.has(entryExternal) || !e.holds(value) {
+			if value := m.cachedValue(valueKey{r.id, e.origin()}); value != nil && e.has(entryExternal) {
+				if cached++; !e.holds(value) {
 					c.report("journals", r.id, "the cached value of entry %d is wrong", e.number())
 				}
 			}

@@ -64,6 +64,13 @@ func sampleCommands() []task.Command {
 		}}},
 		&task.Signal{ID: 2, Queue: "q", UniqueKey: "k", Name: "s", Payload: []byte("p")},
 		&task.Rewind{ID: 2, Name: "s"},
+		&task.WriteJournal{Writes: []task.JournalWrite{{
+			ID: 3, Token: 3, Kind: task.EntryRace, Name: "r", Detail: []byte("d"), Reopen: task.ReopenByOperator, Confirm: []uint32{1},
+			ConfirmsFailures: true, ForgetPrefix: "p", Mailbox: "m", Candidates: []uint32{1, 2}, Keep: true, Until: start, Interrupt: true,
+		}}},
+		&task.Signal{Queue: "q", UniqueKey: "m", Name: "s", Payload: []byte("p"), MessageID: "1", Start: &task.NewTask{Queue: "q"}},
+		&task.Rewind{ID: 2, Name: "s", Only: true, Child: task.ParentOutcome{ID: 3, State: task.Completed, Result: []byte("r")}},
+		&task.Cancel{IDs: []task.ID{9}, Grace: second},
 		&task.Retry{IDs: []task.ID{2}},
 		&task.Delete{IDs: []task.ID{9}, Only: task.DeadLetter},
 		&task.DeleteFinished{Refs: []task.FinishedRef{{ID: 1, Queue: 1, Sequence: 1}}},

@@ -184,16 +184,44 @@ func (l *Loader) linkValues(r *record) (changed bool, err error) {
 	if l.repair == nil {
 		return false, fmt.Errorf("%w: the value of journal entry %d is missing", errCorrupt, missing[0])
 	}
-	j := m.journalOf(r)
+	j, stopped := m.journalOf(r), false
 	for _, e := range j.all() {
 		if contains(missing, e.number()) {
 			l.repair.note("task %v has lost the value of its journal entry %q", r.id, e.name())
+			if !stopped && e.kind() != EntryChild && m.level >= LevelStepRules {
+				l.repair.stopped, stopped = append(l.repair.stopped, lostStep{r.id, string(e.name())}), true
+			}
 			j.add(journalValueBytes, -e.storedBytes())
 			e.omitValue()
 		}
 	}
 	m.removeEntries(r, func(e entry) bool { return contains(missing, e.number()) && e.kind() != EntryChild })
 	return true, nil
+}
+
+// lostStep is the first entry that a repair has removed from a task's journal.
+type lostStep struct {
+	task ID
+	name string
+}
+
+// stopForLostStep makes a task a dead letter, so that an operator decides whether its step runs again.
+func (m *Machine) stopForLostStep(lost lostStep) {
+	s := m.index.get(lost.task)
+	if s == 0 {
+		return
+	}
+	r := m.tasks.at(s)
+	m.touch(s, r)
+	c := m.coldOf(r)
+	c.addError(AttemptError{
+		At: m.now, Attempt: m.tasks.extra(r).attempt, Cause: CausePermanent,
+		Message: fmt.Sprintf("a repair of the state file removed journal entry %q, whose value was lost: a retry repeats it", lost.name),
+	})
+	m.setCold(r, c)
+	if m.updateSummary(s, r, r.state); r.state != DeadLetter {
+		m.toDeadLetter(s, r, ReasonFailed)
+	}
 }
 
 // dropUnusedValues returns an error for a value that no journal refers to. A repairing loader drops such values instead.

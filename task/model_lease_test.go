@@ -317,11 +317,15 @@ func satisfies(s *modelSession, require []task.Label) bool {
 }
 
 func (m *model) leased(t task.Task, again bool) task.Leased {
+	var level uint32
+	if m.level >= task.LevelStepRules {
+		level = m.level
+	}
 	return task.Leased{
 		ID: t.ID, Token: t.Token, Queue: t.Queue, Kind: t.Kind, Payload: t.Payload, PayloadOnDisk: t.PayloadOnDisk,
 		Attempt: t.Attempt, MaxAttempts: t.MaxAttempts, Priority: t.Priority, WorkerDeaths: t.WorkerDeaths, Redelivered: again,
 		Timeout: t.Timeout, EnqueuedAt: t.EnqueuedAt, FairKey: t.FairKey, Labels: t.Labels, TraceContext: t.TraceContext, Schedule: t.Schedule, NominalTime: t.NominalTime,
 		Parents: m.outcomes(t),
-		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback,
+		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level,
 	}
 }

@@ -13,6 +13,7 @@ type repair struct {
 	dropped []Record        // records to delete from the state file
 	lost    []ID            // tasks to delete from the state file
 	tasks   []slot          // tasks to rewrite
+	stopped []lostStep      // tasks that would repeat a step
 	records []Record        // kinds and keys of the records to rewrite
 	ledgers map[ID][][]byte // keys of the ledger records, by schedule
 }
@@ -236,6 +237,9 @@ func (d *repair) finish(m *Machine) {
 	}
 	for _, s := range d.tasks {
 		m.touch(s, m.tasks.at(s))
+	}
+	for _, lost := range d.stopped {
+		m.stopForLostStep(lost)
 	}
 	m.index.after(0, func(s slot) bool {
 		if r := m.tasks.at(s); m.isSuspended(r) {

@@ -23,7 +23,12 @@ var update = flag.Bool("update", false, "rewrite the outputs of the transcripts 
 //
 // The flag -update rewrites the expected output, so that changes can be reviewed as a diff.
 func TestTranscripts(t *testing.T) {
-	files, err := filepath.Glob("testdata/*.txt")
+	runTranscripts(t, "testdata/*.txt", func(t *testing.T) func([]string) string { return (&stage{group: newGroup(1), t: t, term: 1}).run })
+}
+
+// runTranscripts checks the transcripts that match a pattern. newStage returns the function that executes the blocks of one transcript.
+func runTranscripts(t *testing.T, pattern string, newStage func(*testing.T) func(block []string) string) {
+	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts in testdata: %v", err)
 	}
@@ -33,7 +38,7 @@ func TestTranscripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := play(t, string(text))
+			got := play(t, string(text), newStage(t))
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -48,8 +53,7 @@ func TestTranscripts(t *testing.T) {
 }
 
 // play runs a transcript and returns it with the actual output of its blocks.
-func play(t *testing.T, text string) string {
-	s := &stage{group: newGroup(1), t: t, term: 1}
+func play(t *testing.T, text string, run func(block []string) string) string {
 	var out strings.Builder
 	var block []string
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
@@ -58,7 +62,7 @@ func play(t *testing.T, text string) string {
 		out.WriteString(line + "\n")
 		switch {
 		case line == "----":
-			out.WriteString(s.run(block))
+			out.WriteString(run(block))
 			block = nil
 			for i+1 < len(lines) && lines[i+1] != "" { // skip the recorded output
 				i++

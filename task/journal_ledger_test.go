@@ -1,0 +1,330 @@
+package task_test
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// ruleModel applies random commands at LevelStepRules, and checks the rules of ADR 24 against a ledger and the previous journals.
+type ruleModel struct {
+	*journalModel
+	journals map[task.ID][]task.JournalEntry // as of the previous command
+	messages map[task.ID]map[string]bool     // accepted payloads that no write has forgotten and no repair has named
+	sent     int
+}
+
+// step applies a command. may reports which entries the command is allowed to remove or undo.
+func (m *ruleModel) step(c task.Command, may func(id task.ID, e *task.JournalEntry) bool) task.Result {
+	m.group.clock++
+	result := m.apply(c)
+	machine := m.group.replicas[0].machine
+	for _, r := range m.group.replicas {
+		same(m.t, "invariants after "+show([]task.Command{c}), r.machine.Check(3), []task.Problem(nil))
+		same(m.t, "hash after "+show([]task.Command{c}), r.machine.Hash(), machine.Hash())
+	}
+	before := m.journals
+	m.journals = map[task.ID][]task.JournalEntry{}
+	tasks, _ := machine.List(task.ListFilter{Limit: 1000, Scan: 1000})
+	for i := range tasks {
+		id := tasks[i].ID
+		m.journals[id] = m.group.replicas[0].journal(m.t, id)
+		m.checkEntries(id, before[id], func(e *task.JournalEntry) bool { return may != nil && may(id, e) })
+		m.checkMessages(id)
+	}
+	return result
+}
+
+func entryNumbered(entries []task.JournalEntry, number uint32) *task.JournalEntry {
+	if i := slices.IndexFunc(entries, func(e task.JournalEntry) bool { return e.Number == number }); i >= 0 {
+		return &entries[i]
+	}
+	return nil
+}
+
+// checkEntries checks that recorded outcomes stay, and that a race was won by the first candidate to end.
+func (m *ruleModel) checkEntries(id task.ID, before []task.JournalEntry, may func(*task.JournalEntry) bool) {
+	for i := range before {
+		old := &before[i]
+		now := entryNumbered(m.journals[id], old.Number)
+		final := old.Confirmed || old.State == task.EntryDone && (old.Kind == task.EntryStep || old.Kind == task.EntryRace)
+		if may(old) {
+			if now == nil && old.Kind == task.EntrySignal && !holdsPayload(m.journals[id], old.Value) {
+				delete(m.messages[id], string(old.Value))
+			}
+		} else if final && (now == nil || now.State != old.State || !bytes.Equal(now.Value, old.Value) || now.Provisional) {
+			m.t.Fatalf("task %v: got %+v, want the entry to stay %+v", id, now, *old)
+		}
+		if now != nil && now.Kind == task.EntryRace && old.State == task.EntryPending && now.State == task.EntryDone {
+			m.checkWinner(id, now)
+		}
+	}
+	for i := range m.journals[id] {
+		e := &m.journals[id][i]
+		m.observed["provisional"] += btoi(e.Provisional)
+		m.observed["reopened"] += btoi(e.Reopened)
+		m.observed["interrupted"] += btoi(e.Interrupted)
+	}
+}
+
+func btoi(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+func holdsPayload(entries []task.JournalEntry, payload []byte) bool {
+	return slices.ContainsFunc(entries, func(e task.JournalEntry) bool { return bytes.Equal(e.Value, payload) })
+}
+
+func (m *ruleModel) checkWinner(id task.ID, race *task.JournalEntry) {
+	var winner *task.JournalEntry
+	earliest := m.now()
+	for _, n := range race.Candidates {
+		e := entryNumbered(m.journals[id], n)
+		switch {
+		case e == nil:
+			return // the same write has forgotten it
+		case string(race.Value) == fmt.Sprintf(`{"kind":%q,"name":%q}`, entryKindNames[e.Kind], e.Name):
+			winner = e
+		case e.State == task.EntryPending && !race.Keep:
+			m.t.Fatalf("task %v: loser %+v of race %+v is pending", id, *e, *race)
+		case e.State != task.EntryPending && e.State != task.EntryCancelled:
+			earliest = min(earliest, e.FinishedAt)
+		}
+	}
+	m.observed["race"]++
+	if winner == nil || winner.State == task.EntryPending || winner.FinishedAt > earliest && winner.Kind != task.EntrySignal {
+		m.t.Fatalf("task %v: race %+v was won by %+v, want the candidate that ended at %d", id, *race, winner, earliest)
+	}
+}
+
+// checkMessages checks that each accepted message is in exactly one entry.
+func (m *ruleModel) checkMessages(id task.ID) {
+	var got []string
+	for _, e := range m.journals[id] {
+		if (e.Kind == task.EntrySignal || e.Kind == task.EntryMessage) && e.State == task.EntryDone {
+			got = append(got, string(e.Value))
+		}
+	}
+	slices.Sort(got)
+	same(m.t, fmt.Sprint("messages of task ", id), got, slices.Sorted(maps.Keys(m.messages[id])))
+}
+
+func (m *ruleModel) oneIn(n int) bool { return m.random.IntN(n) == 0 }
+
+func (m *ruleModel) liveTask() task.ID {
+	ids := append(slices.Sorted(maps.Keys(m.journals)), 1<<40)
+	return ids[m.random.IntN(len(ids))]
+}
+
+func (m *ruleModel) someEntries(id task.ID, most int) (numbers []uint32) {
+	for range m.random.IntN(most + 1) {
+		if j := m.journals[id]; len(j) > 0 {
+			numbers = append(numbers, j[m.random.IntN(len(j))].Number)
+		}
+	}
+	return numbers
+}
+
+func (m *ruleModel) recentLease() task.LeaseRef {
+	l, _ := m.anyLease()
+	return l
+}
+
+func (m *ruleModel) lease() {
+	if len(m.journals) < 3 {
+		m.step(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", MaxAttempts: 3}}}, nil)
+	}
+	for _, l := range m.step(&task.Lease{Session: m.worker, Max: 1}, nil).Leased {
+		m.leases = append(m.leases, task.LeaseRef{ID: l.ID, Token: l.Token})
+	}
+}
+
+func (m *ruleModel) randomWrite() task.JournalWrite {
+	l := m.recentLease()
+	w := task.JournalWrite{ID: l.ID, Token: l.Token, Kind: task.EntryKind(m.random.IntN(7)), Name: m.name(), ConfirmsFailures: !m.oneIn(10)}
+	switch w.Kind {
+	case task.EntryStep:
+		if w.Interrupt = m.oneIn(5); !w.Interrupt && m.oneIn(2) {
+			w.Failed, w.Value, w.Detail, w.Reopen = true, []byte("no"), m.value(), task.Reopen(m.random.IntN(3))
+		}
+	case task.EntrySleep:
+		w.Duration, w.Name = task.Duration(m.random.IntN(4))*second, w.Name+strings.Repeat(" (retry)", m.random.IntN(2))
+	case task.EntrySignal:
+		w.Duration, w.Mailbox = task.Duration(m.random.IntN(4))*second, m.name()
+	case task.EntryChild:
+		w.Child = &task.NewTask{Queue: "q"}
+	case task.EntryRace:
+		w.Candidates, w.Keep = m.someEntries(l.ID, 2), m.oneIn(3)
+	default:
+		w.Forget, w.ForgetPrefix = m.someEntries(l.ID, 3), m.name()
+		w.Cancel = append(m.someEntries(l.ID, 1), w.Forget[:len(w.Forget)/2]...)
+	}
+	if m.oneIn(6) {
+		w.Confirm = m.someEntries(l.ID, 1)
+	}
+	return w
+}
+
+func (m *ruleModel) write() {
+	w := m.randomWrite()
+	code := m.step(&task.WriteJournal{Writes: []task.JournalWrite{w}}, func(id task.ID, e *task.JournalEntry) bool {
+		returned := e.Kind == task.EntrySignal && e.State == task.EntryDone && slices.Contains(w.Cancel, e.Number)
+		return id == w.ID && (slices.Contains(w.Forget, e.Number) && !returned || w.Interrupt && e.Name == w.Name && mayInterrupt(id, e))
+	}).Items[0].Code
+	m.observed["write: "+code.Error()]++
+}
+
+// mayInterrupt allows a graceful cancellation to end a step that waits for its own retry.
+func mayInterrupt(_ task.ID, e *task.JournalEntry) bool {
+	return e.Kind == task.EntryStep && e.State == task.EntryFailed
+}
+
+// interrupting returns mayInterrupt for the tasks that are being cancelled.
+func (m *ruleModel) interrupting(id task.ID, e *task.JournalEntry) bool {
+	t, _ := m.group.replicas[0].machine.Task(id)
+	return t.Cancellation.Delivered != 0 && mayInterrupt(id, e)
+}
+
+func (m *ruleModel) finish() {
+	l := m.recentLease()
+	kinds := []task.OutcomeKind{
+		task.OutcomeComplete, task.OutcomeSuspend, task.OutcomeSuspend, task.OutcomeSuspend, task.OutcomeRelease, task.OutcomeFail,
+		task.OutcomeFail, task.OutcomeFailPermanent,
+	}
+	o := task.Outcome{ID: l.ID, Token: l.Token, Kind: kinds[m.random.IntN(len(kinds))], Data: []byte("."), Await: m.someEntries(l.ID, 2)}
+	m.step(&task.Finish{Outcomes: []task.Outcome{o}}, m.interrupting)
+}
+
+func (m *ruleModel) send() {
+	m.sent++
+	c := &task.Signal{ID: m.liveTask(), Name: m.name(), Payload: fmt.Appendf(m.value(), "message %d", m.sent)}
+	c.Payload = c.Payload[max(0, len(c.Payload)-300):]
+	if !m.oneIn(3) {
+		c.MessageID = fmt.Sprint(m.sent - m.random.IntN(2))
+	}
+	item := m.apply(c).Items[0]
+	if m.observed["send: "+item.Code.Error()]++; item.Code == task.OK || item.Other == task.SignalQueued {
+		if m.messages[c.ID] == nil {
+			m.messages[c.ID] = map[string]bool{}
+		}
+		m.messages[c.ID][string(c.Payload)] = true
+	}
+	m.step(&task.Checksum{}, nil)
+}
+
+func (m *ruleModel) repair() {
+	id := m.liveTask()
+	switch m.random.IntN(5) {
+	case 0:
+		m.step(&task.Cancel{IDs: []task.ID{id}, Grace: task.Duration(m.random.IntN(20)) * second}, m.interrupting)
+	case 1:
+		c := &task.Rewind{ID: id, Name: m.name(), Only: m.oneIn(2)}
+		c.Child.ID = m.group.replicas[0].machine.FailedChild(c)
+		m.step(c, func(of task.ID, e *task.JournalEntry) bool {
+			return of == id && (e.Name == c.Name || !c.Only && (e.Kind != task.EntrySignal || e.State != task.EntryDone))
+		})
+	default:
+		m.step(&task.Retry{IDs: []task.ID{id}}, func(_ task.ID, e *task.JournalEntry) bool { return e.Provisional })
+	}
+}
+
+func (m *ruleModel) settle() {
+	m.group.clock += task.Duration(m.random.IntN(3)) * second
+	for due := true; due; {
+		m.step(&task.Tick{}, m.interrupting)
+		at, ok := m.group.replicas[0].machine.NextTimer()
+		due = ok && at <= m.now()
+	}
+}
+
+// TestStepRulesModel checks that no successful step and no confirmed failure changes unless a command names it, that no accepted message
+// is lost or copied, and that races go to the first candidate, on replicas that checkpoint, evict values and restart at different times.
+func TestStepRulesModel(t *testing.T) {
+	t.Parallel()
+	seeds, observed := uint64(500), map[string]int{}
+	if testing.Short() {
+		seeds = 25
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			m := &ruleModel{messages: map[task.ID]map[string]bool{}, journalModel: &journalModel{
+				t: t, random: rand.New(rand.NewPCG(seed, 6)), observed: observed,
+				group: &group{clock: start, replicas: []*replica{newReplica(), newReplica()}},
+			}}
+			for _, r := range m.group.replicas {
+				if seed%2 == 0 {
+					r.tighten()
+				}
+			}
+			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules})
+			m.worker = uint64(m.apply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q"}}}).Items[0].ID)
+			m.lease()
+			actions := []func(){m.lease, m.lease, m.finish, m.send, m.send, m.settle, m.repair}
+			actions = append(actions, slices.Repeat([]func(){m.write}, 10)...)
+			for range 400 {
+				actions[m.random.IntN(len(actions))]()
+			}
+		})
+	}
+	for _, want := range []string{
+		"provisional", "reopened", "interrupted", "race", "write: " + task.JournalChanged.Error(), "write: " + task.JournalFull.Error(),
+		"send: existing", "send: " + task.MailboxFull.Error(), "send: " + task.SignalTooLate.Error(),
+	} {
+		if observed[want] == 0 {
+			t.Errorf("no history reached %q", want)
+		}
+	}
+}
+
+// TestStepRuleCommandsRoundTrip encodes random commands with the fields of LevelStepRules, and decodes them again.
+func TestStepRuleCommandsRoundTrip(t *testing.T) {
+	t.Parallel()
+	m := &ruleModel{journalModel: &journalModel{random: rand.New(rand.NewPCG(6, 2))}}
+	r, j := m.random, &modelJournal{last: 1 << 31}
+	for range 500 {
+		start := task.NewTask{Queue: m.name(), Steps: []task.JournalEntry{{
+			Name: m.name(), DetailLen: r.Uint32(), Mailbox: m.name(), Candidates: m.numbers(j, 3), Digest: r.Uint64(), Provisional: m.oneIn(2),
+			ByOperator: m.oneIn(2), Reopened: m.oneIn(2), Confirmed: m.oneIn(2), Interrupted: m.oneIn(2), Keep: m.oneIn(2), Starts: m.oneIn(2),
+		}}}
+		if m.oneIn(2) {
+			start.Inherits = &task.Inheritance{
+				KeyPrefix: m.name(), Iterations: []task.Iteration{{Prefix: m.name(), Number: r.Uint32()}}, Digests: []uint64{r.Uint64()},
+				Replaced: []task.ReplacedChild{{Digest: r.Uint64(), KeyPrefix: m.name()}},
+				Cancel:   task.Cancellation{Reason: task.ReasonCancelled, At: r.Int64(), Delivered: r.Uint32()},
+			}
+		}
+		commands := []task.Command{
+			&task.Enqueue{Tasks: []task.NewTask{start}},
+			&task.WriteJournal{Writes: []task.JournalWrite{{}, {
+				Detail: m.value(), Reopen: task.Reopen(r.IntN(3)), Confirm: m.numbers(j, 3), ConfirmsFailures: m.oneIn(2), ForgetPrefix: m.name(),
+				Mailbox: m.name(), Candidates: m.numbers(j, 3), Keep: m.oneIn(2), Until: r.Int64(), Interrupt: m.oneIn(2),
+			}}},
+			&task.Signal{Name: m.name(), MessageID: m.name()},
+			&task.Signal{Name: m.name(), Start: &start},
+			&task.Rewind{Name: m.name(), Only: true, Child: task.ParentOutcome{ID: task.ID(r.Uint64()), State: task.Completed, Result: m.value()}},
+			&task.Cancel{IDs: []task.ID{1}, Grace: 1 + r.Int64N(hour)},
+		}
+		_, entry := (&group{}).encode(commands)
+		_, decoded, err := task.ReadEntry(entry)
+		same(t, "decode", err, nil)
+		enqueued, started := &decoded[0].(*task.Enqueue).Tasks[0], decoded[3].(*task.Signal).Start
+		same(t, "inheritance", enqueued.Inherits, start.Inherits)
+		same(t, "inheritance of the started task", started.Inherits, start.Inherits)
+		enqueued.Inherits, started.Inherits = start.Inherits, start.Inherits
+		same(t, "started task", started, &start)
+		decoded[3].(*task.Signal).Start = &start
+		for i, c := range commands {
+			same(t, "command", decoded[i], c)
+			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepRules)
+		}
+	}
+}
