@@ -26,7 +26,7 @@ func (n *Node) saveFull(ctx context.Context) (m archive.Manifest, err error) {
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
 	m = b.Manifest(c.Version)
-	m.Created = time.Now().UTC()
+	m.Created = n.Now().UTC()
 	waiting, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()
 	if v, err := n.AwaitVerdict(waiting, b); err == nil {
@@ -91,7 +91,7 @@ func (n *Node) newArchiver(clk *clock.Clock, hold func(index uint64) (release fu
 	return &archiver{
 		shipper: logarchive.Shipper{To: c.Bucket, Options: c.Options, Log: n.appliedLog.readAfter},
 		config:  c, full: n.saveFull, hold: hold, cluster: n.identity.ClusterID, nodeID: n.identity.NodeID, log: n.appliedLog, lineage: &lineage{n.appliedLog, n.replica.at}, awaitReadIndex: n.awaitReadIndex, read: n.replica.read,
-		submit: n.proposer.submit, clock: clk, logger: n.config.Logger, metrics: counters, calls: newBoundedCall(), flushes: make(chan chan struct{}),
+		submit: n.proposer.submit, clock: clk, now: n.Now, logger: n.config.Logger, metrics: counters, calls: newBoundedCall(), flushes: make(chan chan struct{}),
 	}
 }
 

@@ -44,6 +44,7 @@ type archiver struct {
 	read           func(fn func(m *task.Machine))
 	submit         func(cs []task.Command, urgent bool, done func([]task.Result, error))
 	clock          *clock.Clock
+	now            func() time.Time // Node.Now
 	full           func(ctx context.Context) (archive.Manifest, error)
 	hold           func(index uint64) (release func(linger bool)) // see compactor.hold
 	logger         *slog.Logger
@@ -300,7 +301,7 @@ func (a *archiver) tailIsSmall() bool {
 // baseManifest returns the metadata for an archive that ends at index last. The shipper adds the fields that describe the contents.
 func (a *archiver) baseManifest(last uint64) (m archive.Manifest) {
 	m.Epoch = epochOf(a.lineage.at(), last)
-	m.ClusterID, m.NodeID, m.Version, m.Timeline, m.Created = a.cluster, a.nodeID, a.config.Version, a.timeline, time.Now().UTC()
+	m.ClusterID, m.NodeID, m.Version, m.Timeline, m.Created = a.cluster, a.nodeID, a.config.Version, a.timeline, a.now().UTC()
 	a.read(func(x *task.Machine) { m.FeatureLevel = x.FeatureLevel() })
 	return m
 }

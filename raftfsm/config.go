@@ -87,7 +87,7 @@ type Config struct {
 	Logger *slog.Logger
 	// Registerer holds the node's metrics until Run returns. It may be nil.
 	Registerer prometheus.Registerer
-	// Now is the wall clock. Default time.Now.
+	// Now is this member's wall clock; see Node.Now. Default time.Now.
 	Now func() time.Time
 }
 

@@ -27,6 +27,8 @@ type Description struct {
 	Checksums []Checksum
 	// Condition is nil if the member runs an older version that does not report it.
 	Condition *Condition
+	// WallTime is the member's own clock. It is zero if the member does not report it.
+	WallTime time.Time
 }
 
 // Discoverer sends requests to other members, which are identified by their Raft address.
@@ -56,6 +58,6 @@ func (n *Node) Describe() Description {
 	}
 	_, d.LastContact = n.Lag()
 	c := n.condition()
-	d.Condition = &c
+	d.Condition, d.WallTime = &c, n.config.Now()
 	return d
 }

@@ -29,8 +29,8 @@ const (
 	handOverPause = 2 * time.Second
 )
 
-// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a slow disk, or applies entries late. It also
-// makes a leader step down if a quorum acknowledges its heartbeats but not its entries.
+// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a wrong clock or a slow disk, or applies
+// entries late. It also makes a leader step down if a quorum acknowledges its heartbeats but not its entries.
 //
 // Leadership is transferred only to a member that reports itself as fit, or that at least has the free space that this member lacks. If
 // there is no such member, the leader stays and continues to serve the requests that need no space.
@@ -63,10 +63,11 @@ func newLeaderHealth(n *Node) *leaderHealth {
 		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: n.config.Raft.stall,
 		handovers: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rowlock_leadership_handovers_total",
-			Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), `slow_disk`, `apply_lag`, `no_majority`.",
+			Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), `slow_disk`, `apply_lag`, `no_majority`, " +
+				"`clock`.",
 		}, []string{"reason"}),
 	}
-	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall} {
+	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall, reasonClock} {
 		d.handovers.WithLabelValues(reason) // export a zero, so that the first increment is visible
 	}
 	return d
@@ -78,6 +79,7 @@ const (
 	reasonDisk  = "slow_disk"
 	reasonApply = "apply_lag"
 	reasonStall = "no_majority"
+	reasonClock = "clock"
 )
 
 // run checks this member's health periodically until ctx is done.
@@ -126,7 +128,7 @@ func (d *leaderHealth) check(now time.Time) {
 	d.quorumFull.Store(nilIfEmpty(quorumFull))
 	to := d.successor(voters, reason)
 	transfer := reason != "" && to != nil && quorumFull == "" && !now.Before(d.tryAgain)
-	if reason != reasonSpace && now.Sub(d.leaderSince) < d.node.config.Raft.settle {
+	if reason != reasonSpace && reason != reasonClock && now.Sub(d.leaderSince) < d.node.config.Raft.settle {
 		transfer = false
 	}
 	d.transferring.Store(transfer && reason == reasonSpace)
@@ -146,6 +148,9 @@ func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	}
 	if err := d.space.Low(); err != nil {
 		return reasonSpace, err.Error()
+	}
+	if c := n.clockMonitor.status(); c != nil && c.Wrong {
+		return reasonClock, c.Problem
 	}
 	if took, slow := n.log.speed.slow(now); slow {
 		return reasonDisk, fmt.Sprintf("each write to the log takes %s or more", took.Round(time.Millisecond))

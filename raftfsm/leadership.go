@@ -30,12 +30,14 @@ type leadership struct {
 	replica            *replica
 	proposer           *proposer
 	clock              *clock.Clock
+	clocks             *clockMonitor
 	ticker             *clock.Ticker
 	scheduleTicker     *clock.Ticker // fires schedules
 	sessions           *session.Keeper
 	consistencyChecker *consistencyChecker
 	leveler            *leveler
 	operations         *query.Runner
+	rewinder           *rewinder
 	archiver           *archiver // nil if the log is not archived
 	lease              *leaderLease
 	fatal              *fatal
@@ -87,6 +89,9 @@ func (l *leadership) applied(b *batch, out *applyResult) Dispatcher {
 	l.ticker.Due(out.next, out.timer)
 	l.scheduleTicker.Due(out.nextSchedule, out.schedule)
 	l.operations.Note(out.newest)
+	if out.rewinding {
+		l.rewinder.applied()
+	}
 	var own []task.Command
 	if b != nil {
 		own = b.commands
@@ -152,7 +157,8 @@ func (l *leadership) begin(ctx context.Context) {
 		return
 	}
 	term := l.raft.CurrentTerm()
-	if l.raft.State() != raft.Leader {
+	l.clocks.await(ctx)
+	if l.raft.State() != raft.Leader || l.raft.CurrentTerm() != term {
 		return
 	}
 	l.mu.Lock()
@@ -173,6 +179,7 @@ func (l *leadership) begin(ctx context.Context) {
 	l.leveler.raise() // a single-member cluster can raise its level immediately
 	l.wg.Go(func() { l.lease.keep(ctx) })
 	l.startTimers(ctx)
+	l.wg.Go(func() { l.rewinder.run(ctx) })
 	l.wg.Go(func() { l.pilot(ctx) })
 	l.wg.Go(func() { l.consistencyChecker.run(ctx) })
 	l.wg.Go(func() { l.leveler.run(ctx) })

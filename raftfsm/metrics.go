@@ -144,7 +144,7 @@ func (m *metrics) register(n *Node) error {
 		n.replica.read(func(m *task.Machine) { id = float64(m.Timeline().ID) })
 		return id
 	})
-	m.gauge("rowlock_clock_offset_seconds", "How far the clock for log entries is ahead of the wall clock; "+
+	m.gauge("rowlock_clock_offset_seconds", "How far the clock for log entries is ahead of the voters' clocks; "+
 		"0 on followers. Leader only.", func() float64 {
 		if !n.leadership.serving() {
 			return 0

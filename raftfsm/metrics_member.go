@@ -6,6 +6,7 @@ import "github.com/prometheus/client_golang/prometheus"
 type memberCollector struct {
 	node            *Node
 	silent, healthy *prometheus.Desc
+	clock           *prometheus.Desc
 }
 
 func newMemberCollector(n *Node) *memberCollector {
@@ -14,6 +15,8 @@ func newMemberCollector(n *Node) *memberCollector {
 		node: n,
 		silent: prometheus.NewDesc("rowlock_member_silent_seconds",
 			"How long a member has not responded to the leader, or 0 if it responds. Leader only.", label, nil),
+		clock: prometheus.NewDesc("rowlock_member_clock_offset_seconds",
+			"How far a member's clock is ahead of the time on which the voters agree. Leader only.", label, nil),
 		healthy: prometheus.NewDesc("rowlock_member_healthy", "1 if a member responds to the leader and is up to "+
 			"date. Leader only.", label, nil),
 	}
@@ -22,6 +25,7 @@ func newMemberCollector(n *Node) *memberCollector {
 func (c *memberCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.silent
 	ch <- c.healthy
+	ch <- c.clock
 }
 
 func (c *memberCollector) Collect(ch chan<- prometheus.Metric) {
@@ -42,5 +46,8 @@ func (c *memberCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(c.silent, prometheus.GaugeValue, m.Silent.Seconds(), m.Member.NodeID)
 		ch <- prometheus.MustNewConstMetric(c.healthy, prometheus.GaugeValue, healthy, m.Member.NodeID)
+		if m.Problem == "" && m.Condition != nil && m.Condition.Clock != nil {
+			ch <- prometheus.MustNewConstMetric(c.clock, prometheus.GaugeValue, m.Condition.Clock.Offset.Seconds(), m.Member.NodeID)
+		}
 	}
 }

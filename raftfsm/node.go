@@ -40,6 +40,7 @@ type Node struct {
 	leadership   *leadership
 	failover     *failover
 	peerMonitor  *peerMonitor
+	clockMonitor *clockMonitor
 	appliedLog   *appliedLog
 	space        *disk.Room
 	memory       *memoryGuard

@@ -118,7 +118,9 @@ func (n *Node) open() error {
 // assemble creates the node's components and starts raft, which may apply entries before assemble returns.
 func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	c := n.config
-	clk := clock.New(c.Now)
+	agreement := clock.NewAgreement(string(identity.ServerID(n.identity)), c.Now, n.replica.stateTime.Load)
+	n.clockMonitor = &clockMonitor{node: n, agreement: agreement}
+	clk := clock.New(agreement.Now)
 	n.checkpoints = newCheckpointer(c.Checkpoints, n.replica, n.store)
 	n.appliedLog = &appliedLog{log: n.log, applied: n.replica.applied.index.Load}
 	compactor := &compactor{log: n.log, config: c.Raft, logger: c.Logger, now: time.Now, pins: map[*pin]struct{}{}}
@@ -154,7 +156,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.leadership = &leadership{
 		replica: n.replica, proposer: n.proposer, clock: clk, ticker: clock.NewTicker(clk, ownWork, nil), sessions: sessions,
 		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run,
-		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers,
+		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers, clocks: n.clockMonitor,
 	}
 	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands))
 	n.assembleLeaderDuties(clk, compactor)
@@ -180,6 +182,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.failover = &failover{node: n}
 	n.transport.receiver.failover.Store(n.failover)
 	n.peerMonitor.raft = n.raft
+	n.clockMonitor.update()
 	n.heldStandby.Store(n.identity.Standby)
 	n.proposer.log, n.leadership.raft = n.raft, n.raft
 	lease.verify = n.confirmQuorum
@@ -203,6 +206,7 @@ func (n *Node) assembleLeaderDuties(clk *clock.Clock, log *compactor) {
 		position: func() uint64 { return n.replica.at().Index }, submit: n.proposer.submit, own: n.replica.checksums,
 		fatal: n.fatal, logger: c.Logger, metrics: n.metrics, triggered: make(chan struct{}, 1),
 	}
+	n.leadership.rewinder = &rewinder{node: n, submit: n.checkpoints.throttled(n.proposer.submit), wake: make(chan struct{}, 1)}
 	n.leadership.archiver = n.newArchiver(clk, log.hold)
 }
 

@@ -45,7 +45,7 @@ func (n *Node) openOutput() {
 	}
 	o, err := output.Open(output.Config{
 		Dir: store.Dir(n.config.DataDir).Output(), Bytes: n.config.Output.Bytes, Age: n.config.Output.Age,
-		Space: n.space.Space, Logger: n.config.Logger, Now: n.config.Now,
+		Space: n.space.Space, Logger: n.config.Logger, Now: n.Now,
 	})
 	if err != nil {
 		n.config.Logger.Warn("this member does not store task output: cannot open the directory", "error", err)

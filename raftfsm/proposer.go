@@ -332,7 +332,11 @@ func (p *proposer) idle() bool {
 // deliver gives each caller its results.
 func (b *batch) deliver(results []task.Result) {
 	for _, pr := range b.proposals {
-		pr.done(results[:pr.n:pr.n], nil)
+		if own := results[:pr.n:pr.n]; refusedByRewind(own) {
+			pr.done(nil, errRewinding)
+		} else {
+			pr.done(own, nil)
+		}
 		results = results[pr.n:]
 	}
 }

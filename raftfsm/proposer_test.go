@@ -53,7 +53,7 @@ func (e fakeEntry) applied(t *testing.T, p *proposer) {
 	}
 	results := make([]task.Result, len(cs))
 	for i := range results {
-		results[i].Code = task.Code(i)
+		results[i].Code = task.Code(i) % task.TimeRewinding // deliver turns that code into an error
 	}
 	b.deliver(results)
 	p.release(b)

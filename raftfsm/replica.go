@@ -28,6 +28,7 @@ type replica struct {
 	events    int // size of the machine's event buffer
 
 	timeline     atomic.Uint64 // copy of the machine's timeline, readable without mu
+	stateTime    atomic.Int64  // copy of the machine's time
 	featureLevel atomic.Uint32 // copy of the machine's feature level, so that heartbeats never wait for mu
 
 	footprint atomic.Uint64 // copy of the machine's total memory footprint, for admission
@@ -38,6 +39,7 @@ func newReplica(m *task.Machine, p store.Position, c *checksums, events int) *re
 	m.KeepEvents(r.events, p.Index)
 	r.timeline.Store(m.Timeline().ID)
 	r.featureLevel.Store(m.FeatureLevel())
+	r.stateTime.Store(m.Now())
 	r.footprint.Store(m.MemoryFootprint().Total())
 	r.applied.advance(p.Index)
 	return r
@@ -54,6 +56,7 @@ type applyResult struct {
 	nextSchedule task.Time // when the next tick of a schedule is due
 	schedule     bool      // whether nextSchedule is valid
 	newest       task.ID   // ID of the newest bulk operation
+	rewinding    bool      // whether the time is being set back
 }
 
 // apply applies a command entry. After an error, the machine and the position are unchanged. The exception is task.ErrRestored, which skips
@@ -65,6 +68,7 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 		r.crashOnPanic(err)
 	}
 	r.featureLevel.Store(r.machine.FeatureLevel())
+	r.stateTime.Store(r.machine.Now())
 	if errors.Is(err, task.ErrRestored) {
 		r.position = positionAfter(r.position, l)
 	}
@@ -81,6 +85,7 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	out.nextSchedule, out.schedule = r.machine.NextSchedule()
 	out.dirty = r.machine.DirtyBytes()
 	r.footprint.Store(r.machine.MemoryFootprint().Total())
+	out.rewinding = r.machine.RewindingTime()
 	out.newest = r.machine.NewestOperation()
 	if len(out.effects.Checksums) > 0 { // hash before the next entry, so that all members hash the same state
 		r.checksums.add(Checksum{Index: l.Index, Hash: r.machine.Hash()})
@@ -123,6 +128,7 @@ func (r *replica) replace(m *task.Machine, p store.Position) {
 	r.machine, r.position, r.restoring = m, p, false
 	r.timeline.Store(m.Timeline().ID)
 	r.featureLevel.Store(m.FeatureLevel())
+	r.stateTime.Store(m.Now())
 	r.footprint.Store(m.MemoryFootprint().Total())
 	r.checksums.clear()
 	r.mu.Unlock()

@@ -133,7 +133,7 @@ func (n *Node) awaitLevel(ctx context.Context) error {
 func (n *Node) restoration(m *task.Machine, p store.Position, why string) (r task.Restoration, err error) {
 	n.replica.read(func(own *task.Machine) {
 		r = task.Restoration{
-			Now: n.config.Now().UnixMicro(), Index: p.Index, Timeline: max(own.Timeline().ID, m.Timeline().ID) + 1, Level: own.FeatureLevel(), Why: why,
+			Now: n.Now().UnixMicro(), Index: p.Index, Timeline: max(own.Timeline().ID, m.Timeline().ID) + 1, Level: own.FeatureLevel(), Why: why,
 			Counters: own.Counters().Ahead(),
 		}
 	})

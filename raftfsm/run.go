@@ -33,6 +33,7 @@ func (n *Node) Run(ctx context.Context) error {
 	p.working.Go(func() { n.checkpoints.run(p.work) })
 	p.working.Go(func() { n.awaitReady(p.work) })
 	p.working.Go(func() { n.peerMonitor.run(p.work) })
+	p.working.Go(func() { n.clockMonitor.run(p.work) })
 	p.working.Go(func() { n.failover.run(p.work) })
 	p.working.Go(func() { n.runVacuums(p.work) })
 	p.working.Go(func() { n.leaderHealth.run(p.work) })

@@ -85,11 +85,8 @@ func votersOf(servers []raft.Server) []raft.Server {
 	return voters
 }
 
-// clockAlarm is the offset between the leader's clock and the wall clock above which the member reports itself as degraded.
-const clockAlarm = time.Minute
-
 // degraded describes the non-fatal problems of this member, or returns "" if there are none. behind is the member's current lag.
-func (n *Node) degraded(behind time.Duration) string {
+func (n *Node) degraded(behind time.Duration, clock *ClockStatus) string {
 	var problems []string
 	if p := n.checkpoints.degraded(); p != "" {
 		problems = append(problems, p)
@@ -106,12 +103,7 @@ func (n *Node) degraded(behind time.Duration) string {
 	if n.log.full.Load() {
 		problems = append(problems, "cannot write the raft log: the disk is full")
 	}
-	if n.leadership.serving() {
-		if offset := n.leadership.clock.Offset(); offset.Abs() > clockAlarm {
-			problems = append(problems, "the state's time is "+offset.Round(time.Second).String()+" ahead of the wall clock")
-		}
-	}
-	return strings.Join(problems, "; ")
+	return strings.Join(append(problems, clock.problems()...), "; ")
 }
 
 // Condition is a member's report of its own health.
@@ -132,6 +124,8 @@ type Condition struct {
 	DiskFree, DiskSize, DiskReserve uint64
 	// Memory is zero for a member of an older version.
 	Memory MemoryStatus
+	// Clock is nil if the member runs an older version, or has no recent response from a majority of the voters.
+	Clock *ClockStatus
 }
 
 // condition returns this member's current health.
@@ -140,7 +134,8 @@ func (n *Node) condition() Condition {
 	c.DiskFree, c.DiskSize, c.DiskReserve = n.space.Space()
 	c.Memory = n.memoryStatus()
 	c.Behind, c.Follows = n.peerMonitor.ownLag(n.progress(), time.Now())
-	c.Degraded = n.degraded(c.Behind)
+	c.Clock = n.clockMonitor.status()
+	c.Degraded = n.degraded(c.Behind, c.Clock)
 	if why := n.leaderHealth.unfit.Load(); why != nil {
 		c.Unfit = *why
 	}

@@ -103,7 +103,7 @@ func (n *Node) runVacuums(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			if !vacuumTurn(n.servers(), identity.ServerID(n.identity), n.config.Now()) {
+			if !vacuumTurn(n.servers(), identity.ServerID(n.identity), n.Now()) {
 				continue
 			}
 			for _, file := range []string{StateFile, LogFile} {

@@ -200,7 +200,7 @@ func viewAlert(r *alert.Record) *pb.Alert {
 	}
 	for _, c := range r.Causes {
 		out.Causes = append(out.Causes, &pb.AlertCause{
-			Queue: c.Queue, Condition: c.Condition, Value: c.Value, Since: message.TimestampOf(c.Since),
+			Queue: c.Queue, Member: c.Member, Condition: c.Condition, Value: c.Value, Since: message.TimestampOf(c.Since),
 		})
 	}
 	return out

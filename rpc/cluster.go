@@ -23,6 +23,7 @@ type clusterNode interface {
 	node.Archivist
 	node.Roster
 	node.Membership
+	node.Timekeeper
 }
 
 // clusterService implements rowlock.v1.ClusterService.
@@ -133,6 +134,9 @@ func (s *clusterService) DemoteMember(ctx context.Context, req *pb.DemoteMemberR
 
 // TransferLeadership makes another voter the leader.
 func (s *clusterService) TransferLeadership(ctx context.Context, req *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
+	if err := s.refuseWrongClock(req.GetId()); err != nil {
+		return nil, err
+	}
 	if err := s.node.Transfer(ctx, req.GetId()); err != nil {
 		return nil, err
 	}

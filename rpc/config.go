@@ -70,8 +70,10 @@ type Config struct {
 	Surroundings func() *pb.GetSecurityResponse
 	// Issuers are the OIDC issuers whose tokens are also accepted.
 	Issuers access.Issuers
-	// Now returns the current time. The default is time.Now.
+	// Now is this member's own clock, for measuring durations. The default is time.Now.
 	Now func() time.Time
+	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The default is Now.
+	AgreedNow func() time.Time
 
 	concurrency concurrencyLimits // lowered by tests
 	// alertInterval is how often the leader evaluates alerts. Only tests change it.
@@ -101,6 +103,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.AgreedNow == nil {
+		c.AgreedNow = c.Now
 	}
 	if c.timeoutScale == 0 {
 		c.timeoutScale = 1

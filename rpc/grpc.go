@@ -86,7 +86,7 @@ func (s *Server) advertise(addr string) string {
 const callWorkers = 64
 
 func (s *Server) newTaskService() *taskService {
-	return &taskService{node: s.cfg.Node, limits: s.cfg.Limits, now: s.cfg.Now}
+	return &taskService{node: s.cfg.Node, limits: s.cfg.Limits, now: s.cfg.AgreedNow}
 }
 
 func (s *Server) newInterceptor(port access.Port) *interceptor {
@@ -123,14 +123,14 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	pb.RegisterBatchServiceServer(g, &batchService{node: s.cfg.Node, limits: s.cfg.Limits})
 	pb.RegisterClusterServiceServer(g, &clusterService{node: s.cfg.Node, version: s.cfg.Version, api: s.advertised(), http: s.advertisedHTTP(), now: s.cfg.Now})
 	pb.RegisterWorkerServiceServer(g, s.workers)
-	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, limits: s.cfg.Limits, now: s.cfg.Now})
-	pb.RegisterOperationServiceServer(g, &operationService{node: s.cfg.Node, now: s.cfg.Now})
+	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, limits: s.cfg.Limits, now: s.cfg.AgreedNow})
+	pb.RegisterOperationServiceServer(g, &operationService{node: s.cfg.Node, now: s.cfg.AgreedNow})
 	pb.RegisterBackupServiceServer(g, s.backups)
 	pb.RegisterWatchServiceServer(g, s.watch)
 	pb.RegisterArchiveServiceServer(g, &archiveService{node: s.cfg.Node, version: s.cfg.Version})
 	pb.RegisterRestoreServiceServer(g, &restoreService{node: s.cfg.Node})
-	pb.RegisterAccessServiceServer(g, &accessService{node: s.cfg.Node, guard: s.guard, now: s.cfg.Now, sessionTTL: s.cfg.Issuers.Life()})
-	pb.RegisterAlertServiceServer(g, &alertService{node: s.cfg.Node, keeper: s.alerts, now: s.cfg.Now})
+	pb.RegisterAccessServiceServer(g, &accessService{node: s.cfg.Node, guard: s.guard, now: s.cfg.AgreedNow, sessionTTL: s.cfg.Issuers.Life()})
+	pb.RegisterAlertServiceServer(g, &alertService{node: s.cfg.Node, keeper: s.alerts, now: s.cfg.AgreedNow})
 	pb.RegisterActivityServiceServer(g, s.activity)
 	externalscaler.RegisterExternalScalerServer(g, scaler.New(s.cfg.Node, s.guard, s.watch.Within))
 	pb.RegisterOutputServiceServer(g, s.output)

@@ -67,7 +67,7 @@ func (m *metrics) unregister(r prometheus.Registerer) {
 
 func newMetrics(c *Config, guard *access.Guard, conns func() uint64) *metrics {
 	return &metrics{
-		calls: newCallMetrics(), queues: newQueueCollector(c.Node, c.MetricQueues, c.Now),
+		calls: newCallMetrics(), queues: newQueueCollector(c.Node, c.MetricQueues, c.AgreedNow),
 		watch:      watch.NewMetrics(),
 		operations: newOperationCollector(c.Node),
 		limits:     newLimitCollector(c.Node),

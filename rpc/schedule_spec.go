@@ -219,7 +219,7 @@ func tickError(schedule string, item task.Item) error {
 		return &fault.Schedule{Name: schedule, Code: item.Code, ID: item.ID, Group: task.GroupKind(item.Other)}
 	case task.Existing:
 		return &fault.Schedule{Name: schedule, Code: task.UniqueTaken, ID: item.ID}
-	case task.SchedulePaused, task.ScheduleEnded, task.TooManyWorkflows, task.TooManyBatches:
+	case task.SchedulePaused, task.ScheduleEnded, task.TickRanEarly, task.TooManyWorkflows, task.TooManyBatches:
 		return item.Code
 	}
 	return &fault.Task{ID: item.ID, Code: item.Code}

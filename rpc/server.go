@@ -67,7 +67,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, peers: members.NewPeers(cfg.Node, cfg.concurrency.perLane), budget: intake.NewBudget(cfg.RequestMemory)}
 	s.guard = access.New(access.Config{
-		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.Now, Logger: cfg.Logger,
+		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.AgreedNow, Logger: cfg.Logger,
 		Record:  s.record,
 		CatchUp: func(ctx context.Context) error { return s.peers.CatchUp(ctx, cfg.Node) },
 	})
@@ -78,11 +78,11 @@ func New(cfg Config) (*Server, error) {
 	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.RequestMemory, cfg.Now, cfg.Logger)
 	s.metrics.workers, s.metrics.budget = s.workers.Collectors(), s.budget.Collectors()
 	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)
-	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.Now}
+	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.AgreedNow}
 	s.backups = newBackupService(cfg.Node, cfg.Version)
-	s.activity = activity.Open(activity.Config{Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Now: cfg.Now, Logger: cfg.Logger})
+	s.activity = activity.Open(activity.Config{Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Now: cfg.AgreedNow, Logger: cfg.Logger})
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
-	s.alerts = alert.New(cfg.Node, cfg.Now, cfg.Logger)
+	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	if s.forward, err = members.NewForwarder(cfg.Node, s.peers, s.guard.Forwarding, cfg.timeoutScale); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
@@ -109,7 +109,7 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 		LongRequests: c.concurrency.http, LongPerConn: c.concurrency.perLane,
 		Retired: s.retired.Load, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
 		Security: c.Security, Issuers: c.Issuers, Gatherer: c.Gatherer, Dashboard: c.Dashboard, Pprof: c.Pprof, MaxLag: c.MaxLag,
-		Now: c.Now, Logger: c.Logger, Budget: s.budget,
+		Now: c.AgreedNow, Logger: c.Logger, Budget: s.budget,
 		AllowedHosts: hosts, OwnHosts: []string{c.HTTPAddr, c.AdvertiseHost}, Loopback: isTCP && addr.IP.IsLoopback(),
 		RequiresCredentials: s.guard.On() && !c.Anonymous || c.Security != nil && c.Security.Clients && !c.Security.Plaintext,
 	})

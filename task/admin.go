@@ -177,6 +177,9 @@ func (m *Machine) reschedule(c *Reschedule) Result {
 		}
 		m.leave(s, r)
 		m.moveExpiry(r, at)
+		if !c.KeepTime && at > m.now {
+			m.noteBasis(r, c.Delay, basisLater)
+		}
 		if c.Priority != KeepPriority {
 			m.tasks.reshape(r, func(s *shape) { s.priority = c.Priority })
 		}

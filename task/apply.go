@@ -21,7 +21,9 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	if err := m.admit(cs); err != nil {
 		return nil, Effects{}, err
 	}
-	m.now = max(m.now, h.Time)
+	if !m.RewindingTime() {
+		m.now = max(m.now, h.Time)
+	}
 	m.seed, m.term = h.Seed, term
 	m.effects = Effects{}
 	m.detail = DetailFull
@@ -40,19 +42,25 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 			r = intercept(m.position, c, func(c Command) Result { return m.execute(c, want) })
 		}
 		group.observe(m, c, &r, i == len(cs)-1)
-		m.stepCallbacks(m.bounds.callbacks)
-		m.evictExcess()
+		if !m.RewindingTime() {
+			m.stepCallbacks(m.bounds.callbacks)
+			m.evictExcess()
+		}
 		if want {
 			results = append(results, r)
 		}
 	}
 	m.position, m.lastChanged = 0, 0
+	m.endTimeRewind()
 	m.endAnnounced()
 	m.hashAhead()
 	return results, m.effects, nil
 }
 
 func (m *Machine) execute(c Command, want bool) Result {
+	if m.RewindingTime() && !allowedWhileRewinding(c) {
+		return Result{Code: TimeRewinding}
+	}
 	m.budget, m.workBytes = m.bounds.transitions, 0
 	switch c := c.(type) {
 	case *Enqueue:
@@ -136,6 +144,10 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.noteArchived(c)
 	case *ResumeCluster:
 		return m.resumeCluster()
+	case *RewindTime:
+		return m.rewindTime(c)
+	case *StepRewindTime:
+		return m.stepRewindTime(c)
 	case *ResetQuiet:
 		return m.resetQuiet(c)
 	case *DrainSession:

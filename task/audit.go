@@ -98,7 +98,7 @@ func (m *Machine) addAudit(r AuditRecord) {
 		*text = truncateText(*text, maxAuditText)
 	}
 	r.Target, r.Reason = truncateText(r.Target, m.auditTargetLimit()), truncateText(r.Reason, maxAuditReason)
-	m.audit.add(auditEntry{at: m.now, value: r.append(nil, m.audit.last)})
+	m.audit.add(auditEntry{at: r.Time, value: r.append(nil, m.audit.last)})
 	m.dirty.bytes += len(m.audit.entries[len(m.audit.entries)-1].value)
 	m.trimAudit()
 }

@@ -56,7 +56,7 @@ func (c *checker) batchAlarms() {
 			c.report("batches", id, "it has no expiry alarm")
 		}
 		first, there := earliest[id]
-		if t := b.expiresAt(); t != 0 && (!there || first > t) || b.idleArmed != there {
+		if t := b.expiresAt(); t != 0 && (!there || first > t) || b.idleArmed && !there {
 			c.report("batches", id, "its idle alarm is missing or late")
 		}
 		for i := range b.callbacks {

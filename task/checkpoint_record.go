@@ -172,6 +172,10 @@ func (m *Machine) appendRecord(b []byte, k recordKey) []byte {
 			p.dirty = false
 			return p.append(b)
 		}
+	case KindRequest: // changed by a rewind
+		if l := &m.requests; k.id >= l.first && k.id < l.end() {
+			return l.entries.at(int(k.id - l.first)).append(b)
+		}
 	case KindSchedule, KindScheduleState:
 		return m.appendSchedule(b, k.kind, ID(k.id))
 	case KindScheduleLedger:

@@ -100,6 +100,10 @@ const (
 	JournalChanged
 	// MailboxFull refuses a message that would exceed a limit of the task's mailboxes.
 	MailboxFull
+	// TimeRewinding refuses a command while the state time is being set back.
+	TimeRewinding
+	// TickRanEarly skips a tick that was already handled before the state time was set back.
+	TickRanEarly
 
 	codeCount
 )
@@ -133,6 +137,8 @@ var codeTexts = [codeCount]string{
 	ParentMissing:     "a parent task does not exist",
 	BeingPurged:       "the queue is being purged",
 	SchedulePaused:    "the schedule was paused before the tick fired",
+	TimeRewinding:     "the cluster's time is being set back",
+	TickRanEarly:      "the tick already ran while the cluster's time was ahead",
 	ScheduleEnded:     "the schedule had ended before the tick fired",
 	DocumentChanged:   "it was modified concurrently: read it again and retry",
 	QueueInUse: "the queue has unfinished tasks or is another queue's dead letter queue: " +

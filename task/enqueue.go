@@ -188,6 +188,9 @@ func (t *NewTask) isPlain() bool {
 // setInitialState makes a new task blocked, scheduled or pending.
 func (m *Machine) setInitialState(s slot, r *record, t *NewTask, blocked bool) {
 	at := t.runAt(m.now)
+	if at > m.now {
+		m.noteBasis(r, t.Delay, basisEnqueue)
+	}
 	if blocked {
 		m.tasks.setAt(r, at) // the task's run time once it is unblocked
 		m.transit(s, r, Blocked)

@@ -142,6 +142,8 @@ func sampleCommands() []task.Command {
 		&task.PutDocument{Space: task.SpaceToken, Name: "t", Body: []byte("body"), If: task.NoRevision},
 		&task.PutDocument{Space: 255, Name: "x"},
 		&task.DeleteDocument{Space: 255, Name: "x", If: 1 << 60},
+		&task.RewindTime{To: 1 << 60},
+		&task.StepRewindTime{Ticks: []task.FirstTick{{Schedule: "s", Next: start, Due: start + 1}}},
 		&task.InstallImage{SHA256: [32]byte{7, 31: 9}, Timeline: 1 << 40, Term: 1 << 50},
 	}
 }

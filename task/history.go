@@ -11,6 +11,8 @@ type history struct {
 	armed   Time            // time of the valid retention alarm, at or before the oldest block's deadline, or 0
 	trimmed bool            // the watermark moved since the last Freeze
 
+	corrections []historyCorrection // oldest first
+
 	holds indexed[*resultHold, bySequence] // of unfinished batches
 }
 

@@ -213,6 +213,9 @@ func (m *Machine) setImportedState(s slot, r *record, t *ImportedTask, blocked b
 	if t.State == Pending {
 		at = 0
 	}
+	if at > m.now {
+		m.noteBasis(r, 0, basisAbsolute)
+	}
 	if blocked {
 		m.tasks.setAt(r, at)
 		m.transit(s, r, Blocked)

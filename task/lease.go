@@ -63,7 +63,7 @@ func (m *Machine) grant(i slot, r *record, owner uint32) {
 	x.token = m.lastToken
 	x.attempt = increment(x.attempt, m.level)
 	x.started = m.now
-	x.at = 0
+	x.at, x.basis = 0, basisNone
 	if m.level >= levelTTLEndsAtLease {
 		x.expires = 0 // the task started before its TTL ended
 	}

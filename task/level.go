@@ -51,6 +51,8 @@ func LevelOf(c Command) uint32 {
 			return levelAdoption
 		}
 		return LevelFeatures
+	case *RewindTime, *StepRewindTime:
+		return LevelRewindTime
 	case *DeleteQueue:
 		return levelDeleteQueue
 	case *PutDocument, *DeleteDocument:

@@ -78,13 +78,14 @@ type Machine struct {
 	archived   Archived
 	timeline   Timeline
 	suspension Suspension
+	timeRewind timeRewind
 
 	events  eventLog // local to the member, not replicated
 	loading bool     // a state file is being read
 	step
 }
 
-// counters are monotonic, so that no value is issued twice.
+// counters are monotonic, so that no value is issued twice. Only RewindTime lowers now.
 type counters struct {
 	now          Time
 	front        int64 // next record.order for a task placed ahead of all others; counts down from -1

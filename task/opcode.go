@@ -60,6 +60,8 @@ const (
 	opSignal
 	opRewind
 	opAuditGroup
+	opRewindTime
+	opStepRewindTime
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -115,6 +117,8 @@ func (*Correct) opcode() opcode           { return opCorrect }
 func (*Replace) opcode() opcode           { return opReplace }
 func (*EvictFinished) opcode() opcode     { return opEvictFinished }
 func (*WriteJournal) opcode() opcode      { return opWriteJournal }
+func (*RewindTime) opcode() opcode        { return opRewindTime }
+func (*StepRewindTime) opcode() opcode    { return opStepRewindTime }
 func (*Signal) opcode() opcode            { return opSignal }
 func (*Rewind) opcode() opcode            { return opRewind }
 func (*AuditGroup) opcode() opcode        { return opAuditGroup }
@@ -228,6 +232,10 @@ func newCommand(op opcode) decodable {
 		return new(Replace)
 	case opWriteJournal:
 		return new(WriteJournal)
+	case opRewindTime:
+		return new(RewindTime)
+	case opStepRewindTime:
+		return new(StepRewindTime)
 	case opSignal:
 		return new(Signal)
 	case opRewind:

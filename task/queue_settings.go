@@ -172,6 +172,7 @@ const (
 	tagDeadLetterQueue
 	tagErased
 	tagKeysUntil
+	tagHistoryCorrection
 )
 
 func (s *QueueSettings) appendTags(b []byte) []byte {

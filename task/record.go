@@ -24,7 +24,7 @@ func (m *Machine) appendTask(b []byte, r *record) []byte {
 	if x.ready != 0 {
 		version = readyTask
 	}
-	b = append(b, version, byte(r.state), byte(x.reason), s.priority, r.holdings())
+	b = append(b, version, byte(r.state), byte(x.reason), s.priority, r.holdings()|byte(x.basis)<<basisShift)
 	if x.ready != 0 {
 		b = appendInt(b, x.ready)
 	}
@@ -84,7 +84,8 @@ func readTask(b []byte) (storedTask, error) {
 	}
 	t.state, t.reason = State(r.byteMax(byte(stateCount-1))), Reason(r.byteMax(byte(reasonCount-1)))
 	t.priority = r.byteMax(priorities - 1)
-	held := r.byteMax(holdsUnique | holdsSingleton)
+	held := r.byteMax(holdsUnique | holdsSingleton | byte(basisLater)<<basisShift)
+	t.basis = runBasis(held >> basisShift)
 	if held&holdsUnique != 0 {
 		t.flags |= flagUnique
 	}
@@ -521,7 +522,7 @@ func (q *queue) appendTags(b []byte) []byte {
 	if q.keysUntil != 0 {
 		b = appendInt(append(b, tagKeysUntil), q.keysUntil)
 	}
-	return b
+	return q.history.appendCorrections(b)
 }
 
 func (q *queue) readTags(r *reader) {
@@ -533,6 +534,8 @@ func (q *queue) readTags(r *reader) {
 			q.limit = bucket(r.int())
 		case tagErased:
 			q.history.readErased(r)
+		case tagHistoryCorrection:
+			q.history.readCorrection(r)
 		case tagKeysUntil:
 			q.keysUntil = r.int()
 		default:

@@ -166,6 +166,7 @@ const (
 	tagSuspension
 	tagRequestsEvicted
 	tagAbandoned
+	tagTimeRewind
 )
 
 // appendMetaTags encodes the optional fields.
@@ -179,6 +180,9 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 	if t := m.timeline; t.ID != 0 {
 		b = appendUint(appendUint(append(b, tagTimeline), t.ID), t.Parent)
 		b = appendInt(appendUint(b, t.Index), t.Time)
+	}
+	if m.RewindingTime() {
+		b = m.timeRewind.append(append(b, tagTimeRewind))
 	}
 	if m.suspended() {
 		b = appendBytes(appendInt(append(b, tagSuspension), m.suspension.Since), m.suspension.Why)
@@ -196,6 +200,8 @@ func (m *Machine) readMetaTags(r *reader) {
 			}
 		case tagRequestsEvicted:
 			m.requests.evictedUntil = r.int()
+		case tagTimeRewind:
+			m.timeRewind.read(r)
 		case tagAbandoned:
 			m.abandoned = r.ids()
 		case tagSuspension:

@@ -29,6 +29,7 @@ type schedule struct {
 	live     []ID       // unfinished tasks, workflows and batches, ascending; never a dead letter
 	progress scheduleProgress
 	ledger   ledger
+	early    earlyTicks
 
 	hashPart
 	definitionHash uint64 // cached hash of the definition, or 0

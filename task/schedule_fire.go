@@ -53,6 +53,10 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		return Item{}
 	}
 	m.budget -= m.fireCost(s)
+	if s.early.has(o.nominal) {
+		m.skip(s, o, Item{Code: TickRanEarly})
+		return Item{}
+	}
 	if m.level >= levelCatchUpOverlaps && late > s.policy.Grace && s.policy.Misfire == MisfireCatchUp {
 		return m.makeTask(s, o) // ignore the overlap policy, or the first late tick would block the others
 	}
@@ -263,9 +267,6 @@ type scheduleProgress struct {
 }
 
 func (t *scheduleProgress) append(b []byte) []byte {
-	if *t == (scheduleProgress{}) {
-		return b
-	}
 	return append(appendUint(appendUint(b, uint64(t.runs)), uint64(t.failures)), byte(t.ended))
 }
 
@@ -323,6 +324,8 @@ func (m *Machine) resolveDueTick(s *schedule, next Time, offset ZoneOffset) {
 	switch late := m.now - o.due; {
 	case s.paused:
 		m.skip(s, o, Item{Code: SchedulePaused})
+	case s.early.has(o.nominal):
+		m.skip(s, o, Item{Code: TickRanEarly})
 	case m.suspended() || late > s.policy.Grace && s.policy.Misfire == MisfireSkip:
 		m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickMissed, Late: late, Missed: 1, Last: o.nominal})
 	default:

@@ -20,7 +20,14 @@ func (s *schedule) appendState(b []byte) []byte {
 	b = appendBool(append(b, recordVersion), s.paused)
 	b = appendInt(appendInt(b, s.next), s.due)
 	b = appendWithOffset(appendInt(appendInt(b, s.queued.nominal), s.queued.due), uint64(s.queued.origin), s.queued.offset)
-	return s.progress.append(appendIDs(appendUint(b, s.ledger.next), s.live))
+	b = appendIDs(appendUint(b, s.ledger.next), s.live)
+	switch {
+	case len(s.early) > 0:
+		return s.early.append(s.progress.append(b))
+	case s.progress != scheduleProgress{}:
+		return s.progress.append(b)
+	}
+	return b
 }
 
 func (k *ledgerBlock) append(b []byte) []byte {
@@ -124,6 +131,7 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	s.queued.origin, s.queued.offset = TickOrigin(origin), offset
 	s.ledger.next, s.live = r.uint(), r.ids()
 	s.progress.read(&r)
+	s.early.read(&r)
 	if r.done() != nil || s.progress.ended != NotEnded && next != 0 || s.ledger.next == 0 || s.paused && next != 0 || !wholeSeconds(next) || due < next || !slices.IsSorted(s.live) {
 		return errCorrupt
 	}

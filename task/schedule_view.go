@@ -114,7 +114,7 @@ func (m *Machine) ScheduleCount() int { return len(m.schedules.sorted) }
 
 // NextSchedule returns when the earliest schedule tick is due. It returns false if there is none or the cluster is suspended.
 func (m *Machine) NextSchedule() (Time, bool) {
-	if len(m.schedules.due) == 0 || m.suspended() {
+	if len(m.schedules.due) == 0 || m.suspended() || m.RewindingTime() {
 		return 0, false
 	}
 	return m.schedules.due[0].due, true

@@ -46,6 +46,7 @@ type extra struct {
 	failures uint16
 	deaths   uint8
 	reason   Reason
+	basis    runBasis // of the run time
 }
 
 func (r *record) link() *slot { return &r.next }

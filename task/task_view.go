@@ -326,6 +326,7 @@ func (m *Machine) decodeRecent(number uint32, f *Finished) (Task, bool) {
 	if err != nil {
 		panic("task: a finished task in memory doesn't decode")
 	}
+	m.CorrectFinished(&t)
 	t.Payload, t.PayloadOnDisk = slices.Clone(f.Payload), f.PayloadOnDisk
 	return t, true
 }

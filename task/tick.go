@@ -63,7 +63,7 @@ func (m *Machine) fire(s slot, r *record) {
 // NextTimer returns the state time at which the next Tick is due, which may be in the past. It returns false if no Tick is needed, as while
 // the cluster is suspended.
 func (m *Machine) NextTimer() (Time, bool) {
-	if m.suspended() {
+	if m.suspended() || m.RewindingTime() {
 		return 0, false
 	}
 	if len(m.cascades)+len(m.abandoned) > 0 || len(m.purges) > 0 || len(m.schedules.wakes) > 0 || len(m.workflows.cancelling) > 0 ||

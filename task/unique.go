@@ -190,12 +190,14 @@ func (m *Machine) postpone(s slot, r *record, t *NewTask) {
 	switch {
 	case r.state == Blocked:
 		m.moveExpiry(r, at)
+		m.noteBasis(r, t.Delay, basisLater)
 		m.tasks.setAt(r, at) // the task's run time once it is unblocked
 		m.timers.set(s, m.tasks.deadline(r))
 	case r.state == Scheduled && x.failures > 0 && x.at > at:
 	case at > m.now:
 		m.leave(s, r)
 		m.moveExpiry(r, at)
+		m.noteBasis(r, t.Delay, basisLater)
 		m.tasks.setAt(r, at)
 		m.transit(s, r, Scheduled)
 	case r.state == Scheduled:

@@ -26,6 +26,7 @@ type Alert struct {
 // AlertCause is a condition for which an alert is firing.
 type AlertCause struct {
 	Queue     string     `json:"queue"`
+	Member    string     `json:"member,omitempty"`
 	Condition string     `json:"condition"`
 	Value     float64    `json:"value"`
 	Since     *time.Time `json:"since,omitempty"`
@@ -41,7 +42,7 @@ func NewAlert(a *rowlockv1.Alert) Alert {
 		out.Queues = []string{"*"}
 	}
 	for _, c := range a.GetCauses() {
-		out.Causes = append(out.Causes, AlertCause{c.GetQueue(), c.GetCondition(), c.GetValue(), stamp(c.GetSince())})
+		out.Causes = append(out.Causes, AlertCause{c.GetQueue(), c.GetMember(), c.GetCondition(), c.GetValue(), stamp(c.GetSince())})
 	}
 	return out
 }
@@ -77,8 +78,14 @@ func (a *Alert) state() string {
 	}
 	var queues []string
 	for _, c := range a.Causes {
-		if len(queues) == 0 || queues[len(queues)-1] != c.Queue {
-			queues = append(queues, c.Queue)
+		name := c.Queue
+		if c.Member != "" {
+			name = "the clock of " + c.Member
+		} else if name == "" {
+			name = "the cluster's time"
+		}
+		if len(queues) == 0 || queues[len(queues)-1] != name {
+			queues = append(queues, name)
 		}
 	}
 	return "fires: " + strings.Join(queues, ", ")

@@ -37,6 +37,9 @@ type Condition struct {
 
 	MemoryUsedBytes   uint64 `json:"memory_used_bytes,omitempty"`
 	MemoryBudgetBytes uint64 `json:"memory_budget_bytes,omitempty"`
+
+	// ClockProblem describes a clock that is wrong or in doubt.
+	ClockProblem string `json:"clock_problem,omitempty"`
 }
 
 // newCondition converts a member's condition. It returns nil if the member reported none.
@@ -48,6 +51,7 @@ func newCondition(c *rowlockv1.Condition) *Condition {
 		Degraded: c.GetDegraded(), Unfit: c.GetUnfit(), Full: c.GetFull(), Follows: c.GetFollows(), BehindSeconds: c.GetBehindSeconds(),
 		DiskFreeBytes: c.GetDiskFreeBytes(), DiskSizeBytes: c.GetDiskSizeBytes(), DiskReserveBytes: c.GetDiskReserveBytes(),
 		MemoryUsedBytes: c.GetMemory().GetUsedBytes(), MemoryBudgetBytes: c.GetMemory().GetBudgetBytes(),
+		ClockProblem: c.GetClock().GetProblem(),
 	}
 }
 

@@ -40,7 +40,7 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 	}
 	s.SameHistory = n.SameHistory
 	s.Pace = n.BackupPacer()
-	s.Now, s.Logger = c.Now, c.Logger
+	s.Now, s.Logger = n.Now, c.Logger
 	if log != nil && log.Bucket.String() == s.To.String() {
 		s.Log, s.LogEncrypted = true, len(log.Options.Recipients) > 0
 	}

@@ -78,6 +78,7 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	}
 	api.Node, api.AdvertiseHost, api.Version = s.node, c.Node.AdvertiseHost, c.Version
 	api.Security, api.Logger, api.Registerer, api.Gatherer, api.Now = c.Security, c.Logger, registry, registry, c.Now
+	api.AgreedNow = s.node.Now
 	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
 	s.api, err = rpc.New(api)
 	return err

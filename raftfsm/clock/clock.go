@@ -7,34 +7,37 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// slewDivisor limits corrections of the clock to a tenth of the elapsed time.
-const slewDivisor = 10
+const (
+	// slewDivisor limits gradual corrections to a tenth of the elapsed time.
+	slewDivisor = 10
+	// stepAbove is the lag above which a Clock steps forward instead of slewing.
+	stepAbove = task.Duration(time.Second / time.Microsecond)
+)
 
-// Clock provides the timestamps for the entries that a leader proposes. It starts at the later of the state time and the wall clock,
-// advances with the monotonic clock, and is slewed toward the wall clock.
-//
-// It never goes backward, and does not jump when NTP or an operator steps the wall clock. A wrong wall clock therefore cannot make timers
-// fire or history expire all at once.
+// Clock provides the timestamps for the entries that a leader proposes. It starts at the later of the state time and the agreed time (see
+// Agreement), and advances with the monotonic clock. It follows the agreed time forward at once, but never goes backward: while it is
+// ahead, it runs slower.
 type Clock struct {
-	wall func() time.Time
-	mono func() time.Duration // monotonic time since an arbitrary origin
+	agreed func() time.Time
+	mono   func() time.Duration // monotonic time since an arbitrary origin
 
 	mu   sync.Mutex // guards the fields below
 	at   task.Time
 	last time.Duration // value of mono when at was computed
 }
 
-// New returns a Clock that is slewed toward wall.
-func New(wall func() time.Time) *Clock {
+// New returns a Clock that follows agreed.
+func New(agreed func() time.Time) *Clock {
 	start := time.Now()
-	return &Clock{wall: wall, mono: func() time.Duration { return time.Since(start) }}
+	return &Clock{agreed: agreed, mono: func() time.Duration { return time.Since(start) }}
 }
 
-// Start advances the clock to at least the state time and the wall clock. It is called when this member becomes the leader.
+// Start sets the clock to the later of the state time and the agreed time. It is called when this member becomes the leader, and when the
+// state time is set back.
 func (c *Clock) Start(state task.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.at = max(state, c.wall().UnixMicro(), c.at)
+	c.at = max(state, c.agreed().UnixMicro())
 	c.last = c.mono()
 }
 
@@ -48,15 +51,18 @@ func (c *Clock) Now() task.Time {
 		return c.at
 	}
 	c.last += time.Duration(passed) * time.Microsecond
-	ahead := c.at + passed - c.wall().UnixMicro()
+	ahead := c.at + passed - c.agreed().UnixMicro()
 	limit := passed / slewDivisor
+	if ahead < -stepAbove {
+		limit = -ahead
+	}
 	c.at += passed - min(max(ahead, -limit), limit)
 	return c.at
 }
 
-// Offset returns how far the clock is ahead of the wall clock.
+// Offset returns how far the clock is ahead of the agreed time.
 func (c *Clock) Offset() time.Duration {
-	return time.Duration(c.Now()-c.wall().UnixMicro()) * time.Microsecond
+	return time.Duration(c.Now()-c.agreed().UnixMicro()) * time.Microsecond
 }
 
 // Until returns the duration until t. Because of slewing, the clock may reach t slightly earlier or later.

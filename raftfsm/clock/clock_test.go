@@ -8,10 +8,10 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestClockSlewsTowardWallClock steps the wall clock, and checks that the leader's clock converges to it without jumping or going backward.
-func TestClockSlewsTowardWallClock(t *testing.T) {
+// TestClockFollowsAgreedTime steps the agreed time, and checks that the leader's clock follows forward at once, but never goes backward.
+func TestClockFollowsAgreedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		step := time.Duration(0) // offset of the wall clock
+		step := time.Duration(0) // offset of the agreed time
 		c := New(func() time.Time { return time.Now().Add(step) })
 		c.Start(0)
 		if o := c.Offset(); o != 0 {
@@ -31,7 +31,13 @@ func TestClockSlewsTowardWallClock(t *testing.T) {
 			}
 		}
 		for _, s := range []time.Duration{-time.Minute, time.Hour, -time.Hour} {
-			step += s
+			if step += s; s > 0 {
+				time.Sleep(time.Millisecond)
+				if last = c.Now(); c.Offset() != 0 {
+					t.Fatalf("offset %s after a step of %s, want 0", c.Offset(), s)
+				}
+				continue
+			}
 			run(5 * time.Second)
 			if o := c.Offset().Abs(); o > s.Abs() || o < s.Abs()-time.Second {
 				t.Fatalf("offset %s after a step of %s", o, s)
@@ -44,7 +50,7 @@ func TestClockSlewsTowardWallClock(t *testing.T) {
 	})
 }
 
-// TestClockStart checks that the clock starts at the later of the state time and the wall clock.
+// TestClockStart checks that the clock starts at the later of the state time and the agreed time.
 func TestClockStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(time.Now)
@@ -57,9 +63,9 @@ func TestClockStart(t *testing.T) {
 		if now := c.Now(); now <= ahead {
 			t.Fatal("the clock did not advance")
 		}
-		c.Start(task.Time(0)) // a new leadership
-		if now := c.Now(); now <= ahead {
-			t.Fatal("the clock went back")
+		c.Start(task.Time(0)) // the state time has been set back
+		if o := c.Offset(); o != 0 {
+			t.Fatalf("offset %s after the second start, want 0", o)
 		}
 	})
 }

@@ -121,6 +121,7 @@ var rules = map[string]rule{
 	pb.ClusterService_PromoteMember_FullMethodName:      {Administer, everywhere},
 	pb.ClusterService_DemoteMember_FullMethodName:       {Administer, everywhere},
 	pb.ClusterService_TransferLeadership_FullMethodName: {Administer, everywhere},
+	pb.ClusterService_RewindTime_FullMethodName:         {Administer, everywhere},
 	pb.ClusterService_ResumeCluster_FullMethodName:      {Administer, everywhere},
 
 	pb.ActivityService_GetActivity_FullMethodName: {Observe, listed},

@@ -21,6 +21,7 @@ import (
 type Member interface {
 	node.State
 	node.Locator
+	node.Roster
 }
 
 const (
@@ -176,7 +177,7 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 	before := len(r.Causes)
 	short := k.samples.incomplete(now)
 	r.Causes = slices.DeleteFunc(r.Causes, func(c Cause) bool {
-		key := Cause{Queue: c.Queue, Condition: c.Condition}
+		key := c.key()
 		if _, ok := seen[key]; !ok || c.Condition == FailureRate && short || slices.ContainsFunc(found, func(f Cause) bool { return f.is(&c) }) {
 			seen[key] = now
 		}
@@ -190,7 +191,7 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 	for _, c := range found {
 		if len(r.Causes) < maxCauses && !slices.ContainsFunc(r.Causes, func(old Cause) bool { return old.is(&c) }) {
 			r.Causes = append(r.Causes, c)
-			seen[Cause{Queue: c.Queue, Condition: c.Condition}] = now
+			seen[c.key()] = now
 		}
 	}
 	if len(r.Causes) > left || left == 0 && before > 0 {
@@ -201,6 +202,9 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 
 // causes returns the conditions that hold now, sorted by queue name.
 func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (found []Cause) {
+	if len(r.Queues) == 0 || slices.Contains(r.Queues, "*") {
+		found = k.clockCauses(now)
+	}
 	for i := range queues {
 		q := &queues[i]
 		if !r.covers(q.Name) {

@@ -34,7 +34,8 @@ type Record struct {
 	revision uint64
 }
 
-// Conditions are the thresholds of an alert. Each queue is compared with them separately.
+// Conditions are the thresholds of an alert. Each queue is compared with them separately. An alert for all queues also fires if a
+// clock or the cluster's time is wrong.
 type Conditions struct {
 	Queues      []string `json:"queues,omitempty"`       // names or patterns; empty means all
 	FailureRate *float64 `json:"failure_rate,omitempty"` // fires if a larger share of the attempts failed
@@ -47,25 +48,33 @@ const (
 	FailureRate = "failure_rate"
 	Age         = "age_seconds"
 	DeadLetters = "dead_letters"
+	ClockOffset = "clock_offset_seconds"
+	TimeAhead   = "time_ahead_seconds"
 )
 
-// Cause is a queue and condition for which an alert fires.
+// Cause is a condition of a queue or member for which an alert fires.
 type Cause struct {
 	Queue     string    `json:"queue"`
+	Member    string    `json:"member,omitempty"`
 	Condition string    `json:"condition"`
 	Value     float64   `json:"value"` // the measured value when the cause was added
 	Since     time.Time `json:"since"`
 }
 
-func (c *Cause) is(other *Cause) bool {
-	return c.Queue == other.Queue && c.Condition == other.Condition
-}
+// key returns the fields that identify the cause.
+func (c *Cause) key() Cause { return Cause{Queue: c.Queue, Member: c.Member, Condition: c.Condition} }
+
+func (c *Cause) is(other *Cause) bool { return c.key() == other.key() }
 
 // String describes the cause for a notification.
 func (c *Cause) String() string {
 	switch c.Condition {
 	case FailureRate:
 		return fmt.Sprintf("%s: %.0f %% of the attempts fail", c.Queue, 100*c.Value)
+	case ClockOffset:
+		return fmt.Sprintf("member %s: its clock is off by %s", c.Member, time.Duration(c.Value)*time.Second)
+	case TimeAhead:
+		return fmt.Sprintf("the cluster's time is %s ahead of the clocks", time.Duration(c.Value)*time.Second)
 	case Age:
 		return fmt.Sprintf("%s: the oldest pending task has waited for %s", c.Queue, time.Duration(c.Value)*time.Second)
 	}

@@ -88,6 +88,8 @@ var codeStatus = map[task.Code]codeReason{
 	task.NoSuchStep:        {codes.NotFound, "no_such_step"},
 	task.TaskSuspended:     {codes.FailedPrecondition, "wrong_state"},
 	task.SchedulePaused:    {codes.FailedPrecondition, "schedule_paused"},
+	task.TickRanEarly:      {codes.FailedPrecondition, "tick_ran_early"},
+	task.TimeRewinding:     {codes.FailedPrecondition, "wrong_state"}, // callers get raftfsm.ErrOverloaded instead
 	task.ScheduleEnded:     {codes.FailedPrecondition, "schedule_ended"},
 }
 

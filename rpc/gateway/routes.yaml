@@ -253,6 +253,9 @@ http:
     - selector: rowlock.v1.ClusterService.TransferLeadership
       post: /v1/leader:transfer
       body: "*"
+    - selector: rowlock.v1.ClusterService.RewindTime
+      post: /v1/cluster:rewind-time
+      body: "*"
     - selector: rowlock.v1.ClusterService.ResumeCluster
       post: /v1/cluster:resume
       body: "*"

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -56,6 +57,8 @@ type Peers struct {
 
 	mu    sync.Mutex // guards conns
 	conns map[string]*Lanes
+
+	clockless sync.Map // server IDs of older members that refuse to report their time
 }
 
 var _ raftfsm.Discoverer = (*Peers)(nil)
@@ -118,7 +121,7 @@ func (p *Peers) Describe(ctx context.Context, address string) (raftfsm.Descripti
 		API: d.GetApiAddress(), Version: d.GetVersion(), FeatureLevel: d.GetFeatureLevel(),
 		LastIndex: d.GetLastIndex(), LastTerm: d.GetLastTerm(), AppliedIndex: d.GetAppliedIndex(),
 		LastContact: time.Duration(d.GetLastContactSeconds() * float64(time.Second)), Held: d.GetHeld(),
-		Checksums: sums, Condition: readCondition(d.GetCondition()),
+		Checksums: sums, Condition: readCondition(d.GetCondition()), WallTime: p.wallTime(ctx, c, d),
 	}, nil
 }
 
@@ -241,7 +244,7 @@ func (s *Service) Describe(context.Context, *pb.DescribeRequest) (*pb.DescribeRe
 	return &pb.DescribeResponse{
 		Self: selfOf(d), ClusterId: d.ClusterID, Version: s.version, FeatureLevel: d.FeatureLevel, ApiAddress: s.api,
 		LastIndex: d.LastIndex, LastTerm: d.LastTerm, AppliedIndex: d.AppliedIndex, LastContactSeconds: d.LastContact.Seconds(), Held: d.Held,
-		Checksums: sums, Condition: ViewCondition(d.Condition),
+		Checksums: sums, Condition: ViewCondition(d.Condition), WallTime: timestamppb.New(d.WallTime),
 	}, nil
 }
 
@@ -253,6 +256,7 @@ func ViewCondition(c *raftfsm.Condition) *pb.Condition {
 	return &pb.Condition{
 		Degraded: c.Degraded, Unfit: c.Unfit, Full: c.Full, Follows: c.Follows, BehindSeconds: c.Behind.Seconds(),
 		DiskFreeBytes: c.DiskFree, DiskSizeBytes: c.DiskSize, DiskReserveBytes: c.DiskReserve,
+		Clock: viewClock(c.Clock),
 		Memory: &pb.MemoryStatus{
 			UsedBytes: c.Memory.Used, BudgetBytes: c.Memory.Budget, ClusterBudgetBytes: c.Memory.ClusterBudget,
 			LimitedBy: c.Memory.LimitedBy, HeapFull: c.Memory.HeapFull,
@@ -270,6 +274,7 @@ func readCondition(c *pb.Condition) *raftfsm.Condition {
 		Degraded: c.GetDegraded(), Unfit: c.GetUnfit(), Full: c.GetFull(), Follows: c.GetFollows(),
 		Behind:   time.Duration(c.GetBehindSeconds() * float64(time.Second)),
 		DiskFree: c.GetDiskFreeBytes(), DiskSize: c.GetDiskSizeBytes(), DiskReserve: c.GetDiskReserveBytes(),
+		Clock: readClock(c.GetClock()),
 		Memory: raftfsm.MemoryStatus{
 			Used: m.GetUsedBytes(), Budget: m.GetBudgetBytes(), ClusterBudget: m.GetClusterBudgetBytes(),
 			LimitedBy: m.GetLimitedBy(), HeapFull: m.GetHeapFull(),

@@ -27,6 +27,7 @@ type Node interface {
 	Group
 	Copier
 	Restorer
+	Timekeeper
 	// Propose replicates a command and returns its result.
 	Propose(ctx context.Context, c task.Command) (task.Result, error)
 	// Timeline is this member's current timeline.
@@ -118,6 +119,11 @@ type Membership interface {
 	Promote(ctx context.Context, id string) error
 	Demote(ctx context.Context, id string) error
 	Transfer(ctx context.Context, id string) error
+}
+
+// Timekeeper compares the cluster's time with the voters' clocks.
+type Timekeeper interface {
+	TimeLead() (raftfsm.TimeLead, error)
 }
 
 // Archivist reads the log for archiving; see raftfsm.Node.

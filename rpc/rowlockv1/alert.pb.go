@@ -176,8 +176,9 @@ func (x *Alert) GetOmitOutput() bool {
 // AlertCause is a condition for which an alert is firing.
 type AlertCause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// failure_rate, age_seconds or dead_letters.
+	// Empty for a condition of the clocks.
+	Queue string `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds and time_ahead_seconds.
 	Condition string `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The value at the time the alert started firing.
 	Value float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`
@@ -187,7 +188,9 @@ type AlertCause struct {
 	Verdict  string `protobuf:"bytes,21,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	Reason   string `protobuf:"bytes,22,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The task to look at, if any.
-	TaskId        string `protobuf:"bytes,23,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	TaskId string `protobuf:"bytes,23,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The node ID of the member, for clock_offset_seconds.
+	Member        string `protobuf:"bytes,5,opt,name=member,proto3" json:"member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -274,6 +277,13 @@ func (x *AlertCause) GetReason() string {
 func (x *AlertCause) GetTaskId() string {
 	if x != nil {
 		return x.TaskId
+	}
+	return ""
+}
+
+func (x *AlertCause) GetMember() string {
+	if x != nil {
+		return x.Member
 	}
 	return ""
 }
@@ -742,7 +752,7 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"omitOutputB\x0f\n" +
 	"\r_failure_rateB\x0e\n" +
 	"\f_age_secondsB\x0f\n" +
-	"\r_dead_letters\"\xef\x01\n" +
+	"\r_dead_letters\"\x87\x02\n" +
 	"\n" +
 	"AlertCause\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x1c\n" +
@@ -752,7 +762,8 @@ const file_rpc_rowlockv1_alert_proto_rawDesc = "" +
 	"\bschedule\x18\x14 \x01(\tR\bschedule\x12\x18\n" +
 	"\averdict\x18\x15 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x16 \x01(\tR\x06reason\x12\x17\n" +
-	"\atask_id\x18\x17 \x01(\tR\x06taskId\"\xce\x02\n" +
+	"\atask_id\x18\x17 \x01(\tR\x06taskId\x12\x16\n" +
+	"\x06member\x18\x05 \x01(\tR\x06member\"\xce\x02\n" +
 	"\x0fPutAlertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queues\x18\x02 \x03(\tR\x06queues\x12&\n" +

@@ -595,7 +595,7 @@ type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A problem that the member keeps running with, such as a lack of disk space for new tasks. Empty if there is none.
 	Degraded string `protobuf:"bytes,1,opt,name=degraded,proto3" json:"degraded,omitempty"`
-	// Why the member avoids leadership: a full or slow disk, or a state that lags behind the log. Empty if it is fit to lead.
+	// Why the member avoids leadership: a full or slow disk, a wrong clock, or a state that lags behind the log. Empty if it is fit to lead.
 	Unfit string `protobuf:"bytes,2,opt,name=unfit,proto3" json:"unfit,omitempty"`
 	// Whether the member lacks disk space for new tasks.
 	Full bool `protobuf:"varint,3,opt,name=full,proto3" json:"full,omitempty"`
@@ -609,8 +609,10 @@ type Condition struct {
 	DiskSizeBytes    uint64        `protobuf:"varint,7,opt,name=disk_size_bytes,json=diskSizeBytes,proto3" json:"disk_size_bytes,omitempty"`
 	DiskReserveBytes uint64        `protobuf:"varint,8,opt,name=disk_reserve_bytes,json=diskReserveBytes,proto3" json:"disk_reserve_bytes,omitempty"`
 	Memory           *MemoryStatus `protobuf:"bytes,9,opt,name=memory,proto3" json:"memory,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Unset if the member runs an older version, or has no recent response from a majority of the voters.
+	Clock         *ClockStatus `protobuf:"bytes,20,opt,name=clock,proto3" json:"clock,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Condition) Reset() {
@@ -706,6 +708,86 @@ func (x *Condition) GetMemory() *MemoryStatus {
 	return nil
 }
 
+func (x *Condition) GetClock() *ClockStatus {
+	if x != nil {
+		return x.Clock
+	}
+	return nil
+}
+
+// ClockStatus compares a member's wall clock with the time on which the voters agree.
+type ClockStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How far the member's clock is ahead of the agreed time. Negative if it is behind.
+	OffsetSeconds float64 `protobuf:"fixed64,1,opt,name=offset_seconds,json=offsetSeconds,proto3" json:"offset_seconds,omitempty"`
+	// Why the clock is wrong or in doubt. Empty if it agrees with a majority.
+	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Whether a majority contradicts the clock. The member then avoids leadership.
+	Wrong bool `protobuf:"varint,3,opt,name=wrong,proto3" json:"wrong,omitempty"`
+	// How far the cluster's time is ahead of the agreed time. Only the leader reports it, and only if a majority agrees.
+	LeadSeconds   float64 `protobuf:"fixed64,4,opt,name=lead_seconds,json=leadSeconds,proto3" json:"lead_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClockStatus) Reset() {
+	*x = ClockStatus{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClockStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClockStatus) ProtoMessage() {}
+
+func (x *ClockStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClockStatus.ProtoReflect.Descriptor instead.
+func (*ClockStatus) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ClockStatus) GetOffsetSeconds() float64 {
+	if x != nil {
+		return x.OffsetSeconds
+	}
+	return 0
+}
+
+func (x *ClockStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *ClockStatus) GetWrong() bool {
+	if x != nil {
+		return x.Wrong
+	}
+	return false
+}
+
+func (x *ClockStatus) GetLeadSeconds() float64 {
+	if x != nil {
+		return x.LeadSeconds
+	}
+	return 0
+}
+
 // MemoryStatus compares the backlog with the memory available for it. A budget of 0 is unlimited.
 type MemoryStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -725,7 +807,7 @@ type MemoryStatus struct {
 
 func (x *MemoryStatus) Reset() {
 	*x = MemoryStatus{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -737,7 +819,7 @@ func (x *MemoryStatus) String() string {
 func (*MemoryStatus) ProtoMessage() {}
 
 func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -750,7 +832,7 @@ func (x *MemoryStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryStatus.ProtoReflect.Descriptor instead.
 func (*MemoryStatus) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MemoryStatus) GetUsedBytes() uint64 {
@@ -803,7 +885,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +897,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +910,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Timeline) GetId() string {
@@ -875,7 +957,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +969,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +982,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Member) GetId() string {
@@ -946,7 +1028,7 @@ type GetBackupHealthRequest struct {
 
 func (x *GetBackupHealthRequest) Reset() {
 	*x = GetBackupHealthRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1040,7 @@ func (x *GetBackupHealthRequest) String() string {
 func (*GetBackupHealthRequest) ProtoMessage() {}
 
 func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -971,7 +1053,7 @@ func (x *GetBackupHealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 type GetBackupHealthResponse struct {
@@ -991,7 +1073,7 @@ type GetBackupHealthResponse struct {
 
 func (x *GetBackupHealthResponse) Reset() {
 	*x = GetBackupHealthResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1003,7 +1085,7 @@ func (x *GetBackupHealthResponse) String() string {
 func (*GetBackupHealthResponse) ProtoMessage() {}
 
 func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1016,7 +1098,7 @@ func (x *GetBackupHealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupHealthResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupHealthResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetBackupHealthResponse) GetVerdict() string {
@@ -1062,7 +1144,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1074,7 +1156,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1087,7 +1169,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 type ListMembersResponse struct {
@@ -1099,7 +1181,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1193,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1206,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListMembersResponse) GetMembers() []*MemberState {
@@ -1164,7 +1246,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1258,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1271,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MemberState) GetMember() *Member {
@@ -1295,7 +1377,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1389,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1402,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *JoinClusterRequest) GetMember() *Member {
@@ -1353,7 +1435,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1447,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1460,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JoinClusterResponse) GetMember() *Member {
@@ -1398,7 +1480,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1492,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1505,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -1441,7 +1523,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1535,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1548,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 type PromoteMemberRequest struct {
@@ -1478,7 +1560,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1572,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1585,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PromoteMemberRequest) GetId() string {
@@ -1521,7 +1603,7 @@ type PromoteMemberResponse struct {
 
 func (x *PromoteMemberResponse) Reset() {
 	*x = PromoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1615,7 @@ func (x *PromoteMemberResponse) String() string {
 func (*PromoteMemberResponse) ProtoMessage() {}
 
 func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1628,7 @@ func (x *PromoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*PromoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 type DemoteMemberRequest struct {
@@ -1558,7 +1640,7 @@ type DemoteMemberRequest struct {
 
 func (x *DemoteMemberRequest) Reset() {
 	*x = DemoteMemberRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1652,7 @@ func (x *DemoteMemberRequest) String() string {
 func (*DemoteMemberRequest) ProtoMessage() {}
 
 func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1665,7 @@ func (x *DemoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*DemoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DemoteMemberRequest) GetId() string {
@@ -1601,7 +1683,7 @@ type DemoteMemberResponse struct {
 
 func (x *DemoteMemberResponse) Reset() {
 	*x = DemoteMemberResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1695,7 @@ func (x *DemoteMemberResponse) String() string {
 func (*DemoteMemberResponse) ProtoMessage() {}
 
 func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1708,7 @@ func (x *DemoteMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteMemberResponse.ProtoReflect.Descriptor instead.
 func (*DemoteMemberResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 type TransferLeadershipRequest struct {
@@ -1639,7 +1721,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1733,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1746,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1683,7 +1765,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1777,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1790,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1726,7 +1808,7 @@ type ResumeClusterRequest struct {
 
 func (x *ResumeClusterRequest) Reset() {
 	*x = ResumeClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1820,7 @@ func (x *ResumeClusterRequest) String() string {
 func (*ResumeClusterRequest) ProtoMessage() {}
 
 func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1833,7 @@ func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
 func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 type ResumeClusterResponse struct {
@@ -1764,7 +1846,7 @@ type ResumeClusterResponse struct {
 
 func (x *ResumeClusterResponse) Reset() {
 	*x = ResumeClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1858,7 @@ func (x *ResumeClusterResponse) String() string {
 func (*ResumeClusterResponse) ProtoMessage() {}
 
 func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1871,7 @@ func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
 func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ResumeClusterResponse) GetResumed() bool {
@@ -1797,6 +1879,130 @@ func (x *ResumeClusterResponse) GetResumed() bool {
 		return x.Resumed
 	}
 	return false
+}
+
+type RewindTimeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only report what would be done.
+	DryRun        bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RewindTimeRequest) Reset() {
+	*x = RewindTimeRequest{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RewindTimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RewindTimeRequest) ProtoMessage() {}
+
+func (x *RewindTimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RewindTimeRequest.ProtoReflect.Descriptor instead.
+func (*RewindTimeRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RewindTimeRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type RewindTimeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's time before the request, and the time on which the voters' clocks agree.
+	ClusterTime *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
+	AgreedTime  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=agreed_time,json=agreedTime,proto3" json:"agreed_time,omitempty"`
+	// Whether the cluster's time was ahead and, unless this is a dry run, has been set back.
+	Ahead bool `protobuf:"varint,3,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// The numbers of live tasks and schedules whose times are checked.
+	LiveTasks     uint64 `protobuf:"varint,4,opt,name=live_tasks,json=liveTasks,proto3" json:"live_tasks,omitempty"`
+	Schedules     uint64 `protobuf:"varint,5,opt,name=schedules,proto3" json:"schedules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RewindTimeResponse) Reset() {
+	*x = RewindTimeResponse{}
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RewindTimeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RewindTimeResponse) ProtoMessage() {}
+
+func (x *RewindTimeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RewindTimeResponse.ProtoReflect.Descriptor instead.
+func (*RewindTimeResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RewindTimeResponse) GetClusterTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ClusterTime
+	}
+	return nil
+}
+
+func (x *RewindTimeResponse) GetAgreedTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AgreedTime
+	}
+	return nil
+}
+
+func (x *RewindTimeResponse) GetAhead() bool {
+	if x != nil {
+		return x.Ahead
+	}
+	return false
+}
+
+func (x *RewindTimeResponse) GetLiveTasks() uint64 {
+	if x != nil {
+		return x.LiveTasks
+	}
+	return 0
+}
+
+func (x *RewindTimeResponse) GetSchedules() uint64 {
+	if x != nil {
+		return x.Schedules
+	}
+	return 0
 }
 
 type DescribeRequest struct {
@@ -1807,7 +2013,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +2025,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +2038,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 type DescribeResponse struct {
@@ -1852,13 +2058,15 @@ type DescribeResponse struct {
 	Held               bool        `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
 	Checksums          []*Checksum `protobuf:"bytes,11,rep,name=checksums,proto3" json:"checksums,omitempty"`
 	Condition          *Condition  `protobuf:"bytes,12,opt,name=condition,proto3" json:"condition,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The member's own clock.
+	WallTime      *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1870,7 +2078,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1883,7 +2091,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DescribeResponse) GetSelf() *Member {
@@ -1970,6 +2178,13 @@ func (x *DescribeResponse) GetCondition() *Condition {
 	return nil
 }
 
+func (x *DescribeResponse) GetWallTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.WallTime
+	}
+	return nil
+}
+
 // Checksum is the hash of a member's state after a log entry.
 type Checksum struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1981,7 +2196,7 @@ type Checksum struct {
 
 func (x *Checksum) Reset() {
 	*x = Checksum{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2208,7 @@ func (x *Checksum) String() string {
 func (*Checksum) ProtoMessage() {}
 
 func (x *Checksum) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2221,7 @@ func (x *Checksum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checksum.ProtoReflect.Descriptor instead.
 func (*Checksum) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Checksum) GetIndex() uint64 {
@@ -2039,7 +2254,7 @@ type SendImageRequest struct {
 
 func (x *SendImageRequest) Reset() {
 	*x = SendImageRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2051,7 +2266,7 @@ func (x *SendImageRequest) String() string {
 func (*SendImageRequest) ProtoMessage() {}
 
 func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2064,7 +2279,7 @@ func (x *SendImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageRequest.ProtoReflect.Descriptor instead.
 func (*SendImageRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SendImageRequest) GetTerm() uint64 {
@@ -2110,7 +2325,7 @@ type SendImageResponse struct {
 
 func (x *SendImageResponse) Reset() {
 	*x = SendImageResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2122,7 +2337,7 @@ func (x *SendImageResponse) String() string {
 func (*SendImageResponse) ProtoMessage() {}
 
 func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2135,7 +2350,7 @@ func (x *SendImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendImageResponse.ProtoReflect.Descriptor instead.
 func (*SendImageResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 type SetStandbyRequest struct {
@@ -2147,7 +2362,7 @@ type SetStandbyRequest struct {
 
 func (x *SetStandbyRequest) Reset() {
 	*x = SetStandbyRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2374,7 @@ func (x *SetStandbyRequest) String() string {
 func (*SetStandbyRequest) ProtoMessage() {}
 
 func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2387,7 @@ func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyRequest.ProtoReflect.Descriptor instead.
 func (*SetStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetStandbyRequest) GetStandby() bool {
@@ -2190,7 +2405,7 @@ type SetStandbyResponse struct {
 
 func (x *SetStandbyResponse) Reset() {
 	*x = SetStandbyResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2417,7 @@ func (x *SetStandbyResponse) String() string {
 func (*SetStandbyResponse) ProtoMessage() {}
 
 func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2430,7 @@ func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyResponse.ProtoReflect.Descriptor instead.
 func (*SetStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 type FormClusterRequest struct {
@@ -2229,7 +2444,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2241,7 +2456,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2254,7 +2469,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FormClusterRequest) GetClusterId() string {
@@ -2280,7 +2495,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2507,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2520,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FormClusterResponse) GetSelf() *Member {
@@ -2323,7 +2538,7 @@ type JudgeRequest struct {
 
 func (x *JudgeRequest) Reset() {
 	*x = JudgeRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2335,7 +2550,7 @@ func (x *JudgeRequest) String() string {
 func (*JudgeRequest) ProtoMessage() {}
 
 func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2563,7 @@ func (x *JudgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeRequest.ProtoReflect.Descriptor instead.
 func (*JudgeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 type JudgeResponse struct {
@@ -2359,7 +2574,7 @@ type JudgeResponse struct {
 
 func (x *JudgeResponse) Reset() {
 	*x = JudgeResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2586,7 @@ func (x *JudgeResponse) String() string {
 func (*JudgeResponse) ProtoMessage() {}
 
 func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2599,7 @@ func (x *JudgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JudgeResponse.ProtoReflect.Descriptor instead.
 func (*JudgeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 type ReadIndexRequest struct {
@@ -2395,7 +2610,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2407,7 +2622,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2420,7 +2635,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 type ReadIndexResponse struct {
@@ -2432,7 +2647,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2659,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2672,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -2525,7 +2740,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\aarchive\x18\x1e \x01(\v2\x19.rowlock.v1.ArchiveStatusR\aarchive\x12!\n" +
 	"\fhttp_address\x18\x1f \x01(\tR\vhttpAddress\x127\n" +
 	"\twall_time\x18  \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x123\n" +
-	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\"\xc2\x02\n" +
+	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\"\xf1\x02\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bdegraded\x18\x01 \x01(\tR\bdegraded\x12\x14\n" +
 	"\x05unfit\x18\x02 \x01(\tR\x05unfit\x12\x12\n" +
@@ -2535,7 +2750,13 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x18\x06 \x01(\x04R\rdiskFreeBytes\x12&\n" +
 	"\x0fdisk_size_bytes\x18\a \x01(\x04R\rdiskSizeBytes\x12,\n" +
 	"\x12disk_reserve_bytes\x18\b \x01(\x04R\x10diskReserveBytes\x120\n" +
-	"\x06memory\x18\t \x01(\v2\x18.rowlock.v1.MemoryStatusR\x06memory\"\xbe\x01\n" +
+	"\x06memory\x18\t \x01(\v2\x18.rowlock.v1.MemoryStatusR\x06memory\x12-\n" +
+	"\x05clock\x18\x14 \x01(\v2\x17.rowlock.v1.ClockStatusR\x05clock\"\x87\x01\n" +
+	"\vClockStatus\x12%\n" +
+	"\x0eoffset_seconds\x18\x01 \x01(\x01R\roffsetSeconds\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05wrong\x18\x03 \x01(\bR\x05wrong\x12!\n" +
+	"\flead_seconds\x18\x04 \x01(\x01R\vleadSeconds\"\xbe\x01\n" +
 	"\fMemoryStatus\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18\x01 \x01(\x04R\tusedBytes\x12!\n" +
@@ -2604,8 +2825,18 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\x16\n" +
 	"\x14ResumeClusterRequest\"1\n" +
 	"\x15ResumeClusterResponse\x12\x18\n" +
-	"\aresumed\x18\x01 \x01(\bR\aresumed\"\x11\n" +
-	"\x0fDescribeRequest\"\xc9\x03\n" +
+	"\aresumed\x18\x01 \x01(\bR\aresumed\",\n" +
+	"\x11RewindTimeRequest\x12\x17\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"\xe3\x01\n" +
+	"\x12RewindTimeResponse\x12=\n" +
+	"\fcluster_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\vclusterTime\x12;\n" +
+	"\vagreed_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"agreedTime\x12\x14\n" +
+	"\x05ahead\x18\x03 \x01(\bR\x05ahead\x12\x1d\n" +
+	"\n" +
+	"live_tasks\x18\x04 \x01(\x04R\tliveTasks\x12\x1c\n" +
+	"\tschedules\x18\x05 \x01(\x04R\tschedules\"\x11\n" +
+	"\x0fDescribeRequest\"\x82\x04\n" +
 	"\x10DescribeResponse\x12&\n" +
 	"\x04self\x18\x01 \x01(\v2\x12.rowlock.v1.MemberR\x04self\x12\x1d\n" +
 	"\n" +
@@ -2622,7 +2853,8 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x04held\x18\n" +
 	" \x01(\bR\x04held\x122\n" +
 	"\tchecksums\x18\v \x03(\v2\x14.rowlock.v1.ChecksumR\tchecksums\x123\n" +
-	"\tcondition\x18\f \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\"4\n" +
+	"\tcondition\x18\f \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\x127\n" +
+	"\twall_time\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\"4\n" +
 	"\bChecksum\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\"|\n" +
@@ -2646,7 +2878,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\rJudgeResponse\"\x12\n" +
 	"\x10ReadIndexRequest\")\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index2\x8d\x06\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index2\xda\x06\n" +
 	"\x0eClusterService\x12H\n" +
 	"\tGetStatus\x12\x1c.rowlock.v1.GetStatusRequest\x1a\x1d.rowlock.v1.GetStatusResponse\x12N\n" +
 	"\vListMembers\x12\x1e.rowlock.v1.ListMembersRequest\x1a\x1f.rowlock.v1.ListMembersResponse\x12N\n" +
@@ -2656,7 +2888,9 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\fDemoteMember\x12\x1f.rowlock.v1.DemoteMemberRequest\x1a .rowlock.v1.DemoteMemberResponse\x12c\n" +
 	"\x12TransferLeadership\x12%.rowlock.v1.TransferLeadershipRequest\x1a&.rowlock.v1.TransferLeadershipResponse\x12T\n" +
 	"\rResumeCluster\x12 .rowlock.v1.ResumeClusterRequest\x1a!.rowlock.v1.ResumeClusterResponse\x12Z\n" +
-	"\x0fGetBackupHealth\x12\".rowlock.v1.GetBackupHealthRequest\x1a#.rowlock.v1.GetBackupHealthResponse2\xb8\x05\n" +
+	"\x0fGetBackupHealth\x12\".rowlock.v1.GetBackupHealthRequest\x1a#.rowlock.v1.GetBackupHealthResponse\x12K\n" +
+	"\n" +
+	"RewindTime\x12\x1d.rowlock.v1.RewindTimeRequest\x1a\x1e.rowlock.v1.RewindTimeResponse2\xb8\x05\n" +
 	"\vPeerService\x12E\n" +
 	"\bDescribe\x12\x1b.rowlock.v1.DescribeRequest\x1a\x1c.rowlock.v1.DescribeResponse\x12J\n" +
 	"\tSendImage\x12\x1c.rowlock.v1.SendImageRequest\x1a\x1d.rowlock.v1.SendImageResponse(\x01\x12K\n" +
@@ -2682,7 +2916,7 @@ func file_rpc_rowlockv1_cluster_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_cluster_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*ReadOutputRequest)(nil),          // 0: rowlock.v1.ReadOutputRequest
 	(*ReadOutputResponse)(nil),         // 1: rowlock.v1.ReadOutputResponse
@@ -2691,112 +2925,121 @@ var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),           // 4: rowlock.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 5: rowlock.v1.GetStatusResponse
 	(*Condition)(nil),                  // 6: rowlock.v1.Condition
-	(*MemoryStatus)(nil),               // 7: rowlock.v1.MemoryStatus
-	(*Timeline)(nil),                   // 8: rowlock.v1.Timeline
-	(*Member)(nil),                     // 9: rowlock.v1.Member
-	(*GetBackupHealthRequest)(nil),     // 10: rowlock.v1.GetBackupHealthRequest
-	(*GetBackupHealthResponse)(nil),    // 11: rowlock.v1.GetBackupHealthResponse
-	(*ListMembersRequest)(nil),         // 12: rowlock.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),        // 13: rowlock.v1.ListMembersResponse
-	(*MemberState)(nil),                // 14: rowlock.v1.MemberState
-	(*JoinClusterRequest)(nil),         // 15: rowlock.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),        // 16: rowlock.v1.JoinClusterResponse
-	(*RemoveMemberRequest)(nil),        // 17: rowlock.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 18: rowlock.v1.RemoveMemberResponse
-	(*PromoteMemberRequest)(nil),       // 19: rowlock.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 20: rowlock.v1.PromoteMemberResponse
-	(*DemoteMemberRequest)(nil),        // 21: rowlock.v1.DemoteMemberRequest
-	(*DemoteMemberResponse)(nil),       // 22: rowlock.v1.DemoteMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 23: rowlock.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 24: rowlock.v1.TransferLeadershipResponse
-	(*ResumeClusterRequest)(nil),       // 25: rowlock.v1.ResumeClusterRequest
-	(*ResumeClusterResponse)(nil),      // 26: rowlock.v1.ResumeClusterResponse
-	(*DescribeRequest)(nil),            // 27: rowlock.v1.DescribeRequest
-	(*DescribeResponse)(nil),           // 28: rowlock.v1.DescribeResponse
-	(*Checksum)(nil),                   // 29: rowlock.v1.Checksum
-	(*SendImageRequest)(nil),           // 30: rowlock.v1.SendImageRequest
-	(*SendImageResponse)(nil),          // 31: rowlock.v1.SendImageResponse
-	(*SetStandbyRequest)(nil),          // 32: rowlock.v1.SetStandbyRequest
-	(*SetStandbyResponse)(nil),         // 33: rowlock.v1.SetStandbyResponse
-	(*FormClusterRequest)(nil),         // 34: rowlock.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),        // 35: rowlock.v1.FormClusterResponse
-	(*JudgeRequest)(nil),               // 36: rowlock.v1.JudgeRequest
-	(*JudgeResponse)(nil),              // 37: rowlock.v1.JudgeResponse
-	(*ReadIndexRequest)(nil),           // 38: rowlock.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 39: rowlock.v1.ReadIndexResponse
-	(*timestamppb.Timestamp)(nil),      // 40: google.protobuf.Timestamp
-	(*OutputChunk)(nil),                // 41: rowlock.v1.OutputChunk
-	(*ArchiveStatus)(nil),              // 42: rowlock.v1.ArchiveStatus
-	(*BackupHealth)(nil),               // 43: rowlock.v1.BackupHealth
-	(*ReadActivityRequest)(nil),        // 44: rowlock.v1.ReadActivityRequest
-	(*ReadActivityResponse)(nil),       // 45: rowlock.v1.ReadActivityResponse
+	(*ClockStatus)(nil),                // 7: rowlock.v1.ClockStatus
+	(*MemoryStatus)(nil),               // 8: rowlock.v1.MemoryStatus
+	(*Timeline)(nil),                   // 9: rowlock.v1.Timeline
+	(*Member)(nil),                     // 10: rowlock.v1.Member
+	(*GetBackupHealthRequest)(nil),     // 11: rowlock.v1.GetBackupHealthRequest
+	(*GetBackupHealthResponse)(nil),    // 12: rowlock.v1.GetBackupHealthResponse
+	(*ListMembersRequest)(nil),         // 13: rowlock.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),        // 14: rowlock.v1.ListMembersResponse
+	(*MemberState)(nil),                // 15: rowlock.v1.MemberState
+	(*JoinClusterRequest)(nil),         // 16: rowlock.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),        // 17: rowlock.v1.JoinClusterResponse
+	(*RemoveMemberRequest)(nil),        // 18: rowlock.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 19: rowlock.v1.RemoveMemberResponse
+	(*PromoteMemberRequest)(nil),       // 20: rowlock.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),      // 21: rowlock.v1.PromoteMemberResponse
+	(*DemoteMemberRequest)(nil),        // 22: rowlock.v1.DemoteMemberRequest
+	(*DemoteMemberResponse)(nil),       // 23: rowlock.v1.DemoteMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 24: rowlock.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 25: rowlock.v1.TransferLeadershipResponse
+	(*ResumeClusterRequest)(nil),       // 26: rowlock.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),      // 27: rowlock.v1.ResumeClusterResponse
+	(*RewindTimeRequest)(nil),          // 28: rowlock.v1.RewindTimeRequest
+	(*RewindTimeResponse)(nil),         // 29: rowlock.v1.RewindTimeResponse
+	(*DescribeRequest)(nil),            // 30: rowlock.v1.DescribeRequest
+	(*DescribeResponse)(nil),           // 31: rowlock.v1.DescribeResponse
+	(*Checksum)(nil),                   // 32: rowlock.v1.Checksum
+	(*SendImageRequest)(nil),           // 33: rowlock.v1.SendImageRequest
+	(*SendImageResponse)(nil),          // 34: rowlock.v1.SendImageResponse
+	(*SetStandbyRequest)(nil),          // 35: rowlock.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),         // 36: rowlock.v1.SetStandbyResponse
+	(*FormClusterRequest)(nil),         // 37: rowlock.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),        // 38: rowlock.v1.FormClusterResponse
+	(*JudgeRequest)(nil),               // 39: rowlock.v1.JudgeRequest
+	(*JudgeResponse)(nil),              // 40: rowlock.v1.JudgeResponse
+	(*ReadIndexRequest)(nil),           // 41: rowlock.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 42: rowlock.v1.ReadIndexResponse
+	(*timestamppb.Timestamp)(nil),      // 43: google.protobuf.Timestamp
+	(*OutputChunk)(nil),                // 44: rowlock.v1.OutputChunk
+	(*ArchiveStatus)(nil),              // 45: rowlock.v1.ArchiveStatus
+	(*BackupHealth)(nil),               // 46: rowlock.v1.BackupHealth
+	(*ReadActivityRequest)(nil),        // 47: rowlock.v1.ReadActivityRequest
+	(*ReadActivityResponse)(nil),       // 48: rowlock.v1.ReadActivityResponse
 }
 var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
-	40, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
-	41, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
-	40, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
-	9,  // 3: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
-	9,  // 4: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
-	40, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
-	8,  // 6: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
-	42, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
-	40, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
+	43, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
+	44, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
+	43, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
+	10, // 3: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
+	10, // 4: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
+	43, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
+	9,  // 6: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
+	45, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
+	43, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
 	6,  // 9: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
-	7,  // 10: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
-	40, // 11: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
-	43, // 12: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
-	43, // 13: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
-	14, // 14: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
-	9,  // 15: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
-	6,  // 16: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
-	9,  // 17: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
-	9,  // 18: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
-	9,  // 19: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
-	29, // 20: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
-	6,  // 21: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
-	9,  // 22: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
-	9,  // 23: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
-	4,  // 24: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
-	12, // 25: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
-	15, // 26: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
-	17, // 27: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
-	19, // 28: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
-	21, // 29: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
-	23, // 30: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
-	25, // 31: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
-	10, // 32: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
-	27, // 33: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
-	30, // 34: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
-	32, // 35: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
-	36, // 36: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
-	38, // 37: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
-	34, // 38: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
-	2,  // 39: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
-	0,  // 40: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	44, // 41: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
-	5,  // 42: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	13, // 43: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	16, // 44: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	18, // 45: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	20, // 46: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	22, // 47: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	24, // 48: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	26, // 49: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	11, // 50: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
-	28, // 51: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	31, // 52: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	33, // 53: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	37, // 54: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	39, // 55: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	35, // 56: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 57: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 58: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	45, // 59: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
-	42, // [42:60] is the sub-list for method output_type
-	24, // [24:42] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	8,  // 10: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
+	7,  // 11: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
+	43, // 12: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
+	46, // 13: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
+	46, // 14: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
+	15, // 15: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
+	10, // 16: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
+	6,  // 17: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
+	10, // 18: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
+	10, // 19: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
+	43, // 20: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
+	43, // 21: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
+	10, // 22: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
+	32, // 23: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
+	6,  // 24: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
+	43, // 25: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
+	10, // 26: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
+	10, // 27: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
+	4,  // 28: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
+	13, // 29: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
+	16, // 30: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
+	18, // 31: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
+	20, // 32: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
+	22, // 33: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
+	24, // 34: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
+	26, // 35: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
+	11, // 36: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
+	28, // 37: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
+	30, // 38: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
+	33, // 39: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
+	35, // 40: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
+	39, // 41: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
+	41, // 42: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
+	37, // 43: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
+	2,  // 44: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
+	0,  // 45: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
+	47, // 46: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	5,  // 47: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	14, // 48: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	17, // 49: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	19, // 50: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	21, // 51: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	23, // 52: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	25, // 53: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	27, // 54: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	12, // 55: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
+	29, // 56: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
+	31, // 57: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	34, // 58: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	36, // 59: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	40, // 60: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	42, // 61: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	38, // 62: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 63: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 64: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	48, // 65: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	47, // [47:66] is the sub-list for method output_type
+	28, // [28:47] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_cluster_proto_init() }
@@ -2814,7 +3057,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_cluster_proto_rawDesc), len(file_rpc_rowlockv1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   40,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -28,6 +28,7 @@ const (
 	ClusterService_TransferLeadership_FullMethodName = "/rowlock.v1.ClusterService/TransferLeadership"
 	ClusterService_ResumeCluster_FullMethodName      = "/rowlock.v1.ClusterService/ResumeCluster"
 	ClusterService_GetBackupHealth_FullMethodName    = "/rowlock.v1.ClusterService/GetBackupHealth"
+	ClusterService_RewindTime_FullMethodName         = "/rowlock.v1.ClusterService/RewindTime"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -57,6 +58,10 @@ type ClusterServiceClient interface {
 	ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error)
 	// GetBackupHealth reports on the cluster's scheduled backups and log archive. The leader responds, whichever member is asked.
 	GetBackupHealth(ctx context.Context, in *GetBackupHealthRequest, opts ...grpc.CallOption) (*GetBackupHealthResponse, error)
+	// RewindTime sets the cluster's time back to the time on which the voters' clocks agree, and corrects the stored times. It returns when
+	// the correction is complete. Until then, other writes fail with the retryable reason overloaded. It has no effect unless the cluster's
+	// time is more than 5 seconds ahead, and fails with FAILED_PRECONDITION if no majority of the clocks agree.
+	RewindTime(ctx context.Context, in *RewindTimeRequest, opts ...grpc.CallOption) (*RewindTimeResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -157,6 +162,16 @@ func (c *clusterServiceClient) GetBackupHealth(ctx context.Context, in *GetBacku
 	return out, nil
 }
 
+func (c *clusterServiceClient) RewindTime(ctx context.Context, in *RewindTimeRequest, opts ...grpc.CallOption) (*RewindTimeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RewindTimeResponse)
+	err := c.cc.Invoke(ctx, ClusterService_RewindTime_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -184,6 +199,10 @@ type ClusterServiceServer interface {
 	ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error)
 	// GetBackupHealth reports on the cluster's scheduled backups and log archive. The leader responds, whichever member is asked.
 	GetBackupHealth(context.Context, *GetBackupHealthRequest) (*GetBackupHealthResponse, error)
+	// RewindTime sets the cluster's time back to the time on which the voters' clocks agree, and corrects the stored times. It returns when
+	// the correction is complete. Until then, other writes fail with the retryable reason overloaded. It has no effect unless the cluster's
+	// time is more than 5 seconds ahead, and fails with FAILED_PRECONDITION if no majority of the clocks agree.
+	RewindTime(context.Context, *RewindTimeRequest) (*RewindTimeResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -220,6 +239,9 @@ func (UnimplementedClusterServiceServer) ResumeCluster(context.Context, *ResumeC
 }
 func (UnimplementedClusterServiceServer) GetBackupHealth(context.Context, *GetBackupHealthRequest) (*GetBackupHealthResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetBackupHealth not implemented")
+}
+func (UnimplementedClusterServiceServer) RewindTime(context.Context, *RewindTimeRequest) (*RewindTimeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RewindTime not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -404,6 +426,24 @@ func _ClusterService_GetBackupHealth_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_RewindTime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RewindTimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).RewindTime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_RewindTime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).RewindTime(ctx, req.(*RewindTimeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -446,6 +486,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetBackupHealth",
 			Handler:    _ClusterService_GetBackupHealth_Handler,
+		},
+		{
+			MethodName: "RewindTime",
+			Handler:    _ClusterService_RewindTime_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -102,7 +102,7 @@ func (l *Link) advance(e Entry) {
 	if e.Type != raft.LogCommand {
 		return
 	}
-	if h, err := task.ReadHeader(e.Data); err == nil {
-		l.StateTime = max(l.StateTime, h.Time)
+	if h, err := task.ReadHeader(e.Data); err == nil && (h.Time > l.StateTime || h.Time < l.StateTime && task.StepsRewindTime(e.Data)) {
+		l.StateTime = h.Time
 	}
 }

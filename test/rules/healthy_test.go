@@ -33,6 +33,8 @@ const leader = `
 	rowlock_worker_sessions{job="rowlock", instance="%[1]s"} %[2]s 8x50 %[3]s
 	rowlock_queue_workers{job="rowlock", instance="%[1]s", queue="mail"} %[2]s 8x50 %[3]s
 	rowlock_member_silent_seconds{job="rowlock", instance="%[1]s", member="n3"} %[2]s 0x50 %[3]s
+	rowlock_member_clock_offset_seconds{job="rowlock", instance="%[1]s", member="n3"} %[2]s 0.01x50 %[3]s
+	rowlock_clock_offset_seconds{job="rowlock", instance="%[1]s"} %[2]s 0x50 %[3]s
 	rowlock_queue_attempt_seconds_sum{job="rowlock", instance="%[1]s", queue="mail"} %[2]s 100000+9000x50 %[3]s
 	rowlock_queue_attempt_seconds_count{job="rowlock", instance="%[1]s", queue="mail"} %[2]s 100000+9000x50 %[3]s
 	rowlock_queue_tasks{job="rowlock", instance="%[1]s", queue="mail", state="running"} %[2]s 40x50 %[3]s

@@ -22,6 +22,7 @@ export const methodRoles = {
   PromoteMember: ["admin"],
   RemoveMember: ["admin"],
   ResumeCluster: ["admin"],
+  RewindTime: ["admin"],
   TransferLeadership: ["admin"],
   CheckMember: ["admin"],
   GetSecurity: ["admin"],

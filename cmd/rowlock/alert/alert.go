@@ -27,7 +27,8 @@ Use these alerts if you do not collect metrics. Prometheus covers more condition
 whole cluster.
 
 The leader evaluates alerts every 10 seconds. It sends one notification when an alert starts firing for a
-queue, and one when the alert is resolved for all queues.`,
+queue, and one when the alert is resolved for all queues. An alert without --queues also fires when a
+member's clock disagrees with the others, or the cluster's time is ahead of the clocks.`,
 		Example: `  rowlock alert put billing --queues 'billing.*' --failure-rate 5% --age 15m --url-file hook.url
   rowlock alert put anything --dead-letters 10 --format slack --url-file slack.url
   rowlock alert test billing`,

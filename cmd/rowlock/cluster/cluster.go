@@ -21,7 +21,7 @@ func Command(p *cli.Program) *cobra.Command {
 	}
 	cmd.AddCommand(statusCommand(p), membersCommand(p), joinCommand(p), removeCommand(p),
 		promoteCommand(p), demoteCommand(p), transferCommand(p), recoverCommand(p),
-		resumeCommand(p), rebuildCommand(p), newIDCommand(p), setAsideCommand(p))
+		resumeCommand(p), rewindTimeCommand(p), rebuildCommand(p), newIDCommand(p), setAsideCommand(p))
 	return cmd
 }
 

@@ -81,7 +81,8 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 	d.add(grade, "round trip", addr, fix, "%s to %s", span(trip), id)
 	d.version(m)
 	d.clock(m)
-	if reason := m.status.GetDegraded(); !d.checkDiskFull(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
+	d.checkAgreedTime(m)
+	if reason := otherProblems(m); !d.checkDiskFull(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
 		d.add(Bad, "degraded", id, "check the member's log and disk", "%s", reason)
 	}
 }
@@ -152,7 +153,7 @@ func (d *Doctor) clock(m *member) {
 }
 
 func gradeClock(offset time.Duration) (Grade, string) {
-	const fix = "synchronize the clocks with NTP or chrony: scheduled tasks follow the leader's clock"
+	const fix = "synchronize the clocks with NTP or chrony: scheduled tasks follow the majority's clocks"
 	switch offset = offset.Abs(); {
 	case offset > clockBad:
 		return Bad, fix

@@ -63,6 +63,20 @@ spec:
           annotations:
             summary: "Member {{ $labels.member }} has not responded to the leader for {{ $value | humanizeDuration }}"
             runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/no-leader.md#one-member-is-down
+        - alert: RowlockClockWrong
+          expr: abs(rowlock_member_clock_offset_seconds) > 5
+          for: 1m
+          labels: {severity: warning}
+          annotations:
+            summary: "The clock of member {{ $labels.member }} is off by {{ $value | humanizeDuration }}"
+            runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/clocks.md
+        - alert: RowlockTimeAhead
+          expr: rowlock_clock_offset_seconds > 60
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "The cluster's time is {{ $value | humanizeDuration }} ahead of the clocks"
+            runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/clocks.md#set-the-time-back
         - alert: RowlockNoLeader
           expr: sum by (cluster) (rowlock_raft_leader) < 1
           for: 30s

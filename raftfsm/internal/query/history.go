@@ -7,8 +7,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// withoutErased removes the tasks that have been deleted but are still on disk.
+// withoutErased removes the tasks that have been deleted but are still on disk, and corrects the times of the others.
 func (v *View) withoutErased(tasks []task.Task) []task.Task {
+	for i := range tasks {
+		v.CorrectFinished(&tasks[i])
+	}
 	return slices.DeleteFunc(tasks, func(t task.Task) bool { return v.Erased(t.ID) })
 }
 
@@ -111,6 +114,9 @@ func (v *View) FinishedBefore(queue uint32, before uint64, limit int) ([]task.Ta
 // SiftFinished is like FinishedBefore, but for searches. It examines the next limit tasks on disk, and decodes only the oldest of them and
 // those that the function passes accepts.
 func (v *View) SiftFinished(queue uint32, before uint64, limit int, passes store.Sieve) ([]task.Task, error) {
+	if v.HistoryNeedsCorrection(queue) { // the sieve would see the uncorrected times
+		return v.FinishedBefore(queue, before, limit)
+	}
 	first := v.watermark(queue)
 	if recent := v.RecentFinished(queue, first, 1); before <= first || len(recent) > 0 && recent[0].HistorySequence < before {
 		return v.FinishedBefore(queue, before, limit)

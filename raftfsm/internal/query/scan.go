@@ -340,7 +340,7 @@ func (s *Scan) countEncoded(ctx context.Context, v *View) (n uint64, err error) 
 				last, chance = h.Headline, judge.Chance(&task.Sort{Queue: q.Name, Kind: h.Kind, State: h.State, Priority: h.Priority, Failed: true})
 			}
 			if chance == task.SomeChance {
-				if !judge.Sifts() || judge.MayEncoded("", "", h.Record, h.Payload) {
+				if !judge.Sifts() || v.HistoryNeedsCorrection(q.Number) || judge.MayEncoded("", "", h.Record, h.Payload) {
 					return false
 				}
 				left -= (len(h.Record) + len(h.Payload)) / siftBytes

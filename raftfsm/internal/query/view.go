@@ -70,6 +70,7 @@ func (v *View) Task(id task.ID) (task.Task, bool, error) {
 	if err != nil || !ok || t.HistorySequence < v.watermark(t.QueueNumber) || v.Erased(id) {
 		return task.Task{}, false, err
 	}
+	v.CorrectFinished(&t)
 	return t, true, nil
 }
 

@@ -21,6 +21,8 @@ function conditions({ failure_rate, age_seconds, dead_letters }: Alert): string[
 
 function describe({ condition, value }: AlertCause): string {
   if (condition === "failure_rate") return `failure rate ${percent(value)}`;
+  if (condition === "clock_offset_seconds") return `clock off by ${duration(Math.abs(value))}`;
+  if (condition === "time_ahead_seconds") return `time ahead by ${duration(value)}`;
   return condition === "age_seconds" ? `pending for ${duration(value)}` : plural(value, "dead letter");
 }
 
@@ -90,8 +92,8 @@ function Row({ alert: a }: { alert: Alert }) {
       <td class="prose">
         {a.causes.length ? <Tag tone="bad">Firing</Tag> : <Tag>Not firing</Tag>}
         {a.causes.map((c) => (
-          <div key={c.queue + c.condition}>
-            <a href={href(["queues", c.queue])}>{c.queue}</a>: {describe(c)}, <When at={c.since} />
+          <div key={c.queue + c.member + c.condition}>
+            {c.queue ? <a href={href(["queues", c.queue])}>{c.queue}</a> : c.member || "Cluster"}: {describe(c)}, <When at={c.since} />
           </div>
         ))}
       </td>

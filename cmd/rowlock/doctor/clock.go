@@ -1,0 +1,36 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// leadAlarm is how far the cluster's time may be ahead of the clocks. A smaller lead corrects itself within minutes.
+const leadAlarm = time.Minute
+
+// checkAgreedTime reports a member whose clock the other voters contradict, and a cluster whose time is ahead of the clocks.
+func (d *Doctor) checkAgreedTime(m *member) {
+	id, c := m.status.GetNodeId(), m.status.GetCondition().GetClock()
+	switch {
+	case c.GetWrong():
+		d.add(Bad, "clock", id, "correct its clock with NTP or chrony: the cluster ignores that clock, and the member does not lead",
+			"%s", c.GetProblem())
+	case c.GetProblem() != "" && len(m.status.GetMembers()) == 1:
+		d.add(Bad, "clock", id, "correct the clock; if it is right, restart the server to accept it", "%s", c.GetProblem())
+	case c.GetProblem() != "":
+		d.add(Bad, "clock", id, "correct the clocks with NTP or chrony, and start any voter that is down", "%s", c.GetProblem())
+	}
+	if lead := time.Duration(c.GetLeadSeconds() * float64(time.Second)); lead > leadAlarm {
+		d.add(Bad, "clock", "cluster", "if the clocks are right, set the time back: rowlock cluster rewind-time --dry-run",
+			"the cluster's time is %s ahead of the clocks, so tasks and schedules run early", span(lead))
+	}
+}
+
+// otherProblems returns the reasons why a member is degraded, without those that checkAgreedTime reports.
+func otherProblems(m *member) string {
+	c := m.status.GetCondition().GetClock()
+	return strings.Join(slices.DeleteFunc(strings.Split(m.status.GetDegraded(), "; "), func(p string) bool {
+		return c != nil && strings.Contains(p, "clock")
+	}), "; ")
+}

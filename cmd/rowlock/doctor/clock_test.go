@@ -1,0 +1,29 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+func TestAgreedTimeFindings(t *testing.T) {
+	for advice, c := range map[string]*rowlockv1.ClockStatus{
+		"does not lead":       {Wrong: true, Problem: "its clock is 720h0m0s ahead of the majority's"},
+		"restart the server":  {Problem: "its clock has jumped 720h0m0s ahead of the time in use"},
+		"cluster rewind-time": {LeadSeconds: 3600},
+	} {
+		d := newDoctor()
+		m := &member{status: &rowlockv1.GetStatusResponse{
+			NodeId: "n1", Members: []*rowlockv1.Member{{Id: "n1"}}, Condition: &rowlockv1.Condition{Clock: c},
+			Degraded: "the disk is full; the cluster's time is 1h0m0s ahead of the clocks",
+		}}
+		d.checkAgreedTime(m)
+		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, advice) {
+			t.Errorf("got %+v, want a bad finding with the advice %q", f, advice)
+		}
+		if got, want := otherProblems(m), "the disk is full"; got != want {
+			t.Errorf("got the other problems %q, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,152 @@
+package clock
+
+import (
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+const (
+	month = 30 * 24 * time.Hour
+	// A voter with one of these offsets does not respond, or responds without its time.
+	down, old = time.Duration(1), time.Duration(2)
+)
+
+// voters simulates the clocks of a cluster, as seen by one member.
+type voters struct {
+	*Agreement
+	t       *testing.T
+	offsets []time.Duration // from the real time; the first is the member's own
+	standby bool
+	asleep  time.Duration
+}
+
+// newVoters starts a member whose state is a day old.
+func newVoters(t *testing.T, offsets ...time.Duration) *voters {
+	v := &voters{t: t, offsets: offsets}
+	state := time.Now().Add(-24 * time.Hour).UnixMicro()
+	v.Agreement = NewAgreement("0", func() time.Time { return time.Now().Add(v.offsets[0]) }, func() task.Time { return state })
+	v.suspended, v.slept = func() time.Duration { return v.asleep }, 0
+	return v
+}
+
+// run polls the voters every second for d.
+func (v *voters) run(d time.Duration) {
+	for range d / time.Second {
+		time.Sleep(time.Second) // fixed wait: simulated time
+		var ids []string
+		for i, offset := range v.offsets {
+			if i > 0 || !v.standby {
+				ids = append(ids, strconv.Itoa(i))
+			}
+			v.Measure(strconv.Itoa(i), func() (time.Time, bool) {
+				if offset == old {
+					return time.Time{}, true
+				}
+				return time.Now().Add(offset), offset != down
+			})
+		}
+		v.Update(ids)
+	}
+}
+
+// expect checks the verdict, and the offset of the estimate from the real time.
+func (v *voters) expect(verdict Verdict, offset time.Duration) {
+	v.t.Helper()
+	if got, _ := v.Judge(); got != verdict || (time.Until(v.Now())-offset).Abs() > 10*time.Second {
+		v.t.Fatalf("clocks %v: got verdict %d and offset %s, want %d and %s", v.offsets, got, time.Until(v.Now()), verdict, offset)
+	}
+}
+
+// TestMajorityDecidesTime checks each set of clocks twice: as the clocks of a member that starts with a day-old state, and as a change
+// while the member runs.
+func TestMajorityDecidesTime(t *testing.T) {
+	const state = -24 * time.Hour
+	type offsets = []time.Duration
+	for name, x := range map[string]struct {
+		clocks           offsets
+		standby          bool
+		verdict          Verdict
+		starting, change time.Duration
+	}{
+		"own clock ahead":           {clocks: offsets{month, 0, 0}, verdict: Wrong},
+		"own clock behind":          {clocks: offsets{-month, 0, 0}, verdict: Wrong},
+		"another clock ahead":       {clocks: offsets{0, month, 0}, verdict: Right},
+		"another clock behind":      {clocks: offsets{0, -month, 0}, verdict: Right},
+		"within the tolerance":      {clocks: offsets{4 * time.Second, 0, 0}, verdict: Right},
+		"two of five ahead":         {clocks: offsets{month, month, 0, 0, 0}, verdict: Wrong},
+		"half of four ahead":        {clocks: offsets{month, month, 0, 0}, verdict: Disputed},
+		"one of two ahead":          {clocks: offsets{month, 0}, verdict: Disputed},
+		"one of two behind":         {clocks: offsets{-month, 0}, verdict: Disputed, starting: state},
+		"one ahead and one down":    {clocks: offsets{month, 0, down}, verdict: Disputed},
+		"majority down":             {clocks: offsets{month, down, down}, verdict: Unknown, starting: state},
+		"all ahead":                 {clocks: offsets{month, month, month}, verdict: Right, starting: month, change: month},
+		"all set back":              {clocks: offsets{-month, -month, -month}, verdict: Right, starting: -month, change: -month},
+		"standby ahead":             {clocks: offsets{month, 0}, standby: true, verdict: Wrong},
+		"one ahead and one old":     {clocks: offsets{month, 0, old}, verdict: Disputed},
+		"all others old":            {clocks: offsets{0, old, old}, verdict: Right},
+		"one old and the rest down": {clocks: offsets{0, old, down}, verdict: Right},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				v := newVoters(t, x.clocks...)
+				v.standby = x.standby
+				v.run(5 * time.Second)
+				v.expect(x.verdict, x.starting)
+
+				v = newVoters(t, make(offsets, len(x.clocks))...)
+				v.standby = x.standby
+				v.run(time.Second)
+				v.offsets = x.clocks
+				v.run(10 * time.Minute)
+				v.expect(x.verdict, x.change)
+			})
+		})
+	}
+}
+
+func TestOnlyVoterIgnoresJump(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVoters(t, 0)
+		step := func(to, wait time.Duration, verdict Verdict, want time.Duration) {
+			t.Helper()
+			v.offsets[0] = to
+			v.run(wait)
+			v.expect(verdict, want)
+		}
+		step(0, time.Second, Right, 0) // a day of downtime counts
+		step(month, time.Hour, Jumped, 0)
+		step(-month, time.Minute, Right, -month)
+		step(0, time.Second, Right, 0)
+		step(10*time.Minute, 10*time.Minute, Jumped, time.Minute) // a small step is slewed
+		step(10*time.Minute, 2*time.Hour, Right, 10*time.Minute)
+		v.asleep = month
+		step(month+10*time.Minute, time.Second, Right, month+10*time.Minute)
+
+		step(0, time.Second, Right, 0)
+		v.Rewound()
+		step(month, time.Second, Jumped, 0)
+
+		v = newVoters(t, -12*month) // the machine boots without the time, and then learns it
+		v.run(time.Minute)
+		step(0, time.Second, Right, 0)
+		step(month, time.Second, Jumped, 0)
+	})
+}
+
+// TestSlowResponseIsNoWrongClock checks that the time that a response takes neither moves the estimate nor counts against a clock.
+func TestSlowResponseIsNoWrongClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVoters(t, 0, 0)
+		v.run(time.Second)
+		v.Measure("1", func() (time.Time, bool) {
+			defer time.Sleep(time.Minute) // fixed wait: simulates a frozen process
+			return time.Now(), true
+		})
+		v.Update([]string{"0", "1"})
+		v.expect(Right, 0)
+	})
+}

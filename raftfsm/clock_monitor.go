@@ -1,0 +1,143 @@
+package raftfsm
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/raftfsm/clock"
+)
+
+const (
+	// ClockAlarm is how far the cluster's time may be ahead of the agreed time before that is reported. A smaller lead is slewed away
+	// within minutes.
+	ClockAlarm = time.Minute
+	// agreementTimeout is how long a new leader waits for the clocks of a majority. It then continues from the state time.
+	agreementTimeout = 2 * peerTimeout
+)
+
+// Now returns the time on which the voters' clocks agree. Use it instead of the wall clock wherever the time has a lasting effect.
+func (n *Node) Now() time.Time { return n.clockMonitor.agreement.Now() }
+
+// clockMonitor reads the voters' clocks. Every member does so, because any voter must know the time as soon as it is elected, and all
+// members expire tokens and output.
+type clockMonitor struct {
+	node      *Node
+	agreement *clock.Agreement
+	polling   sync.Map // IDs of the voters with a request in progress
+}
+
+// run polls the voters until ctx is done, and logs each change of the verdict on this member's clock.
+func (c *clockMonitor) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	logged := clock.Right
+	for pause := time.Duration(0); sleep(ctx, pause); {
+		for _, v := range c.update() {
+			if _, busy := c.polling.LoadOrStore(v.ID, true); !busy {
+				wg.Go(func() { c.poll(ctx, v) })
+			}
+		}
+		if pause = peerPollInterval; !c.agreement.Known() {
+			pause = peerPollInterval / 5
+		}
+		if verdict, offset := c.agreement.Judge(); verdict != logged && verdict != clock.Unknown {
+			if logged = verdict; verdict == clock.Right {
+				c.node.config.Logger.Info("the clock of this member is no longer in doubt")
+			} else {
+				c.node.config.Logger.Warn("check the clock of this member", "because", clockProblem(verdict, offset))
+			}
+		}
+	}
+}
+
+// update revises the agreed time, and returns the other voters.
+func (c *clockMonitor) update() (others []raft.Server) {
+	var ids []string
+	for _, v := range votersOf(c.node.servers()) {
+		if ids = append(ids, string(v.ID)); v.ID != c.node.peerMonitor.self {
+			others = append(others, v)
+		}
+	}
+	c.agreement.Update(ids)
+	return others
+}
+
+func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) {
+	defer c.polling.Delete(voter.ID)
+	d := c.node.peerMonitor.discoverer.Load()
+	if d == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	c.agreement.Measure(string(voter.ID), func() (time.Time, bool) {
+		response, err := (*d).Describe(ctx, string(voter.Address))
+		return response.WallTime, err == nil && response.ServerID == string(voter.ID)
+	})
+	c.update()
+}
+
+// await waits briefly until the agreed time is known. It returns at once unless this member has just started.
+func (c *clockMonitor) await(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, agreementTimeout)
+	defer cancel()
+	c.update()
+	for !c.agreement.Known() && c.node.peerMonitor.discoverer.Load() != nil && c.node.raft.State() == raft.Leader && sleep(ctx, readyPoll) {
+	}
+}
+
+// ClockStatus compares a member's wall clock with the time on which the voters agree.
+type ClockStatus struct {
+	// Offset is how far the wall clock is ahead of the agreed time.
+	Offset time.Duration
+	// Problem describes a clock that is wrong or in doubt. It is empty if the clock agrees with a majority.
+	Problem string
+	// Wrong reports that a majority contradicts the clock. The member then avoids leadership.
+	Wrong bool
+	// Lead is how far the cluster's time is ahead of the agreed time. Only the leader reports it, and only if a majority agrees.
+	Lead time.Duration
+}
+
+// status returns nil if no majority of the voters has responded recently.
+func (c *clockMonitor) status() *ClockStatus {
+	verdict, offset := c.agreement.Judge()
+	if verdict == clock.Unknown {
+		return nil
+	}
+	s := &ClockStatus{Offset: offset, Problem: clockProblem(verdict, offset), Wrong: verdict == clock.Wrong}
+	if l := c.node.leadership; l.serving() && verdict != clock.Disputed {
+		s.Lead = max(l.clock.Offset(), 0)
+	}
+	return s
+}
+
+// problems lists what an operator must correct. s may be nil.
+func (s *ClockStatus) problems() (list []string) {
+	if s != nil && s.Problem != "" {
+		list = append(list, s.Problem)
+	}
+	if s != nil && s.Lead > ClockAlarm {
+		list = append(list, fmt.Sprintf("the cluster's time is %s ahead of the clocks", s.Lead.Round(time.Second)))
+	}
+	return list
+}
+
+func clockProblem(v clock.Verdict, offset time.Duration) string {
+	size, side := offset.Abs().Round(time.Second), "ahead of"
+	if offset < 0 {
+		side = "behind"
+	}
+	switch v {
+	case clock.Wrong:
+		return fmt.Sprintf("its clock is %s %s the majority's", size, side)
+	case clock.Disputed:
+		return fmt.Sprintf("no majority of the voters' clocks agree, and its clock is %s %s the time in use", size, side)
+	case clock.Jumped:
+		return fmt.Sprintf("its clock has jumped %s ahead of the time in use", size)
+	}
+	return ""
+}

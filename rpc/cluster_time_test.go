@@ -1,0 +1,93 @@
+package rpc
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// TestRewindTime starts a single server with a clock that is ahead, corrects the clock, and sets the time back.
+func TestRewindTime(t *testing.T) {
+	t.Parallel()
+	const month = 30 * 24 * time.Hour
+	var ahead atomic.Int64
+	ahead.Store(int64(month))
+	m := start(t, func(n *raftfsm.Config, c *Config) {
+		n.Now, c.alertInterval = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }, time.Hour
+	})
+	cluster, h, dead := pb.NewClusterServiceClient(m.conn), newHook(t), uint64(5)
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	alerted := func(text string) {
+		t.Helper()
+		m.until("an alert with "+text, func() bool {
+			m.server.alerts.Look(t.Context())
+			return strings.Contains(fmt.Sprint(h.got), text)
+		})
+	}
+	must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "all", DeadLetters: &dead, Url: h.URL}))
+	r, err := m.node.Propose(m.ctx(), &task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "k"}}})
+	must(r, err)
+	id := r.Items[0].ID
+	must(m.node.Propose(m.ctx(), &task.Cancel{IDs: []task.ID{id}}))
+	m.until("the task is on disk", func() (saved bool) {
+		m.node.Machine(func(m *task.Machine) { _, inMemory := m.Task(id); saved = !inMemory })
+		return saved
+	})
+
+	ahead.Store(0)
+	alerted("the cluster's time is 7")
+	for _, x := range []struct{ dryRun, ahead bool }{{true, true}, {false, true}, {false, false}} {
+		if got, err := cluster.RewindTime(m.ctx(), &pb.RewindTimeRequest{DryRun: x.dryRun}); err != nil || got.GetAhead() != x.ahead {
+			t.Fatalf("%+v: got %v, error %v", x, got, err)
+		}
+	}
+	must(nil, m.node.Read(m.ctx(), false, func(v *raftfsm.View) error {
+		finished, _, err := v.Task(id)
+		if off := time.Since(time.UnixMicro(finished.FinishedAt)); off.Abs() > time.Hour {
+			t.Errorf("the task finished %s ago, want just now", off)
+		}
+		if log := fmt.Sprint(v.Audit(0, 100)); !strings.Contains(log, "rewind time") {
+			t.Errorf("got the audit log %s, want a record of the rewind", log)
+		}
+		return err
+	}))
+
+	ahead.Store(int64(month))
+	alerted("its clock is off by 720h")
+	if got, err := cluster.RewindTime(m.ctx(), &pb.RewindTimeRequest{}); err == nil {
+		t.Errorf("got %v while the clock is in doubt, want an error", got)
+	}
+}
+
+// TestWrongClockIsNamed checks the member list, the metric and the refusal of a leadership transfer.
+func TestWrongClockIsNamed(t *testing.T) {
+	t.Parallel()
+	started := 0
+	lead := startGroup(t, 3, func(n *raftfsm.Config, c *Config) {
+		n.Registerer = c.Registerer
+		if started++; started == 3 {
+			n.Now = func() time.Time { return time.Now().Add(time.Hour) }
+		}
+	})[0]
+	cluster := pb.NewClusterServiceClient(lead.conn)
+	lead.until("the list names the clock", func() bool {
+		list, err := cluster.ListMembers(lead.ctx(), &pb.ListMembersRequest{})
+		return err == nil && list.GetMembers()[2].GetCondition().GetClock().GetWrong()
+	})
+	lead.until("the metric shows the offset", func() bool { return lead.metric("rowlock_member_clock_offset_seconds") > 3500 })
+	_, err := cluster.TransferLeadership(lead.ctx(), &pb.TransferLeadershipRequest{Id: "n3"})
+	if want := "ahead of the majority's"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("the transfer returned %v, want an error with %q", err, want)
+	}
+}

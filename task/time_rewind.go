@@ -1,0 +1,225 @@
+package task
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+)
+
+// LevelRewindTime is the feature level from which the state time can be set back, and tasks record how their run time was specified.
+const LevelRewindTime = level6
+
+// RewindTime sets the state time back to To, after wrong clocks have advanced it. StepRewindTime commands then correct the stored times.
+// Until the last of them, the state time stands still and all other commands are refused with TimeRewinding. No record is therefore written
+// with the new time while others still have the old one. See ADR 23.
+//
+// The code is WrongState unless the state time is later than To.
+type RewindTime struct{ To Time }
+
+// StepRewindTime corrects the times of a bounded number of records. The code is WrongState if no rewind is in progress.
+type StepRewindTime struct {
+	// Ticks has the first tick after the new time for each of the schedules that Machine.TimeRewind returned.
+	Ticks []FirstTick
+}
+
+// FirstTick is a schedule's first tick after a rewind. Next is 0 if there is none.
+type FirstTick struct {
+	Schedule  string
+	Next, Due Time
+}
+
+func (c *RewindTime) encode(b []byte) []byte { return appendInt(b, c.To) }
+func (c *RewindTime) decode(r *reader)       { c.To = r.int() }
+
+func (c *StepRewindTime) encode(b []byte) []byte {
+	b = appendUint(b, uint64(len(c.Ticks)))
+	for _, t := range c.Ticks {
+		b = appendInt(appendInt(appendBytes(b, t.Schedule), t.Next), t.Due)
+	}
+	return b
+}
+
+func (c *StepRewindTime) decode(r *reader) {
+	for range r.count() {
+		c.Ticks = append(c.Ticks, FirstTick{Schedule: r.string(), Next: r.int(), Due: r.int()})
+	}
+}
+
+// StepsRewindTime reports whether a log entry contains a StepRewindTime. Its timestamp may be earlier than those of the entries before it.
+func StepsRewindTime(entry []byte) bool {
+	_, cs, err := readEntry(entry, nil)
+	return err == nil && slices.ContainsFunc(cs, func(c Command) bool { return c.opcode() == opStepRewindTime })
+}
+
+// rewindPhase is the kind of record that a rewind is correcting. The numbers are part of the state file's format.
+type rewindPhase uint8
+
+// The phases, in order. Queues precede tasks, whose unique windows extend queue.keysUntil, and schedules, which need timeRewind.began.
+const (
+	notRewinding rewindPhase = iota
+	rewindQueues
+	rewindFairKeys
+	rewindWindows
+	rewindTasks
+	rewindSessions
+	rewindProducers
+	rewindRequests
+	rewindWorkflows
+	rewindBatches
+	rewindOperations
+	rewindSchedules
+	rewindDone // lasts until the end of the entry
+)
+
+// timeRewind is the progress of a rewind.
+type timeRewind struct {
+	shift
+	phase  rewindPhase
+	cursor uniqueKey // key of the last record that the phase has corrected, or zero; see numberKey
+	began  Time      // earliest recorded time after shift.to, which estimates the time to which the clock jumped
+
+	keys []uniqueKey // cache of the phase's keys after cursor, ascending; not replicated
+}
+
+func numberKey(n uint64) (key uniqueKey) {
+	binary.BigEndian.PutUint64(key[:], n)
+	return key
+}
+
+func keyNumber(key uniqueKey) uint64 { return binary.BigEndian.Uint64(key[:]) }
+
+func (w *timeRewind) append(b []byte) []byte {
+	b = appendInt(appendInt(appendInt(append(b, byte(w.phase)), w.to), w.by), w.began)
+	return appendBytes(b, w.cursor[:])
+}
+
+func (w *timeRewind) read(r *reader) {
+	w.phase, w.to, w.by, w.began = rewindPhase(r.byteMax(byte(rewindDone-1))), r.int(), r.int(), r.int()
+	if cursor := r.bytes(); copy(w.cursor[:], cursor) != len(cursor) || w.phase == notRewinding || w.to <= 0 || w.by <= 0 {
+		r.fail()
+	}
+}
+
+// RewindingTime reports whether a rewind is in progress.
+func (m *Machine) RewindingTime() bool { return m.timeRewind.phase != notRewinding }
+
+// TimeRewind returns the target of the rewind in progress, and up to limit schedules for which the next step needs a FirstTick.
+func (m *Machine) TimeRewind(limit int) (to Time, schedules []DueSchedule) {
+	w := &m.timeRewind
+	if w.phase != rewindSchedules {
+		return w.to, nil
+	}
+	rest := m.schedules.sorted[min(keyNumber(w.cursor), uint64(len(m.schedules.sorted))):]
+	for _, s := range rest[:min(limit, len(rest))] {
+		schedules = append(schedules, DueSchedule{Name: s.name, Spec: s.spec, Nominal: s.next, Due: s.due})
+	}
+	return w.to, schedules
+}
+
+// allowedWhileRewinding reports whether a command may be applied during a rewind.
+func allowedWhileRewinding(c Command) bool {
+	return c.opcode() == opStepRewindTime || c.opcode() == opChecksum
+}
+
+func (m *Machine) rewindTime(c *RewindTime) Result {
+	switch {
+	case m.level < LevelRewindTime || c.To <= 0:
+		return Result{Code: Invalid}
+	case c.To >= m.now:
+		return Result{Code: WrongState}
+	}
+	s := shift{to: c.To, by: m.now - c.To}
+	m.timeRewind = timeRewind{shift: s, phase: rewindQueues, began: m.now}
+	if i := slices.IndexFunc(m.audit.entries, func(e auditEntry) bool { return e.at > s.to }); i >= 0 {
+		m.timeRewind.began = min(m.now, m.audit.entries[i].at)
+	}
+	// Requests that expired early must still count as possibly forgotten.
+	m.requests.evictedUntil = max(s.past(m.requests.evictedUntil), min(m.now-requestTTL, s.to))
+	m.suspension.Since = s.past(m.suspension.Since)
+	if m.archived.Index != 0 {
+		m.archived.At = s.past(m.archived.At)
+		m.dirty.record(KindArchived, archivedID)
+	}
+	if t := m.events.tally; t != nil {
+		t.stepEnd, t.SinceTime = 0, min(t.SinceTime, s.to)
+	}
+	m.now = c.To
+	return Result{}
+}
+
+func (m *Machine) stepRewindTime(c *StepRewindTime) Result {
+	w := &m.timeRewind
+	if w.phase == notRewinding {
+		return Result{Code: WrongState}
+	}
+	for w.phase < rewindDone && m.budget > 0 && m.stepRewindPhase(c) {
+		w.phase, w.cursor, w.keys = w.phase+1, uniqueKey{}, nil
+	}
+	return Result{}
+}
+
+// stepRewindPhase corrects records of the current phase within the budget, and reports whether the phase is complete.
+func (m *Machine) stepRewindPhase(c *StepRewindTime) bool {
+	switch m.timeRewind.phase {
+	case rewindQueues:
+		return rewindNumbered(m, m.queueNumbers(), m.rewindQueue)
+	case rewindFairKeys:
+		return m.rewindKeyed(m.limitedFairKeys, m.rewindFairKey)
+	case rewindWindows:
+		return m.rewindKeyed(m.endedWindows, m.rewindWindow)
+	case rewindTasks:
+		return m.rewindTasks()
+	case rewindSessions:
+		return rewindNumbered(m, m.sessions.byID, m.rewindSession)
+	case rewindProducers:
+		return rewindNumbered(m, m.producers, m.rewindProducer)
+	case rewindRequests:
+		return m.rewindRequests()
+	case rewindWorkflows:
+		return rewindNumbered(m, m.workflows.byID, m.rewindWorkflow)
+	case rewindBatches:
+		return rewindNumbered(m, m.batches.byID, m.rewindBatch)
+	case rewindOperations:
+		return rewindNumbered(m, m.operations.all, m.rewindOperation)
+	}
+	return m.rewindSchedules(c.Ticks)
+}
+
+// rewindKeyed corrects the records with the listed keys in ascending order, which is the same on every member. It reports whether it has
+// reached the last one.
+func (m *Machine) rewindKeyed(list func() []uniqueKey, correct func(uniqueKey)) bool {
+	w := &m.timeRewind
+	if w.keys == nil {
+		w.keys = slices.DeleteFunc(list(), func(k uniqueKey) bool { return bytes.Compare(k[:], w.cursor[:]) <= 0 })
+		slices.SortFunc(w.keys, func(a, b uniqueKey) int { return bytes.Compare(a[:], b[:]) })
+	}
+	for ; len(w.keys) > 0 && m.budget > 0; m.budget-- {
+		w.cursor, w.keys = w.keys[0], w.keys[1:]
+		correct(w.cursor)
+	}
+	return len(w.keys) == 0
+}
+
+// rewindNumbered is rewindKeyed for a table whose keys are positive numbers.
+func rewindNumbered[K ~uint64, V any](m *Machine, table map[K]V, correct func(V)) bool {
+	list := func() (keys []uniqueKey) {
+		for k := range table {
+			keys = append(keys, numberKey(uint64(k)))
+		}
+		return keys
+	}
+	return m.rewindKeyed(list, func(k uniqueKey) { correct(table[K(keyNumber(k))]) })
+}
+
+// endTimeRewind ends a rewind whose last step was in the current entry, and announces the tasks whose leases were refused meanwhile.
+func (m *Machine) endTimeRewind() {
+	if m.timeRewind.phase != rewindDone {
+		return
+	}
+	m.timeRewind = timeRewind{}
+	for q := range m.allQueues() {
+		if q.live[Pending] > 0 {
+			m.announce(q)
+		}
+	}
+}

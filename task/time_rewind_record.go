@@ -1,0 +1,151 @@
+package task
+
+import "slices"
+
+// A corrected record gets a new alarm for its earlier deadline. The old alarm stays and has no effect, because it fires later.
+
+func (m *Machine) queueNumbers() map[uint64]*queue {
+	all := make(map[uint64]*queue, len(m.queueNames))
+	for q := range m.allQueues() {
+		all[uint64(q.number)] = q
+	}
+	return all
+}
+
+func (m *Machine) rewindQueue(q *queue) {
+	w := &m.timeRewind
+	m.touchQueue(q)
+	q.keysUntil, q.limit = w.deadline(q.keysUntil), bucket(w.deadline(Time(q.limit)))
+	m.limitQueue(q)
+	m.rewindHistory(&q.history)
+	if q.history.armed = 0; len(q.history.blocks) > 0 {
+		m.armRetention(q)
+	}
+}
+
+func (m *Machine) rewindHistory(h *history) {
+	w := &m.timeRewind
+	m.budget -= len(h.blocks) / 64
+	i := slices.IndexFunc(h.blocks, func(b historyBlock) bool { return b.last > w.to })
+	if i < 0 {
+		return
+	}
+	c := correction{by: w.by, floor: w.past(h.blocks[i].start)}
+	if i > 0 {
+		c.floor = max(c.floor, h.blocks[i-1].last)
+	}
+	if start := h.blocks[i].start; start > w.to {
+		w.began = min(w.began, start)
+	}
+	for k := range h.blocks {
+		b := &h.blocks[k]
+		b.start, b.last = c.apply(b.start), c.apply(b.last)
+	}
+	h.corrections = slices.DeleteFunc(h.corrections, func(c historyCorrection) bool { return c.below <= h.first })
+	h.corrections = append(h.corrections, historyCorrection{c, h.next})
+}
+
+func (m *Machine) limitedFairKeys() (keys []uniqueKey) {
+	for t := range m.fairKeys.each {
+		if t.limit != 0 {
+			keys = append(keys, t.stored)
+		}
+	}
+	return keys
+}
+
+func (m *Machine) rewindFairKey(key uniqueKey) {
+	t := m.fairKeys.get(m.fairKeys.byStored[key])
+	t.limit = bucket(m.timeRewind.deadline(Time(t.limit)))
+	m.touchFairKey(t)
+	m.limitFairKey(t)
+	m.dropFairKeyIfUnused(t)
+}
+
+// endedWindows lists the unique windows that have outlived their tasks. The other windows are corrected with their tasks.
+func (m *Machine) endedWindows() (keys []uniqueKey) {
+	for key, e := range m.unique {
+		if !m.hasKey(e.holder, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+func (m *Machine) rewindWindow(key uniqueKey) {
+	e := m.unique[key]
+	e.until = m.timeRewind.deadline(e.until)
+	m.unique[key] = e
+	m.dirty.unique(key)
+	m.dirty.bytes += recordOverhead
+	m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: key})
+}
+
+func (m *Machine) rewindSession(index uint32) {
+	s := m.sessions.all[index]
+	s.openedAt, s.silent = m.timeRewind.past(s.openedAt), m.timeRewind.deadline(s.silent)
+	m.touchSession(s)
+}
+
+func (m *Machine) rewindProducer(p *producer) {
+	p.lastUsed = m.timeRewind.past(p.lastUsed)
+	m.producersByUse.put(&p.eviction, p.id, p.lastUsed, p.size())
+	m.dirty.record(KindProducer, p.id)
+	m.dirty.bytes += p.size()
+	m.budget -= p.size() / rewindBytes
+	m.alarms.push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: p.id})
+}
+
+func (m *Machine) rewindRequests() bool {
+	w, l := &m.timeRewind, &m.requests
+	sequence := max(keyNumber(w.cursor)+1, l.first)
+	for ; sequence < l.end() && m.budget > 0; sequence++ {
+		i := int(sequence - l.first)
+		e := l.entries.at(i)
+		at := w.past(e.at)
+		if i > 0 {
+			at = max(at, l.entries.at(i-1).at)
+		}
+		if at != e.at && sequence < l.saved {
+			m.dirty.record(KindRequest, sequence)
+			m.dirty.bytes += e.size()
+		}
+		e.at, w.cursor = at, numberKey(sequence)
+		m.budget -= 1 + len(e.items)/rewindBytes
+	}
+	return sequence >= l.end()
+}
+
+func (m *Machine) rewindWorkflow(w *workflow) {
+	m.timeRewind.events(&w.created, &w.ended)
+	m.touchWorkflow(w)
+	if w.ended != 0 {
+		m.armWorkflow(w)
+	}
+}
+
+func (m *Machine) rewindBatch(b *batch) {
+	m.touchBatch(b)
+	m.budget -= b.size() / rewindBytes
+	times := []*Time{&b.created, &b.closed, &b.ended, &b.active, &b.callbackFinishedAt}
+	for i := range b.callbacks {
+		c := &b.callbacks[i]
+		times = append(times, &c.at, &c.since)
+		if c.next = m.timeRewind.deadline(c.next); c.state == CallbackRefused {
+			m.armCallbackRetry(b, c)
+		}
+	}
+	m.timeRewind.events(times...)
+	b.idleArmed = false
+	m.armBatchIdle(b)
+	m.armBatchRemoval(b)
+	m.finishBatch(b)
+}
+
+func (m *Machine) rewindOperation(o *operation) {
+	m.touchOperation(o)
+	m.timeRewind.events(&o.StartedAt, &o.UpdatedAt, &o.EndedAt)
+	if o.NextAt = m.timeRewind.deadline(o.NextAt); o.State.Ended() {
+		m.armOperationRemoval(o)
+	}
+}

@@ -1,0 +1,105 @@
+package task
+
+import (
+	"cmp"
+	"slices"
+)
+
+// tickRange is a closed range of nominal times.
+type tickRange struct{ first, last Time }
+
+// earlyTicks lists the ticks of a schedule that were handled while the state time was ahead. They are skipped when their time comes again.
+// The ranges are sorted by their start.
+type earlyTicks []tickRange
+
+// maxEarlyRanges limits the ranges of a schedule. Beyond it, the last ones are merged.
+const maxEarlyRanges = 16
+
+func (e earlyTicks) has(nominal Time) bool {
+	return slices.ContainsFunc(e, func(r tickRange) bool { return r.first <= nominal && nominal <= r.last })
+}
+
+func (e earlyTicks) append(b []byte) []byte {
+	b = appendUint(b, uint64(len(e)))
+	for _, r := range e {
+		b = appendInt(appendInt(b, r.first), r.last)
+	}
+	return b
+}
+
+func (e *earlyTicks) read(r *reader) {
+	if len(r.b) == 0 {
+		return
+	}
+	for range r.uintMax(maxEarlyRanges) {
+		*e = append(*e, tickRange{r.int(), r.int()})
+	}
+	if len(*e) == 0 {
+		r.fail()
+	}
+}
+
+// rewindSchedules corrects schedules in the order of their names, as far as ticks covers them. The cursor is their number.
+func (m *Machine) rewindSchedules(ticks []FirstTick) bool {
+	w, all := &m.timeRewind, m.schedules.sorted
+	done := keyNumber(w.cursor)
+	for _, t := range ticks {
+		if done >= uint64(len(all)) || all[done].name != t.Schedule || !wholeSeconds(t.Next) || m.budget <= 0 {
+			break
+		}
+		m.rewindSchedule(all[done], t)
+		done++
+	}
+	w.cursor = numberKey(done)
+	return done >= uint64(len(all))
+}
+
+func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
+	w := &m.timeRewind
+	m.budget -= 1 + len(s.ledger.blocks) + s.size()/rewindBytes
+	m.noteEarlyTicks(s)
+	if !s.paused && s.progress.ended == NotEnded && (s.next == 0 || s.next > w.to) {
+		m.schedules.arm(s, t.Next, t.Due)
+	}
+	s.queued.due = w.past(s.queued.due)
+	m.touchSchedule(s)
+	if s.updated > w.to {
+		w.events(&s.created, &s.updated)
+		m.touchDefinition(s)
+	}
+}
+
+// noteEarlyTicks adds the ticks after the rewind's target that the ledger shows as handled. Missed ticks did not run, and separate the
+// ranges. If the ledger no longer reaches back to the jump, the first range starts at the earliest other evidence of the jump.
+func (m *Machine) noteEarlyTicks(s *schedule) {
+	w := &m.timeRewind
+	early := slices.DeleteFunc(s.early, func(r tickRange) bool { return r.last <= w.to })
+	open, trimmed := false, len(s.ledger.blocks) > 0 && s.ledger.blocks[0].first > 1
+	for i := range s.ledger.blocks {
+		entries, err := s.ledger.blocks[i].entries()
+		if err != nil {
+			panic("task: a ledger in memory doesn't decode")
+		}
+		for _, e := range entries {
+			switch last := len(early) - 1; {
+			case e.Origin != FromTick:
+				continue
+			case e.Outcome == TickMissed || e.Nominal <= w.to:
+				open = false
+			case open && e.Nominal >= early[last].first:
+				early[last].last = max(early[last].last, e.Nominal)
+			case trimmed:
+				early, open = append(early, tickRange{min(e.Nominal, max(w.began-w.began%second, s.created)), e.Nominal}), true
+			default:
+				early, open = append(early, tickRange{e.Nominal, e.Nominal}), true
+			}
+			trimmed = false
+		}
+	}
+	slices.SortFunc(early, func(a, b tickRange) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last)) })
+	for early = slices.Compact(early); len(early) > maxEarlyRanges; early = early[:len(early)-1] {
+		n := len(early)
+		early[n-2].last = max(early[n-2].last, early[n-1].last)
+	}
+	s.early = early
+}

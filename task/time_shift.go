@@ -1,0 +1,104 @@
+package task
+
+// shift corrects the times that were recorded while the state time was ahead. When the clock jumped is not recorded. A time after to was
+// certainly recorded after the jump. An earlier one is assumed to be right, so a correction that is in doubt errs toward waiting longer.
+type shift struct {
+	to Time     // the real time when the rewind began
+	by Duration // how far the state time was ahead
+}
+
+// past corrects the time of an event. It keeps 0, which means not set.
+func (s shift) past(t Time) Time {
+	if t <= s.to {
+		return t
+	}
+	return min(s.deadline(t), s.to)
+}
+
+// deadline moves a deadline so that its remaining duration is unchanged. It keeps 0, which means none.
+func (s shift) deadline(t Time) Time {
+	if t <= 0 {
+		return t
+	}
+	return max(t-s.by, 1)
+}
+
+// ordered returns a correction that keeps the order of the events that visit passes to its argument.
+func (s shift) ordered(visit func(func(Time) Time)) (c correction, needed bool) {
+	c = correction{by: s.by, floor: 1}
+	visit(func(t Time) Time {
+		if t <= s.to {
+			c.floor = max(c.floor, t)
+		}
+		needed = needed || t > s.to
+		return t
+	})
+	return c, needed
+}
+
+// events corrects the times of one record's events, keeping their order.
+func (s shift) events(times ...*Time) {
+	visit := func(fn func(Time) Time) {
+		for _, t := range times {
+			*t = fn(*t)
+		}
+	}
+	if c, needed := s.ordered(visit); needed {
+		visit(c.apply)
+	}
+}
+
+// correction moves times back, but not to before floor. It never reverses the order of two times.
+type correction struct {
+	by    Duration
+	floor Time
+}
+
+func (c correction) apply(t Time) Time { return min(t, max(t-c.by, c.floor)) }
+
+// historyCorrection applies to the finished tasks of a queue with sequences less than below. Their records are never rewritten, so
+// readers apply it.
+type historyCorrection struct {
+	correction
+	below uint64
+}
+
+// appendCorrections encodes the corrections as tagged fields of the queue's record.
+func (h *history) appendCorrections(b []byte) []byte {
+	for _, c := range h.corrections {
+		b = appendUint(appendInt(appendInt(append(b, tagHistoryCorrection), c.by), c.floor), c.below)
+	}
+	return b
+}
+
+func (h *history) readCorrection(r *reader) {
+	c := historyCorrection{correction{by: r.int(), floor: r.int()}, r.uint()}
+	if h.corrections = append(h.corrections, c); c.by <= 0 || c.below > h.next {
+		r.fail()
+	}
+}
+
+// HistoryNeedsCorrection reports whether a queue's history has records whose times CorrectFinished changes.
+func (m *Machine) HistoryNeedsCorrection(queue uint32) bool {
+	if queue == 0 || int(queue) >= len(m.queues) {
+		return false
+	}
+	h := &m.queues[queue].history
+	return len(h.corrections) > 0 && h.corrections[len(h.corrections)-1].below > h.first
+}
+
+// CorrectFinished corrects the times of a task from DecodeFinished that finished before a rewind.
+func (m *Machine) CorrectFinished(t *Task) {
+	if !m.HistoryNeedsCorrection(t.QueueNumber) {
+		return
+	}
+	for _, c := range m.queues[t.QueueNumber].history.corrections {
+		if t.HistorySequence >= c.below {
+			continue
+		}
+		t.EnqueuedAt, t.StartedAt, t.FinishedAt = c.apply(t.EnqueuedAt), c.apply(t.StartedAt), c.apply(t.FinishedAt)
+		fields := cold{errors: t.Errors, interruptions: t.Interruptions, progress: t.Progress, journal: t.journal}
+		fields.visitEvents(c.apply)
+		t.Progress, t.Journal = fields.progress, fields.journal.summary()
+	}
+}
