@@ -80,6 +80,7 @@ func (w *stopwatch) perTask(n int) {
 
 func benchStore(b *testing.B) *Store {
 	o := testOptions(b.TempDir())
+	o.TransactionBytes = 96 << 20 // as in a member whose checkpoints can reach benchBatch tasks
 	o.Reserve = 0
 	s, err := Open(o)
 	must(b, err)

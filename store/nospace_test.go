@@ -75,6 +75,40 @@ func TestNoSpace(t *testing.T) {
 	must(t, err)
 }
 
+// TestNoSpaceInLargeCheckpoint fills the disk during a checkpoint of several transactions. The state must not change, the space of the
+// earlier transactions must become free, and a retry must succeed.
+func TestNoSpaceInLargeCheckpoint(t *testing.T) {
+	dir, _ := disktest.Small(t, 64<<20)
+	d := &driver{t: t, m: task.NewMachine(), s: openTest(t, dir)}
+	d.s.options.TransactionBytes = smallTransaction
+	ids := d.enqueueLarge("q", largeTasks)
+	d.checkpoint(0)
+	before := digestsOf(t, d.s)
+	spare := filepath.Join(dir, "spare")
+	must(t, os.WriteFile(spare, make([]byte, largeTasks*largeValue/2), 0o600))
+	remove := fillDisk(t, dir)
+	must(t, os.Remove(spare))
+	d.apply(&task.Cancel{IDs: ids})
+	d.m.Freeze()
+	for !d.m.Capture(largeTasks) {
+	}
+	for range 2 {
+		if err := d.s.Commit(d.m.Frozen(), Position{Index: d.index}); !errors.Is(err, ErrNoSpace) {
+			t.Fatalf("commit on a full disk: got %v, want ErrNoSpace", err)
+		}
+		if got := digestsOf(t, d.s); got != before {
+			t.Fatalf("got %s after the failed commit, want %s", got, before)
+		}
+	}
+	remove()
+	must(t, d.s.Commit(d.m.Frozen(), Position{Index: d.index}))
+	must(t, d.s.Close())
+	report, err := CheckImage(t.Context(), Dir(dir).State(), CheckOptions{})
+	if must(t, err); !report.Sound() || report.Hash != d.m.Hash() {
+		t.Errorf("got hash %x and findings %v, want %x and none", report.Hash, report.Findings, d.m.Hash())
+	}
+}
+
 // TestNoSpaceForTheLog checks that a log write on a full disk changes nothing, and succeeds when retried with free space.
 func TestNoSpaceForTheLog(t *testing.T) { eachKind(t, testNoSpaceForTheLog) }
 

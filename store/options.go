@@ -19,7 +19,7 @@ import (
 const DefaultReserve = 16 << 30
 
 // DefaultTransactionBytes is the default of Options.TransactionBytes.
-const DefaultTransactionBytes = 12 << 20
+const DefaultTransactionBytes = 24 << 20
 
 // Options configure a Store or a LogStore.
 type Options struct {

@@ -5,14 +5,14 @@ type Result struct {
 	Code   Code
 	Items  []Item
 	Leased []Leased
-	// Partial means that a Lease stopped at LeaseBytes, so more tasks may be eligible.
-	Partial bool
 	// Written has the entry of each write of a WriteJournal.
 	Written []JournalEntry
 	// Notes has the rest of each write's result. It is nil below LevelStepRules.
 	Notes []WriteNotes
 	// Replayed means that this is the recorded response to an earlier command, and that nothing was applied.
 	Replayed bool
+	// Partial means that a Lease stopped at LeaseBytes, so more tasks may be eligible.
+	Partial bool
 }
 
 // Item is the outcome of one part of a command.
@@ -30,8 +30,8 @@ type Leased struct {
 	Queue         string
 	Kind          string
 	Payload       []byte
-	PayloadOnDisk bool // Payload is nil: read it from the state file
 	Unread        int  // size of a payload that the machine's owner has left on disk until the task is sent
+	PayloadOnDisk bool // Payload is nil: read it from the state file
 	Attempt       uint16
 	MaxAttempts   uint16
 	Priority      uint8

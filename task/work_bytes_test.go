@@ -35,6 +35,12 @@ func TestTickIsBoundedByBytes(t *testing.T) {
 			d.enqueueLarge(task.NewTask{})
 			d.do(&task.PurgeQueue{Queue: "q"})
 		},
+		"purge of tasks with large records": func(d *direct) {
+			for range largeTasks {
+				d.add(task.NewTask{Queue: "q", Labels: []task.Label{{Key: "k", Value: string(largest)}}})
+			}
+			d.do(&task.PurgeQueue{Queue: "q"})
+		},
 		"batch": func(d *direct) {
 			batch := d.created(&task.CreateBatch{})
 			d.enqueueLarge(task.NewTask{Batch: batch})
