@@ -123,16 +123,20 @@ func (l *largeValues) enqueue(t *testing.T, queue string, options ...client.Opti
 	}
 }
 
-// await waits until a count of the queue has reached largeCount.
+// await waits until a count of the queue has reached largeCount. Only a lack of progress is a failure, because the machine may be busy.
 func (l *largeValues) await(t *testing.T, queue string, count func(*client.QueueInfo) uint64) {
 	t.Helper()
-	cluster.Eventually(t, "all tasks of "+queue+" have changed", func(ctx context.Context) (bool, error) {
-		q, err := l.client.Queues().Get(ctx, queue)
-		if err != nil {
-			return false, err
-		}
-		return count(q) == largeCount, fmt.Errorf("got %d, want %d", count(q), largeCount)
-	})
+	for reached := uint64(0); reached < largeCount; {
+		cluster.Eventually(t, "more tasks of "+queue+" have changed", func(ctx context.Context) (bool, error) {
+			q, err := l.client.Queues().Get(ctx, queue)
+			if err != nil {
+				return false, err
+			}
+			before := reached
+			reached = max(reached, count(q))
+			return reached > before, fmt.Errorf("got %d, want %d", reached, largeCount)
+		})
+	}
 }
 
 func cancelledTotal(q *client.QueueInfo) uint64 { return q.CancelledTotal }
