@@ -303,11 +303,12 @@ class Rules:
     def test_arguments_matter_only_until_the_entry_exists(self):
         @task
         def dated():
-            first = "end" not in self.states(current_task().id)
+            first = "date" not in self.states(current_task().id)
             steps.step("a", int, max_attempts=1 if first else 0)
             steps.sleep("past", -5 if first else "soon")
             steps.spawn("child", double, *[1][:first])
-            steps.sleep_until("end", datetime.now(timezone.utc) + timedelta(seconds=0.3) if first else None)
+            steps.sleep_until("date", datetime.now(timezone.utc) + timedelta(seconds=0.1) if first else None)
+            steps.sleep("end", 0.01)
             return first
 
         self.assertIs(self.result(self.begin(dated)), False)
@@ -391,6 +392,17 @@ class Rules:
             return caught[-3:]
 
         self.assertEqual(self.result(self.begin(slow)), [False, False, True])
+
+    def test_a_step_with_attempts_starts_with_at_least_half_of_the_timeout(self):
+        effect = Effects()
+
+        @task
+        def long():
+            effect("start")
+            steps.step("slow", lambda: setattr(current_task(), "_deadline", current_task()._deadline - 2000))
+            steps.step("ship", effect, "ship", max_attempts=2)
+
+        self.assertEqual((self.result(self.begin(long, timeout=3600)), effect), (None, ["start", "start", "ship"]))
 
     def test_a_graceful_cancellation_is_raised_at_one_recorded_point(self):
         effect = Effects()

@@ -31,7 +31,7 @@ from tests.step_rules import Rules
 from tests.step_scenarios import NOON, Scenarios, double, fail, make_invoice, waits_forever
 
 CRASHING_APP = """
-import os, time
+import asyncio, os, time
 from rowlock import steps, task
 
 def note(name):
@@ -39,8 +39,15 @@ def note(name):
         print(name, file=f)
 
 @task
-def innocent():
-    steps.step("once", note, "innocent")
+async def innocent():
+    upload = asyncio.create_task(steps.astep("upload", int, "not a number"))
+    while not upload.done():
+        await asyncio.sleep(0.01)
+    await steps.astep("once", note, "innocent")
+    upload.exception()
+    await asyncio.to_thread(wait_for_the_crash)
+
+def wait_for_the_crash():
     open("recorded", "w").close()
     while not os.path.exists("crashed"):
         time.sleep(0.01)
@@ -237,6 +244,17 @@ class Steps(Scenarios, Rules, CommandTest):
         self.start(pays, client=self.through(refuse_and_then_pause))
         self.assertEqual((self.result(self.begin(pays)), runs), (None, ["start", "a", "start", "b"]))
 
+    def test_a_lease_at_full_memory_starts_no_step(self):
+        runs, pauses, accept = [], [0, 0.01], Runner.accept
+
+        @task
+        def pays():
+            runs.append("start")
+            steps.step("pay", runs.append, "pay")
+
+        with mock.patch.object(Runner, "accept", lambda runner, task: accept(runner, task | {"pause_seconds": pauses.pop()})):
+            self.assertEqual((self.result(self.begin(pays)), runs), (None, ["start", "start", "pay"]))
+
     def test_a_resume_reads_only_what_has_changed(self):
         read = []
 
@@ -303,6 +321,7 @@ class Steps(Scenarios, Rules, CommandTest):
         )
         self.assertEqual({s.name: s.kind for s in self.client.steps(ident)}["race"], "step")
 
+    @mock.patch.multiple("rowlock._steps.execution", MARGIN=0.97, LONGEST_MARGIN=10)
     def test_a_hung_step_is_compensated_within_the_timeout_of_its_task(self):
         runs, gate = Counter(), threading.Event()
         self.addCleanup(gate.set)
@@ -319,18 +338,18 @@ class Steps(Scenarios, Rules, CommandTest):
 
         @task
         async def awaits():
+            runs["start"] += 1
             try:
                 await steps.astep("ship", lambda: runs.update(["ship"]) or hang(), max_attempts=2, backoff=[0.001])
             except StepFailed as e:
-                await steps.astep("refund", asyncio.sleep, 0.6)  # longer than what the step has left of the timeout
                 return type(e.__cause__).__name__
 
         self.start(awaits)
         other = self.start(blocks, queues=["hung"], grace_period=0)
-        idents = [self.client.enqueue(blocks.new(), queue="hung", timeout=4, max_attempts=1).id, self.begin(awaits, timeout=4)]
+        idents = [self.client.enqueue(blocks.new(), queue="hung", timeout=10, max_attempts=1).id, self.begin(awaits, timeout=10)]
         eventually("the blocked step has failed", lambda: self.states(idents[0]) == {"ship": "failed"})
         gate.set()
-        self.assertEqual(([self.result(ident) for ident in idents], runs), (["StepTimeout"] * 2, {"ship": 2}))
+        self.assertEqual(([self.result(ident) for ident in idents], runs), (["StepTimeout"] * 2, {"ship": 2, "start": 3}))
         other.stop()
 
     def test_a_lost_lease_stops_the_handler_and_records_nothing(self):
@@ -509,3 +528,5 @@ class Steps(Scenarios, Rules, CommandTest):
         self.worker(target="app")
         self.assertEqual([r.wait(LONGEST).state for r in receipts], ["completed"] * 2)
         self.assertEqual(self.lines("runs"), ["innocent"])
+        # Work that depends on the failure may have started in the lost process, so the failure stands.
+        self.assertEqual([s.provisional for s in self.client.steps(receipts[0].id) if s.name == "upload"], [False])

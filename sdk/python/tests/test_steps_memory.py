@@ -10,10 +10,11 @@ import urllib.error
 from datetime import timedelta
 from decimal import Decimal
 from functools import partial
+from unittest import mock
 
 import rowlock.testing
 from rowlock import Permanent, RetryAfter, SignalTimeout, StepFailed, steps, task
-from rowlock._steps import details, failures
+from rowlock._steps import cache, details, failures
 from rowlock._values import stored
 from tests.step_rules import Rules
 from tests.step_scenarios import NOON, DeclinedError, Invoice, Scenarios, double, waits_forever
@@ -92,6 +93,32 @@ class InMemory(Scenarios, Rules, unittest.TestCase):
         self.assertEqual([s.name for s in spans], ["step count", *["process default"] * 3])
         self.assertEqual([step.parent.span_id, child.parent.span_id], [parent.context.span_id] * 2)
         self.assertTrue(all(s.status.is_ok and not s.events for s in spans))
+
+
+class JournalCache(unittest.TestCase):
+    @mock.patch.object(cache, "MAX_BYTES", 30 * cache.ENTRY_BYTES)
+    def test_any_changes_in_any_pages(self):
+        r, copies, versions, journals = random.Random(44), cache.Cache(), {"": {}}, {name: {} for name in "abc"}
+        hits = 0
+
+        def read_page(journal, version, after, since):
+            nonlocal hits
+            hits += bool(since)
+            same = [n for n in sorted(journal) if n > after and versions[since].get(n) == journal[n]]
+            changed = [journal[n] for n in sorted(journal) if n > after and n not in same]
+            unchanged = [{"first": n, "last": n} for n in same]
+            return {"entries": changed[:2], "more": len(changed) > 2, "unchanged": unchanged, "version": version}
+
+        for i in range(300):
+            journal = journals[name := r.choice("abc")]
+            for number in r.sample(range(1, 20), r.randrange(6)):
+                journal[number] = {"number": number, "revision": i}
+            journal.pop(r.randrange(20), None)
+            versions[str(i)] = dict(journal)
+            got = copies.read(name, partial(read_page, journal, str(i)))["entries"]
+            self.assertEqual(got, [journal[n] for n in sorted(journal)])
+            self.assertLessEqual(sum(len(copy.entries) for copy in copies._copies.values()), 30)
+        self.assertGreater(hits, 100)
 
 
 def replayed(error):

@@ -21,7 +21,8 @@ from rowlock._values import stored
 from rowlock.errors import Duration
 from rowlock.options import BackoffPolicy
 
-LONGEST_MARGIN = 2.0  # seconds before the task's timeout at which a step with its own attempts times out
+# A step with its own attempts times out before its task does: by this share of the task's timeout, and at most these seconds.
+MARGIN, LONGEST_MARGIN = 0.1, 2.0
 
 
 class Step:
@@ -147,7 +148,7 @@ class Step:
         if journal.broken is not None:
             raise journal.broken
         journal.check()
-        margin = min(journal.running.timeout_seconds / 10, LONGEST_MARGIN)
+        margin = min(journal.running.timeout_seconds * MARGIN, LONGEST_MARGIN)
         if self._policy and journal.time_left() - margin < self._timeout:
             self._timeout, self._margin = max(journal.time_left() - margin, 0.0), margin
         return None

@@ -87,7 +87,7 @@ class Journal:
         self.cancel_requested = bool(lease.get("cancel_requested"))
         self.cancelled = False
         """A graceful cancellation was raised in the handler."""
-        self.pause = 0.0
+        self.pause: float = lease.get("pause_seconds") or 0.0
         """The snooze that the server demands in place of the next step."""
         self.recorded: Message | None = None
         """The last finished entry that this attempt has recorded."""

@@ -76,6 +76,7 @@ def watching(name: str, seconds: float, grace: float, give_up: Callable[[Excepti
         with decided:
             if not timer.finished.is_set():
                 expired.append(True)
+                log.warning("%s and still blocks its thread, so the task gives up its lease", error)
                 try:
                     give_up(error)
                 except Exception as e:  # the task's own timeout follows
