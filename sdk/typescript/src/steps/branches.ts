@@ -14,7 +14,7 @@ export interface StepZone {
   /** Undefined once the function has ended, because callbacks can inherit its zone, for example from a connection pool. */
   flow: object | undefined;
   readonly name: string;
-  readonly signal: AbortSignal;
+  signal(): AbortSignal;
 }
 
 /** Where a promise was created. Its stack is formatted only if the promise is still awaited when the handler waits. */

@@ -79,7 +79,7 @@ export class Flow {
 
   /** The signal of the step whose function is calling. */
   get stepSignal(): AbortSignal | undefined {
-    return this.#step()?.signal;
+    return this.#step()?.signal();
   }
 
   /** Returns the result of a replayed operation. */
@@ -124,13 +124,7 @@ export class Flow {
 
   /** Calls a step's function, within an operation. */
   async call<T>(name: string, signal: () => AbortSignal, fn: () => T): Promise<Awaited<T>> {
-    const step: StepZone = {
-      flow: this,
-      name,
-      get signal() {
-        return signal();
-      },
-    };
+    const step: StepZone = { flow: this, name, signal };
     try {
       // Resolved inside the zone, because some thenables only start working when they are awaited.
       return await zone.run(step, () => inSpan(`step ${name}`, () => Promise.resolve(fn())));

@@ -185,7 +185,12 @@ export class Journal {
     if (forget.length > 0) write.forget = forget.map((e) => e.number);
     write.isProgress ??=
       this.hasRules && (write.kind === "child" || (write.kind === "step" && write.value !== undefined));
-    const result = await this.store.write(write).catch((e) => this.#raise(e));
+    let result: Written;
+    try {
+      result = await this.store.write(write);
+    } catch (e) {
+      this.#raise(e);
+    }
     const { entry } = result;
     this.#note(result);
     for (const e of confirm) {
@@ -220,8 +225,9 @@ export class Journal {
       }
     }
     if (cancel.length > 0) write.cancel = cancel;
+    write.forget_prefix = prefix;
     write.isProgress ||= changed && forget.length > 0;
-    const { iteration } = await this.apply({ ...write, forget_prefix: prefix }, forget);
+    const { iteration } = await this.apply(write, forget);
     if (iteration) this.#iterations.set(prefix, iteration);
     for (const [kind, key] of names) this.#slots.get(kind)?.delete(key);
   }

@@ -21,6 +21,18 @@ import {
 } from "./store.js";
 import { type Holder, type JournalWriter, leaseLost, pause } from "./writer.js";
 
+/** The fields of a write that are sent as they are from `RULES_LEVEL`. */
+const RULES_FIELDS = [
+  "reopen",
+  "confirm",
+  "forget_prefix",
+  "mailbox",
+  "candidates",
+  "keep",
+  "until",
+  "interrupt",
+] as const;
+
 /** What the journals of a worker's tasks share. */
 export interface JournalAccess {
   readonly link: Caller;
@@ -76,7 +88,15 @@ export class LeaseStore implements JournalStore {
 
   async write(write: Write): Promise<Written> {
     const { lease } = this;
-    const message = await this.#encode(write);
+    // A write has a value or an error, but not both.
+    const plain = write.value ?? write.error_detail;
+    const encoded = plain?.length
+      ? this.access.encoding.codec.encode(entrySubject(write.kind ?? "", write.name ?? ""), plain)
+      : undefined;
+    const message = this.#message(
+      write,
+      encoded === undefined || encoded instanceof Uint8Array ? encoded : await encoded,
+    );
     for (let failures = 1; ; failures++) {
       try {
         const result = await this.access.writer.write(message, lease);
@@ -104,20 +124,29 @@ export class LeaseStore implements JournalStore {
   }
 
   /** Converts a write to the API's form, without the fields that the cluster's feature level lacks. */
-  async #encode({ value: plain, error_detail: detail, isProgress: _, ...write }: Write): Promise<object> {
+  #message(write: Write, encoded: Uint8Array | undefined): object {
     const { id: task_id, token, feature_level = 0 } = this.lease.given;
     const { kind, name = "", error, seconds, revision, child, forget, cancel } = write;
-    const { codec } = this.access.encoding;
-    const subject = entrySubject(kind ?? "", name);
-    // One await for all writes keeps them in order.
-    const [value, sealed] = await Promise.all(
-      [plain, detail].map((p) => (p?.length ? codec.encode(subject, p) : undefined)),
-    );
-    if (value) checkSize(value, `the value of ${kind} "${name}"`);
-    const common = { task_id, token, name, value: value && base64(value) };
-    if (feature_level < RULES_LEVEL) return { ...common, kind, error, seconds, revision, child, forget, cancel };
-    const error_detail = sealed && sealed.length <= MAX_DETAIL ? base64(sealed) : undefined;
-    return { ...common, ...write, error_detail, confirms_failures: true };
+    if (encoded && write.value) checkSize(encoded, `the value of ${kind} "${name}"`);
+    const value = encoded && write.value ? base64(encoded) : undefined;
+    const message: Record<string, unknown> = {
+      task_id,
+      token,
+      kind,
+      name,
+      value,
+      error,
+      seconds,
+      revision,
+      child,
+      forget,
+      cancel,
+    };
+    if (feature_level < RULES_LEVEL) return message;
+    message.confirms_failures = true;
+    if (encoded && !write.value && encoded.length <= MAX_DETAIL) message.error_detail = base64(encoded);
+    for (const field of RULES_FIELDS) if (write[field] !== undefined) message[field] = write[field];
+    return message;
   }
 
   #read(after: number, since?: string): Promise<Page> {

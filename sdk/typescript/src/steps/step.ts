@@ -48,9 +48,14 @@ class StepCall {
     this.#hasRetries = options.maxAttempts !== undefined || options.backoff !== undefined;
   }
 
-  async result(): Promise<unknown> {
+  result(): Promise<unknown> {
     const entry = this.#journal.claim("step", this.name);
     const sleep = retrySleep(this.#journal, this.name);
+    return entry || sleep ? this.#resume(entry, sleep) : this.#run();
+  }
+
+  /** Continues a step that has been recorded. */
+  async #resume(entry: Entry | undefined, sleep: Entry | undefined): Promise<unknown> {
     if (sleep) this.#journal.replay.reach(sleep);
     if (entry?.interrupted || sleep?.interrupted) this.flow.cancel();
     if (entry?.state === "done") {
@@ -121,15 +126,15 @@ class StepCall {
       return await this.#fail(e, policy, secondsSince(start), isCancelled);
     }
     const value = journal.encode("step", name, result);
-    await this.#record({ value, seconds: secondsSince(start) });
+    await this.#record({ kind: "step", name, value, seconds: secondsSince(start) });
     return decodeRecorded(value);
   }
 
   /** Writes the step's value or final failure. */
-  async #record(fields: Write): Promise<void> {
-    const { flow, name } = this;
-    if (flow.failures.isPending && !flow.isClosed) await flow.failures.recordEarlier();
-    await this.#journal.write({ ...fields, kind: "step", name }, entriesOf(this.#journal, name));
+  #record(write: Write): Promise<unknown> {
+    const { failures, isClosed } = this.flow;
+    const apply = (): Promise<unknown> => this.#journal.apply(write, entriesOf(this.#journal, this.name));
+    return failures.isPending && !isClosed ? failures.recordEarlier().then(apply) : apply();
   }
 
   async #deliverCancellation(): Promise<void> {
@@ -200,7 +205,7 @@ class StepCall {
   async #failFinally(failure: Failure, seconds: number): Promise<never> {
     const { flow, name } = this;
     const fields = failureFields(failure, seconds);
-    await this.#record({ ...fields, reopen: "by_operator" });
+    await this.#record({ ...fields, name, reopen: "by_operator" });
     if (this.#isOutOfTime) await this.#yield();
     const error = finalFailure(name, fields.error, { cause: failure.error });
     return this.#throw(error, () => flow.failures.add(name, error));

@@ -127,9 +127,9 @@ export class JournalWriter {
     }
     const repeat: Queued[] = [];
     let reason: RowlockError | undefined;
-    results.forEach(({ error, ...result }, i) => {
+    results.forEach((result, i) => {
       const w = batch[i] as Queued;
-      const refusal = error?.code ? errorOf(error) : undefined;
+      const refusal = result.error?.code ? errorOf(result.error) : undefined;
       if (!refusal) w.resolve(result);
       else if (refusal.code !== "unavailable") w.reject(refusal);
       else {
