@@ -82,7 +82,8 @@ func (h *hydrator) isHeld(l *task.Leased) (held bool) {
 func (h *hydrator) releaseExcess(leased []task.Leased) {
 	back := &task.Finish{}
 	for _, l := range slices.Backward(leased) {
-		back.Outcomes = append(back.Outcomes, task.Outcome{ID: l.ID, Token: l.Token, Kind: task.OutcomeRelease, Revoke: task.RevokedUnlisted})
+		release := task.Outcome{ID: l.ID, Token: l.Token, Kind: task.OutcomeRelease, Revoke: task.RevokedUnlisted}
+		back.Outcomes = append(back.Outcomes, release)
 	}
 	h.submit([]task.Command{back}, true, func(_ []task.Result, err error) {
 		if err != nil { // they are released after the worker's next lease list, or when the session ends

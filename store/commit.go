@@ -18,8 +18,8 @@ import (
 // Commit writes a checkpoint and its log position to the state file atomically and durably. Its memory is bounded by
 // Options.TransactionBytes, however many large values the checkpoint moves or deletes; see garbage.
 //
-// If Commit returns ErrNoSpace, the state was not changed and the call can be retried. After any other write error, the state of the disk is
-// unknown: every later commit returns the same error, and the process must exit.
+// If Commit returns ErrNoSpace, the state was not changed and the call can be retried. After any other write error, the state of the disk
+// is unknown: every later commit returns the same error, and the process must exit.
 func (s *Store) Commit(cp *task.Checkpoint, p Position) error {
 	s.commit.Lock()
 	defer s.commit.Unlock()
@@ -156,7 +156,8 @@ const appendFill = 0.95
 
 func (s *Store) newWriter(progress func()) *writer {
 	return &writer{
-		scratch: &s.scratch, logger: s.options.Logger, changed: s.changed, progress: progress, cost: txCost{limit: s.options.transactionBytes()},
+		scratch: &s.scratch, logger: s.options.Logger, changed: s.changed, progress: progress,
+		cost: txCost{limit: s.options.transactionBytes()},
 	}
 }
 

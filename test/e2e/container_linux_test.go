@@ -23,7 +23,8 @@ func contain(t *testing.T, cmd *cluster.Command) {
 		t.Logf("running without a memory cgroup: %v", err)
 		return
 	}
-	cmd.Args = append([]string{"-c", `echo $$ >"$0/cgroup.procs" || echo running without a memory cgroup >&2; exec "$@"`, group, cmd.Path}, cmd.Args...)
+	const enter = `echo $$ >"$0/cgroup.procs" || echo running without a memory cgroup >&2; exec "$@"`
+	cmd.Args = append([]string{"-c", enter, group, cmd.Path}, cmd.Args...)
 	cmd.Path = "sh"
 }
 

@@ -268,7 +268,8 @@ func checkRestoredCancellation(t *testing.T, backups, index string) {
 
 func (l *largeValues) bulk(t *testing.T, action, queue string, flags ...string) {
 	var op struct{ Changed int }
-	noError(t, json.Unmarshal([]byte(l.run(t, append([]string{"task", action, "--queue", queue, "--yes", "-o", "json"}, flags...)...)), &op))
+	output := l.run(t, append([]string{"task", action, "--queue", queue, "--yes", "-o", "json"}, flags...)...)
+	noError(t, json.Unmarshal([]byte(output), &op))
 	wantAll(t, "changed tasks", op.Changed)
 }
 
@@ -309,7 +310,8 @@ func (l *largeValues) cancelBatch(t *testing.T) {
 	_, err = l.client.Batches().Cancel(limited(t), l.batch)
 	noError(t, err)
 	seen := 0
-	for _, err := range l.client.Watch(limited(t), client.WatchQuery{Queue: "batch", States: []client.State{client.Cancelled}, After: position}) {
+	cancellations := client.WatchQuery{Queue: "batch", States: []client.State{client.Cancelled}, After: position}
+	for _, err := range l.client.Watch(limited(t), cancellations) {
 		if noError(t, err); seen == largeCount-1 {
 			return
 		}
@@ -320,7 +322,8 @@ func (l *largeValues) cancelBatch(t *testing.T) {
 // runWorker runs a worker with capacity for all tasks until the test ends.
 func (l *largeValues) runWorker(t *testing.T, queue string, handler worker.HandlerFunc) {
 	t.Helper()
-	w, err := worker.New(l.client, worker.Config{Queues: map[string]int{queue: 1}, Concurrency: largeCount, Logger: slog.New(slog.DiscardHandler)})
+	config := worker.Config{Queues: map[string]int{queue: 1}, Concurrency: largeCount, Logger: slog.New(slog.DiscardHandler)}
+	w, err := worker.New(l.client, config)
 	noError(t, err)
 	w.HandleFunc("", handler)
 	var running sync.WaitGroup
@@ -346,7 +349,8 @@ func (l *largeValues) work(t *testing.T) {
 
 func (l *largeValues) batchResults(t *testing.T) {
 	n := 0
-	for task, err := range l.client.List(limited(t), client.Query{BatchID: l.batch, States: []client.State{client.Completed}, PageSize: 1000}) {
+	completed := client.Query{BatchID: l.batch, States: []client.State{client.Completed}, PageSize: 1000}
+	for task, err := range l.client.List(limited(t), completed) {
 		if noError(t, err); bytes.Equal(task.Result, largestValue) {
 			n++
 		}
