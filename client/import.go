@@ -161,7 +161,8 @@ func (t *TaskInfo) proto() *rowlockv1.Task {
 		WorkerDeaths: bounded(t.WorkerDeaths), MaxWorkerDeaths: bounded(t.MaxWorkerDeaths), EnqueuedAt: stampOf(t.EnqueuedAt),
 		RunAt: stampOf(t.RunAt), FinishedAt: stampOf(t.FinishedAt), ExpiresAt: stampOf(t.ExpiresAt), TimeoutSeconds: t.Timeout.Seconds(),
 		Reason: t.Reason, RetryOf: t.RetryOf, DependsOn: t.DependsOn, OriginQueue: t.OriginQueue,
-		SpawnedBy: t.SpawnedBy, Journal: t.journal(), CancelAt: stampOf(t.CancelAt),
+		SpawnedBy: t.SpawnedBy, Journal: t.journal(), CancelAt: stampOf(t.CancelAt), CancelDelivered: unlessZero(t.CancelDelivered),
+		KeyPrefix: unlessZero(t.KeyPrefix),
 	}
 	optionsToProto(p, t)
 	if b := t.Backoff; !b.IsZero() {

@@ -43,6 +43,12 @@ type Step struct {
 	Interrupted bool   `json:"interrupted,omitempty"`
 	Mailbox     string `json:"mailbox,omitempty"`    // from which a signal entry receives, if that is not its name
 	Candidates  []int  `json:"candidates,omitempty"` // the numbers of the entries in a race
+	// The following fields let an import restore the entry exactly. See JournalEntry in the API.
+	Confirmed     bool   `json:"confirmed,omitempty"`
+	ByOperator    bool   `json:"by_operator,omitempty"`
+	Keep          bool   `json:"keep,omitempty"`
+	MessageDigest uint64 `json:"message_digest,omitempty,string"`
+	Starts        bool   `json:"starts,omitempty"`
 	// ValueErr is set if Value could not be decoded. The value is then returned as stored.
 	ValueErr error `json:"-"`
 }
@@ -63,7 +69,8 @@ func StepOf(e *rowlockv1.JournalEntry) Step {
 		StartedAt: at(e.GetStartedAt()), FinishedAt: at(e.GetFinishedAt()), Deadline: at(e.GetDeadline()),
 		ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(), Position: int(e.GetPosition()),
 		ErrorDetail: e.GetErrorDetail(), Provisional: e.GetProvisional(), Reopened: e.GetReopened(), Interrupted: e.GetInterrupted(),
-		Mailbox: e.GetMailbox(),
+		Mailbox: e.GetMailbox(), Confirmed: e.GetConfirmed(), ByOperator: e.GetByOperator(), Keep: e.GetKeep(),
+		MessageDigest: e.GetMessageDigest(), Starts: e.GetStarts(),
 	}
 	for _, number := range e.GetCandidates() {
 		s.Candidates = append(s.Candidates, int(number))
@@ -79,6 +86,8 @@ func (s Step) proto() *rowlockv1.JournalEntry {
 		StartedAt: stampOf(s.StartedAt), FinishedAt: stampOf(s.FinishedAt), Deadline: stampOf(s.Deadline),
 		ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited, Position: bounded(s.Position),
 		ErrorDetail: s.ErrorDetail, Provisional: s.Provisional, Reopened: s.Reopened, Interrupted: s.Interrupted, Mailbox: s.Mailbox,
+		Confirmed: unlessZero(s.Confirmed), ByOperator: unlessZero(s.ByOperator), Keep: unlessZero(s.Keep),
+		MessageDigest: unlessZero(s.MessageDigest), Starts: unlessZero(s.Starts),
 	}
 	for _, number := range s.Candidates {
 		e.Candidates = append(e.Candidates, bounded(number))
@@ -86,12 +95,22 @@ func (s Step) proto() *rowlockv1.JournalEntry {
 	return e
 }
 
+// unlessZero returns an optional field, which is absent for the zero value.
+func unlessZero[T comparable](v T) *T {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return &v
+}
+
 // journal returns the task's journal for an import, or nil if it has none.
 func (t *TaskInfo) journal() *rowlockv1.Journal {
-	if t.StepCount == 0 && len(t.Steps) == 0 {
+	if t.StepCount == 0 && len(t.Steps)+len(t.Iterations)+len(t.MessageDigests) == 0 {
 		return nil
 	}
 	j := &rowlockv1.Journal{Total: bounded(max(t.StepCount, len(t.Steps))), More: len(t.Steps) < t.StepCount}
+	j.Iterations, j.MessageDigests = t.Iterations, t.MessageDigests
 	for _, s := range t.Steps {
 		j.Entries = append(j.Entries, s.proto())
 	}

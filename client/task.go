@@ -115,7 +115,13 @@ type TaskInfo struct {
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	Unreceived int      `json:"unreceived,omitempty"`
 	// CancelAt is when a graceful cancellation ends the task, if it has not ended by then.
-	CancelAt time.Time `json:"cancel_at,omitzero"`
+	CancelAt        time.Time `json:"cancel_at,omitzero"`
+	CancelDelivered bool      `json:"cancel_delivered,omitempty"` // the handler has been told of it
+	// KeyPrefix starts the idempotency keys of the task's steps, if its ID does not. Iterations has the current iteration of each name prefix
+	// that a checkpoint has forgotten. MessageDigests identify recent messages, so that an import keeps rejecting their duplicates.
+	KeyPrefix      string            `json:"key_prefix,omitempty"`
+	Iterations     map[string]uint32 `json:"iterations,omitempty"`
+	MessageDigests []uint64          `json:"message_digests,omitempty"`
 	// Redacted is set if the token has only the viewer role on the queue. Payload, Result and error messages are then withheld.
 	Redacted bool `json:"redacted,omitempty"`
 
@@ -212,6 +218,10 @@ func taskOf(p *rowlockv1.Task) *TaskInfo {
 		WaitingFor:      p.GetWaitingFor(),
 		Unreceived:      int(p.GetUnreceived()),
 		CancelAt:        at(p.GetCancelAt()),
+		CancelDelivered: p.GetCancelDelivered(),
+		KeyPrefix:       p.GetKeyPrefix(),
+		Iterations:      p.GetJournal().GetIterations(),
+		MessageDigests:  p.GetJournal().GetMessageDigests(),
 	}
 	optionsFromProto(t, p)
 	if len(t.Dependencies) > 0 {
