@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"runtime/debug"
 )
 
 // This file isolates the worker from the program's code. A panic in a handler, in its middleware or in the methods of the error that it
@@ -53,7 +52,7 @@ func protect(ctx context.Context, handler HandlerFunc, t *RawTask) (err error) {
 	returned := false
 	defer func() {
 		if !returned { // also catches panic(nil); after runtime.Goexit, the error is never returned
-			err = &PanicError{Value: recover(), Stack: debug.Stack()}
+			err = &PanicError{Value: recover(), Stack: t.journal.PanicStack()}
 		}
 	}()
 	err = handler(ctx, t)

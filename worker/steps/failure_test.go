@@ -63,7 +63,9 @@ func inPlainGroup(ctx context.Context, branches ...handlerFunc) error {
 	return group.Wait()
 }
 
-var forks = map[string]func(context.Context, ...handlerFunc) error{"Parallel": steps.Parallel, "goroutines": inPlainGroup, "errgroup": inGroup}
+var forks = map[string]func(context.Context, ...handlerFunc) error{
+	"Parallel": steps.Parallel, "goroutines": inPlainGroup, "errgroup": inGroup,
+}
 
 var errDeclined = errors.New("declined")
 
@@ -261,9 +263,9 @@ func TestFailedAttemptRecordsRunningSteps(t *testing.T) {
 
 func TestStepTimeout(t *testing.T) {
 	var tr trace
-	hung := make(chan struct{})
+	hung, runs := make(chan struct{}), make(chan struct{}, 9)
 	defer close(hung)
-	ignore := func(context.Context) error { tr.note("ship"); <-hung; return nil }
+	ignore := func(context.Context) error { runs <- struct{}{}; <-hung; return nil }
 	compensated := func(options ...steps.StepOption) handlerFunc {
 		return func(ctx context.Context) error {
 			if err := steps.Do(ctx, "ship", ignore, options...); !errors.Is(err, steps.ErrStepTimeout) {
@@ -273,6 +275,21 @@ func TestStepTimeout(t *testing.T) {
 		}
 	}
 	limit := workertest.Task(func(t *worker.RawTask) { t.Timeout = 100 * time.Millisecond })
-	tr.expect(t, run(t, compensated(steps.Timeout(20*time.Millisecond)), limit), worker.Completed, "ship refund")
-	tr.expect(t, run(t, compensated(steps.MaxAttempts(2)), limit), worker.Completed, "ship refund ship ship refund")
+	tr.expect(t, run(t, compensated(steps.Timeout(20*time.Millisecond)), limit), worker.Completed, "refund")
+	tr.expect(t, run(t, compensated(steps.MaxAttempts(2)), limit), worker.Completed, "refund refund")
+	for range 3 {
+		<-runs
+	}
+	if len(runs) > 0 {
+		t.Errorf("the step ran %d times, want 3", 3+len(runs))
+	}
+}
+
+func panicInStep(context.Context) error { panic("x") }
+
+func TestPanicInLimitedStepKeepsItsStack(t *testing.T) {
+	r := run(t, func(ctx context.Context) error { return steps.Do(ctx, "a", panicInStep, steps.Timeout(time.Hour)) })
+	if expect(t, r, worker.Failed, ""); !strings.Contains(r.Err.Error(), "panicInStep") {
+		t.Errorf("the error is %q, want the step's stack", r.Err)
+	}
 }

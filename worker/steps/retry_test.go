@@ -2,6 +2,7 @@ package steps_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"testing"
@@ -43,6 +44,9 @@ func TestStepWaitsForItsRetry(t *testing.T) {
 	once := func(err error) workertest.Result {
 		return run(t, failing("ship", err, steps.MaxAttempts(2)), workertest.UseJournal(&j), workertest.StopAtSuspension())
 	}
+	expect(t, run(t, func(ctx context.Context) error {
+		return errors.Join(failing("ship", worker.Snooze(time.Hour), steps.MaxAttempts(2))(ctx), failing("cleanup", nil)(ctx))
+	}), worker.Snoozed, "cleanup:done")
 	expect(t, once(worker.Snooze(time.Hour)), worker.Snoozed, "")
 	expect(t, once(io.EOF), worker.Suspended, "ship (retry):pending ship:failed")
 	r := once(nil) // resumed early, as by another branch

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,9 +17,11 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/client/clienttest"
 	"github.com/rowlock/rowlock/client/keyring"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/exec"
 	"github.com/rowlock/rowlock/worker/steps"
 )
 
@@ -124,18 +128,23 @@ func TestOverloadIsNotCharged(t *testing.T) {
 }
 
 func TestPauseStartsNoFurtherStep(t *testing.T) {
-	r := newRig(t, onReply(func(reply any) {
+	var tr trace
+	config := onReply(func(reply any) {
 		if resp, ok := reply.(*pb.WriteJournalResponse); ok && len(resp.GetResults()) > 0 {
 			resp.Results[0].PauseSeconds = 0.001
 		}
+	})
+	r := newRig(t, onLease(config, func(task *pb.LeasedTask) {
+		if !tr.has("start") {
+			task.PauseSeconds = 0.001
+		}
 	}))
-	var tr trace
 	r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
 		tr.note("start")
 		return errors.Join(tr.step(ctx, "a", 0), tr.step(ctx, "b", 0))
 	})
-	if r.until(r.add("job"), "completed"); fmt.Sprint(tr.words) != "[start a start b]" {
-		t.Errorf("ran %v, want [start a start b]", tr.words)
+	if r.until(r.add("job"), "completed"); fmt.Sprint(tr.words) != "[start start a start b]" {
+		t.Errorf("ran %v, want [start start a start b]", tr.words)
 	}
 }
 
@@ -161,18 +170,86 @@ func TestParentLearnsThatItsChildWasRetried(t *testing.T) {
 	}
 }
 
-// atLevel5 makes the worker's leases look like those of a cluster that has not been upgraded.
-type atLevel5 struct{ grpc.ClientStream }
+func TestScriptCompensatesAfterGracefulCancel(t *testing.T) {
+	r, dir := newRig(t, client.Config{}), t.TempDir()
+	binary, err := os.Getenv("ROWLOCK_BINARY"), error(nil)
+	if binary == "" {
+		binary, err = clienttest.Build(dir)
+	}
+	r.check(err)
+	handler, err := exec.Handler(exec.Config{Dir: dir, Env: []string{"R=" + binary}, Command: `set -e
+		trap 'code=$?; "$R" step sleep replay 1ms; "$R" step run refund -- sh -c "echo $code >>refunds"; exit $code' EXIT
+		"$R" step run charge -- true
+		"$R" step wait approval`})
+	r.check(err)
+	r.work(1, handler)
+	id := r.add("job")
+	r.until(id, "waiting_for_signal")
+	_, err = r.CancelGracefully(t.Context(), time.Hour, id)
+	r.check(err)
+	r.until(id, "cancelled")
+	if refunds, _ := os.ReadFile(filepath.Join(dir, "refunds")); string(refunds) != "122\n" {
+		t.Errorf("refunded after the exit codes %q, want one 122", refunds)
+	}
+}
 
-func (s atLevel5) RecvMsg(m any) error {
+func TestImportKeepsMailboxAndKeys(t *testing.T) {
+	r := newRig(t, client.Config{})
+	var tr trace
+	r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
+		turn, err := steps.Checkpoint(ctx, "turn", 0)
+		for err == nil {
+			if _, err = steps.Receive[int](ctx, "turn/item", "cart", 0); err == nil {
+				tr.note(steps.IdempotencyKey(ctx, "turn/add"))
+				err = turn.Save(ctx, turn.Value()+1, steps.Forget("turn/"))
+			}
+		}
+		return err
+	})
+	id := r.add("job")
+	send := func(messageID string) client.SignalReceipt {
+		receipt, err := r.Send(t.Context(), id, "cart", 1, client.MessageID(messageID))
+		r.check(err)
+		return receipt
+	}
+	send("a")
+	_, err := r.Import(t.Context(), []*client.TaskInfo{r.until(id, "waiting_for_signal")}, client.ReplaceExisting())
+	if r.check(err); !send("a").Duplicate {
+		t.Error("the imported task accepted a repeated message")
+	}
+	send("b")
+	if r.until(id, "waiting_for_signal"); !tr.has(id + ".1/turn/add") {
+		t.Errorf("used the keys %v, want the second in iteration 1", tr.words)
+	}
+}
+
+// editedLeases passes each lease of a stream through edit.
+type editedLeases struct {
+	grpc.ClientStream
+	edit func(*pb.LeasedTask)
+}
+
+func (s editedLeases) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
-	clearLevel(m.(proto.Message).ProtoReflect())
+	s.visit(m.(proto.Message).ProtoReflect())
 	return err
 }
 
-func clearLevel(m protoreflect.Message) {
+// onLease extends a configuration to pass each lease through edit.
+func onLease(config client.Config, edit func(*pb.LeasedTask)) client.Config {
+	config.DialOptions = append(config.DialOptions, grpc.WithStreamInterceptor(
+		func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (
+			grpc.ClientStream, error,
+		) {
+			stream, err := open(ctx, d, cc, method, o...)
+			return editedLeases{stream, edit}, err
+		}))
+	return config
+}
+
+func (s editedLeases) visit(m protoreflect.Message) {
 	if task, ok := m.Interface().(*pb.LeasedTask); ok {
-		task.FeatureLevel = 0
+		s.edit(task)
 		return
 	}
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
@@ -180,10 +257,10 @@ func clearLevel(m protoreflect.Message) {
 		case f.Message() == nil, f.IsMap():
 		case f.IsList():
 			for i := range v.List().Len() {
-				clearLevel(v.List().Get(i).Message())
+				s.visit(v.List().Get(i).Message())
 			}
 		default:
-			clearLevel(v.Message())
+			s.visit(v.Message())
 		}
 		return true
 	})
@@ -201,14 +278,7 @@ func TestWorkerAtLevel5(t *testing.T) {
 		}
 		return send()
 	})
-	config.DialOptions = append(config.DialOptions, grpc.WithStreamInterceptor(
-		func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, o ...grpc.CallOption) (
-			grpc.ClientStream, error,
-		) {
-			stream, err := open(ctx, d, cc, method, o...)
-			return atLevel5{stream}, err
-		}))
-	r := newRig(t, config)
+	r := newRig(t, onLease(config, func(task *pb.LeasedTask) { task.FeatureLevel = 0 }))
 	r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
 		_ = failing("a", errDeclined)(ctx)
 		never, _ := steps.Signal[int](ctx, "never", 0)

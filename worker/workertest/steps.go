@@ -17,7 +17,7 @@ const (
 	// maxResumes stops a handler that suspends forever.
 	maxResumes = 20_000
 	// patience is the real time for which a call waits for other goroutines, whose clock cannot be simulated.
-	patience = 250 * time.Millisecond
+	patience = time.Second
 )
 
 type signal struct {

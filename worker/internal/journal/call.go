@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"runtime/debug"
 	"time"
 )
 
@@ -66,7 +67,7 @@ func (j *Journal) limitOf(o Options) limit {
 }
 
 // call runs fn within the limit. A function that ignores its context is left running.
-func (l limit) call(ctx context.Context, fn Func) (value []byte, timedOut bool, err error) {
+func (j *Journal) call(ctx context.Context, l limit, fn Func) (value []byte, timedOut bool, err error) {
 	if l.timeout == 0 {
 		value, err = fn(ctx)
 		return value, false, err
@@ -77,7 +78,7 @@ func (l limit) call(ctx context.Context, fn Func) (value []byte, timedOut bool, 
 	done := make(chan ending, 1)
 	go func() {
 		var e ending
-		defer func() { e.panicked = recover(); done <- e }()
+		defer func() { e.panicked = j.notePanic(recover()); done <- e }()
 		e.value, e.err = fn(ctx)
 		e.returned = true
 	}()
@@ -101,6 +102,28 @@ type ending struct {
 	err      error
 	returned bool
 	panicked any
+}
+
+// notePanic returns the result of recover, and keeps the stack of a panic that will be repeated in another goroutine.
+func (j *Journal) notePanic(v any) any {
+	if v != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.panicStack = debug.Stack()
+	}
+	return v
+}
+
+// PanicStack returns where a panic began that was passed on to the handler's goroutine, or else the current stack. j may be nil.
+func (j *Journal) PanicStack() []byte {
+	if j != nil {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		if j.panicStack != nil {
+			return j.panicStack
+		}
+	}
+	return debug.Stack()
 }
 
 // propagate repeats a panic or runtime.Goexit in the calling goroutine.

@@ -79,10 +79,11 @@ type Journal struct {
 	cancelRequested bool          // a graceful cancellation waits to be delivered
 	cancelDelivered bool
 
-	active   int           // operations in progress
-	changed  chan struct{} // see changes
-	broken   error         // ends the attempt, whatever the handler returns
-	finished bool
+	active     int           // operations in progress
+	changed    chan struct{} // see changes
+	broken     error         // ends the attempt, whatever the handler returns
+	finished   bool
+	panicStack []byte // see PanicStack
 }
 
 // scope is the handler, one branch of Parallel, or the function of a step.
@@ -106,7 +107,7 @@ type scopeKey struct{}
 // Start prepares a zero Journal, and returns the context for the handler.
 func (j *Journal) Start(ctx context.Context, attempt Attempt) context.Context {
 	j.attempt, j.ctx, j.root.journal, j.root.owner = attempt, ctx, j, attempt.Goroutine
-	j.cancelRequested = attempt.Task.GetCancelRequested()
+	j.cancelRequested, j.pause = attempt.Task.GetCancelRequested(), duration(attempt.Task.GetPauseSeconds())
 	if timeout := j.timeout(); timeout > 0 {
 		j.deadline = time.Now().Add(timeout)
 	}

@@ -52,7 +52,7 @@ func Parallel(ctx context.Context, branches []func(context.Context) error) error
 		errs[i] = errors.New("steps: a branch called runtime.Goexit")
 		running.Go(func() {
 			scopes[i] = scope{journal: s.journal, parent: s, group: g, owner: CurrentGoroutine()}
-			defer func() { panics[i], errs[i] = recover(), scopes[i].end(errs[i]) }()
+			defer func() { panics[i], errs[i] = s.journal.notePanic(recover()), scopes[i].end(errs[i]) }()
 			errs[i] = branch(context.WithValue(ctx, scopeKey{}, &scopes[i]))
 		})
 	}

@@ -128,7 +128,7 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	inner, stop := j.shield(context.WithValue(c.ctx, scopeKey{}, &scope{journal: j, step: k.name}))
 	defer stop()
 	limit, begin := j.limitOf(c.Options), time.Now()
-	value, timedOut, err := limit.call(inner, intercepted(c.ctx, k.name, fn))
+	value, timedOut, err := j.call(inner, limit, intercepted(c.ctx, k.name, fn))
 	if err != nil {
 		return nil, c.failed(err, begin, errors.Is(inner.Err(), context.Canceled), timedOut && limit.ofTask)
 	}
@@ -159,8 +159,12 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	}
 	run := newRun(err, begin)
 	run.detail.Cancelled, run.detail.Calls = cancelled, c.slot.failures+1
-	if c.Policy == nil || cancelled || run.snoozed {
+	if c.Policy == nil || cancelled {
 		return c.deliver(&failure{err: err, unwritten: run}, false)
+	}
+	if run.snoozed { // it is not an attempt of the step
+		j.release(c.slot)
+		return err
 	}
 	return c.failAttempt(err, run, late)
 }
