@@ -296,3 +296,21 @@ func TestWorkerAtLevel5(t *testing.T) {
 		t.Errorf("the journal is %q with errors %v, want a snooze before the receive", summary(task.Steps), task.Errors)
 	}
 }
+
+// TestClientAtLevel5 covers the requests that an older server would take for a rewind, an immediate cancellation and a signal.
+func TestClientAtLevel5(t *testing.T) {
+	r := newRig(t, onReply(func(reply any) {
+		if status, ok := reply.(*pb.GetStatusResponse); ok {
+			status.FeatureLevel = 5
+		}
+	}))
+	id := r.add("job")
+	_, retry := r.RetryOnlyStep(t.Context(), id, "a")
+	_, cancel := r.CancelGracefully(t.Context(), time.Hour, id)
+	_, send := r.Send(t.Context(), id, "cart", 1)
+	for _, err := range []error{retry, cancel, send} {
+		if refusal, ok := errors.AsType[*client.Error](err); !ok || refusal.Reason != "feature_level" {
+			t.Errorf("got %v, want a refusal for the feature level", err)
+		}
+	}
+}
