@@ -19,6 +19,8 @@ const LevelJournalVersions = level6
 const (
 	versionBlockBytes = 12 // the uint32 number and the uint64 hash
 	maxVersionBlocks  = 32
+	// maxResentJournal is the size up to which sending a journal with each lease is cheaper than another request.
+	maxResentJournal = 16 << 10
 )
 
 // NumberRange is an inclusive range of entry numbers.
@@ -49,6 +51,15 @@ func (m *Machine) JournalChanges(id ID, since []byte, after uint32, budget int) 
 	}
 	out.JournalPage = m.workerPage(m.tasks.at(s), unchanged, after, budget)
 	return out
+}
+
+// leasePageBytes returns how much of the journal comes with a lease. Workers that confirm failures also keep copies of journals, so they
+// get nothing of a large one and read its changes. Other workers may not be prepared to read further pages of a small journal.
+func (j journal) leasePageBytes() int {
+	if j.time(journalWrittenAt) != 0 && j.time(journalWriterStart) == 0 && j.summary().Bytes > maxResentJournal {
+		return 0
+	}
+	return JournalPageBytes
 }
 
 func (j journal) version() (version []byte) {

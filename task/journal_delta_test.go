@@ -114,3 +114,20 @@ func TestMalformedJournalVersionOmitsNothing(t *testing.T) {
 		same(t, fmt.Sprintf("entries since %x", version), len(s.machine().JournalChanges(l.ID, version, 0, 1<<20).Entries), 5)
 	}
 }
+
+func TestLeaseOmitsALargeJournalOnlyForWorkersThatKeepCopies(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		confirms    bool
+		bytes, want int
+	}{{true, 1 << 10, 1}, {true, 100 << 10, 0}, {false, 100 << 10, 1}} {
+		s := newStepping(t)
+		s.apply(&task.RaiseFeatureLevel{Level: task.LevelJournalVersions})
+		l := s.begin(task.NewTask{})
+		s.write(l, task.JournalWrite{Kind: task.EntryStep, Name: "a", Value: make([]byte, c.bytes), ConfirmsFailures: c.confirms})
+		s.finish(l, task.OutcomeRelease, "")
+		page := s.next().Journal
+		same(t, fmt.Sprintf("entries in the lease with %+v", c), len(page.Entries), c.want)
+		same(t, fmt.Sprintf("more with %+v", c), page.More, c.want == 0)
+	}
+}

@@ -316,7 +316,7 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		st := c.stepState()
 		l.KeyPrefix, l.CancelRequested, l.MaxAttempts = strings.Clone(st.keyPrefix), st.cancel.requested(), lastAttempt(s.maxAttempts, st.baseline)
 		if c.journal.get(journalCount) > 0 || len(st.iterations) > 0 {
-			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, JournalPageBytes))
+			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, c.journal.leasePageBytes()))
 		}
 	}
 	return l
