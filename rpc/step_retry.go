@@ -50,7 +50,7 @@ func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRe
 const maxRewindRounds = 3
 
 // rewind proposes c for a live task, and returns the entries that it repeats.
-func (s *stepService) rewind(ctx context.Context, requestID string, c *task.Rewind) (item task.Item, removed []task.JournalEntry, err error) {
+func (s *stepService) rewind(ctx context.Context, request string, c *task.Rewind) (item task.Item, removed []task.JournalEntry, err error) {
 	for range maxRewindRounds {
 		err = s.node.Read(ctx, false, func(v *raftfsm.View) (err error) {
 			removed = v.RemovedBy(c)
@@ -60,7 +60,7 @@ func (s *stepService) rewind(ctx context.Context, requestID string, c *task.Rewi
 		if err != nil {
 			return item, nil, err
 		}
-		if item, err = s.proposeOne(ctx, requestID, c); err != nil || item.Code != task.ResolveAgain {
+		if item, err = s.proposeOne(ctx, request, c); err != nil || item.Code != task.ResolveAgain {
 			break
 		}
 	}

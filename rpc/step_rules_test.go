@@ -75,9 +75,11 @@ func TestMailboxOverHTTP(t *testing.T) {
 	m.suspendAll(l)
 
 	for _, req := range []*pb.ListTasksRequest{
-		{WaitingFor: `add "x"`}, {WaitingFor: `add "x"`, Where: `kind == "cart" // comment`}, {Where: `waiting_for.exists(n, n.startsWith("add"))`},
+		{WaitingFor: `add "x"`}, {WaitingFor: `add "x"`, Where: `kind == "cart" // comment`},
+		{Where: `waiting_for.exists(n, n.startsWith("add"))`},
 	} {
-		if out, err := m.tasks.ListTasks(m.ctx(), req); len(out.GetTasks()) != 1 || !slices.Equal(out.GetTasks()[0].GetWaitingFor(), []string{`add "x"`}) {
+		out, err := m.tasks.ListTasks(m.ctx(), req)
+		if len(out.GetTasks()) != 1 || !slices.Equal(out.GetTasks()[0].GetWaitingFor(), []string{`add "x"`}) {
 			t.Errorf("list %v: got %v, %v, want the cart", req, out, err)
 		}
 	}
@@ -171,7 +173,8 @@ func TestRetryOfACancelledTask(t *testing.T) {
 	m.following(l, stepOf("refund", nil))
 	m.completeWith(l, nil)
 	m.completeWith(l, nil) // a retry is acknowledged
-	if state, got := m.get(l.GetId()).GetState(), m.retryOne(l.GetId()).GetError().GetReason(); state != pb.Task_cancelled || got != "compensated" {
+	state, got := m.get(l.GetId()).GetState(), m.retryOne(l.GetId()).GetError().GetReason()
+	if state != pb.Task_cancelled || got != "compensated" {
 		t.Errorf("got %v and %q, want cancelled and compensated", state, got)
 	}
 }
@@ -191,9 +194,11 @@ func TestExportAndImportKeepTheStepRules(t *testing.T) {
 	entries := from.following(l, &pb.JournalWrite{Kind: pb.JournalEntry_signal, Name: "m", Mailbox: "chat"},
 		&pb.JournalWrite{Kind: pb.JournalEntry_signal, Name: "s", Mailbox: "stop"},
 		failureOf("a", pb.JournalWrite_never), failureOf("b", pb.JournalWrite_by_retry), failureOf("c", pb.JournalWrite_by_operator))
-	from.following(l, &pb.JournalWrite{Kind: pb.JournalEntry_checkpoint, Name: "n", Forget: []uint32{entries[0].GetNumber()}, ForgetPrefix: "m"},
+	from.following(l,
+		&pb.JournalWrite{Kind: pb.JournalEntry_checkpoint, Name: "n", Forget: []uint32{entries[0].GetNumber()}, ForgetPrefix: "m"},
 		&pb.JournalWrite{Kind: pb.JournalEntry_race, Name: "r", Candidates: []uint32{entries[1].GetNumber()}, Keep: true})
-	if _, err := from.workers.Fail(from.ctx(), &pb.FailRequest{TaskId: id, Token: l.GetToken(), Failure: &pb.Failure{Message: "no"}}); err != nil {
+	failure := &pb.FailRequest{TaskId: id, Token: l.GetToken(), Failure: &pb.Failure{Message: "no"}}
+	if _, err := from.workers.Fail(from.ctx(), failure); err != nil {
 		t.Fatal(err)
 	}
 	from.expectCall("POST", "/v1/tasks:cancel", `{"ids":["`+id+`"],"grace_seconds":3600}`)

@@ -166,7 +166,7 @@ func newListing(req *pb.ListTasksRequest) (l listing, err error) {
 	return l, err
 }
 
-// waitingFor returns the filter for the tasks that wait for a signal or mailbox, and that also match a valid expression, which may be empty.
+// waitingFor returns the filter for the tasks that wait for a signal or mailbox and match where, which is valid or empty.
 func waitingFor(name, where string) (*filter.Filter, error) {
 	if err := message.CheckEntryName(name); err != nil {
 		return nil, fault.Invalid("waiting_for: %v", err)

@@ -175,7 +175,7 @@ func (m *Machine) dropPassedDeadline(r *record) {
 	}
 }
 
-// cancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead letter stays, because its compensation failed.
+// cancelAlarm cancels a task whose grace period has ended, and reports whether it did. A dead letter stays for an operator.
 func (m *Machine) cancelAlarm(id ID, firedAt Time) bool {
 	s := m.index.get(id)
 	if s == 0 {

@@ -51,8 +51,8 @@ type WriteNotes struct {
 
 // UsesStepRules reports whether the write requires LevelStepRules.
 func (w *JournalWrite) UsesStepRules() bool {
-	return w.ConfirmsFailures || w.Kind > EntryChild || len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0 ||
-		w.Reopen != ReopenNever || w.Keep || w.Until != 0 || w.Interrupt
+	return w.ConfirmsFailures || w.Kind > EntryChild || w.Reopen != ReopenNever || w.Keep || w.Until != 0 || w.Interrupt ||
+		len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
 }
 
 func (c *WriteJournal) usesStepRules() bool {

@@ -35,7 +35,8 @@ func (t *NewTask) validSteps(b *bounds) bool {
 }
 
 func (e *JournalEntry) valid() bool {
-	if e.State == EntryPending && e.Kind != EntrySignal && e.Kind != EntryChild && e.Kind != EntryRace && (e.Kind != EntrySleep || e.Deadline <= 0) {
+	ends := e.Kind == EntrySignal || e.Kind == EntryChild || e.Kind == EntryRace || e.Kind == EntrySleep && e.Deadline > 0
+	if e.State == EntryPending && !ends {
 		return false // the pending entry could never finish
 	}
 	return e.Kind != NoEntry && e.State != 0 && validEntry(e.Name, e.Value) &&

@@ -82,7 +82,7 @@ func TestRepairStopsATaskThatWouldRepeatAStep(t *testing.T) {
 	}
 }
 
-// TestTickTakesTheKeyOfASuspendedHolder checks that a tick's overlap policy treats a suspended holder of a debounced key as an enqueue does.
+// TestTickTakesTheKeyOfASuspendedHolder checks that a tick treats a suspended holder of a debounced key as an enqueue does.
 func TestTickTakesTheKeyOfASuspendedHolder(t *testing.T) {
 	t.Parallel()
 	s := newSteppingWithRules(t)

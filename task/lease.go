@@ -314,7 +314,8 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		l.Schedule, l.NominalTime = strings.Clone(c.tick.schedule), c.tick.nominal
 		l.Batch, l.CallbackOf, l.Callback = c.batch, c.callbackOf, c.callback
 		st := c.stepState()
-		l.KeyPrefix, l.CancelRequested, l.MaxAttempts = strings.Clone(st.keyPrefix), st.cancel.requested(), lastAttempt(s.maxAttempts, st.baseline)
+		l.KeyPrefix, l.CancelRequested = strings.Clone(st.keyPrefix), st.cancel.requested()
+		l.MaxAttempts = lastAttempt(s.maxAttempts, st.baseline)
 		if c.journal.get(journalCount) > 0 || len(st.iterations) > 0 {
 			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, c.journal.leasePageBytes()))
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestStepTranscripts runs the transcripts in testdata/steps at LevelStepRules. Each line is one entry, after which the machine restarts from
-// its disk. Writes and outcomes name a task and use its last lease, and they refer to entries by name. The word "old" makes a write that of
+// TestStepTranscripts runs the transcripts in testdata/steps at LevelStepRules. Each line is one entry, followed by a restart from
+// the disk. Writes and outcomes name a task and use its last lease, and they refer to entries by name. The word "old" makes a write that of
 // a worker that does not confirm failures. A value that ends in "+" is too large to be inline.
 func TestStepTranscripts(t *testing.T) {
 	t.Parallel()
@@ -103,7 +103,8 @@ func (s *stepStage) repairLine(a *arguments) {
 	case "rerun":
 		t := s.ended[id]
 		plan, _ := t.Rerun(&task.Rewind{Only: a.flag("only"), Name: a.value("from")})
-		s.printf("rerun as task %d, compensation %q", s.add(task.NewTask{Queue: "q", Steps: plan.Steps, Inherits: plan.Inherits}), t.Compensation())
+		again := s.add(task.NewTask{Queue: "q", Steps: plan.Steps, Inherits: plan.Inherits})
+		s.printf("rerun as task %d, compensation %q", again, t.Compensation())
 	default:
 		s.t.Fatalf("unknown verb in %q", a.line)
 	}

@@ -61,7 +61,8 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 		Number: e.Number, Kind: entryKinds[e.Kind], Name: e.Name, State: entryStates[e.State], Revision: e.Revision, Awaited: e.Awaited,
 		StartedAt: Timestamp(e.StartedAt), FinishedAt: Timestamp(e.FinishedAt), Deadline: Timestamp(e.Deadline), Position: e.Position,
 		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
-		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep), MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts),
+		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep),
+		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts),
 	}
 	switch {
 	case e.State != task.EntryFailed:
@@ -151,7 +152,8 @@ var reopens = [...]pb.JournalWrite_Reopen{
 
 // stepRules checks and converts the fields of a write that require task.LevelStepRules.
 func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
-	w.Detail, w.Confirm, w.ConfirmsFailures, w.ForgetPrefix = in.GetErrorDetail(), in.GetConfirm(), in.GetConfirmsFailures(), in.GetForgetPrefix()
+	w.Detail, w.Confirm, w.ConfirmsFailures = in.GetErrorDetail(), in.GetConfirm(), in.GetConfirmsFailures()
+	w.ForgetPrefix = in.GetForgetPrefix()
 	w.Mailbox, w.Candidates, w.Keep, w.Interrupt = in.GetMailbox(), in.GetCandidates(), in.GetKeep(), in.GetInterrupt()
 	reopen := slices.Index(reopens[:], in.GetReopen())
 	switch w.Reopen = task.Reopen(max(reopen, 0)); {
