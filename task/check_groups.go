@@ -99,9 +99,12 @@ func (c *checker) workflows() {
 // schedules checks the schedules' indexes, their live tasks and the heap of due ticks.
 func (c *checker) schedules() {
 	x := &c.m.schedules
-	bytes := 0
+	bytes, runs := 0, 0
 	for i, s := range x.sorted {
-		bytes += s.size()
+		bytes, runs = bytes+s.size(), runs+len(s.runs.ended)
+		if !s.runs.valid() {
+			c.report("schedule "+s.name, 0, "its recorded runs are out of order, or do not match its last success")
+		}
 		if x.byName[s.name] != s || x.byID[s.id] != s || i > 0 && x.sorted[i-1].name >= s.name {
 			c.report("schedule "+s.name, 0, "it isn't found by its name")
 		}
@@ -125,6 +128,7 @@ func (c *checker) schedules() {
 			c.report("schedule "+s.name, 0, "it is out of order in the heap of due schedules")
 		}
 	}
+	c.expect("schedules", 0, "the number of recorded runs", int64(x.runs), int64(runs))
 	c.expect("schedules", 0, "the bytes of definitions", int64(x.bytes), int64(bytes))
 	c.expect("schedules", 0, "the number of schedules", int64(len(x.byID)), int64(len(x.sorted)))
 }

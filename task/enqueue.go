@@ -162,6 +162,9 @@ func (m *Machine) initCold(r *record, t *NewTask, deps *resolvedParents, by sour
 	if c.ordered = m.keepsOrder(t); c.ordered {
 		r.flags |= flagOrdered
 	}
+	if t.Batch != 0 && t.AddedBy.ID != 0 {
+		by.tick = m.tickOfAdder(t)
+	}
 	if by.tick.schedule != "" {
 		c.tick = by.tick
 		r.flags |= flagScheduled

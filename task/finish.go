@@ -37,6 +37,7 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	}
 	switch o.Kind {
 	case OutcomeComplete:
+		m.sessions.all[r.owner].outcomes.Completed++
 		return Item{ID: o.ID, State: m.complete(s, r, o.Data)}
 	case OutcomeFail:
 		m.reopenSteps(s, r, markByRetry)
@@ -78,6 +79,7 @@ func (m *Machine) heldUnder(r *record, token uint64) bool {
 // fail records a failed attempt. The task is retried after its backoff, which is at least minDelay, or becomes a dead letter.
 func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[r.owner].worker
+	m.countFailure(r)
 	m.leave(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})

@@ -41,8 +41,9 @@ const (
 	edgeFootprint            = 10
 	uniqueFootprint          = 64
 	alarmFootprint           = 48
-	scheduleFootprint        = 576
+	scheduleFootprint        = 640
 	ledgerFootprint          = 320 // per block
+	runFootprint             = 64  // per recorded run
 	queueFootprint           = 2048
 	sessionFootprint         = 1024
 	servedFootprint          = 96 // per queue of a session
@@ -59,12 +60,13 @@ func (m *Machine) MemoryFootprint() Footprint {
 		m.tasks.shapes.held.live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
 		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.live()*laneFootprint) + stages*stageFootprint + len(m.sticky.byKey)*stickyFootprint +
 		len(m.parents.byID)*parentFootprint + len(m.blockedOn)*blockedChildrenFootprint + m.parents.edges*edgeFootprint
+	history := m.schedules.ledgerBlocks*ledgerFootprint + m.schedules.runs*runFootprint
 	live, finished := m.GroupBytes()
 	return Footprint{
 		Tasks:      uint64(tasks),
 		UniqueKeys: uint64(len(m.unique)*uniqueFootprint + min(len(m.alarms), len(m.unique))*alarmFootprint),
 		Groups:     uint64(live),
-		Schedules:  uint64(len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes + m.schedules.ledgerBlocks*ledgerFootprint),
+		Schedules:  uint64(len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes + history),
 		Queues:     uint64(len(m.queueNames) * queueFootprint),
 		Weights:    uint64(m.weightBytes),
 		Sessions:   uint64(m.sessions.bytes + len(m.patterns.all)*patternFootprint),

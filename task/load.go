@@ -92,6 +92,7 @@ func (l *Loader) record(k Kind, key, value []byte) error {
 	case KindSession:
 		s, err := readSession(id, value)
 		if err == nil {
+			s.outcomes.Since = m.now
 			m.patterns.acquire(s, m.queues)
 			m.sessions.add(s)
 		}

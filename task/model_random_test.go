@@ -540,6 +540,7 @@ func (r random) putSchedule(name string) task.Command {
 			Overlap: some(r, "overlap", task.OverlapSkip, task.OverlapAllow, task.OverlapQueueOne, task.OverlapTerminate, task.OverlapCancel),
 		},
 	}
+	c.Policy.Deadline = some(r, "deadline", task.Duration(0), 0, 0, hour)
 	c.Next, c.Due = r.nextTick("next", r.m.now)
 	if r.number("makes a group", 0, 2) == 0 {
 		c.Template, c.Group = task.NewTask{}, r.taskGroup()

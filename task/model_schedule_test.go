@@ -16,6 +16,8 @@ type modelSchedule struct {
 	task.Schedule // LedgerFirst is not maintained
 	queued        modelTick
 	ledger        []task.LedgerEntry
+	runs          []task.Run // by ID
+	success       task.Run
 }
 
 // modelTick is one tick of a schedule.
@@ -91,7 +93,11 @@ func (m *model) resolveDueTick(s *modelSchedule, next task.Time) {
 // countEnd updates a schedule's count of consecutive failures when its task ends.
 func (m *model) countEnd(t *modelTask, as task.State) {
 	s := m.schedule(t.Schedule)
-	if s == nil || !slices.Contains(s.Live, s.runOf(t)) {
+	if s == nil {
+		return
+	}
+	if !slices.Contains(s.Live, s.runOf(t)) {
+		m.recordRecovery(s, t, as)
 		return
 	}
 	run := s.runOf(t)
@@ -102,6 +108,7 @@ func (m *model) countEnd(t *modelTask, as task.State) {
 		as = m.groupEnd(run)
 	}
 	s.Live = slices.DeleteFunc(slices.Clone(s.Live), func(id task.ID) bool { return id == run })
+	m.recordRun(s, run, t, as)
 	if s.Policy.MaxFailures == 0 || s.Ended != task.NotEnded {
 		return
 	}
@@ -517,6 +524,7 @@ func compareSchedule(t reporter, r *replica, m *model, s *modelSchedule) {
 		}
 	}
 	same(t, "schedule "+s.Name, got, want)
+	compareRuns(t, r, s)
 	kept := want.LedgerNext - got.LedgerFirst
 	if least := min(uint64(len(s.ledger)), uint64(s.Policy.Ledger)); kept < least || kept > least+16 {
 		t.Fatalf("schedule %s: %d ledger entries are kept, want %d or a few more", s.Name, kept, least)

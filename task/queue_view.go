@@ -82,13 +82,31 @@ func (m *Machine) queueView(q *queue) Queue {
 const maxLanesSeen = 65_536
 
 // oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no task is pending.
-func (m *Machine) oldest(q *queue) (at Time) {
+func (m *Machine) oldest(q *queue) Time {
+	if r := m.oldestPending(q); r != nil {
+		return r.enqueued
+	}
+	return 0
+}
+
+// OldestPending returns the task that determines a queue's OldestAt, and since when it has been pending. It returns 0 if there is none.
+func (m *Machine) OldestPending(queue string) (id ID, since Time) {
+	if q, ok := m.queueNames[queue]; ok {
+		if r := m.oldestPending(q); r != nil {
+			return r.id, first(m.tasks.extra(r).ready, r.enqueued)
+		}
+	}
+	return 0, 0
+}
+
+func (m *Machine) oldestPending(q *queue) (oldest *record) {
 	left := maxLanesSeen
 	for _, class := range q.classes {
 		m.tree.each(class, func(share uint32) bool {
 			m.tree.each(share, func(lane uint32) bool {
-				if e := m.tasks.at(m.tree.at(lane).head).enqueued; at == 0 || e < at {
-					at = e
+				r := m.tasks.at(m.tree.at(lane).head)
+				if oldest == nil || r.enqueued < oldest.enqueued || r.enqueued == oldest.enqueued && r.id < oldest.id {
+					oldest = r
 				}
 				left--
 				return left > 0
@@ -96,7 +114,7 @@ func (m *Machine) oldest(q *queue) (at Time) {
 			return left > 0
 		})
 	}
-	return at
+	return oldest
 }
 
 // Pace is a queue's throughput: Tasks tasks finished within the period Over.

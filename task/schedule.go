@@ -30,6 +30,7 @@ type schedule struct {
 	progress scheduleProgress
 	ledger   ledger
 	early    earlyTicks
+	runs     runLog
 
 	hashPart
 	definitionHash uint64 // cached hash of the definition, or 0
@@ -47,6 +48,7 @@ type schedules struct {
 	bytes  int  // of definitions
 
 	ledgerBlocks int // of all schedules
+	runs         int // recorded runs of all schedules
 
 	hashes hashSum
 }
@@ -111,7 +113,7 @@ func (m *Machine) touchSchedule(s *schedule) {
 	if !s.dirty {
 		s.dirty = true
 		m.dirty.record(KindScheduleState, uint64(s.id))
-		m.dirty.bytes += recordOverhead
+		m.dirty.bytes += recordOverhead + len(s.runs.ended)*runFootprint
 	}
 }
 
@@ -160,7 +162,7 @@ func (c *PutSchedule) valid() bool {
 	}
 	return c.Name != "" && len(c.Name) <= maxScheduleName && len(c.Spec.Expression) <= longest && len(c.Spec.TimeZone) <= maxScheduleText &&
 		t.isTemplate() && (c.Group == nil || c.Group.valid()) &&
-		p.CatchUp <= MaxCatchUp && p.Ledger <= MaxScheduleLedger && p.Grace >= 0 && wholeSeconds(c.Next)
+		p.CatchUp <= MaxCatchUp && p.Ledger <= MaxScheduleLedger && p.Grace >= 0 && p.Deadline >= 0 && wholeSeconds(c.Next)
 }
 
 // wholeSeconds reports whether t is valid as a nominal time.
@@ -232,6 +234,7 @@ func (m *Machine) deleteSchedule(c *DeleteSchedule) Result {
 	m.schedules.remove(s)
 	m.schedules.bytes -= s.size()
 	m.schedules.ledgerBlocks -= len(s.ledger.blocks)
+	m.schedules.runs -= len(s.runs.ended)
 	m.dirty.record(KindSchedule, uint64(s.id))
 	m.dirty.record(KindScheduleState, uint64(s.id))
 	for i := range s.ledger.blocks {

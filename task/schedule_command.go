@@ -77,6 +77,9 @@ type SchedulePolicy struct {
 	MaxRuns, MaxFailures uint32
 	// ExpandAll also replaces PlaceholderDate, and all placeholders in unique keys. It requires LevelScheduleCalendar.
 	ExpandAll bool
+	// Deadline is how long after a tick a run should have succeeded, or 0. It affects only the reported health, and requires
+	// LevelScheduleHealth.
+	Deadline Duration
 }
 
 // PutSchedule creates or replaces a schedule: Items[0] = {ID, Other: revision}. If the spec is unchanged, the next tick is kept. A paused
@@ -161,6 +164,8 @@ const LevelScheduleCalendar = level5
 
 func (c *PutSchedule) level() uint32 {
 	switch {
+	case c.Policy.Deadline != 0:
+		return LevelScheduleHealth
 	case c.Spec.Dialect == DialectCalendar || c.Policy.ExpandAll || c.Offset != 0:
 		return LevelScheduleCalendar
 	case termsPresence(&c.Spec, &c.Policy, c.Group != nil) != 0:

@@ -38,6 +38,7 @@ const (
 	hasEnd
 	hasGroup     // the template is a TaskGroup
 	hasExpandAll // requires LevelScheduleCalendar
+	hasDeadline  // requires LevelScheduleHealth
 
 	termsEnd
 )
@@ -54,6 +55,9 @@ func termsPresence(s *ScheduleSpec, p *SchedulePolicy, group bool) (has uint64) 
 	}
 	if p.ExpandAll {
 		has |= hasExpandAll
+	}
+	if p.Deadline != 0 {
+		has |= hasDeadline
 	}
 	return has
 }
@@ -75,6 +79,9 @@ func appendTerms(b []byte, s *ScheduleSpec, p *SchedulePolicy, group bool) []byt
 	if more&hasEnd != 0 {
 		b = appendUint(appendUint(b, uint64(p.MaxRuns)), uint64(p.MaxFailures))
 	}
+	if more&hasDeadline != 0 {
+		b = appendInt(b, p.Deadline)
+	}
 	return b
 }
 
@@ -89,6 +96,9 @@ func readTerms(r *reader, s *ScheduleSpec, p *SchedulePolicy) (group bool) {
 	}
 	if more&hasEnd != 0 {
 		p.MaxRuns, p.MaxFailures = uint32(r.uintMax(1<<32-1)), uint32(r.uintMax(1<<32-1))
+	}
+	if more&hasDeadline != 0 {
+		p.Deadline = r.int()
 	}
 	group, p.ExpandAll = more&hasGroup != 0, more&hasExpandAll != 0
 	if more == 0 || more != termsPresence(s, p, group) { // the encoding must be canonical

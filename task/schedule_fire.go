@@ -184,12 +184,14 @@ func (m *Machine) leaveSchedule(r *record, to State) {
 	}
 	i, found := m.runOf(s, r)
 	if !found { // the task was backfilled, is a retried dead letter, or is from a deleted schedule of the same name
+		m.recordRecovery(s, r, to)
 		return
 	}
 	as, ended := m.endOf(s.live[i], to)
 	if !ended {
 		return
 	}
+	m.recordRun(s, s.live[i], r, as)
 	m.countEnd(s, as)
 	s.live = slices.Delete(s.live, i, i+1)
 	m.touchSchedule(s)

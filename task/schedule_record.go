@@ -21,7 +21,9 @@ func (s *schedule) appendState(b []byte) []byte {
 	b = appendInt(appendInt(b, s.next), s.due)
 	b = appendWithOffset(appendInt(appendInt(b, s.queued.nominal), s.queued.due), uint64(s.queued.origin), s.queued.offset)
 	b = appendIDs(appendUint(b, s.ledger.next), s.live)
-	switch {
+	switch { // the last parts are optional, so that the record of an earlier level keeps its bytes
+	case len(s.runs.ended) > 0:
+		return s.runs.append(s.early.append(s.progress.append(b)))
 	case len(s.early) > 0:
 		return s.early.append(s.progress.append(b))
 	case s.progress != scheduleProgress{}:
@@ -132,9 +134,15 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	s.ledger.next, s.live = r.uint(), r.ids()
 	s.progress.read(&r)
 	s.early.read(&r)
+	var runs runLog
+	if len(r.b) > 0 {
+		runs.read(&r)
+	}
 	if r.done() != nil || s.progress.ended != NotEnded && next != 0 || s.ledger.next == 0 || s.paused && next != 0 || !wholeSeconds(next) || due < next || !slices.IsSorted(s.live) {
 		return errCorrupt
 	}
+	s.runs = runs
+	m.schedules.runs += len(runs.ended)
 	m.schedules.arm(s, next, due)
 	return nil
 }

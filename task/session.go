@@ -28,6 +28,7 @@ type session struct {
 	stickyUses  []stickyUse       // its uses of sticky keys, oldest first; some may be superseded
 	stickyCount int               // uses that are not superseded
 	dirty       bool
+	outcomes    SessionOutcomes
 }
 
 // servedQueue is a queue or pattern that a session serves, with its state for smooth weighted round robin.
@@ -48,6 +49,8 @@ type sessionTable struct {
 	byID map[uint64]uint32
 
 	bytes int // footprint of all sessions
+
+	closed []ClosedSession // oldest first; see rememberSession
 }
 
 func newSessionTable() sessionTable {
@@ -135,7 +138,7 @@ func (m *Machine) openSession(c *OpenSession) Result {
 	m.lastSession++
 	s := &session{
 		id: m.lastSession, worker: strings.Clone(c.Worker), pool: strings.Clone(c.Pool),
-		labels: cloneLabels(c.Labels), openedAt: m.now,
+		labels: cloneLabels(c.Labels), openedAt: m.now, outcomes: SessionOutcomes{Since: m.now},
 	}
 	for _, q := range c.Queues {
 		sq := servedQueue{name: strings.Clone(q.Queue), weight: int64(max(q.Weight, 1))}
@@ -226,6 +229,7 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 			m.requeue(i, r)
 		}
 	}
+	m.rememberSession(s)
 	m.patterns.release(s)
 	m.sessions.remove(s)
 	m.dirty.record(KindSession, s.id)
@@ -245,6 +249,7 @@ func (m *Machine) requeue(s slot, r *record) {
 
 // workerDied counts a worker's death against the task that it was running.
 func (m *Machine) workerDied(s slot, r *record, worker, text string) {
+	m.countFailure(r)
 	m.leave(s, r)
 	m.confirmStepFailures(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)

@@ -34,7 +34,7 @@ func (e *earlyTicks) read(r *reader) {
 	for range r.uintMax(maxEarlyRanges) {
 		*e = append(*e, tickRange{r.int(), r.int()})
 	}
-	if len(*e) == 0 {
+	if len(*e) == 0 && len(r.b) == 0 { // an empty list is written only if more follows
 		r.fail()
 	}
 }
@@ -62,6 +62,10 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 		m.schedules.arm(s, t.Next, t.Due)
 	}
 	s.queued.due = w.past(s.queued.due)
+	for i := range s.runs.ended {
+		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)
+	}
+	w.events(&s.runs.success.Created, &s.runs.success.Ended)
 	m.touchSchedule(s)
 	if s.updated > w.to {
 		w.events(&s.created, &s.updated)

@@ -1,0 +1,239 @@
+package task
+
+import (
+	"cmp"
+	"slices"
+)
+
+// LevelScheduleHealth is the feature level from which a schedule records how its runs ended, and may have a deadline.
+const LevelScheduleHealth = level6
+
+// KeptRuns is how many ended runs a schedule records.
+const KeptRuns = 20
+
+// Run is the task, workflow or batch of one tick or trigger. Backfills are not runs.
+type Run struct {
+	ID      ID
+	Nominal Time
+	Created Time
+	Ended   Time // 0 while it is unfinished
+	Group   GroupKind
+	// State is Completed, DeadLetter or Cancelled once the run has ended.
+	State State
+	// Retried is set if the task that completed the run had failed before.
+	Retried bool
+	// Superseded is set if a later tick cancelled the run.
+	Superseded bool
+}
+
+// runLog records how a schedule's runs ended. It outlives their tasks and the ledger, so that the schedule's health depends on neither
+// retention nor the number of skipped ticks.
+type runLog struct {
+	ended   []Run // the KeptRuns with the highest IDs, ascending
+	success Run   // the completed run with the highest ID, or the zero value
+}
+
+func (l *runLog) find(id ID) (int, bool) {
+	return slices.BinarySearchFunc(l.ended, id, func(r Run, id ID) int { return cmp.Compare(r.ID, id) })
+}
+
+// put adds or replaces a run, and returns by how many runs the log grew.
+func (l *runLog) put(run Run) int {
+	if run.State == Completed && run.ID >= l.success.ID {
+		l.success = run
+	}
+	had := len(l.ended)
+	if i, found := l.find(run.ID); found {
+		l.ended[i] = run
+	} else {
+		l.ended = slices.Insert(l.ended, i, run)
+	}
+	l.ended = slices.Delete(l.ended, 0, max(0, len(l.ended)-KeptRuns))
+	return len(l.ended) - had
+}
+
+// recordRun records that the run id ended in state as, when its task r ended.
+func (m *Machine) recordRun(s *schedule, id ID, r *record, as State) {
+	if m.level < LevelScheduleHealth {
+		return
+	}
+	if as == None || as == Completed && m.droppedWork(id) {
+		as = Cancelled
+	}
+	created := r.enqueued
+	if b := m.batches.byID[id]; b != nil { // r may have been added later
+		created = b.created
+	}
+	m.schedules.runs += s.runs.put(Run{
+		ID: id, Group: m.groupOf(id), Nominal: m.coldOf(r).tick.nominal, Created: created, Ended: m.now, State: as,
+		Retried:    as == Completed && r.flags&flagErrors != 0,
+		Superseded: as == Cancelled && m.tasks.extra(r).reason == ReasonSuperseded,
+	})
+	m.touchSchedule(s)
+}
+
+// tickOfAdder returns the tick of the task that adds t to its batch, if a schedule created that batch. The run must end with t if t ends
+// last, and only tasks with a tick end runs.
+func (m *Machine) tickOfAdder(t *NewTask) tickRef {
+	i := m.index.get(t.AddedBy.ID)
+	if m.level < LevelScheduleHealth || i == 0 || m.batchOf(m.tasks.at(i)) != t.Batch {
+		return tickRef{}
+	}
+	return m.coldOf(m.tasks.at(i)).tick
+}
+
+// droppedWork reports whether tasks of a workflow or batch were removed instead of being run. A successful workflow cancels the failure
+// handlers that it does not need, so it may have cancelled tasks.
+func (m *Machine) droppedWork(id ID) bool {
+	switch m.groupOf(id) {
+	case WorkflowGroup:
+		c := m.workflows.byID[id].counts
+		return c.Completed == 0 || c.Deleted > 0
+	case BatchGroup:
+		c := m.batches.byID[id].counts
+		return c.Cancelled > 0 || c.Deleted > 0
+	}
+	return false
+}
+
+// recordRecovery turns a failed run into a success when its last retried dead letter ends.
+func (m *Machine) recordRecovery(s *schedule, r *record, to State) {
+	id, _ := m.membership(r)
+	i, found := s.runs.find(first(id, r.id))
+	if !found && id == 0 {
+		i, found = s.runs.find(m.batchOf(r))
+	}
+	if !found {
+		return
+	}
+	run := s.runs.ended[i]
+	if run.State != DeadLetter || run.Group != m.groupOf(run.ID) { // a dead letter can outlive its batch
+		return
+	}
+	// Cancelling a dead letter is not a recovery, but cancelling a failure handler that is no longer needed may complete one.
+	worked := to == Completed || to == Cancelled && m.tasks.extra(r).reason == ReasonNotNeeded
+	if as, _ := m.endOf(run.ID, to); !worked || as != Completed || m.droppedWork(run.ID) {
+		return
+	}
+	run.State, run.Ended, run.Retried = Completed, m.now, true
+	s.runs.put(run)
+	m.touchSchedule(s)
+}
+
+func (l *runLog) append(b []byte) []byte {
+	b = appendUint(b, uint64(len(l.ended)))
+	for i := range l.ended {
+		b = l.ended[i].append(b)
+	}
+	if b = appendBool(b, l.success.ID != 0); l.success.ID != 0 {
+		b = l.success.append(b)
+	}
+	return b
+}
+
+func (l *runLog) read(r *reader) {
+	l.ended = make([]Run, r.uintMax(KeptRuns))
+	for i := range l.ended {
+		l.ended[i].read(r)
+	}
+	if r.bool() {
+		l.success.read(r)
+	}
+	if len(l.ended) == 0 || !l.valid() {
+		r.fail()
+	}
+}
+
+// valid reports whether the runs are in order, and success is the newest success.
+func (l *runLog) valid() bool {
+	for i, run := range l.ended {
+		if i > 0 && l.ended[i-1].ID >= run.ID || run.State == Completed && run.ID > l.success.ID {
+			return false
+		}
+	}
+	return len(l.ended) <= KeptRuns && (l.success.ID == 0 || l.success.State == Completed)
+}
+
+func (run *Run) append(b []byte) []byte {
+	b = appendBool(appendBool(append(b, byte(run.Group), byte(run.State)), run.Retried), run.Superseded)
+	b = appendInt(appendUint(b, uint64(run.ID)), run.Nominal)
+	return appendInt(appendInt(b, run.Created-run.Nominal), run.Ended-run.Created)
+}
+
+func (run *Run) read(r *reader) {
+	run.Group, run.State = GroupKind(r.byteMax(byte(groupKinds-1))), State(r.byte())
+	run.Retried, run.Superseded = r.bool(), r.bool()
+	run.ID, run.Nominal = ID(r.uint()), r.int()
+	run.Created = run.Nominal + r.int()
+	run.Ended = run.Created + r.int()
+	if run.ID == 0 || run.State != Completed && run.State != DeadLetter && run.State != Cancelled {
+		r.fail()
+	}
+}
+
+// ScheduleRuns returns a schedule's recorded runs by ascending ID, and its last success, whose ID is 0 if there is none. Runs that ended
+// below LevelScheduleHealth are not recorded.
+func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
+	s, ok := m.schedules.byName[name]
+	if !ok {
+		return nil, Run{}
+	}
+	return slices.Clone(s.runs.ended), s.runs.success
+}
+
+// RunTasks describes the live tasks of a run by an example of each condition. An ID is 0 if no task is in that condition.
+type RunTasks struct {
+	Nominal, Created Time
+	Running          ID
+	Retrying         ID   // an unfinished task that has failed
+	Dead             ID   // a dead letter
+	Waiting          ID   // a scheduled or blocked task
+	Pending          []ID // pending tasks that differ in their queue, kind or options; at most maxPendingExamples
+}
+
+const maxPendingExamples = 8
+
+// RunTasks examines the live tasks of a run. It reads at most MaxGraphTasks of them.
+func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
+	from, n := id, 1
+	if group != NoGroup && group == m.groupOf(id) {
+		n = min(m.membersOf(id), MaxGraphTasks)
+	}
+	if group == BatchGroup {
+		from++
+	}
+	var shapes []*shape
+	for member := from; member < from+ID(n); member++ {
+		i := m.index.get(member)
+		if i == 0 || m.tasks.at(i).flags&flagScheduled == 0 {
+			continue
+		}
+		r := m.tasks.at(i)
+		if group == BatchGroup && m.batchOf(r) != id {
+			continue
+		}
+		if out.Created == 0 {
+			out.Nominal, out.Created = m.coldOf(r).tick.nominal, r.enqueued
+		}
+		out.note(r, m.tasks.extra(r))
+		if s := m.tasks.shape(r); r.state == Pending && len(shapes) < maxPendingExamples && !slices.Contains(shapes, s) {
+			shapes, out.Pending = append(shapes, s), append(out.Pending, r.id)
+		}
+	}
+	return out
+}
+
+func (t *RunTasks) note(r *record, x *extra) {
+	switch r.state {
+	case DeadLetter:
+		t.Dead = first(t.Dead, r.id)
+		return
+	case Running:
+		t.Running = first(t.Running, r.id)
+	case Scheduled, Blocked:
+		t.Waiting = first(t.Waiting, r.id)
+	}
+	if x.failures > 0 && !x.reason.Suspended() {
+		t.Retrying = first(t.Retrying, r.id)
+	}
+}
