@@ -62,11 +62,12 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 	if a == nil {
 		return s, false
 	}
-	s.To = a.config.Bucket.String()
+	s.To, s.Every = a.config.Bucket.String(), a.config.Every
 	c := &a.condition
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.Active, s.Success, s.Problem, s.OtherHistory = c.active, c.success, c.problem, c.active && c.foreign
+	s.FailingSince = c.failing
 	if !c.active {
 		return s, true
 	}

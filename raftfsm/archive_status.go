@@ -19,6 +19,7 @@ type archiveCondition struct {
 	end     logarchive.Link
 	success time.Time // when the archive was last complete
 	problem string    // error of the last attempt, or empty
+	failing time.Time // when the series of failures began, if problem is set
 	foreign bool      // the last attempt found another history at the destination
 }
 
@@ -56,6 +57,9 @@ func (c *archiveCondition) wait() {
 func (c *archiveCondition) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.problem == "" {
+		c.failing = time.Now()
+	}
 	c.problem, c.foreign = err.Error(), errors.Is(err, ErrOtherHistory)
 }
 
@@ -63,6 +67,8 @@ func (c *archiveCondition) fail(err error) {
 type ArchiveStatus struct {
 	// To is the destination that this member is configured with.
 	To string
+	// Every is how often new entries are archived.
+	Every time.Duration
 	// Active reports that this member is archiving, which only the leader does. Other members know only the last replicated values of Index
 	// and At. While a full backup is restarting the archive, those values already refer to that backup, although it is not yet written.
 	Active bool
@@ -75,6 +81,8 @@ type ArchiveStatus struct {
 	Success time.Time
 	// Problem is the error of the last attempt, or empty if it succeeded.
 	Problem string
+	// FailingSince is when this member's series of failures began, if Problem is set.
+	FailingSince time.Time
 	// OtherHistory reports that the last attempt failed because the destination has archives of another history. Nothing is written to it.
 	OtherHistory bool
 }

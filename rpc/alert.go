@@ -77,6 +77,10 @@ func (s *alertService) PutAlert(ctx context.Context, req *pb.PutAlertRequest) (*
 func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err error) {
 	r = alert.Record{Name: req.GetName(), Format: req.GetFormat(), URL: req.GetUrl(), ChangedAt: s.now().UTC().Truncate(time.Second)}
 	r.Queues, r.FailureRate, r.Age, r.DeadLetters = req.GetQueues(), req.FailureRate, req.AgeSeconds, req.DeadLetters
+	r.Schedules, r.OmitOutput = req.GetSchedules(), req.GetOmitOutput()
+	if err := s.checkSchedules(r.Schedules); err != nil {
+		return r, err
+	}
 	if r.Format == "" {
 		r.Format = alert.FormatJSON
 	}
@@ -90,8 +94,8 @@ func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err e
 		return r, fault.Invalid("queues has %d names (limit %d): use a pattern such as tenant-*", len(r.Queues), maxAlertQueues)
 	case wrong >= 0:
 		return r, fault.Invalid("queues: %q is not a queue name or a pattern such as tenant-*", message.Clip(r.Queues[wrong]))
-	case r.FailureRate == nil && r.Age == nil && r.DeadLetters == nil:
-		return r, fault.Invalid("a condition is required: failure_rate, age_seconds or dead_letters")
+	case r.FailureRate == nil && r.Age == nil && r.DeadLetters == nil && len(r.Schedules) == 0:
+		return r, fault.Invalid("a condition is required: schedules, failure_rate, age_seconds or dead_letters")
 	case r.FailureRate != nil && !(*r.FailureRate >= 0 && *r.FailureRate < 1):
 		return r, fault.Invalid("failure_rate is %g, want 0 to less than 1: 0.05 is 5 %%", *r.FailureRate)
 	case r.Age != nil && !(*r.Age >= minAlertAge && *r.Age <= maxTTL.Seconds()):
@@ -102,6 +106,20 @@ func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err e
 		}
 	}
 	return r, nil
+}
+
+// checkSchedules validates the condition on schedules. A leader of an earlier version would drop it from the record.
+func (s *alertService) checkSchedules(names []string) error {
+	wrong := slices.IndexFunc(names, func(name string) bool { return !queuePattern.MatchString(name) })
+	switch {
+	case len(names) > maxAlertQueues:
+		return fault.Invalid("schedules has %d names (limit %d): use a pattern such as billing-*", len(names), maxAlertQueues)
+	case wrong >= 0:
+		return fault.Invalid("schedules: %q is not a schedule name or a pattern such as billing-*", message.Clip(names[wrong]))
+	case len(names) > 0 && featureLevel(s.node) < task.LevelScheduleHealth:
+		return raftfsm.ErrLevel
+	}
+	return nil
 }
 
 var errNoAlert = errors.New("no such alert")
@@ -194,6 +212,7 @@ func viewAlert(r *alert.Record) *pb.Alert {
 	out := &pb.Alert{
 		Name: r.Name, Queues: r.Queues, FailureRate: r.FailureRate, AgeSeconds: r.Age, DeadLetters: r.DeadLetters,
 		Format: r.Format, Webhook: r.Webhook(), ChangedAt: message.TimestampOf(r.ChangedAt), Problem: r.Problem,
+		Schedules: r.Schedules, OmitOutput: r.OmitOutput,
 	}
 	if !r.SentAt.IsZero() {
 		out.SentAt = message.TimestampOf(r.SentAt)
@@ -201,6 +220,7 @@ func viewAlert(r *alert.Record) *pb.Alert {
 	for _, c := range r.Causes {
 		out.Causes = append(out.Causes, &pb.AlertCause{
 			Queue: c.Queue, Member: c.Member, Condition: c.Condition, Value: c.Value, Since: message.TimestampOf(c.Since),
+			Schedule: c.Schedule, Verdict: c.Verdict, Reason: c.Reason, TaskId: c.TaskID,
 		})
 	}
 	return out

@@ -29,11 +29,13 @@ type clusterNode interface {
 // clusterService implements rowlock.v1.ClusterService.
 type clusterService struct {
 	pb.UnimplementedClusterServiceServer
-	node    clusterNode
-	version string
-	api     string // this member's advertised API address
-	http    string // its advertised HTTP address
-	now     func() time.Time
+	node      clusterNode
+	version   string
+	api       string // this member's advertised API address
+	http      string // its advertised HTTP address
+	now       func() time.Time
+	agreedNow func() time.Time    // the clock of the backups' times
+	backups   func() BackupStatus // may be nil
 }
 
 // GetStatus returns this member's view of the cluster. It does not need a leader.

@@ -68,6 +68,8 @@ type Config struct {
 	// Surroundings returns the parts of the GetSecurity response that the API does not know: the server's ports, files and backups. It may
 	// be nil.
 	Surroundings func() *pb.GetSecurityResponse
+	// Backups returns the state of this member's scheduled backups. It is nil if the member takes none.
+	Backups func() BackupStatus
 	// Issuers are the OIDC issuers whose tokens are also accepted.
 	Issuers access.Issuers
 	// Now is this member's own clock, for measuring durations. The default is time.Now.

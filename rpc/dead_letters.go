@@ -41,6 +41,13 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 	selected := raftfsm.Scan{Queue: req.GetQueue(), Within: within, Kind: req.GetKind(), States: []task.State{task.DeadLetter}}
 	dead := newSearch(s.node, selected, f, s.now())
 	g := groups{by: map[groupKey]*group{}}
+	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
+		g.workers = readKnownWorkers(permit.From(ctx), v)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
 	out := &pb.ListDeadLetterGroupsResponse{}
 	out.Complete, err = dead.all(ctx, searchUntil(ctx), func(ctx context.Context, read raftfsm.Reader) error {
 		return dead.scan.Each(ctx, read, func(t *task.Task) {
@@ -57,8 +64,9 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 
 // groups counts dead letters by queue, kind and error fingerprint.
 type groups struct {
-	by     map[groupKey]*group
-	prints filter.Prints
+	by      map[groupKey]*group
+	prints  filter.Prints
+	workers knownWorkers
 }
 
 type groupKey struct {
@@ -72,6 +80,7 @@ type group struct {
 	example     task.ID
 	text        []byte // the example's error
 	reason      task.Reason
+	workers     groupWorkers
 }
 
 func (g *groups) add(t *task.Task) {
@@ -85,6 +94,7 @@ func (g *groups) add(t *task.Task) {
 		g.by[key] = x
 	}
 	x.tasks++
+	x.workers.add(t, g.workers)
 	x.first = min(x.first, t.FinishedAt)
 	if t.FinishedAt >= x.last {
 		x.last, x.example, x.text, x.reason = t.FinishedAt, t.ID, append(x.text[:0], filter.LastError(t)...), t.Reason
@@ -101,6 +111,7 @@ func (g *groups) largest(limit int) []*pb.DeadLetterGroup {
 			ExampleId: x.example.String(), ExampleError: string(x.text), ExampleReason: x.reason.String(),
 			ExampleSummary: message.ErrorSummary(string(x.text)),
 		})
+		x.workers.describe(out[len(out)-1])
 	}
 	slices.SortFunc(out, func(a, b *pb.DeadLetterGroup) int {
 		return cmp.Or(cmp.Compare(b.GetTasks(), a.GetTasks()), b.GetLastAt().AsTime().Compare(a.GetLastAt().AsTime()),

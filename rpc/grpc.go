@@ -118,10 +118,13 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	g := registrar{server, i, directMethods{}}
 	pb.RegisterTaskServiceServer(g, s.newTaskService())
 	pb.RegisterWorkflowServiceServer(g, &workflowService{node: s.cfg.Node, limits: s.cfg.Limits})
-	pb.RegisterQueueServiceServer(g, &queueService{node: s.cfg.Node})
+	pb.RegisterQueueServiceServer(g, &queueService{node: s.cfg.Node, now: s.cfg.AgreedNow})
 	pb.RegisterScheduleServiceServer(g, s.schedules)
 	pb.RegisterBatchServiceServer(g, &batchService{node: s.cfg.Node, limits: s.cfg.Limits})
-	pb.RegisterClusterServiceServer(g, &clusterService{node: s.cfg.Node, version: s.cfg.Version, api: s.advertised(), http: s.advertisedHTTP(), now: s.cfg.Now})
+	pb.RegisterClusterServiceServer(g, &clusterService{
+		node: s.cfg.Node, version: s.cfg.Version, api: s.advertised(), http: s.advertisedHTTP(), now: s.cfg.Now,
+		agreedNow: s.cfg.AgreedNow, backups: s.cfg.Backups,
+	})
 	pb.RegisterWorkerServiceServer(g, s.workers)
 	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, limits: s.cfg.Limits, now: s.cfg.AgreedNow})
 	pb.RegisterOperationServiceServer(g, &operationService{node: s.cfg.Node, now: s.cfg.AgreedNow})

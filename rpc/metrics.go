@@ -23,6 +23,7 @@ type metrics struct {
 	budget []prometheus.Collector
 
 	operations *operationCollector
+	schedules  *scheduleCollector
 	limits     *limitCollector
 	workers    []prometheus.Collector // from the worker service
 	expiry     prometheus.Collector
@@ -36,7 +37,7 @@ type metrics struct {
 func (m *metrics) collectors() []prometheus.Collector {
 	return append(slices.Concat(m.watch.Collectors(), m.workers, m.budget),
 		m.calls.requests, m.calls.errors, m.calls.responses, m.calls.duration,
-		m.queues, m.operations, m.limits, m.expiry, m.anonymous, m.denied, m.refused, m.enqueueConns,
+		m.queues, m.schedules, m.operations, m.limits, m.expiry, m.anonymous, m.denied, m.refused, m.enqueueConns,
 	)
 }
 
@@ -70,6 +71,7 @@ func newMetrics(c *Config, guard *access.Guard, conns func() uint64) *metrics {
 		calls: newCallMetrics(), queues: newQueueCollector(c.Node, c.MetricQueues, c.AgreedNow),
 		watch:      watch.NewMetrics(),
 		operations: newOperationCollector(c.Node),
+		schedules:  newScheduleCollector(c.Node, c.MetricQueues, c.AgreedNow),
 		limits:     newLimitCollector(c.Node),
 		denied:     guard.Denials(),
 		expiry:     expiryMetric(c.Security),

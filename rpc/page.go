@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
@@ -124,6 +125,7 @@ type visiblePage[T any] struct {
 	kind  byte
 	query uint32
 	stale bool
+	step  int // how many items to fetch at once; 0 fetches a page
 
 	fetch   func(v *raftfsm.View, after cursor, limit int) []T
 	advance func(at *cursor, item *T)
@@ -151,6 +153,7 @@ func (p visiblePage[T]) read(ctx context.Context, n node.Reader, req pageRequest
 	if permit.From(ctx).Scope() != nil {
 		step = max(step, message.DefaultPage)
 	}
+	step = cmp.Or(p.step, step)
 	for stale, more := p.stale, true; more && next == "" && err == nil; stale = true {
 		err = n.Read(ctx, stale, func(v *raftfsm.View) error {
 			items := p.fetch(v, at, step)

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -17,24 +18,29 @@ import (
 type queueService struct {
 	pb.UnimplementedQueueServiceServer
 	node node.State
+	now  func() time.Time
 }
 
 func (s *queueService) ListQueues(ctx context.Context, req *pb.ListQueuesRequest) (*pb.ListQueuesResponse, error) {
 	out := &pb.ListQueuesResponse{Lag: node.Lag(s.node, req)}
 	var err error
 	var workers workerCount
+	var exam *examiner
 	out.NextCursor, err = visiblePage[task.Queue]{
 		kind: listQueues, stale: req.GetStale(),
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Queue {
 			if workers.named == nil {
 				workers = countWorkers(v.Sessions())
 			}
+			exam = newExaminer(v, s.now(), permit.From(ctx).Reads)
 			return v.Queues(after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Queue) { at.name = item.Name },
 		visible: func(_ *raftfsm.View, item *task.Queue) (bool, error) { return permit.From(ctx).Covers(item.Name), nil },
 		add: func(item *task.Queue) bool {
-			out.Queues = append(out.Queues, viewQueue(item, workers.of(item.Name)))
+			q := viewQueue(item, workers.of(item.Name))
+			q.Health = exam.queue(item)
+			out.Queues = append(out.Queues, q)
 			return true
 		},
 	}.read(ctx, s.node, req)
@@ -66,6 +72,7 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 			return fault.NotFound("no queue %q", name)
 		}
 		out = viewQueue(&q, countWorkers(v.Sessions()).of(name))
+		out.Health = newExaminer(v, s.now(), permit.From(ctx).Reads).queue(&q)
 		return nil
 	})
 	return out, err

@@ -117,11 +117,16 @@ func (s *scheduleService) GetSchedule(ctx context.Context, req *pb.GetScheduleRe
 
 // read returns a schedule with the times at which it fires next.
 func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*pb.Schedule, error) {
-	v, err := s.schedule(ctx, name, stale)
+	var v task.Schedule
+	var health *pb.ScheduleHealth
+	err := s.readSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
+		v, health = *found, newExaminer(view, s.now(), permit.From(ctx).Reads).schedule(found).ScheduleHealth
+	})
 	if err != nil {
 		return nil, err
 	}
 	out := viewSchedule(&v, true)
+	out.Health = health
 	if parsed, err := cron.Stored(&v.Spec); err == nil && v.Next != 0 {
 		out.NextTimes = nextTimes(parsed, v.Next)
 	}
@@ -129,20 +134,26 @@ func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*p
 }
 
 func (s *scheduleService) schedule(ctx context.Context, name string, stale bool) (out task.Schedule, err error) {
+	err = s.readSchedule(ctx, name, stale, func(_ *raftfsm.View, found *task.Schedule) { out = *found })
+	return out, err
+}
+
+// readSchedule authorizes the request, and calls fn with the schedule and the view that it is from.
+func (s *scheduleService) readSchedule(ctx context.Context, name string, stale bool, fn func(*raftfsm.View, *task.Schedule)) error {
 	if err := checkScheduleName(name); err != nil {
-		return out, err
+		return err
 	}
-	err = s.node.Read(ctx, stale, func(v *raftfsm.View) error {
+	return s.node.Read(ctx, stale, func(v *raftfsm.View) error {
 		if err := permit.From(ctx).Schedule(v, name); err != nil {
 			return err
 		}
-		var ok bool
-		if out, ok = v.Schedule(name); !ok {
+		found, ok := v.Schedule(name)
+		if !ok {
 			return noSchedule(name)
 		}
+		fn(v, &found)
 		return nil
 	})
-	return out, err
 }
 
 func noSchedule(name string) error {
@@ -155,18 +166,29 @@ func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedul
 	}
 	out := &pb.ListSchedulesResponse{Lag: node.Lag(s.node, req)}
 	var err error
-	size := 0
+	var exam *examiner
+	var health *pb.ScheduleHealth // of the schedule that was last found visible
+	size, query := 0, []string{req.GetPrefix()}
+	if req.GetUnhealthy() {
+		query = append(query, "unhealthy")
+	}
 	out.NextCursor, err = visiblePage[task.Schedule]{
-		kind: listSchedules, query: queryHash(nil, req.GetPrefix()), stale: req.GetStale(),
+		kind: listSchedules, query: queryHash(nil, query...), stale: req.GetStale(), step: examinedAtOnce,
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Schedule {
+			exam = newExaminer(v, s.now(), permit.From(ctx).Reads)
 			return v.Schedules(req.GetPrefix(), after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Schedule) { at.name = item.Name },
 		visible: func(_ *raftfsm.View, item *task.Schedule) (bool, error) {
-			return permit.From(ctx).Covers(item.Queues()...), nil
+			if !permit.From(ctx).Covers(item.Queues()...) {
+				return false, nil
+			}
+			health = exam.schedule(item).ScheduleHealth
+			return health.GetUnhealthy() || !req.GetUnhealthy(), nil
 		},
 		add: func(item *task.Schedule) bool {
 			view := viewSchedule(item, false)
+			view.Health = health
 			if size += proto.Size(view); size > message.MaxReply && len(out.Schedules) > 0 {
 				return false
 			}

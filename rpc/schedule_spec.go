@@ -57,6 +57,7 @@ func unpackSchedule(req *pb.PutScheduleRequest) error {
 	req.Workflow, req.Batch = s.GetWorkflow(), s.GetBatch()
 	req.Spec, req.Task, req.Misfire, req.Overlap, req.HistoryTicks = s.GetSpec(), s.GetTask(), s.GetMisfire(), s.GetOverlap(), s.GetHistoryTicks()
 	req.Paused, req.MaxRuns, req.MaxFailures = s.GetPaused(), s.GetMaxRuns(), s.GetMaxFailures()
+	req.DeadlineSeconds = s.GetDeadlineSeconds()
 	return nil
 }
 
@@ -152,7 +153,11 @@ func schedulePolicy(out *task.SchedulePolicy, req *pb.PutScheduleRequest) (err e
 	if out.Ledger > task.MaxScheduleLedger {
 		return fault.Invalid("history_ticks must be 1 to %d, not %d", task.MaxScheduleLedger, out.Ledger)
 	}
-	return nil
+	if d := req.GetDeadlineSeconds(); d > 0 && d < 1 {
+		return fault.Invalid("deadline_seconds must be at least 1, or 0 for no deadline")
+	}
+	out.Deadline, err = message.Microseconds("", "deadline_seconds", req.GetDeadlineSeconds())
+	return err
 }
 
 func overlapOf(p pb.Overlap_Policy) (task.OverlapPolicy, bool) {
@@ -246,7 +251,7 @@ func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 		Misfire: viewMisfire(&s.Policy), Overlap: overlaps[s.Policy.Overlap], HistoryTicks: s.Policy.Ledger,
 		NextAt: message.Timestamp(s.Next), NextDueAt: message.Timestamp(s.Due), QueuedAt: message.Timestamp(s.Queued), LiveTasks: uint32(len(s.Live)),
 		CreatedAt: message.Timestamp(s.CreatedAt), UpdatedAt: message.Timestamp(s.UpdatedAt), MaxRuns: s.Policy.MaxRuns, MaxFailures: s.Policy.MaxFailures,
-		Runs: s.Runs, Failures: s.Failures, Ended: s.Ended.String(),
+		Runs: s.Runs, Failures: s.Failures, Ended: s.Ended.String(), DeadlineSeconds: message.Seconds(s.Policy.Deadline),
 	}
 	if parsed, err := cron.Stored(&s.Spec); err == nil {
 		out.Description = parsed.Describe() + describeLiterals(s)

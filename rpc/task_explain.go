@@ -258,7 +258,7 @@ func times(n int) string {
 // pending explains why a pending task has not been leased: its queue's state or limits, its workers, or the tasks ahead of it.
 func (v explainer) pending(t *task.Task) []*pb.Reason {
 	held := v.limitReasons(t)
-	fitting, none := v.workers(t)
+	fitting, none := fittingWorkers(v.Sessions(), t)
 	if none != nil {
 		return append(held, none)
 	}
@@ -356,10 +356,10 @@ func noneOf(n int, of, does, doesnt string) string {
 	return fmt.Sprintf("none of the %d workers %s %s", n, of, does)
 }
 
-// workers counts the connected workers that could run a task. If there are none, it returns the reason.
-func (v explainer) workers(t *task.Task) (fitting int, none *pb.Reason) {
+// fittingWorkers counts the connected workers that could run a task. If there are none, it returns the reason.
+func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *pb.Reason) {
 	serving, kind := 0, 0
-	for _, s := range v.Sessions() {
+	for _, s := range sessions {
 		if !s.Serves(t.Queue) {
 			continue
 		}

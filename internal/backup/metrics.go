@@ -37,6 +37,9 @@ type metrics struct {
 	restorableSince time.Time // the start of the continuous recovery window
 	bytes           int64
 	took            time.Duration // the duration of the last backup that this member saved
+
+	checked, unused bool     // see Status
+	failure         *Failure // nil until this leader has a result of its own
 }
 
 func newMetrics() *metrics {

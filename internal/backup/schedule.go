@@ -49,9 +49,11 @@ type Schedule struct {
 	// set if the servers encrypt it.
 	Log, LogEncrypted bool
 	// Pace throttles test restores and test replays. It may be nil.
-	Pace   *disk.Pacer
-	Now    func() time.Time
-	Logger *slog.Logger
+	Pace *disk.Pacer
+	// Failures passes the current failure on to the next leader. It may be nil.
+	Failures FailureStore
+	Now      func() time.Time
+	Logger   *slog.Logger
 
 	metrics    *metrics
 	holdoff    logarchive.Holdoff
@@ -95,7 +97,7 @@ func (s *Schedule) Run(ctx context.Context) {
 func (s *Schedule) step(ctx context.Context) {
 	if !s.Leads() {
 		s.listed, s.unverified, s.logDue, s.pruneDue = false, nil, false, false
-		s.metrics.set(func() { s.metrics.leads = false })
+		s.metrics.set(func() { s.metrics.leads, s.metrics.checked, s.metrics.failure = false, false, nil })
 		return
 	}
 	now := s.Now()
@@ -104,7 +106,9 @@ func (s *Schedule) step(ctx context.Context) {
 	}
 	ctx, stop := s.whileLeading(ctx)
 	defer stop()
-	if s.Unused != nil && s.holdoff.Active(ctx, s.To, s.ClusterID(), s.Unused(), s.Logger) {
+	unused := s.Unused != nil && s.holdoff.Active(ctx, s.To, s.ClusterID(), s.Unused(), s.Logger)
+	s.metrics.set(func() { s.metrics.unused = unused })
+	if unused {
 		return
 	}
 	if age := now.Sub(s.listedAt); !s.listed || age < 0 || age >= refreshInterval {
@@ -119,6 +123,7 @@ func (s *Schedule) step(ctx context.Context) {
 		return
 	}
 	s.failed = time.Time{}
+	s.notePass(ctx)
 }
 
 // due saves a backup, verifies it, verifies the log up to it, and prunes, skipping the steps that are not due. It never prunes before both
@@ -149,6 +154,9 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 			s.pruneDue = s.pruneDue && !done
 			return stepVerifyLog, err
 		}
+		if done {
+			s.noteSuccess(ctx, stepVerifyLog)
+		}
 	}
 	if s.logDue || !s.pruneDue {
 		return "", nil
@@ -157,6 +165,7 @@ func (s *Schedule) due(ctx context.Context, now time.Time) (step string, err err
 		return stepPrune, err
 	}
 	s.pruneDue = false
+	s.noteSuccess(ctx, stepPrune)
 	return "", nil
 }
 
@@ -195,6 +204,7 @@ func (s *Schedule) fail(ctx context.Context, step string, err error) {
 		return
 	}
 	s.metrics.failures.WithLabelValues(step).Inc()
+	s.noteFailure(ctx, step, err)
 	at := []any{"step", step, "to", s.To.String(), "after", min(retryAfter, s.Every), "error", err}
 	if step == stepVerifyLog {
 		s.Logger.Error("cannot verify the archived log; old backups are kept", at...)

@@ -1,12 +1,15 @@
 package server
 
 import (
+	"context"
+	"encoding/json"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/internal/backup"
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -38,6 +41,7 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 		n.Machine(func(m *task.Machine) { unused = raftfsm.Unused(m) })
 		return unused
 	}
+	s.Failures = backupFailures{n}
 	s.SameHistory = n.SameHistory
 	s.Pace = n.BackupPacer()
 	s.Now, s.Logger = n.Now, c.Logger
@@ -45,4 +49,47 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 		s.Log, s.LogEncrypted = true, len(log.Options.Recipients) > 0
 	}
 	return s.Register(r)
+}
+
+// backupStatus returns the API's source for the state of the scheduled backups, or nil if there are none.
+func backupStatus(s *backup.Schedule) func() rpc.BackupStatus {
+	if s == nil {
+		return nil
+	}
+	return func() rpc.BackupStatus {
+		st := s.Status()
+		return rpc.BackupStatus{
+			To: s.To.String(), Every: s.Every, Listed: st.Listed, Checked: st.Checked, Unused: st.Unused,
+			Last: st.Last, Verified: st.Verified, Bytes: st.Bytes, Took: st.Took, Problem: st.Failure.String(), FailingSince: st.Failure.Since,
+			LogVerified: st.LogVerified, RestorableSince: st.RestorableSince,
+		}
+	}
+}
+
+// backupFailureDocument names the document that exists while the scheduled backups are failing.
+const backupFailureDocument = "backup-failure"
+
+// backupFailures keeps the failure of the scheduled backups in the replicated state.
+type backupFailures struct{ node *raftfsm.Node }
+
+func (b backupFailures) Load() (f backup.Failure) {
+	b.node.Machine(func(m *task.Machine) {
+		if d, ok := m.Document(task.SpaceSetting, backupFailureDocument); ok {
+			_ = json.Unmarshal(d.Body, &f) // the next attempt replaces an unreadable record
+		}
+	})
+	return f
+}
+
+func (b backupFailures) Store(ctx context.Context, f backup.Failure) error {
+	var c task.Command = &task.DeleteDocument{Space: task.SpaceSetting, Name: backupFailureDocument}
+	if f.Step != "" {
+		body, err := json.Marshal(f)
+		if err != nil {
+			return err
+		}
+		c = &task.PutDocument{Space: task.SpaceSetting, Name: backupFailureDocument, Body: body}
+	}
+	_, err := b.node.Propose(ctx, c)
+	return err
 }

@@ -48,6 +48,9 @@ type Keeper struct {
 	lookMu  sync.Mutex // serializes Look, and guards samples
 	samples samples
 
+	schedules Schedules         // may be nil
+	problems  []ScheduleProblem // as of the current Look
+
 	mu    sync.Mutex // guards the fields below, which are reset when leadership is lost
 	seen  map[string]map[Cause]time.Time
 	tried map[string]time.Time // time of the last attempt, by notification ID
@@ -101,6 +104,7 @@ func (k *Keeper) Look(ctx context.Context) {
 		k.forget()
 		return
 	}
+	k.lookAtSchedules(ctx, documents)
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentWebhooks)
 	for i := range documents {
@@ -139,7 +143,7 @@ func (k *Keeper) process(ctx context.Context, r *Record, queues []task.QueueMete
 	if len(r.Causes) == 0 {
 		status = resolved
 	}
-	if err := r.send(ctx, k.client, r.message(status, k.node.Status().ClusterID, now)); err != nil {
+	if err := r.send(ctx, k.client, k.withEvidence(ctx, r).message(status, k.node.Status().ClusterID, now)); err != nil {
 		k.logger.Warn("cannot deliver an alert notification; retrying", "alert", r.Name, "webhook", r.Webhook(), "error", err)
 		if r.Problem == err.Error() {
 			return nil
@@ -173,7 +177,7 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 		seen = map[Cause]time.Time{}
 		k.seen[r.Name] = seen
 	}
-	found := k.causes(r, queues, now)
+	found := append(k.causes(r, queues, now), k.scheduleCauses(r, now)...)
 	before := len(r.Causes)
 	short := k.samples.incomplete(now)
 	r.Causes = slices.DeleteFunc(r.Causes, func(c Cause) bool {

@@ -24,6 +24,8 @@ type Record struct {
 	Format    string    `json:"format"`
 	URL       string    `json:"url"` // confidential; see Webhook
 	ChangedAt time.Time `json:"changed_at"`
+	// OmitOutput keeps the errors and output of runs out of notifications.
+	OmitOutput bool `json:"omit_output,omitempty"`
 
 	Causes  []Cause   `json:"causes,omitempty"` // why the alert is firing
 	Due     string    `json:"due,omitempty"`    // ID of the notification that is not yet known to be delivered, or empty
@@ -41,6 +43,7 @@ type Conditions struct {
 	FailureRate *float64 `json:"failure_rate,omitempty"` // fires if a larger share of the attempts failed
 	Age         *float64 `json:"age_seconds,omitempty"`  // fires if the oldest pending task is older
 	DeadLetters *uint64  `json:"dead_letters,omitempty"` // fires if there are more dead letters
+	Schedules   []string `json:"schedules,omitempty"`    // names or patterns; fires if such a schedule is unhealthy
 }
 
 // The values of Cause.Condition.
@@ -50,6 +53,7 @@ const (
 	DeadLetters = "dead_letters"
 	ClockOffset = "clock_offset_seconds"
 	TimeAhead   = "time_ahead_seconds"
+	Schedule    = "schedule"
 )
 
 // Cause is a condition of a queue or member for which an alert fires.
@@ -59,16 +63,32 @@ type Cause struct {
 	Condition string    `json:"condition"`
 	Value     float64   `json:"value"` // the measured value when the cause was added
 	Since     time.Time `json:"since"`
+
+	// These describe an unhealthy schedule. Error and Output are set only in notifications.
+	Schedule string `json:"schedule,omitempty"`
+	Verdict  string `json:"verdict,omitempty"`
+	Reason   string `json:"reason,omitempty"`
+	TaskID   string `json:"task_id,omitempty"`
+	Error    string `json:"error,omitempty"`
+	Output   string `json:"output,omitempty"`
 }
 
-// key returns the fields that identify the cause.
-func (c *Cause) key() Cause { return Cause{Queue: c.Queue, Member: c.Member, Condition: c.Condition} }
+// key returns the fields that identify a cause. A schedule's changing verdict is one cause, but its stop is reported as another.
+func (c *Cause) key() Cause {
+	key := Cause{Queue: c.Queue, Member: c.Member, Condition: c.Condition, Schedule: c.Schedule}
+	if c.Verdict == "stopped" {
+		key.Verdict = c.Verdict
+	}
+	return key
+}
 
 func (c *Cause) is(other *Cause) bool { return c.key() == other.key() }
 
 // String describes the cause for a notification.
 func (c *Cause) String() string {
 	switch c.Condition {
+	case Schedule:
+		return c.scheduleText()
 	case FailureRate:
 		return fmt.Sprintf("%s: %.0f %% of the attempts fail", c.Queue, 100*c.Value)
 	case ClockOffset:

@@ -1058,7 +1058,7 @@ func (*GetBackupHealthRequest) Descriptor() ([]byte, []int) {
 
 type GetBackupHealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The verdict of backups or of archive, whichever is worse, with its reason. An archive that is not configured does not count.
+	// The verdict of backups or of archive, whichever is worse, with its reason. One that is not configured counts only if both are.
 	Verdict string `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	Reason  string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Whether the verdict is failing or overdue.

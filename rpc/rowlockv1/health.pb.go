@@ -28,13 +28,13 @@ type ScheduleHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first of these that applies. Those marked with * are unhealthy.
 	//
-	//   - stopped*: max_failures stopped the schedule.
 	//   - paused: the schedule is paused.
+	//   - stopped*: max_failures stopped the schedule.
 	//   - no_worker*: a run is waiting, and no connected worker can take it.
 	//   - blocked*: the latest tick was skipped or is held because an earlier run is unfinished.
-	//   - failing*: the last run that ended is a dead letter, or an unfinished run is waiting to retry a failed attempt.
-	//   - overdue*: the deadline has passed without a success, the latest tick was missed or refused, the next tick is late, or runs are
-	//     cancelled or wait instead of finishing.
+	//   - failing*: the last run that ended is a dead letter, or an unfinished run has a failed attempt or a dead letter.
+	//   - overdue*: the deadline has passed without a success, the latest tick was missed or refused, the next tick is late, a run waits in a
+	//     paused queue, or runs are cancelled or pile up instead of finishing.
 	//   - finished: the schedule has no more ticks, because of max_runs or its end.
 	//   - new: no run has ended yet.
 	//   - unknown: the outcome of the last run is not recorded, or the run was cancelled.
@@ -178,7 +178,8 @@ type ScheduleRun struct {
 	DurationSeconds float64 `protobuf:"fixed64,6,opt,name=duration_seconds,json=durationSeconds,proto3" json:"duration_seconds,omitempty"`
 	// Unset while the run is unfinished.
 	EndedAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
-	// Whether the run succeeded only after a failed attempt or a retry of its dead letter.
+	// Whether the run succeeded only after a failed attempt or a retry of its dead letter. Of the failed attempts in a workflow or
+	// batch, only those of its last task count.
 	Retried bool `protobuf:"varint,8,opt,name=retried,proto3" json:"retried,omitempty"`
 	// Whether the duration exceeds three times usual_seconds, and exceeds it by at least a minute.
 	Slow bool `protobuf:"varint,9,opt,name=slow,proto3" json:"slow,omitempty"`
@@ -293,11 +294,13 @@ type QueueHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of the following. Those marked with * are unhealthy.
 	//
-	//   - ok: no task is pending, or the oldest is only waiting for its turn.
+	//   - ok: no task is pending, or the oldest has waited for its turn for less than a minute.
 	//   - paused: the queue is paused, or the cluster is suspended.
 	//   - no_worker*: tasks are pending, and no connected worker serves the queue.
-	//   - stuck*: the queue has workers, but none can take its oldest pending task, or that task has waited for a minute and nothing runs.
+	//   - stuck*: the queue has workers, but none can take its oldest pending task, or that task waits for a minute or more while nothing runs
+	//     or while an earlier task with its ordered key is in backoff.
 	//   - limited: the oldest pending task is held back by a limit or key that is working as configured.
+	//   - busy: the oldest pending task has waited for a minute because the workers are at capacity.
 	Verdict string `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// One sentence that explains the verdict. The wording may change. Empty if the verdict is ok.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`

@@ -312,8 +312,7 @@ type Queue struct {
 	// The number of connected workers that serve the queue.
 	Workers uint32 `protobuf:"varint,17,opt,name=workers,proto3" json:"workers,omitempty"`
 	// The payload size of live tasks, excluding dead letters.
-	LiveBytes uint64 `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
-	// Set by GetQueue and ListQueues.
+	LiveBytes     uint64       `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
 	Health        *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,8 +27,12 @@ var errDrained = fault.New(codes.FailedPrecondition, "session_draining",
 // ListWorkers returns the open sessions that the caller may see.
 func (s *Service) ListWorkers(ctx context.Context, _ *pb.ListWorkersRequest) (*pb.ListWorkersResponse, error) {
 	var sessions []task.Session
+	var outcomes []*pb.WorkerOutcomes
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		sessions = permit.From(ctx).Sessions(v)
+		for i := range sessions {
+			outcomes = append(outcomes, viewOutcomes(permit.From(ctx), v, sessions[i].ID))
+		}
 		return nil
 	})
 	if err != nil {
@@ -37,6 +41,7 @@ func (s *Service) ListWorkers(ctx context.Context, _ *pb.ListWorkersRequest) (*p
 	out := &pb.ListWorkersResponse{}
 	for i := range sessions {
 		out.Workers = append(out.Workers, s.viewWorker(&sessions[i]))
+		out.Workers[i].Outcomes = outcomes[i]
 	}
 	return out, nil
 }
@@ -62,6 +67,7 @@ func (s *Service) GetWorker(ctx context.Context, req *pb.GetWorkerRequest) (*pb.
 			return err
 		}
 		out.Worker = s.viewWorker(&session)
+		out.Worker.Outcomes = viewOutcomes(permit.From(ctx), v, session.ID)
 		out.HasBacklog = new(v.HasBacklog(session.ID) || v.HasUnblocked(session.ID))
 		for _, l := range v.SessionLeases(session.ID) {
 			if len(out.Tasks) == maxWorkerTasks {

@@ -1,0 +1,63 @@
+package backup
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// sharedFailure stands for the replicated state, and counts its changes.
+type sharedFailure struct {
+	Failure
+	writes int
+}
+
+func (s *sharedFailure) Load() Failure { return s.Failure }
+
+func (s *sharedFailure) Store(_ context.Context, f Failure) error {
+	s.Failure = f
+	s.writes++
+	return nil
+}
+
+// TestFailureOutlivesLeader checks that a new leader reports the failure and the last backup of its predecessor, although it cannot read
+// the destination, and that only changes are replicated.
+func TestFailureOutlivesLeader(t *testing.T) {
+	t.Parallel()
+	n, b, c, shared := startNode(t), directory(t), &clock{}, &sharedFailure{}
+	c.at.Store(time.Now().Unix())
+	one, two := newMember(t, n, b, c), newMember(t, n, b, c)
+	one.Failures, two.Failures = shared, shared
+	enqueue(t, n, "mail", 1)
+	one.step(t.Context())
+	good := one.Status()
+	if !good.Checked || good.Last.IsZero() || good.Failure.String() != "" || shared.writes != 0 {
+		t.Fatalf("after a backup: got %+v and %d writes, want a backup and no writes", good, shared.writes)
+	}
+
+	dir, away := strings.TrimPrefix(b.String(), "file://"), filepath.Join(t.TempDir(), "away")
+	must(t, os.Rename(dir, away))
+	must(t, os.WriteFile(dir, nil, 0o600))
+	c.advance(25 * time.Hour)
+	since := c.now()
+	one.step(t.Context())
+	for _, when := range []string{"before", "after"} {
+		if st := two.Status(); !strings.Contains(st.Failure.String(), "not a directory") || !st.Failure.Since.Equal(since) || !st.Last.Equal(good.Last) {
+			t.Errorf("%s the next leader's attempt: got %+v, want a failure since %v and the backup of %v", when, st, since, good.Last)
+		}
+		c.advance(time.Hour)
+		two.step(t.Context())
+	}
+
+	must(t, os.Remove(dir))
+	must(t, os.Rename(away, dir))
+	c.advance(time.Hour)
+	enqueue(t, n, "mail", 1)
+	two.step(t.Context())
+	if st := two.Status(); st.Failure.String() != "" || shared.Step != "" || !st.Last.After(good.Last) {
+		t.Errorf("after the repair: got %+v and the stored failure %q, want a new backup and no failure", st, shared.Failure)
+	}
+}

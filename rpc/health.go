@@ -1,0 +1,104 @@
+package rpc
+
+import (
+	"slices"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// The verdicts on schedules, queues and backups. health.proto defines them.
+const (
+	verdictOK            = "ok"
+	verdictUnknown       = "unknown"
+	verdictPaused        = "paused"
+	verdictNew           = "new"
+	verdictFinished      = "finished"
+	verdictLimited       = "limited"
+	verdictBusy          = "busy"
+	verdictNotConfigured = "not_configured"
+	verdictFailing       = "failing"
+	verdictOverdue       = "overdue"
+	verdictBlocked       = "blocked"
+	verdictNoWorker      = "no_worker"
+	verdictStopped       = "stopped"
+	verdictStuck         = "stuck"
+)
+
+func isUnhealthy(verdict string) bool {
+	return slices.Contains([]string{verdictFailing, verdictOverdue, verdictBlocked, verdictNoWorker, verdictStopped, verdictStuck}, verdict)
+}
+
+const (
+	// usualWait is how long a task may wait in a working system, for example while a worker starts.
+	usualWait = task.Duration(time.Minute / time.Microsecond)
+	// examinedAtOnce limits the schedules that are examined in one view, because a view blocks Apply.
+	examinedAtOnce = 100
+)
+
+// examiner determines the health of schedules and queues. Like its view, it is valid only inside the callback that receives the view.
+type examiner struct {
+	explainer
+	now   task.Time
+	reads func(queue string) bool // whether reasons may quote the errors of a queue's tasks
+
+	sessions []task.Session          // read on first use
+	unserved map[workKind]*pb.Reason // results of noWorker for tasks that require no labels
+}
+
+type workKind struct{ queue, kind string }
+
+func newExaminer(v *raftfsm.View, now time.Time, reads func(queue string) bool) *examiner {
+	noBeat := func(uint64) time.Time { return time.Time{} } // only the leader knows heartbeats, and every member reports health
+	return &examiner{explainer: explainer{v, noBeat}, now: max(now.UnixMicro(), v.Now()), reads: reads}
+}
+
+// liveTask returns a live task, without its errors if they may not be quoted.
+func (e *examiner) liveTask(id task.ID) *task.Task {
+	t, _ := e.Machine.Task(id)
+	if !e.reads(t.Queue) {
+		t.Errors = nil
+	}
+	return &t
+}
+
+// noWorker returns why no connected worker can take a task, or nil if one can.
+func (e *examiner) noWorker(t *task.Task) *pb.Reason {
+	if e.unserved == nil {
+		e.sessions, e.unserved = e.Sessions(), map[workKind]*pb.Reason{}
+	}
+	key := workKind{t.Queue, t.Kind}
+	if why, known := e.unserved[key]; known && len(t.Require) == 0 {
+		return why
+	}
+	_, why := fittingWorkers(e.sessions, t)
+	if len(t.Require) == 0 {
+		e.unserved[key] = why
+	}
+	return why
+}
+
+// why returns the main reason that ExplainTask gives for a live task. It omits a pending task's position, which is expensive to count.
+func (e *examiner) why(t *task.Task) *pb.Reason {
+	if _, suspended := e.Suspended(); suspended || t.State != task.Pending {
+		return e.explain(t)[0]
+	}
+	if none := e.noWorker(t); none != nil {
+		return none
+	}
+	if held := e.limitReasons(t); len(held) > 0 {
+		return held[0]
+	}
+	return &pb.Reason{Code: workersBusy, Message: "is waiting because the workers of queue " + t.Queue + " are at capacity"}
+}
+
+// spanText formats a duration for a reason.
+func spanText(d task.Duration) string {
+	length := time.Duration(d) * time.Microsecond
+	if length < time.Second {
+		return length.Round(time.Millisecond).String()
+	}
+	return length.Round(time.Second).String()
+}

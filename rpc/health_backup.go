@@ -1,0 +1,140 @@
+package rpc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/rpc/node"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// BackupStatus is what a member knows of its scheduled backups.
+type BackupStatus struct {
+	To    string
+	Every time.Duration
+	// Listed is set once the member, as the leader, has read the destination. Checked is set once it has also done the work that was due.
+	Listed, Checked bool
+	// Unused is set while backups are deferred because the cluster has nothing to back up.
+	Unused bool
+	// Last and Verified are when the newest valid backup and the newest verified backup were taken.
+	Last, Verified time.Time
+	Bytes          int64
+	Took           time.Duration // how long this member's last backup took
+	// Problem describes the last failure until the failed step succeeds. FailingSince is when the series of failures began.
+	Problem      string
+	FailingSince time.Time
+	// LogVerified and RestorableSince describe a log archive at the same destination.
+	LogVerified, RestorableSince time.Time
+}
+
+const (
+	// A backup is overdue when it is late by half its interval, within these bounds, plus the time that a backup takes.
+	minBackupMargin, maxBackupMargin = time.Minute, 2 * time.Hour
+	// maxArchiveLag is by how much the log archive may fall behind its interval.
+	maxArchiveLag = 5 * time.Minute
+)
+
+// GetBackupHealth reports on backups and the log archive. It runs on the leader, which is the member that writes both.
+func (s *clusterService) GetBackupHealth(ctx context.Context, _ *pb.GetBackupHealthRequest) (*pb.GetBackupHealthResponse, error) {
+	if !s.node.Status().Serving {
+		return nil, node.NotLeader(s.node)
+	}
+	var suspended bool
+	if err := s.node.Read(ctx, false, func(v *raftfsm.View) error { _, suspended = v.Suspended(); return nil }); err != nil {
+		return nil, err
+	}
+	out := &pb.GetBackupHealthResponse{
+		Backups: &pb.BackupHealth{Verdict: verdictNotConfigured, Reason: "The leader takes no backups: give every member --backup-to."},
+		Archive: &pb.BackupHealth{Verdict: verdictNotConfigured, Reason: "The leader does not archive the log: give every member --archive-to."},
+	}
+	var backups BackupStatus
+	if s.backups != nil {
+		backups = s.backups()
+		out.Backups = backupHealth(&backups, suspended, s.agreedNow())
+	}
+	if a, ok := s.node.Archive(); ok {
+		out.Archive = archiveHealth(&a, s.now())
+		out.Archive.LastVerifiedAt, out.Archive.RestorableSince = knownTime(backups.LogVerified), knownTime(backups.RestorableSince)
+	}
+	worst := worseOf(out.GetBackups(), out.GetArchive())
+	out.Verdict, out.Reason, out.Unhealthy = worst.GetVerdict(), worst.GetReason(), worst.GetUnhealthy()
+	return out, nil
+}
+
+// worseOf returns the part that determines the cluster's verdict, or backups if they have the same verdict.
+func worseOf(backups, archive *pb.BackupHealth) *pb.BackupHealth {
+	order := []string{verdictNotConfigured, verdictOK, verdictUnknown, verdictOverdue, verdictFailing}
+	if slices.Index(order, archive.GetVerdict()) > slices.Index(order, backups.GetVerdict()) {
+		return archive
+	}
+	return backups
+}
+
+func backupHealth(b *BackupStatus, suspended bool, now time.Time) *pb.BackupHealth {
+	out := &pb.BackupHealth{
+		Destination: b.To, EverySeconds: b.Every.Seconds(), SizeBytes: uint64(b.Bytes),
+		LastSuccessAt: knownTime(b.Last), LastVerifiedAt: knownTime(b.Verified), FailingSince: knownTime(b.FailingSince),
+	}
+	last := "no valid backup is known"
+	if !b.Last.IsZero() {
+		last = "the last valid backup is from " + clock(b.Last.UnixMicro())
+		out.Overdue = now.Sub(b.Last) > b.Every+min(max(b.Every/2, minBackupMargin), maxBackupMargin)+b.Took
+	}
+	switch {
+	case b.Problem != "":
+		out.Verdict, out.Reason = verdictFailing, fmt.Sprintf("Backups are failing, and %s: %s.", last, b.Problem)
+	case out.GetOverdue():
+		out.Verdict, out.Reason = verdictOverdue, fmt.Sprintf("A backup is due every %s, but %s.", b.Every, last)
+	case suspended:
+		out.Verdict, out.Reason = verdictUnknown, "No backups are taken while the cluster is suspended."
+	case b.Unused:
+		out.Verdict, out.Reason = verdictUnknown, "The first backup is taken once the cluster is in use."
+	case !b.Listed:
+		out.Verdict, out.Reason = verdictUnknown, "The leader has not read the destination yet."
+	case !b.Checked || b.Last.IsZero():
+		out.Verdict, out.Reason = verdictUnknown, "The leader is taking or verifying a backup, and "+last+"."
+	default:
+		out.Verdict, out.Reason = verdictOK, "Backups are working, and "+last+"."
+	}
+	out.Unhealthy = isUnhealthy(out.GetVerdict())
+	return out
+}
+
+func archiveHealth(a *raftfsm.ArchiveStatus, now time.Time) *pb.BackupHealth {
+	lag := a.Lag
+	if a.Index != 0 && !a.Success.IsZero() { // after an idle period, Lag counts from the last change before it
+		lag = min(lag, max(now.Sub(a.Success), 0))
+	}
+	out := &pb.BackupHealth{
+		Destination: a.To, LagSeconds: lag.Seconds(), Overdue: lag > a.Every+maxArchiveLag, LastSuccessAt: knownTime(a.Success),
+	}
+	behind := spanText(task.Duration(lag.Microseconds()))
+	switch {
+	case a.Active && a.Problem != "":
+		out.Verdict, out.Reason = verdictFailing, fmt.Sprintf("Archiving the log is failing: %s.", a.Problem)
+		out.FailingSince = knownTime(a.FailingSince)
+	case out.GetOverdue():
+		out.Verdict, out.Reason = verdictOverdue, fmt.Sprintf("The log archive is %s behind.", behind)
+	case !a.Active || a.Index == 0 || a.Success.IsZero():
+		out.Verdict, out.Reason = verdictUnknown, "The leader has not archived the log yet."
+	default:
+		out.Verdict, out.Reason = verdictOK, "The log is archived up to "+clock(a.At)+"."
+	}
+	out.Unhealthy = isUnhealthy(out.GetVerdict())
+	return out
+}
+
+// knownTime converts a time, or returns nil for the zero time.
+func knownTime(t time.Time) *timestamppb.Timestamp {
+	if t.IsZero() {
+		return nil
+	}
+	return message.TimestampOf(t)
+}

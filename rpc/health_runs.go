@@ -1,0 +1,226 @@
+package rpc
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rowlock/rowlock/rpc/message"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+const (
+	// A run is slow if it takes more than slowFactor times the usual duration, and at least usualWait longer.
+	slowFactor = 3
+	// minUsualRuns is the number of successful runs that establish a usual duration.
+	minUsualRuns = 3
+	// ledgerPage is how many ledger entries are decoded at once.
+	ledgerPage = 32
+)
+
+// period is a run, or a series of ticks that created none.
+type period struct {
+	task.Run               // for a series, only Nominal is set, to its latest tick; State is None if a run is open or its end is unknown
+	open     bool          // the run is unfinished
+	tasks    task.RunTasks // of an open run
+
+	lost   uint32           // ticks in a series
+	oldest task.Time        // the first tick of a series
+	latest task.LedgerEntry // the last entry of a series
+}
+
+func (p *period) hasEnded() bool { return p.ID != 0 && !p.open }
+
+// pastRuns is what is known of a schedule's recent past.
+type pastRuns struct {
+	periods []period // newest first; at most task.KeptRuns
+	// oldest is the oldest open run and outcome is the newest ended run that was not cancelled. Their IDs are 0 if there is none. Either
+	// may be older than all periods.
+	oldest, outcome period
+	success         task.Run
+	usual           task.Duration // 0 if it is unknown
+}
+
+// runReader looks up the runs of one schedule.
+type runReader struct {
+	*examiner
+	of       *task.Schedule
+	recorded []task.Run
+	trimmed  bool // an unrecorded run has left the history, so older ones have too
+}
+
+// past merges a schedule's ledger, which has the ticks, with its recorded and open runs, which may be older than the ledger.
+func (e *examiner) past(s *task.Schedule) *pastRuns {
+	p, r := &pastRuns{}, runReader{examiner: e, of: s}
+	r.recorded, p.success = e.ScheduleRuns(s.Name)
+	p.periods = r.olderRuns(r.ledgerPeriods())
+	if len(s.Live) > 0 {
+		p.oldest = r.run(task.Run{ID: s.Live[0]})
+	}
+	runs := r.recorded
+	for i := range p.periods {
+		if x := &p.periods[i]; x.hasEnded() && !slices.ContainsFunc(r.recorded, func(run task.Run) bool { return run.ID == x.ID }) {
+			runs = append(runs, x.Run)
+		}
+	}
+	var took []task.Duration
+	for _, run := range runs {
+		if run.State != task.Cancelled && run.ID > p.outcome.ID {
+			p.outcome.Run = run
+		}
+		if run.State == task.Completed {
+			took = append(took, run.Ended-run.Created)
+			if run.ID > p.success.ID {
+				p.success = run
+			}
+		}
+	}
+	if slices.Sort(took); len(took) >= minUsualRuns {
+		p.usual = max(took[len(took)/2], 1)
+	}
+	return p
+}
+
+// ledgerPeriods returns the newest periods in the ledger. A refused trigger is not a lost tick, and a queued tick has a later entry.
+func (r *runReader) ledgerPeriods() []period {
+	periods := make([]period, 0, min(task.KeptRuns, r.of.LedgerNext))
+	for before := uint64(0); ; {
+		entries, _ := r.ScheduleLedger(r.of.Name, before, ledgerPage)
+		for _, e := range entries {
+			before = e.Sequence
+			fired, n := e.Outcome == task.TickFired, len(periods)
+			switch {
+			case e.Origin == task.FromBackfill, e.Outcome == task.TickQueued, !fired && e.Origin == task.FromTrigger:
+			case !fired && n > 0 && periods[n-1].lost > 0 && periods[n-1].latest.Outcome == e.Outcome:
+				periods[n-1].lost += max(e.Missed, 1)
+				periods[n-1].oldest = e.Nominal
+			case n == task.KeptRuns:
+				return periods
+			case fired:
+				periods = append(periods, r.run(task.Run{ID: e.Task, Group: e.Group, Nominal: e.Nominal}))
+			default:
+				periods = append(periods, period{Run: task.Run{Nominal: max(e.Nominal, e.Last)}, lost: max(e.Missed, 1), oldest: e.Nominal, latest: e})
+			}
+		}
+		if len(entries) < ledgerPage {
+			return periods
+		}
+	}
+}
+
+// olderRuns appends the runs whose ticks have left the ledger, as far as there is room.
+func (r *runReader) olderRuns(periods []period) []period {
+	if len(periods) == task.KeptRuns {
+		return periods
+	}
+	ids := slices.Clone(r.of.Live)
+	for _, run := range r.recorded {
+		ids = append(ids, run.ID)
+	}
+	slices.Sort(ids)
+	for i := len(ids) - 1; i >= 0 && len(periods) < task.KeptRuns; i-- {
+		if !slices.ContainsFunc(periods, func(p period) bool { return p.ID == ids[i] }) {
+			periods = append(periods, r.run(task.Run{ID: ids[i]}))
+		}
+	}
+	return periods
+}
+
+// run completes what the ledger says about a run.
+func (r *runReader) run(run task.Run) period {
+	if i, found := slices.BinarySearch(r.of.Live, run.ID); found {
+		if r.of.LiveGroups != nil {
+			run.Group = r.of.LiveGroups[i]
+		}
+		tasks := r.RunTasks(run.ID, run.Group)
+		run.Nominal, run.Created = cmp.Or(run.Nominal, tasks.Nominal), cmp.Or(tasks.Created, run.Nominal, r.now)
+		return period{Run: run, open: true, tasks: tasks}
+	}
+	if i := slices.IndexFunc(r.recorded, func(x task.Run) bool { return x.ID == run.ID }); i >= 0 {
+		return period{Run: r.recorded[i]}
+	}
+	return period{Run: r.unrecorded(run)}
+}
+
+// unrecorded finds out how a run ended below task.LevelScheduleHealth, as long as its task, workflow or batch is retained.
+func (r *runReader) unrecorded(run task.Run) task.Run {
+	switch run.Group {
+	case task.WorkflowGroup:
+		if w, ok := r.Workflow(run.ID); ok {
+			run.Created, run.Ended, run.State = w.CreatedAt, w.EndedAt, groupEnd(w.Counts, w.Cancelled || w.Counts.Completed == 0)
+		}
+	case task.BatchGroup:
+		if b, ok := r.Batch(run.ID); ok {
+			run.Created, run.Ended, run.State = b.CreatedAt, b.EndedAt, groupEnd(b.Counts, b.Cancelled || b.Counts.Cancelled > 0)
+		}
+	default:
+		if r.trimmed && r.LiveState(run.ID) == task.None {
+			break
+		}
+		t, err := r.PeekTask(run.ID)
+		if r.trimmed = r.trimmed || t.ID == 0; err != nil || t.ID == 0 { // an unreadable outcome is reported as unknown
+			break
+		}
+		run.Created, run.Ended, run.State = t.EnqueuedAt, t.FinishedAt, task.DeadLetter // also while a dead letter is being retried
+		if t.State.Finished() {
+			run.State, run.Superseded = t.State, t.Reason == task.ReasonSuperseded
+			run.Retried = t.State == task.Completed && len(t.Errors) > 0
+		}
+	}
+	return run
+}
+
+// groupEnd returns how a workflow or batch ended. It has unfinished tasks only if its dead letters are being retried.
+func groupEnd(c task.Counts, cancelled bool) task.State {
+	switch {
+	case c.DeadLetter > 0 || c.Unfinished() > 0:
+		return task.DeadLetter
+	case cancelled || c.Deleted > 0:
+		return task.Cancelled
+	}
+	return task.Completed
+}
+
+// duration returns how long a run took or has taken so far, or 0 if that is unknown.
+func (p *period) duration(now task.Time) task.Duration {
+	if p.open {
+		return now - p.Created
+	}
+	return max(p.Ended-p.Created, 0)
+}
+
+func (p *pastRuns) isSlow(x *period, now task.Time) bool {
+	took := x.duration(now)
+	return p.usual > 0 && took > slowFactor*p.usual && took-p.usual >= usualWait
+}
+
+func (p *period) outcomeName() string {
+	switch {
+	case p.lost > 0:
+		return p.latest.Outcome.String()
+	case p.open && p.tasks.Retrying != 0:
+		return "retrying"
+	case p.open && p.tasks.Running != 0:
+		return "running"
+	case p.open:
+		return "waiting"
+	case p.State == task.Completed:
+		return "succeeded"
+	case p.State == task.DeadLetter:
+		return "failed"
+	case p.State == task.Cancelled:
+		return "cancelled"
+	}
+	return "unknown"
+}
+
+func (p *pastRuns) view(x *period, now task.Time) *pb.ScheduleRun {
+	out := &pb.ScheduleRun{
+		NominalAt: message.Timestamp(x.Nominal), Outcome: x.outcomeName(), DurationSeconds: message.Seconds(x.duration(now)),
+		EndedAt: message.Timestamp(x.Ended), Retried: x.Retried, Slow: p.isSlow(x, now), Ticks: x.lost,
+	}
+	if x.ID != 0 {
+		*idField(x.Group, &out.TaskId, &out.WorkflowId, &out.BatchId) = x.ID.String()
+	}
+	return out
+}

@@ -1,0 +1,82 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/alert"
+	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/rpc/node"
+	"github.com/rowlock/rowlock/rpc/output"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/task/filter"
+)
+
+// examineSchedules calls visit with the health of every schedule in this member's state, by name. The reasons quote no errors.
+func examineSchedules(ctx context.Context, n node.Reader, now time.Time, visit func(*task.Schedule, scheduleHealth)) (err error) {
+	for after, more := "", true; more && err == nil; {
+		err = n.Read(ctx, true, func(v *raftfsm.View) error {
+			page, exam := v.Schedules("", after, examinedAtOnce), newExaminer(v, now, func(string) bool { return false })
+			for i := range page {
+				visit(&page[i], exam.schedule(&page[i]))
+				after = page[i].Name
+			}
+			more = len(page) == examinedAtOnce
+			return ctx.Err()
+		})
+	}
+	return err
+}
+
+// scheduleWatch implements alert.Schedules.
+type scheduleWatch struct {
+	node   node.Reader
+	output *output.Service
+	now    func() time.Time
+}
+
+// Unhealthy omits the problems of young runs, so that a failed attempt or a worker that starts on demand wakes nobody.
+func (w scheduleWatch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
+	err = examineSchedules(ctx, w.node, w.now(), func(s *task.Schedule, h scheduleHealth) {
+		if h.GetUnhealthy() && !h.early {
+			problems = append(problems, alert.ScheduleProblem{
+				Name: s.Name, Verdict: h.GetVerdict(), Reason: h.GetReason(), TaskID: h.GetTaskId(), Queues: s.Queues(),
+			})
+		}
+	})
+	return problems, err
+}
+
+const (
+	evidenceBytes = 4 << 10
+	// encryptedMark starts the data that a worker has encrypted with a payload key; see client/keyring.
+	encryptedMark = "\xf5rowlock"
+)
+
+// Evidence returns the summary of a task's last error, and the end of its last lease's output.
+func (w scheduleWatch) Evidence(ctx context.Context, taskID string) (lastError, text string) {
+	id, err := message.TaskID("id", taskID)
+	if err != nil {
+		return "", ""
+	}
+	_ = w.node.Read(ctx, true, func(v *raftfsm.View) error { // the notification is sent with whatever can be read
+		t, err := v.PeekTask(id)
+		lastError = filter.ErrorSummary(filter.LastError(&t))
+		return err
+	})
+	resp, _ := w.output.GetOutput(ctx, &pb.GetOutputRequest{Id: taskID, Last: true, LimitBytes: evidenceBytes})
+	var data []byte
+	chunks := resp.GetChunks()
+	for _, c := range chunks {
+		if bytes.HasPrefix(c.GetData(), []byte(encryptedMark)) {
+			return lastError, "(encrypted)"
+		}
+		if c.GetToken() == chunks[len(chunks)-1].GetToken() {
+			data = append(data, c.GetData()...)
+		}
+	}
+	return lastError, string(data[max(0, len(data)-evidenceBytes):])
+}

@@ -1,0 +1,95 @@
+package rpc
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rowlock/rowlock/rpc/node"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// scheduleVerdicts are the verdicts that a schedule can have.
+var scheduleVerdicts = []string{
+	verdictOK, verdictNew, verdictUnknown, verdictPaused, verdictFinished,
+	verdictFailing, verdictOverdue, verdictBlocked, verdictNoWorker, verdictStopped,
+}
+
+// scheduleCollector exports the health of schedules on the leader. At most limit schedules get their own label, unhealthy ones first. The
+// totals count all schedules.
+type scheduleCollector struct {
+	node  node.State
+	limit int
+	now   func() time.Time
+
+	totals, unhealthy, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
+}
+
+func newScheduleCollector(n node.State, limit int, now func() time.Time) *scheduleCollector {
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help+" Leader only.", labels, nil)
+	}
+	return &scheduleCollector{
+		node: n, limit: limit, now: now,
+		totals: desc("rowlock_schedules_by_verdict", "All schedules by the verdict of their health.", "verdict"),
+		unhealthy: desc("rowlock_schedule_unhealthy", "1 if the schedule is unhealthy. As many schedules as queues get their own label, "+
+			"unhealthy ones first; `_other` counts the remaining unhealthy ones.", "schedule"),
+		verdict: desc("rowlock_schedule_verdict", "1 for the schedule's current verdict.", "schedule", "verdict"),
+		lastRun: desc("rowlock_schedule_last_run_timestamp_seconds", "Unix time of the tick of the newest run, or 0.", "schedule"),
+		lastSuccess: desc("rowlock_schedule_last_success_timestamp_seconds",
+			"Unix time at which the last successful run ended, or 0 if none is known.", "schedule"),
+		duration: desc("rowlock_schedule_last_duration_seconds", "Duration of the newest run, or its age if it is unfinished.", "schedule"),
+		slow:     desc("rowlock_schedule_slow", "1 if an unfinished run or the last run takes far longer than usual.", "schedule"),
+	}
+}
+
+func (c *scheduleCollector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{c.totals, c.unhealthy, c.verdict, c.lastRun, c.lastSuccess, c.duration, c.slow} {
+		ch <- d
+	}
+}
+
+type namedHealth struct {
+	name string
+	*pb.ScheduleHealth
+}
+
+func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
+	if !c.node.Status().Serving {
+		return
+	}
+	var unhealthy, others []namedHealth
+	totals, unlabelled := map[string]int{}, 0
+	err := examineSchedules(context.Background(), c.node, c.now(), func(s *task.Schedule, h scheduleHealth) {
+		totals[h.GetVerdict()]++
+		switch {
+		case h.GetUnhealthy() && len(unhealthy) < c.limit:
+			unhealthy = append(unhealthy, namedHealth{s.Name, h.ScheduleHealth})
+		case h.GetUnhealthy():
+			unlabelled++
+		case len(others) < c.limit:
+			others = append(others, namedHealth{s.Name, h.ScheduleHealth})
+		}
+	})
+	if err != nil { // partial totals would look healthier than they are
+		return
+	}
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	for _, verdict := range scheduleVerdicts {
+		gauge(c.totals, float64(totals[verdict]), verdict)
+	}
+	gauge(c.unhealthy, float64(unlabelled), otherQueues)
+	one := map[bool]float64{true: 1}
+	for _, h := range append(unhealthy, others[:min(len(others), c.limit-len(unhealthy))]...) {
+		gauge(c.unhealthy, one[h.GetUnhealthy()], h.name)
+		gauge(c.verdict, 1, h.name, h.GetVerdict())
+		gauge(c.lastRun, float64(h.GetLastRun().GetNominalAt().GetSeconds()), h.name)
+		gauge(c.lastSuccess, float64(h.GetLastSuccess().GetEndedAt().GetSeconds()), h.name)
+		gauge(c.duration, h.GetLastRun().GetDurationSeconds(), h.name)
+		gauge(c.slow, one[h.GetSlow()], h.name)
+	}
+}

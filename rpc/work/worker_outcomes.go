@@ -1,0 +1,33 @@
+package work
+
+import (
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/message"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task/filter"
+)
+
+// viewOutcomes returns a session's counts. The last error comes from its task, so it is omitted once the task no longer has it.
+func viewOutcomes(p *permit.Permit, v *raftfsm.View, session uint64) *pb.WorkerOutcomes {
+	o := v.SessionOutcomes(session)
+	out := &pb.WorkerOutcomes{Completed: o.Completed, Failed: o.Failed, Since: message.Timestamp(o.Since)}
+	if o.LastFailed == 0 {
+		return out
+	}
+	t, err := v.PeekTask(o.LastFailed)
+	if err != nil || t.ID == 0 || !p.Views(t.Queue) { // one unreadable task must not fail the list
+		return out
+	}
+	out.LastFailedTaskId, out.LastFailedQueue = t.ID.String(), t.Queue
+	for _, e := range t.Errors {
+		if e.At != o.LastFailedAt {
+			continue
+		}
+		out.LastError = &pb.TaskError{At: message.Timestamp(e.At), Attempt: uint32(e.Attempt), Cause: e.Cause.String(), WorkerId: e.Worker}
+		if p.Reads(t.Queue) {
+			out.LastError.Message = filter.ErrorSummary(e.Message)
+		}
+	}
+	return out
+}
