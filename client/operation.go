@@ -288,6 +288,10 @@ type DeadLetterGroup struct {
 	ExampleID     string `json:"example_id"`
 	ExampleError  string `json:"example_error"`
 	ExampleReason string `json:"example_reason"`
+	// Workers has up to 10 of the WorkersTotal workers that ran the last attempts, and WorkerLabels has the labels that they all share.
+	Workers      []WorkerFailures  `json:"workers,omitempty"`
+	WorkersTotal int               `json:"workers_total,omitempty"`
+	WorkerLabels map[string]string `json:"worker_labels,omitempty"`
 }
 
 // DeadLetterGroups holds the largest groups of dead letters.
@@ -317,6 +321,7 @@ func (c *Client) DeadLetterGroups(ctx context.Context, s Selection, limit int) (
 			Fingerprint: g.GetFingerprint(), Queue: g.GetQueue(), Kind: g.GetKind(), Tasks: g.GetTasks(),
 			FirstAt: at(g.GetFirstAt()), LastAt: at(g.GetLastAt()),
 			ExampleID: g.GetExampleId(), ExampleError: g.GetExampleError(), ExampleReason: g.GetExampleReason(),
+			Workers: workerFailuresOf(g.GetWorkers()), WorkersTotal: int(g.GetWorkersTotal()), WorkerLabels: g.GetWorkerLabels(),
 		})
 	}
 	return out, nil

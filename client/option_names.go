@@ -31,7 +31,7 @@ var optionNames = map[string]string{
 	// Schedules
 	"expression": "the expression", "time_zone": "InZone", "jitter_seconds": "WithJitter", "start_at": "StartingAt", "end_at": "EndingAt",
 	"misfire.policy": "OnMisfire", "misfire.catch_up_ticks": "CatchUp", "misfire.grace_seconds": "MisfireGrace", "overlap": "OnOverlap",
-	"history_ticks": "KeepTicks", "max_runs": "EndAfterRuns", "max_failures": "EndAfterFailures",
+	"history_ticks": "KeepTicks", "max_runs": "EndAfterRuns", "max_failures": "EndAfterFailures", "deadline_seconds": "SucceedWithin",
 }
 
 var (

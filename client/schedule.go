@@ -63,6 +63,9 @@ type ScheduleInfo struct {
 	GroupTasks int       `json:"group_tasks,omitempty"`
 	CreatedAt  time.Time `json:"created_at,omitzero"`
 	UpdatedAt  time.Time `json:"updated_at,omitzero"` // the time of the last put
+	// Deadline is the value of SucceedWithin, or 0.
+	Deadline time.Duration  `json:"-"` // JSON has deadline_seconds
+	Health   ScheduleHealth `json:"health,omitzero"`
 }
 
 // MarshalJSON uses the API's field names.
@@ -70,9 +73,10 @@ func (s ScheduleInfo) MarshalJSON() ([]byte, error) {
 	type plain ScheduleInfo
 	return json.Marshal(struct {
 		plain
-		JitterSeconds float64 `json:"jitter_seconds,omitzero"`
-		GraceSeconds  float64 `json:"grace_seconds"`
-	}{plain(s), s.Jitter.Seconds(), s.Grace.Seconds()})
+		JitterSeconds   float64 `json:"jitter_seconds,omitzero"`
+		GraceSeconds    float64 `json:"grace_seconds"`
+		DeadlineSeconds float64 `json:"deadline_seconds,omitzero"`
+	}{plain(s), s.Jitter.Seconds(), s.Grace.Seconds(), s.Deadline.Seconds()})
 }
 
 // Misfire is the policy for ticks that are later than the grace period, for example after an outage.
@@ -202,7 +206,11 @@ func (s Schedules) Get(ctx context.Context, name string) (*ScheduleInfo, error) 
 // Page returns up to limit schedules (1 to 1,000; default 100) whose names start with prefix, ordered by name, and the next cursor, which
 // is empty on the last page.
 func (s Schedules) Page(ctx context.Context, prefix, cursor string, limit int) ([]*ScheduleInfo, string, error) {
-	resp, err := s.service.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Limit: bounded(limit)})
+	return s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Limit: bounded(limit)})
+}
+
+func (s Schedules) page(ctx context.Context, req *rowlockv1.ListSchedulesRequest) ([]*ScheduleInfo, string, error) {
+	resp, err := s.service.ListSchedules(ctx, req)
 	if err != nil {
 		return nil, "", err
 	}

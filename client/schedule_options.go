@@ -194,6 +194,8 @@ func scheduleOf(p *rowlockv1.Schedule) *ScheduleInfo {
 		Runs:        int(p.GetRuns()),
 		Failures:    int(p.GetFailures()),
 		Ended:       p.GetEnded(),
+		Deadline:    seconds(p.GetDeadlineSeconds()),
+		Health:      scheduleHealthOf(p.GetHealth()),
 	}
 	for _, t := range p.GetNextTimes() {
 		s.NextTimes = append(s.NextTimes, t.AsTime())

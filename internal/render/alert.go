@@ -21,6 +21,8 @@ type Alert struct {
 	ChangedAt   *time.Time   `json:"changed_at,omitempty"`
 	SentAt      *time.Time   `json:"sent_at,omitempty"`
 	Problem     string       `json:"problem,omitempty"`
+	Schedules   []string     `json:"schedules,omitempty"`
+	OmitOutput  bool         `json:"omit_output,omitempty"`
 }
 
 // AlertCause is a condition for which an alert is firing.
@@ -30,6 +32,10 @@ type AlertCause struct {
 	Condition string     `json:"condition"`
 	Value     float64    `json:"value"`
 	Since     *time.Time `json:"since,omitempty"`
+	Schedule  string     `json:"schedule,omitempty"`
+	Verdict   string     `json:"verdict,omitempty"`
+	Reason    string     `json:"reason,omitempty"`
+	TaskID    string     `json:"task_id,omitempty"`
 }
 
 // NewAlert converts an alert from the API.
@@ -37,12 +43,16 @@ func NewAlert(a *rowlockv1.Alert) Alert {
 	out := Alert{
 		Name: a.GetName(), Queues: a.GetQueues(), FailureRate: a.FailureRate, AgeSeconds: a.AgeSeconds, DeadLetters: a.DeadLetters,
 		Format: a.GetFormat(), Webhook: a.GetWebhook(), Causes: []AlertCause{}, ChangedAt: stamp(a.GetChangedAt()), SentAt: stamp(a.GetSentAt()), Problem: a.GetProblem(),
+		Schedules: a.GetSchedules(), OmitOutput: a.GetOmitOutput(),
 	}
 	if out.Queues == nil {
 		out.Queues = []string{"*"}
 	}
 	for _, c := range a.GetCauses() {
-		out.Causes = append(out.Causes, AlertCause{c.GetQueue(), c.GetMember(), c.GetCondition(), c.GetValue(), stamp(c.GetSince())})
+		out.Causes = append(out.Causes, AlertCause{
+			Queue: c.GetQueue(), Member: c.GetMember(), Condition: c.GetCondition(), Value: c.GetValue(), Since: stamp(c.GetSince()),
+			Schedule: c.GetSchedule(), Verdict: c.GetVerdict(), Reason: c.GetReason(), TaskID: c.GetTaskId(),
+		})
 	}
 	return out
 }
@@ -59,6 +69,9 @@ func NewAlerts(list []*rowlockv1.Alert) []Alert {
 // when describes the alert's thresholds.
 func (a *Alert) when() string {
 	var parts []string
+	if len(a.Schedules) > 0 {
+		parts = append(parts, "schedule "+strings.Join(a.Schedules, " or ")+" is unhealthy")
+	}
 	if a.FailureRate != nil {
 		parts = append(parts, fmt.Sprintf("over %g %% fail", 100**a.FailureRate))
 	}
@@ -79,7 +92,9 @@ func (a *Alert) state() string {
 	var queues []string
 	for _, c := range a.Causes {
 		name := c.Queue
-		if c.Member != "" {
+		if c.Schedule != "" {
+			name = "schedule " + c.Schedule
+		} else if c.Member != "" {
 			name = "the clock of " + c.Member
 		} else if name == "" {
 			name = "the cluster's time"

@@ -89,13 +89,14 @@ func optionalTime(t time.Time) *time.Time {
 // Groups returns a function that adds a row for each group of dead letters.
 func Groups(now time.Time) func(*Table, []client.DeadLetterGroup) {
 	return func(t *Table, page []client.DeadLetterGroup) {
-		t.Head("fingerprint", "tasks", "queue", "kind", "first", "last", "example", "error")
+		t.Head("fingerprint", "tasks", "queue", "kind", "first", "last", "example", "workers", "error")
 		for _, g := range page {
 			text := filter.ErrorSummary(g.ExampleError)
 			if text == "" {
 				text = g.ExampleReason
 			}
-			t.Row(g.Fingerprint, g.Tasks, g.Queue, orDash(g.Kind), age(optionalTime(g.FirstAt), now), age(optionalTime(g.LastAt), now), g.ExampleID, text)
+			t.Row(g.Fingerprint, g.Tasks, g.Queue, orDash(g.Kind), age(optionalTime(g.FirstAt), now), age(optionalTime(g.LastAt), now),
+				g.ExampleID, groupWorkers(&g), text)
 		}
 	}
 }

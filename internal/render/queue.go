@@ -30,6 +30,7 @@ type Queue struct {
 	HistoryBytes        uint64        `json:"history_bytes"`
 	LiveBytes           uint64        `json:"live_bytes"`
 	Settings            QueueSettings `json:"settings"`
+	Health              QueueHealth   `json:"health"`
 }
 
 // QueueSettings holds a queue's limits and task defaults. An omitted field has its built-in default.
@@ -91,7 +92,7 @@ func NewQueue(q *rowlockv1.Queue) Queue {
 		EnqueuedTotal: q.GetEnqueuedTotal(), CompletedTotal: q.GetCompletedTotal(), CancelledTotal: q.GetCancelledTotal(),
 		FailedAttemptsTotal: q.GetFailedAttemptsTotal(), OldestPendingAt: stamp(q.GetOldestPendingAt()), Workers: q.GetWorkers(),
 		HistoryTasks: q.GetHistoryTasks(), HistoryBytes: q.GetHistoryBytes(),
-		LiveBytes: q.GetLiveBytes(),
+		LiveBytes: q.GetLiveBytes(), Health: QueueHealth{Health: newHealth(q.GetHealth()), Code: q.GetHealth().GetCode()},
 		Settings: QueueSettings{
 			MaxAttempts: s.GetMaxAttempts(), MaxWorkerDeaths: s.GetMaxWorkerDeaths(), TimeoutSeconds: s.GetTimeoutSeconds(),
 			TTLSeconds: s.GetTtlSeconds(), Backoff: backoff(s.GetBackoff()), RetentionSeconds: s.GetRetentionSeconds(),
@@ -128,7 +129,12 @@ func Queues(now time.Time) func(*Table, []Queue) {
 	return func(t *Table, page []Queue) {
 		t.Head("name", "mode", "pending", "running", "scheduled", "blocked", "dead letter", "completed", "workers", "oldest")
 		for _, q := range page {
-			t.Row(q.Name, q.mode(), q.Pending, q.Running, q.Scheduled, q.Blocked, q.DeadLetter, q.CompletedTotal, q.Workers, age(q.OldestPendingAt, now))
+			mode := q.mode()
+			if q.Health.Verdict == "stuck" { // the other columns show the other verdicts, and 80 characters have no room for more
+				mode += ",stuck"
+			}
+			t.Row(q.Name, mode, q.Pending, q.Running, q.Scheduled, q.Blocked, q.DeadLetter, q.CompletedTotal, q.Workers,
+				age(q.OldestPendingAt, now))
 		}
 	}
 }
@@ -137,6 +143,7 @@ func Queues(now time.Time) func(*Table, []Queue) {
 func (q Queue) Table(t *Table, now time.Time) {
 	t.Pair("name", q.Name)
 	t.Pair("mode", q.mode())
+	q.Health.table(t)
 	for _, n := range []struct {
 		name  string
 		value uint64

@@ -46,6 +46,9 @@ type Schedule struct {
 	LiveBatches   []string     `json:"live_batch_ids,omitempty"`
 	CreatedAt     *time.Time   `json:"created_at,omitempty"`
 	UpdatedAt     *time.Time   `json:"updated_at,omitempty"`
+
+	DeadlineSeconds float64        `json:"deadline_seconds,omitempty"`
+	Health          ScheduleHealth `json:"health"`
 }
 
 // Template is the task that a tick enqueues. Omitted fields use the queue's defaults.
@@ -81,6 +84,7 @@ func NewSchedule(s *rowlockv1.Schedule) Schedule {
 		GraceSeconds: s.GetMisfire().GetGraceSeconds(), Overlap: s.GetOverlap().String(), HistoryTicks: s.GetHistoryTicks(),
 		MaxRuns: s.GetMaxRuns(), MaxFailures: s.GetMaxFailures(), Runs: s.GetRuns(), Failures: s.GetFailures(), Ended: s.GetEnded(),
 		LiveWorkflows: s.GetLiveWorkflowIds(), LiveBatches: s.GetLiveBatchIds(), CreatedAt: stamp(s.GetCreatedAt()), UpdatedAt: stamp(s.GetUpdatedAt()),
+		DeadlineSeconds: s.GetDeadlineSeconds(), Health: newScheduleHealth(s.GetHealth()),
 	}
 	if w, b := s.GetWorkflow(), s.GetBatch(); w != nil {
 		out.Workflow = group(w.GetName(), w.GetTasks())
@@ -128,9 +132,10 @@ func NewSchedules(ss []*rowlockv1.Schedule) []Schedule {
 // Schedules returns a function that adds a row for each schedule.
 func Schedules(now time.Time) func(*Table, []Schedule) {
 	return func(t *Table, page []Schedule) {
-		t.Head("name", "expression", "zone", "queue", "kind", "next", "live", "overlap", "misfire")
+		t.Head("name", "expression", "zone", "queue", "kind", "next", "live", "overlap", "misfire", "health", "last success")
 		for _, s := range page {
-			t.Row(s.Name, strings.Join(strings.Fields(strings.ReplaceAll(s.Expression, "\n", " ; ")), " "), s.zone(), s.queues(), orDash(s.kind()), s.next(now), s.LiveTasks, hyphens(s.Overlap), s.misfire())
+			t.Row(s.Name, strings.Join(strings.Fields(strings.ReplaceAll(s.Expression, "\n", " ; ")), " "), s.zone(), s.queues(), orDash(s.kind()),
+				s.next(now), s.LiveTasks, hyphens(s.Overlap), s.misfire(), s.Health.short(), s.Health.successAge(now))
 		}
 	}
 }
@@ -197,6 +202,8 @@ func (s Schedule) Table(t *Table, now time.Time) {
 	for _, at := range s.NextTimes {
 		t.Pair("next", s.local(at, now))
 	}
+	s.health(t, now)
+	t.Pair("deadline", seconds(s.DeadlineSeconds))
 	if s.MaxRuns > 0 {
 		t.Pair("runs", fmt.Sprintf("%d of %d", s.Runs, s.MaxRuns))
 	}

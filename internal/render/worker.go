@@ -21,6 +21,7 @@ type Worker struct {
 	HeartbeatAt *time.Time        `json:"heartbeat_at,omitempty"`
 	SilentSince *time.Time        `json:"silent_since,omitempty"`
 	State       string            `json:"state"` // active, silent or draining
+	Outcomes    *Outcomes         `json:"outcomes,omitempty"`
 }
 
 // QueueWeight is a queue that a worker serves.
@@ -44,7 +45,7 @@ func NewWorker(w *rowlockv1.Worker) Worker {
 	info := w.GetInfo()
 	out := Worker{
 		SessionID: w.GetSessionId(), WorkerID: info.GetWorkerId(), Queues: []QueueWeight{}, Kinds: append([]string{}, info.GetKinds()...),
-		Pool: info.GetPool(), Labels: info.GetLabels(), Running: w.GetRunning(), State: "active",
+		Pool: info.GetPool(), Labels: info.GetLabels(), Running: w.GetRunning(), State: "active", Outcomes: newOutcomes(w.GetOutcomes()),
 		OpenedAt: stamp(w.GetOpenedAt()), HeartbeatAt: stamp(w.GetHeartbeatAt()), SilentSince: stamp(w.GetSilentSince()),
 	}
 	switch {
@@ -62,11 +63,11 @@ func NewWorker(w *rowlockv1.Worker) Worker {
 // Workers returns a function that adds a row for each worker.
 func Workers(now time.Time) func(*Table, []Worker) {
 	return func(t *Table, page []Worker) {
-		t.Head("session", "worker", "state", "pool", "queues", "kinds", "running", "connected", "last heartbeat")
+		t.Head("session", "worker", "state", "pool", "queues", "kinds", "running", "connected", "last heartbeat", "failed", "labels")
 		for i := range page {
 			w := &page[i]
 			t.Row(w.SessionID, w.WorkerID, w.State, orDash(w.Pool), w.queues(), orDash(strings.Join(w.Kinds, ",")), w.Running,
-				age(w.OpenedAt, now), age(w.HeartbeatAt, now))
+				age(w.OpenedAt, now), age(w.HeartbeatAt, now), w.Outcomes.failures(), orDash(labels(w.Labels)))
 		}
 	}
 }
@@ -96,6 +97,7 @@ func (w *BusyWorker) Table(t *Table, now time.Time) {
 	t.Pair("kinds", strings.Join(w.Kinds, ","))
 	t.Pair("connected", Clock(w.OpenedAt, now))
 	t.Pair("last heartbeat", Clock(w.HeartbeatAt, now))
+	w.Outcomes.table(t, now)
 	t.Pair("running", fmt.Sprint(w.Running))
 	for i := range w.Tasks {
 		x := &w.Tasks[i]

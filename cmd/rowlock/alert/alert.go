@@ -31,6 +31,7 @@ queue, and one when the alert is resolved for all queues. An alert without --que
 member's clock disagrees with the others, or the cluster's time is ahead of the clocks.`,
 		Example: `  rowlock alert put billing --queues 'billing.*' --failure-rate 5% --age 15m --url-file hook.url
   rowlock alert put anything --dead-letters 10 --format slack --url-file slack.url
+  rowlock alert put cron --schedules '*' --url-file hook.url
   rowlock alert test billing`,
 	}
 	cmd.AddCommand(putCommand(p), listCommand(p), deleteCommand(p), testCommand(p))
@@ -62,6 +63,8 @@ same id unless the response is 2xx. Redirects are not followed.`,
 		"fire when a queue's failure rate over 10 minutes exceeds this, such as 5%; requires at least 10 attempts")
 	cmd.Flags().Var(&age, "age", "fire when a queue has a pending task older than this, such as 15m")
 	cmd.Flags().Uint64Var(&dead, "dead-letters", 0, "fire when a queue has more than this many dead letters; 0 fires on the first")
+	cmd.Flags().StringSliceVar(&req.Schedules, "schedules", nil, "fire when a schedule with one of these names or patterns is unhealthy; '*' for all")
+	cmd.Flags().BoolVar(&req.OmitOutput, "omit-output", false, "do not send a scheduled run's error and last lines of output to the webhook")
 	cmd.Flags().StringVar(&req.Format, "format", "json", "notification format: json or slack")
 	cmd.Flags().StringVar(&file, "url-file", "", "file containing the webhook URL, or - for stdin")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
@@ -80,8 +83,8 @@ same id unless the response is 2xx. Redirects are not followed.`,
 		if cmd.Flags().Changed("dead-letters") {
 			req.DeadLetters = &dead
 		}
-		if req.FailureRate == nil && req.AgeSeconds == nil && req.DeadLetters == nil {
-			return cli.Usagef("--failure-rate, --age or --dead-letters is required")
+		if req.FailureRate == nil && req.AgeSeconds == nil && req.DeadLetters == nil && len(req.Schedules) == 0 {
+			return cli.Usagef("--schedules, --failure-rate, --age or --dead-letters is required")
 		}
 		if req.Url, err = readURL(p, file); err != nil {
 			return err
@@ -90,6 +93,9 @@ same id unless the response is 2xx. Redirects are not followed.`,
 			resp, err := c.AlertAPI.PutAlert(ctx, req)
 			if err != nil {
 				return err
+			}
+			if len(resp.GetAlert().GetSchedules()) < len(req.GetSchedules()) {
+				return cli.Exitf(cli.ExitRefused, "the alert was stored without --schedules, which this server does not support: upgrade it")
 			}
 			a := render.NewAlert(resp.GetAlert())
 			return out.Print(a, a.Table)

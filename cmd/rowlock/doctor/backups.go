@@ -50,7 +50,8 @@ func (d *Doctor) since(unix float64) time.Duration {
 	return max(0, d.Now().Sub(time.Unix(int64(unix), 0)))
 }
 
-// backups uses the members' metrics to check the age of the last valid backup and the lag of the log archive.
+// backups reports the leader's verdict. Without one, because there is no leader or it runs an earlier version, it uses the members' metrics
+// to check the age of the last valid backup and the lag of the log archive.
 func (d *Doctor) backups() {
 	var known bool
 	var last, lag, failing, foreign float64
@@ -77,13 +78,18 @@ func (d *Doctor) backups() {
 			"the destination has backups of a different history with this cluster's ID, so nothing is written to it")
 		return
 	}
-	d.backupAge(known, last)
+	if d.backupHealth != nil {
+		d.reportBackupHealth()
+	} else {
+		d.backupAge(known, last)
+	}
 	if last > 0 {
 		d.checkVerification()
 	}
 	behind := time.Duration(lag * float64(time.Second))
 	const fix = "check the leader's log: the destination may be full, missing or rejecting the credentials"
 	switch {
+	case d.backupHealth != nil:
 	case failing > 0:
 		d.add(Bad, "archive", "log", fix, "the last attempt failed; the oldest unarchived change is %s old", span(behind))
 	case behind > maxArchiveLag:

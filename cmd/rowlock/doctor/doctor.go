@@ -44,6 +44,8 @@ type Doctor struct {
 	members  []*member       // members that responded
 	listing  []*rowlockv1.MemberState
 
+	backupHealth *rowlockv1.GetBackupHealthResponse // nil if the leader did not report it
+
 	certificates []seenCertificate    // certificates seen so far
 	probes       map[string]authProbe // by API address
 	owners       map[string]string    // token names by ID; nil if the tokens were not listed
@@ -59,6 +61,7 @@ func (d *Doctor) Examine(ctx context.Context) {
 	}
 	d.findMembers(ctx)
 	d.compare()
+	d.work(ctx)
 	if !d.ClientOnly {
 		for _, m := range d.members {
 			d.checkMetrics(ctx, m)
@@ -66,6 +69,8 @@ func (d *Doctor) Examine(ctx context.Context) {
 		}
 		d.backups()
 		d.limits(ctx)
+	} else if d.backupHealth.GetUnhealthy() {
+		d.reportBackupHealth()
 	}
 	d.files()
 	if d.DataDir != "" {

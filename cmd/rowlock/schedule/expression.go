@@ -137,6 +137,9 @@ func send(ctx context.Context, p *cli.Program, c *cli.Connection, put *rowlockv1
 			response.Warnings = append(response.Warnings, "this server counts days as 24 hours, so the time zone has no effect: upgrade it")
 		}
 	}
+	if err == nil && put.GetDeadlineSeconds() > 0 && response.GetSchedule().GetDeadlineSeconds() == 0 {
+		response.Warnings = append(response.Warnings, "this server ignores the deadline: upgrade it")
+	}
 	for _, w := range response.GetWarnings() {
 		fmt.Fprintf(p.Stderr, "Warning: %s.\n", w)
 	}

@@ -29,6 +29,7 @@ type definition struct {
 	HistoryTicks uint32          `json:"history_ticks"`
 	MaxRuns      uint32          `json:"max_runs,omitempty"`
 	MaxFailures  uint32          `json:"max_failures,omitempty"`
+	Deadline     float64         `json:"deadline_seconds,omitempty"`
 	Paused       bool            `json:"paused,omitempty"`
 }
 
@@ -67,7 +68,7 @@ func defineGroup(name string, tasks []*rowlockv1.NewTask, callbacks ...*rowlockv
 func define(s *rowlockv1.Schedule) (definition, error) {
 	out := definition{
 		Name: s.GetName(), Overlap: s.GetOverlap().String(), HistoryTicks: s.GetHistoryTicks(),
-		MaxRuns: s.GetMaxRuns(), MaxFailures: s.GetMaxFailures(), Paused: s.GetPaused(),
+		MaxRuns: s.GetMaxRuns(), MaxFailures: s.GetMaxFailures(), Deadline: s.GetDeadlineSeconds(), Paused: s.GetPaused(),
 	}
 	options := protojson.MarshalOptions{UseProtoNames: true}
 	var err error

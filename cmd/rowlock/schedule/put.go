@@ -54,7 +54,8 @@ tick creates, fills and closes a batch:
 
 In both cases, omit QUEUE, because the file specifies it. The run finishes when all its tasks have finished.
 
---max-runs and --max-failures stop the schedule until you run 'schedule resume'.`,
+--max-runs and --max-failures stop the schedule until you run 'schedule resume'. With --deadline, the
+schedule is reported as overdue if no run has succeeded that long after a tick.`,
 		Example: `  rowlock schedule put nightly reports --cron '30 2 * * *' --zone Europe/Berlin --kind build --payload '{"for":"{{nominal_time}}"}'
   rowlock schedule put poll mail --every 90s --jitter 10s --overlap skip --timeout 1m
   rowlock schedule put month-end books --cron '0 22 L * *' --catch-up 3 --dry-run
@@ -113,6 +114,7 @@ type schedulePut struct {
 	every   interval
 	jitter  time.Duration
 	grace   time.Duration
+	within  cli.Days // the deadline
 	catchUp uint32
 	history uint32
 	runs    uint32
@@ -139,6 +141,7 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 	flags.Uint32Var(&s.history, "history", 0, "number of ticks to keep in the history, up to 1000 (default 100)")
 	flags.Uint32Var(&s.runs, "max-runs", 0, "stop after this many runs (default never)")
 	flags.Uint32Var(&s.failed, "max-failures", 0, "stop after this many consecutive dead letters (default never)")
+	flags.Var(&s.within, "deadline", "report the schedule as overdue if no run has succeeded this long after a tick; 0 for none")
 	flags.BoolVar(&s.paused, "paused", false, "pause the schedule")
 	flags.BoolVar(&s.dryRun, "dry-run", false, "validate the schedule and show its next ticks without saving it")
 	flags.StringVar(&s.graph, "workflow", "", "workflow file to submit on each tick, or - for stdin")
@@ -228,7 +231,7 @@ func (s *schedulePut) put(to *rowlockv1.Schedule) *rowlockv1.PutScheduleRequest 
 	return &rowlockv1.PutScheduleRequest{
 		Name: to.GetName(), Spec: to.GetSpec(), Task: to.GetTask(), Workflow: to.GetWorkflow(), Batch: to.GetBatch(), Misfire: to.GetMisfire(),
 		Overlap: to.GetOverlap(), HistoryTicks: to.GetHistoryTicks(), MaxRuns: to.GetMaxRuns(), MaxFailures: to.GetMaxFailures(),
-		Paused: to.GetPaused(), DryRun: s.dryRun, RequestId: cli.NewRequestID(),
+		DeadlineSeconds: to.GetDeadlineSeconds(), Paused: to.GetPaused(), DryRun: s.dryRun, RequestId: cli.NewRequestID(),
 	}
 }
 
@@ -257,7 +260,11 @@ func (s *schedulePut) change(flags *pflag.FlagSet, to *rowlockv1.Schedule) error
 		flag  string
 		value time.Duration
 		field *float64
-	}{{"jitter", s.jitter, &to.Spec.JitterSeconds}, {"grace", s.grace, &to.Misfire.GraceSeconds}} {
+	}{
+		{"jitter", s.jitter, &to.Spec.JitterSeconds},
+		{"grace", s.grace, &to.Misfire.GraceSeconds},
+		{"deadline", time.Duration(s.within), &to.DeadlineSeconds},
+	} {
 		if d.value < 0 || flags.Changed(d.flag) && d.value == 0 && d.flag == "grace" {
 			return cli.Usagef("--%s %s: want more than 0", d.flag, d.value)
 		}

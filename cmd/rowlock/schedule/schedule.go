@@ -80,18 +80,22 @@ func getCommand(p *cli.Program) *cobra.Command {
 func listCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List schedules and their next ticks",
-		Example: "  rowlock schedule list\n  rowlock schedule list --prefix billing- --all -o json",
+		Short:   "List schedules with their next ticks and health",
+		Example: "  rowlock schedule list\n  rowlock schedule list --unhealthy\n  rowlock schedule list --prefix billing- --all -o json",
 		Args:    cli.Args(0, 0),
 	}
 	connect, out, page := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), cli.NewListing(cmd)
 	prefix := cmd.Flags().String("prefix", "", "filter by name prefix")
+	unhealthy := cmd.Flags().Bool("unhealthy", false, "list only schedules that are failing, overdue, blocked, stopped or without a worker")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		none := "No schedules: create one with 'rowlock schedule put'."
+		if *unhealthy {
+			none = "No unhealthy schedules."
+		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return cli.List(p, page, out, render.Schedules(p.Now()), "No schedules: "+
-				"create one with 'rowlock schedule put'.", func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
+			return cli.List(p, page, out, render.Schedules(p.Now()), none, func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
 				resp, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{
-					Limit: limit, Cursor: cursor, Stale: page.Stale, Prefix: *prefix,
+					Limit: limit, Cursor: cursor, Stale: page.Stale, Prefix: *prefix, Unhealthy: *unhealthy,
 				})
 				return render.NewSchedules(resp.GetSchedules()), resp, err
 			})

@@ -1,0 +1,118 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"iter"
+	"time"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// ScheduleHealth reports whether a schedule does its job. A run is the task, workflow or batch of one tick or trigger.
+type ScheduleHealth struct {
+	// Verdict is ok, new, unknown, paused or finished, or one of the unhealthy verdicts failing, overdue, blocked, no_worker and stopped.
+	// It is unknown if the server is too old to report it.
+	Verdict   string `json:"verdict"`
+	Reason    string `json:"reason,omitempty"` // one sentence that explains the verdict
+	Unhealthy bool   `json:"unhealthy"`
+	TaskID    string `json:"task_id,omitempty"` // the task that failed, waits or blocks
+	// LastRun may be unfinished. It and LastSuccess are nil if there is none.
+	LastRun     *ScheduleRun `json:"last_run,omitempty"`
+	LastSuccess *ScheduleRun `json:"last_success,omitempty"`
+	// Usual is the median duration of the recent successful runs, or 0. Slow reports that an unfinished run or the last run takes far
+	// longer.
+	Usual time.Duration `json:"-"` // JSON has usual_seconds
+	Slow  bool          `json:"slow,omitempty"`
+	// RecentRuns has up to 20 runs and series of skipped or missed ticks, newest first. LostTicks counts such ticks since LastRun.
+	RecentRuns []ScheduleRun `json:"recent_runs,omitempty"`
+	LostTicks  int           `json:"lost_ticks,omitempty"`
+}
+
+// MarshalJSON uses the API's field names.
+func (h ScheduleHealth) MarshalJSON() ([]byte, error) {
+	type plain ScheduleHealth
+	return json.Marshal(struct {
+		plain
+		UsualSeconds float64 `json:"usual_seconds,omitzero"`
+	}{plain(h), h.Usual.Seconds()})
+}
+
+// ScheduleRun is a run of a schedule, or a series of ticks that created none.
+type ScheduleRun struct {
+	NominalAt time.Time `json:"nominal_at,omitzero"`
+	// Outcome is waiting, running, retrying, succeeded, failed, cancelled or unknown for a run, and skipped or missed for a series.
+	Outcome    string `json:"outcome"`
+	TaskID     string `json:"task_id,omitempty"`
+	WorkflowID string `json:"workflow_id,omitempty"`
+	BatchID    string `json:"batch_id,omitempty"`
+	// Duration is the time since the run was created, including waiting and retries.
+	Duration time.Duration `json:"-"` // JSON has duration_seconds
+	EndedAt  time.Time     `json:"ended_at,omitzero"`
+	Retried  bool          `json:"retried,omitempty"` // it succeeded only after a failure
+	Slow     bool          `json:"slow,omitempty"`
+	Ticks    int           `json:"ticks,omitempty"` // the length of a series
+}
+
+// MarshalJSON uses the API's field names.
+func (r ScheduleRun) MarshalJSON() ([]byte, error) {
+	type plain ScheduleRun
+	return json.Marshal(struct {
+		plain
+		DurationSeconds float64 `json:"duration_seconds,omitzero"`
+	}{plain(r), r.Duration.Seconds()})
+}
+
+// SucceedWithin reports the schedule as overdue if no run has succeeded within d, at least 1 s, of a tick. It does not stop a run.
+func SucceedWithin(d time.Duration) ScheduleOption {
+	return func(r *rowlockv1.PutScheduleRequest) error { r.DeadlineSeconds = d.Seconds(); return nil }
+}
+
+// Unhealthy is like List, but yields only the schedules that need attention. Servers that are too old to report health return all
+// schedules, with the verdict unknown.
+func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
+	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
+		return s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Unhealthy: true})
+	})
+}
+
+func scheduleHealthOf(p *rowlockv1.ScheduleHealth) ScheduleHealth {
+	if p == nil {
+		return ScheduleHealth{Verdict: "unknown"}
+	}
+	h := ScheduleHealth{
+		Verdict: p.GetVerdict(), Reason: p.GetReason(), Unhealthy: p.GetUnhealthy(), TaskID: p.GetTaskId(),
+		LastRun: scheduleRunOf(p.GetLastRun()), LastSuccess: scheduleRunOf(p.GetLastSuccess()),
+		Usual: seconds(p.GetUsualSeconds()), Slow: p.GetSlow(), LostTicks: int(p.GetLostTicks()),
+	}
+	for _, r := range p.GetRecentRuns() {
+		h.RecentRuns = append(h.RecentRuns, *scheduleRunOf(r))
+	}
+	return h
+}
+
+func scheduleRunOf(p *rowlockv1.ScheduleRun) *ScheduleRun {
+	if p == nil {
+		return nil
+	}
+	return &ScheduleRun{
+		NominalAt: at(p.GetNominalAt()), Outcome: p.GetOutcome(), TaskID: p.GetTaskId(), WorkflowID: p.GetWorkflowId(), BatchID: p.GetBatchId(),
+		Duration: seconds(p.GetDurationSeconds()), EndedAt: at(p.GetEndedAt()), Retried: p.GetRetried(), Slow: p.GetSlow(), Ticks: int(p.GetTicks()),
+	}
+}
+
+// WorkerFailures is one worker's share of a DeadLetterGroup.
+type WorkerFailures struct {
+	WorkerID string `json:"worker_id"`
+	Tasks    uint64 `json:"tasks"`
+	// Labels include the pool. They are known while the worker is connected, and usually for a while afterward.
+	Labels    map[string]string `json:"labels,omitempty"`
+	SessionID uint64            `json:"session_id,omitempty"` // 0 if the worker is not connected
+}
+
+func workerFailuresOf(list []*rowlockv1.WorkerFailures) (out []WorkerFailures) {
+	for _, w := range list {
+		out = append(out, WorkerFailures{WorkerID: w.GetWorkerId(), Tasks: w.GetTasks(), Labels: w.GetLabels(), SessionID: w.GetSessionId()})
+	}
+	return out
+}

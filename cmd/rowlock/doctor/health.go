@@ -1,0 +1,132 @@
+package doctor
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/manual"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// maxNamed is how many unhealthy schedules, and how many stuck queues, get a finding of their own.
+const maxNamed = 20
+
+// work reports the leader's verdicts on backups, schedules and queues. It needs only the API port.
+func (d *Doctor) work(ctx context.Context) {
+	var conn *grpc.ClientConn
+	for _, m := range d.members {
+		if conn == nil && m.status.GetLeaderId() != "" {
+			conn, _ = d.dial(m.addr) // a connection that cannot be created was reported with the member
+		}
+	}
+	if conn == nil { // the missing leader has its own finding
+		return
+	}
+	defer conn.Close()
+	for _, check := range []struct {
+		name string
+		run  func(context.Context, *grpc.ClientConn) error
+	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}} {
+		ctx, cancel := context.WithTimeout(ctx, 5*dialTimeout)
+		err := check.run(ctx, conn)
+		cancel()
+		if err != nil && status.Code(err) != codes.Unimplemented {
+			d.add(Unknown, check.name, "all", "", "cannot read the health: %s", status.Convert(err).Message())
+		}
+	}
+}
+
+func (d *Doctor) backupVerdicts(ctx context.Context, conn *grpc.ClientConn) error {
+	resp, err := rowlockv1.NewClusterServiceClient(conn).GetBackupHealth(ctx, &rowlockv1.GetBackupHealthRequest{})
+	if err != nil {
+		return err
+	}
+	d.backupHealth = resp
+	return nil
+}
+
+// reportBackupHealth reports the leader's verdicts on the backups and the log archive.
+func (d *Doctor) reportBackupHealth() {
+	if d.backupHealth.GetBackups().GetVerdict() == "not_configured" {
+		d.add(Warning, "backup", "group", "enable scheduled backups and test them: see "+manual.Backups, "scheduled backups are not enabled")
+	}
+	d.backupVerdict("backup", "group", d.backupHealth.GetBackups())
+	d.backupVerdict("archive", "log", d.backupHealth.GetArchive())
+}
+
+func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth) {
+	switch {
+	case h.GetUnhealthy():
+		d.add(Bad, check, subject, "check the destination, which may be full, missing or rejecting the credentials, and the leader's log",
+			"%s", phrase(h.GetReason()))
+	case h.GetVerdict() == "ok":
+		d.good(check, subject, "%s", phrase(h.GetReason()))
+	case h.GetVerdict() != "not_configured":
+		d.add(Unknown, check, subject, "", "%s", phrase(h.GetReason()))
+	}
+}
+
+// schedules reports the unhealthy schedules. They are warnings, because the cluster itself works.
+func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
+	unhealthy := 0
+	for request := (&rowlockv1.ListSchedulesRequest{Limit: 1000, Unhealthy: true}); ; {
+		page, err := rowlockv1.NewScheduleServiceClient(conn).ListSchedules(ctx, request)
+		if err != nil {
+			return err
+		}
+		for _, s := range page.GetSchedules() {
+			if s.GetHealth() == nil {
+				d.add(Unknown, "schedule", "all", "upgrade the servers", "the leader does not report the health of schedules")
+				return nil
+			}
+			if unhealthy++; unhealthy <= maxNamed {
+				d.add(Warning, "schedule", s.GetName(), "see its runs: rowlock schedule get "+s.GetName(),
+					"%s: %s", strings.ReplaceAll(s.GetHealth().GetVerdict(), "_", " "), phrase(s.GetHealth().GetReason()))
+			}
+		}
+		if request.Cursor = page.GetNextCursor(); request.Cursor == "" {
+			break
+		}
+	}
+	if unhealthy > maxNamed {
+		d.add(Warning, "schedule", "all", "list them: rowlock schedule list --unhealthy --all", "%d more are unhealthy", unhealthy-maxNamed)
+	}
+	return nil
+}
+
+// queues reports the queues that have workers but are not draining. A queue without workers is common while they are scaled to zero.
+func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
+	stuck := 0
+	for request := (&rowlockv1.ListQueuesRequest{Limit: 1000}); ; {
+		page, err := rowlockv1.NewQueueServiceClient(conn).ListQueues(ctx, request)
+		if err != nil {
+			return err
+		}
+		for _, q := range page.GetQueues() {
+			if h := q.GetHealth(); h.GetVerdict() == "stuck" {
+				if stuck++; stuck <= maxNamed {
+					d.add(Warning, "queue", q.GetName(), "see all reasons: rowlock task explain "+h.GetTaskId(), "stuck: %s", phrase(h.GetReason()))
+				}
+			}
+		}
+		if request.Cursor = page.GetNextCursor(); request.Cursor == "" {
+			break
+		}
+	}
+	if stuck > maxNamed {
+		d.add(Warning, "queue", "all", "list them: rowlock queue list --all", "%d more are stuck", stuck-maxNamed)
+	}
+	return nil
+}
+
+// phrase converts a sentence from the server to the style of a finding.
+func phrase(sentence string) string {
+	if sentence == "" {
+		return ""
+	}
+	return strings.ToLower(sentence[:1]) + strings.TrimSuffix(sentence[1:], ".")
+}

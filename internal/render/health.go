@@ -1,0 +1,199 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// Health is a verdict on a schedule or queue.
+type Health struct {
+	Verdict   string `json:"verdict"`
+	Reason    string `json:"reason,omitempty"`
+	Unhealthy bool   `json:"unhealthy"`
+	TaskID    string `json:"task_id,omitempty"`
+}
+
+// newHealth converts a verdict from the API. An older server sends none, which is unknown.
+func newHealth(h interface {
+	GetVerdict() string
+	GetReason() string
+	GetUnhealthy() bool
+	GetTaskId() string
+},
+) Health {
+	return Health{Verdict: cmp.Or(h.GetVerdict(), "unknown"), Reason: h.GetReason(), Unhealthy: h.GetUnhealthy(), TaskID: h.GetTaskId()}
+}
+
+func (h Health) table(t *Table) {
+	t.Pair("health", hyphens(h.Verdict))
+	t.Pair("reason", h.Reason)
+}
+
+// QueueHealth is the output form of a queue's health.
+type QueueHealth struct {
+	Health
+	Code string `json:"code,omitempty"`
+}
+
+// ScheduleHealth is the output form of a schedule's health.
+type ScheduleHealth struct {
+	Health
+	LastRun      *Run    `json:"last_run,omitempty"`
+	LastSuccess  *Run    `json:"last_success,omitempty"`
+	UsualSeconds float64 `json:"usual_seconds,omitempty"`
+	Slow         bool    `json:"slow,omitempty"`
+	RecentRuns   []*Run  `json:"recent_runs,omitempty"`
+	LostTicks    uint32  `json:"lost_ticks,omitempty"`
+}
+
+// Run is a run of a schedule, or a series of ticks that created none.
+type Run struct {
+	NominalAt       *time.Time `json:"nominal_at"`
+	Outcome         string     `json:"outcome"`
+	TaskID          string     `json:"task_id,omitempty"`
+	WorkflowID      string     `json:"workflow_id,omitempty"`
+	BatchID         string     `json:"batch_id,omitempty"`
+	DurationSeconds float64    `json:"duration_seconds,omitempty"`
+	EndedAt         *time.Time `json:"ended_at,omitempty"`
+	Retried         bool       `json:"retried,omitempty"`
+	Slow            bool       `json:"slow,omitempty"`
+	Ticks           uint32     `json:"ticks,omitempty"`
+}
+
+func newScheduleHealth(h *rowlockv1.ScheduleHealth) ScheduleHealth {
+	out := ScheduleHealth{
+		Health: newHealth(h), LastRun: newRun(h.GetLastRun()), LastSuccess: newRun(h.GetLastSuccess()),
+		UsualSeconds: h.GetUsualSeconds(), Slow: h.GetSlow(), LostTicks: h.GetLostTicks(),
+	}
+	for _, r := range h.GetRecentRuns() {
+		out.RecentRuns = append(out.RecentRuns, newRun(r))
+	}
+	return out
+}
+
+func newRun(r *rowlockv1.ScheduleRun) *Run {
+	if r == nil {
+		return nil
+	}
+	return &Run{
+		NominalAt: stamp(r.GetNominalAt()), Outcome: r.GetOutcome(), TaskID: r.GetTaskId(), WorkflowID: r.GetWorkflowId(), BatchID: r.GetBatchId(),
+		DurationSeconds: r.GetDurationSeconds(), EndedAt: stamp(r.GetEndedAt()), Retried: r.GetRetried(), Slow: r.GetSlow(), Ticks: r.GetTicks(),
+	}
+}
+
+// short returns the verdict for a list.
+func (h ScheduleHealth) short() string {
+	if h.Slow {
+		return hyphens(h.Verdict) + ",slow"
+	}
+	return hyphens(h.Verdict)
+}
+
+// successAge returns how long ago the last successful run ended.
+func (h ScheduleHealth) successAge(now time.Time) string {
+	if h.LastSuccess == nil {
+		return "-"
+	}
+	return age(h.LastSuccess.EndedAt, now)
+}
+
+// recent summarizes the recent runs, newest first, such as "3 skipped, 1 failed, 12 succeeded".
+func (h ScheduleHealth) recent() string {
+	var parts []string
+	n := uint32(0)
+	for i, r := range h.RecentRuns {
+		if n += max(r.Ticks, 1); i+1 == len(h.RecentRuns) || h.RecentRuns[i+1].Outcome != r.Outcome {
+			parts, n = append(parts, fmt.Sprint(n, " ", r.Outcome)), 0
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// health adds the schedule's health to t. A dry run has none.
+func (s Schedule) health(t *Table, now time.Time) {
+	if s.Revision == 0 {
+		return
+	}
+	s.Health.table(t)
+	t.Pair("last run", s.run(s.Health.LastRun, now))
+	t.Pair("last success", s.run(s.Health.LastSuccess, now))
+	t.Pair("usual duration", spanOf(s.Health.UsualSeconds))
+	t.Pair("recent runs", s.Health.recent())
+}
+
+func (s Schedule) run(r *Run, now time.Time) string {
+	if r == nil {
+		return ""
+	}
+	parts := []string{s.local(r.NominalAt, now), r.Outcome, spanOf(r.DurationSeconds)}
+	if r.Retried {
+		parts[1] += " on a retry"
+	}
+	if r.Slow {
+		parts = append(parts, "slow")
+	}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", ")
+}
+
+// spanOf formats a measured duration, or returns "" for 0.
+func spanOf(seconds float64) string {
+	if seconds == 0 {
+		return ""
+	}
+	return Span(time.Duration(seconds * float64(time.Second)))
+}
+
+// Outcomes counts the attempts that a worker has ended.
+type Outcomes struct {
+	Completed        uint64     `json:"completed"`
+	Failed           uint64     `json:"failed"`
+	Since            *time.Time `json:"since,omitempty"`
+	LastFailedTaskID string     `json:"last_failed_task_id,omitempty"`
+	LastError        string     `json:"last_error,omitempty"`
+}
+
+// newOutcomes returns nil if the server is too old to count outcomes.
+func newOutcomes(o *rowlockv1.WorkerOutcomes) *Outcomes {
+	if o == nil {
+		return nil
+	}
+	return &Outcomes{
+		Completed: o.GetCompleted(), Failed: o.GetFailed(), Since: stamp(o.GetSince()),
+		LastFailedTaskID: o.GetLastFailedTaskId(), LastError: o.GetLastError().GetMessage(),
+	}
+}
+
+// failures returns the failed and all attempts, such as "3/120".
+func (o *Outcomes) failures() string {
+	if o == nil {
+		return "-"
+	}
+	return fmt.Sprintf("%d/%d", o.Failed, o.Failed+o.Completed)
+}
+
+func (o *Outcomes) table(t *Table, now time.Time) {
+	if o == nil {
+		return
+	}
+	t.Pair("attempts", fmt.Sprintf("%d completed and %d failed since %s", o.Completed, o.Failed, Clock(o.Since, now)))
+	if o.LastFailedTaskID != "" {
+		t.Pair("last failure", strings.TrimSuffix("task "+o.LastFailedTaskID+": "+o.LastError, ": "))
+	}
+}
+
+// groupWorkers names the worker of a group of dead letters or counts its workers, and adds the labels that they share.
+func groupWorkers(g *client.DeadLetterGroup) string {
+	switch len(g.Workers) {
+	case 0:
+		return "-"
+	case 1:
+		return strings.TrimSpace(g.Workers[0].WorkerID + " " + labels(g.WorkerLabels))
+	}
+	return strings.TrimSpace(Count(g.WorkersTotal, "worker") + " " + labels(g.WorkerLabels))
+}
