@@ -119,6 +119,13 @@ groups:
         annotations:
           summary: "Queue {{ $labels.queue }} has {{ $value }} dead letters"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/dead-letters.md
+      - alert: RowlockScheduleUnhealthy
+        expr: max by (cluster, schedule) (rowlock_schedule_unhealthy) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Schedule {{ $labels.schedule }} is failing or not running"
+          runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/schedules.md
       - alert: RowlockSchedulesLate
         expr: rowlock_schedule_lag_seconds > 60
         for: 2m
