@@ -148,7 +148,9 @@ func TestRewindTimeRepeatsNoTick(t *testing.T) {
 		jumpTo := func(next task.Time) {
 			s, _ := d.machine().Schedule("s")
 			d.clock = next
-			missed := task.ScheduleTick{Schedule: "s", Revision: s.Revision, Nominal: s.Next, Next: next, Due: next, Missed: 1, Last: next - 2*minute}
+			missed := task.ScheduleTick{
+				Schedule: "s", Revision: s.Revision, Nominal: s.Next, Next: next, Due: next, Missed: 1, Last: next - 2*minute,
+			}
 			d.do(&task.FireSchedules{Ticks: []task.ScheduleTick{missed}})
 		}
 		jumpTo(start + lead)

@@ -32,13 +32,13 @@ var healthExamples = []example{{
 		rowlock_member_silent_seconds{instance="n1", member="n3"} 0x2 0+30x80`,
 	quiet: []string{`rowlock_member_silent_seconds{instance="n1", member="n3"} 0x2 30 60 90 0x80`},
 }, {
-	alert: "RowlockClockWrong", after: 3 * time.Minute, says: "The clock of member n3 is off by 1h 0m 0s",
+	alert: "RowlockClockWrong", after: 150 * time.Second, says: "The clock of member n3 is off by 1h 0m 0s",
 	fires: `
 		rowlock_member_clock_offset_seconds{instance="n1", member="n2"} 0.2x84
 		rowlock_member_clock_offset_seconds{instance="n1", member="n3"} 0x2 -3600x81`,
 	quiet: []string{`rowlock_member_clock_offset_seconds{instance="n1", member="n3"} 0x2 3600 -4x80`},
 }, {
-	alert: "RowlockTimeAhead", after: 3 * time.Minute, says: "The cluster's time is 1h 0m 0s ahead of the clocks",
+	alert: "RowlockTimeAhead", after: 150 * time.Second, says: "The cluster's time is 1h 0m 0s ahead of the clocks",
 	fires: `rowlock_clock_offset_seconds{instance="n1"} 0x2 3600x81`,
 	quiet: []string{`rowlock_clock_offset_seconds{instance="n1"} 0x2 3600 30x80`},
 }, {
