@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/internal/render"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -207,11 +206,7 @@ func TestExportAndImportKeepTheStepRules(t *testing.T) {
 	if b := want.GetJournal().GetEntries()[3]; !b.GetReopened() || b.GetError() != "declined" || string(b.GetErrorDetail()) != `{"code":402}` {
 		t.Fatalf("got %v, want the reopened failure with its detail", b)
 	}
-	exported, err := render.NewRecord(want).Proto()
-	if err != nil {
-		t.Fatal(err)
-	}
-	to.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
+	to.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{want}})
 	l = to.leaseNext(to.session("q"))
 	got := to.get(l.GetId())
 	if l.GetId() == id || l.GetKeyPrefix() != id || !l.GetCancelRequested() || !proto.Equal(got.GetCancelAt(), want.GetCancelAt()) {

@@ -174,7 +174,7 @@ func (m *Machine) match(s slot, r *record, mailbox string) (changed bool) {
 		}
 		m.splice(r, j, v.receiver, len(receiver), received)
 		if changed = true; progress {
-			m.noteProgress(s, r)
+			m.noteProgress(s, r, EntrySignal)
 		}
 		if v.racing {
 			m.decideRaces(s, r)

@@ -96,3 +96,23 @@ func TestTickTakesTheKeyOfASuspendedHolder(t *testing.T) {
 	s.is(earlier.ID, "cancelled superseded")
 	s.is(holder.ID, "blocked waiting_for_signal")
 }
+
+func TestLoopThatRepeatsItselfUsesUpItsAttempts(t *testing.T) {
+	t.Parallel()
+	for _, revision := range []uint64{0, 1} {
+		s := newSteppingWithRules(t)
+		l := s.begin(task.NewTask{MaxAttempts: 3})
+		cursor := task.JournalWrite{Kind: task.EntryCheckpoint, Name: "n", Value: []byte("same"), Revision: revision}
+		s.write(l, cursor)
+		for attempt := 1; attempt <= 3; attempt++ {
+			if attempt > 1 {
+				s.pass(3600 * second)
+				l = s.next()
+			}
+			cursor.Forget = []uint32{s.write(l, stepWrite("turn/pay", "")).Number}
+			s.try(l, cursor)
+			s.finish(l, task.OutcomeFail, "no")
+		}
+		s.is(l.ID, "dead_letter attempts_exhausted")
+	}
+}

@@ -21,6 +21,7 @@ type stepState struct {
 	cancel     Cancellation
 	baseline   uint16 // the attempts before the last progress, which do not count towards the limit
 	undone     bool   // a child failure that the current lease saw has been undone; see Machine.undoChildFailure
+	repeats    bool   // a checkpoint has forgotten entries without changing its value, so new entries may repeat them
 	// If the current run was started for messages, held is their number and heldUpTo is their highest origin.
 	held, heldUpTo uint32
 }
@@ -30,14 +31,14 @@ var emptyStepState = new(stepState).append(nil)
 
 func (st *stepState) append(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
-	b = appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone)
+	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
 	return appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo))
 }
 
 func (r *reader) stepState() stepState {
 	return stepState{
 		keyPrefix: r.string(), iterations: r.bytes(), replaced: r.bytes(), digests: r.bytes(), cancel: r.cancellation(),
-		baseline: uint16(r.uintMax(math.MaxUint16)), undone: r.bool(), held: r.number(), heldUpTo: r.number(),
+		baseline: uint16(r.uintMax(math.MaxUint16)), undone: r.bool(), repeats: r.bool(), held: r.number(), heldUpTo: r.number(),
 	}
 }
 
@@ -85,18 +86,28 @@ func (m *Machine) setStepState(r *record, st *stepState) {
 }
 
 // noteProgress restarts the count of failures that max_attempts and the backoff use. The visible attempt number keeps increasing.
-func (m *Machine) noteProgress(s slot, r *record) {
+// kind is that of the entry that has succeeded. In a loop that repeats itself, only a signal is progress; otherwise it could fail for ever.
+func (m *Machine) noteProgress(s slot, r *record, kind EntryKind) {
 	x := m.tasks.extra(r)
 	before := x.attempt
 	if r.state == Running {
 		before -= min(before, 1)
 	}
-	if m.level < LevelStepRules || x.failures == 0 && before == 0 {
+	if m.level < LevelStepRules || x.failures == 0 && before == 0 || kind != EntrySignal && m.stepStateOf(r).repeats {
 		return
 	}
 	m.setBaseline(r, before)
 	m.tasks.extend(r).failures = 0
 	m.updateSummary(s, r, r.state)
+}
+
+func (m *Machine) setRepeats(r *record, repeats bool) {
+	if st := m.stepStateOf(r); st.repeats != repeats && m.level >= LevelStepRules {
+		if st.repeats = repeats; repeats {
+			st.baseline = 0 // the forgotten entries were no progress after all
+		}
+		m.setStepState(r, &st)
+	}
 }
 
 func (m *Machine) setBaseline(r *record, attempts uint16) {

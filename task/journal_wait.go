@@ -104,7 +104,7 @@ func (m *Machine) finishEntry(s slot, r *record, j journal, offset int, state En
 	j = m.setEntry(r, j, offset, state, ended, value)
 	j.at(offset)[entryFlags] |= undone
 	if progress && m.level >= LevelStepRules {
-		m.noteProgress(s, r)
+		m.noteProgress(s, r, j.at(offset).kind())
 		return m.journalOf(r)
 	}
 	return j

@@ -47,6 +47,7 @@ type change struct {
 	confirm  []entry  // valid until the journal changes
 	old      entry    // the entry with the same kind and name, unless it is forgotten; likewise
 	position uint32   // that the new entry inherits from the old one, or 0
+	changes  bool     // the write adds an entry or changes its value
 }
 
 // write applies one write of the lease holder, and returns its entry.
@@ -112,7 +113,7 @@ func (m *Machine) reachAgain(s slot, r *record, w *JournalWrite) entry {
 	if e != nil && e.position() == 0 && j.get(journalLast) < math.MaxUint32 {
 		j.add(journalLast, 1)
 		j.reach(e)
-		m.noteProgress(s, r)
+		m.noteProgress(s, r, w.Kind)
 		return m.journalOf(r).at(offset)
 	}
 	return e
@@ -121,9 +122,9 @@ func (m *Machine) reachAgain(s slot, r *record, w *JournalWrite) entry {
 // createEntry applies a write that adds or overwrites an entry.
 func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	endsIteration := c.Kind == EntryCheckpoint && len(c.forget) > 0
-	revision, changed := max(c.Revision, 1), true
-	if c.old != nil {
-		revision, changed = max(c.Revision, c.old.ref()+1), !c.old.holds(c.Value)
+	revision := max(c.Revision, 1)
+	if c.changes = true; c.old != nil {
+		revision, c.changes = max(c.Revision, c.old.ref()+1), !c.old.holds(c.Value)
 		c.alsoForget(c.old)
 	}
 	child, code := m.admitEntry(r, c)
@@ -131,7 +132,7 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 		return nil, code
 	}
 	m.prepare(s, r, c)
-	if !c.ConfirmsFailures && changed {
+	if !c.ConfirmsFailures && c.changes {
 		m.settleUndone(r, true)
 	}
 	j, offset := m.addEntry(r, c.JournalWrite, revision, child)
@@ -142,7 +143,7 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	if c.position != 0 {
 		e.setPosition(c.position)
 	}
-	if !changed {
+	if !c.changes {
 		return e, OK
 	}
 	if j.setTime(journalWrittenAt, m.now); !c.ConfirmsFailures {
@@ -155,7 +156,7 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 		m.setBaseline(r, 0)
 		m.updateSummary(s, r, r.state)
 	case e.isProgress(e.state()) || e.child() != 0:
-		m.noteProgress(s, r)
+		m.noteProgress(s, r, c.Kind)
 	}
 	return m.followUp(s, r, c.JournalWrite, offset), OK
 }
@@ -304,12 +305,15 @@ func (m *Machine) prepare(s slot, r *record, c *change) {
 	for _, e := range c.confirm {
 		e.setMark(markConfirmed)
 	}
-	if len(c.Cancel)+len(c.forget) == 0 {
-		return
-	}
 	var overwritten uint32
 	if c.old != nil {
 		overwritten = c.old.number()
+	}
+	if c.Kind == EntryCheckpoint && c.changes {
+		m.setRepeats(r, false)
+	}
+	if len(c.Cancel)+len(c.forget) == 0 {
+		return
 	}
 	returns := m.cancelEntries(s, r, c)
 	forgot := false
@@ -322,6 +326,9 @@ func (m *Machine) prepare(s slot, r *record, c *change) {
 	returns.deliver(s)
 	if forgot && c.forgetsPrefix() {
 		m.nextIteration(r, c.ForgetPrefix)
+	}
+	if forgot && c.Kind == EntryCheckpoint && !c.changes {
+		m.setRepeats(r, true)
 	}
 }
 

@@ -86,6 +86,8 @@ class Journals:
             j.remove([old])
             j.post("message", old["name"], value=old["value"], origin=old["origin"])
         elif old is not None and (key[0] != "checkpoint" or w["revision"] <= old["revision"]):
+            if key[0] == "checkpoint" and forgotten and not j.repeats:
+                j.repeats, j.progressed = True, False
             if not position:
                 old["position"] = j.last = j.last + 1
             return {"entry": old, "existing": True}
@@ -107,12 +109,13 @@ class Journals:
             if "error" in result:
                 j.end(entry, "failed", error=f"the unique key is taken by task {result['task_id']}")
             else:
-                entry["child_id"], j.progressed = result["task_id"], True
+                entry["child_id"], j.progressed = result["task_id"], j.progressed or not j.repeats
                 self._children[result["task_id"]] = entry
         elif kind in ("step", "checkpoint"):
             fields = {field: w[field] for field in ("value", "error", "error_detail", "reopen", "revision") if field in w}
             j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)
-            j.progressed |= kind == "checkpoint"
+            if kind == "checkpoint":
+                j.progressed, j.repeats = True, False
         elif kind == "sleep" or w.get("seconds"):
             due = (datetime.fromisoformat(w["until"]) - self.clock.start).total_seconds() if "until" in w else now + w["seconds"]
             entry |= {"due": max(due, now), "deadline": self.clock.text(max(due, now))}

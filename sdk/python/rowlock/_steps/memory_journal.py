@@ -62,6 +62,7 @@ class MemoryJournal:
         self.held: set[int] = set()
         """The messages for which the task was started again."""
         self.progressed = False
+        self.repeats = False  # a checkpoint has forgotten entries without a new value, so only a signal is progress
         """Work was recorded since the count of attempts last restarted."""
         self.cancel_at = math.inf
         self.delivered = 0
@@ -105,7 +106,7 @@ class MemoryJournal:
         entry |= {"state": state, "ended": (at, event), "finished_at": self._clock.text(at + event / 1e6)}
         entry |= {"provisional": provisional, **fields}
         if state == "done" and entry.get("position") and entry["kind"] != "checkpoint" and not entry["name"].endswith(SUFFIX):
-            self.progressed = True
+            self.progressed |= not self.repeats or entry["kind"] == "signal"
 
     def abandon(self, entries: Iterable[Message], gracefully: bool = False) -> None:
         """Cancel pending entries, and unfinished children."""

@@ -39,6 +39,8 @@ interface State {
   keyPrefix?: string;
   /** The failed attempts that progress has cancelled out. */
   baseline: number;
+  /** A checkpoint has forgotten entries without a new value, so only a signal is progress. */
+  repeats?: boolean;
   suspension?: { entries: Item[]; first: boolean } | undefined;
   /** A graceful cancellation. */
   cancellation?: { reason: string; isDelivered: boolean };
@@ -251,7 +253,8 @@ export class Journals {
     if (found) return found;
     const journal = new TaskJournal({
       now: () => this.host.now(),
-      progress: () => {
+      progress: (kind) => {
+        if (state.repeats && kind !== "signal") return;
         state.baseline += t.retry_count;
         t.retry_count = 0;
       },
@@ -295,6 +298,10 @@ export class Journals {
     journal.remove(isNewValue && previous ? [...forgotten, previous] : forgotten);
     const iteration = w.forget_prefix !== undefined && forgotten.length > 0 ? journal.iterate(w.forget_prefix) : 0;
     if (isNewValue && forgotten.length > 0) [t.attempt, t.retry_count, state.baseline] = [1, 0, 0];
+    if (isNewValue) state.repeats = false;
+    else if (w.kind === "checkpoint" && forgotten.length > 0 && !state.repeats) {
+      [state.repeats, state.baseline, t.retry_count] = [true, 0, t.retry_count + state.baseline];
+    }
     if (!w.kind) return {};
     const existing = journal.find(w.kind, w.name);
     const entry = existing ?? journal.add(w.kind, w.name);

@@ -29,7 +29,7 @@ export interface Item extends Entry {
 export interface JournalEvents {
   now(): number;
   /** The task has made progress. */
-  progress(): void;
+  progress(kind: StepKind): void;
   /** The task no longer needs a child. */
   abandon(childId: string): void;
 }
@@ -92,7 +92,7 @@ export class TaskJournal {
     const provisional = item.kind !== "step" && (state === "failed" || state === "timed_out");
     Object.assign(item, { state, provisional, finished_at: this.#time(), order: ++this.#order, ...fields });
     const isRetrySleep = item.kind === "sleep" && item.name.endsWith(RETRY_SUFFIX);
-    if (state === "done" && item.position && item.kind !== "race" && !isRetrySleep) this.events.progress();
+    if (state === "done" && item.position && item.kind !== "race" && !isRetrySleep) this.events.progress(item.kind);
   }
 
   /** Cancels a pending entry, and the task of a pending or failed child. */
