@@ -62,6 +62,10 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 		m.schedules.arm(s, t.Next, t.Due)
 	}
 	s.queued.due = w.past(s.queued.due)
+	w.events(&s.runs.success.Created, &s.runs.success.Ended)
+	for i := range s.runs.ended {
+		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)
+	}
 	for i := range s.runs.ended {
 		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)
 	}

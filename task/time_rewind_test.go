@@ -159,6 +159,8 @@ func TestRewindTimeRepeatsNoTick(t *testing.T) {
 		}
 		d.rewind()
 		d.reload()
+		runs, _ := d.machine().ScheduleRuns("s")
+		same(t, "end of the last run", runs[len(runs)-1].Ended, d.clock)
 		d.fire()
 		same(t, "first tick after the rewind", []any{d.ledger()[0].Nominal, d.ledger()[0].Outcome}, []any{start + early*minute, task.TickFired})
 
