@@ -97,7 +97,8 @@ func scheduleRunOf(p *rowlockv1.ScheduleRun) *ScheduleRun {
 	}
 	return &ScheduleRun{
 		NominalAt: at(p.GetNominalAt()), Outcome: p.GetOutcome(), TaskID: p.GetTaskId(), WorkflowID: p.GetWorkflowId(), BatchID: p.GetBatchId(),
-		Duration: seconds(p.GetDurationSeconds()), EndedAt: at(p.GetEndedAt()), Retried: p.GetRetried(), Slow: p.GetSlow(), Ticks: int(p.GetTicks()),
+		Duration: seconds(p.GetDurationSeconds()), EndedAt: at(p.GetEndedAt()), Retried: p.GetRetried(),
+		Slow: p.GetSlow(), Ticks: int(p.GetTicks()),
 	}
 }
 

@@ -63,7 +63,8 @@ func (m *member) trigger(name string) {
 
 func (m *member) kill(l *pb.LeasedTask, text string) {
 	m.t.Helper()
-	m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: text, Permanent: true}}))
+	failure := &pb.Failure{Message: text, Permanent: true}
+	m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: failure}))
 }
 
 func (m *member) health(name string) *pb.ScheduleHealth {
@@ -385,7 +386,8 @@ func TestScheduleAlert(t *testing.T) {
 	m.kill(l, "exit status 3")
 	expect("the run fails", "firing", 1)
 	text := fmt.Sprint(full.got[0]["text"])
-	for part, want := range map[string]bool{"schedule nightly: failing": true, "exit status 3": true, "password rejected": true, "first": false} {
+	parts := map[string]bool{"schedule nightly: failing": true, "exit status 3": true, "password rejected": true, "first": false}
+	for part, want := range parts {
 		if strings.Contains(text, part) != want {
 			t.Errorf("the message has %q: got %t, want %t: %s", part, !want, want, text)
 		}

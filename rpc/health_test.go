@@ -113,8 +113,8 @@ func TestHealthAtFollower(t *testing.T) {
 	lead.must(session, err)
 	leased, err := lead.workers.Lease(admin, &pb.LeaseRequest{SessionId: session.GetSessionId()})
 	lead.must(leased, err)
-	l := leased.GetTasks()[0]
-	lead.must(lead.workers.Fail(admin, &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: "hunter2", Permanent: true}}))
+	l, failure := leased.GetTasks()[0], &pb.Failure{Message: "hunter2", Permanent: true}
+	lead.must(lead.workers.Fail(admin, &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: failure}))
 
 	for role, reads := range map[string]bool{"viewer": false, "reader": true} {
 		token, err := pb.NewAccessServiceClient(lead.conn).CreateToken(admin, &pb.CreateTokenRequest{
@@ -142,24 +142,25 @@ func TestBackupVerdicts(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	recent, old := now.Add(-25*time.Hour), now.Add(-27*time.Hour)
+	current, late := BackupStatus{Listed: true, Checked: true, Last: recent}, BackupStatus{Listed: true, Checked: true, Last: old}
 	working := raftfsm.ArchiveStatus{Active: true, Index: 7, Success: now}
 	for name, c := range map[string]struct {
 		backups BackupStatus
 		archive raftfsm.ArchiveStatus
 		want    string
 	}{
-		"both work":             {BackupStatus{Listed: true, Checked: true, Last: recent}, working, "ok"},
+		"both work":             {current, working, "ok"},
 		"a new leader":          {BackupStatus{}, working, "unknown"},
 		"before its first pass": {BackupStatus{Listed: true, Last: recent}, working, "unknown"},
-		"a backup hangs":        {BackupStatus{Listed: true, Checked: true, Last: old}, working, "overdue"},
+		"a backup hangs":        {late, working, "overdue"},
 		"a recent failure":      {BackupStatus{Listed: true, Checked: true, Last: recent, Problem: "full"}, working, "failing"},
-		"nothing is archived":   {BackupStatus{Listed: true, Checked: true, Last: recent}, raftfsm.ArchiveStatus{Active: true}, "unknown"},
-		"the archive fails":     {BackupStatus{Listed: true, Checked: true, Last: old}, raftfsm.ArchiveStatus{Active: true, Problem: "full"}, "failing"},
+		"nothing is archived":   {current, raftfsm.ArchiveStatus{Active: true}, "unknown"},
+		"the archive fails":     {late, raftfsm.ArchiveStatus{Active: true, Problem: "full"}, "failing"},
 		"the archive lags": {
-			BackupStatus{Listed: true, Checked: true, Last: recent}, raftfsm.ArchiveStatus{Active: true, Index: 7, Success: old, Lag: time.Hour}, "overdue",
+			current, raftfsm.ArchiveStatus{Active: true, Index: 7, Success: old, Lag: time.Hour}, "overdue",
 		},
 		"a write after an idle hour": {
-			BackupStatus{Listed: true, Checked: true, Last: recent}, raftfsm.ArchiveStatus{Active: true, Index: 7, Success: now, Lag: time.Hour}, "ok",
+			current, raftfsm.ArchiveStatus{Active: true, Index: 7, Success: now, Lag: time.Hour}, "ok",
 		},
 	} {
 		c.backups.Every = 24 * time.Hour

@@ -35,7 +35,8 @@ var fieldFlags = map[string][]string{
 	"expression": {"cron", "every"}, "time_zone": {"zone"}, "jitter_seconds": {"jitter"}, "start_at": {"start"}, "end_at": {"end"},
 	"misfire.policy": {"misfire"}, "misfire.catch_up_ticks": {"catch-up"}, "misfire.grace_seconds": {"grace"}, "overlap": {"overlap"},
 	"deadline_seconds": {"deadline"},
-	"workflow":         {"workflow"}, "batch": {"batch"}, "history_ticks": {"history"}, "max_runs": {"max-runs"}, "max_failures": {"max-failures"}, "from": {"from"}, "to": {"to"}, "max_ticks": {"max"},
+
+	"workflow": {"workflow"}, "batch": {"batch"}, "history_ticks": {"history"}, "max_runs": {"max-runs"}, "max_failures": {"max-failures"}, "from": {"from"}, "to": {"to"}, "max_ticks": {"max"},
 	// Lists, selections and operations.
 	"where": {"where"}, "states": {"state"}, "worker_id": {"worker"}, "limit": {"limit"}, "cursor": {"cursor"}, "after": {"after"},
 	"older_than_seconds": {"older-than"}, "canary": {"canary"}, "canary.wait_seconds": {"canary-wait"},

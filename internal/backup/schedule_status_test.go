@@ -45,7 +45,8 @@ func TestFailureOutlivesLeader(t *testing.T) {
 	since := c.now()
 	one.step(t.Context())
 	for _, when := range []string{"before", "after"} {
-		if st := two.Status(); !strings.Contains(st.Failure.String(), "not a directory") || !st.Failure.Since.Equal(since) || !st.Last.Equal(good.Last) {
+		st := two.Status()
+		if !strings.Contains(st.Failure.String(), "not a directory") || !st.Failure.Since.Equal(since) || !st.Last.Equal(good.Last) {
 			t.Errorf("%s the next leader's attempt: got %+v, want a failure since %v and the backup of %v", when, st, since, good.Last)
 		}
 		c.advance(time.Hour)

@@ -82,8 +82,10 @@ func newRun(r *rowlockv1.ScheduleRun) *Run {
 		return nil
 	}
 	return &Run{
-		NominalAt: stamp(r.GetNominalAt()), Outcome: r.GetOutcome(), TaskID: r.GetTaskId(), WorkflowID: r.GetWorkflowId(), BatchID: r.GetBatchId(),
-		DurationSeconds: r.GetDurationSeconds(), EndedAt: stamp(r.GetEndedAt()), Retried: r.GetRetried(), Slow: r.GetSlow(), Ticks: r.GetTicks(),
+		NominalAt: stamp(r.GetNominalAt()), Outcome: r.GetOutcome(), TaskID: r.GetTaskId(),
+		WorkflowID: r.GetWorkflowId(), BatchID: r.GetBatchId(),
+		DurationSeconds: r.GetDurationSeconds(), EndedAt: stamp(r.GetEndedAt()), Retried: r.GetRetried(),
+		Slow: r.GetSlow(), Ticks: r.GetTicks(),
 	}
 }
 

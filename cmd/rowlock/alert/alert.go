@@ -63,7 +63,8 @@ same id unless the response is 2xx. Redirects are not followed.`,
 		"fire when a queue's failure rate over 10 minutes exceeds this, such as 5%; requires at least 10 attempts")
 	cmd.Flags().Var(&age, "age", "fire when a queue has a pending task older than this, such as 15m")
 	cmd.Flags().Uint64Var(&dead, "dead-letters", 0, "fire when a queue has more than this many dead letters; 0 fires on the first")
-	cmd.Flags().StringSliceVar(&req.Schedules, "schedules", nil, "fire when a schedule with one of these names or patterns is unhealthy; '*' for all")
+	cmd.Flags().StringSliceVar(&req.Schedules, "schedules", nil,
+		"fire when a schedule with one of these names or patterns is unhealthy; '*' for all")
 	cmd.Flags().BoolVar(&req.OmitOutput, "omit-output", false, "do not send a scheduled run's error and last lines of output to the webhook")
 	cmd.Flags().StringVar(&req.Format, "format", "json", "notification format: json or slack")
 	cmd.Flags().StringVar(&file, "url-file", "", "file containing the webhook URL, or - for stdin")

@@ -93,7 +93,8 @@ func listCommand(p *cli.Program) *cobra.Command {
 			none = "No unhealthy schedules."
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return cli.List(p, page, out, render.Schedules(p.Now()), none, func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
+			rows := render.Schedules(p.Now())
+			return cli.List(p, page, out, rows, none, func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
 				resp, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{
 					Limit: limit, Cursor: cursor, Stale: page.Stale, Prefix: *prefix, Unhealthy: *unhealthy,
 				})
