@@ -34,8 +34,12 @@ func (d *Doctor) work(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, 5*dialTimeout)
 		err := check.run(ctx, conn)
 		cancel()
-		if err != nil && status.Code(err) != codes.Unimplemented {
+		code := status.Code(err)
+		if err != nil && code != codes.Unimplemented {
 			d.add(Unknown, check.name, "all", "", "cannot read the health: %s", status.Convert(err).Message())
+		}
+		if code == codes.DeadlineExceeded || code == codes.Unavailable { // the other checks would wait for the same leader
+			return
 		}
 	}
 }
