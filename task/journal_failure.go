@@ -5,7 +5,7 @@ import "slices"
 // A failed or timed-out entry either stands, or is provisional, in which case a retry may undo it. A worker that confirms failures says
 // which. For any other worker, a failure stands once that worker has written under a lease that could see it (journalWriterStart).
 
-// entryMark says what is known about an entry that has ended. It is stored in the entry's flags.
+// entryMark says what is known about an entry besides its state. It is stored in the entry's flags.
 type entryMark uint8
 
 const (
@@ -19,6 +19,8 @@ const (
 	markByOperator
 	// markInterrupted: the entry was cancelled to deliver a graceful cancellation.
 	markInterrupted
+	// markAbsolute: a pending sleep ends at a given time, and not after a duration.
+	markAbsolute
 
 	entryMarkCount
 )

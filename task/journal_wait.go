@@ -212,6 +212,9 @@ func (m *Machine) rescheduleSleep(s slot, r *record, c *Reschedule) Code {
 	}
 	for _, e := range sleeps {
 		e.setRef(uint64(max(c.RunAt, after(m.now, c.Delay), 1)))
+		if e.setMark(unmarked); c.RunAt == e.deadline() && m.level >= LevelStepRules {
+			e.setMark(markAbsolute)
+		}
 	}
 	m.expireEntries(s, r)
 	m.resumeIfReady(s, r)

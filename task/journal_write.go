@@ -295,6 +295,8 @@ func (m *Machine) addEntry(r *record, w *JournalWrite, revision uint64, child It
 	if state != EntryPending {
 		j = m.setEntry(r, j, offset, state, m.now, value)
 		j.at(offset).setMark(mark)
+	} else if w.Until != 0 {
+		j.at(offset).setMark(markAbsolute)
 	}
 	return j, offset
 }

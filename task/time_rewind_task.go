@@ -81,7 +81,7 @@ func (m *Machine) rewindTask(s slot, r *record) {
 func (s shift) moveDeadlines(r *record, x *extra, j journal) {
 	for _, e := range j.all() {
 		switch {
-		case e.state() != EntryPending || e.deadline() == 0:
+		case e.state() != EntryPending || e.deadline() == 0 || e.mark() == markAbsolute:
 		case e.kind() == EntryChild:
 			e.expectUntil(s.deadline(e.deadline()))
 		case e.started() > s.to && roundness(e.deadline()) <= roundness(e.deadline()-e.started()): // otherwise it is an absolute time

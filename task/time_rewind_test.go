@@ -81,10 +81,10 @@ func TestRewindTimeKeepsDeadlines(t *testing.T) {
 				d.do(&task.Reschedule{ID: moved, Delay: 5 * hour, Priority: task.KeepPriority})
 				want[moved] = now + 5*hour
 				until := d.running(task.NewTask{Queue: "until"})
-				sleep = task.JournalWrite{ID: until, Token: d.get(until).Token, Kind: task.EntrySleep, Name: "z", Until: start + 40*day}
+				sleep = task.JournalWrite{ID: until, Token: d.get(until).Token, Kind: task.EntrySleep, Name: "z", Until: start + 40*day + 1}
 				d.do(&task.WriteJournal{Writes: []task.JournalWrite{sleep}})
 				d.end(until, task.OutcomeSuspend, 0)
-				want[until] = start + 40*day
+				want[until] = start + 40*day + 1
 				d.do(&task.Cancel{IDs: []task.ID{running}, Grace: 2 * hour})
 			}
 
