@@ -116,6 +116,9 @@ func TestUnknownNamesAreRejected(t *testing.T) {
 		`reason == "exhausted"`:                  `unknown reason "exhausted": use one of failed, attempts_exhausted`,
 		`priority > 5 ? state == "x" : true`:     `unknown state "x"`,
 		`reason == "" || state == labels.wanted`: "",
+		`reason == "waiting_for_signal"`:         "",
+		`reason == "parent_cancelled"`:           "",
+		`reason == "grace_expired"`:              "",
 		`"pending" in ["x"] || kind == "x"`:      "",
 	} {
 		if _, err := Compile(text); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {

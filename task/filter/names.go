@@ -2,6 +2,7 @@ package filter
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -22,7 +23,8 @@ func stateNames() (names []string) {
 }
 
 func reasonNames() (names []string) {
-	for r := task.ReasonFailed; r <= task.ReasonNotNeeded; r++ {
+	undefined := task.Reason(math.MaxUint8).String()
+	for r := task.ReasonFailed; r.String() != undefined; r++ {
 		names = append(names, r.String())
 	}
 	return names
