@@ -26,7 +26,7 @@ type Client struct {
 	output    rowlockv1.OutputServiceClient
 	journals  rowlockv1.StepServiceClient
 
-	level6 atomic.Bool // see requireLevel6
+	level atomic.Uint32 // see RequireFeatureLevel
 }
 
 // New validates the configuration and returns a Client. The Client connects on first use.

@@ -72,7 +72,7 @@ func (c *Client) Page(ctx context.Context, q Query) ([]*TaskInfo, string, error)
 // PageAt is like Page, but also returns a position for Watch. Watching from the first page's position misses no change to any page,
 // although it may report changes that later pages already show.
 func (c *Client) PageAt(ctx context.Context, q Query) (tasks []*TaskInfo, next, position string, err error) {
-	if q.WaitingFor != "" && !q.Stale {
+	if q.WaitingFor != "" {
 		if err := c.requireLevel6(ctx, "the filter WaitingFor"); err != nil {
 			return nil, "", "", err
 		}

@@ -74,20 +74,26 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	return s, nil
 }
 
-// requireLevel6 refuses a request whose new fields an older server would ignore, with another effect than the caller intends. The level never
-// falls, so one check is enough. If the status is not available to this client, the servers decide.
+// requireLevel6 is RequireFeatureLevel for level 6.
 func (c *Client) requireLevel6(ctx context.Context, what string) error {
-	if c.level6.Load() {
+	return c.RequireFeatureLevel(ctx, 6, what)
+}
+
+// RequireFeatureLevel returns an error that names what if the cluster's feature level is lower than level. Call it before a request through
+// Conn whose fields an older server would ignore; the methods of Client check the level themselves. The level never falls, so a success
+// is remembered. If the status is not available to this client, the servers decide.
+func (c *Client) RequireFeatureLevel(ctx context.Context, level uint32, what string) error {
+	if c.level.Load() >= level {
 		return nil
 	}
 	p, err := c.cluster.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
 	switch {
-	case err == nil && p.GetFeatureLevel() < 6:
+	case err == nil && p.GetFeatureLevel() < level:
 		return &Error{Code: codes.FailedPrecondition, Reason: reasonLevel, Message: fmt.Sprintf(
-			"%s requires feature level 6, and the cluster is at level %d: upgrade all servers", what, p.GetFeatureLevel())}
+			"%s requires feature level %d, and the cluster is at level %d: upgrade all servers", what, level, p.GetFeatureLevel())}
 	case err != nil && !errors.Is(err, ErrDenied) && fromError(err).Code != codes.Unimplemented:
 		return err
 	}
-	c.level6.Store(true)
+	c.level.Store(level)
 	return nil
 }
