@@ -22,7 +22,7 @@ var fieldFlags = map[string][]string{
 	"unique_window_seconds": {"unique-window"}, "debounce_max_seconds": {"debounce-max"}, "fair_key": {"fair-key"},
 	"singleton_key": {"singleton-key"}, "ordered": {"ordered"}, "sticky_key": {"sticky-key"}, "require": {"require"}, "labels": {"label"},
 	"trace_context": {"trace-context"}, "depends_on": {"depends-on"}, "dependencies": {"depends-on-failure", "depends-on-end"},
-	"on_parent_failure": {"cancel-on-parent-failure"}, "batch_id": {"batch"},
+	"on_parent_failure": {"cancel-on-parent-failure"}, "batch_id": {"batch"}, "message_id": {"message-id"}, "grace_seconds": {"grace"},
 	"backoff.initial_seconds": {"backoff-initial"}, "initial_seconds": {"backoff-initial"}, "backoff.maximum_seconds": {"backoff-maximum"},
 	"backoff.multiplier": {"backoff-multiplier"}, "backoff.delays_seconds": {"retry-delays"},
 	// Queues.
@@ -40,7 +40,7 @@ var fieldFlags = map[string][]string{
 	// Lists, selections and operations.
 	"where": {"where"}, "states": {"state"}, "worker_id": {"worker"}, "limit": {"limit"}, "cursor": {"cursor"}, "after": {"after"},
 	"older_than_seconds": {"older-than"}, "canary": {"canary"}, "canary.wait_seconds": {"canary-wait"},
-	"canary.max_failed_percent": {"canary-max-failed"},
+	"canary.max_failed_percent": {"canary-max-failed"}, "waiting_for": {"waiting-for"},
 	// Batches, members and common fields.
 	"on_success": {"on-success"}, "on_death": {"on-death"}, "on_complete": {"on-complete"}, "idle_timeout_seconds": {"idle-timeout"},
 	"request_id": {"request-id"}, "bytes_per_second": {"rate"}, "name": {"NAME", "QUEUE", "name"}, "id": {"ID", "BATCH", "MEMBER"}, "ids": {"ID"},
@@ -51,7 +51,7 @@ var fieldFlags = map[string][]string{
 const whenAny = "(when: any)"
 
 // fieldPrefixes are the names of enclosing messages, which are removed from a field path before it is looked up.
-var fieldPrefixes = []string{"tasks.", "task.", "spec.", "settings.", "selection."}
+var fieldPrefixes = []string{"tasks.", "task.", "spec.", "settings.", "selection.", "start."}
 
 var (
 	fieldName  = regexp.MustCompile(`[a-z]+(?:_[a-z]+)*(?:\[\d+\])?(?:\.[a-z]+(?:_[a-z]+)*(?:\[\d+\])?)*`)

@@ -133,19 +133,48 @@ func ifSet[T comparable](v T) *T {
 func Steps(now time.Time) func(*Table, []Step) {
 	return func(t *Table, page []Step) {
 		t.Head("number", "kind", "name", "state", "age", "took", "detail")
+		retrying := retryingSteps(page)
 		for _, s := range page {
 			took := "-"
 			if s.StartedAt != nil && s.FinishedAt != nil {
 				took = Span(s.FinishedAt.Sub(*s.StartedAt))
 			}
-			t.Row(s.Number, s.Kind, s.Name, s.state(), age(s.StartedAt, now), took, s.detail(now))
+			t.Row(s.Number, s.Kind, s.Name, s.state(retrying), age(s.StartedAt, now), took, s.detail(now))
 		}
 	}
 }
 
-func (s Step) state() string {
-	if s.Awaited {
+// retryingSteps returns the names of the steps that wait for an attempt of their own.
+func retryingSteps(entries []Step) map[string]bool {
+	names := map[string]bool{}
+	for _, s := range entries {
+		name, found := strings.CutSuffix(s.Name, " (retry)")
+		if found && s.Kind == rowlockv1.JournalEntry_sleep.String() && s.State == rowlockv1.JournalEntry_pending.String() {
+			names[name] = true
+		}
+	}
+	return names
+}
+
+// state returns the entry's state and, for a failure, whether a retry can undo it.
+func (s Step) state(retrying map[string]bool) string {
+	switch {
+	case s.Awaited:
 		return "awaited"
+	case s.Interrupted:
+		return "interrupted"
+	case s.Kind == rowlockv1.JournalEntry_message.String():
+		return "unreceived"
+	case s.State != rowlockv1.JournalEntry_failed.String() && s.State != rowlockv1.JournalEntry_timed_out.String():
+		return s.State
+	case s.Kind == rowlockv1.JournalEntry_step.String() && retrying[s.Name]:
+		return s.State + " (retrying)"
+	case s.Reopened:
+		return s.State + " (reopened)"
+	case s.Provisional:
+		return s.State + " (provisional)"
+	case s.Confirmed:
+		return s.State + " (standing)"
 	}
 	return s.State
 }
@@ -153,7 +182,7 @@ func (s Step) state() string {
 // valueShown is the maximum number of characters of a value in a table.
 const valueShown = 80
 
-// detail describes the entry's child, if any, and its error, deadline or value.
+// detail describes the entry's child or mailbox, if any, and its error, deadline or value.
 func (s Step) detail(now time.Time) string {
 	text := cmp.Or(s.Error, Bytes(append(s.Value, s.ValueBase64...)).text(valueShown))
 	switch {
@@ -162,10 +191,41 @@ func (s Step) detail(now time.Time) string {
 	case text == "" && s.ValueOmitted:
 		text = "(" + Count(s.ValueBytes, "byte") + ", omitted)"
 	}
-	if s.ChildID != "" {
+	switch {
+	case s.Kind == rowlockv1.JournalEntry_race.String():
+		text = s.race()
+	case s.ChildID != "":
 		text = "task " + s.ChildID + " " + text
+	case s.Mailbox != "":
+		text = "mailbox " + s.Mailbox + " " + text
 	}
 	return strings.TrimSpace(text)
+}
+
+// race describes the candidates of a race, and its winner.
+func (s Step) race() string {
+	var parts []string
+	var winner struct{ Kind, Name string }
+	if json.Unmarshal(s.Value, &winner) == nil && winner.Kind != "" {
+		parts = append(parts, fmt.Sprintf("won by %s %q", winner.Kind, winner.Name))
+	}
+	if len(s.Candidates) > 0 {
+		parts = append(parts, "among entries "+abridged(s.Candidates))
+	}
+	return strings.Join(parts, " ")
+}
+
+// abridged joins the first items of a list, and counts the others.
+func abridged[T any](items []T) string {
+	const shown = 5
+	var parts []string
+	for _, item := range items[:min(len(items), shown)] {
+		parts = append(parts, fmt.Sprint(item))
+	}
+	if len(items) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(parts, ", "), len(items)-shown)
+	}
+	return strings.Join(parts, ", ")
 }
 
 // stepsShown is the maximum number of journal entries in a task's table.
@@ -180,8 +240,9 @@ func (j *Journal) pairs(table *Table, id string, now time.Time) {
 	if !j.More {
 		shown = j.Entries[len(j.Entries)-len(shown):]
 	}
+	retrying := retryingSteps(j.Entries)
 	for _, s := range shown {
-		table.Pair(s.Kind, strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", s.Name, s.state(), s.detail(now)), ": "))
+		table.Pair(s.Kind, strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", s.Name, s.state(retrying), s.detail(now)), ": "))
 	}
 	if int(j.Total) > len(shown) {
 		table.Pair("steps", fmt.Sprintf("%d in total: see 'rowlock task steps %s'", j.Total, id))

@@ -185,6 +185,19 @@ const matchPayloadShown = 40
 
 // summary returns the most useful fact about the task in a few words.
 func (t Task) summary(now time.Time) string {
+	if t.cancelling() {
+		return strings.TrimSuffix("cancelling, "+t.activity(now), ", ")
+	}
+	return t.activity(now)
+}
+
+// cancelling reports whether the task is within the grace period of a cancellation.
+func (t Task) cancelling() bool {
+	return t.CancelAt != nil && t.FinishedAt == nil && t.State != rowlockv1.Task_dead_letter.String()
+}
+
+// activity says what the task is doing or waiting for, or why it ended.
+func (t Task) activity(now time.Time) string {
 	switch {
 	case t.State == rowlockv1.Task_running.String() && t.currentProgress() != nil:
 		return fmt.Sprintf("on %s for %s, %d%% %s", t.WorkerID, age(t.StartedAt, now), t.Progress.Percent, t.Progress.Message)
@@ -192,6 +205,8 @@ func (t Task) summary(now time.Time) string {
 		return fmt.Sprintf("on %s for %s", t.WorkerID, age(t.StartedAt, now))
 	case t.Reason == "sleeping" && t.RunAt != nil:
 		return "sleeping until " + Clock(t.RunAt, now)
+	case len(t.WaitingFor) > 0:
+		return t.Reason + ": " + abridged(t.WaitingFor)
 	case t.Reason == "waiting_for_signal" || t.Reason == "waiting_for_children":
 		return t.Reason
 	case t.State == rowlockv1.Task_scheduled.String() && t.RunAt != nil:
@@ -221,6 +236,13 @@ func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("kind", t.Kind)
 	table.Pair("state", t.State)
 	table.Pair("reason", t.Reason)
+	table.Pair("waiting for", strings.Join(t.WaitingFor, ", "))
+	if t.Unreceived > 0 {
+		table.Pair("unreceived", Count(t.Unreceived, "message"))
+	}
+	if t.cancelling() {
+		table.Pair("grace ends", Clock(t.CancelAt, now))
+	}
 	table.Pair("fingerprint", t.Fingerprint)
 	table.Pair("priority", fmt.Sprint(t.Priority))
 	table.Pair("attempt", fmt.Sprintf("%d of %d", t.Attempt, t.MaxAttempts))

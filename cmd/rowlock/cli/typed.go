@@ -13,13 +13,17 @@ import (
 )
 
 // verbatimFlags are not normalized, because their value is arbitrary text: a payload, a program or a checkpoint.
-var verbatimFlags = []string{"payload", "exec", "initial", "save"}
+var verbatimFlags = []string{"payload", "start-payload", "exec", "initial", "save"}
 
 // enumFlags are flags whose value is one of a few lowercase words.
 var enumFlags = []string{"log-format", "log-level", "mode", "on-conflict", "output", "raft-profile"}
 
 // notRepeatable are flags for which keeping only the last value would silently lose tasks or widen a selection.
-var notRepeatable = map[string]string{"from-file": "run the command once for each file", "where": "combine the filters with &&"}
+var notRepeatable = map[string]string{
+	"from-file":   "run the command once for each file",
+	"where":       "combine the filters with &&",
+	"waiting-for": "use --where for several names",
+}
 
 // rejectRepeat wraps read to reject a second, different value of a flag in notRepeatable.
 func rejectRepeat(flag *pflag.Flag, read func(string) (string, error)) func(string) (string, error) {

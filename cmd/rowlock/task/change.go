@@ -1,9 +1,11 @@
 package task
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -104,8 +106,12 @@ func cancelCommand(p *cli.Program) *cobra.Command {
 		Long: `Cancel unfinished tasks. Workers are told to stop any that are running.
 
 Specify task IDs, or select tasks with flags. A selection starts a bulk operation, which continues if this
-command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.`,
+command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
+
+With --grace, a task that is running or has recorded steps gets that long to compensate: its handler receives
+the cancellation as an error from its current wait or its next step. Other tasks are cancelled at once.`,
 		Example: `  rowlock task cancel 000000000001A
+  rowlock task cancel 000000000001A --grace 10m
   rowlock task cancel --queue mail --where 'labels.campaign == "spring"'
   rowlock task list --queue mail -o json | jq -r .[].id | rowlock task cancel -`,
 		Args: cli.Args(0, -1),
@@ -115,10 +121,35 @@ command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.`,
 		Program: p, Confirm: p.YesFlag(cmd), Action: client.CancelAction, Verb: "cancel", Done: "cancelled", Noun: "task", Destroys: true,
 	}}
 	change.add(cmd)
-	cmd.RunE = change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
+	grace := cmd.Flags().Duration("grace", 0, "with IDs, give handlers this long to compensate")
+	run := change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
+		if *grace > 0 {
+			return cancelGracefully(c, *grace).run(ctx, out, ids)
+		}
 		return cancelTasks(c).run(ctx, out, ids)
 	})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case *grace < 0:
+			return cli.Usagef("--grace %s: want 0 or more", *grace)
+		case *grace > 0 && len(args) == 0:
+			return cli.Usagef("--grace requires task IDs; for many tasks, use " +
+				"'rowlock task list --all -o json | jq -r .[].id | rowlock task cancel - --grace DURATION' with the list's filters")
+		}
+		return run(cmd, args)
+	}
 	return cmd
+}
+
+// cancelGracefully returns a bulk change that cancels tasks, and gives their handlers time to compensate.
+func cancelGracefully(c *cli.Connection, grace time.Duration) bulk {
+	return bulk{done: "cancelling", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		if err := c.RequireFeatureLevel(ctx, stepRules, "--grace"); err != nil {
+			return nil, err
+		}
+		resp, err := c.TaskAPI.CancelTasks(ctx, &rowlockv1.CancelTasksRequest{Ids: ids, GraceSeconds: grace.Seconds(), RequestId: requestID})
+		return resp.GetResults(), err
+	}}
 }
 
 // cancelTasks returns a bulk change that cancels tasks.
@@ -146,14 +177,16 @@ With IDs, --payload, --priority, --timeout and --queue correct the tasks before 
 finished is changed in place: it keeps its ID, dependencies, workflow, batch, keys and schedule. To change a task
 without running it now, use 'rowlock task edit'. To correct many dead letters, use 'rowlock dlq retry --edit'.
 
-A dead letter keeps its recorded steps, and runs a failed one again unless later steps were recorded. A completed
-or cancelled task is enqueued with an empty journal: all its steps run again, with new idempotency keys.
+A dead letter keeps its recorded steps, and repeats the failed steps, children and waits that no later work
+depends on. A cancelled task keeps its steps too, and a completed task runs all of them again. Idempotency keys
+stay the same. 'rowlock task steps' shows which failures stand.
 
---from-step runs the named entry again, and all that the handler reached after it. It cancels their children, even
-dead letters. Received signals are kept, except the named one, which must be sent again. See 'rowlock task steps'.`,
+--only-step repeats the named entry, even if its failure stands, and keeps all others. --from-step also repeats
+all that the handler reached after it, and cancels their children, even dead letters. Received signals are kept,
+except the named one, which must be sent again.`,
 		Example: `  rowlock task retry 000000000001A
   rowlock task retry 000000000001A --payload '{"to":"ann@example.com"}'
-  rowlock task retry 000000000001A --from-step charge
+  rowlock task retry 000000000001A --only-step charge
   rowlock task retry --state scheduled --where 'retry_count > 0 && queue == "mail"'`,
 		Args: cli.Args(0, -1),
 	}
@@ -166,6 +199,7 @@ dead letters. Received signals are kept, except the named one, which must be sen
 	var fix correction
 	fix.add(cmd.Flags())
 	fromStep := cmd.Flags().String("from-step", "", "with one ID, run this step and all later ones again")
+	onlyStep := cmd.Flags().String("only-step", "", "with one ID, run this step again and keep all others")
 	cmd.Flags().Lookup("queue").Usage = "select the tasks of this queue; with IDs, move the tasks to this queue"
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		queue := ""
@@ -177,13 +211,10 @@ dead letters. Received signals are kept, except the named one, which must be sen
 			}
 		}
 		with, err := fix.value(p, cmd.Flags(), queue)
-		switch {
+		step := cmp.Or(*fromStep, *onlyStep)
+		switch err = cmp.Or(err, checkStepFlags(cmd, args, with != nil)); {
 		case err != nil:
 			return err
-		case *fromStep != "" && (len(args) != 1 || args[0] == "-"):
-			return cli.Usagef("--from-step requires exactly one task ID")
-		case *fromStep != "" && with != nil:
-			return cli.Usagef("--from-step cannot be combined with corrections: run 'rowlock task edit' first")
 		case with != nil && len(args) == 0:
 			return cli.Usagef("--payload, --priority and --timeout require task IDs; to correct many tasks, use 'rowlock dlq retry --edit'")
 		}
@@ -194,8 +225,8 @@ dead letters. Received signals are kept, except the named one, which must be sen
 			}
 			var notes strings.Builder
 			switch {
-			case *fromStep != "":
-				retry = retryFromStep(c, *fromStep, &notes)
+			case step != "":
+				retry = retryStep(c, step, *onlyStep != "", &notes)
 			case out.People():
 				retry = noteRepeatedSteps(c, retry, &notes)
 			}
@@ -210,6 +241,22 @@ dead letters. Received signals are kept, except the named one, which must be sen
 		})(cmd, args)
 	}
 	return cmd
+}
+
+// checkStepFlags validates --from-step and --only-step. A blank name is refused, because a plain retry may repeat every step.
+func checkStepFlags(cmd *cobra.Command, args []string, corrected bool) error {
+	for _, name := range []string{"from-step", "only-step"} {
+		switch flag := cmd.Flags().Lookup(name); {
+		case !flag.Changed:
+		case flag.Value.String() == "":
+			return cli.Usagef("--%s is blank: give it a value, or omit it", name)
+		case len(args) != 1 || args[0] == "-":
+			return cli.Usagef("--%s requires exactly one task ID", name)
+		case corrected:
+			return cli.Usagef("--%s cannot be combined with corrections: run 'rowlock task edit' first", name)
+		}
+	}
+	return cli.AtMostOne(cmd.Flags(), "from-step", "only-step")
 }
 
 // retryTasks returns a bulk change that retries tasks.

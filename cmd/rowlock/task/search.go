@@ -2,6 +2,7 @@ package task
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
@@ -111,6 +112,30 @@ func addSearchFlags(p *cli.Program, commands []*cobra.Command) {
 				if err := cli.Replace(where, filter.And(where.Value.String(), added)); err != nil {
 					return err
 				}
+			}
+			return run(cmd, args)
+		}
+	}
+}
+
+// addWaitingForFlag adds --waiting-for to each command that has --where. Like --search, it becomes part of the filter expression.
+func addWaitingForFlag(commands []*cobra.Command) {
+	for _, cmd := range commands {
+		where := cmd.Flags().Lookup("where")
+		if where == nil {
+			continue
+		}
+		name := cmd.Flags().String("waiting-for", "", "select tasks that wait for this signal or mailbox")
+		run := cmd.RunE
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("waiting-for") {
+				return run(cmd, args)
+			}
+			if *name == "" {
+				return cli.Usagef("--waiting-for is blank: give it a value, or omit it")
+			}
+			if err := cli.Replace(where, filter.And(where.Value.String(), strconv.Quote(*name)+" in waiting_for")); err != nil {
+				return err
 			}
 			return run(cmd, args)
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -16,8 +15,13 @@ import (
 
 func stepsCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "steps ID",
-		Short:   "List a task's steps, checkpoints, sleeps, signals and children",
+		Use:   "steps ID",
+		Short: "List a task's steps, checkpoints, sleeps, signals, messages and children",
+		Long: `List a task's steps, checkpoints, sleeps, signals, messages, races and children.
+
+A failure or timeout is provisional if a retry may undo it, and reopened once a retry has asked for that. It is
+standing if later work depends on it: a retry replays it, unless 'rowlock task retry --only-step' names it.
+An interrupted entry is where the handler received a graceful cancellation.`,
 		Example: "  rowlock task steps 000000000001A\n  rowlock task steps 000000000001A -o json | jq -r '.[].child_id // empty'",
 		Args:    cli.Args(1, 1),
 	}
@@ -58,70 +62,19 @@ func completeJournal(ctx context.Context, c *cli.Connection, id string, journal 
 	return nil
 }
 
-func signalCommand(p *cli.Program) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "signal [ID] NAME",
-		Short: "Send a named signal to a task",
-		Long: `Send a named signal to a task, identified by its ID or by --queue and --unique-key.
+// stepRules is the feature level of mailboxes, graceful cancellation and --only-step. An older server ignores their request fields.
+const stepRules = 6
 
-The task keeps the first signal of each name, even if it is not waiting for it yet. Sending it again is
-harmless. If the wait has timed out or the task has finished, the command exits with code 4.`,
-		Example: `  rowlock task signal 000000000001A approval --payload '{"approved":true}'
-  rowlock task signal --queue refunds --unique-key order-7 approval`,
-		Args: cli.Args(1, 2),
-	}
-	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
-	flags := cmd.Flags()
-	connect.PayloadKeys(flags)
-	request := &rowlockv1.SignalTaskRequest{}
-	flags.StringVar(&request.Queue, "queue", "", "queue of the task, with --unique-key")
-	flags.StringVar(&request.UniqueKey, "unique-key", "", "unique key of the task, instead of its ID")
-	payload := flags.String("payload", "", "signal payload: JSON, @file, or - for stdin")
-	raw := flags.Bool("raw", false, "do not validate --payload as JSON")
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		switch byKey := request.GetUniqueKey() != ""; {
-		case byKey != (request.GetQueue() != ""):
-			return cli.Usagef("--queue and --unique-key must be used together")
-		case byKey && len(args) == 2:
-			return cli.Usagef("unexpected argument %q: use either a task ID or --queue and --unique-key", args[0])
-		case !byKey && len(args) == 1:
-			return cli.Usagef("missing argument: want 'rowlock task signal ID NAME', or --queue and --unique-key")
-		case !byKey:
-			if request.TaskId, err = cli.TaskID(args[0]); err != nil {
-				return err
+// retryStep retries one task from a journal entry, or repeats only that entry, and describes the effect in notes.
+func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk {
+	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		if only {
+			if err := c.RequireFeatureLevel(ctx, stepRules, "--only-step"); err != nil {
+				return nil, err
 			}
 		}
-		request.Name, request.RequestId = args[len(args)-1], cli.NewRequestID()
-		if request.Payload, err = cli.ReadPayload(p, *payload, *raw); err != nil {
-			return err
-		}
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return sendSignal(ctx, p, c, out, request) })
-	}
-	return cmd
-}
-
-func sendSignal(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, request *rowlockv1.SignalTaskRequest) error {
-	response, err := c.StepAPI.SignalTask(ctx, request)
-	switch {
-	case err != nil && request.GetTaskId() != "":
-		return cli.AboutTask(request.GetTaskId(), err)
-	case err != nil:
-		return err
-	case !out.People():
-		return out.Print(client.SignalReceipt{TaskID: response.GetTaskId(), Duplicate: response.GetDuplicate()}, nil)
-	}
-	text := "Sent signal %q to task %s.\n"
-	if response.GetDuplicate() {
-		text = "Signal %q was already sent to task %s, which keeps the first payload.\n"
-	}
-	_, err = fmt.Fprintf(p.Stdout, text, request.GetName(), response.GetTaskId())
-	return err
-}
-
-// retryFromStep retries one task from a journal entry, and describes the effect in notes.
-func retryFromStep(c *cli.Connection, name string, notes io.Writer) bulk {
-	return bulk{done: "retried", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
-		response, err := c.StepAPI.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: ids[0], Name: name, RequestId: requestID})
+		request := &rowlockv1.RetryFromStepRequest{TaskId: ids[0], Name: name, Only: only, RequestId: requestID}
+		response, err := c.StepAPI.RetryFromStep(ctx, request)
 		result := &rowlockv1.TaskResult{Id: ids[0]}
 		if response.GetTaskId() != ids[0] {
 			result.NewId = response.GetTaskId()
@@ -151,7 +104,7 @@ func describeRemoved(w io.Writer, response *rowlockv1.RetryFromStepResponse) {
 	}
 }
 
-// noteRepeatedSteps adds a warning to notes for each finished task with steps that a retry enqueues again. It checks the first 100.
+// noteRepeatedSteps adds a warning to notes for each finished task whose steps a retry runs again. It checks the first 100.
 func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 	left := 100
 	return bulk{done: retry.done, call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
@@ -161,13 +114,28 @@ func noteRepeatedSteps(c *cli.Connection, retry bulk, notes io.Writer) bulk {
 				continue
 			}
 			left--
-			// The retry has succeeded, so an error is ignored. Older servers do not have this method.
-			old, _ := c.StepAPI.ListSteps(ctx, &rowlockv1.ListStepsRequest{TaskId: r.GetId(), OmitValues: true})
-			if old.GetJournal().GetTotal() > 0 {
-				fmt.Fprintf(notes, "Warning: task %s had finished, so task %s runs all its steps again, with new idempotency keys. "+
-					"Use --from-step to keep earlier steps.\n", r.GetId(), r.GetNewId())
+			if keys := repeatedKeys(ctx, c, r.GetId()); keys != "" {
+				fmt.Fprintf(notes, "Warning: task %s had finished, so task %s runs all its steps again, with %s idempotency keys. "+
+					"Use --from-step to keep earlier steps.\n", r.GetId(), r.GetNewId(), keys)
 			}
 		}
 		return results, err
 	}}
+}
+
+// repeatedKeys describes the idempotency keys with which a retry repeats the steps of a finished task. It returns "" if none are repeated.
+// The retry has succeeded, so errors are ignored.
+func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
+	steps, _ := c.StepAPI.ListSteps(ctx, &rowlockv1.ListStepsRequest{TaskId: id, OmitValues: true})
+	if steps.GetJournal().GetTotal() == 0 {
+		return ""
+	}
+	if c.RequireFeatureLevel(ctx, stepRules, "a retry") != nil {
+		return "new"
+	}
+	old, _ := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, OmitPayload: true})
+	if old.GetTask().GetState() == rowlockv1.Task_cancelled {
+		return ""
+	}
+	return "the same"
 }

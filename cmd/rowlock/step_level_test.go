@@ -1,0 +1,53 @@
+package main
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// level5Server reports feature level 5, and implements nothing else.
+type level5Server struct {
+	rowlockv1.UnimplementedClusterServiceServer
+}
+
+func (level5Server) GetStatus(context.Context, *rowlockv1.GetStatusRequest) (*rowlockv1.GetStatusResponse, error) {
+	return &rowlockv1.GetStatusResponse{FeatureLevel: 5}, nil
+}
+
+// TestOlderServerGetsNoFieldsThatItIgnores checks that requests are not sent if a server would cancel at once, repeat later steps, drop a
+// message or list all tasks instead.
+func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
+	t.Parallel()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer()
+	rowlockv1.RegisterClusterServiceServer(server, level5Server{})
+	go func() { _ = server.Serve(listener) }()
+	defer server.Stop()
+	const want = "requires feature level 6"
+	for _, line := range []string{"task cancel 1A --grace 1m", "task retry 1A --only-step pay", "task send 1A inbox"} {
+		code, _, stderr := run(t, listener.Addr().String(), strings.Fields(line)...)
+		if code != cli.ExitRefused || !strings.Contains(stderr, want) {
+			t.Errorf("%s: got exit code %d and %q, want %d and %q", line, code, stderr, cli.ExitRefused, want)
+		}
+	}
+	c, err := client.New(client.Config{Addrs: []string{listener.Addr().String()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_, _, err = c.Page(t.Context(), client.Query{WaitingFor: "inbox", Stale: true})
+	if err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("a stale list: got %v, want %q", err, want)
+	}
+}
