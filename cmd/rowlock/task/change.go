@@ -243,13 +243,11 @@ except the named one, which must be sent again.`,
 	return cmd
 }
 
-// checkStepFlags validates --from-step and --only-step. A blank name is refused, because a plain retry may repeat every step.
+// checkStepFlags validates --from-step and --only-step.
 func checkStepFlags(cmd *cobra.Command, args []string, corrected bool) error {
 	for _, name := range []string{"from-step", "only-step"} {
-		switch flag := cmd.Flags().Lookup(name); {
-		case !flag.Changed:
-		case flag.Value.String() == "":
-			return cli.Usagef("--%s is blank: give it a value, or omit it", name)
+		switch {
+		case !cmd.Flags().Changed(name):
 		case len(args) != 1 || args[0] == "-":
 			return cli.Usagef("--%s requires exactly one task ID", name)
 		case corrected:

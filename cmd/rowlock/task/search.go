@@ -128,11 +128,8 @@ func addWaitingForFlag(commands []*cobra.Command) {
 		name := cmd.Flags().String("waiting-for", "", "select tasks that wait for this signal or mailbox")
 		run := cmd.RunE
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("waiting-for") {
-				return run(cmd, args)
-			}
 			if *name == "" {
-				return cli.Usagef("--waiting-for is blank: give it a value, or omit it")
+				return run(cmd, args)
 			}
 			if err := cli.Replace(where, filter.And(where.Value.String(), strconv.Quote(*name)+" in waiting_for")); err != nil {
 				return err
