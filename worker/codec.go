@@ -20,6 +20,17 @@ type coder struct {
 // ErrPlain is the error for an unencrypted task on a worker that requires encryption; see Config.RefusePlain.
 var ErrPlain = errors.New("this worker takes encrypted tasks only")
 
+// EncodesResult reports whether the client's codec encodes the task's result, for example to encrypt it. Errors are never encoded, so a
+// handler should then keep the contents of the payload and result out of them.
+func (t *RawTask) EncodesResult() bool {
+	if t.encode == nil {
+		return false
+	}
+	probe := []byte("{}") // the default codec changes nothing
+	encoded, err := t.encode(probe)
+	return err != nil || !bytes.Equal(encoded, probe)
+}
+
 // wrap is a Middleware.
 func (c coder) wrap(next HandlerFunc) HandlerFunc {
 	return func(ctx context.Context, t *RawTask) error {

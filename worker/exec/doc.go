@@ -20,6 +20,12 @@
 //	75    snoozed (EX_TEMPFAIL); the task runs again later, and the attempt is not counted
 //	other failed; the task is retried after its backoff, and the end of standard error is the error message
 //
+// If the program fails or is stopped, the last 32 KiB of its standard output are added to the task's output. If standard error is empty,
+// the end of standard output is also the error message, unless results are encrypted.
+//
+// With Config.Crontab, the command comes from the task and runs as under cron: as the entry's user, in the home directory, and without the
+// payload on standard input. Both streams are task output, 75 is a failure, and background processes keep running.
+//
 // To set the snooze time or a minimum retry delay, the program writes seconds, a duration or a date, as in a Retry-After header, to the
 // file named by ROWLOCK_SNOOZE_FILE. The standard error of a program that did not fail is logged.
 //

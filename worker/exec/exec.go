@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -37,7 +36,6 @@ const (
 	defaultSnooze = 30 * time.Second
 	maxSnooze     = 100 * 365 * 24 * time.Hour // the servers' limit
 	defaultKill   = 3 * time.Second
-	errorTail     = 4 << 10
 	// drainTime limits how long the payload is still written to standard input after the program has exited. Any process that inherited the
 	// pipe has been killed by then.
 	drainTime = time.Second
@@ -47,6 +45,9 @@ const (
 type Config struct {
 	// Command is run by /bin/sh -c.
 	Command string
+	// Crontab replaces Command: the handler runs the crontab entry in each task's payload, as 'rowlock schedule import' writes it. Whoever
+	// can enqueue such a task can run any command as the worker's user or, if that is root, as any user.
+	Crontab bool
 	// Env is added to the worker's own environment.
 	Env []string
 	// Dir is the command's working directory. The default is the worker's.
@@ -59,12 +60,17 @@ type Config struct {
 	// Logger receives messages about truncated output and killed background processes, and the standard error of programs that
 	// succeeded. If nil, nothing is logged.
 	Logger *slog.Logger
+
+	account *account // the user of a crontab entry, unless it is the worker's
 }
 
 // Handler returns a handler that runs the command once for each attempt.
 func Handler(config Config) (worker.HandlerFunc, error) {
-	if strings.TrimSpace(config.Command) == "" {
+	switch given := strings.TrimSpace(config.Command) != ""; {
+	case !given && !config.Crontab:
 		return nil, errors.New("exec: no command")
+	case given && config.Crontab:
+		return nil, errors.New("exec: Command and Crontab are mutually exclusive")
 	}
 	if config.Snooze == 0 {
 		config.Snooze = defaultSnooze
@@ -81,6 +87,16 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 	snooze := &snoozeFile{config: config}
 	var warned sync.Once
 	return func(ctx context.Context, t *worker.RawTask) error {
+		config := config
+		if config.Crontab {
+			var err error
+			if config, err = config.forEntry(t); err != nil {
+				return err
+			}
+		}
+		if config.account != nil { // another user cannot open the socket
+			return config.run(ctx, t, snooze, nil)
+		}
 		group, suspend := context.WithCancelCause(ctx)
 		defer suspend(nil)
 		socket, err := listenForSteps(ctx, func() { suspend(steps.ErrSuspended) })
@@ -105,8 +121,7 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 			c.Logger.Warn("cannot remove the file of parent results", "path", parents, "error", err)
 		}
 	}()
-	stdout := head{limit: worker.ResultLimit}
-	stderr := tail{limit: errorTail}
+	printed := newCapture(t, c.Crontab)
 	cmd := exec.Command("/bin/sh", "-c", c.Command)
 	cmd.Dir = c.Dir
 	cmd.Env = c.env(t)
@@ -121,23 +136,28 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 	if waits != "" {
 		cmd.Env = append(cmd.Env, "ROWLOCK_SNOOZE_FILE="+waits)
 	}
-	cmd.Stdin = bytes.NewReader(t.Payload)
+	if !c.Crontab {
+		cmd.Stdin = bytes.NewReader(t.Payload)
+	}
 	cmd.WaitDelay = drainTime
 	var killed []string
-	err = withPipes(cmd, &stdout, io.MultiWriter(&stderr, t.Output()), func() (err error) {
-		killed, err = runGroup(ctx, cmd, c.KillAfter, socket.watcher())
+	err = c.withPipes(cmd, printed, func() (err error) {
+		killed, err = c.runGroup(ctx, cmd, socket.watcher())
 		return err
 	})
 	c.reportKilled(t, killed)
 	wait := snooze.take(waits, t)
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		if err = fmt.Errorf("%w: %w", context.Cause(ctx), err); errors.Is(err, steps.ErrSuspended) {
+			return err
+		}
+		return printed.failed(err)
 	}
-	if err == nil && stdout.lost > 0 {
+	if stdout := &printed.result; err == nil && stdout.lost > 0 {
 		c.Logger.Warn("the output is too large for a result and was truncated",
 			"task", t.ID, "kind", t.Kind, "kept_bytes", len(stdout.bytes), "lost_bytes", stdout.lost)
 	}
-	failure := c.outcome(t, err, &stdout, &stderr, wait)
+	failure := c.outcome(t, err, printed, wait)
 	if failure != nil && socket != nil {
 		return socket.script.blame(failure, cmd.ProcessState.ExitCode())
 	}
@@ -165,7 +185,11 @@ func (c Config) reportKilled(t *worker.RawTask, killed []string) {
 }
 
 func (c Config) env(t *worker.RawTask) []string {
-	env := append(os.Environ(), c.Env...)
+	var env []string
+	if c.account == nil {
+		env = os.Environ()
+	}
+	env = append(env, c.Env...)
 	env = append(env, apiToken(env)...)
 	env = append(env, related(&t.Related)...)
 	if !strings.ContainsFunc(t.TraceContext, unicode.IsControl) {
@@ -211,7 +235,8 @@ func related(r *worker.Related) (env []string) {
 
 // outcome converts the program's exit status to a handler error. wait is the delay that the program requested, or negative if it requested
 // none.
-func (c Config) outcome(t *worker.RawTask, err error, stdout *head, stderr *tail, wait time.Duration) error {
+func (c Config) outcome(t *worker.RawTask, err error, printed *capture, wait time.Duration) error {
+	stdout, stderr := &printed.result, &printed.stderr
 	var exit *exec.ExitError
 	switch {
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
@@ -224,17 +249,14 @@ func (c Config) outcome(t *worker.RawTask, err error, stdout *head, stderr *tail
 		return nil
 	case !errors.As(err, &exit):
 		return fmt.Errorf("exec: %w", err)
-	case exit.ExitCode() == ExitSnooze:
+	case exit.ExitCode() == ExitSnooze && !c.Crontab: // to cron, it is a failure like any other
 		c.logStderr(t, stderr)
 		if wait < 0 {
 			wait = c.Snooze
 		}
 		return worker.Snooze(wait)
 	}
-	failure := err
-	if text := bytes.TrimSpace(stderr.bytes); len(text) > 0 {
-		failure = fmt.Errorf("%w: %s", err, text)
-	}
+	failure := printed.failed(err)
 	if (exit.ExitCode() == exitCannotRun || exit.ExitCode() == exitNotFound) && c.carriageReturn() {
 		failure = fmt.Errorf("%w: %s is there, but its lines end as on Windows (CRLF): save it with Unix line ends", failure, c.program())
 	}

@@ -17,16 +17,20 @@ import (
 )
 
 // runGroup runs a command in its own process group, and kills the whole group before it returns. When ctx is done, the group receives
-// SIGTERM and, after killAfter, SIGKILL. runGroup returns the processes that it killed because the command exited without waiting for them.
+// SIGTERM and, after KillAfter, SIGKILL. runGroup returns the processes that it killed because the command exited without waiting for them.
+// As under cron, the background processes of a crontab entry that exits keep running.
 //
 // Invariant: the group is signalled only before its leader is reaped. Afterwards, the ID could belong to an unrelated process.
-func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration, watcher groupWatcher) (killed []string, err error) {
+func (c Config) runGroup(ctx context.Context, cmd *exec.Cmd, watcher groupWatcher) (killed []string, err error) {
 	// Pdeathsig kills the program when the thread that started it exits. Locking the thread ensures that this happens only if the worker
 	// dies.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	if a := c.account; a != nil {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: a.uid, Gid: a.gid, Groups: a.groups}
+	}
+	if err := programs.start(cmd); err != nil {
 		return nil, err
 	}
 	pid := cmd.Process.Pid
@@ -38,6 +42,9 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration, watch
 	}()
 	select {
 	case <-exited:
+		if c.Crontab {
+			return nil, programs.wait(cmd)
+		}
 		if killed = groupMembers(pid); len(killed) > 0 && exitFailed(pid) {
 			watcher.failed()
 			killed = groupMembers(pid)
@@ -47,7 +54,7 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration, watch
 			break // a script could trap SIGTERM and continue
 		}
 		_ = syscall.Kill(-pid, syscall.SIGTERM) // cannot fail: the leader exists, at least as a zombie
-		timer := time.NewTimer(killAfter)
+		timer := time.NewTimer(c.KillAfter)
 		defer timer.Stop()
 		select {
 		case <-exited:
@@ -56,7 +63,7 @@ func runGroup(ctx context.Context, cmd *exec.Cmd, killAfter time.Duration, watch
 	}
 	_ = syscall.Kill(-pid, syscall.SIGKILL) // kills the program and any processes that it left running
 	<-exited
-	return killed, cmd.Wait()
+	return killed, programs.wait(cmd)
 }
 
 // groupMembers lists the live processes of a group other than its leader, as "name (PID)". The list is empty if /proc is not mounted.

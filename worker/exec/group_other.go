@@ -4,12 +4,15 @@ package exec
 
 import (
 	"context"
+	"errors"
 	"os/exec"
-	"time"
 )
 
 // runGroup runs a command and kills it when ctx is done. Unlike on Linux, processes that the program starts may outlive it.
-func runGroup(ctx context.Context, cmd *exec.Cmd, _ time.Duration, _ groupWatcher) (killed []string, err error) {
+func (c Config) runGroup(ctx context.Context, cmd *exec.Cmd, _ groupWatcher) (killed []string, err error) {
+	if c.account != nil {
+		return nil, errors.New("only a worker on Linux can run a command as another user")
+	}
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

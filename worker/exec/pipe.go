@@ -17,15 +17,24 @@ type pipe struct {
 	read, write *os.File
 	marker      []byte // the marker; it is random, so no program can write it
 	done        chan struct{}
+	drain       bool // output after the marker is discarded, so that a background process does not get SIGPIPE
 }
 
-func openPipe(to io.Writer) (*pipe, error) {
+func (c Config) openPipe(to io.Writer) (*pipe, error) {
 	read, write, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("exec: %w", err)
 	}
-	p := &pipe{to: to, read: read, write: write, marker: []byte(rand.Text()), done: make(chan struct{})}
-	go p.copy()
+	p := &pipe{to: to, read: read, write: write, marker: []byte(rand.Text()), done: make(chan struct{}), drain: c.Crontab}
+	if a := c.account; a != nil {
+		_ = write.Chown(int(a.uid), int(a.gid)) // needed only to open /dev/stdout and /dev/stderr by name
+	}
+	go func() {
+		defer read.Close()
+		if p.copy(); p.drain {
+			_, _ = io.Copy(io.Discard, read)
+		}
+	}()
 	return p, nil
 }
 
@@ -36,14 +45,15 @@ func (p *pipe) close() {
 	<-p.done
 }
 
-// withPipes connects cmd's output to stdout and stderr, calls run, and returns once all output has been copied.
-func withPipes(cmd *exec.Cmd, stdout, stderr io.Writer, run func() error) error {
-	out, err := openPipe(stdout)
+// withPipes connects cmd's output to printed, calls run, and returns once all output has been copied.
+func (c Config) withPipes(cmd *exec.Cmd, printed *capture, run func() error) error {
+	stdout, stderr := printed.writers()
+	out, err := c.openPipe(stdout)
 	if err != nil {
 		return err
 	}
 	defer out.close()
-	problems, err := openPipe(stderr)
+	problems, err := c.openPipe(stderr)
 	if err != nil {
 		return err
 	}
@@ -54,7 +64,6 @@ func withPipes(cmd *exec.Cmd, stdout, stderr io.Writer, run func() error) error 
 
 func (p *pipe) copy() {
 	defer close(p.done)
-	defer p.read.Close()
 	buf := make([]byte, 32<<10)
 	kept := 0 // trailing bytes that may be the start of the marker
 	for {

@@ -1,0 +1,70 @@
+package exec
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/rowlock/rowlock/worker"
+)
+
+const (
+	// errorTail leaves room for the exit status or a timeout in the 4 KiB of an error that the servers store.
+	errorTail = 4<<10 - 256
+	// stdoutTail is how much of a failed program's standard output is added to the task's output. The worker always has room for it.
+	stdoutTail = 32 << 10
+)
+
+// capture collects what one run of a program prints.
+type capture struct {
+	task   *worker.RawTask
+	live   bool // standard output is copied to the task's output as it is written
+	result head
+	stdout tail
+	stderr tail
+}
+
+func newCapture(t *worker.RawTask, live bool) *capture {
+	return &capture{task: t, live: live, result: head{limit: worker.ResultLimit}, stdout: tail{limit: stdoutTail}, stderr: tail{limit: errorTail}}
+}
+
+func (c *capture) writers() (stdout, stderr io.Writer) {
+	stdout = io.MultiWriter(&c.result, &c.stdout)
+	if c.live {
+		stdout = io.MultiWriter(stdout, c.task.Output())
+	}
+	return stdout, io.MultiWriter(&c.stderr, c.task.Output())
+}
+
+// failed keeps the standard output of a program that has no result, and adds the program's last words to err.
+func (c *capture) failed(err error) error {
+	c.keepStdout()
+	text := bytes.TrimSpace(c.stderr.bytes)
+	if len(text) == 0 {
+		text = bytes.TrimSpace(c.stdout.bytes)
+		text = text[max(0, len(text)-errorTail):]
+		// Standard output may be part of a result. Unlike results and task output, errors are not encrypted.
+		if len(text) > 0 && (c.task.EncodesResult() || bytes.IndexByte(text, 0) >= 0) {
+			return fmt.Errorf("%w (see the task's output)", err)
+		}
+	}
+	if len(text) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w: %s", err, strings.ToValidUTF8(string(text), "?"))
+}
+
+func (c *capture) keepStdout() {
+	if c.live || len(c.stdout.bytes) == 0 {
+		return
+	}
+	title := "rowlock: standard output"
+	if n := len(c.stderr.bytes); n > 0 && c.stderr.bytes[n-1] != '\n' {
+		title = "\n" + title
+	}
+	if c.stdout.lost > 0 {
+		title += fmt.Sprintf(", without its first %d bytes", c.stdout.lost)
+	}
+	fmt.Fprintf(c.task.Output(), "%s:\n%s\n", title, bytes.TrimSuffix(c.stdout.bytes, []byte("\n")))
+}
