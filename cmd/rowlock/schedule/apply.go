@@ -41,57 +41,94 @@ unless you pass --allow-empty.`,
 		Example: "  rowlock schedule apply -f schedules.json --dry-run\n  rowlock schedule apply -f schedules.json --prune --yes",
 		Args:    cli.Args(0, 0),
 	}
-	connect, out, confirm := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), p.YesFlag(cmd)
-	connect.PayloadKeys(cmd.Flags())
+	a := newApplier(p, cmd)
 	paths := cmd.Flags().StringArrayP("file", "f", nil, "schedule file, or - for stdin; repeatable")
-	prune := cmd.Flags().Bool("prune", false, "delete schedules that are not in the file")
-	allowEmpty := cmd.Flags().Bool("allow-empty", false, "let --prune delete all schedules if the file is an empty array")
-	dryRun := cmd.Flags().Bool("dry-run", false, "validate the file and show the changes without applying them")
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "delete schedules that are not in the file")
+	cmd.Flags().BoolVar(&a.allowEmpty, "allow-empty", false, "let --prune delete all schedules if the file is an empty array")
+	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "validate the file and show the changes without applying them")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*paths) == 0 || slices.Contains(*paths, "") {
 			return cli.Usagef("-f FILE is required; use - for stdin")
 		}
-		entries, empty, err := readFiles(p, *paths, *prune)
+		entries, empty, err := readFiles(p, *paths, a.prune)
 		if err != nil {
 			return cli.Usagef("%s; nothing was changed", err)
 		}
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			ctx = client.AsStored(ctx) // Compare encrypted payloads, so that a key rotation is a change.
-			results, err := compare(ctx, c, entries)
-			if err != nil {
-				return fmt.Errorf("%w; nothing was changed", err)
-			}
-			var gone []applied
-			if *prune {
-				if gone, err = missing(ctx, c, entries); err != nil {
-					return err
-				}
-			}
-			if len(gone) > 0 && empty != "" && !*allowEmpty {
-				return cli.Usagef("%s has no schedules, so --prune would delete %s: "+
-					"pass --allow-empty to do so; nothing was changed", empty, render.Count(len(gone), "schedule"))
-			}
-			printWarnings(p, results)
-			if !*dryRun {
-				if len(gone) > 0 {
-					if err := confirm.Ask(true, "delete %s missing from the file", render.Count(len(gone), "schedule")); err != nil {
-						return err
-					}
-				}
-				if err := store(ctx, c, entries, results, gone); err != nil {
-					return err
-				}
-			}
-			if err := printApplied(out, append(results, gone...)); err != nil {
-				return err
-			}
-			if *dryRun && out.People() {
-				fmt.Fprintln(p.Stderr, "Dry run: nothing was changed.")
-			}
-			return nil
-		})
+		return a.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return a.apply(ctx, c, entries, empty) })
 	}
 	return cmd
+}
+
+// applier stores schedules for 'schedule apply' and 'schedule import --apply'.
+type applier struct {
+	p                         *cli.Program
+	connect                   *cli.ClientFlags
+	out                       *cli.Output
+	confirm                   *cli.Confirmation
+	prune, allowEmpty, dryRun bool
+	// importing limits the changes to what a crontab describes: other settings are kept, and only its removed entries are pruned.
+	importing bool
+}
+
+func newApplier(p *cli.Program, cmd *cobra.Command) *applier {
+	a := &applier{p: p, connect: p.ClientFlags(cmd.Flags()), out: p.OutputFlag(cmd), confirm: p.YesFlag(cmd)}
+	a.connect.PayloadKeys(cmd.Flags())
+	return a
+}
+
+// apply stores the entries. empty is the path of a file without schedules, if any.
+func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry, empty string) error {
+	removed, err := reimport{p: a.p, c: c, keepSettings: a.importing}.match(ctx, entries)
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	ctx = client.AsStored(ctx) // Compare encrypted payloads, so that a key rotation is a change.
+	results, err := compare(ctx, c, entries)
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	gone, err := a.pruned(ctx, c, entries, removed)
+	if err != nil {
+		return err
+	}
+	if len(gone) > 0 && empty != "" && !a.allowEmpty {
+		return cli.Usagef("%s has no schedules, so --prune would delete %s: "+
+			"pass --allow-empty to do so; nothing was changed", empty, render.Count(len(gone), "schedule"))
+	}
+	printWarnings(a.p, results)
+	if !a.dryRun {
+		if len(gone) > 0 {
+			if err := a.confirm.Ask(true, "delete %s missing from the file", render.Count(len(gone), "schedule")); err != nil {
+				return err
+			}
+		}
+		if err := store(ctx, c, entries, results, gone); err != nil {
+			return err
+		}
+	}
+	if err := printApplied(a.out, append(results, gone...)); err != nil {
+		return err
+	}
+	if a.dryRun && a.out.People() {
+		fmt.Fprintln(a.p.Stderr, "Dry run: nothing was changed.")
+	}
+	return nil
+}
+
+// pruned returns the schedules to delete. Without --prune, it warns of the removed crontab entries instead.
+func (a *applier) pruned(ctx context.Context, c *cli.Connection, entries []entry, removed []string) (gone []applied, err error) {
+	if a.prune && !a.importing {
+		return missing(ctx, c, entries)
+	}
+	for _, name := range removed {
+		if a.prune {
+			gone = append(gone, applied{Name: name, Result: "deleted"})
+			continue
+		}
+		fmt.Fprintf(a.p.Stderr, "Warning: schedule %[1]s is kept, but its command is not in the crontab: "+
+			"if the line was removed or edited, run 'rowlock schedule delete %[1]s'.\n", name)
+	}
+	return gone, nil
 }
 
 // readFiles combines the schedules of several files. It also returns the path of a file that has none, if any.

@@ -1,6 +1,8 @@
 package schedule
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"path/filepath"
 
@@ -16,18 +18,19 @@ import (
 func importCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE...",
-		Short: "Convert crontabs and Kubernetes CronJobs for 'schedule apply'",
-		Long: `Convert crontab files and Kubernetes CronJob manifests to a file for 'rowlock schedule apply'.
+		Short: "Convert crontabs and Kubernetes CronJobs to schedules",
+		Long: `Convert crontab files and Kubernetes CronJob manifests to schedules. Use - for stdin.
 
-The schedules are written to stdout, and notes on what could not be converted to stderr. The command does not
-contact a server. Use - for stdin.
+--apply stores the schedules. Without it, the command contacts no server and writes a file for
+'rowlock schedule apply' to stdout. Notes on what could not be converted go to stderr.
 
-A crontab entry becomes a task whose payload has a shell command. This worker runs such tasks:
-
-  rowlock worker --queue cron --exec 'sh -c "$(jq -r .command)"'
+A crontab entry becomes a task for 'rowlock worker --crontab', and its schedule is named after its command. If
+an earlier import stored the same command, that schedule is updated and keeps its name. Schedules whose
+commands are no longer in the crontab are reported, and --prune deletes them. Give each crontab its own
+--prefix, or import them together.
 
 A CronJob becomes a task whose payload has the container's image, command, arguments and environment.`,
-		Example: `  crontab -l | rowlock schedule import - --zone Europe/Berlin > schedules.json
+		Example: `  crontab -l | rowlock schedule import - --zone Europe/Berlin --apply
   kubectl get cronjobs -o yaml | rowlock schedule import - --queue jobs > schedules.json`,
 		Args: cli.Args(1, -1),
 	}
@@ -36,16 +39,23 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 	cmd.Flags().StringVar(&c.Zone, "zone", "", "time zone of entries that name none, such as Europe/Berlin (default UTC)")
 	cmd.Flags().StringVar(&c.Prefix, "prefix", "", "prefix for the schedule names")
 	system := cmd.Flags().Bool("system", false, "crontab entries name a user, as in /etc/crontab (default: detected)")
+	a := newApplier(p, cmd)
+	cmd.Flags().BoolVar(&a.importing, "apply", false, "store the schedules instead of printing them")
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --apply, delete the schedules of removed crontab entries that have this prefix and queue")
+	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "with --apply, show the changes without applying them")
 	cmd.RunE = func(cmd *cobra.Command, paths []string) error {
+		if !a.importing && (a.prune || a.dryRun) {
+			return cli.Usagef("--prune and --dry-run require --apply")
+		}
 		if !taskfile.QueueName(c.Queue) || !taskfile.QueueName(c.Prefix+"x") {
 			return cli.Usagef("--queue and --prefix take letters, digits, '.', '_' and '-', beginning with a letter or digit")
 		}
-		c.Zone = input.Zone(c.Zone)
+		c.Zone, c.Certain = input.Zone(c.Zone), cmd.Flags().Changed("system")
 		for _, path := range paths {
 			text, err := readText(p, path)
 			if err == nil {
-				if c.System = *system; !cmd.Flags().Changed("system") {
-					c.System = path == "/etc/crontab" || filepath.Base(filepath.Dir(path)) == "cron.d" || cronfile.NamesUsers(text)
+				if c.System = *system; !c.Certain {
+					c.System = isSystemCrontab(path) || cronfile.NamesUsers(text)
 				}
 				err = c.Add(path, text)
 			}
@@ -60,7 +70,29 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 		if len(schedules) == 0 {
 			return cli.Usagef("found no crontab entry or CronJob to convert")
 		}
+		if a.importing {
+			return a.applyConverted(cmd, schedules)
+		}
 		return render.Write(p.Stdout, render.JSON, schedules)
 	}
 	return cmd
+}
+
+// isSystemCrontab reports whether cron expects a column of users in the file at path.
+func isSystemCrontab(path string) bool {
+	full, err := filepath.Abs(path)
+	return err == nil && path != "-" && (full == "/etc/crontab" || filepath.Base(filepath.Dir(full)) == "cron.d")
+}
+
+// applyConverted stores schedules through the file format, so that they are the same as with 'schedule apply'.
+func (a *applier) applyConverted(cmd *cobra.Command, schedules []cronfile.Schedule) error {
+	var file bytes.Buffer
+	if err := render.Write(&file, render.JSON, schedules); err != nil {
+		return err
+	}
+	entries, err := parseFile("-", file.Bytes())
+	if err != nil {
+		return cli.Usagef("%s; nothing was changed", err)
+	}
+	return a.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return a.apply(ctx, c, entries, "") })
 }

@@ -32,6 +32,8 @@ type entry struct {
 	abridged, listed bool
 	// morePages is set if the entry came from a list response that has a next page.
 	morePages bool
+	// importPrefix is set if 'schedule import' converted the entry from a crontab.
+	importPrefix *string
 }
 
 // readText reads a file, or stdin for "-", as UTF-8.
@@ -61,6 +63,10 @@ func readFile(p *cli.Program, path string) (entries []entry, err error) {
 	if err != nil {
 		return nil, err
 	}
+	return parseFile(path, text)
+}
+
+func parseFile(path string, text []byte) (entries []entry, err error) {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return nil, errors.New("the file is empty")
 	}
@@ -181,6 +187,10 @@ func readSchedule(text []byte, object map[string][]byte) (e entry, err error) {
 		return e, errors.New("it is redacted and lacks its payloads: get it with a token that has the reader role")
 	}
 	object = maps.Clone(object)
+	if prefix := object["import_prefix"]; prefix != nil && json.Unmarshal(prefix, &e.importPrefix) != nil {
+		return e, errors.New("import_prefix: want a string")
+	}
+	delete(object, "import_prefix")
 	delete(object, "redacted")
 	tasks, made := rawTasks(text), &rowlockv1.PutScheduleRequest{}
 	switch {

@@ -17,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/worker/exec"
 )
 
 // runMember runs a member until ctx is cancelled or the member fails. embedded may be nil.
@@ -26,6 +27,7 @@ func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member me
 		return err
 	}
 	defer catchSignals()()
+	defer exec.ReapOrphans(5 * time.Second)() // A backup's credential helper is a child too.
 	if err := flags.check(); err != nil {
 		return err
 	}

@@ -30,17 +30,17 @@ import (
 // WorkerCommand returns the 'rowlock worker' command.
 func WorkerCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "worker --queues Q[=WEIGHT],… (--exec CMD | --http URL)",
+		Use:   "worker --queues Q[=WEIGHT],… (--exec CMD | --http URL | --crontab)",
 		Short: "Run a program or call a URL for each task",
 		Long: `Run a program or call a URL for each task.
 
---exec runs CMD with /bin/sh -c and the payload on stdin. Its stderr is available in 'rowlock task logs'. The
-exit code determines the outcome:
+--exec runs CMD with /bin/sh -c and the payload on stdin. 'rowlock task logs' shows its stderr and, if it
+fails, the end of its stdout. The exit code determines the outcome:
 
   0      complete the task, with stdout as the result
   75     snooze the task for --snooze without counting an attempt
   100    fail permanently
-  other  fail and retry, with the end of stderr as the error
+  other  fail and retry, with the end of stderr, or else of stdout, as the error
 
 The program inherits the worker's environment, plus ROWLOCK_TASK_ID, ROWLOCK_QUEUE, ROWLOCK_KIND,
 ROWLOCK_ATTEMPT and ROWLOCK_LEASE_TOKEN (the fencing token, also in ROWLOCK_TOKEN for older scripts).
@@ -56,6 +56,10 @@ To set the snooze time, write seconds, a duration or a date to ROWLOCK_SNOOZE_FI
 --http posts the payload to URL. A 2xx response completes the task. 429 and 503 snooze it according to
 Retry-After, for up to --busy-for. Other 4xx responses, except 408, fail permanently. Anything else is
 retried.
+
+--crontab runs the commands that 'rowlock schedule import' converted, as cron would. --queues then defaults to
+cron. Anyone who can enqueue to these queues can run any command as the worker's user or, if that is root, as
+any user.
 
 --queues accepts patterns such as 'tenant-*', which also match queues created later. Matching queues take
 turns and share the pattern's weight. For batch or CI jobs, --until-empty and --max-tasks make the worker exit
@@ -79,13 +83,17 @@ rest without counting an attempt. A second signal stops it immediately.`,
 	cmd.Flags().BoolVar(&flags.untilEmpty, "until-empty", false,
 		"exit when no eligible task is pending, ignoring delayed tasks and retries")
 	cmd.Flags().IntVar(&flags.maxTasks, "max-tasks", 0, "exit after running this many tasks (default: never)")
+	cmd.Flags().BoolVar(&flags.crontab, "crontab", false, "run the commands of imported crontabs; whoever can enqueue can then run any command")
 	metricsAddr := cmd.Flags().String("metrics-addr", "", "listen address for worker metrics, such as 127.0.0.1:7303 (default: disabled)")
 	endpoint := cmd.Flags().String("otlp-endpoint", "",
 		"OpenTelemetry endpoint for attempt spans, such as http://collector:4318 (default: OTEL_EXPORTER_OTLP_ENDPOINT)")
-	cli.Settings(cmd.Flags(), "queues", "max-running", "until-empty", "max-tasks", "metrics-addr", "otlp-endpoint")
+	cli.Settings(cmd.Flags(), "queues", "max-running", "until-empty", "max-tasks", "crontab", "metrics-addr", "otlp-endpoint")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		logger, err := log.Logger()
 		if err != nil {
+			return err
+		}
+		if err := flags.completeCrontab(); err != nil {
 			return err
 		}
 		if len(flags.queues) == 0 {
@@ -103,7 +111,7 @@ rest without counting an attempt. A second signal stops it immediately.`,
 			return err
 		}
 		if handler == nil {
-			return cli.Usagef("--exec or --http is required")
+			return cli.Usagef("--exec or --http is required, or --crontab for imported commands")
 		}
 		if err := flags.checkKeys(clientConfig.Codec); err != nil {
 			return err
@@ -119,6 +127,7 @@ rest without counting an attempt. A second signal stops it immediately.`,
 		}
 		defer flush()
 		defer catchSignals()()
+		defer exec.ReapOrphans(0)()
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // Shut down gracefully if the terminal is closed.
 		defer stop()
 		return runWorker(ctx, clientConfig, config, flags.kinds, handler, export)
@@ -181,6 +190,7 @@ type workerFlags struct {
 	kinds       []string
 	concurrency int
 	exec        string
+	crontab     bool
 	env         []string // added to the environment of exec
 	url         string
 	pool        string
@@ -205,6 +215,23 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.snooze, "snooze", 30*time.Second, "default snooze time for exit code 75, or 429 and 503 without Retry-After")
 	flags.DurationVar(&f.busyFor, "busy-for", 24*time.Hour, "with --http, task age after which 429 and 503 count as failed attempts")
 	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period", "snooze", "busy-for")
+}
+
+// completeCrontab checks --crontab, and defaults to the queue and kind that 'schedule import' uses.
+func (f *workerFlags) completeCrontab() error {
+	if !f.crontab {
+		return nil
+	}
+	if f.exec != "" || f.url != "" {
+		return cli.Usagef("--crontab cannot be combined with --exec or --http")
+	}
+	if len(f.queues) == 0 {
+		f.queues = []string{"cron"}
+	}
+	if len(f.kinds) == 0 {
+		f.kinds = []string{exec.CrontabKind}
+	}
+	return nil
 }
 
 // checkKeys rejects --refuse-plain-payloads without keys, because such a worker could not run any task.
@@ -264,11 +291,12 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 			return config, nil, cli.Usagef("--http: %s", strings.TrimPrefix(err.Error(), "webhook: "))
 		}
 	}
-	if f.exec != "" {
+	if f.exec != "" || f.crontab {
 		if f.url != "" {
 			return config, nil, cli.Usagef("--exec and --http are mutually exclusive")
 		}
-		if handler, err = exec.Handler(exec.Config{Command: f.exec, Env: f.env, Snooze: f.snooze, Logger: config.Logger}); err != nil {
+		program := exec.Config{Command: f.exec, Crontab: f.crontab, Env: f.env, Snooze: f.snooze, Logger: config.Logger}
+		if handler, err = exec.Handler(program); err != nil {
 			return config, nil, cli.Usagef("--exec: %s", err)
 		}
 	}

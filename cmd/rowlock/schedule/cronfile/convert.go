@@ -20,7 +20,11 @@ type Schedule struct {
 	Misfire Misfire `json:"misfire"`
 	Overlap string  `json:"overlap"`
 	Paused  bool    `json:"paused,omitempty"`
+	// ImportPrefix marks a crontab entry. 'schedule apply' looks for its command among the stored schedules with this prefix.
+	ImportPrefix *string `json:"import_prefix,omitempty"`
 
+	// seed, if any, replaces the name in choosing random times. Those of a crontab entry stay as earlier versions chose them.
+	seed string
 	// qualifier, if any, distinguishes schedules of the same name.
 	qualifier string
 }
@@ -52,6 +56,8 @@ type Converter struct {
 	Zone   string // time zone of entries that do not specify one
 	Prefix string // prefix of the schedule names
 	System bool   // crontab entries have a user before the command
+	// Certain is set if System was specified rather than detected.
+	Certain bool
 
 	schedules []Schedule
 	notes     []string
@@ -107,7 +113,7 @@ func (c *Converter) add(where, dialect string, s Schedule) error {
 	if s.Spec.TimeZone = cmp.Or(s.Spec.TimeZone, c.Zone); s.Spec.TimeZone == "" {
 		c.note("schedules without a time zone use UTC; if their source ran in another zone, pass --zone")
 	}
-	expression, warnings, err := cron.Translate(dialect, s.Spec.Expression, c.Prefix+s.Name)
+	expression, warnings, err := cron.Translate(dialect, s.Spec.Expression, c.Prefix+cmp.Or(s.seed, s.Name))
 	if err == nil {
 		_, err = cron.Read(&task.ScheduleSpec{Expression: expression, TimeZone: s.Spec.TimeZone}, task.SupportedLevel)
 	}
@@ -132,7 +138,9 @@ func (c *Converter) Result() (schedules []Schedule, notes []string) {
 	for _, s := range c.schedules {
 		count[s.Name]++
 	}
-	for _, s := range c.schedules {
+	schedules = slices.Clone(c.schedules)
+	for _, i := range numberingOrder(schedules) {
+		s := &schedules[i]
 		base := s.Name
 		if count[base] > 1 && s.qualifier != "" {
 			base = s.qualifier + "." + base
@@ -142,7 +150,6 @@ func (c *Converter) Result() (schedules []Schedule, notes []string) {
 			name = fmt.Sprintf("%s-%d", base, n)
 		}
 		taken[name], s.Name = true, c.Prefix+name
-		schedules = append(schedules, s)
 	}
 	return schedules, c.notes
 }

@@ -3,7 +3,6 @@ package cronfile
 import (
 	"errors"
 	"fmt"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/task/cron"
+	"github.com/rowlock/rowlock/worker/exec"
 )
 
 // Command is the payload of a task from a crontab.
@@ -18,6 +18,8 @@ type Command struct {
 	// Command is a /bin/sh script. It includes the crontab's variables, shell and standard input.
 	Command string `json:"command"`
 	User    string `json:"user,omitempty"`
+	// Dir is the crontab's HOME, in which cron starts the command. The default is the user's home directory.
+	Dir string `json:"dir,omitempty"`
 }
 
 var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(.*)$`)
@@ -28,8 +30,8 @@ type variable struct{ name, value string }
 // crontab is the parser state for one file. Settings apply to the entries below them.
 type crontab struct {
 	*Converter
-	zone, shell string
-	environment []variable
+	zone, shell, home string
+	environment       []variable
 }
 
 func (c *Converter) addCrontab(file, text string) error {
@@ -60,7 +62,7 @@ func (t *crontab) set(where, name, value string) {
 	switch name {
 	case "MAILTO", "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING":
 		if value != "" {
-			t.note("%s: %s is ignored: read output with 'rowlock task logs', and alert on dead letters", where, name)
+			t.note("%s: %s is ignored: read output with 'rowlock task logs', and see 'rowlock alert put --schedules'", where, name)
 		}
 		return
 	case "RANDOM_DELAY":
@@ -71,6 +73,8 @@ func (t *crontab) set(where, name, value string) {
 		return
 	case "SHELL":
 		t.shell = value
+	case "HOME":
+		t.home = value
 	case "TZ":
 		t.note("%s: TZ applies to the commands and not to their times; for the times, pass --zone", where)
 	}
@@ -100,18 +104,6 @@ func cutTimes(line string) (expression, rest string) {
 	return strings.Join(words, " "), rest
 }
 
-// NamesUsers reports whether a crontab has a column of users. It recognizes the usual system accounts.
-func NamesUsers(text []byte) bool {
-	for line := range strings.Lines(strings.ReplaceAll(string(text), "\r", "\n")) {
-		_, rest := cutTimes(strings.TrimSpace(line))
-		words, command := cutWords(rest, 1)
-		if crontabEntry.MatchString(line) && command != "" && slices.Contains([]string{"root", "www-data", "nobody"}, words[0]) {
-			return true
-		}
-	}
-	return false
-}
-
 // timeField matches a command whose first word can only be an extra time field.
 var timeField = regexp.MustCompile(`(?i)^([\d*?][\d*?,/#L-]*|(sun|mon|tue|wed|thu|fri|sat)([,-]\w{3})*)\s`)
 
@@ -120,7 +112,7 @@ func (t *crontab) entry(where, line string) error {
 	if timeField.MatchString(rest) {
 		return errors.New("the command starts with a time field: a crontab entry has five, and no spaces within a list")
 	}
-	var payload Command
+	payload := Command{Dir: t.home}
 	if t.System && rest != "" {
 		var words []string
 		words, rest = cutWords(rest, 1)
@@ -132,87 +124,21 @@ func (t *crontab) entry(where, line string) error {
 	case strings.EqualFold(expression, "@reboot"):
 		t.note("%s: skipped, because @reboot has no equivalent: use your service manager", where)
 		return nil
-	case payload.User != "":
-		t.note("commands run as the worker's user; each payload has the crontab's user in \"user\"")
+	case t.System && !userName.MatchString(payload.User):
+		return fmt.Errorf("%.40q is not a user's name: if the entries name no user, pass --system=false", payload.User)
+	case t.System:
+		t.note("entries of user %[1]s need 'rowlock worker --crontab' running as %[1]s or root", payload.User)
+	case !t.Certain && possibleUser(rest) != "":
+		t.note("%s: %s is read as a program; if it is a user, pass --system", where, possibleUser(rest))
 	}
 	command, stdin := cutStdin(rest)
 	if stdin != "" {
 		t.note("%s: as in cron, the text after %% is the command's standard input; write \\%% for a percent sign", where)
 	}
-	t.note("cron starts commands in the user's home directory, and a worker starts them in its own")
 	payload.Command = t.script(command, stdin)
 	return t.add(where, cron.Crontab, Schedule{
-		Name: nameOf(command), Spec: Spec{Expression: expression, TimeZone: t.zone}, Overlap: "allow", Misfire: Misfire{Policy: "skip"},
-		Task: Task{Kind: "command", Payload: payload, MaxAttempts: 1},
+		Name: nameOf(payload.User, command, stdin), Spec: Spec{Expression: expression, TimeZone: t.zone},
+		Task: Task{Kind: exec.CrontabKind, Payload: payload, MaxAttempts: 1}, Overlap: "allow", Misfire: Misfire{Policy: "skip"},
+		ImportPrefix: &t.Prefix, seed: positionalName(command),
 	})
-}
-
-// cutStdin applies cron's rule for percent signs: the first ends the command, and later ones are line breaks of its standard input.
-func cutStdin(text string) (command, stdin string) {
-	lines := strings.NewReplacer(`\\`, `\\`, `\%`, "%", "%", "\n").Replace(text)
-	command, stdin, _ = strings.Cut(lines, "\n")
-	if stdin != "" && !strings.HasSuffix(stdin, "\n") {
-		stdin += "\n"
-	}
-	return command, stdin
-}
-
-// script returns a command for /bin/sh that runs an entry as cron would.
-func (t *crontab) script(command, stdin string) string {
-	shell := t.shell
-	if shell == "" {
-		shell = "/bin/sh"
-	}
-	if shell != "/bin/sh" || stdin != "" {
-		command = quote(shell) + " -c " + quote(command)
-	}
-	if stdin != "" {
-		command = "printf %s " + quote(stdin) + " | " + command
-	}
-	exports := ""
-	for _, v := range t.environment {
-		exports += "export " + v.name + "=" + quote(v.value) + "; "
-	}
-	return exports + command
-}
-
-var plainWord = regexp.MustCompile(`^[\w/.:,@+-]+$`)
-
-func quote(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}
-
-var (
-	commandEnd = regexp.MustCompile(`&&|\|\||[;|]`)
-	notInName  = regexp.MustCompile(`[^a-z0-9_]+`)
-	// launcher matches wrappers and interpreters, which do not identify the job.
-	launcher = regexp.MustCompile(`^(sudo|nice|ionice|nohup|env|exec|timeout|flock|chronic|bundle|` +
-		`(ba|z|da)?sh|php|python|ruby|perl|node)[\d.]*$`)
-)
-
-// maxName is the maximum length of a derived name. It is short enough for a prefix and a numeric suffix to be added.
-const maxName = 60
-
-// nameOf derives a schedule's name from the program that a command runs.
-func nameOf(command string) string {
-	for _, part := range commandEnd.Split(command, -1) {
-		words := strings.Fields(strings.Trim(part, " \t(){}"))
-		if len(words) == 0 || slices.Contains([]string{"cd", "test", "[", ".", "source", "export", "sleep", "command"}, words[0]) {
-			continue
-		}
-		for _, word := range words {
-			program := strings.ToLower(path.Base(strings.Trim(word, `"'`)))
-			if launcher.MatchString(program) || strings.ContainsAny(word[:1], "-<>0123456789") || strings.Contains(word, "=") ||
-				path.Ext(program) == ".lock" {
-				continue
-			}
-			if name := strings.Trim(notInName.ReplaceAllString(strings.TrimSuffix(program, path.Ext(program)), "-"), "-_"); name != "" {
-				return name[:min(len(name), maxName)]
-			}
-		}
-	}
-	return "job"
 }

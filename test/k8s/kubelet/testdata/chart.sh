@@ -28,7 +28,6 @@ fails rowlock enqueue shop --token-file shop.token
 
 # The chart's CronJob can be imported.
 (
-  crontab() { echo '0 9 * * * /usr/bin/true'; }
   kubectl() { command kubectl -n rowlock "$@"; }
   doc docs/guides/schedules.md#import-crontabs-and-cronjobs
 )

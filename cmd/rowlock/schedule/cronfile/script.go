@@ -1,0 +1,62 @@
+package cronfile
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+)
+
+// cutStdin applies cron's rule for percent signs: the first ends the command, and later ones are line breaks of its standard input.
+func cutStdin(text string) (command, stdin string) {
+	lines := strings.NewReplacer(`\\`, `\\`, `\%`, "%", "%", "\n").Replace(text)
+	command, stdin, _ = strings.Cut(lines, "\n")
+	if stdin != "" && !strings.HasSuffix(stdin, "\n") {
+		stdin += "\n"
+	}
+	return command, stdin
+}
+
+// script returns a command for /bin/sh that runs an entry as cron would.
+func (t *crontab) script(command, stdin string) string {
+	shell := cmp.Or(t.shell, "/bin/sh")
+	if shell != "/bin/sh" || stdin != "" {
+		command = quote(shell) + " -c " + quote(command)
+	}
+	if stdin != "" {
+		command = "printf %s " + quote(stdin) + " | " + command
+	}
+	exports := ""
+	for _, v := range t.environment {
+		exports += "export " + v.name + "=" + quote(v.value) + "; "
+	}
+	return exports + command
+}
+
+// quoted matches a result of quote.
+const quoted = `([\w/.:,@+-]+|'[^']*'(?:\\''[^']*')*)`
+
+var (
+	plainWord = regexp.MustCompile(`^[\w/.:,@+-]+$`)
+	exported  = regexp.MustCompile(`^(?:export \w+=` + quoted + `; )+`)
+	wrapped   = regexp.MustCompile(`^(?:printf %s ` + quoted + ` \| )?[\w/.-]*sh -c ` + quoted + `$`)
+)
+
+func quote(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// unwrap reverses script. It also removes variables and a shell with which the entry itself begins.
+func unwrap(script string) (command, stdin string) {
+	plain := func(word string) string { return strings.ReplaceAll(unquote(word), `'\''`, "'") }
+	for command = script; ; {
+		command = exported.ReplaceAllString(command, "")
+		match := wrapped.FindStringSubmatch(command)
+		if match == nil {
+			return command, stdin
+		}
+		command, stdin = plain(match[2]), stdin+plain(match[1])
+	}
+}
