@@ -115,7 +115,7 @@ func (c *checker) schedules() {
 			c.report("schedule "+s.name, 0, "its end state does not match its limits or its next tick")
 		}
 		for _, id := range s.live {
-			if !c.m.isRun(id) {
+			if !c.m.mayTrack(id) {
 				c.report("schedule "+s.name, id, "it has ended, and is counted among the schedule's tasks")
 			}
 		}

@@ -177,6 +177,9 @@ func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
 		m.wakeStartable()
 		m.protectUniqueWindows()
 	}
+	if was < LevelScheduleHealth && m.level >= LevelScheduleHealth {
+		m.endStaleRuns()
+	}
 	return Result{}
 }
 

@@ -176,6 +176,9 @@ func (m *Machine) skip(s *schedule, o occurrence, why Item) Item {
 // leaveSchedule updates a task's schedule, if it has one, when the task ends in state to.
 func (m *Machine) leaveSchedule(r *record, to State) {
 	if r.flags&flagScheduled == 0 {
+		if r.flags&flagBatch != 0 && m.level >= LevelScheduleHealth {
+			m.leaveBatchRun(m.batches.byID[m.batchOf(r)])
+		}
 		return
 	}
 	s, ok := m.schedules.byName[m.coldOf(r).tick.schedule]
@@ -192,6 +195,11 @@ func (m *Machine) leaveSchedule(r *record, to State) {
 		return
 	}
 	m.recordRun(s, s.live[i], r, as)
+	m.endRun(s, i, as)
+}
+
+// endRun removes the run s.live[i], which has ended in state as.
+func (m *Machine) endRun(s *schedule, i int, as State) {
 	m.countEnd(s, as)
 	s.live = slices.Delete(s.live, i, i+1)
 	m.touchSchedule(s)

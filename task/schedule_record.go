@@ -182,7 +182,7 @@ func (m *Machine) finishLoadingSchedules() error {
 			return fmt.Errorf("schedule %q: its records are inconsistent: %w", name, errCorrupt)
 		}
 		for _, id := range s.live {
-			if !m.isRun(id) {
+			if !m.mayTrack(id) {
 				return fmt.Errorf("schedule %q: its task %v isn't live: %w", name, id, errCorrupt)
 			}
 		}
