@@ -65,7 +65,7 @@ func sendWithProgress(
 			continue
 		}
 		cancel()
-		<-done
+		<-done //nolint:errcheck // it reports the cancellation
 		return cause
 	}
 }

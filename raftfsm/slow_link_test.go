@@ -189,7 +189,7 @@ func TestImageTransferEndsOnlyWithoutProgress(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			send := func(ctx context.Context, from io.Reader) error {
 				for sleep(ctx, x.pause) {
-					if _, err := from.Read(make([]byte, 1)); err != nil {
+					if n, _ := from.Read(make([]byte, 1)); n == 0 {
 						return nil
 					}
 				}

@@ -252,7 +252,8 @@ func (m *Machine) usageAfter(j journal, c *change) journalUsage {
 	}
 	cancel := slices.Sorted(slices.Values(c.Cancel))
 	for _, e := range j.all() {
-		if c.removes(e) && !(m.level >= LevelStepRules && e.isReceived() && contains(cancel, e.number())) {
+		returned := m.level >= LevelStepRules && e.isReceived() && contains(cancel, e.number())
+		if c.removes(e) && !returned {
 			usage.remove(e)
 		}
 	}

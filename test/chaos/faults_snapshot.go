@@ -49,8 +49,8 @@ func (r *run) freezeInSnapshot(random *rand.Rand, sender bool) error {
 		err = r.writeWithout(frozen, queue, upTo(random, 2*time.Second))
 	}
 	if err != nil && !errors.Is(err, errNotInjected) {
-		cancel() // kills the member if it is still starting
-		<-started
+		cancel()  // kills the member if it is still starting
+		<-started //nolint:errcheck // it reports the cancellation
 		return err
 	}
 	if err := <-started; err != nil {

@@ -12,7 +12,7 @@ import (
 func (j *Journal) Retry() {
 	m := j.lock()
 	defer j.mu.Unlock()
-	j.repair(task.Outcome{Kind: task.OutcomeFailPermanent}, &task.Retry{IDs: []task.ID{m.id}})
+	_ = j.repair(task.Outcome{Kind: task.OutcomeFailPermanent}, &task.Retry{IDs: []task.ID{m.id}}) // a dead letter is never refused
 }
 
 // RetryFromStep changes the journal as client.Client.RetryFromStep does for a task that has not finished, or is a dead letter. It removes
