@@ -26,7 +26,9 @@ type capture struct {
 }
 
 func newCapture(t *worker.RawTask, live bool) *capture {
-	return &capture{task: t, live: live, result: head{limit: worker.ResultLimit}, stdout: tail{limit: stdoutTail}, stderr: tail{limit: errorTail}}
+	return &capture{
+		task: t, live: live, result: head{limit: worker.ResultLimit}, stdout: tail{limit: stdoutTail}, stderr: tail{limit: errorTail},
+	}
 }
 
 func (c *capture) writers() (stdout, stderr io.Writer) {
@@ -37,7 +39,7 @@ func (c *capture) writers() (stdout, stderr io.Writer) {
 	return stdout, io.MultiWriter(&c.stderr, c.task.Output())
 }
 
-// failed keeps the standard output of a program that has no result, and adds the program's last words to err.
+// failed keeps the standard output of a program that has no result, and adds the end of what it printed to err.
 func (c *capture) failed(err error) error {
 	c.keepStdout()
 	text := bytes.TrimSpace(c.stderr.bytes)

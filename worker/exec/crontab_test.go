@@ -64,7 +64,8 @@ func TestCrontabUserIsNeverIgnored(t *testing.T) {
 	if os.Geteuid() != 0 {
 		name, want = "root", "the entry must run as root"
 	}
-	if _, got := runEntry(t, entry{"command": `echo $(id -u) $(id -G) $LOGNAME $SECRET. >/dev/stderr`, "user": name}); !strings.HasPrefix(got, want) {
+	_, got := runEntry(t, entry{"command": `echo $(id -u) $(id -G) $LOGNAME $SECRET. >/dev/stderr`, "user": name})
+	if !strings.HasPrefix(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

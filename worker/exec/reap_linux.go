@@ -76,7 +76,8 @@ func ReapOrphans(patience time.Duration) (stop func()) {
 
 func adoptsOrphans() bool {
 	var subreaper int32
-	_, _, errno := syscall.Syscall(syscall.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, uintptr(unsafe.Pointer(&subreaper)), 0) //nolint:gosec // prctl(2)
+	//nolint:gosec // prctl writes through the pointer
+	_, _, errno := syscall.Syscall(syscall.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, uintptr(unsafe.Pointer(&subreaper)), 0)
 	return os.Getpid() == 1 || errno == 0 && subreaper != 0
 }
 

@@ -41,7 +41,7 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 	system := cmd.Flags().Bool("system", false, "crontab entries name a user, as in /etc/crontab (default: detected)")
 	a := newApplier(p, cmd)
 	cmd.Flags().BoolVar(&a.importing, "apply", false, "store the schedules instead of printing them")
-	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --apply, delete the schedules of removed crontab entries that have this prefix and queue")
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --apply, delete the schedules of removed crontab entries in this prefix and queue")
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "with --apply, show the changes without applying them")
 	cmd.RunE = func(cmd *cobra.Command, paths []string) error {
 		if !a.importing && (a.prune || a.dryRun) {

@@ -24,8 +24,8 @@ type reimport struct {
 	keepSettings bool
 }
 
-// match renames each crontab entry to the stored schedule that runs its command, if any. It returns the names of the imported schedules whose
-// entries are gone.
+// match renames each crontab entry to the stored schedule that runs its command, if any. It returns the names of the imported schedules
+// whose entries are gone.
 func (r reimport) match(ctx context.Context, entries []entry) (removed []string, err error) {
 	groups, others := map[string][]entry{}, map[string]bool{}
 	for _, e := range entries {

@@ -90,7 +90,8 @@ func TestStoredSchedulesKeepTheirCommands(t *testing.T) {
 			t.Errorf("%s is not recognized as imported", name)
 		}
 	}
-	names, removed := Match(entries(t, "A=b", "0 0 * * * ./backup", "0 0 * * * ./backup files", "0 2 * * * ./backup  files", "5 5 * * * ./backup db"), stored)
+	edited := entries(t, "A=b", "0 0 * * * ./backup", "0 0 * * * ./backup files", "0 2 * * * ./backup  files", "5 5 * * * ./backup db")
+	names, removed := Match(edited, stored)
 	if got, want := fmt.Sprint(names, removed), "[backup-5 backup-3 backup-2 backup] [backup-4]"; got != want {
 		t.Errorf("got the names and removed entries %s, want %s", got, want)
 	}
