@@ -81,6 +81,9 @@ func adoptsOrphans() bool {
 	return os.Getpid() == 1 || errno == 0 && subreaper != 0
 }
 
+// recheckSpared is the interval at which a spared zombie is checked. No signal says that its owner has reaped it.
+const recheckSpared = 20 * time.Millisecond
+
 type reaper struct {
 	patience time.Duration
 	spared   int // the zombie that may belong to other code
@@ -88,7 +91,7 @@ type reaper struct {
 }
 
 // reapAll reaps zombies until none is left or the next belongs to somebody else, because the system reports only one at a time. The result
-// fires when that zombie is no longer spared, and may be nil.
+// fires when it is time to look again, and may be nil.
 func (r *reaper) reapAll() <-chan time.Time {
 	programs.starting.Lock()
 	defer programs.starting.Unlock()
@@ -100,8 +103,8 @@ func (r *reaper) reapAll() <-chan time.Time {
 			if pid != r.spared {
 				r.spared, r.until = pid, time.Now().Add(r.patience)
 			}
-			if left := time.Until(r.until); left > 0 {
-				return time.After(left)
+			if time.Now().Before(r.until) {
+				return time.After(recheckSpared)
 			}
 		}
 		_, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil) // fails only if its owner was faster
