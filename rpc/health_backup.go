@@ -12,7 +12,6 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/task"
 )
 
 // BackupStatus is what a member knows of its scheduled backups.
@@ -115,7 +114,7 @@ func archiveHealth(a *raftfsm.ArchiveStatus, now time.Time) *pb.BackupHealth {
 	out := &pb.BackupHealth{
 		Destination: a.To, LagSeconds: lag.Seconds(), Overdue: lag > a.Every+maxArchiveLag, LastSuccessAt: knownTime(a.Success),
 	}
-	behind := spanText(task.Duration(lag.Microseconds()))
+	behind := spanText(lag.Microseconds())
 	switch {
 	case a.Active && a.Problem != "":
 		out.Verdict, out.Reason = verdictFailing, fmt.Sprintf("Archiving the log is failing: %s.", a.Problem)

@@ -46,7 +46,7 @@ func newCgroup(t *testing.T) (dir string, err error) {
 	if parent == "" {
 		return "", errors.New("this process is in none")
 	}
-	if dir, err = os.MkdirTemp(parent, "rowlock-test-"); err != nil {
+	if dir, err = os.MkdirTemp(parent, "rowlock-test-"); err != nil { //nolint:usetesting // it is a cgroup
 		return "", err
 	}
 	t.Cleanup(func() { os.Remove(dir) })

@@ -86,7 +86,7 @@ func (d *describer) describeData(r *Record, v reflect.Value, causes []error) {
 	r.Fields, r.Errors = map[string]json.RawMessage{}, map[string]*Record{}
 	for field, value := range v.Fields() {
 		switch {
-		case !field.IsExported() && !(field.Anonymous && value.Kind() == reflect.Struct), value.IsZero():
+		case !field.IsExported() && (!field.Anonymous || value.Kind() != reflect.Struct), value.IsZero():
 		case !field.IsExported(): // its exported fields are promoted
 			r.Fields[field.Name] = encodeScalars(value)
 		case field.Type != errorType:
@@ -135,7 +135,6 @@ func encodeScalars(v reflect.Value) json.RawMessage {
 	return data
 }
 
-//nolint:errorlint // each error of the chain is described separately
 func (r *Record) describeMethods(err error) {
 	if e, ok := err.(interface{ Timeout() bool }); ok {
 		r.Timeout = new(e.Timeout())

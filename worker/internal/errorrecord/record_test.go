@@ -46,7 +46,7 @@ type codeError struct {
 
 func (e codeError) Error() string { return fmt.Sprint(e.Code, e.Text) }
 func (e codeError) Is(target error) bool {
-	other, ok := target.(codeError) //nolint:errorlint // errors.Is walks the chain
+	other, ok := target.(codeError)
 	return ok && other.Code == e.Code || target == errRetry && e.Code == 2
 }
 
