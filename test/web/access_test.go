@@ -149,9 +149,8 @@ func TestScopedViewer(t *testing.T) {
 	b.see(t, "You signed out in another tab")
 	b.fill(t, "Token", token+kb.Enter)
 
-	b.visit(t, "#/cluster") // backup times come from /metrics, which requires access to all queues
-	b.see(t, "Backup times are unavailable")
-	b.gone(t, "--backup-to")
+	b.visit(t, "#/cluster")
+	b.see(t, "The leader takes no backups")
 }
 
 // TestSignIn checks that the dashboard asks for a token when the server requires one, keeps it for the tab, and asks again after it is

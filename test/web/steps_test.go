@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -47,17 +46,9 @@ func fanOut(ctx context.Context, _ *worker.RawTask) error {
 func TestDurableSteps(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	log := slog.New(slog.DiscardHandler)
-	w, err := worker.New(s.client, worker.Config{Queues: map[string]int{"durable": 1}, Logger: log, GracePeriod: -1})
-	must(t, err)
-	w.HandleFunc("refund", refund)
-	w.HandleFunc("crawl", fanOut)
-	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan error)
-	go func() { done <- w.Run(ctx) }()
-	t.Cleanup(func() { stop(); <-done })
+	startWorker(t, s.client, worker.Config{Queues: map[string]int{"durable": 1}}, handlers{"refund": refund, "crawl": fanOut})
 	start := func(kind string) {
-		receipt, err := s.client.Enqueue(ctx, client.Raw(kind, nil), client.Queue("durable"))
+		receipt, err := s.client.Enqueue(t.Context(), client.Raw(kind, nil), client.Queue("durable"))
 		must(t, err)
 		s.visit(t, "#/tasks/"+receipt.ID)
 	}
@@ -95,6 +86,7 @@ func TestDurableSteps(t *testing.T) {
 	openValue(1)
 	s.see(t, "9007199254740993")
 	s.click(t, "Send signal")
+	s.fill(t, "Payload", "9007199254740993")
 	signal("approval", "this one was not delivered")
 	s.click(t, "Cancel")
 
@@ -112,6 +104,11 @@ func TestDurableSteps(t *testing.T) {
 	s.confirm(t, "Retry")
 	s.see(t, "Enqueued to repeat task")
 	state("Waiting for signal")
+
+	call(t, "POST", s.url+"v1/"+ask[string](t, s.browser, "location.hash.slice(2)")+":signal", "", `{"name": "early"}`, "")
+	s.click(t, "Send signal")
+	s.fill(t, "Payload", "1")
+	signal("early", "queued for the next wait")
 
 	start("crawl")
 	state("Waiting for children")

@@ -21,6 +21,7 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
   const { values, changed, bind } = useDraft({
     name: alert?.name ?? "",
     queues: alert?.queues.join(", ") ?? "",
+    schedules: alert?.schedules.join(", ") ?? "",
     rate: toText(alert?.failure_rate, 100),
     age: toText(alert?.age_seconds, 1 / 60),
     dead: alert?.dead_letters ?? "",
@@ -37,6 +38,8 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
       name,
       url,
       queues: changed("queues") ? values.queues.split(/[\s,]+/).filter(Boolean) : current?.queues,
+      schedules: changed("schedules") ? values.schedules.split(/[\s,]+/).filter(Boolean) : current?.schedules,
+      omit_output: current?.omit_output,
       failure_rate: changed("rate") ? toNumber(values.rate, 1 / 100) : current?.failure_rate,
       age_seconds: changed("age") ? toNumber(values.age, 60) : current?.age_seconds,
       dead_letters: changed("dead") ? values.dead || undefined : current?.dead_letters,
@@ -61,7 +64,7 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
           <input autocomplete="off" placeholder="All, or billing.*, mail" {...bind("queues")} />
         </Field>
       </div>
-      <p>The alert fires when a queue exceeds any of these limits. Set at least one.</p>
+      <p>The alert fires when a queue exceeds any of these limits, or a schedule is unhealthy. Set at least one.</p>
       <div class="columns">
         <Field label="Failure rate (%)" name="failure_rate" hint="Over ten minutes">
           <input type="number" min="0" max="100" step="any" {...bind("rate")} />
@@ -73,6 +76,9 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
           <input type="number" min="0" {...bind("dead")} />
         </Field>
       </div>
+      <Field label="Schedules" name="schedules" hint="Names or patterns; * means all">
+        <input autocomplete="off" placeholder="None, or nightly-*" {...bind("schedules")} />
+      </Field>
       <Field
         label="Webhook URL"
         name="url"

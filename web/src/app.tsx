@@ -25,7 +25,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { isAdmin, know, scope, signedIn, signOut } from "./access";
 import { Banners, useStatus } from "./banners";
 import { useCounted } from "./counted";
-import { count, num } from "./format";
+import { num, plural } from "./format";
 import { Access } from "./pages/access";
 import { Alerts } from "./pages/alerts";
 import { Batches } from "./pages/batches";
@@ -179,7 +179,7 @@ const dead: Selection = { states: ["dead_letter"] };
 function DeadCount() {
   const { data } = useCounted("retry", dead, 10_000, true);
   const n = num(data?.matched);
-  return n ? <em title={`${count(n)} dead letters`}>{n > 999 ? "999+" : n}</em> : null;
+  return n ? <em title={plural(n, "dead letter")}>{n > 999 ? "999+" : n}</em> : null;
 }
 
 function Foot({ who }: { who: WhoAmIResponse | undefined }) {

@@ -3,6 +3,8 @@
 import { TriangleAlert, Unplug } from "lucide";
 import type { ComponentChildren } from "preact";
 import { duration } from "./format";
+import { useBackupHealth } from "./health/backups";
+import { Explanation } from "./health/verdict";
 import { type Outage, outage, useGet } from "./query";
 import { href } from "./route";
 import { useStore } from "./store";
@@ -17,6 +19,7 @@ export function Banners() {
   const current = useStore(outage);
   const status = useStatus().data;
   const members = useGet("members", {}, { every: 10_000, frame: true }).data?.members ?? [];
+  const backups = useBackupHealth().health;
   const down = members.filter((m) => !m.reachable).map((m) => m.member);
   const voters = members.filter((m) => m.member.role !== "standby");
   return (
@@ -38,6 +41,14 @@ export function Banners() {
             <Banner>
               Suspended since {dateTime(status.suspended_since)}: {status.suspended_why || "no tasks are leased"}. Run{" "}
               <code>rowlock cluster resume</code>.
+            </Banner>
+          )}
+          {backups?.unhealthy && (
+            <Banner bad>
+              <span class="clamped">
+                <Explanation text={backups.reason} />
+              </span>
+              <a href={href("cluster")}>View the backups</a>
             </Banner>
           )}
           {status.degraded && (

@@ -11,7 +11,7 @@ test("a filter survives its URL", () => {
   const text = () => `a${Array.from({ length: 6 }, () => pick([...'?#&=+% "\\/ü🎉'])).join("")}z`;
   for (let i = 0; i < 200; i++) {
     const filter: Filter = {
-      ...{ state: pick(states), queue: text(), kind: text(), worker: text(), where: [text(), text()], text: text() },
+      ...{ state: pick(states), queue: text(), kind: text(), worker: text(), signal: text(), where: [text(), text()], text: text() },
       ...{ from: text(), to: text(), on: pick(["", "failed", "enqueued"] as const), sort: text() },
     };
     expect(parse(showTasks(filter))).toEqual(filter);

@@ -14,6 +14,8 @@ export interface Filter {
   queue: string;
   kind: string;
   worker: string;
+  /** The signal or mailbox that the tasks wait for. */
+  signal: string;
   /** Expressions that must all hold. */
   where: string[];
   /** The search text. */
@@ -38,6 +40,7 @@ export function readFilter({ query }: Route): Filter {
     queue: text("queue"),
     kind: text("kind"),
     worker: text("worker"),
+    signal: text("signal"),
     where: query.getAll("where").filter(Boolean),
     text: text("q").trim(),
     from: text("from"),
@@ -48,13 +51,13 @@ export function readFilter({ query }: Route): Filter {
 }
 
 /** Returns the URL of a page with a filter. */
-export const filterURL = (page: string, { state, queue, kind, worker, where, text, from, to, on, sort }: Partial<Filter>) =>
-  href(page, { state, queue, kind, worker, where, q: text, from, to, on: from || to ? on : "", sort });
+export const filterURL = (page: string, { state, queue, kind, worker, signal, where, text, from, to, on, sort }: Partial<Filter>) =>
+  href(page, { state, queue, kind, worker, signal, where, q: text, from, to, on: from || to ? on : "", sort });
 
 export const showTasks = (f: Partial<Filter>) => filterURL("tasks", f);
 
 /** Whether the server has to look at each task, rather than at its summaries by queue, kind and state. */
-export const needsScan = (f: Filter) => Boolean(f.worker || f.where.length || f.text || f.from || f.to);
+export const needsScan = (f: Filter) => Boolean(f.worker || f.signal || f.where.length || f.text || f.from || f.to);
 
 /** Resolves the filter's range once, so that a list, its counts and its bulk actions cover the same tasks. */
 export const useRange = (f: Filter): Range => useMemo(() => resolveRange(f.from, f.to, Date.now() / 1000), [f.from, f.to, displayZone()]);
@@ -64,7 +67,11 @@ export function and(expressions: string[]): string {
   return parts.length < 2 ? (parts[0] ?? "") : parts.map((e) => (e.includes("//") ? `(${e}\n)` : `(${e})`)).join(" && ");
 }
 
-const conditions = (f: Filter) => [...f.where, f.worker && `worker_id == ${quote(f.worker)}`];
+const conditions = (f: Filter) => [
+  ...f.where,
+  f.worker && `worker_id == ${quote(f.worker)}`,
+  f.signal && `${quote(f.signal)} in waiting_for`,
+];
 
 function bounds(f: Filter, { since, until }: Range): string[] {
   const field = `${f.on || "changed"}_at`;
@@ -90,7 +97,7 @@ export function selection(f: Filter, range: Range): Selection {
   return { queue: f.queue, kind: f.kind, states: f.state ? [f.state] : [], where };
 }
 
-const operator = /[=!]=\s*[^\s=]|&&|\|\||\bin (labels\b|\[)/;
+const operator = /[=!]=\s*[^\s=]|&&|\|\||\bin (labels\b|waiting_for\b|\[)/;
 const opening = /^[!(\s]*((has|search|size)\(|[a-z_][\w.]*(\s*[<>]=?\s*[\d"'dt]|\.(contains|startsWith|endsWith|matches|exists|all)\())/;
 
 /** Whether input is meant as a CEL expression rather than as search text. */

@@ -51,11 +51,11 @@ export function duration(seconds: number): string {
   return second && whole < 10 * 86400 ? `${first} ${second} ${rest[1]}` : first;
 }
 
-/** A duration with one unit, where space is limited. */
+/** A duration with one unit, where space is limited. It is rounded, and between one and two units it uses the smaller one: 90 min. */
 export function brief(seconds: number): string {
   if (seconds < 10) return duration(seconds);
-  const [size, unit] = units.find(([size]) => seconds >= size) ?? [1, "s"];
-  return `${Math.floor(seconds / size)} ${unit}`;
+  const [size, unit] = units.find(([size]) => seconds >= 1.95 * size || (seconds >= 0.99 * size && seconds < 1.05 * size)) ?? [1, "s"];
+  return `${Math.round(seconds / size)} ${unit}`;
 }
 
 export const fromBase64 = (base64: string) => Uint8Array.from(atob(base64), (c) => c.charCodeAt(0));
@@ -106,6 +106,7 @@ export const words: Record<string, string> = {
   waiting_for_signal: "Waiting for signal",
   waiting_for_children: "Waiting for children",
   parent_cancelled: "Its parent was cancelled",
+  grace_expired: "Its grace period ended",
   timed_out: "Timed out",
   not_needed: "Not needed",
   superseded: "Superseded by the next tick",

@@ -61,7 +61,7 @@ function networkFailure(e: unknown, signal: AbortSignal | undefined): unknown {
 }
 
 /** Returns the body of a successful response. */
-export async function sendForText(request: ApiRequest, signal?: AbortSignal): Promise<string> {
+async function sendForText(request: ApiRequest, signal?: AbortSignal): Promise<string> {
   const token = session.token;
   const response = await open(request, signal);
   const text = await response.text().catch((e) => Promise.reject(networkFailure(e, signal)));

@@ -1,26 +1,39 @@
-// Conditions of a queue that keep its tasks from starting.
+// Conditions of a queue that keep its tasks from starting, as the server reports them.
 
 import { count, duration, num } from "./format";
+import { Verdict } from "./health/verdict";
 import type { Queue, Rate } from "./schema";
 import { Tag } from "./ui/basics";
 
 export const rateText = (r: Rate) =>
   r.per_seconds > 0 && r.per_seconds !== 1 ? `${count(r.tasks)} per ${duration(r.per_seconds)}` : `${count(r.tasks)}/s`;
 
-/** The limit that the backlog exceeds, or "". */
-function limit({ pending, running, settings: { max_running, rate } }: Queue): string {
-  if (num(pending) > 0 && max_running > 0 && num(running) >= max_running) return "At concurrency limit";
-  return rate?.tasks && num(pending) > (rate.burst || rate.tasks) ? `Rate limited to ${rateText(rate)}` : "";
+/** Why all of a queue's pending tasks wait, or "". The other causes apply only to its oldest task. */
+export function holds({ paused, health, settings: { rate } }: Queue): string {
+  if (paused) return "The queue is paused";
+  if (health?.code === "queue_rate" && rate) return `Rate limited to ${rateText(rate)}`;
+  return causes[health?.code ?? ""] ?? "";
 }
 
-/** Why a queue's pending tasks wait, as far as the queue shows it, or "". */
-export const holds = (q: Queue) => (q.paused ? "The queue is paused" : q.workers ? limit(q) : "No workers");
+const causes: Record<string, string> = {
+  no_worker: "No workers",
+  queue_limit: "At concurrency limit",
+  cluster_suspended: "The cluster is suspended",
+};
+
+/** Unhealthy queues first. */
+export const byHealth = (a: Queue, b: Queue) => Number(b.health?.unhealthy ?? false) - Number(a.health?.unhealthy ?? false);
 
 export function QueueMarks({ of: q }: { of: Queue }) {
+  const waits = !q.paused && num(q.pending) > 0 && q.health?.verdict !== "ok";
   return (
     <>
       {q.paused && <Tag tone="warn">Paused</Tag>} {q.draining && <Tag tone="warn">Draining</Tag>}{" "}
-      {!q.paused && num(q.pending) > 0 && holds(q) && <Tag tone={q.workers ? "warn" : "bad"}>{holds(q)}</Tag>}
+      {waits && (
+        <span title={q.health?.reason}>
+          {holds(q) && !q.health?.unhealthy ? <Tag tone="warn">{holds(q)}</Tag> : <Verdict of={q.health} />}
+        </span>
+      )}
     </>
   );
 }

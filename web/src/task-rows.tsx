@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { type SearchParams, showTasks } from "./filter";
 import { bytes, died, duration, fromBase64, isEncrypted, plural, word } from "./format";
+import { AwaitedSignals } from "./journal/awaited";
 import { isSuspended } from "./journal/entries";
 import { usePoll } from "./query";
 import { go, href } from "./route";
@@ -92,14 +93,27 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
       )}
     </>
   );
-  if (isSuspended(t))
+  if (isSuspended(t)) {
+    const signals = t.waiting_for?.length > 0 && (
+      <>
+        Waits for <AwaitedSignals names={t.waiting_for} most={3} />
+      </>
+    );
+    const deadline = t.run_at && (
+      <>
+        {t.reason === "sleeping" ? "Resumes" : "Next deadline"} <When at={t.run_at} future />
+      </>
+    );
     return after(
-      t.run_at && (
+      signals && deadline ? (
         <>
-          {t.reason === "sleeping" ? "Resumes" : "Next deadline"} <When at={t.run_at} />
+          {signals} · {deadline}
         </>
+      ) : (
+        signals || deadline
       ),
     );
+  }
   switch (t.state) {
     case "running":
       return after(

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seeded } from "./testing";
-import { dateTime, fromInput, moment, toInput, unix, utc } from "./time";
+import { dateTime, fromInput, moment, toInput, unix, upcoming, utc } from "./time";
 
 test("an input's value round-trips in every zone", () => {
   const random = seeded(1);
@@ -27,4 +27,9 @@ test("times use a 24-hour clock and name their zone", () => {
   expect(dateTime(at)).toMatch(/13:05:09 UTC$/);
   expect(moment(at, unix(at) + 60)).toBe("13:05:09 UTC");
   expect(moment(at, unix(at) + 11 * 3600)).toContain("22");
+});
+
+test("an upcoming time is never in the past", () => {
+  const at = "2030-01-01T00:00:00Z";
+  expect([upcoming(at, unix(at) - 5), upcoming(at, unix(at) + 2)]).toEqual(["in 5 s", "now"]);
 });

@@ -81,6 +81,9 @@ export function relative(at: string, now: number): string {
   return ahead > 0 ? `in ${brief(ahead)}` : `${brief(-ahead)} ago`;
 }
 
+/** In 2 h, or now if the time has passed: the server may act a moment later, or its clock may differ. */
+export const upcoming = (at: string, now: number) => relative(at, Math.min(now, unix(at)));
+
 /** Returns the value of an <input type="datetime-local"> that shows the instant in a zone. */
 export function toInput(at: Instant, zone = displayZone()): string {
   const parts = formatter({ year: "numeric", month: "2-digit", day: "2-digit", ...minutes }, zone, "en-US").formatToParts(toDate(at));

@@ -114,7 +114,10 @@ const remove = (view: View) =>
   });
 
 const describe = (f: Filter) =>
-  [f.state && word(f.state), f.text, f.kind, f.queue, f.worker, presets[f.from], ...f.where].filter(Boolean).join(", ").slice(0, 60);
+  [f.state && word(f.state), f.text, f.kind, f.queue, f.worker, f.signal, presets[f.from], ...f.where]
+    .filter(Boolean)
+    .join(", ")
+    .slice(0, 60);
 
 function ViewName({ view, suggested = view.name, close }: { view: View; suggested?: string; close: () => void }) {
   const [name, setName] = useState(suggested);

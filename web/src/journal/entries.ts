@@ -1,6 +1,6 @@
 // What the entries of a task's journal mean, and what a retry does to them.
 
-import { plural } from "../format";
+import { decode, plural } from "../format";
 import type { JournalEntry, Task } from "../schema";
 import { unix } from "../time";
 
@@ -12,32 +12,82 @@ export const isSuspended = (t: Pick<Task, "state" | "reason">) =>
 export const arrivedEarly = (e: JournalEntry) => e.kind === "signal" && e.state === "done" && e.started_at === e.finished_at;
 
 /** Whether a task may have suspended for an entry. */
-export const isWait = (e: JournalEntry) => e.kind !== "step" && e.kind !== "checkpoint" && !arrivedEarly(e);
+export const isWait = (e: JournalEntry) => e.kind !== "step" && e.kind !== "checkpoint" && e.kind !== "message" && !arrivedEarly(e);
 
 /** Returns how long an entry took in seconds, or how long it has been pending at a time. */
 export function elapsed(e: JournalEntry, now: number): number | undefined {
-  if (e.kind === "checkpoint" || arrivedEarly(e) || !e.started_at) return undefined;
+  if (e.kind === "checkpoint" || e.kind === "message" || arrivedEarly(e) || !e.started_at) return undefined;
   return Math.max(0, e.finished_at ? unix(e.finished_at) - unix(e.started_at) : Math.floor(now - unix(e.started_at)));
 }
 
 /** Returns the name of the signal that a task most likely needs, or "". */
 export function expectedSignal(entries: JournalEntry[]): string {
   const pending = entries.filter((e) => e.kind === "signal" && e.state === "pending");
-  return (pending.find((e) => e.awaited) ?? pending[0])?.name ?? "";
+  const wait = pending.find((e) => e.awaited) ?? pending[0];
+  return wait ? signalOf(wait) : "";
+}
+
+/** The name under which a signal reaches a wait. */
+export const signalOf = (wait: JournalEntry) => wait.mailbox || wait.name;
+
+/** Whether a task receives many messages under a name. */
+export const isMailbox = (entries: JournalEntry[], name: string) =>
+  name !== "" && entries.some((e) => e.mailbox === name || (e.kind === "message" && e.name === name));
+
+/** Returns the name of the entry that won a race, or "" if the race is undecided or its value was not loaded. */
+export function winnerOf(race: JournalEntry): string {
+  try {
+    return String(JSON.parse(decode(race.value) ?? "").name ?? "");
+  } catch {
+    return "";
+  }
+}
+
+/** What an entry means beyond its kind and state. */
+export function remarks(e: JournalEntry, entries: JournalEntry[]): string[] {
+  const candidates = e.candidates?.length ? entries.filter((c) => e.candidates.includes(c.number)) : [];
+  return [
+    e.mailbox && `from the mailbox “${e.mailbox}”`,
+    candidates.length > 0 && `between ${listNames(candidates)}`,
+    e.kind === "race" && winnerOf(e) && `won by “${winnerOf(e)}”`,
+    e.interrupted && "by the task's cancellation",
+    failureRemark(e),
+  ].filter((text): text is string => Boolean(text));
+}
+
+function failureRemark(e: JournalEntry): string {
+  if (e.state !== "failed" && e.state !== "timed_out") return "";
+  if (e.reopened) return "reopened: it runs again unless later work depends on the failure";
+  if (e.provisional) return `provisional: ${e.by_operator ? "an operator's" : "a"} retry may undo the failure`;
+  return e.confirmed ? "the failure stands: a retry replays it" : "";
 }
 
 /** Predicts RetryFromStep, which starts where the handler first reached the name, and keeps later signals that have arrived. */
-export function planRewind(entries: JournalEntry[], name: string) {
+export function planRewind(journal: JournalEntry[], name: string, only = false) {
+  const entries = journal.filter((e) => e.kind !== "message");
   const from = Math.min(...entries.filter((e) => e.name === name).map((e) => e.position || Number.POSITIVE_INFINITY));
   const named = (e: JournalEntry) => e.name === name || (e.kind === "sleep" && e.name === `${name} (retry)`);
-  const later = entries.filter((e) => named(e) || !e.position || (e.kind === "checkpoint" ? e.number : e.position) >= from);
+  const later = entries.filter((e) => named(e) || (!only && (!e.position || (e.kind === "checkpoint" ? e.number : e.position) >= from)));
   const survives = (e: JournalEntry) => e.kind === "signal" && e.state === "done" && e.name !== name;
-  const removed = later.filter((e) => !survives(e));
+  const removed = withRaces(
+    entries,
+    later.filter((e) => !survives(e)),
+  );
+  const retried = (e: JournalEntry) => only && e.kind === "child" && e.name === name && e.state === "failed" && Boolean(e.child_id);
   return {
     removed,
     keptSignals: later.filter(survives),
-    unfinishedChildren: removed.filter((e) => e.kind === "child" && (e.state === "pending" || e.state === "failed")).length,
+    unfinishedChildren: removed.filter((e) => e.kind === "child" && (e.state === "pending" || e.state === "failed") && !retried(e)).length,
+    retriesChild: removed.some(retried),
   };
+}
+
+/** Removing a race also removes its cancelled losers, and removing a candidate also removes its undecided races. */
+function withRaces(entries: JournalEntry[], removed: JournalEntry[]): JournalEntry[] {
+  const candidates = new Set(removed.flatMap((e) => e.candidates ?? []));
+  const all = new Set([...removed, ...entries.filter((e) => e.state === "cancelled" && candidates.has(e.number))]);
+  const numbers = new Set([...all].map((e) => e.number));
+  return entries.filter((e) => all.has(e) || (e.state === "pending" && e.candidates?.some((n) => numbers.has(n))));
 }
 
 /** Lists the first few names: "a", "b" and 7 others. */

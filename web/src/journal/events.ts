@@ -3,7 +3,7 @@
 import { count, duration, plural } from "../format";
 import type { JournalEntry } from "../schema";
 import { unix } from "../time";
-import { arrivedEarly, elapsed } from "./entries";
+import { arrivedEarly, elapsed, signalOf, winnerOf } from "./entries";
 
 export interface JournalEvent {
   at?: string;
@@ -35,14 +35,14 @@ export function journalEvents(entries: JournalEntry[]): JournalEvent[] {
 const endings: Record<string, string> = { done: "completed", failed: "failed", timed_out: "timed out", cancelled: "was cancelled" };
 
 function entryEvents(e: JournalEntry): JournalEvent[] {
-  const name = `“${e.name}”`;
+  const name = `“${signalOf(e)}”`;
   const seconds = elapsed(e, 0);
   const start = (title: string) => ({ at: e.started_at, tone: "scheduled", title });
   const end = (title: string): JournalEvent[] =>
     e.state === "pending"
       ? []
       : [{ at: e.finished_at, tone: e.state, title, remark: seconds === undefined ? undefined : `after ${duration(seconds)}` }];
-  const ending = endings[e.state];
+  const ending = e.interrupted ? "was interrupted" : endings[e.state];
   switch (e.kind) {
     case "checkpoint":
       return [{ at: e.finished_at ?? e.started_at, tone: "done", title: `Checkpoint ${name} saved`, remark: plural(e.revision, "time") }];
@@ -53,6 +53,10 @@ function entryEvents(e: JournalEntry): JournalEvent[] {
         ...(arrivedEarly(e) ? [] : [start(`Wait for signal ${name} started`)]),
         ...end(e.state === "done" ? `Signal ${name} received` : `Wait for signal ${name} ${ending}`),
       ];
+    case "race":
+      return end(winnerOf(e) ? `Race ${name} was won by “${winnerOf(e)}”` : `Race ${name} ${ending}`);
+    case "message":
+      return [start(`Message for ${name} arrived`)];
     case "child":
       return [start(`Spawned child ${name}`), ...end(`Child ${name} ${ending}`)];
     default:

@@ -1,7 +1,8 @@
 import { afterEach, expect, test, vi } from "vitest";
+import { encode } from "../format";
 import type { JournalEntry, Task } from "../schema";
 import { type Sources, taskEvents } from "../task/events";
-import { expectedSignal, planRewind } from "./entries";
+import { expectedSignal, planRewind, remarks } from "./entries";
 import { journalEvents } from "./events";
 import { readJournal } from "./load";
 
@@ -69,6 +70,7 @@ test("a retry starts at the first entry with the name, and keeps other signals t
     removed: [1, 3, 4, 5].map((i) => entries[i]),
     keptSignals: [entries[2]],
     unfinishedChildren: 1,
+    retriesChild: false,
   });
   expect(expectedSignal(entries)).toBe("receipt");
   expect(expectedSignal([...entries, { ...entry("signal", "now", "pending"), awaited: true }])).toBe("now");
@@ -80,4 +82,30 @@ test("all pages are read", async () => {
     return new Response(JSON.stringify({ journal: { entries: [{ number: after + 2 }], more: after < 4 } }));
   });
   expect((await readJournal("id")).map((e) => e.number)).toEqual([2, 4, 6]);
+});
+
+const numbered = (entries: Partial<JournalEntry>[]) => entries.map((e, i) => ({ ...e, number: i + 1, position: i + 1 }) as JournalEntry);
+
+test("a retry of one step keeps later steps and messages, and a race takes its losers along", () => {
+  const entries = numbered([
+    entry("child", "mail", "failed"),
+    entry("sleep", "timeout", "cancelled"),
+    entry("signal", "paid", "done"),
+    { ...entry("race", "first", "done"), candidates: [2, 3], value: encode('{"kind":"signal","name":"paid"}') },
+    entry("step", "ship", "done"),
+    entry("message", "first", "done"),
+  ]).map((e) => ({ ...e, child_id: e.kind === "child" ? "C" : "" }));
+  const names = (name: string, only: boolean) => planRewind(entries, name, only).removed.map((e) => e.name);
+  expect(names("first", true)).toEqual(["timeout", "first"]);
+  expect(names("first", false)).toEqual(["timeout", "first", "ship"]);
+  expect(planRewind(entries, "mail", true)).toMatchObject({ retriesChild: true, unfinishedChildren: 0 });
+  expect(remarks(entries[3] as JournalEntry, entries)).toEqual(["between “timeout”, “paid”", "won by “paid”"]);
+});
+
+test("a failure says whether a retry undoes it", () => {
+  const say = (more: Partial<JournalEntry>) => remarks({ ...entry("step", "pay", "failed"), ...more }, []).join();
+  expect(say({})).toBe("");
+  expect(say({ confirmed: true })).toMatch(/stands/);
+  expect(say({ provisional: true, by_operator: true })).toMatch(/provisional: an operator's retry/);
+  expect(say({ provisional: true, reopened: true })).toMatch(/^reopened/);
 });

@@ -1,5 +1,6 @@
-// The confirmation of "Retry from this step".
+// The confirmation of "Retry from this step", which can also retry only that step.
 
+import { useState } from "preact/hooks";
 import { post } from "../api";
 import { finished } from "../filter";
 import { plural } from "../format";
@@ -7,32 +8,54 @@ import { go, href } from "../route";
 import type { JournalEntry, Task } from "../schema";
 import { Form, show } from "../ui/dialog";
 import { listNames, planRewind } from "./entries";
+import { useStepRules } from "./level";
 
-export function retryFromStep(task: Task, entries: JournalEntry[], name: string) {
-  const { removed, keptSignals, unfinishedChildren } = planRewind(entries, name);
+export const retryFromStep = (task: Task, entries: JournalEntry[], name: string) =>
+  show((close) => <RetryForm task={task} entries={entries} name={name} close={close} />);
+
+function RetryForm({ task, entries, name, close }: { task: Task; entries: JournalEntry[]; name: string; close: () => void }) {
+  const [only, setOnly] = useState(false);
+  const stepRules = useStepRules();
+  const { removed, keptSignals, unfinishedChildren, retriesChild } = planRewind(entries, name, only);
   const lost = `${plural(removed.length, "entry", "entries")}: ${listNames(removed)}`;
   const ended = finished(task.state);
   const run = async (request_id: string) => {
-    const { task_id } = await post("tasks/{task_id}:rewind", { task_id: task.id, name, request_id });
+    const { task_id } = await post("tasks/{task_id}:rewind", { task_id: task.id, name, only: only || undefined, request_id });
     if (task_id !== task.id) go(href(["tasks", task_id]));
   };
-  show((close) => (
+  return (
     <Form
-      title="Retry from this step?"
+      title={only ? "Retry only this step?" : "Retry from this step?"}
       action="Retry"
       danger
       done={ended ? "Enqueued a new task" : "Retried the task"}
       run={run}
       close={close}
     >
-      <p class="wrap">
-        {ended
-          ? `A new task is enqueued, with a new ID and new idempotency keys. It gets this task's journal, except for ${lost}.`
-          : `This permanently removes ${lost}, and any that the task adds in the meantime.`}{" "}
-        The task repeats this work, including its side effects.
-      </p>
+      {stepRules && (
+        <label class="check">
+          <input type="checkbox" checked={only} onChange={(e) => setOnly(e.currentTarget.checked)} />
+          <span>
+            Retry only this step
+            <small>Later steps keep their results and do not run again.</small>
+          </span>
+        </label>
+      )}
+      {ended ? (
+        <p class="wrap">
+          A new task is enqueued, with a new ID and {stepRules ? "the same" : "new"} idempotency keys. It gets this task's journal, except
+          for {lost}. The task repeats this work, including its side effects.
+        </p>
+      ) : retriesChild ? (
+        <p class="wrap">The failed child “{name}” is retried. If it has completed since, the task takes its result.</p>
+      ) : (
+        <p class="wrap">
+          This permanently removes {lost}
+          {!only && ", and any that the task adds in the meantime"}. The task repeats this work, including its side effects.
+        </p>
+      )}
       {unfinishedChildren > 0 && <p>{plural(unfinishedChildren, "unfinished child", "unfinished children")} will be cancelled.</p>}
       {keptSignals.length > 0 && <p class="wrap">Signals that have arrived are kept: {listNames(keptSignals)}.</p>}
     </Form>
-  ));
+  );
 }

@@ -5,15 +5,24 @@ import { useState } from "preact/hooks";
 import { post } from "../api";
 import { finished } from "../filter";
 import { encode, isEncrypted } from "../format";
-import type { Task } from "../schema";
+import type { JournalEntry, Task } from "../schema";
 import { Button, type ButtonProps } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { Field } from "../ui/field";
+import { note } from "../ui/notes";
 import { isJSON } from "../viewer/json";
+import { isMailbox } from "./entries";
+import { useStepRules } from "./level";
 
-export function SignalButton({ task, name, ...rest }: { task: Task; name: string } & Pick<ButtonProps, "look" | "small" | "aria-label">) {
+interface Props {
+  task: Task;
+  entries: JournalEntry[];
+  name: string;
+}
+
+export function SignalButton({ task, entries, name, ...rest }: Props & Pick<ButtonProps, "look" | "small" | "aria-label">) {
   if (finished(task.state)) return null;
-  const open = () => show((close) => <SignalForm task={task} initialName={name} close={close} />);
+  const open = () => show((close) => <SignalForm task={task} entries={entries} name={name} close={close} />);
   return (
     <Button {...rest} needs="SignalTask" queue={task.queue} icon={Send} onClick={open}>
       Send signal
@@ -21,25 +30,36 @@ export function SignalButton({ task, name, ...rest }: { task: Task; name: string
   );
 }
 
-function SignalForm({ task, initialName, close }: { task: Task; initialName: string; close: () => void }) {
+function SignalForm({ task, entries, name: initialName, close }: Props & { close: () => void }) {
   const [name, setName] = useState(initialName);
   const [text, setText] = useState("");
   const payload = text.trim();
+  const stepRules = useStepRules();
+  const mailbox = isMailbox(entries, name);
   const run = async (request_id: string) => {
     if (payload && !isJSON(payload)) throw new Error("payload is not valid JSON. Check for missing double quotes and trailing commas.");
     // Bytes keep large numbers exact, unlike payload_json.
-    const { duplicate } = await post("tasks/{task_id}:signal", { task_id: task.id, name, payload: encode(payload), request_id });
-    if (duplicate) throw new Error(`The task has already received “${name}”. It keeps the first payload; this one was not delivered.`);
+    const signal = { task_id: task.id, name, payload: encode(payload), message_id: mailbox ? request_id : undefined, request_id };
+    const { duplicate, queued } = await post("tasks/{task_id}:signal", signal);
+    if (duplicate && !queued && !mailbox)
+      throw new Error(`The task already has a signal “${name}” and keeps it; this one was not delivered.`);
+    note(queued ? `The task already had a signal “${name}”. This one is queued for the next wait with that name.` : "Sent the signal");
   };
   const hint = isEncrypted(task.payload ?? "") ? "JSON, or empty. The dashboard does not encrypt it." : "JSON, or empty.";
   return (
-    <Form title="Send a signal" action="Send" done="Sent the signal" blocked={!name} run={run} close={close}>
+    <Form title="Send a signal" action={payload ? "Send" : "Send without a payload"} blocked={!name} run={run} close={close}>
       <Field label="Name" name="name" hint="The task keeps a signal that it does not wait for yet.">
         <input autofocus={!initialName} spellcheck={false} value={name} onInput={(e) => setName(e.currentTarget.value)} />
       </Field>
       <Field label="Payload" name="payload" hint={hint}>
         <textarea autofocus={!!initialName} rows={6} spellcheck={false} value={text} onInput={(e) => setText(e.currentTarget.value)} />
       </Field>
+      <p>
+        {!payload && <strong>The payload is empty, so a handler that expects a value may fail. </strong>}
+        {mailbox
+          ? "The message joins the task's mailbox, and cannot be taken back."
+          : `A wait takes the first signal of its name, and a second one does not replace it${stepRules ? ": with another payload, it is queued for the next wait" : ""}.`}
+      </p>
     </Form>
   );
 }

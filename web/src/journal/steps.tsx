@@ -13,7 +13,7 @@ import { unix, useNow } from "../time";
 import { Button, Panel, Pending, Problem, State, When } from "../ui/basics";
 import { Tabs } from "../ui/tabs";
 import { Stored } from "../viewer/stored";
-import { elapsed } from "./entries";
+import { elapsed, remarks, signalOf } from "./entries";
 import type { LoadedJournal } from "./load";
 import { retryFromStep } from "./rewind";
 import { SignalButton } from "./signal";
@@ -27,11 +27,14 @@ const filters = [
   { id: "failed", name: "Failed", accepts: (e: JournalEntry) => e.state === "failed" || e.state === "timed_out" },
 ];
 
+/** The order in which the handler reaches the entries. A repeated step keeps its place, and unread signals come last. */
+const order = (e: JournalEntry) => e.position || 2 ** 32;
+
 export function StepsPanel({ task, journal }: { task: Task; journal: LoadedJournal }) {
   const { entries, complete, error } = journal;
   const [{ filter, query, page }, setView] = useState({ filter: "all", query: "", page: 0 });
   const tabs = useMemo(() => {
-    const named = entries.filter((e) => e.name.toLowerCase().includes(query.toLowerCase()));
+    const named = entries.filter((e) => e.name.toLowerCase().includes(query.toLowerCase())).sort((a, b) => order(a) - order(b));
     return filters.map(({ id, name, accepts }) => ({ id, name, entries: named.filter(accepts) }));
   }, [entries, query]);
   const matches = tabs.find((tab) => tab.id === filter)?.entries ?? [];
@@ -59,7 +62,7 @@ export function StepsPanel({ task, journal }: { task: Task; journal: LoadedJourn
       {error && !complete && <Problem error={error} />}
       <ol class="journal">
         {matches.slice(from, to).map((e) => (
-          <Entry key={`${e.kind} ${e.name}`} task={task} entry={e} journal={journal} />
+          <Entry key={`${e.kind} ${e.name} ${e.number}`} task={task} entry={e} journal={journal} />
         ))}
       </ol>
       {matches.length === 0 && <p class="faint">{complete ? "No steps match." : "Loading the steps."}</p>}
@@ -85,6 +88,7 @@ function Entry({ task, entry: e, journal }: { task: Task; entry: JournalEntry; j
   const [open, setOpen] = useState(false);
   // A finished task no longer waits, so its pending entries have no running clock or deadline.
   const seconds = elapsed(e, finished(task.state) ? unix(task.finished_at) : now);
+  const notes = useMemo(() => remarks(e, journal.entries), [e, journal.entries]);
   const waiting = e.state === "pending" && !finished(task.state);
   return (
     <li>
@@ -94,18 +98,25 @@ function Entry({ task, entry: e, journal }: { task: Task; entry: JournalEntry; j
           <div class="faint">
             {e.kind}
             {seconds !== undefined && ` · ${duration(seconds)}`}
+            {notes.map((text) => ` · ${text}`)}
             {e.awaited && " · the task waits for it"}
             {waiting && e.deadline && (
               <>
                 {e.kind === "sleep" ? " · ends " : " · times out "}
-                <When at={e.deadline} />
+                <When at={e.deadline} future />
               </>
             )}
           </div>
         </div>
-        {waiting && e.kind === "signal" && <SignalButton small task={task} name={e.name} aria-label={`Send signal ${e.name}`} />}
-        <State of={e.state} />
-        {task.state !== "running" && (
+        {waiting && e.kind === "signal" && (
+          <SignalButton small task={task} entries={journal.entries} name={signalOf(e)} aria-label={`Send signal ${signalOf(e)}`} />
+        )}
+        {e.kind === "message" ? (
+          <State of="pending" label="Unread" />
+        ) : (
+          <State of={e.state} label={e.interrupted ? "Interrupted" : undefined} />
+        )}
+        {task.state !== "running" && e.kind !== "message" && (
           <Button
             small
             look="quiet"
@@ -120,7 +131,7 @@ function Entry({ task, entry: e, journal }: { task: Task; entry: JournalEntry; j
         )}
       </div>
       {e.error && <Message summary={e.error.trim().split("\n")[0] ?? ""} text={e.error} />}
-      {e.state === "done" && (e.value_bytes > 0 || e.value_omitted) && (
+      {(e.state === "done" || e.kind === "message") && e.kind !== "race" && (e.value_bytes > 0 || e.value_omitted) && (
         <details onToggle={(event) => setOpen(event.currentTarget.open)}>
           <summary>Value{e.value_bytes > 0 && `, ${bytes(e.value_bytes)}`}</summary>
           {open && <Value task={task} entry={e} />}

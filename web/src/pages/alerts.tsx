@@ -2,6 +2,7 @@ import { Bell, Pencil, Plus, Send, Trash2 } from "lucide";
 import { editAlert, newAlert } from "../alert-form";
 import { del, post } from "../api";
 import { count, duration, plural } from "../format";
+import { Verdict } from "../health/verdict";
 import { useGet } from "../query";
 import { href } from "../route";
 import type { Alert, AlertCause } from "../schema";
@@ -11,11 +12,12 @@ import { ask } from "../ui/dialog";
 
 const percent = (rate: number) => `${Number((100 * rate).toFixed(2))}%`;
 
-function conditions({ failure_rate, age_seconds, dead_letters }: Alert): string[] {
+function conditions({ failure_rate, age_seconds, dead_letters, schedules }: Alert): string[] {
   return [
     failure_rate === undefined ? "" : `Failure rate above ${percent(failure_rate)}`,
     age_seconds === undefined ? "" : `A task pending for over ${duration(age_seconds)}`,
     dead_letters === undefined ? "" : dead_letters === "0" ? "Any dead letter" : `More than ${plural(dead_letters, "dead letter")}`,
+    schedules.length === 0 ? "" : `An unhealthy schedule: ${schedules.join(", ")}`,
   ].filter(Boolean);
 }
 
@@ -24,6 +26,20 @@ function describe({ condition, value }: AlertCause): string {
   if (condition === "clock_offset_seconds") return `clock off by ${duration(Math.abs(value))}`;
   if (condition === "time_ahead_seconds") return `time ahead by ${duration(value)}`;
   return condition === "age_seconds" ? `pending for ${duration(value)}` : plural(value, "dead letter");
+}
+
+function Cause({ of: c }: { of: AlertCause }) {
+  if (c.schedule)
+    return (
+      <>
+        <a href={href(["schedules", c.schedule])}>{c.schedule}</a>: <Verdict of={{ ...c, unhealthy: true }} />
+      </>
+    );
+  return (
+    <>
+      {c.queue ? <a href={href(["queues", c.queue])}>{c.queue}</a> : c.member || "Cluster"}: {describe(c)}
+    </>
+  );
 }
 
 export function Alerts() {
@@ -92,8 +108,8 @@ function Row({ alert: a }: { alert: Alert }) {
       <td class="prose">
         {a.causes.length ? <Tag tone="bad">Firing</Tag> : <Tag>Not firing</Tag>}
         {a.causes.map((c) => (
-          <div key={c.queue + c.member + c.condition}>
-            {c.queue ? <a href={href(["queues", c.queue])}>{c.queue}</a> : c.member || "Cluster"}: {describe(c)}, <When at={c.since} />
+          <div key={c.queue + c.member + c.schedule + c.condition}>
+            <Cause of={c} />, <When at={c.since} />
           </div>
         ))}
       </td>

@@ -14,6 +14,7 @@ import type { Range } from "../time-range";
 import { Button, Empty, Page, Panel, Pending, When } from "../ui/basics";
 import { FilterBar } from "../ui/filter-bar";
 import { RangePicker } from "../ui/range-picker";
+import { CauseWorkers } from "../worker-facts";
 import "./dead-letters.css";
 
 const orders = [
@@ -172,6 +173,7 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
           {" · "}
           <a href={href(["tasks", g.example_id])}>Latest task</a>
         </small>
+        <CauseWorkers of={g} />
       </div>
       <div class="actions">
         <Button needs="StartOperation" {...access} icon={RotateCcw} onClick={start("retry")}>

@@ -7,8 +7,9 @@ import type { Range } from "../activity/range";
 import { RangeTabs, useRange } from "../activity/range-tabs";
 import { backlogTrend, rate, sum } from "../activity/series";
 import { brief, count, duration, formatRates, num } from "../format";
+import { HealthPanel } from "../health/panel";
 import { useGet } from "../query";
-import { QueueMarks } from "../queue-marks";
+import { byHealth, QueueMarks } from "../queue-marks";
 import { href } from "../route";
 import type { GetActivityResponse, Queue } from "../schema";
 import { unix, useNow } from "../time";
@@ -22,10 +23,24 @@ export function Overview() {
   const activity = useActivity(range, {});
   const { data, error } = useGet("queues", { limit: 1000 }, { every: 3000 });
   const queues = data?.queues;
-  if (!queues || queues.length === 0) return <Page title="Overview">{queues ? <FirstSteps /> : <Pending error={error} />}</Page>;
+  if (!queues)
+    return (
+      <Page title="Overview">
+        <Pending error={error} />
+      </Page>
+    );
+  const health = <HealthPanel queues={queues} complete={!data.next_cursor} />;
+  if (queues.length === 0)
+    return (
+      <Page title="Overview">
+        {health}
+        <FirstSteps />
+      </Page>
+    );
   return (
     <Page title="Overview" actions={<RangeTabs range={range} />}>
       <Tiles activity={activity.data} range={range} queues={queues} />
+      {health}
       <div class="trouble">
         {queues.some((q) => num(q.dead_letter)) && <WhatFails />}
         <NotableKinds range={range} />
@@ -82,7 +97,7 @@ function Tiles({ activity, range, queues }: { activity: GetActivityResponse | un
   const recent = useLastMinute().data;
   const total = (field: "pending" | "running" | "dead_letter") => sum(queues.map((q) => num(q[field])));
   const oldest = Math.min(...queues.map((q) => (q.oldest_pending_at ? unix(q.oldest_pending_at) : now)));
-  const stalled = queues.some((q) => num(q.pending) > 0 && (q.paused || !q.workers));
+  const stalled = queues.some((q) => num(q.pending) > 0 && (q.paused || !q.workers || q.health?.unhealthy));
   const trend = recent && backlogTrend(recent, stalled);
   const backlog = [`Oldest ${brief(Math.floor(Math.max(0, now - oldest)))}`, trend].filter(Boolean).join(" · ");
   const failures = failuresOf(activity, range);
@@ -111,7 +126,7 @@ function Tiles({ activity, range, queues }: { activity: GetActivityResponse | un
 function BusiestQueues({ queues }: { queues: Queue[] }) {
   const now = useNow();
   const load = (q: Queue) => num(q.pending) * 1e3 + num(q.running) + num(q.dead_letter) / 1e3;
-  const shown = queues.toSorted((a, b) => load(b) - load(a)).slice(0, 8);
+  const shown = queues.toSorted((a, b) => byHealth(a, b) || load(b) - load(a)).slice(0, 8);
   return (
     <div class="scroll">
       <table data-spare="3 5 7">

@@ -3,9 +3,10 @@ import { ActivitySection } from "../activity/section";
 import { del, post } from "../api";
 import { showTasks } from "../filter";
 import { brief, bytes, count, duration, num, plural } from "../format";
+import { Explanation, Finding, notReported } from "../health/verdict";
 import { useGet } from "../query";
 import { editQueue } from "../queue-form";
-import { QueueMarks, rateText } from "../queue-marks";
+import { byHealth, QueueMarks, rateText } from "../queue-marks";
 import { go, href, type Route } from "../route";
 import type { Queue, Rate } from "../schema";
 import { newTask } from "../task-form";
@@ -28,7 +29,7 @@ function All({ route }: { route: Route }) {
   const now = useNow();
   const find = route.query.get("q") ?? "";
   const { data, error } = useGet("queues", { limit: 1000 }, { every: 3000 });
-  const shown = (data?.queues ?? []).filter((q) => q.name.toLowerCase().includes(find.toLowerCase()));
+  const shown = (data?.queues ?? []).filter((q) => q.name.toLowerCase().includes(find.toLowerCase())).sort(byHealth);
   return (
     <Page title="Queues" actions={<SearchField route={route} label="Find a queue" />}>
       {!data ? (
@@ -188,6 +189,11 @@ function One({ name }: { name: string }) {
         </>
       }
     >
+      {num(q.pending) > 0 && q.health?.verdict !== "ok" && (
+        <Finding bad={q.health?.unhealthy}>
+          <Explanation text={q.health?.reason ?? notReported} />
+        </Finding>
+      )}
       <div class="tiles">
         {tile(
           "Pending",
@@ -196,18 +202,14 @@ function One({ name }: { name: string }) {
           q.oldest_pending_at && `Oldest ${brief(Math.max(0, Math.floor(now - unix(q.oldest_pending_at))))}`,
         )}
         {tile("Running", q.running, showTasks({ queue: name, state: "running" }), plural(q.workers, "worker"))}
-        {tile(
-          "Scheduled",
-          q.scheduled,
-          showTasks({ queue: name, state: "scheduled" }),
-          num(q.blocked) ? `${count(q.blocked)} blocked` : undefined,
-        )}
+        {tile("Scheduled", q.scheduled, showTasks({ queue: name, state: "scheduled" }))}
+        {num(q.blocked) > 0 && tile("Blocked", q.blocked, showTasks({ queue: name, state: "blocked" }), "On signals or tasks")}
         {tile("Dead letters", q.dead_letter, href("dead-letters", { queue: name }), undefined, num(q.dead_letter) ? "bad" : "")}
         {tile(
           "Completed",
           q.completed_total,
           showTasks({ queue: name, state: "completed" }),
-          `${count(q.failed_attempts_total)} failed attempts`,
+          plural(q.failed_attempts_total, "failed attempt"),
         )}
       </div>
       <ActivitySection subject={{ queue: name }} />

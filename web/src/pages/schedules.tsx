@@ -1,31 +1,36 @@
-import { CalendarClock, History, Pause, Pencil, Play, Plus, Trash2, Zap } from "lucide";
+import { CalendarClock, History, Pause, Pencil, Play, Plus, Trash2 } from "lucide";
+import { useState } from "preact/hooks";
 import { del, post } from "../api";
 import { showTasks } from "../filter";
-import { duration, plural, quote } from "../format";
+import { count, duration, plural, quote } from "../format";
+import { Explanation, Finding, notReported, Verdict } from "../health/verdict";
 import { matchesWords, useListing } from "../listing";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import { backfill } from "../schedule/backfill";
 import { editSchedule, misfires, newSchedule, overlaps } from "../schedule/form";
-import { ScheduleHistory, targetOf } from "../schedule/history";
+import { ScheduleHistory } from "../schedule/history";
 import { describe } from "../schedule/preview";
+import { RunLegend, RunStrip, RunSummary } from "../schedule/runs";
+import { TriggerButton } from "../schedule/trigger";
+import { useUnhealthySchedules } from "../schedule/unhealthy";
+import { zoneOf } from "../schedule/zone";
 import type { Schedule } from "../schema";
 import { dateTime, dayTime } from "../time";
 import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
-import { ListFooter, SearchField } from "../ui/listing";
+import { ListFooter, SearchField, setParams } from "../ui/listing";
+import { Tabs } from "../ui/tabs";
 import { Unavailable } from "../ui/unavailable";
 import { Stored } from "../viewer/stored";
+import "../schedule/list.css";
 
 export function Schedules({ route }: { route: Route }) {
   const name = route.path[1];
   return name ? <One name={name} /> : <All route={route} />;
 }
-
-/** A schedule's times are shown in the zone of its expression. */
-const zoneOf = (s: Schedule) => s.spec.time_zone || "UTC";
 
 const enqueuedBy = (schedule: string) => `schedule == ${quote(schedule)}`;
 
@@ -47,9 +52,28 @@ function Template({ of: s }: { of: Schedule }) {
 function Marks({ of: s }: { of: Schedule }) {
   return (
     <>
-      {s.paused && <Tag tone="warn">Paused</Tag>} {s.ended && <Tag>Ended</Tag>}
+      <Verdict of={s.health} /> {s.health?.slow && <Tag tone="warn">Slow</Tag>}{" "}
+      {!s.health && (s.paused ? <Tag tone="warn">Paused</Tag> : s.ended && <Tag>Ended</Tag>)}
     </>
   );
+}
+
+const pageSize = 100;
+
+/** Lists the unhealthy schedules, and then the others unless only is set. */
+function useSchedules(match: ((s: Schedule) => boolean) | undefined, only: boolean) {
+  const [limit, setLimit] = useState(pageSize);
+  const { items, error, ...footer } = useListing("schedules", (page) => page.schedules, { match: only ? undefined : match });
+  const found = useUnhealthySchedules();
+  const live = new Map(items?.map((s) => [s.name, s]));
+  const unhealthy = found.data?.schedules.map((s) => live.get(s.name) ?? s).filter(match ?? Boolean);
+  const known = Boolean(found.data?.complete);
+  const first = unhealthy?.slice(0, limit) ?? [];
+  const common = { known, unhealthy: unhealthy?.length, error: error ?? found.error };
+  if (first.length < (unhealthy?.length ?? 0)) return { ...common, items: first, showMore: () => setLimit(limit + pageSize) };
+  if (only) return { ...common, items: unhealthy };
+  const listed = new Set(first.map((s) => s.name));
+  return { ...common, ...footer, items: found.loading || !items ? undefined : [...first, ...items.filter((s) => !listed.has(s.name))] };
 }
 
 function All({ route }: { route: Route }) {
@@ -57,13 +81,8 @@ function All({ route }: { route: Route }) {
   const match = query
     ? (s: Schedule) => matchesWords(query, s.name, s.task?.queue, s.task?.kind, s.workflow?.name, s.batch?.name)
     : undefined;
-  const { items, error, ...footer } = useListing("schedules", (page) => page.schedules, { match });
-  const dead = useGet(
-    "tasks",
-    { states: ["dead_letter"], where: 'schedule != ""', newest_first: true, omit_payload: true, limit: 200 },
-    { every: 10_000 },
-  );
-  const failing = new Set(dead.data?.tasks.map((t) => t.schedule));
+  const only = route.query.get("health") === "unhealthy";
+  const { items, error, known, unhealthy = 0, ...footer } = useSchedules(match, only);
   return (
     <Page
       title="Schedules"
@@ -76,8 +95,21 @@ function All({ route }: { route: Route }) {
         </>
       }
     >
+      <div class="bar">
+        <Tabs
+          label="Health"
+          at={only ? "unhealthy" : ""}
+          choose={(health) => setParams(route, { health })}
+          of={[
+            { id: "", name: "All" },
+            { id: "unhealthy", name: "Unhealthy", count: known ? count(unhealthy) : "–" },
+          ]}
+        />
+      </div>
       {!items ? (
         <Pending error={error} />
+      ) : items.length === 0 && only && !match ? (
+        <p class="none">{known ? "No schedules are unhealthy." : notReported}</p>
       ) : items.length === 0 && match ? (
         <p class="none">No schedules match.</p>
       ) : items.length === 0 ? (
@@ -88,14 +120,13 @@ function All({ route }: { route: Route }) {
       ) : (
         <Panel flush>
           <div class="scroll">
-            <table class="stacked">
+            <table class="stacked roomy schedules">
               <thead>
                 <tr>
                   <th>Schedule</th>
-                  <th>When</th>
-                  <th>Enqueues</th>
-                  <th class="n">Next</th>
-                  <th class="n">Unfinished</th>
+                  <th>Health</th>
+                  <th>Recent runs</th>
+                  <th>Next</th>
                   <th>
                     <span class="hidden">Actions</span>
                   </th>
@@ -103,29 +134,7 @@ function All({ route }: { route: Route }) {
               </thead>
               <tbody>
                 {items.map((s) => (
-                  <tr key={s.name}>
-                    <th scope="row">
-                      <a href={href(["schedules", s.name])}>{s.name}</a> <Marks of={s} />{" "}
-                      {failing.has(s.name) && (
-                        <a href={showTasks({ state: "dead_letter", where: [enqueuedBy(s.name)] })}>
-                          <Tag tone="bad">Dead letters</Tag>
-                        </a>
-                      )}
-                    </th>
-                    <td class="prose wrap" title={s.spec.expression}>
-                      {describe(s)}
-                    </td>
-                    <td class="prose">
-                      <Template of={s} />
-                    </td>
-                    <td class="n" data-is="Next">
-                      {s.paused ? "–" : <When at={s.next_at} />}
-                    </td>
-                    <td class="n spare">{s.live_tasks}</td>
-                    <td class="n">
-                      <PauseButton of={s} small />
-                    </td>
-                  </tr>
+                  <Row key={s.name} of={s} />
                 ))}
               </tbody>
             </table>
@@ -134,6 +143,78 @@ function All({ route }: { route: Route }) {
       )}
       <ListFooter {...footer} />
     </Page>
+  );
+}
+
+function Row({ of: s }: { of: Schedule }) {
+  const h = s.health;
+  return (
+    <tr>
+      <th scope="row">
+        <a href={href(["schedules", s.name])}>{s.name}</a>
+        <div class="faint">
+          <Template of={s} />
+        </div>
+      </th>
+      <td class="prose">
+        <Marks of={s} />
+        {h?.verdict !== "ok" && (
+          <p class="reason">
+            <Explanation text={h?.reason ?? notReported} zone={zoneOf(s)} />
+          </p>
+        )}
+      </td>
+      <td class="prose">
+        <RunStrip of={s} />
+        {h?.last_run && (
+          <div>
+            <RunSummary of={h.last_run} />
+          </div>
+        )}
+        {h?.last_run && h.last_run.outcome !== "succeeded" && (
+          <div class="faint">
+            {h.last_success ? (
+              <>
+                Last success <When at={h.last_success.ended_at} />
+              </>
+            ) : (
+              "No known success"
+            )}
+          </div>
+        )}
+      </td>
+      <td class="prose" title={s.spec.expression}>
+        {!s.paused && s.next_at && (
+          <span data-is="Next">
+            <When at={s.next_at} />
+          </span>
+        )}
+        <div class="faint">{describe(s)}</div>
+      </td>
+      <td>
+        <div class="actions">
+          <TriggerButton of={s} small />
+          <PauseButton of={s} small />
+        </div>
+      </td>
+    </tr>
+  );
+}
+
+function RecentRuns({ of: s }: { of: Schedule }) {
+  const h = s.health;
+  if (!h?.recent_runs.length) return null;
+  return (
+    <Panel title="Recent runs">
+      <RunStrip of={s} />
+      <RunLegend of={s} />
+      <Facts>
+        <Fact name="Last run">{h.last_run && <RunSummary of={h.last_run} />}</Fact>
+        <Fact name="Last success">{h.last_success ? <When at={h.last_success.ended_at} /> : "None known"}</Fact>
+        <Fact name="Usual duration">{h.usual_seconds > 0 && duration(h.usual_seconds)}</Fact>
+        <Fact name="Ticks not run">{h.lost_ticks > 0 && count(h.lost_ticks)}</Fact>
+      </Facts>
+    </Panel>
   );
 }
 
@@ -167,10 +248,6 @@ function One({ name }: { name: string }) {
     );
   const s = data.schedule;
   const labels = Object.entries(s.task?.labels ?? {}).map(([key, value]) => `${key}=${value}`);
-  const trigger = async (request_id: string) => {
-    const to = targetOf(await post("schedules/{name}:trigger", { name, request_id }));
-    if (to) go(href(to));
-  };
   const remove = async (request_id: string) => {
     await del("schedules/{name}", { name, request_id });
     go(href("schedules"));
@@ -185,9 +262,7 @@ function One({ name }: { name: string }) {
       }
       actions={
         <>
-          <ActionButton needs="TriggerSchedule" queue={s.task?.queue} icon={Zap} run={trigger} done="Triggered">
-            Trigger now
-          </ActionButton>
+          <TriggerButton of={s} />
           <Button needs="BackfillSchedule" queue={s.task?.queue} icon={History} onClick={() => backfill(s)}>
             Backfill
           </Button>
@@ -216,11 +291,17 @@ function One({ name }: { name: string }) {
       }
     >
       <p class="lead">{describe(s)}</p>
+      {s.health?.verdict !== "ok" && (
+        <Finding bad={s.health?.unhealthy}>
+          <Explanation text={s.health?.reason ?? notReported} zone={zoneOf(s)} />
+        </Finding>
+      )}
       <div class="split">
-        <Panel title="History" flush>
+        <Panel title="History" flush actions={<a href={showTasks({ where: [enqueuedBy(name)] })}>All tasks</a>}>
           <ScheduleHistory schedule={s} />
         </Panel>
         <div>
+          <RecentRuns of={s} />
           <Panel title="Next">
             {s.paused || s.next_times.length === 0 ? (
               <p class="faint">{s.paused ? "The schedule is paused." : "The schedule will not fire again."}</p>
@@ -250,6 +331,7 @@ function One({ name }: { name: string }) {
               <Fact name="Labels">{labels.length > 0 && labels.map((label) => <Tag key={label}>{label}</Tag>)}</Fact>
               <Fact name="On overlap">{overlaps[s.overlap]}</Fact>
               <Fact name="Missed ticks">{misfires[s.misfire?.policy ?? "fire_once"]}</Fact>
+              <Fact name="Deadline">{s.deadline_seconds > 0 && `${duration(s.deadline_seconds)} after each tick`}</Fact>
               <Fact name="Jitter">{s.spec.jitter_seconds > 0 && duration(s.spec.jitter_seconds)}</Fact>
               <Fact name="Ends">{s.spec.end_at && dateTime(s.spec.end_at)}</Fact>
               <Fact name="Runs">{s.max_runs > 0 && `${s.runs} of ${s.max_runs}`}</Fact>

@@ -105,6 +105,7 @@ function NoMatches({ filter: f }: { filter: Filter }) {
           <a href={showTasks({ ...f, where: f.where.filter((w) => w !== expression), text })}>Search for {text}</a>
         </p>
       )}
+      {f.text && <a href={showTasks({ ...f, text: "", signal: f.text })}>Show tasks that wait for the signal “{f.text}”</a>}
       {f.text && <p>Encrypted payloads are not searched, nor are payloads and errors that your token may not read.</p>}
       {f.state === "dead_letter" && (f.from || f.to) && <p>Charts also count dead letters that have since been retried or deleted.</p>}
       {f.on === "failed" && f.to && (

@@ -1,6 +1,7 @@
 import { CircleQuestionMark, TriangleAlert } from "lucide";
 import { showTasks } from "../filter";
 import { died } from "../format";
+import { Explanation, Finding } from "../health/verdict";
 import { expectedSignal } from "../journal/entries";
 import { useJournal } from "../journal/load";
 import { SignalButton } from "../journal/signal";
@@ -12,8 +13,8 @@ import { TaskActions } from "../task/actions";
 import { TaskDetails } from "../task/details";
 import { TaskState } from "../task/state";
 import { Message, Timeline } from "../task/timeline";
-import { relative, useNow } from "../time";
-import { CopyButton, Page, Panel } from "../ui/basics";
+import { relative, unix, useNow } from "../time";
+import { CopyButton, Page, Panel, When } from "../ui/basics";
 import { Icon } from "../ui/icon";
 import { Unavailable } from "../ui/unavailable";
 import { OutputPanel } from "../viewer/output";
@@ -50,7 +51,12 @@ function TaskView({ task: t }: { task: Task }) {
       actions={
         <>
           {hasSteps && (
-            <SignalButton task={t} name={expectedSignal(journal.entries)} look={t.reason === "waiting_for_signal" ? "main" : undefined} />
+            <SignalButton
+              task={t}
+              entries={journal.entries}
+              name={expectedSignal(journal.entries)}
+              look={t.reason === "waiting_for_signal" ? "main" : undefined}
+            />
           )}
           <TaskActions task={t} />
         </>
@@ -61,6 +67,12 @@ function TaskView({ task: t }: { task: Task }) {
         <CopyButton text={t.id} what="ID" />
       </div>
       {t.state === "dead_letter" && <Cause task={t} />}
+      {t.cancel_at && t.state === "running" && (
+        <Finding bad={false}>
+          The task is being cancelled. {t.cancel_delivered ? "Its handler may compensate" : "Its handler has not been told yet"}, and the
+          grace period ends <When at={t.cancel_at} future />.
+        </Finding>
+      )}
       {["scheduled", "blocked", "pending"].includes(t.state) && <WaitReasons id={t.id} />}
       <div class="split">
         <div>
@@ -115,7 +127,8 @@ function WaitReasons({ id }: { id: string }) {
         <h2 class="hidden">Why the task is not running</h2>
         {reasons.map((r) => (
           <p key={r.code}>
-            The task {r.message}.{r.until && <span class="faint"> This ends {relative(r.until, now)}.</span>}
+            <Explanation text={`The task ${r.message}.`} />
+            {r.until && unix(r.until) > now && <span class="faint"> This ends {relative(r.until, now)}.</span>}
           </p>
         ))}
       </div>

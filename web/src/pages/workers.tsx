@@ -1,15 +1,18 @@
 import { Cpu, LogOut, PlugZap } from "lucide";
 import { hidesWorkers } from "../access";
 import { post } from "../api";
-import { count, duration } from "../format";
+import { filterURL, showTasks } from "../filter";
+import { count, duration, num } from "../format";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Worker } from "../schema";
+import { Message } from "../task/timeline";
 import { unix, useNow } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
 import { Unavailable } from "../ui/unavailable";
+import { Labels } from "../worker-facts";
 
 export function Workers({ route }: { route: Route }) {
   const id = route.path[1];
@@ -25,6 +28,14 @@ function Marks({ of: w }: { of: Worker }) {
 }
 
 const queuesOf = (w: Worker) => w.info?.queues.map((q) => q.queue).join(", ") ?? "";
+
+/** How many of the attempts that the worker has ended have failed. */
+function Failures({ of: { outcomes } }: { of: Worker }) {
+  if (!outcomes) return <span class="faint">Unknown</span>;
+  const failed = num(outcomes.failed);
+  const text = `${count(failed)} of ${count(failed + num(outcomes.completed))}`;
+  return failed ? <Tag tone="bad">{text}</Tag> : text;
+}
 
 const hidden = "Workers that also serve queues outside your access are hidden. A queue's page counts all of its workers.";
 
@@ -46,12 +57,13 @@ function All() {
       ) : (
         <Panel flush>
           <div class="scroll">
-            <table data-spare="2 4">
+            <table data-spare="2 5">
               <thead>
                 <tr>
                   <th>Worker</th>
                   <th>Queues</th>
                   <th class="n">Running</th>
+                  <th class="n">Failed attempts</th>
                   <th class="n">Connected</th>
                   <th class="n">Last heartbeat</th>
                 </tr>
@@ -60,10 +72,14 @@ function All() {
                 {data.workers.map((w) => (
                   <tr key={w.session_id}>
                     <th scope="row">
-                      <a href={href(["workers", w.session_id])}>{w.info?.worker_id || w.session_id}</a> <Marks of={w} />
+                      <a href={href(["workers", w.session_id])}>{w.info?.worker_id || w.session_id}</a> <Marks of={w} />{" "}
+                      <Labels of={w.info?.labels} />
                     </th>
-                    <td class="long">{queuesOf(w)}</td>
+                    <td class="prose">{queuesOf(w)}</td>
                     <td class="n">{count(w.running)}</td>
+                    <td class="n">
+                      <Failures of={w} />
+                    </td>
                     <td class="n">
                       <When at={w.opened_at} />
                     </td>
@@ -88,10 +104,12 @@ function One({ id }: { id: string }) {
   if (!data)
     return (
       <Unavailable error={error} what="worker" list="workers">
-        It has disconnected. A worker that reconnects has a new session.
+        It has disconnected. A worker that reconnects has a new session.{" "}
+        {!/^\d+$/.test(id) && <a href={showTasks({ worker: id })}>Show the tasks that it ran last</a>}
       </Unavailable>
     );
   const w = data.worker;
+  const { outcomes } = w;
   const name = w.info?.worker_id || w.session_id;
   return (
     <Page
@@ -112,7 +130,7 @@ function One({ id }: { id: string }) {
                   title: `Drain ${name}?`,
                   text: "The worker will stop leasing tasks, finish its running tasks and exit.",
                   action: "Drain",
-                  run: () => post("workers/{worker}:drain", { worker: id }),
+                  run: () => post("workers/{worker}:drain", { worker: w.session_id }),
                   done: `Draining ${name}`,
                 })
               }
@@ -129,7 +147,7 @@ function One({ id }: { id: string }) {
                 text: "Use this only for a worker that is dead. Its tasks are requeued immediately, so they may run twice if it is still alive.",
                 action: "Evict",
                 danger: true,
-                run: () => post("workers/{worker}:evict", { worker: id }),
+                run: () => post("workers/{worker}:evict", { worker: w.session_id }),
                 done: `Evicted ${name}`,
               })
             }
@@ -140,42 +158,53 @@ function One({ id }: { id: string }) {
       }
     >
       <div class="split">
-        <Panel title={`Running tasks (${count(w.running)})`} flush>
-          {data.tasks.length === 0 ? (
-            <p class="none">No tasks are running.</p>
-          ) : (
-            <div class="scroll">
-              <table>
-                <thead>
-                  <tr>
-                    <th>Task</th>
-                    <th>Queue</th>
-                    <th>Progress</th>
-                    <th class="n">Duration</th>
-                  </tr>
-                </thead>
-                <tbody>
-                  {data.tasks.map((t) => (
-                    <tr key={t.id}>
-                      <th scope="row">
-                        <a href={href(["tasks", t.id])}>{t.kind || t.id}</a>
-                      </th>
-                      <td>{t.queue}</td>
-                      <td>
-                        {t.progress?.at && (
-                          <>
-                            <progress max={100} value={t.progress.percent} aria-label={`${t.progress.percent} %`} /> {t.progress.message}
-                          </>
-                        )}
-                      </td>
-                      <td class="n">{duration(Math.max(0, Math.floor(now - unix(t.started_at))))}</td>
-                    </tr>
-                  ))}
-                </tbody>
-              </table>
-            </div>
+        <div>
+          {outcomes?.last_failed_task_id && (
+            <Panel title="Last failure" actions={<a href={filterURL("dead-letters", { worker: name })}>Its dead letters</a>}>
+              <p class="wrap">
+                Task <a href={href(["tasks", outcomes.last_failed_task_id])}>{outcomes.last_failed_task_id}</a> in{" "}
+                {outcomes.last_failed_queue}, <When at={outcomes.last_error?.at} />
+              </p>
+              {outcomes.last_error?.message && <Message summary={outcomes.last_error.message} text={outcomes.last_error.message} />}
+            </Panel>
           )}
-        </Panel>
+          <Panel title={`Running tasks (${count(w.running)})`} flush>
+            {data.tasks.length === 0 ? (
+              <p class="none">No tasks are running.</p>
+            ) : (
+              <div class="scroll">
+                <table>
+                  <thead>
+                    <tr>
+                      <th>Task</th>
+                      <th>Queue</th>
+                      <th>Progress</th>
+                      <th class="n">Duration</th>
+                    </tr>
+                  </thead>
+                  <tbody>
+                    {data.tasks.map((t) => (
+                      <tr key={t.id}>
+                        <th scope="row">
+                          <a href={href(["tasks", t.id])}>{t.kind || t.id}</a>
+                        </th>
+                        <td>{t.queue}</td>
+                        <td>
+                          {t.progress?.at && (
+                            <>
+                              <progress max={100} value={t.progress.percent} aria-label={`${t.progress.percent} %`} /> {t.progress.message}
+                            </>
+                          )}
+                        </td>
+                        <td class="n">{duration(Math.max(0, Math.floor(now - unix(t.started_at))))}</td>
+                      </tr>
+                    ))}
+                  </tbody>
+                </table>
+              </div>
+            )}
+          </Panel>
+        </div>
         <Panel title="Details">
           <Facts>
             <Fact name="Queues">
@@ -189,11 +218,11 @@ function One({ id }: { id: string }) {
             </Fact>
             <Fact name="Kinds">{w.info?.kinds.join(", ")}</Fact>
             <Fact name="Pool">{w.info?.pool}</Fact>
-            <Fact name="Labels">
-              {Object.entries(w.info?.labels ?? {}).map(([k, v]) => (
-                <Tag key={k}>{`${k}=${v}`}</Tag>
-              ))}
+            <Fact name="Labels">{Object.keys(w.info?.labels ?? {}).length > 0 && <Labels of={w.info?.labels} />}</Fact>
+            <Fact name="Failed attempts">
+              <Failures of={w} />
             </Fact>
+            <Fact name="Counted since">{outcomes?.since && <When at={outcomes.since} />}</Fact>
             <Fact name="Session">{w.session_id}</Fact>
             <Fact name="Connected">
               <When at={w.opened_at} />

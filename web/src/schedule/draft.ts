@@ -11,6 +11,7 @@ export const blank = {
   overlap: "skip",
   paused: false,
   max_runs: 0,
+  deadline_seconds: 0,
 } as Schedule; // the server sets the other fields
 
 /** Separates the "except" lines of an expression from the others. */
@@ -37,6 +38,7 @@ export const toFields = (s: Schedule) => ({
   catchUp: text(s.misfire?.catch_up_ticks),
   jitter: text(s.spec.jitter_seconds),
   runs: text(s.max_runs),
+  deadline: text(s.deadline_seconds && s.deadline_seconds / 60),
 });
 export type ScheduleFields = ReturnType<typeof toFields>;
 const text = (n: number | undefined) => (n ? String(n) : "");
@@ -71,5 +73,6 @@ export function applyChanges(s: Schedule, from: ScheduleFields, to: ScheduleFiel
       catch_up_ticks: to.misfire === "catch_up" ? is("catchUp", Number(to.catchUp), s.misfire?.catch_up_ticks ?? 0) : 0,
     },
     max_runs: is("runs", Number(to.runs), s.max_runs),
+    deadline_seconds: is("deadline", Math.round(Number(to.deadline) * 60), s.deadline_seconds),
   };
 }

@@ -13,6 +13,7 @@ import { dateTime, dayTime } from "../time";
 import { Button, Pending, State, Tag } from "../ui/basics";
 import { ListFooter } from "../ui/listing";
 import { backfill } from "./backfill";
+import { zoneOf } from "./zone";
 
 type Target = [page: "tasks" | "workflows" | "batches", id: string];
 
@@ -87,7 +88,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
   const outcome = fired && target && outcomes[target[1]];
   return (
     <tr>
-      <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, s.spec.time_zone || "UTC")}</span>}</td>
+      <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, zoneOf(s))}</span>}</td>
       <td class="prose">
         <Tag tone={tones[t.outcome]}>{word(t.outcome)}</Tag> {t.origin !== "tick" && <span class="faint">{t.origin}</span>}
         {t.message && (
@@ -101,7 +102,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
       <td>{outcome && <State of={outcome} />}</td>
       <td>
         {fired && link}
-        {t.nominal_at && (t.outcome === "missed" || t.outcome === "skipped") && (
+        {t.nominal_at && t.origin === "tick" && (t.outcome === "missed" || t.outcome === "skipped") && (
           <Button
             needs="BackfillSchedule"
             queue={s.task?.queue}

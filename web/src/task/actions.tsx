@@ -13,8 +13,9 @@ import { correctTask, taskLike } from "../task-form";
 import { ActionButton } from "../ui/action";
 import { Button } from "../ui/basics";
 import { ask } from "../ui/dialog";
+import { cancelTask } from "./cancel";
 
-async function change(action: "retry" | "reset" | "cancel" | "delete", id: string, request_id: string) {
+async function change(action: "retry" | "reset" | "delete", id: string, request_id: string) {
   const [result] = (await post(`tasks:${action}`, { ids: [id], request_id })).results;
   if (result?.error) throw new Error(result.error.message);
   if (action === "delete") go(href("tasks"));
@@ -36,20 +37,6 @@ export function TaskActions({ task }: { task: Task }) {
       action: "Requeue",
       run: (request) => change("reset", id, request),
       done: "Requeued the task",
-    });
-  const cancel = () =>
-    ask({
-      title: "Cancel this task?",
-      text:
-        state === "running"
-          ? `Worker ${task.worker_id} will be told to stop.`
-          : suspended
-            ? "The task will not resume. Its unfinished children are cancelled, and tasks that require it to complete will not run."
-            : "The task will not run, nor will tasks that require it to complete.",
-      action: "Cancel the task",
-      danger: true,
-      run: (request) => change("cancel", id, request),
-      done: "Cancelled the task",
     });
   const remove = () =>
     ask({
@@ -114,7 +101,7 @@ export function TaskActions({ task }: { task: Task }) {
         </Button>
       )}
       {!finished(state) && (
-        <Button needs="CancelTasks" queue={queue} icon={Ban} onClick={cancel}>
+        <Button needs="CancelTasks" queue={queue} icon={Ban} onClick={() => cancelTask(task)}>
           Cancel
         </Button>
       )}

@@ -2,8 +2,9 @@
 
 import { get } from "../api";
 import { showTasks } from "../filter";
-import { duration, quote } from "../format";
+import { count, duration, quote } from "../format";
 import type { Failure } from "../http";
+import { AwaitedSignals } from "../journal/awaited";
 import { useGet, usePoll } from "../query";
 import { href } from "../route";
 import type { Task } from "../schema";
@@ -37,8 +38,10 @@ export function TaskDetails({ task: t }: { task: Task }) {
       <Fact name="Attempts">
         {t.attempt} of {t.max_attempts}
       </Fact>
+      <Fact name="Awaited signals">{t.waiting_for?.length > 0 && <AwaitedSignals names={t.waiting_for} most={10} />}</Fact>
+      <Fact name="Unread signals">{t.unreceived > 0 && count(t.unreceived)}</Fact>
       <Fact name="Priority">{t.priority}</Fact>
-      <Fact name="Worker">{t.worker_id && <a href={showTasks({ worker: t.worker_id, state: "running" })}>{t.worker_id}</a>}</Fact>
+      <Fact name="Worker">{t.worker_id && <a href={href(["workers", t.worker_id])}>{t.worker_id}</a>}</Fact>
       <Fact name="Enqueued">
         <When at={t.enqueued_at} />
       </Fact>

@@ -5,7 +5,7 @@ import { count, died, duration, plural, word } from "../format";
 import { isSuspended, isWait } from "../journal/entries";
 import { journalEvents } from "../journal/events";
 import type { AuditRecord, Interruption, JournalEntry, Task, TaskError } from "../schema";
-import { relative, unix } from "../time";
+import { unix, upcoming } from "../time";
 import type { Run } from "../viewer/log";
 
 export interface TaskEvent {
@@ -205,7 +205,7 @@ function present(t: Task, now: number): TaskEvent {
     return {
       ...current,
       title: word(t.reason),
-      remark: t.run_at && t.reason === "sleeping" ? `resumes ${relative(t.run_at, now)}` : undefined,
+      remark: t.run_at && t.reason === "sleeping" ? `resumes ${upcoming(t.run_at, now)}` : undefined,
     };
   switch (t.state) {
     case "completed":

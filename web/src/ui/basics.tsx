@@ -6,7 +6,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Method, may } from "../access";
 import { word } from "../format";
 import type { Failure } from "../http";
-import { dateTime, relative, useNow } from "../time";
+import { dateTime, relative, upcoming, useNow } from "../time";
 import { Icon } from "./icon";
 import "./basics.css";
 
@@ -62,17 +62,19 @@ export function State({ of, label = word(of) }: { of: string; label?: string | u
   );
 }
 
-export function Tag({ children, tone = "" }: { children: ComponentChildren; tone?: "" | "good" | "bad" | "warn" | "accent" }) {
+export type Tone = "" | "good" | "bad" | "warn" | "accent";
+
+export function Tag({ children, tone = "" }: { children: ComponentChildren; tone?: Tone }) {
   return <span class={`tag ${tone}`}>{children}</span>;
 }
 
-/** A relative time. Its tooltip has the exact one. */
-export function When({ at }: { at: string | undefined }) {
+/** A relative time. Its tooltip has the exact one. Set future where the text around it cannot refer to the past. */
+export function When({ at, future = false }: { at: string | undefined; future?: boolean }) {
   const now = useNow();
   if (!at) return <span class="faint">–</span>;
   return (
     <time dateTime={at} title={dateTime(at)}>
-      {relative(at, now)}
+      {future ? upcoming(at, now) : relative(at, now)}
     </time>
   );
 }

@@ -1,4 +1,4 @@
-import { Code, Cpu, Hash, Layers, ListFilter, Plus, Search, X } from "lucide";
+import { Code, Cpu, Hash, Layers, ListFilter, Plus, Search, Send, X } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Filter, isExpression, toSearchText } from "../filter";
 import { quote } from "../format";
@@ -39,6 +39,7 @@ function chipsOf(f: Filter): Chip[] {
     { name: "Queue", value: f.queue, set: (queue) => ({ queue }) },
     { name: "Kind", value: f.kind, set: (kind) => ({ kind }) },
     { name: "Worker", value: f.worker, set: (worker) => ({ worker }) },
+    { name: "Signal", value: f.signal, set: (signal) => ({ signal }) },
     ...f.where.map((value) => ({
       name: "Where",
       value,
@@ -102,6 +103,7 @@ export function FilterBar({ filter: f, change }: { filter: Filter; change: (next
         workers.flatMap((w) => w.info?.worker_id ?? []),
         3,
       ).map((worker) => ({ icon: Cpu, label: "Worker", value: worker, run: () => change({ worker }) })),
+      { icon: Send, label: "Waiting for signal", value: text, run: () => change({ signal: text }) },
       expression(text),
     ];
   };

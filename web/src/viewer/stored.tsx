@@ -2,7 +2,7 @@
 
 import { ChevronDown, ChevronRight } from "lucide";
 import { useMemo, useState } from "preact/hooks";
-import { bytes, count, decode, fromBase64, isEncrypted, plural } from "../format";
+import { bytes, decode, fromBase64, isEncrypted, plural } from "../format";
 import { Button, CopyButton } from "../ui/basics";
 import { Icon } from "../ui/icon";
 import { findLines, isJSON, type JSONLine, jsonLines, margin } from "./json";
@@ -76,7 +76,7 @@ function Text({ text, base64, what, owner }: Props & { text: string }) {
         })}
         {shown.length > limit && (
           <Button small onClick={() => setLimit(limit + linesPerPage)}>
-            Show more ({count(shown.length - limit)} lines left)
+            Show more ({plural(shown.length - limit, "line")} left)
           </Button>
         )}
       </div>

@@ -1,0 +1,251 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/worker"
+)
+
+var laptop, phone = look{"1360", 1360, 900, false}, looks[2]
+
+// startWorker runs a worker with handlers by kind until the test ends or the returned function is called.
+func startWorker(t *testing.T, c *client.Client, config worker.Config, handlers handlers) (stop func()) {
+	t.Helper()
+	config.Logger, config.GracePeriod = slog.New(slog.DiscardHandler), -1
+	w, err := worker.New(c, config)
+	must(t, err)
+	for kind, handler := range handlers {
+		w.HandleFunc(kind, handler)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { _ = w.Run(ctx) }) // it ends with the context
+	stop = func() { cancel(); running.Wait() }
+	t.Cleanup(stop)
+	return stop
+}
+
+type handlers map[string]func(context.Context, *worker.RawTask) error
+
+func succeed(context.Context, *worker.RawTask) error { return nil }
+
+// uncut checks on a laptop and a phone that neither the page nor a table scrolls sideways, and takes screenshots.
+func (b *browser) uncut(t *testing.T, name string) {
+	t.Helper()
+	for _, l := range []look{phone, laptop} {
+		b.as(t, l)
+		b.picture(t, name+"-"+l.name)
+		b.fits(t, l)
+		b.until(t, "whole tables at "+l.name, `[...document.querySelectorAll(".scroll")].every((e) => e.scrollWidth <= e.clientWidth)`)
+	}
+}
+
+// hungSchedule sorts after the others, beyond the first page.
+const hungSchedule = "tenant-3f2b8c1e-9a47-4d5b-b0c6-7e1f2a3b4c5d-monthly-usage-report"
+
+// fillSchedules creates 1,000 schedules. One has succeeded, one has failed, and one is blocked by a hung run, whose ID it returns.
+func fillSchedules(t *testing.T, c *client.Client) (hung string) {
+	t.Helper()
+	const queue, kind = "billing-reports-eu-central", "billing.usage.generate_monthly_report"
+	ctx, schedules, options := t.Context(), c.Schedules(), client.TaskOptions(client.Queue(queue), client.MaxAttempts(1))
+	var puts sync.WaitGroup
+	for i := range 998 {
+		puts.Go(func() {
+			if _, err := schedules.Put(ctx, fmt.Sprintf("report-%03d", i), nightly(i%60), args("report"), options); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	puts.Wait()
+	started := make(chan string)
+	var first sync.Once
+	startWorker(t, c, worker.Config{Queues: map[string]int{queue: 1}, Name: "billing-1", Concurrency: 4}, handlers{
+		"report": succeed,
+		"sync":   func(context.Context, *worker.RawTask) error { return errors.New(`relation "ledger" does not exist`) },
+		kind: func(ctx context.Context, task *worker.RawTask) error {
+			hangs := false
+			if first.Do(func() { hangs = true }); hangs {
+				started <- task.ID
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		},
+	})
+	_, err := schedules.Put(ctx, hungSchedule, "@every 1s", args(kind), options)
+	must(t, err)
+	_, err = schedules.Put(ctx, "sync-ledger", nightly(0), args("sync"), options)
+	must(t, err)
+	for _, name := range []string{"report-000", "report-000", "report-000", "sync-ledger"} {
+		id, err := schedules.Trigger(ctx, name)
+		must(t, err)
+		_, err = c.Wait(ctx, id)
+		must(t, err)
+	}
+	hung = <-started
+	awaitVerdict(t, c, hungSchedule, "blocked")
+	_, err = schedules.Put(ctx, hungSchedule, nightly(0), args(kind), options) // only a trigger can start the next run
+	must(t, err)
+	return hung
+}
+
+func awaitVerdict(t *testing.T, c *client.Client, name, want string) {
+	t.Helper()
+	eventually(t, name+" is "+want, func() bool {
+		s, err := c.Schedules().Get(t.Context(), name)
+		return err == nil && s.Health.Verdict == want
+	})
+}
+
+func connect(t *testing.T, c *cluster.Cluster) *client.Client {
+	t.Helper()
+	awaitHealthy(t, c)
+	connected, err := client.New(client.Config{Addrs: c.Addrs(), Logger: slog.New(slog.DiscardHandler)})
+	must(t, err)
+	t.Cleanup(func() { _ = connected.Close() })
+	return connected
+}
+
+// TestScheduleAndBackupHealth answers "which schedule did not run, why, and run it now" with two clicks on a follower's overview, and
+// "is the backup good" with none.
+func TestScheduleAndBackupHealth(t *testing.T) {
+	t.Parallel()
+	members := newCluster(t, "--backup-to", t.TempDir())
+	must(t, members.Start(t.Context()))
+	b, c := open(t), connect(t, members)
+	hung := fillSchedules(t, c)
+	leader, err := members.Leader(t.Context(), members.AddrList())
+	must(t, err)
+	b.do(t, chromedp.Navigate(proxy(t, members.Members[(leader+1)%3].HTTP)))
+	health := func(pattern string) {
+		t.Helper()
+		b.until(t, pattern, pattern+`.test(document.querySelector(".health")?.innerText)`)
+	}
+	health(`/Schedules\s+2 unhealthy/`)
+	health(`/sync-ledger Failing\s+The run of .* failed: .*relation "ledger" does not exist/`)
+	health(`/` + hungSchedule + ` Blocked\s+The unfinished run of .* to be skipped: task ` + hung + ` has been running/`)
+	health(`/Backups\s+OK\s+last /`)
+	b.uncut(t, "on-call")
+	b.accessible(t)
+
+	b.click(t, "Backups")
+	b.see(t, "Backups are working")
+	b.uncut(t, "on-call-cluster")
+
+	b.visit(t, "#/schedules")
+	b.until(t, "the unhealthy schedules first", `document.querySelectorAll("tbody th > a")[1]?.textContent === `+quote(hungSchedule))
+	b.until(t, "a strip in words", `document.querySelector("[role=img][aria-label$=': 3 succeeded']")`)
+	b.uncut(t, "on-call-schedules")
+	b.click(t, "Unhealthy")
+	b.gone(t, "report-000")
+	b.accessible(t)
+
+	if _, err := c.Schedules().Trigger(t.Context(), hungSchedule); err == nil {
+		t.Fatal("a trigger succeeded while a run hangs, want a refusal")
+	}
+	b.click(t, hungSchedule)
+	b.until(t, "Backfill on a tick, but not on the trigger", `((rows) => rows[0]?.innerText.includes("trigger") &&
+		!rows[0].querySelector("button") && rows[1].querySelector("button"))(document.querySelectorAll("tbody tr"))`)
+	b.uncut(t, "on-call-schedule")
+
+	b.visit(t, "#/")
+	b.click(t, "Trigger now: "+hungSchedule)
+	b.see(t, "This cancels 1 run and starts a new one")
+	b.uncut(t, "on-call-replace")
+	b.confirm(t, "Replace the run")
+	health(`/Schedules\s+1 unhealthy/`)
+	awaitVerdict(t, c, hungSchedule, "ok")
+	b.quiet(t)
+}
+
+func TestFailingBackups(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "backups")
+	members := cluster.ForTest(t, binary, 1, "--backup-to", dir)
+	must(t, members.Start(t.Context()))
+	b, c := open(t), connect(t, members)
+	must(t, errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600)))
+	_, err := c.Enqueue(t.Context(), args("send")) // the first backup waits until the cluster is in use
+	must(t, err)
+	b.do(t, chromedp.Navigate(proxy(t, members.Members[0].HTTP)))
+	b.until(t, "a banner", `/Backups are failing.*not a directory/.test(document.querySelector(".banner.bad")?.innerText)`)
+	b.click(t, "View the backups")
+	b.see(t, "First failure")
+	b.uncut(t, "failing-backups")
+	b.accessible(t)
+	b.quiet(t)
+}
+
+func TestQueueAndWorkerHealth(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	config := func(name, version, queue string) worker.Config {
+		return worker.Config{Name: name, Queues: map[string]int{queue: 1}, Labels: map[string]string{"version": version}}
+	}
+	startWorker(t, s.client, config("old-1", "v41", "render"), handlers{"send": succeed})
+	stop := startWorker(t, s.client, config("new-1", "v42", "mail"), handlers{
+		"send": func(context.Context, *worker.RawTask) error { return errors.New("template is undefined") },
+	})
+	stuck, err := s.client.Enqueue(t.Context(), args("resize"), client.Queue("render"))
+	must(t, err)
+	dead, err := s.client.Enqueue(t.Context(), args("send"), client.Queue("mail"), client.MaxAttempts(1))
+	must(t, err)
+
+	s.see(t, "Queue render Stuck")
+	s.see(t, "Failed on new-1 version=v42")
+	s.uncut(t, "stuck-overview")
+	s.click(t, "render")
+	s.see(t, "The oldest pending task, "+stuck.ID)
+	s.uncut(t, "stuck-queue")
+	s.click(t, stuck.ID)
+	s.until(t, "the task", `location.hash === `+quote("#/tasks/"+stuck.ID))
+
+	s.visit(t, "#/workers")
+	s.until(t, "labels and failures", `/new-1\s+version=v42\s+mail\s+0\s+1 of 1/.test(document.querySelector("tbody")?.innerText)`)
+	s.uncut(t, "failing-workers")
+	s.visit(t, "#/tasks/"+dead.ID)
+	s.click(t, "new-1")
+	s.see(t, "Last failure")
+	s.see(t, "template is undefined")
+	s.uncut(t, "failing-worker")
+	stop()
+	s.click(t, "Show the tasks that it ran last")
+	s.see(t, dead.ID)
+	s.quiet(t, "status of 404")
+}
+
+func TestDeadlinesAndScheduleAlerts(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	_, err := s.client.Schedules().Put(t.Context(), "payroll", nightly(0), args("pay"), client.SucceedWithin(time.Hour))
+	must(t, err)
+	s.visit(t, "#/schedules/payroll")
+	s.click(t, "Edit")
+	s.fill(t, "Deadline (minutes)", "120")
+	s.click(t, "Save")
+	s.see(t, "2 h after each tick")
+
+	// No schedule is unhealthy, so nothing is sent to the webhook.
+	alert := `{"schedules": ["pay*"], "omit_output": true, "url": "` + strings.TrimSuffix(s.url, "/") + `/hook"}`
+	call(t, "PUT", s.url+"v1/alerts/cron", "", alert, "")
+	s.visit(t, "#/alerts")
+	s.click(t, "Edit cron")
+	s.fill(t, "Dead letters", "5")
+	s.click(t, "Save")
+	s.see(t, "More than 5 dead letters")
+	s.see(t, "An unhealthy schedule: pay*")
+	s.expectAPI(t, "alerts", "r.alerts[0].omit_output", "true")
+	s.quiet(t)
+}

@@ -1,0 +1,69 @@
+import { h, render, type VNode } from "preact";
+import { expect, test } from "vitest";
+import { QueueMarks } from "../queue-marks";
+import { describeRuns } from "../schedule/runs";
+import { readUnhealthy } from "../schedule/unhealthy";
+import type { MemberState, Queue, ScheduleRun } from "../schema";
+import { stubFetch } from "../testing";
+import { MemberVerdict, problemsOf } from "./member";
+import { Explanation, Verdict } from "./verdict";
+
+function draw<P>(node: VNode<P>) {
+  const box = document.createElement("div");
+  render(node, box);
+  return box;
+}
+
+function tag<P>(node: VNode<P>) {
+  const found = draw(node).querySelector(".tag");
+  return found && `${found.textContent} (${found.classList[1]})`;
+}
+
+test("only the verdict ok looks healthy", () => {
+  const of = (verdict: string, unhealthy = false) => tag(h(Verdict, { of: { verdict, unhealthy, reason: "" } }));
+  expect(tag(h(Verdict, { of: undefined }))).toBe("Unknown (warn)");
+  expect([of("ok"), of("unknown"), of("from_the_future"), of("from_the_future", true), of("overdue", true)]).toEqual([
+    "OK (good)",
+    "Unknown (warn)",
+    "Unknown (warn)",
+    "Unhealthy (bad)",
+    "Overdue (bad)",
+  ]);
+});
+
+test("a backlog without a verdict is marked", () => {
+  expect(tag(h(QueueMarks, { of: { pending: "3", workers: 1, settings: {} } as Queue }))).toBe("Unknown (warn)");
+});
+
+test("a member that lags or has a wrong clock is not healthy", () => {
+  const member = (condition: object) => ({ reachable: true, healthy: true, condition: { follows: true, ...condition } }) as MemberState;
+  const conditions = [{}, { follows: false }, { clock: { wrong: true, problem: "fast" } }, { clock: { problem: "?" } }, { unfit: "slow" }];
+  expect(conditions.map((c) => tag(h(MemberVerdict, { of: member(c) })))).toEqual([
+    "Healthy (good)",
+    "Lagging (warn)",
+    "Wrong clock (bad)",
+    "Clock in doubt (warn)",
+    "Degraded (warn)",
+  ]);
+  expect(problemsOf(member({ unfit: "its clock is fast", clock: { problem: "clock is fast" } }))).toEqual(["its clock is fast"]);
+});
+
+test("an explanation links tasks and converts valid times", () => {
+  const text = "The run of 2030-01-01 01:30:00 UTC failed: task 01ARZ3NDEKTSV said <b>1234567890123</b> at 2030-99-99 00:00:00 UTC.";
+  const box = draw(h(Explanation, { text, zone: "Asia/Tokyo" }));
+  expect([...box.querySelectorAll("a")].map((a) => a.getAttribute("href"))).toEqual(["#/tasks/01ARZ3NDEKTSV"]);
+  expect(box.textContent).toMatch(/10:30.* failed: task 01ARZ3NDEKTSV said <b>1234567890123<\/b> at 2030-99-99 00:00:00 UTC\.$/);
+});
+
+test("unhealthy schedules are read past short pages, and are unknown if the leader sends no health", async () => {
+  const pages = [{ schedules: [] }, { schedules: [{ name: "b", health: { unhealthy: true } }] }];
+  stubFetch((url) => Response.json(url.includes("cursor") ? { ...pages[1], next_cursor: "" } : { ...pages[0], next_cursor: "a" }));
+  expect(await readUnhealthy()).toMatchObject({ schedules: [{ name: "b" }], complete: true });
+  stubFetch(() => Response.json({ schedules: [{ name: "a" }], next_cursor: "" }));
+  expect(await readUnhealthy()).toEqual({ schedules: [], complete: false });
+});
+
+test("a strip is described in words", () => {
+  const runs = [{ outcome: "succeeded" }, { outcome: "succeeded" }, { outcome: "running", slow: true }, { outcome: "skipped", ticks: 14 }];
+  expect(describeRuns(runs as unknown as ScheduleRun[])).toBe("2 succeeded, 1 running (slow), 14 ticks skipped");
+});

@@ -1,0 +1,22 @@
+import type { MemberState } from "../schema";
+import { Tag } from "../ui/basics";
+
+/** The most serious condition that the leader or the member itself reports. */
+export function MemberVerdict({ of: m }: { of: MemberState }) {
+  const c = m.condition;
+  if (!m.reachable) return <Tag tone="bad">Unreachable</Tag>;
+  if (c?.clock?.wrong) return <Tag tone="bad">Wrong clock</Tag>;
+  if (lags(m)) return <Tag tone="warn">Lagging</Tag>;
+  if (c?.clock?.problem) return <Tag tone="warn">Clock in doubt</Tag>;
+  if (c?.degraded || c?.unfit) return <Tag tone="warn">Degraded</Tag>;
+  return <Tag tone="good">Healthy</Tag>;
+}
+
+/** A leader before 0.4.0 ignores a member's own report that it is still catching up. */
+export const lags = (m: MemberState) => !m.healthy || m.condition?.follows === false;
+
+/** The member's problems. One cause can be reported in several fields. */
+export function problemsOf({ problem, condition: c }: MemberState): string[] {
+  const all = [...new Set([problem, c?.degraded, c?.unfit, c?.clock?.problem])].filter((text): text is string => Boolean(text));
+  return all.filter((text) => !all.some((other) => other !== text && other.includes(text)));
+}

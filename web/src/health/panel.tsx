@@ -1,0 +1,99 @@
+// The overview's summary of schedules, queues and backups, with those that need attention.
+
+import type { ComponentChildren } from "preact";
+import { count, plural } from "../format";
+import { href } from "../route";
+import { TriggerButton } from "../schedule/trigger";
+import { useUnhealthySchedules } from "../schedule/unhealthy";
+import { zoneOf } from "../schedule/zone";
+import type { Queue } from "../schema";
+import { Tag, When } from "../ui/basics";
+import { useBackupHealth } from "./backups";
+import { Explanation, type Health, Verdict } from "./verdict";
+import "./panel.css";
+
+const maxSchedules = 5;
+const maxQueues = 3;
+
+/** queues is incomplete if there are more than one request returns. */
+export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: boolean }) {
+  const found = useUnhealthySchedules();
+  const backups = useBackupHealth();
+  const schedules = found.data?.schedules ?? [];
+  const stuck = queues.filter((q) => q.health?.unhealthy);
+  const unhealthySchedules = href("schedules", { health: "unhealthy" });
+  const lastBackup = backups.health?.backups?.last_success_at;
+  return (
+    <section class="panel flush health" aria-label="Health" aria-busy={found.loading || backups.loading}>
+      <div class="subjects">
+        <a href={schedules.length ? unhealthySchedules : href("schedules")}>
+          Schedules {!found.loading && <Amount of={schedules.length} known={Boolean(found.data?.complete) && !found.error} />}
+        </a>
+        <a href={href("queues")}>
+          Queues <Amount of={stuck.length} known={complete && queues.every((q) => q.health)} />
+        </a>
+        <a href={href("cluster")}>
+          Backups {!backups.loading && <Verdict of={backups.health} />}
+          {lastBackup && (
+            <span class="faint">
+              last <When at={lastBackup} />
+            </span>
+          )}
+        </a>
+      </div>
+      {schedules.length + stuck.length > 0 && (
+        <ul>
+          {schedules.slice(0, maxSchedules).map((s) => (
+            <Item key={`schedule ${s.name}`} what="Schedule" name={s.name} health={s.health} zone={zoneOf(s)}>
+              <TriggerButton of={s} small />
+            </Item>
+          ))}
+          {schedules.length > maxSchedules && (
+            <li>
+              <a href={unhealthySchedules}>{plural(schedules.length - maxSchedules, "more unhealthy schedule")}</a>
+            </li>
+          )}
+          {stuck.slice(0, maxQueues).map((q) => (
+            <Item key={`queue ${q.name}`} what="Queue" name={q.name} health={q.health} />
+          ))}
+          {stuck.length > maxQueues && (
+            <li>
+              <a href={href("queues")}>{plural(stuck.length - maxQueues, "more unhealthy queue")}</a>
+            </li>
+          )}
+        </ul>
+      )}
+    </section>
+  );
+}
+
+function Amount({ of: n, known }: { of: number; known: boolean }) {
+  if (n > 0) return <Tag tone="bad">{`${count(n)}${known ? "" : "+"} unhealthy`}</Tag>;
+  return known ? <Tag>None unhealthy</Tag> : <Verdict of={undefined} />;
+}
+
+interface ItemProps {
+  what: "Schedule" | "Queue";
+  name: string;
+  health: Health | undefined;
+  zone?: string;
+  children?: ComponentChildren;
+}
+
+function Item({ what, name, health, zone, children }: ItemProps) {
+  return (
+    <li>
+      <div class="grow">
+        <span class="faint">{what}</span>{" "}
+        <a class="name" href={href([`${what.toLowerCase()}s`, name])}>
+          {name}
+        </a>{" "}
+        <Verdict of={health} />
+        <p class="reason">
+          <Explanation text={health?.reason ?? ""} zone={zone} />
+        </p>
+      </div>
+      {children}
+    </li>
+  );
+}

@@ -1,0 +1,40 @@
+// The dialog that cancels a task, at once or after a grace period.
+
+import { useState } from "preact/hooks";
+import { post } from "../api";
+import { isSuspended } from "../journal/entries";
+import { useStepRules } from "../journal/level";
+import type { Task } from "../schema";
+import { Form, show } from "../ui/dialog";
+import { Field } from "../ui/field";
+
+export const cancelTask = (task: Task) => show((close) => <CancelForm task={task} close={close} />);
+
+function effect(task: Task, graceful: boolean): string {
+  if (graceful) return "The handler is told of the cancellation, and may compensate until the grace period ends.";
+  if (task.state === "running") return `Worker ${task.worker_id} will be told to stop.`;
+  return isSuspended(task)
+    ? "The task will not resume. Its unfinished children are cancelled, and tasks that require it to complete will not run."
+    : "The task will not run, nor will tasks that require it to complete.";
+}
+
+function CancelForm({ task, close }: { task: Task; close: () => void }) {
+  const [grace, setGrace] = useState("");
+  const canCompensate = useStepRules() && (task.state === "running" || (task.state !== "dead_letter" && Boolean(task.journal?.total)));
+  const seconds = Number(grace);
+  const run = async (request_id: string) => {
+    const [result] = (await post("tasks:cancel", { ids: [task.id], grace_seconds: seconds || undefined, request_id })).results;
+    if (result?.error) throw new Error(result.error.message);
+  };
+  const done = seconds > 0 ? "Requested the cancellation" : "Cancelled the task";
+  return (
+    <Form title="Cancel this task?" action="Cancel the task" danger done={done} run={run} close={close}>
+      <p class="wrap">{effect(task, seconds > 0)}</p>
+      {canCompensate && (
+        <Field label="Grace period (seconds)" name="grace_seconds" hint="Time to undo recorded steps. Leave empty to cancel at once.">
+          <input type="number" min="0" step="any" value={grace} onInput={(e) => setGrace(e.currentTarget.value)} />
+        </Field>
+      )}
+    </Form>
+  );
+}
