@@ -72,6 +72,8 @@ type Config struct {
 	Backups func() BackupStatus
 	// Issuers are the OIDC issuers whose tokens are also accepted.
 	Issuers access.Issuers
+	// AlertCredentials authenticate this member to the webhooks of alerts.
+	AlertCredentials alert.Credentials
 	// Now is this member's own clock, for measuring durations. The default is time.Now.
 	Now func() time.Time
 	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The default is Now.

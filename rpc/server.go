@@ -83,6 +83,7 @@ func New(cfg Config) (*Server, error) {
 	s.activity = activity.Open(activity.Config{Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Now: cfg.AgreedNow, Logger: cfg.Logger})
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
+	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.WatchSchedules(scheduleWatch{node: cfg.Node, output: s.output, now: cfg.AgreedNow})
 	if s.forward, err = members.NewForwarder(cfg.Node, s.peers, s.guard.Forwarding, cfg.timeoutScale); err != nil {
 		return nil, errors.Join(err, s.close())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,7 +42,7 @@ type Keeper struct {
 	node   Member
 	now    func() time.Time
 	logger *slog.Logger
-	client *http.Client
+	sender *sender
 
 	lookMu  sync.Mutex // serializes Look, and guards samples
 	samples samples
@@ -58,7 +57,7 @@ type Keeper struct {
 
 // New returns a Keeper.
 func New(n Member, now func() time.Time, logger *slog.Logger) *Keeper {
-	k := &Keeper{node: n, now: now, logger: logger, client: newClient()}
+	k := &Keeper{node: n, now: now, logger: logger, sender: newSender(Credentials{})}
 	k.forget()
 	return k
 }
@@ -143,7 +142,7 @@ func (k *Keeper) process(ctx context.Context, r *Record, queues []task.QueueMete
 	if len(r.Causes) == 0 {
 		status = resolved
 	}
-	if err := r.send(ctx, k.client, k.withEvidence(ctx, r).message(status, k.node.Status().ClusterID, now)); err != nil {
+	if err := r.send(ctx, k.sender, k.withEvidence(ctx, r).message(status, k.node.Status().ClusterID, now)); err != nil {
 		k.logger.Warn("cannot deliver an alert notification; retrying", "alert", r.Name, "webhook", r.Webhook(), "error", err)
 		if r.Problem == err.Error() {
 			return nil
@@ -253,5 +252,5 @@ func (k *Keeper) put(ctx context.Context, r *Record) error {
 // Test sends a test notification.
 func (k *Keeper) Test(ctx context.Context, r *Record) error {
 	r.Due = r.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
-	return r.send(ctx, k.client, r.message(test, k.node.Status().ClusterID, k.now()))
+	return r.send(ctx, k.sender, r.message(test, k.node.Status().ClusterID, k.now()))
 }

@@ -74,7 +74,7 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 
 // newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they must not be able to use one to read from
 // the server's network. The client therefore follows no redirects, and response bodies are never shown.
-func newClient() *http.Client {
+func newClient(credentials outbound.Credentials) *http.Client {
 	check := func(to netip.Addr) error {
 		if !mayCall(to) {
 			return errors.New("the host resolves to a cloud metadata address or a non-unicast address")
@@ -83,7 +83,7 @@ func newClient() *http.Client {
 	}
 	return &http.Client{
 		Timeout:       sendTimeout,
-		Transport:     outbound.NewTransport(outbound.Config{CheckAddress: check}),
+		Transport:     credentials.Transport(outbound.Config{CheckAddress: check}),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
@@ -97,7 +97,7 @@ func mayCall(to netip.Addr) bool {
 }
 
 // send delivers a notification. Its errors do not include the URL.
-func (r *Record) send(ctx context.Context, c *http.Client, m *message) error {
+func (r *Record) send(ctx context.Context, s *sender, m *message) error {
 	var body any = m
 	if r.Format == FormatSlack {
 		body = map[string]string{"text": m.Text}
@@ -112,19 +112,17 @@ func (r *Record) send(ctx context.Context, c *http.Client, m *message) error {
 	}
 	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("User-Agent", "rowlock")
-	response, err := c.Do(request)
+	response, err := s.do(request, m.ID, text)
 	if err != nil {
-		var failed *url.Error
-		if errors.As(err, &failed) {
-			err = failed.Err
-		}
-		return err
+		return outbound.WithoutURL(err)
 	}
 	defer response.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10))
 	switch {
 	case response.StatusCode/100 == 3:
 		return fmt.Errorf("the webhook returned %d: redirects are not followed, so use the final URL", response.StatusCode)
+	case (response.StatusCode == http.StatusUnauthorized || response.StatusCode == http.StatusForbidden) && s.withholds(request.URL):
+		return fmt.Errorf("the webhook returned %d: no credentials were sent, because its URL is not in --alert-urls", response.StatusCode)
 	case response.StatusCode/100 != 2:
 		return fmt.Errorf("the webhook returned %d", response.StatusCode)
 	}

@@ -22,7 +22,7 @@ var allowedImports = map[string][]string{
 	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound"},
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input"},
-	"worker":    {"client", "rowlockv1", "input"},
+	"worker":    {"client", "rowlockv1", "input", "outbound"},
 	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound"},
 	"examples":  {"client", "worker"},
@@ -51,7 +51,7 @@ func component(rel string) string {
 	if rel == "rpc/rowlockv1" || rel == "internal/base/taskoption" || rel == "internal/base/enqueuewire" { // shared by the server and the SDK
 		return "rowlockv1"
 	}
-	if rel == "internal/base/outbound" { // a leaf that store and rpc share
+	if rel == "internal/base/outbound" { // a leaf that store, rpc and worker share
 		return "outbound"
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line

@@ -1,18 +1,15 @@
 package outbound
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
-	"os"
 	"sync"
 	"time"
 
@@ -29,10 +26,16 @@ type Config struct {
 	CA string
 	// SystemCAs trusts the system's CAs in addition to CA.
 	SystemCAs bool
+	// Cert and Key are PEM files with a client certificate and its key. They are optional, and are read like CA.
+	Cert, Key string
 	// Direct ignores HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
 	Direct bool
 	// KeepAlive reuses connections.
 	KeepAlive bool
+	// MaxIdle limits the connections that KeepAlive keeps. The default is 16.
+	MaxIdle int
+	// HTTP2 uses HTTP/2 if an HTTPS server offers it.
+	HTTP2 bool
 	// CheckAddress can refuse the IP address of a destination. It is optional, and does not apply to the proxy's own address.
 	CheckAddress func(netip.Addr) error
 	// Outage records network errors and server errors (5xx). It is optional.
@@ -47,7 +50,7 @@ type Transport struct {
 
 	mu   sync.Mutex // guards the rest
 	base *http.Transport
-	ca   []byte // the content of Config.CA that base trusts
+	pem  pemFiles // the content of the files that base uses
 }
 
 // NewTransport returns a transport that uses the current values of the proxy variables.
@@ -56,7 +59,7 @@ func NewTransport(config Config) *Transport {
 	if config.Direct {
 		t.proxy = new(httpproxy.Config).ProxyFunc()
 	}
-	t.base = t.newBase(nil)
+	t.base = t.newBase(&tls.Config{MinVersion: tls.VersionTLS12})
 	return t
 }
 
@@ -95,49 +98,45 @@ func (t *Transport) send(r *http.Request, watchdog *Watchdog) (*http.Response, e
 		}
 		return nil, err
 	}
-	if r.Body != nil && r.Body != http.NoBody {
+	if r.Body != nil && r.Body != http.NoBody && t.config.StallTimeout > 0 {
 		r.Body = &requestBody{ReadCloser: r.Body, watchdog: watchdog}
 	}
 	return base.RoundTrip(t.markDirect(r))
 }
 
-// baseFor returns a transport that trusts the current content of the CA file.
+// baseFor returns a transport that uses the current content of the CA, certificate and key files.
 func (t *Transport) baseFor(u *url.URL) (*http.Transport, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.config.CA == "" || u.Scheme != "https" {
+	if t.config.CA == "" && t.config.Cert == "" || u.Scheme != "https" {
 		return t.base, nil
 	}
-	ca, err := os.ReadFile(t.config.CA)
+	pem, err := t.config.readPEM()
 	if err != nil {
-		return nil, fmt.Errorf("read the CA file: %w", err)
+		return nil, &FileError{err}
 	}
-	if t.ca != nil && bytes.Equal(ca, t.ca) {
+	if t.pem != (pemFiles{}) && pem == t.pem {
 		return t.base, nil
 	}
-	roots := x509.NewCertPool()
-	if t.config.SystemCAs {
-		if system, err := x509.SystemCertPool(); err == nil {
-			roots = system
-		}
-	}
-	if !roots.AppendCertsFromPEM(ca) {
-		return nil, fmt.Errorf("%s has no PEM certificate", t.config.CA)
+	config, err := t.config.tlsConfig(pem)
+	if err != nil {
+		return nil, &FileError{err}
 	}
 	t.base.CloseIdleConnections()
-	t.base, t.ca = t.newBase(roots), ca
+	t.base, t.pem = t.newBase(config), pem
 	return t.base, nil
 }
 
-func (t *Transport) newBase(roots *x509.CertPool) *http.Transport {
+func (t *Transport) newBase(config *tls.Config) *http.Transport {
 	return &http.Transport{
 		Proxy:               t.chooseProxy,
 		DialContext:         (&net.Dialer{Timeout: ConnectTimeout, ControlContext: t.checkDial}).DialContext,
-		TLSClientConfig:     &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+		TLSClientConfig:     config,
+		ForceAttemptHTTP2:   t.config.HTTP2,
 		TLSHandshakeTimeout: ConnectTimeout,
 		DisableKeepAlives:   !t.config.KeepAlive,
 		DisableCompression:  true,
-		MaxIdleConnsPerHost: 16,
+		MaxIdleConnsPerHost: cmp.Or(t.config.MaxIdle, 16),
 		IdleConnTimeout:     time.Minute,
 	}
 }
