@@ -21,6 +21,9 @@ type WorkerInfo struct {
 	// SilentSince is set once the worker has sent no heartbeat for a third of its session TTL.
 	SilentSince time.Time `json:"silent_since,omitzero"`
 	Draining    bool      `json:"draining,omitempty"` // the worker accepts no new tasks
+	// PausedReason is why the worker has paused leasing, such as a failing endpoint. It is empty if the worker is not paused.
+	PausedReason string    `json:"paused_reason,omitempty"`
+	PausedSince  time.Time `json:"paused_since,omitzero"`
 }
 
 // Workers lists the workers whose sessions are open.
@@ -50,6 +53,7 @@ func workerInfo(p *rowlockv1.Worker) *WorkerInfo {
 		SilentSince: at(p.GetSilentSince()),
 		Draining:    p.GetDraining(),
 	}
+	w.PausedReason, w.PausedSince = p.GetPausedReason(), at(p.GetPausedSince())
 	for _, q := range p.GetInfo().GetQueues() {
 		w.Queues[q.GetQueue()] = int(q.GetWeight())
 	}

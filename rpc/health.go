@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/raftfsm/session"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -52,7 +53,13 @@ type workKind struct{ queue, kind string }
 
 func newExaminer(v *raftfsm.View, now time.Time, reads func(queue string) bool) *examiner {
 	noBeat := func(uint64) time.Time { return time.Time{} } // only the leader knows heartbeats, and every member reports health
-	return &examiner{explainer: explainer{v, noBeat}, now: max(now.UnixMicro(), v.Now()), reads: reads}
+	return &examiner{explainer: explainer{View: v, lastBeat: noBeat}, now: max(now.UnixMicro(), v.Now()), reads: reads}
+}
+
+// withPauses lets the examiner name paused workers as a cause. Other members than the leader report them as being at capacity.
+func (e *examiner) withPauses(keeper *session.Keeper) *examiner {
+	e.keeper = keeper
+	return e
 }
 
 // liveTask returns a live task, without its errors if they may not be quoted.
@@ -90,6 +97,9 @@ func (e *examiner) why(t *task.Task) *pb.Reason {
 	}
 	if held := e.limitReasons(t); len(held) > 0 {
 		return held[0]
+	}
+	if paused := e.pausedWorkers(t); paused != nil {
+		return paused
 	}
 	return &pb.Reason{Code: workersBusy, Message: "is waiting because the workers of queue " + t.Queue + " are at capacity"}
 }

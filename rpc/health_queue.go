@@ -37,7 +37,7 @@ func (e *examiner) queueVerdict(q *task.Queue, why *pb.Reason, long bool) string
 	switch why.GetCode() {
 	case "no_worker":
 		return verdictNoWorker
-	case "no_worker_for_kind", "no_capable_worker":
+	case "no_worker_for_kind", "no_capable_worker", workersPaused:
 		return verdictStuck
 	case "singleton":
 		backoff := why.GetUntil() != nil

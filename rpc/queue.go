@@ -17,7 +17,7 @@ import (
 // queueService implements rowlock.v1.QueueService.
 type queueService struct {
 	pb.UnimplementedQueueServiceServer
-	node node.State
+	node node.Lessor
 	now  func() time.Time
 }
 
@@ -32,7 +32,7 @@ func (s *queueService) ListQueues(ctx context.Context, req *pb.ListQueuesRequest
 			if workers.named == nil {
 				workers = countWorkers(v.Sessions())
 			}
-			exam = newExaminer(v, s.now(), permit.From(ctx).Reads)
+			exam = newExaminer(v, s.now(), permit.From(ctx).Reads).withPauses(s.node.Sessions())
 			return v.Queues(after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Queue) { at.name = item.Name },
@@ -72,7 +72,7 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 			return fault.NotFound("no queue %q", name)
 		}
 		out = viewQueue(&q, countWorkers(v.Sessions()).of(name))
-		out.Health = newExaminer(v, s.now(), permit.From(ctx).Reads).queue(&q)
+		out.Health = newExaminer(v, s.now(), permit.From(ctx).Reads).withPauses(s.node.Sessions()).queue(&q)
 		return nil
 	})
 	return out, err

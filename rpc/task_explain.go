@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/raftfsm/session"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -22,6 +23,9 @@ const maxPosition = 100_000
 
 // workersBusy is the reason code for a pending task that nothing else holds back.
 const workersBusy = "workers_busy"
+
+// workersPaused is the reason code for a task whose workers have all paused leasing.
+const workersPaused = "workers_paused"
 
 // ExplainTask explains why a task is not running.
 func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskRequest) (*pb.ExplainTaskResponse, error) {
@@ -48,7 +52,7 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 		if !permit.From(ctx).Reads(t.Queue) {
 			found.Errors = nil // explanations would quote the last error
 		}
-		out.Reasons = explainer{v, s.node.Sessions().LastBeat}.explain(&found)
+		out.Reasons = explainer{View: v, lastBeat: s.node.Sessions().LastBeat, keeper: s.node.Sessions()}.explain(&found)
 		ahead = operationsAhead(v, &t)
 		return nil
 	})
@@ -64,6 +68,7 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 type explainer struct {
 	*raftfsm.View
 	lastBeat func(session uint64) time.Time
+	keeper   *session.Keeper // knows which workers are paused; may be nil
 }
 
 // explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
@@ -91,6 +96,9 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 		r := explainScheduled(t)
 		if t.Failures > 0 {
 			r.Message += v.standingFailures(t)
+		}
+		if paused := v.pausedWorkers(t); paused != nil {
+			return []*pb.Reason{r, paused}
 		}
 		return []*pb.Reason{r}
 	case task.Blocked:
@@ -262,6 +270,9 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 	if none != nil {
 		return append(held, none)
 	}
+	if paused := v.pausedWorkers(t); paused != nil {
+		return append(held, paused)
+	}
 	place, ok := v.Position(t.ID, maxPosition)
 	turn := ok && (place.Ahead > 0 || place.Keys > 1 && len(held) == 0)
 	out := held
@@ -390,6 +401,30 @@ func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *p
 			noneOf(kind, "of queue "+t.Queue+" for its kind", "has", "doesn't have"), strings.Join(labels, ", "))}
 	}
 	return fitting, nil
+}
+
+// pausedWorkers returns a reason if a task has workers, and all of them have paused leasing.
+func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
+	if v.keeper == nil || !v.keeper.AnyPaused() {
+		return nil
+	}
+	var text string
+	count := 0
+	for _, s := range v.Sessions() {
+		if s.Draining || !s.Serves(t.Queue) || !work.TakesKind(s.Kinds, t.Kind) || !s.Satisfies(t.Require) {
+			continue
+		}
+		pause := v.keeper.Pause(s.ID)
+		if pause.Reason == "" {
+			return nil
+		}
+		count++
+		text = fmt.Sprintf("worker %s since %s, because %s", s.Worker, clock(pause.Since.UnixMicro()), pause.Reason)
+	}
+	if count == 0 {
+		return nil
+	}
+	return &pb.Reason{Code: workersPaused, Message: fmt.Sprintf("is waiting because its workers (%d) are paused: %s", count, text)}
 }
 
 // turn describes the tasks ahead of t, and estimates when t will start.

@@ -45,6 +45,9 @@ var errNoBacklog = errors.New("the server runs an older version that does not re
 
 // isEmpty asks the servers whether the worker has no pending or running tasks. A task that is in transit to the worker counts as running.
 func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
+	if w.table.awaitsPostponed() {
+		return false, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, helloTime)
 	defer cancel()
 	resp, err := w.service.GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: strconv.FormatUint(w.session.Load(), 10)})
@@ -56,7 +59,7 @@ func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
 	case resp.HasBacklog == nil:
 		return false, errNoBacklog
 	}
-	return !resp.GetHasBacklog() && resp.GetWorker().GetRunning() == 0, nil
+	return !resp.GetHasBacklog() && resp.GetWorker().GetRunning() == 0 && !w.table.awaitsPostponed(), nil
 }
 
 // awaitIdle waits until the worker holds no leases. It returns false if ctx is done.

@@ -40,6 +40,7 @@ type leaseTable struct {
 	counts handlerCounts
 	out    outbox
 	stats  Stats
+	pause  pause
 
 	remaining    int       // the number of tasks that may still start; negative means unlimited
 	onTaskLimit  func()    // called with mu held when remaining reaches 0
@@ -149,7 +150,7 @@ func (lt *leaseTable) take(cancel context.CancelCauseFunc) *lease {
 			return nil
 		}
 		l := lt.queue.pop()
-		if l.state != leaseQueued || lt.snoozeIfRunning(l) {
+		if l.state != leaseQueued || lt.snoozeIfRunning(l) || lt.releaseIfPaused(l) {
 			continue
 		}
 		lt.running[l.given.GetId()] = l

@@ -20,6 +20,8 @@ type outbox struct {
 	begun        []*lease // leases whose start has not been reported yet
 	progressed   []*lease
 	sentCapacity int // the capacity last sent on this stream, or -1
+
+	sentPause string // the reason for a pause last sent on this stream
 }
 
 // fill moves pending items into m, and reports whether there are any. It reuses m's slices, so the previous message must have been sent.
@@ -43,7 +45,11 @@ func (lt *leaseTable) fill(m *rowlockv1.WorkRequest) bool {
 		lt.out.sentCapacity = c
 		m.Capacity = proto.Uint32(uint32(c))
 	}
-	return m.Capacity != nil || len(m.Outcomes)+len(m.Started)+len(m.Progress) > 0
+	m.PausedReason = nil
+	if reason := lt.pause.reason; reason != lt.out.sentPause {
+		lt.out.sentPause, m.PausedReason = reason, proto.String(reason)
+	}
+	return m.Capacity != nil || m.PausedReason != nil || len(m.Outcomes)+len(m.Started)+len(m.Progress) > 0
 }
 
 // fillOutcomes moves as many outcomes into m as fit. The caller holds mu.
@@ -99,7 +105,7 @@ func (lt *leaseTable) capacity() int {
 	if lt.remaining >= 0 {
 		n = min(n, lt.counts.busy-lt.counts.stray+lt.remaining)
 	}
-	return n
+	return lt.pause.limit(n, lt.counts.busy-lt.counts.stray)
 }
 
 // list returns the digest of all leases and their list.
@@ -126,6 +132,7 @@ func (lt *leaseTable) reattach(fresh bool) {
 	lt.mu.Lock()
 	defer lt.unlock()
 	lt.out.outcomes, lt.out.begun, lt.out.sentCapacity = emptied(lt.out.outcomes), emptied(lt.out.begun), -1
+	lt.out.sentPause = ""
 	lt.confirm.unsent, lt.confirm.pending = nil, nil
 	lost := 0
 	for _, l := range lt.sorted() {

@@ -251,6 +251,8 @@ type Stats struct {
 	Running, Waiting, Unacknowledged int
 	// Stuck is the number of handlers that are ignoring their timeout. They do not count as Running.
 	Stuck int
+	// Paused reports whether a handler has paused leasing with RawTask.PauseWorker.
+	Paused bool
 }
 
 // Stats returns the current counters.
@@ -260,6 +262,7 @@ func (lt *leaseTable) snapshot() Stats {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
 	s := lt.stats
+	s.Paused = lt.pause.reason != ""
 	s.Running, s.Waiting = lt.counts.busy, lt.queue.len()
 	s.Unacknowledged = max(0, len(lt.leases)-(lt.counts.busy-lt.counts.stray)-lt.queue.len())
 	return s

@@ -20,8 +20,11 @@ type Worker struct {
 	OpenedAt    *time.Time        `json:"opened_at"`
 	HeartbeatAt *time.Time        `json:"heartbeat_at,omitempty"`
 	SilentSince *time.Time        `json:"silent_since,omitempty"`
-	State       string            `json:"state"` // active, silent or draining
+	State       string            `json:"state"` // active, paused, silent or draining
 	Outcomes    *Outcomes         `json:"outcomes,omitempty"`
+
+	PausedReason string     `json:"paused_reason,omitempty"`
+	PausedSince  *time.Time `json:"paused_since,omitempty"`
 }
 
 // QueueWeight is a queue that a worker serves.
@@ -47,12 +50,15 @@ func NewWorker(w *rowlockv1.Worker) Worker {
 		SessionID: w.GetSessionId(), WorkerID: info.GetWorkerId(), Queues: []QueueWeight{}, Kinds: append([]string{}, info.GetKinds()...),
 		Pool: info.GetPool(), Labels: info.GetLabels(), Running: w.GetRunning(), State: "active", Outcomes: newOutcomes(w.GetOutcomes()),
 		OpenedAt: stamp(w.GetOpenedAt()), HeartbeatAt: stamp(w.GetHeartbeatAt()), SilentSince: stamp(w.GetSilentSince()),
+		PausedReason: w.GetPausedReason(), PausedSince: stamp(w.GetPausedSince()),
 	}
 	switch {
 	case w.GetDraining():
 		out.State = "draining"
 	case out.SilentSince != nil:
 		out.State = "silent"
+	case out.PausedReason != "":
+		out.State = "paused"
 	}
 	for _, q := range info.GetQueues() {
 		out.Queues = append(out.Queues, QueueWeight{Queue: q.GetQueue(), Weight: max(q.GetWeight(), 1), MaxRunning: q.GetMaxRunning()})
@@ -91,6 +97,9 @@ func (w *BusyWorker) Table(t *Table, now time.Time) {
 	t.Pair("session", fmt.Sprint(w.SessionID))
 	t.Pair("worker", w.WorkerID)
 	t.Pair("state", w.State)
+	if w.PausedReason != "" {
+		t.Pair("paused", fmt.Sprintf("for %s: %s", age(w.PausedSince, now), w.PausedReason))
+	}
 	t.Pair("pool", w.Pool)
 	t.Pair("labels", labels(w.Labels))
 	t.Pair("queues", w.queues())

@@ -74,6 +74,7 @@ type session struct {
 	silent    bool                // marked as silent in the log, or about to be
 	heard     bool                // renewed since it was marked as silent
 	started   map[uint64]struct{} // tokens of the leases whose tasks the worker has reported as started
+	pause     Pause
 }
 
 // New returns a Keeper that is inactive until Lead is called.

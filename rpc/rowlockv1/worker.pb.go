@@ -179,7 +179,10 @@ type WorkRequest struct {
 	Beat     *Beat            `protobuf:"bytes,5,opt,name=beat,proto3" json:"beat,omitempty"`
 	Progress []*LeaseProgress `protobuf:"bytes,6,rep,name=progress,proto3" json:"progress,omitempty"`
 	// Closes the session and releases its remaining leases without counting an attempt.
-	Goodbye       bool `protobuf:"varint,7,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
+	Goodbye bool `protobuf:"varint,7,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
+	// Why the worker has paused leasing, such as a failing endpoint, in up to 1 KiB. It is shown to operators until it is changed or the
+	// stream is replaced. Empty means that the worker is not paused. Only capacity affects delivery.
+	PausedReason  *string `protobuf:"bytes,30,opt,name=paused_reason,json=pausedReason,proto3,oneof" json:"paused_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,6 +264,13 @@ func (x *WorkRequest) GetGoodbye() bool {
 		return x.Goodbye
 	}
 	return false
+}
+
+func (x *WorkRequest) GetPausedReason() string {
+	if x != nil && x.PausedReason != nil {
+		return *x.PausedReason
+	}
+	return ""
 }
 
 // Hello opens a stream.
@@ -2686,8 +2696,11 @@ type Worker struct {
 	// The worker receives no more tasks.
 	Draining bool `protobuf:"varint,6,opt,name=draining,proto3" json:"draining,omitempty"`
 	// The time of the last heartbeat, if it is more than a third of the TTL ago.
-	SilentSince   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
-	Outcomes      *WorkerOutcomes        `protobuf:"bytes,20,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	SilentSince *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=silent_since,json=silentSince,proto3" json:"silent_since,omitempty"`
+	Outcomes    *WorkerOutcomes        `protobuf:"bytes,20,opt,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// Why the worker has paused leasing, and when the leader learned of it. It takes only occasional tasks, to find out whether it can resume.
+	PausedReason  string                 `protobuf:"bytes,30,opt,name=paused_reason,json=pausedReason,proto3" json:"paused_reason,omitempty"`
+	PausedSince   *timestamppb.Timestamp `protobuf:"bytes,31,opt,name=paused_since,json=pausedSince,proto3" json:"paused_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2774,6 +2787,20 @@ func (x *Worker) GetSilentSince() *timestamppb.Timestamp {
 func (x *Worker) GetOutcomes() *WorkerOutcomes {
 	if x != nil {
 		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *Worker) GetPausedReason() string {
+	if x != nil {
+		return x.PausedReason
+	}
+	return ""
+}
+
+func (x *Worker) GetPausedSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PausedSince
 	}
 	return nil
 }
@@ -3084,7 +3111,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x06labels\x18\x05 \x03(\v2\".rowlock.v1.WorkerInfo.LabelsEntryR\x06labels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe2\x02\n" +
 	"\vWorkRequest\x12'\n" +
 	"\x05hello\x18\x01 \x01(\v2\x11.rowlock.v1.HelloR\x05hello\x12\x1f\n" +
 	"\bcapacity\x18\x02 \x01(\rH\x00R\bcapacity\x88\x01\x01\x12/\n" +
@@ -3092,8 +3119,10 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\astarted\x18\x04 \x03(\x06R\astarted\x12$\n" +
 	"\x04beat\x18\x05 \x01(\v2\x10.rowlock.v1.BeatR\x04beat\x125\n" +
 	"\bprogress\x18\x06 \x03(\v2\x19.rowlock.v1.LeaseProgressR\bprogress\x12\x18\n" +
-	"\agoodbye\x18\a \x01(\bR\agoodbyeB\v\n" +
-	"\t_capacity\"\x81\x01\n" +
+	"\agoodbye\x18\a \x01(\bR\agoodbye\x12(\n" +
+	"\rpaused_reason\x18\x1e \x01(\tH\x01R\fpausedReason\x88\x01\x01B\v\n" +
+	"\t_capacityB\x10\n" +
+	"\x0e_paused_reason\"\x81\x01\n" +
 	"\x05Hello\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.rowlock.v1.WorkerInfoR\x06worker\x12\x1d\n" +
 	"\n" +
@@ -3282,7 +3311,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x0fReleaseResponse\"\x14\n" +
 	"\x12ListWorkersRequest\"C\n" +
 	"\x13ListWorkersResponse\x12,\n" +
-	"\aworkers\x18\x01 \x03(\v2\x12.rowlock.v1.WorkerR\aworkers\"\xf8\x02\n" +
+	"\aworkers\x18\x01 \x03(\v2\x12.rowlock.v1.WorkerR\aworkers\"\xdc\x03\n" +
 	"\x06Worker\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12*\n" +
@@ -3292,7 +3321,9 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\fheartbeat_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vheartbeatAt\x12\x1a\n" +
 	"\bdraining\x18\x06 \x01(\bR\bdraining\x12=\n" +
 	"\fsilent_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\vsilentSince\x126\n" +
-	"\boutcomes\x18\x14 \x01(\v2\x1a.rowlock.v1.WorkerOutcomesR\boutcomes\"*\n" +
+	"\boutcomes\x18\x14 \x01(\v2\x1a.rowlock.v1.WorkerOutcomesR\boutcomes\x12#\n" +
+	"\rpaused_reason\x18\x1e \x01(\tR\fpausedReason\x12=\n" +
+	"\fpaused_since\x18\x1f \x01(\v2\x1a.google.protobuf.TimestampR\vpausedSince\"*\n" +
 	"\x10GetWorkerRequest\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\tR\x06worker\"\x9d\x01\n" +
 	"\x11GetWorkerResponse\x12*\n" +
@@ -3442,43 +3473,44 @@ var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	49, // 43: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
 	49, // 44: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
 	53, // 45: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
-	38, // 46: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	54, // 47: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
-	38, // 48: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	38, // 49: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	2,  // 50: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
-	18, // 51: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
-	20, // 52: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
-	22, // 53: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
-	24, // 54: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
-	26, // 55: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
-	28, // 56: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
-	30, // 57: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
-	32, // 58: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
-	34, // 59: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
-	36, // 60: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
-	39, // 61: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
-	41, // 62: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
-	43, // 63: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
-	9,  // 64: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
-	19, // 65: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
-	21, // 66: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
-	23, // 67: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
-	25, // 68: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
-	27, // 69: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
-	29, // 70: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
-	31, // 71: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
-	33, // 72: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
-	35, // 73: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
-	37, // 74: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
-	40, // 75: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
-	42, // 76: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
-	44, // 77: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
-	64, // [64:78] is the sub-list for method output_type
-	50, // [50:64] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	49, // 46: rowlock.v1.Worker.paused_since:type_name -> google.protobuf.Timestamp
+	38, // 47: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	54, // 48: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
+	38, // 49: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	38, // 50: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	2,  // 51: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
+	18, // 52: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
+	20, // 53: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
+	22, // 54: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
+	24, // 55: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
+	26, // 56: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
+	28, // 57: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
+	30, // 58: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
+	32, // 59: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
+	34, // 60: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
+	36, // 61: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
+	39, // 62: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
+	41, // 63: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
+	43, // 64: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
+	9,  // 65: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
+	19, // 66: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
+	21, // 67: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
+	23, // 68: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
+	25, // 69: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
+	27, // 70: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
+	29, // 71: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
+	31, // 72: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
+	33, // 73: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
+	35, // 74: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
+	37, // 75: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
+	40, // 76: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
+	42, // 77: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
+	44, // 78: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
+	65, // [65:79] is the sub-list for method output_type
+	51, // [51:65] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_worker_proto_init() }

@@ -177,6 +177,9 @@ func (w *workStream) handle(ctx context.Context, req *pb.WorkRequest) error {
 			return err
 		}
 	}
+	if req.PausedReason != nil || req.GetHello() != nil {
+		w.svc.node.Sessions().SetPause(w.session, message.CutText(req.GetPausedReason(), message.MaxProgressText))
+	}
 	if req.Capacity != nil {
 		w.svc.dispatch.setCapacity(w.requester, w.svc.capacity(req.GetCapacity()))
 	}

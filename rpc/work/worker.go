@@ -55,6 +55,9 @@ func (s *Service) viewWorker(t *task.Session) *pb.Worker {
 	if beat := s.node.Sessions().LastBeat(t.ID); !beat.IsZero() {
 		w.HeartbeatAt = message.Timestamp(beat.UnixMicro())
 	}
+	if pause := s.node.Sessions().Pause(t.ID); pause.Reason != "" {
+		w.PausedReason, w.PausedSince = pause.Reason, message.Timestamp(pause.Since.UnixMicro())
+	}
 	return w
 }
 

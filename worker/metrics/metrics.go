@@ -45,6 +45,7 @@ func Register(r prometheus.Registerer, w *worker.Worker) error {
 type stats struct {
 	worker                               *worker.Worker
 	tasks, refused, lost, streams, stuck *prometheus.Desc
+	paused                               *prometheus.Desc
 }
 
 func newStats(w *worker.Worker) *stats {
@@ -59,12 +60,13 @@ func newStats(w *worker.Worker) *stats {
 		lost: desc("rowlock_worker_lost_leases_total", "Leases that were revoked, "+
 			"or that the worker abandoned because no server responded."),
 		stuck:   desc("rowlock_worker_stuck_handlers", "Handlers that are still running 5 s after their timeout."),
+		paused:  desc("rowlock_worker_paused", "1 while the worker has paused leasing because its endpoint is failing."),
 		streams: desc("rowlock_worker_connects_total", "Connections established to a server."),
 	}
 }
 
 func (s *stats) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{s.tasks, s.refused, s.lost, s.streams, s.stuck} {
+	for _, d := range []*prometheus.Desc{s.tasks, s.refused, s.lost, s.streams, s.stuck, s.paused} {
 		ch <- d
 	}
 }
@@ -75,6 +77,11 @@ func (s *stats) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(s.tasks, prometheus.GaugeValue, float64(n), state)
 	}
 	ch <- prometheus.MustNewConstMetric(s.stuck, prometheus.GaugeValue, float64(v.Stuck))
+	paused := 0.0
+	if v.Paused {
+		paused = 1
+	}
+	ch <- prometheus.MustNewConstMetric(s.paused, prometheus.GaugeValue, paused)
 	for d, n := range map[*prometheus.Desc]uint64{s.refused: v.Refused, s.lost: v.Lost, s.streams: v.Connects} {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n))
 	}
