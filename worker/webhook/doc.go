@@ -10,6 +10,13 @@
 //	other 4xx failed permanently; the task moves to the dead letter queue
 //	other     failed; the task is retried after its backoff. Redirects are not followed
 //
+// With Config.PauseWorker, failures of the endpoint do not count against tasks. If it cannot be reached, or several tasks in a row get 401,
+// 403, 404, 429, 502, 503 or a broken connection, the worker stops leasing and probes with single tasks until one gets another response.
+// Such a failure counts once the task has had it for 10 s while other tasks succeed. If none succeeds, it counts after 10 s for each task
+// that is failing, and at most 10 min. An unreachable endpoint never counts.
+//
+// Errors omit the URL's path, query and password, and the values of configured headers.
+//
 // With the task ID and the token, a handler can use the HTTP routes of durable steps. After it has suspended the task, its response is
 // ignored.
 package webhook

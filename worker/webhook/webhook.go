@@ -9,11 +9,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/outbound"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -26,6 +29,8 @@ const (
 	errorBody = 2 << 10
 	// drainBytes is the maximum number of bytes that are read and discarded so that the connection can be reused.
 	drainBytes = 256 << 10
+	// maxIdle is the number of idle connections that are kept.
+	maxIdle = 100
 )
 
 // Config configures the webhook.
@@ -34,6 +39,20 @@ type Config struct {
 	URL string
 	// Header is added to each request.
 	Header http.Header
+	// SecretFile holds secrets of the form whsec_BASE64, one per line. Each request is signed with all of them, as the Standard Webhooks
+	// specification describes, and its webhook-id is the task ID. This and the following files are read for each request, so they can be
+	// rotated.
+	SecretFile string
+	// HeaderFile holds headers to add to each request, one "Name: value" per line.
+	HeaderFile string
+	// CAFile holds the CAs to trust instead of the system's. CertFile and KeyFile hold a client certificate and its key. They are in PEM
+	// format, and cannot be combined with Client.
+	CAFile, CertFile, KeyFile string
+	// PauseWorker pauses the whole worker while the endpoint is failing, and postpones tasks instead of failing them. See the package
+	// documentation. Set it if the worker has no other handler.
+	PauseWorker bool
+	// MaxOutage is how long PauseWorker waits for the endpoint, after which all failures count again. The default is unlimited.
+	MaxOutage time.Duration
 	// Timeout limits each request. The default is 5 min. The task's timeout also applies.
 	Timeout time.Duration
 	// Snooze is the delay for a 429 or 503 response without Retry-After. The default is 30 s.
@@ -52,9 +71,9 @@ type Config struct {
 func Handler(config Config) (worker.HandlerFunc, error) {
 	u, err := url.Parse(config.URL)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-		return nil, fmt.Errorf("webhook: %q is not an http or https URL: want one such as http://127.0.0.1:8080/tasks", config.URL)
+		return nil, fmt.Errorf("webhook: %q is not an http or https URL: want one such as http://127.0.0.1:8080/tasks", abbreviate(config.URL))
 	}
-	if config.Timeout < 0 || config.Snooze < 0 {
+	if config.Timeout < 0 || config.Snooze < 0 || config.MaxOutage < 0 {
 		return nil, errors.New("webhook: a duration is negative")
 	}
 	if config.Timeout == 0 {
@@ -69,31 +88,82 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 	if config.Now == nil {
 		config.Now = time.Now
 	}
-	if config.Client == nil {
-		transport := http.DefaultTransport.(*http.Transport).Clone()
-		transport.MaxIdleConnsPerHost = transport.MaxIdleConns
-		config.Client = &http.Client{Transport: transport}
+	e := &endpoint{Config: config, url: u, credentials: outbound.Credentials{
+		SecretFile: config.SecretFile, HeaderFile: config.HeaderFile, CA: config.CAFile, Cert: config.CertFile, Key: config.KeyFile,
+	}}
+	if err := e.setClient(); err != nil {
+		return nil, fmt.Errorf("webhook: %w", err)
 	}
-	if config.Client.CheckRedirect == nil {
-		caller := *config.Client
+	if config.PauseWorker {
+		e.breaker = newBreaker(u.Scheme+"://"+u.Host, config.MaxOutage)
+	}
+	return e.call, nil
+}
+
+// endpoint calls one URL.
+type endpoint struct {
+	Config
+	url         *url.URL
+	credentials outbound.Credentials
+	breaker     *breaker // nil unless PauseWorker is set
+}
+
+// setClient validates the credentials and completes the HTTP client.
+func (e *endpoint) setClient() error {
+	switch {
+	case e.credentials.UsesTLS() && e.Client != nil:
+		return errors.New("a CA or client certificate cannot be combined with Client")
+	case e.credentials.UsesTLS() && e.url.Scheme != "https":
+		return errors.New("a CA or client certificate requires an https URL")
+	case e.Client == nil:
+		e.Client = &http.Client{Transport: e.credentials.Transport(outbound.Config{KeepAlive: true, MaxIdle: maxIdle, HTTP2: true})}
+	}
+	if e.Client.CheckRedirect == nil {
+		caller := *e.Client
 		caller.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-		config.Client = &caller
+		e.Client = &caller
 	}
-	return config.call, nil
+	return e.credentials.Check()
 }
 
 // call runs one attempt.
-func (c Config) call(ctx context.Context, t *worker.RawTask) error {
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL, bytes.NewReader(t.Payload))
-	if err != nil {
-		return fmt.Errorf("webhook: %w", err)
+func (e *endpoint) call(ctx context.Context, t *worker.RawTask) error {
+	began := time.Now()
+	seen, err := e.post(ctx, t)
+	if e.breaker == nil {
+		return err
 	}
-	c.setHeader(req.Header, t)
-	resp, err := c.Client.Do(req)
+	if delay, postpone := e.breaker.observe(t, t.ID, seen, began, time.Now()); postpone {
+		if seen.kind != unreachable {
+			fmt.Fprintf(t.Output(), "put back for %s, in case the endpoint is at fault: %s\n", delay.Round(time.Second), seen.text)
+		}
+		return t.Postpone(delay)
+	}
+	return err
+}
+
+// post sends the request. It returns what the result says about the endpoint, and the task's outcome if the task is responsible for it.
+func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
+	defer cancel()
+	var connecting atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GetConn: func(string) { connecting.Store(true) },
+		GotConn: func(httptrace.GotConnInfo) { connecting.Store(false) },
+	})
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.URL, bytes.NewReader(t.Payload))
 	if err != nil {
-		return fmt.Errorf("webhook: %w", err)
+		return observation{}, fmt.Errorf("webhook: %w", outbound.WithoutURL(err))
+	}
+	e.setHeader(req.Header, t)
+	added, err := e.credentials.Authenticate(req, t.ID, t.Payload, e.Now())
+	if err != nil {
+		return observeError(ctx, err, false), fmt.Errorf("webhook: %w", err)
+	}
+	resp, err := e.Client.Do(req)
+	if err != nil {
+		err = outbound.WithoutURL(err)
+		return observeError(ctx, err, connecting.Load()), fmt.Errorf("webhook: POST to %s://%s: %w", e.url.Scheme, e.url.Host, err)
 	}
 	defer func() {
 		_, _ = io.CopyN(io.Discard, resp.Body, drainBytes) // allows the connection to be reused
@@ -101,9 +171,10 @@ func (c Config) call(ctx context.Context, t *worker.RawTask) error {
 	}()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, worker.ResultLimit+1))
 	if err != nil {
-		return fmt.Errorf("webhook: reading the answer: %w", err)
+		return observation{}, fmt.Errorf("webhook: reading the answer: %w", err)
 	}
-	return c.outcome(t, resp, body)
+	hide := func(text string) string { return redact(text, e.url, e.Header, added) }
+	return observeStatus(resp.StatusCode, e.snoozes(t, resp.StatusCode)), e.outcome(t, resp, body, hide)
 }
 
 func (c Config) setHeader(h http.Header, t *worker.RawTask) {
@@ -140,8 +211,8 @@ func headerValue(s string) string {
 	return out.String()
 }
 
-// outcome converts the response to a handler error.
-func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte) error {
+// outcome converts the response to a handler error. hide removes secrets from text that the endpoint has sent.
+func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte, hide func(string) string) error {
 	code := resp.StatusCode
 	switch {
 	case code >= 200 && code < 300 && len(body) > worker.ResultLimit:
@@ -150,22 +221,28 @@ func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte) err
 	case code >= 200 && code < 300:
 		t.SetResultOrCut(body)
 		return nil
-	case isBusy(code) && (c.Patience < 0 || time.Since(t.EnqueuedAt) < c.Patience):
+	case c.snoozes(t, code):
 		pause := c.retryAfter(resp.Header.Get("Retry-After"))
-		fmt.Fprintf(t.Output(), "put back for %s: the URL answered %s\n", pause, resp.Status)
+		fmt.Fprintf(t.Output(), "put back for %s: the URL answered %s\n", pause, hide(resp.Status))
 		return worker.Snooze(pause)
 	}
-	err := fmt.Errorf("webhook: %s", resp.Status)
+	err := fmt.Errorf("webhook: %s", hide(resp.Status))
 	if to := resp.Header.Get("Location"); code >= 300 && code < 400 && to != "" {
-		err = fmt.Errorf("%w: the redirect to %q is not followed", err, to)
+		err = fmt.Errorf("%w: the redirect to %q is not followed", err, hide(withoutQuery(to)))
 	}
-	if text := bytes.TrimSpace(body[:min(len(body), errorBody)]); len(text) > 0 {
+	text := hide(string(body[:min(len(body), drainBytes)])) // before truncation, which could split a secret
+	if text = strings.TrimSpace(text[:min(len(text), errorBody)]); text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
 	if code >= 400 && code < 500 && code != http.StatusRequestTimeout && !isBusy(code) {
 		return worker.Permanent(err)
 	}
 	return err
+}
+
+// snoozes reports whether a status code postpones the task according to Retry-After.
+func (c Config) snoozes(t *worker.RawTask, code int) bool {
+	return isBusy(code) && (c.Patience < 0 || time.Since(t.EnqueuedAt) < c.Patience)
 }
 
 // isBusy reports whether a status code asks the caller to try again later.

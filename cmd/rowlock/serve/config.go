@@ -19,6 +19,9 @@ func (s *serveFlags) config(
 	if err := rpc.CheckAllowedHosts(s.httpHosts); err != nil {
 		return nil, cli.Usagef("--http-allowed-hosts: %v", err)
 	}
+	if err := s.alerts.check(); err != nil {
+		return nil, err
+	}
 	if err := s.findCredentials(logger); err != nil {
 		return nil, err
 	}
@@ -52,7 +55,7 @@ func (s *serveFlags) config(
 		},
 		API: rpc.Config{
 			APIAddr: s.apiAddr, HTTPAddr: s.httpAddr, Pprof: s.pprof, MetricQueues: s.metrics, AllowedHosts: s.httpHosts,
-			Bootstrap: bootstrap, Anonymous: s.access.anonymous, Issuers: issuers,
+			Bootstrap: bootstrap, Anonymous: s.access.anonymous, Issuers: issuers, AlertCredentials: s.alerts.Credentials,
 			Surroundings: func() *rowlockv1.GetSecurityResponse { return s.securityReport(embedded) },
 		},
 		Membership: server.MembershipConfig{

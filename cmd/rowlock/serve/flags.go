@@ -35,6 +35,7 @@ type serveFlags struct {
 	backupRate  backup.RateFlag
 	secure      secureFlags
 	access      accessFlags
+	alerts      alertFlags
 	credentials cli.CredentialsDir
 	backup      backup.ScheduleFlags // registered only by 'rowlock server'
 }
@@ -65,6 +66,7 @@ func newServeFlags(p *cli.Program, cmd *cobra.Command) *serveFlags {
 	s.vacuum.add(flags)
 	s.secure.add(flags)
 	s.access.add(flags)
+	s.alerts.add(flags)
 	s.credentials.Add(flags, "directory with "+cli.CredentialCert+", "+cli.CredentialKey+", "+cli.CredentialCA+" and "+cli.CredentialToken+
 		", used if present as defaults for --tls-cert, --tls-key, --tls-ca and --bootstrap-token-file")
 	s.archive.Add(flags)

@@ -22,9 +22,9 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/cmd/rowlock/taskfile"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/outbound"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/exec"
-	"github.com/rowlock/rowlock/worker/webhook"
 )
 
 // WorkerCommand returns the 'rowlock worker' command.
@@ -55,7 +55,8 @@ To set the snooze time, write seconds, a duration or a date to ROWLOCK_SNOOZE_FI
 
 --http posts the payload to URL. A 2xx response completes the task. 429 and 503 snooze it according to
 Retry-After, for up to --busy-for. Other 4xx responses, except 408, fail permanently. Anything else is
-retried.
+retried. While the endpoint itself is failing, the worker pauses and spends no attempts. --http-secret-file
+signs requests according to the Standard Webhooks specification.
 
 --crontab runs the commands that 'rowlock schedule import' converted, as cron would. --queues then defaults to
 cron. Anyone who can enqueue to these queues can run any command as the worker's user or, if that is root, as
@@ -193,6 +194,7 @@ type workerFlags struct {
 	crontab     bool
 	env         []string // added to the environment of exec
 	url         string
+	credentials outbound.Credentials // for url
 	pool        string
 	name        string
 	labels      map[string]string
@@ -206,6 +208,7 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.concurrency, "concurrency", 16, "maximum number of concurrent tasks")
 	flags.StringVar(&f.exec, "exec", "", "run this command for each task")
 	flags.StringVar(&f.url, "http", "", "call this URL for each task")
+	addCredentialFlags(flags, &f.credentials, "http", "--http requests")
 	flags.BoolVar(&f.refusePlain, "refuse-plain-payloads", false, "with --payload-keys, dead-letter tasks that have unencrypted payloads")
 	flags.BoolVar(&f.sendOutput, "send-output", true, "send program stderr to the servers for 'rowlock task logs'")
 	flags.StringVar(&f.pool, "pool", "", "worker pool that tasks can require")
@@ -285,11 +288,9 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 			return config, nil, cli.Usagef("--max-running %q is not in --queues: use the same queue name or pattern in both", name)
 		}
 	}
-	var handler worker.HandlerFunc
-	if f.url != "" {
-		if handler, err = webhook.Handler(webhook.Config{URL: f.url, Snooze: f.snooze, Patience: f.busyFor}); err != nil {
-			return config, nil, cli.Usagef("--http: %s", strings.TrimPrefix(err.Error(), "webhook: "))
-		}
+	handler, err := f.httpHandler()
+	if err != nil {
+		return config, nil, err
 	}
 	if f.exec != "" || f.crontab {
 		if f.url != "" {

@@ -1,0 +1,80 @@
+package serve
+
+import (
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/outbound"
+	"github.com/rowlock/rowlock/rpc/alert"
+	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/webhook"
+)
+
+// batchOutage is how long a worker with --until-empty waits for a failing endpoint. It must exit even if the endpoint never recovers.
+const batchOutage = 15 * time.Second
+
+// addCredentialFlags registers the flags for the files that authenticate some requests.
+func addCredentialFlags(flags *pflag.FlagSet, c *outbound.Credentials, prefix, requests string) {
+	add := func(value *string, name, usage string) {
+		flags.StringVar(value, prefix+name, "", usage)
+		cli.Settings(flags, prefix+name)
+	}
+	add(&c.SecretFile, "-secret-file", "file with Standard Webhooks secrets, one per line, that sign "+requests)
+	add(&c.HeaderFile, "-header-file", "file with headers for "+requests+", one 'Name: value' per line")
+	add(&c.CA, "-ca-file", "PEM file with the CAs to trust for "+requests+" (default: the system's)")
+	add(&c.Cert, "-client-cert", "PEM file with a client certificate for "+requests)
+	add(&c.Key, "-client-key", "PEM file with the key of --"+prefix+"-client-cert")
+}
+
+// httpHandler returns the handler for --http, or nil if that is not set.
+func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
+	c := f.credentials
+	if f.url == "" {
+		if c != (outbound.Credentials{}) {
+			return nil, cli.Usagef("--http-secret-file, --http-header-file, --http-ca-file and --http-client-cert require --http")
+		}
+		return nil, nil
+	}
+	config := webhook.Config{
+		URL: f.url, Snooze: f.snooze, Patience: f.busyFor,
+		SecretFile: c.SecretFile, HeaderFile: c.HeaderFile, CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
+		// Probes would use up --max-tasks, and a worker that exits after a few tasks could never tell that a task is at fault.
+		PauseWorker: f.maxTasks == 0,
+	}
+	if f.untilEmpty {
+		config.MaxOutage = batchOutage
+	}
+	handler, err := webhook.Handler(config)
+	if err != nil {
+		return nil, cli.Usagef("--http: %s", strings.TrimPrefix(err.Error(), "webhook: "))
+	}
+	return handler, nil
+}
+
+// alertFlags configure how a server authenticates to the webhooks of alerts.
+type alertFlags struct{ alert.Credentials }
+
+func (a *alertFlags) add(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&a.URLs, "alert-urls", nil, "alert webhooks, including the paths below them, to which the other --alert flags apply")
+	cli.Settings(flags, "alert-urls")
+	addCredentialFlags(flags, &a.Files, "alert", "requests to --alert-urls")
+}
+
+func (a *alertFlags) check() error {
+	switch hasFiles := a.Files != (outbound.Credentials{}); {
+	case hasFiles && len(a.URLs) == 0:
+		return cli.Usagef("--alert-urls is required: the webhooks that may receive the credentials, such as https://ops.example.com/hooks")
+	case !hasFiles && len(a.URLs) > 0:
+		return cli.Usagef("--alert-urls requires --alert-secret-file, --alert-header-file, --alert-ca-file or --alert-client-cert")
+	}
+	if err := a.CheckURLs(); err != nil {
+		return cli.Usagef("--alert-urls: %v", err)
+	}
+	if err := a.Files.Check(); err != nil {
+		return cli.Usagef("alert credentials: %v", err)
+	}
+	return nil
+}
