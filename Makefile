@@ -46,6 +46,7 @@ NESTED_MODULES := bench/peers test/k8s test/rules test/web
 WEB_PACKAGES     := chromium nginx libnginx-mod-stream haproxy
 PEER_PACKAGES    := postgresql redis-server rabbitmq-server beanstalkd strace
 CLUSTER_PACKAGES := iproute2 jq
+GUIDE_PACKAGES   := php-cli
 
 # The race detector needs a C compiler.
 CC_FOUND := $(shell command -v gcc || command -v clang || command -v cc)
@@ -138,7 +139,7 @@ test-full: race-note ## Run all tests at full length, then all mutants
 
 .PHONY: test-packages
 test-packages: ## Install the Debian packages that the slower tests need (as root)
-	@.ci/packages $(WEB_PACKAGES) $(PEER_PACKAGES) $(CLUSTER_PACKAGES)
+	@.ci/packages $(WEB_PACKAGES) $(PEER_PACKAGES) $(CLUSTER_PACKAGES) $(GUIDE_PACKAGES)
 
 .PHONY: race-note
 race-note:

@@ -125,8 +125,8 @@ func installation(dir string, node *process.Node) *strings.Replacer {
 	)
 }
 
-// runGuide runs a guide against a new server and returns the output of its commands.
-func runGuide(t *testing.T, name string) string {
+// runGuide runs a guide against a new server and returns the output of its commands. replace has pairs of old and new text.
+func runGuide(t *testing.T, name string, replace ...string) string {
 	t.Helper()
 	text := read(t, filepath.Join("..", "..", "docs", "guides", name+".md"))
 	dir := t.TempDir()
@@ -148,7 +148,7 @@ func runGuide(t *testing.T, name string) string {
 			t.Logf("server log:\n%s", node.Stderr)
 		}
 	})
-	commands, err := script(installation(dir, node).Replace(text))
+	commands, err := script(installation(dir, node).Replace(strings.NewReplacer(replace...).Replace(text)))
 	if err != nil {
 		t.Fatalf("%s.md: %v", name, err)
 	}

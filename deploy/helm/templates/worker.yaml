@@ -121,6 +121,11 @@ spec:
             {{- else }}
             - --http=http://localhost:{{ (required (printf "workers %s: give a handler, http or exec" $pool.name) $pool.handler).port }}{{ $pool.handler.path | default "/" }}
             {{- end }}
+            {{- range $flag, $key := dict "secret-file" "signingSecrets" "header-file" "headers" "ca-file" "ca" "client-cert" "cert" "client-key" "key" }}
+            {{- with get ($pool.httpCredentials | default dict) $key }}
+            - --http-{{ $flag }}=/etc/rowlock/http/{{ . }}
+            {{- end }}
+            {{- end }}
             {{- range $pool.extraArgs }}
             - {{ . | quote }}
             {{- end }}
@@ -163,6 +168,11 @@ spec:
               mountPath: /etc/rowlock/credentials
               readOnly: true
             {{- end }}
+            {{- if $pool.httpCredentials }}
+            - name: http-credentials
+              mountPath: /etc/rowlock/http
+              readOnly: true
+            {{- end }}
             {{- with $pool.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -198,6 +208,12 @@ spec:
                   items:
                     - key: token
                       path: token
+        {{- end }}
+        {{- with $pool.httpCredentials }}
+        - name: http-credentials
+          secret:
+            secretName: {{ .secretName }}
+            defaultMode: 0440
         {{- end }}
         {{- with $pool.extraVolumes }}
         {{- toYaml . | nindent 8 }}

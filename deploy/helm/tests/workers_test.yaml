@@ -14,6 +14,19 @@ tests:
       - {equal: {path: metadata.name, value: rowlock-images}, documentIndex: 1}
       - {equal: {path: 'spec.selector.matchLabels["app.kubernetes.io/component"]', value: images}, documentIndex: 1}
 
+  - it: mounts the credentials for the endpoint
+    set:
+      workers: [{name: mail, queues: [mail], http: "https://mail/", httpCredentials: {secretName: hook, signingSecrets: secrets, ca: ca.crt}}]
+    asserts:
+      - contains: {path: 'spec.template.spec.containers[0].args', content: --http-secret-file=/etc/rowlock/http/secrets}
+      - contains: {path: 'spec.template.spec.containers[0].args', content: --http-ca-file=/etc/rowlock/http/ca.crt}
+      - contains:
+          path: spec.template.spec.containers[0].volumeMounts
+          content: {name: http-credentials, mountPath: /etc/rowlock/http, readOnly: true}
+      - contains:
+          path: spec.template.spec.volumes
+          content: {name: http-credentials, secret: {secretName: hook, defaultMode: 288}}
+
   - it: leaves the number of pods to an autoscaler
     set:
       workers: [{name: mail, queues: [mail], http: "http://mail/", autoscale: {maxReplicas: 20}}]
