@@ -14,10 +14,11 @@ const (
 	// maxGrace. The more tasks fail alike, the less likely it is that they are the cause.
 	gracePerTask = 10 * time.Second
 	maxGrace     = 10 * time.Minute
-	// The time between probes is the outage's duration divided by backoffDivisor, within these bounds. The lower maximum applies to an
-	// endpoint that responds, because good tasks may be waiting behind bad ones.
+	// The time between probes is the outage's duration divided by backoffDivisor, within these bounds. The maximum is lower for an
+	// endpoint that responds, and lowest while probes find new tasks, because good tasks may be waiting behind bad ones.
 	backoffDivisor      = 10
 	minPause            = 50 * time.Millisecond
+	maxNewTaskPause     = 200 * time.Millisecond
 	maxAmbiguousPause   = 2 * time.Second
 	maxUnreachablePause = 10 * time.Second
 	// A suspect is postponed for half of the time that it has been failing, within these bounds, so that other tasks get a turn.
@@ -81,12 +82,14 @@ func (b *breaker) observe(w pauser, id string, seen observation, began, now time
 	if !known {
 		s.first = now
 	}
-	s.isolated = s.isolated || known && b.lastGood.After(s.last)
+	if known && !s.isolated && b.lastGood.After(s.last) {
+		s.isolated, s.first = true, now // its earlier failures may belong to an outage that is just ending
+	}
 	s.last = now
 	if s.isolated && seen.kind == ambiguous {
 		return b.judge(id, s, gracePerTask, gracePerTask)
 	}
-	if !b.extendOutage(w, id, seen, now) {
+	if !b.extendOutage(w, id, seen, longestPause(seen.kind, known), now) {
 		delete(b.suspects, id)
 		return 0, false
 	}
@@ -128,7 +131,7 @@ func (b *breaker) judge(id string, s suspect, grace, delay time.Duration) (time.
 }
 
 // extendOutage records a failure, and pauses the worker if there is enough evidence. It returns false after maxOutage.
-func (b *breaker) extendOutage(w pauser, id string, seen observation, now time.Time) bool {
+func (b *breaker) extendOutage(w pauser, id string, seen observation, longest time.Duration, now time.Time) bool {
 	o := &b.outage
 	if o.since.IsZero() {
 		o.since, o.tasks = now, map[string]struct{}{}
@@ -145,13 +148,20 @@ func (b *breaker) extendOutage(w pauser, id string, seen observation, now time.T
 	}
 	o.peak = max(o.peak, len(o.tasks))
 	if o.paused = o.paused || seen.kind == unreachable || o.peak >= pauseAfter; o.paused {
-		longest := maxAmbiguousPause
-		if seen.kind == unreachable {
-			longest = maxUnreachablePause
-		}
 		w.PauseWorker(fmt.Sprintf("the endpoint %s is failing: %s", b.name, seen.text), min(max(lasted/backoffDivisor, minPause), longest))
 	}
 	return true
+}
+
+// longestPause limits the pause after a failure. known is set if the task is a suspect.
+func longestPause(kind observationKind, known bool) time.Duration {
+	switch {
+	case kind == unreachable:
+		return maxUnreachablePause
+	case kind == ambiguous && !known:
+		return maxNewTaskPause
+	}
+	return maxAmbiguousPause
 }
 
 func (b *breaker) endOutage(w pauser) {

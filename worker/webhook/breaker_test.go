@@ -76,7 +76,7 @@ func TestBreakerSeparatesOutagesFromBadTasks(t *testing.T) {
 		respond               responder
 	}{
 		{"404 for 5 s", 500, 0, 560, 11 * second, 0, outage(ambiguous, 5*second)},
-		{"404 for 9 min", 500, 0, 850, 10 * minute, 0, outage(ambiguous, 9*minute)},
+		{"404 for 9 min", 500, 0, 1300, 11 * minute, 0, outage(ambiguous, 9*minute)},
 		{"404 for 5 s with one task", 1, 0, 10, 10 * second, 0, outage(ambiguous, 5*second)},
 		{"503 for 1 min", 500, 0, 600, 2 * minute, 0, outage(busy, minute)},
 		{"503 for 1 min with old tasks", 500, 4, 600, 2 * minute, 0, outage(busyTooLong, minute)},
@@ -84,10 +84,13 @@ func TestBreakerSeparatesOutagesFromBadTasks(t *testing.T) {
 		{"refused beyond MaxOutage", 500, 500, 600, 25 * second, 15 * second, outage(unreachable, forever)},
 		{"one bad task alone", 1, 1, 10, 11 * second, 0, outage(ambiguous, forever)},
 		{"only bad tasks", 100, 100, 600, 20 * minute, 0, outage(ambiguous, forever)},
-		{"every other task is bad", 500, 250, 1100, 20 * second, 0, bad(func(i int) bool { return i%2 == 0 })},
-		{"nine in ten are bad", 500, 450, 1500, 30 * second, 0, bad(func(i int) bool { return i%10 != 9 })},
-		{"bad tasks come first", 500, 100, 750, 2 * minute, 0, bad(func(i int) bool { return i < 100 })},
-		{"one of two backends gives 404 for 5 s", 500, 0, 800, 15 * second, 0, func(_ int, now time.Duration) observationKind {
+		{"every other task is bad", 500, 250, 1100, 25 * second, 0, bad(func(i int) bool { return i%2 == 0 })},
+		{"nine in ten are bad", 500, 450, 1500, 40 * second, 0, bad(func(i int) bool { return i%10 != 9 })},
+		{"bad tasks come first", 500, 100, 750, 45 * second, 0, bad(func(i int) bool { return i < 100 })},
+		{"backends return one by one after 1 min", 500, 0, 1200, 3 * minute, 0, func(task int, now time.Duration) observationKind {
+			return outage(ambiguous, minute+time.Duration(task%2)*5*second)(task, now)
+		}},
+		{"one of two backends gives 404 for 5 s", 500, 0, 800, 20 * second, 0, func(_ int, now time.Duration) observationKind {
 			return outage([]observationKind{ambiguous, working}[now/(10*time.Millisecond)%2], 5*second)(0, now)
 		}},
 	} {
