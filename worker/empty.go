@@ -56,10 +56,12 @@ func (w *Worker) isEmpty(ctx context.Context) (bool, error) {
 		return false, nil
 	case err != nil:
 		return false, err
+	case w.table.awaitsPostponed(): // a task was postponed during the request
+		return false, nil
 	case resp.HasBacklog == nil:
 		return false, errNoBacklog
 	}
-	return !resp.GetHasBacklog() && resp.GetWorker().GetRunning() == 0 && !w.table.awaitsPostponed(), nil
+	return !resp.GetHasBacklog() && resp.GetWorker().GetRunning() == 0, nil
 }
 
 // awaitIdle waits until the worker holds no leases. It returns false if ctx is done.

@@ -2,8 +2,12 @@ package e2e
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -12,7 +16,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
@@ -37,7 +43,9 @@ func TestFailingEndpointSpendsNoAttempts(t *testing.T) {
 	t.Parallel()
 	var status atomic.Int32
 	status.Store(http.StatusNotFound)
-	endpoint := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
+	endpoint := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(int(status.Load()))
+	}))
 	defer endpoint.Close()
 	addr, dir := endpoint.Listener.Addr().String(), t.TempDir()
 	n := serve(t, dir, nil)
@@ -68,8 +76,8 @@ func TestFailingEndpointSpendsNoAttempts(t *testing.T) {
 		}
 	}
 	awaitOutput(t, n, []string{"workers", "get", "w"}, "active")
-	if log := fmt.Sprint(w.Stderr); strings.Contains(log, "hunter2") || !strings.Contains(log, "leasing has resumed") {
-		t.Errorf("got the log %s, want the end of the pause and no key", log)
+	if got := fmt.Sprint(w.Stderr); strings.Contains(got, "hunter2") || !strings.Contains(got, "leasing has resumed") {
+		t.Errorf("got the log %s, want the end of the pause and no key", got)
 	}
 }
 
@@ -106,4 +114,44 @@ func TestServerAuthenticatesAlerts(t *testing.T) {
 		"--alert-urls", endpoint.URL, "--alert-header-file", file("X-Key: k"), "--alert-secret-file", file("whsec_"+strings.Repeat("A", 32)))
 	must(t, n, "alert", "put", "a", "--dead-letters", "0", "--url-file", file(endpoint.URL+"/hook"))
 	must(t, n, "alert", "test", "a")
+}
+
+// TestHTTPWorkerUsesMutualTLS starts with a client certificate that the endpoint rejects, and replaces it while the worker runs.
+func TestHTTPWorkerUsesMutualTLS(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	put := func(name string, content []byte) string {
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	_, rejected, err := cert.NewAuthority("rejected", time.Now(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, accepted, err := cert.NewAuthority("accepted", time.Now(), time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	endpoint := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, r.TLS.PeerCertificates[0].Subject.CommonName, " ", r.Header.Get("X-Key"))
+	}))
+	endpoint.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool()}
+	endpoint.TLS.ClientCAs.AppendCertsFromPEM(accepted.Cert)
+	endpoint.Config.ErrorLog = log.New(io.Discard, "", 0)
+	endpoint.StartTLS()
+	defer endpoint.Close()
+	n := serve(t, t.TempDir(), nil)
+	c := connect(t, n)
+	id := enqueue(t, c, "q", "", client.MaxAttempts(1))
+	work(t, n, "--queues", "q", "--http", endpoint.URL, "--http-header-file", put("headers", []byte("X-Key: k")),
+		"--http-ca-file", put("ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: endpoint.Certificate().Raw})),
+		"--http-client-cert", put("cert", rejected.Cert), "--http-client-key", put("key", rejected.Key))
+	awaitOutput(t, n, []string{"task", "explain", id}, "are paused", "tls:")
+	put("cert", accepted.Cert)
+	put("key", accepted.Key)
+	if task := until(t, c, id, "it completes", isState(client.Completed)); string(task.Result) != "accepted k" {
+		t.Errorf("got the result %q, want %q", task.Result, "accepted k")
+	}
 }

@@ -71,7 +71,8 @@ type Config struct {
 func Handler(config Config) (worker.HandlerFunc, error) {
 	u, err := url.Parse(config.URL)
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-		return nil, fmt.Errorf("webhook: %q is not an http or https URL: want one such as http://127.0.0.1:8080/tasks", abbreviate(config.URL))
+		return nil, fmt.Errorf("webhook: %q is not an http or https URL: want one such as http://127.0.0.1:8080/tasks",
+			abbreviate(config.URL))
 	}
 	if config.Timeout < 0 || config.Snooze < 0 || config.MaxOutage < 0 {
 		return nil, errors.New("webhook: a duration is negative")

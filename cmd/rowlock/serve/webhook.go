@@ -58,7 +58,8 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 type alertFlags struct{ alert.Credentials }
 
 func (a *alertFlags) add(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&a.URLs, "alert-urls", nil, "alert webhooks, including the paths below them, to which the other --alert flags apply")
+	flags.StringSliceVar(&a.URLs, "alert-urls", nil,
+		"alert webhooks, including the paths below them, to which the other --alert flags apply")
 	cli.Settings(flags, "alert-urls")
 	addCredentialFlags(flags, &a.Files, "alert", "requests to --alert-urls")
 }

@@ -128,7 +128,8 @@ func parseSecrets(text string) (secrets [][]byte, err error) {
 	for n, line := range lines(text) {
 		secret, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(line, "whsec_"))
 		if err != nil || len(secret) < minSecret {
-			return nil, fmt.Errorf("line %d: want whsec_ and at least %d bytes in base64, such as whsec_$(openssl rand -base64 32)", n, minSecret)
+			return nil, fmt.Errorf("line %d: want whsec_ and at least %d bytes in base64, such as whsec_$(openssl rand -base64 32)",
+				n, minSecret)
 		}
 		secrets = append(secrets, secret)
 	}

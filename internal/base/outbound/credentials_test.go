@@ -154,7 +154,8 @@ func TestClientCertificateIsRotated(t *testing.T) {
 	putPEM := func(kind string, der []byte, name string) string {
 		return putFile(t, filepath.Join(dir, name), string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})))
 	}
-	c := Credentials{CA: putPEM("CERTIFICATE", server.Certificate().Raw, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}
+	c := Credentials{CA: putPEM("CERTIFICATE", server.Certificate().Raw, "ca")}
+	c.Cert, c.Key = filepath.Join(dir, "cert"), filepath.Join(dir, "key")
 	client := &http.Client{Transport: c.Transport(Config{KeepAlive: true})}
 	if _, err := client.Get(server.URL); !errors.As(err, new(*FileError)) {
 		t.Errorf("without the files: got %v, want a FileError", err)
