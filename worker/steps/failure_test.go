@@ -225,6 +225,41 @@ func TestStoppedBranchDoesNotRunAfterCompensation(t *testing.T) {
 	}
 }
 
+func TestStoppedBranchDoesNotRunAfterCheckpoint(t *testing.T) {
+	for _, name := range []string{"errgroup", "Parallel"} {
+		t.Run(name, func(t *testing.T) {
+			var tr trace
+			r := run(t, func(ctx context.Context) error {
+				started := make(chan struct{})
+				_ = forks[name](ctx, func(ctx context.Context) error {
+					timer, err := steps.Timer(ctx, "nap", time.Minute)
+					if close(started); err == nil {
+						_, err = timer.Result(ctx)
+					}
+					if err != nil {
+						return err
+					}
+					return tr.step(ctx, "hotel", 0)
+				}, func(ctx context.Context) error {
+					if <-started; tr.has("refund") {
+						time.Sleep(20 * time.Millisecond) // fixed wait: lets the other branch overtake the replay
+					}
+					return steps.Do(ctx, "flight", func(context.Context) error { return errDeclined })
+				})
+				if err := tr.step(ctx, "refund", 0); err != nil {
+					return err
+				}
+				cursor, err := steps.Checkpoint(ctx, "reminders", 0)
+				if err != nil {
+					return err
+				}
+				return errors.Join(cursor.Save(ctx, 1), steps.Sleep(ctx, "replay", time.Hour))
+			})
+			tr.expect(t, r, worker.Completed, "refund")
+		})
+	}
+}
+
 func TestWaitNeitherStarvesNorHidesOtherBranch(t *testing.T) {
 	for name, fork := range forks {
 		t.Run(name, func(t *testing.T) {

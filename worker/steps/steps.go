@@ -73,8 +73,8 @@ func IdempotencyKey(ctx context.Context, name string) string {
 }
 
 // Parallel runs branches concurrently, each with its own context, and returns when all have returned. A branch that waits does not stop
-// the others. If any branch fails, Parallel returns the joined errors. Otherwise, it returns ErrSuspended if any branch waits, and the task
-// resumes when the first of them can continue.
+// the others. If any branch fails, Parallel returns the joined errors, and a waiting branch does not continue unless a retry
+// undoes the failure. Otherwise, it returns ErrSuspended if any branch waits, and the task resumes when the first of them can continue.
 func Parallel(ctx context.Context, branches ...func(context.Context) error) error {
 	return journal.Parallel(ctx, branches)
 }

@@ -151,5 +151,8 @@ func (s *scope) beforeWork(ctx context.Context) error {
 	if err := s.awaitBarrier(ctx); err != nil {
 		return err
 	}
+	if err := s.awaitReaction(ctx); err != nil {
+		return err
+	}
 	return s.beforeEntry(ctx)
 }

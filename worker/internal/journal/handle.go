@@ -94,7 +94,7 @@ func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	}
 	values := make([][]byte, len(handles))
 	for i, h := range handles {
-		s.passed(h.Entry())
+		s.passed()
 		if err := failureOf(h.Entry()); err != nil {
 			s.journal.give(err, h)
 			return nil, err

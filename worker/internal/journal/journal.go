@@ -94,12 +94,13 @@ type scope struct {
 	step    string    // the step whose function this is
 	owner   Goroutine // the goroutine that runs the handler or the branch
 
-	active  int       // operations in progress, including the parked waits
-	started int       // operations so far
-	parked  []*wait   // waits that let the scope's other goroutines continue
-	waits   []wait    // the scope is suspended if there are any
-	forked  bool      // one of the waits is not from the owner
-	resumed time.Time // when the latest wait that a branch has passed ended
+	active  int     // operations in progress, including the parked waits
+	started int     // operations so far
+	parked  []*wait // waits that let the scope's other goroutines continue
+	waits   []wait  // the scope is suspended if there are any
+	forked  bool    // one of the waits is not from the owner
+	resumed bool    // the branch has passed a wait
+	worked  bool    // the branch has started new work
 }
 
 type scopeKey struct{}

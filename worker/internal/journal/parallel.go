@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 	"sync"
-
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // group is one call of Parallel.
 type group struct {
 	running int // branches that have not returned and are not at the barrier
 	failed  bool
+	// replayed means that a branch has failed as in an earlier attempt, in which Parallel has therefore returned.
+	replayed bool
 }
 
 // stalled reports whether a branch has failed, and all others have returned or are at the barrier. g may be nil. The caller holds mu.
@@ -26,14 +26,24 @@ func (s *scope) atBarrier(calls int) {
 	}
 }
 
-// passed notes that a branch continues after a wait for e.
-func (s *scope) passed(e *pb.JournalEntry) {
+// abandoned reports whether the scope was waiting in a call of Parallel that has returned an error. The handler may have compensated, so it
+// must not continue. undecided means that another branch may still replay such an error. The caller holds mu.
+func (s *scope) abandoned() (abandoned, undecided bool) {
+	resumed := false
+	for own := 0; s.group != nil; s, own = s.parent, 1 { // only the innermost group does not count the caller as running
+		if resumed = resumed || s.resumed; resumed {
+			abandoned, undecided = abandoned || s.group.replayed, undecided || s.group.running > own
+		}
+	}
+	return abandoned, undecided
+}
+
+// passed notes that a branch continues after a wait.
+func (s *scope) passed() {
 	if j := s.journal; s.group != nil {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		if end := e.GetFinishedAt().AsTime(); end.After(s.resumed) {
-			s.resumed = end
-		}
+		s.resumed = true
 	}
 }
 
@@ -71,9 +81,16 @@ func (s *scope) end(err error) error {
 		err = nil
 	}
 	j := s.journal
+	var open *failure
+	if err != nil {
+		open = j.escaped(&j.open, err)
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	s.group.running, s.group.failed = s.group.running-1, s.group.failed || err != nil
+	if err != nil && !s.worked && (open == nil || open.ofStep()) { // no work has followed an open timeout or failure of a child
+		s.group.replayed = true
+	}
 	j.notify()
 	return err
 }
@@ -85,6 +102,7 @@ func (s *scope) join(ctx context.Context, g *group, branches []scope, err error)
 	j.mu.Lock()
 	for i := range branches {
 		waits = append(waits, branches[i].waits...)
+		s.resumed = s.resumed || branches[i].resumed
 	}
 	for _, f := range j.open {
 		if m, ok := f.mark.(*goroutineCaller); ok && m.scope.group == g {

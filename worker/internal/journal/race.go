@@ -42,7 +42,7 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 	}
 	i, err := j.recordedWinner(race.entry(), handles)
 	if err == nil {
-		s.passed(race.entry())
+		s.passed()
 		j.give(failureOf(handles[i].Entry()), handles[i])
 	}
 	return i, err

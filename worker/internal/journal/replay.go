@@ -2,7 +2,6 @@ package journal
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -16,9 +15,10 @@ const (
 
 // replay tracks how far the handler has replayed the journal, for the calls that must not overtake it.
 type replay struct {
-	progress int   // increases when an entry is reached or a held call continues
-	held     int   // calls in an experiment
-	barrier  *slot // the first failure that new work waits for; nil once the barrier has been passed
+	progress int       // increases when an entry is reached or a held call continues
+	held     int       // calls in an experiment
+	barrier  *slot     // the first failure that new work waits for; nil once the barrier has been passed
+	passed   time.Time // when that was
 }
 
 // reach notes that the handler has reached a name. The caller holds mu.
@@ -30,15 +30,16 @@ func (j *Journal) reach(s *slot) {
 	s.reached = true
 }
 
-// firstFailure returns the first failure after the last checkpoint that the handler may have acted on, or nil. The caller holds mu.
+// firstFailure returns the first failure that the handler may have acted on, or nil. A later checkpoint takes its place, because the
+// handler may skip the entries before that. The caller holds mu.
 func (j *Journal) firstFailure() (first *slot) {
 	for i := range j.loaded {
 		s := &j.loaded[i]
 		e := s.entry()
 		failed := e.GetState() == pb.JournalEntry_failed || e.GetState() == pb.JournalEntry_timed_out
 		switch {
-		case s.kind == pb.JournalEntry_checkpoint:
-			first = nil
+		case s.kind == pb.JournalEntry_checkpoint && first != nil:
+			first = s
 		case first != nil, !failed && !e.GetInterrupted():
 		case s.kind == pb.JournalEntry_step && j.slots[retryKey(s.name)] == nil, s.kind != pb.JournalEntry_step && !e.GetProvisional():
 			first = s
@@ -174,7 +175,10 @@ func (s *scope) awaitBarrier(ctx context.Context) error {
 	if w.failure == nil { // an experiment has removed it, so the handler has reached all later entries
 		return nil
 	}
-	w.stop = func() bool { return j.replay.barrier == nil || s.group.stalled() }
+	w.stop = func() bool {
+		abandoned, _ := s.abandoned()
+		return j.replay.barrier == nil || abandoned || s.group.stalled()
+	}
 	var err error
 	if w.detail, err = j.detailOf(w.failure); err != nil {
 		return err
@@ -188,16 +192,57 @@ func (s *scope) awaitBarrier(ctx context.Context) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if s.group != nil && s.group.failed && slices.ContainsFunc(w.later, s.overtakenBy) {
-		s.waits = append(s.waits, yield) // Parallel drops it, and returns the other branch's error again
-		return ErrSuspended
+	if abandoned, _ := s.abandoned(); abandoned {
+		return nil // the barrier stays for the other branches
 	}
-	j.replay.barrier = nil
+	if j.replay.barrier != nil {
+		j.replay.barrier, j.replay.passed = nil, time.Now()
+	}
 	j.notify()
 	return nil
 }
 
-// overtakenBy reports whether an entry that the replay has not reached was written while the branch was still waiting. The caller holds mu.
-func (s *scope) overtakenBy(later *slot) bool {
-	return !later.reached && later.entry().GetStartedAt().AsTime().Before(s.resumed)
+// awaitReaction delays new work shortly after the barrier, if the handler may still stop the branch: the last entry may be the failure
+// itself, whose error is on its way to an errgroup or Parallel. It returns ErrSuspended if Parallel has abandoned the branch.
+func (s *scope) awaitReaction(ctx context.Context) error {
+	j := s.journal
+	j.mu.Lock()
+	passed, hasFailures := j.replay.passed, j.replay.barrier != nil || !j.replay.passed.IsZero()
+	j.mu.Unlock()
+	left := j.patience(goroutineGrace) - time.Since(passed)
+	cancellable := left > 0 && ctx.Done() != nil && ctx.Done() != j.ctx.Done() && CurrentGoroutine() != j.root.owner
+	if hasFailures && (cancellable || s.group != nil) && s.isStopped(ctx, left, cancellable) {
+		return ErrSuspended
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for branch := s; branch.group != nil; branch = branch.parent {
+		branch.worked = true
+	}
+	return nil
+}
+
+// isStopped waits up to d while the branch could be cancelled or abandoned, and suspends it if it is abandoned.
+func (s *scope) isStopped(ctx context.Context, d time.Duration, cancellable bool) bool {
+	j := s.journal
+	s.atBarrier(1)
+	defer s.atBarrier(-1)
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	for {
+		j.mu.Lock()
+		abandoned, undecided := s.abandoned()
+		if abandoned {
+			s.waits = append(s.waits, yield) // Parallel drops it, and returns the other branch's error again
+		}
+		changes := j.changes()
+		j.mu.Unlock()
+		if abandoned || !undecided && !cancellable || ctx.Err() != nil {
+			return abandoned
+		}
+		select {
+		case <-changes:
+		case <-ctx.Done():
+		}
+	}
 }

@@ -41,7 +41,7 @@ func (c *stepCall) awaitRetry(backoff *pb.JournalEntry) error {
 	if pending(backoff) {
 		return c.suspend(c.ctx, wait{numbers: []uint32{backoff.GetNumber()}})
 	}
-	c.passed(backoff)
+	c.passed()
 	return nil
 }
 

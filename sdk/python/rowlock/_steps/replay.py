@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from rowlock import records
@@ -25,17 +26,19 @@ class Replay:
         self._journal = journal
         self.unreached = dict(entries)
         self._barrier: tuple[Message, list[Message]] | None = None
+        self._experiments = 0  # calls that are held in one
         failed = [e for e in entries.values() if e["state"] != "done" and self._is_failure(e)]
         if failed:
-            saved = max((e["number"] for e in entries.values() if e["kind"] == "checkpoint"), default=0)
-            if first := min((e for e in failed if e["number"] > saved), key=lambda e: e["number"], default=None):
-                self._barrier = first, [*self._later(first), first]
+            # A later checkpoint takes the place of the first failure, because the handler may skip the entries before it.
+            checkpoints, number = (e for e in entries.values() if e["kind"] == "checkpoint"), itemgetter("number")
+            first = max([min(failed, key=number), *checkpoints], key=number)
+            self._barrier = first, [*self._later(first), first]
 
     def _is_failure(self, e: Message) -> bool:
         if e.get("interrupted"):
             return True
         if e["kind"] == "step":
-            return not e.get("reopened") and ("sleep", e["name"] + retries.SUFFIX) not in self.unreached
+            return ("sleep", e["name"] + retries.SUFFIX) not in self.unreached
         return e["state"] in ("failed", "timed_out") and not e.get("provisional")
 
     def _later(self, failure: Message) -> list[Message]:
@@ -48,13 +51,35 @@ class Replay:
             if any(e["kind"] == "checkpoint" for e in _after(failure, self._journal.entries.values())):
                 return False
             later = self._later(failure)
-        return (yield from self._hold(failure, later))
+            self._experiments += 1
+        try:
+            return (yield from self._hold(failure, later))
+        finally:
+            with self._journal.lock:
+                self._experiments -= 1
 
     def pass_barrier(self) -> Operation[None]:
         """Wait until the handler has reacted to the recorded failures as it did before, which may cancel the caller."""
         if (barrier := self._barrier) is not None:
-            yield from self._hold(*barrier)
+            if (yield from self._hold(*barrier, outlasts_experiments=True)):
+                yield from self._await_reaction()
             self._barrier = None
+
+    def _await_reaction(self) -> Operation[None]:
+        """Wait until no branch runs. The last entry may be the failure itself, whose error has yet to cancel the caller."""
+        journal, quiet = self._journal, False
+        deadline = time.monotonic() + min(SHORTEST_HOLD, journal.time_left() / 3)
+        with journal.branches.waiting():
+            while self._barrier is not None and time.monotonic() < deadline:
+                with journal.lock:
+                    journal.check_open()
+                    journal.check()
+                    was_quiet, quiet = quiet, not journal.branches.running()
+                    seconds = journal.branches.settling_time() if quiet else POLL
+                    if not seconds or (quiet and was_quiet):
+                        return
+                    pause = Pause(journal.progressed.future(), seconds)
+                yield pause
 
     def await_cancellation(self, failure: Message) -> Operation[None]:
         """Give the handler time to cancel a step again."""
@@ -62,9 +87,9 @@ class Replay:
         self.unreached["", ""] = never
         yield from self._hold({"finished_at": failure.get("started_at")}, [never])
 
-    def _hold(self, failure: Message, awaited: list[Message]) -> Operation[bool]:
+    def _hold(self, failure: Message, awaited: list[Message], outlasts_experiments: bool = False) -> Operation[bool]:
         """Wait until entries are reached, and report whether they were. The list shrinks from its end."""
-        journal, left, since, stalled = self._journal, -1, 0.0, 0
+        journal, left, since, stalled, extended = self._journal, -1, 0.0, 0, False
         with journal.branches.waiting():
             while True:
                 with journal.lock:
@@ -74,7 +99,8 @@ class Replay:
                         awaited.pop()
                     if not awaited:
                         return True
-                    if left != len(self.unreached):
+                    was_extended, extended = extended, outlasts_experiments and self._experiments > 0
+                    if left != len(self.unreached) or extended or was_extended:
                         left, since, stalled = len(self.unreached), time.monotonic(), 0
                         bound = min(SHORTEST_HOLD + 2 * _gap(failure, awaited[-1]), LONGEST_HOLD, journal.time_left() / 3)
                     seconds = since + bound - time.monotonic()

@@ -31,7 +31,7 @@ export class StepFailures {
   readonly #thrown = new Map<string, unknown[]>();
   readonly #open = new Map<string, Open>();
   #recording: Promise<unknown> | undefined;
-  /** An operation has started since the first failure. */
+  /** An operation has started since the first open failure. */
   #hasContinued = false;
 
   constructor(
@@ -57,6 +57,7 @@ export class StepFailures {
   add(name: string, error: unknown, write?: Write, isCancelled = false): void {
     this.count++;
     if (this.#thrown.get(name)?.push(error) === undefined) this.#thrown.set(name, [error]);
+    if (write && !isCancelled && this.#open.size === 0) this.#hasContinued = false;
     if (write) this.#open.set(name, { write, isCancelled });
   }
 

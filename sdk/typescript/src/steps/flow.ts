@@ -171,7 +171,10 @@ export class Flow {
   async admit(): Promise<void> {
     const { journal } = this;
     const goal = journal.replay.barrier();
-    if (goal && !(await this.hold("barrier", goal))) journal.replay.abandonBarrier();
+    if (goal) {
+      await this.hold("barrier", goal); // even a goal that is met waits for the microtasks, in which an error may still travel
+      journal.replay.passBarrier();
+    }
     if (journal.hasUnconfirmed) await journal.confirm();
   }
 

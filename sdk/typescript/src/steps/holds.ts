@@ -1,8 +1,11 @@
 import { clearTimeout, setTimeout } from "node:timers";
 import type { Goal } from "./replay.js";
 
-/** Why a call is held. If the handler cannot continue, they are given up in this order. */
-const PURPOSES = ["experiment", "turn", "barrier"] as const;
+/**
+ * Why a call is held. If the handler cannot continue, they are given up in this order. `aborted` is the experiment of a
+ * step that its signal aborted, which comes second because another failure has probably caused that.
+ */
+const PURPOSES = ["experiment", "aborted", "turn", "barrier"] as const;
 export type Purpose = (typeof PURPOSES)[number];
 
 interface Hold {
@@ -49,7 +52,7 @@ export class Holds {
   giveUp(): void {
     const first = this.#firstToGiveUp();
     if (!first) return;
-    const isShared = first.purpose !== "experiment";
+    const isShared = first.purpose === "turn" || first.purpose === "barrier";
     const released = new Set(this.#holds.filter((h) => h === first || (isShared && h.purpose === first.purpose)));
     this.#holds = this.#holds.filter((h) => !released.has(h));
     for (const h of released) this.#release(h, false);

@@ -14,9 +14,7 @@ export interface Goal {
 export class Replay {
   /** Called when the handler reaches an entry or is given a failure. */
   onProgress: (() => void) | undefined;
-  /** The failures since the last checkpoint that are not reopened, by number. */
-  readonly #standing: Entry[] = [];
-  /** Those of steps that the handler has not been given, the earliest last. */
+  /** The failures of steps since the last checkpoint that are not reopened and that the handler has not been given, the earliest last. */
   readonly #undelivered: Entry[];
   /** The numbers of the reached entries, if there are failures. */
   readonly #reached: Set<number> | undefined;
@@ -24,7 +22,7 @@ export class Replay {
   #barrier: Goal | undefined;
 
   constructor(private readonly entries: readonly Entry[]) {
-    const failures: Entry[] = [];
+    let failures: Entry[] = [];
     for (const e of entries) {
       if (e.kind === "checkpoint") this.#lastCheckpoint = e.number;
       else if (e.state === "failed" || e.state === "timed_out" || e.interrupted) failures.push(e);
@@ -32,12 +30,17 @@ export class Replay {
     if (failures.length > 0) {
       const sleeps = new Set(entries.filter((e) => e.kind === "sleep").map((e) => e.name));
       const isRetrying = (e: Entry): boolean => e.kind === "step" && sleeps.has(e.name + RETRY_SUFFIX);
-      this.#standing = failures.filter((e) => e.number > this.#lastCheckpoint && !e.reopened && !isRetrying(e));
+      failures = failures.filter((e) => !isRetrying(e));
       this.#reached = new Set();
     }
-    this.#undelivered = this.#standing.filter((e) => e.kind === "step" && e.state === "failed").reverse();
-    const [first] = this.#standing;
-    if (first) this.#barrier = this.#goal(first, first.number);
+    this.#undelivered = failures
+      .filter((e) => e.number > this.#lastCheckpoint && e.kind === "step" && e.state === "failed" && !e.reopened)
+      .reverse();
+    const [first] = failures;
+    if (!first) return;
+    // Reaching a failed step is not enough: its error has to arrive before it can abort another branch.
+    const reached = this.#goal(first, Math.max(first.number, this.#lastCheckpoint)); // the handler may skip what precedes a checkpoint
+    this.#barrier = { failure: first, next: () => reached.next() ?? this.#undelivered.at(-1) };
   }
 
   reach({ number }: Entry): void {
@@ -60,7 +63,6 @@ export class Replay {
 
   /** Returns the goal that must be met before new work starts, because the handler may not have reacted to a failure yet. */
   barrier(): Goal | undefined {
-    if (!this.#barrier?.next()) this.#barrier = undefined;
     return this.#barrier;
   }
 
@@ -80,7 +82,7 @@ export class Replay {
     this.#undelivered.length = 0;
   }
 
-  abandonBarrier(): void {
+  passBarrier(): void {
     this.#barrier = undefined;
   }
 

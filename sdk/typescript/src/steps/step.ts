@@ -81,14 +81,16 @@ class StepCall {
   async #replayFailure(entry: Entry): Promise<void> {
     const { flow, name } = this;
     const journal = this.#journal;
+    const detail = decodeError(await journal.openDetail(entry), this.options.errors);
     if (entry.reopened) {
+      const { signal } = this.options;
       const goal = journal.replay.experiment(entry);
-      if (goal && (!goal.next() || (await flow.hold("experiment", goal))))
+      const purpose = signal && isAbort(detail?.error) ? "aborted" : "experiment";
+      if (goal && (!goal.next() || (await flow.hold(purpose, goal))) && !signal?.aborted)
         return void (await journal.write({}, [entry]));
       journal.dependOn(entry);
       await journal.confirm();
     }
-    const detail = decodeError(await journal.openDetail(entry), this.options.errors);
     // A handler that calls a failed step again gets the failures that it got before, and then a new call.
     if (!this.#hasRetries && flow.failures.calls(name) >= (detail?.calls ?? 1)) return;
     await this.#awaitTurn(entry);
@@ -194,7 +196,9 @@ class StepCall {
     if (!retries || isCancelled) {
       const write = failureFields(failure, seconds, flow.failures.calls(name) + 1);
       const thrown = retries ? finalFailure(name, write.error, { cause: error }) : error;
-      return this.#throw(thrown, () => flow.failures.add(name, thrown, write, isCancelled));
+      // A replay can abort a step that has a signal before it starts. Any other must never run again if the handler goes on.
+      const isFinal = isCancelled && !this.options.signal;
+      return this.#throw(thrown, () => flow.failures.add(name, thrown, write, isFinal));
     }
     if (failure.permanent || attemptOf(this.#journal, name) >= retries.maxAttempts) {
       return this.#failFinally(failure, seconds);
