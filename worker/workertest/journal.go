@@ -19,11 +19,13 @@ import (
 // Journal is the journal of one task, with a simulated clock. Pass it to several runs with UseJournal to test retries and deploys. It is
 // safe for concurrent use, so signals can also be sent during a run. The zero value is empty.
 type Journal struct {
-	mu       sync.Mutex // guards what follows
-	machine  *machine   // nil until it is needed
-	taskID   string
-	events   []event
-	children []*spawn
+	mu      sync.Mutex // guards what follows
+	machine *machine   // nil until it is needed
+	taskID  string
+	// keyPrefix is that of the child that this one replaces, if any.
+	keyPrefix string
+	events    []event
+	children  []*spawn
 	// suspension is what the last attempt waits for, if its run ended before the task could continue.
 	suspension *pb.Suspension
 	cancelling bool // a graceful cancellation waits to be delivered
@@ -161,7 +163,8 @@ func (j *Journal) lease(t *worker.RawTask) *pb.LeasedTask {
 	}
 	return &pb.LeasedTask{
 		Id: t.ID, Queue: t.Queue, Token: t.Token, TimeoutSeconds: t.Timeout.Seconds(), FeatureLevel: m.FeatureLevel(),
-		CancelRequested: j.cancelling, Journal: j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
+		KeyPrefix: j.keyPrefix, CancelRequested: j.cancelling,
+		Journal: j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
 	}
 }
 

@@ -30,13 +30,13 @@ type machine struct {
 	lease     task.Leased
 	delivered bool // a graceful cancellation
 
-	own, children uint64             // sessions
-	childTokens   map[task.ID]uint64 // of the children that are running
-	last          task.JournalPage   // the journal before the latest command that could cancel the task
+	own, children uint64                  // sessions
+	childLeases   map[task.ID]task.Leased // of the children that are running
+	last          task.JournalPage        // the journal before the latest command that could cancel the task
 }
 
 func newMachine() *machine {
-	m := &machine{Machine: task.NewMachine(), start: time.Now(), childTokens: map[task.ID]uint64{}}
+	m := &machine{Machine: task.NewMachine(), start: time.Now(), childLeases: map[task.ID]task.Leased{}}
 	m.apply(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 	session := func(queue string) uint64 {
 		return uint64(m.apply(&task.OpenSession{Worker: "workertest", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}}).Items[0].ID)
@@ -65,7 +65,7 @@ func (m *machine) leaseAll() {
 	for more := true; more; {
 		leased := m.apply(&task.Lease{Session: m.children, Max: 1000}).Leased
 		for _, l := range leased {
-			m.childTokens[l.ID] = l.Token
+			m.childLeases[l.ID] = l
 		}
 		more = len(leased) > 0
 	}

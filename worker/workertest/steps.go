@@ -131,6 +131,17 @@ func (a *attempt) run(tb TB, handler worker.HandlerFunc, raw *worker.RawTask, j 
 	return worker.Outcome{Kind: worker.Suspended}
 }
 
+// replacedChild returns the ID of the child whose stand-in has the ID prefix, or "". The caller holds mu.
+func (j *Journal) replacedChild(prefix string) string {
+	if prefix == "" {
+		return ""
+	}
+	if i := slices.IndexFunc(j.children, func(s *spawn) bool { return s.standIn.String() == prefix }); i >= 0 {
+		return j.children[i].id
+	}
+	return ""
+}
+
 // runChildren runs new children. Each finishes on the parent's clock after the time that it skipped.
 func (a *attempt) runChildren(tb TB, j *Journal) {
 	tb.Helper()
@@ -140,6 +151,7 @@ func (a *attempt) runChildren(tb TB, j *Journal) {
 	for _, s := range j.children {
 		if !s.started && m.LiveState(s.standIn) == task.Running && a.children[s.task.GetKind()] != nil {
 			s.started, ready = true, append(ready, s)
+			s.journal.keyPrefix = j.replacedChild(m.childLeases[s.standIn].KeyPrefix)
 		}
 	}
 	j.mu.Unlock()
@@ -159,7 +171,7 @@ func (a *attempt) runChildren(tb TB, j *Journal) {
 			continue
 		}
 		j.schedule(took, func() {
-			o.Token, s.failed = m.childTokens[s.standIn], o.Kind != task.OutcomeComplete
+			o.Token, s.failed = m.childLeases[s.standIn].Token, o.Kind != task.OutcomeComplete
 			m.apply(&task.Finish{Outcomes: []task.Outcome{o}})
 		})
 	}

@@ -24,6 +24,7 @@ class Journals:
         self._spawn = spawn
         self._journals: defaultdict[str, MemoryJournal] = defaultdict(lambda: MemoryJournal(self.clock, cancel))
         self._children: dict[str, Message] = {}  # by task ID
+        self._child_prefixes: dict[tuple[str, int, str], str] = {}
         self._lock = threading.RLock()
 
     def of(self, task_id: str) -> MemoryJournal:
@@ -111,6 +112,10 @@ class Journals:
             else:
                 entry["child_id"], j.progressed = result["task_id"], j.progressed or not j.repeats
                 self._children[result["task_id"]] = entry
+                # A child that a rewind spawns again keeps the keys of the first.
+                iteration = max((n for prefix, n in j.iterations.items() if w["name"].startswith(prefix)), default=0)
+                key = j.key_prefix or w["task_id"], iteration, w["name"]
+                self.of(result["task_id"]).key_prefix = self._child_prefixes.setdefault(key, result["task_id"])
         elif kind in ("step", "checkpoint"):
             fields = {field: w[field] for field in ("value", "error", "error_detail", "reopen", "revision") if field in w}
             j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)

@@ -37,6 +37,8 @@ export interface JournalHost {
 interface State {
   journal: TaskJournal;
   keyPrefix?: string;
+  /** The key prefixes of the children that have been spawned, by their entries' idempotency keys. A replacement gets the same. */
+  childPrefixes?: Map<string, string>;
   /** The failed attempts that progress has cancelled out. */
   baseline: number;
   /** A checkpoint has forgotten entries without a new value, so only a signal is progress. */
@@ -218,8 +220,8 @@ export class Journals {
 
   /** Gives the rerun of a finished task its keys and, unless that task completed, its recorded work. */
   rerun(t: Stored, next: Stored): void {
-    const { journal, keyPrefix } = this.#state(t);
-    this.#state(next).keyPrefix = keyPrefix ?? t.id;
+    const { journal, keyPrefix, childPrefixes } = this.#state(t);
+    Object.assign(this.#state(next), { keyPrefix: keyPrefix ?? t.id, childPrefixes });
     this.#state(next).journal.inherit(journal, t.state === "cancelled" ? withoutCancellation(journal) : []);
   }
 
@@ -325,7 +327,7 @@ export class Journals {
     else if (kind === "race") Object.assign(entry, { candidates: w.candidates, keep: w.keep });
     else if (w.child) {
       const child = this.host.spawn(w.child);
-      if (child) [entry.child_id, child.spawned_by] = [child.id, t.id];
+      if (child) this.#adopt(t, entry, child);
       else journal.finish(entry, "failed", { error: `the unique key ${w.child.unique_key} is taken` });
     } else {
       if (w.mailbox && w.mailbox !== entry.name) entry.mailbox = w.mailbox;
@@ -333,6 +335,17 @@ export class Journals {
       if (kind === "sleep" || seconds > 0)
         entry.deadline = w.until ?? new Date(this.host.now() + seconds * 1000).toISOString();
     }
+  }
+
+  #adopt(t: Stored, entry: Item, child: Stored): void {
+    const state = this.#state(t);
+    [entry.child_id, child.spawned_by] = [child.id, t.id];
+    const iterations = [...state.journal.iterations].map(([prefix, n]) => (entry.name.startsWith(prefix) ? n : 0));
+    const key = `${state.keyPrefix ?? t.id}.${Math.max(0, ...iterations)}/${entry.name}`;
+    state.childPrefixes ??= new Map();
+    const keyPrefix = state.childPrefixes.get(key) ?? child.id;
+    state.childPrefixes.set(key, keyPrefix);
+    this.#state(child).keyPrefix = keyPrefix;
   }
 
   /** Delivers a requested cancellation to the entries that a suspended task waits for. */
