@@ -202,6 +202,12 @@ peers: build
 sdk-test: build ## Check and test the Python and TypeScript SDKs, also with the released SDKs' own tests
 	@.ci/sdk-test $(TOOLS)
 
+.PHONY: step-rules-test
+step-rules-test: build ## Check the rules for durable steps in all runtimes and test doubles; STEP_RULES_FLAGS='-seeds 500' generates more
+	@.ci/sdk-setup $(TOOLS)
+	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock go test -ldflags=-w -vet=off -count=1 -timeout 1h -tags sdks ./test/steprules \
+		-tools $(abspath $(TOOLS)) $(STEP_RULES_FLAGS)
+
 .PHONY: released-sdk-test
 released-sdk-test: build ## Run the released SDKs' test suites against the current SDKs
 	@.ci/sdk-released $(TOOLS)

@@ -1,0 +1,249 @@
+"""Interprets the handlers of sdk/conformance/steps, with threads and with asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import secrets
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+from rowlock import NewTask, Permanent, current_task, steps
+
+Op = dict[str, Any]
+DELAYS = [0.02]
+
+
+class ProviderError(Exception):
+    def __init__(self, *, code: str) -> None:
+        super().__init__(f"the provider says {code}")
+        self.code = code
+
+
+class FatalError(ProviderError, Permanent):
+    pass
+
+
+def code_of(e: BaseException) -> str:
+    if members := getattr(e, "exceptions", None):
+        return code_of(members[0])
+    if isinstance(e, steps.TaskCancelled):
+        return "cancelled"
+    if isinstance(e, ProviderError):
+        return e.code
+    if isinstance(e, (steps.StepTimeout, steps.SignalTimeout)):
+        return "timeout"
+    if isinstance(e, steps.ChildFailed):
+        return "child"
+    return "lost" if isinstance(e, steps.StepFailed) else "other"
+
+
+@dataclass
+class Attempt:
+    """What both interpreters share."""
+
+    ledger: str
+    suffix: str
+    started: int
+    actor: str = field(default_factory=lambda: secrets.token_hex(3))
+    handles: dict[str, steps.Handle[Any]] = field(default_factory=dict)
+
+    def note(self, *words: str) -> None:
+        with open(self.ledger, "a") as f:
+            f.write(" ".join((self.actor, *words, "\n")))
+
+    def count(self, words: str) -> int:
+        return Path(self.ledger).read_text().count(f" {words} ")
+
+    def label(self, op: Op) -> str:
+        return str(op.get("name") or ",".join(op["of"])) + self.suffix
+
+    def delays(self, op: Op) -> Iterator[float]:
+        while "after" in op and not self.count(op["after"]):
+            yield 0.02
+        if "ms" in op:
+            yield op["ms"] / 1000
+
+    def call(self, op: Op) -> tuple[int, str, Op]:
+        """Start an effect. Return the number of the call, its outcome and how long it takes."""
+        n = self.count(f"call {self.label(op)}") + 1
+        self.note("call", self.label(op), steps.idempotency_key(op["name"]))
+        outcome = dict(enumerate(op.get("calls", ()), 1)).get(n, "ok")
+        return n, outcome, {"ms": 60_000} if outcome == "hang" else op
+
+    def respond(self, op: Op, n: int, outcome: str) -> str:
+        if outcome == "ok":
+            self.note("ok", self.label(op))
+            return str(n) + "." * int(op.get("size", 0))
+        if outcome != "hang":
+            self.note("fail", self.label(op), outcome)
+        raise (FatalError if outcome == "fatal" else ProviderError)(code=outcome)
+
+    @contextmanager
+    def noting_errors(self, op: Op) -> Iterator[None]:
+        try:
+            yield
+        except Exception as e:
+            self.note("threw", self.label(op), code_of(e))
+            raise
+
+    def got(self, op: Op, value: Any) -> list[Op]:
+        """Note the value of an op, and return the ops that it selects."""
+        if op["op"] in ("timer", "message", "spawn"):
+            self.handles[op["name"]], value = value, None
+        value = value.name if op["op"] == "race" else ",".join(value) if op["op"] == "await" else value
+        if op["op"] not in ("timer", "message"):
+            self.note("got", self.label(op), (value or "-").rstrip("."))
+        return list(op.get("then", {}).get(value, ()))
+
+    def arguments(self, op: Op) -> tuple[str, tuple[Any, ...], dict[str, Any]]:
+        """Return the sync function of `steps` for an op other than a step, and its arguments."""
+        name, seconds, timeout = op.get("name"), op.get("ms", 0) / 1000, timeout_of(op)
+        due, handles = self.started / 1000 + seconds, [self.handles[h] for h in op.get("of", ())]
+        child = {"ledger": self.ledger, "task": self.label(op), "suffix": self.suffix, "started": self.started, "do": op.get("do")}
+        calls: dict[str, tuple[str, tuple[Any, ...], dict[str, Any]]] = {
+            "sleep": ("sleep", (name, seconds), {}),
+            "date": ("sleep_until", (name, datetime.fromtimestamp(due, timezone.utc)), {}),
+            "difference": ("sleep", (name, due - time.time()), {}),
+            "receive": ("receive", (name, op.get("mailbox", name), timeout), {}),
+            "timer": ("timer", (name, seconds), {}),
+            "message": ("signal", (name, timeout), {"mailbox": op.get("mailbox", "")}),
+            "spawn": ("spawn", (name, NewTask("job", child, {"backoff": DELAYS})), {}),
+            "await": ("all", (handles,), {}),
+            "race": ("first", (name, handles), {"keep": op.get("keep", False)}),
+        }
+        return calls[op.get("until", op["op"])]
+
+
+def timeout_of(op: Op) -> float | None:
+    return op["timeout"] / 1000 if "timeout" in op else None
+
+
+def step_options(op: Op) -> dict[str, Any]:
+    return {"timeout": timeout_of(op)} | ({"max_attempts": op["attempts"], "backoff": DELAYS} if "attempts" in op else {})
+
+
+class Sync(Attempt):
+    def block(self, ops: list[Op]) -> None:
+        for op in ops:
+            getattr(self, f"run_{op['op']}", self.durable)(op)
+
+    def durable(self, op: Op) -> None:
+        with self.noting_errors(op):
+            if op["op"] == "step":
+                value = steps.step(op["name"], self.effect, op, **step_options(op))
+            else:
+                function, args, options = self.arguments(op)
+                value = getattr(steps, function)(*args, **options)
+        self.block(self.got(op, value))
+
+    def effect(self, op: Op) -> str:
+        n, outcome, duration = self.call(op)
+        self.run_pause(duration)
+        return self.respond(op, n, outcome)
+
+    def run_pause(self, op: Op) -> None:
+        for seconds in self.delays(op):
+            current_task().sleep(seconds)
+
+    def run_try(self, op: Op) -> None:
+        try:
+            self.block(op["do"])
+        except Exception as e:
+            if code_of(e) not in op.get("catch", ()):
+                raise
+            self.block(op.get("handle", []))
+            if op.get("rethrow"):
+                raise
+        finally:
+            self.block(op.get("finally", []))
+
+    def run_parallel(self, op: Op) -> None:
+        """Threads cannot be cancelled, so even a group that fails fast waits for them when it leaves the pool."""
+        with ThreadPoolExecutor() as pool:
+            futures = [pool.submit(contextvars.copy_context().run, self.block, branch) for branch in op["branches"]]
+            for future in as_completed(futures) if op.get("fail_fast") else ():
+                future.result()
+        for future in futures:
+            future.result()
+
+    def run_loop(self, op: Op) -> None:
+        n = steps.checkpoint(op["name"], 0)
+        while n.value < op["times"]:
+            replace(self, suffix=f"#{n.value}").block(op["do"])
+            n.save(n.value + 1, forget=op["name"] + "/")
+
+
+class Async(Attempt):
+    async def block(self, ops: list[Op]) -> None:
+        for op in ops:
+            await getattr(self, f"run_{op['op']}", self.durable)(op)
+
+    async def durable(self, op: Op) -> None:
+        with self.noting_errors(op):
+            if op["op"] == "step":
+                value = await steps.astep(op["name"], self.effect, op, **step_options(op))
+            else:
+                function, args, options = self.arguments(op)
+                value = await getattr(steps, f"a{function}")(*args, **options)
+        await self.block(self.got(op, value))
+
+    async def effect(self, op: Op) -> str:
+        n, outcome, duration = self.call(op)
+        await self.run_pause(duration)
+        return self.respond(op, n, outcome)
+
+    async def run_pause(self, op: Op) -> None:
+        for seconds in self.delays(op):
+            await asyncio.sleep(seconds)
+
+    async def run_try(self, op: Op) -> None:
+        try:
+            await self.block(op["do"])
+        except Exception as e:
+            if code_of(e) not in op.get("catch", ()):
+                raise
+            await self.block(op.get("handle", []))
+            if op.get("rethrow"):
+                raise
+        finally:
+            await self.block(op.get("finally", []))
+
+    async def run_parallel(self, op: Op) -> None:
+        if not op.get("fail_fast"):
+            for result in await asyncio.gather(*map(self.block, op["branches"]), return_exceptions=True):
+                if isinstance(result, BaseException):
+                    raise result
+        elif sys.version_info >= (3, 11):
+            async with asyncio.TaskGroup() as group:
+                for branch in op["branches"]:
+                    group.create_task(self.block(branch))
+        else:
+            raise Permanent("TaskGroup requires Python 3.11")
+
+    async def run_loop(self, op: Op) -> None:
+        n = await steps.acheckpoint(op["name"], 0)
+        while n.value < op["times"]:
+            await replace(self, suffix=f"#{n.value}").block(op["do"])
+            await n.asave(n.value + 1, forget=op["name"] + "/")
+
+
+def handle(ledger: str, task: str, suffix: str, started: int, do: list[Op]) -> str:
+    attempt = Sync(ledger, suffix, started)
+    attempt.note("begin", task)
+    attempt.block(do)
+    return "done"
+
+
+async def ahandle(ledger: str, task: str, suffix: str, started: int, do: list[Op]) -> str:
+    attempt = Async(ledger, suffix, started)
+    attempt.note("begin", task)
+    await attempt.block(do)
+    return "done"

@@ -1,0 +1,106 @@
+//go:build sdks
+
+package steprules
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// scenario is an entry of sdk/conformance/steps/scenarios.json.
+type scenario struct {
+	settings
+	Name     string            `json:"name"`
+	Shows    string            `json:"shows"`
+	NotOn    map[string]string `json:"not_on"` // the reasons, by runtime or "doubles"
+	Handler  []op              `json:"handler"`
+	Operator []action          `json:"operator"`
+	State    string            `json:"state"`
+	Error    string            `json:"error"`
+	Effects  []string          `json:"effects"` // the labels in one string may have any order
+	Got      map[string]string `json:"got"`
+}
+
+func loadScenarios(t *testing.T) (scenarios []scenario) {
+	decoder := json.NewDecoder(bytes.NewReader(must(os.ReadFile("../../sdk/conformance/steps/scenarios.json"))(t)))
+	decoder.DisallowUnknownFields()
+	must(0, decoder.Decode(&scenarios))(t)
+	for _, s := range scenarios {
+		for name, reason := range s.NotOn {
+			if reason == "" || name != "doubles" && !slices.Contains(runtimeNames, name) {
+				t.Fatalf("%s: not_on has %q: %q, want a runtime and a reason", s.Name, name, reason)
+			}
+		}
+	}
+	return scenarios
+}
+
+func (s scenario) appliesTo(r *runtime) bool {
+	return s.NotOn[r.name] == "" && s.NotOn[r.language] == "" && (!r.simulated || s.NotOn["doubles"] == "")
+}
+
+func (s scenario) kills() bool { return slices.ContainsFunc(s.Operator, action.kills) }
+
+func (s scenario) play(t *testing.T, rt *runtime) error {
+	w := rt.steady
+	if s.kills() {
+		w = rt.workers(t)
+	}
+	r := rt.prepare(t, w, s.Name, s.Handler, s.settings)
+	var last reply
+	var err error
+	for _, a := range append(slices.Clip(s.Operator), action{Do: "until", Name: s.State}) {
+		if last, err = r.perform(t.Context(), a); err == nil && last.Result != a.Want {
+			err = fmt.Errorf("got the result %q (%s), want %q", last.Result, last.Error, a.Want)
+		}
+		if err != nil {
+			err = fmt.Errorf("%+v: %w", a, err)
+			break
+		}
+	}
+	if err == nil {
+		err = s.compare(last, parse(r.ledger.text()))
+	}
+	if err != nil && (s.Timeout > 0 || s.Error == "" && strings.Contains(last.Error, "is not retried")) {
+		err = fmt.Errorf("%w: %w", errStall, err)
+	}
+	if err = r.verdict(s.Handler, err); err != nil {
+		return fmt.Errorf("%s\n%w", s.Shows, err)
+	}
+	return nil
+}
+
+func (s scenario) compare(last reply, events []event) error {
+	if !strings.Contains(last.Error, s.Error) {
+		return fmt.Errorf("got the error %q, want one with %q", last.Error, s.Error)
+	}
+	var calls, want []string
+	got := map[string]string{}
+	for _, e := range events {
+		if e.kind == "call" {
+			calls = append(calls, e.label)
+		} else if e.kind == "got" {
+			got[e.label] = e.value
+		}
+	}
+	sorted := slices.Clone(calls)
+	for _, group := range s.Effects {
+		from := len(want)
+		want = append(want, slices.Sorted(strings.FieldsSeq(group))...)
+		slices.Sort(sorted[min(from, len(calls)):min(len(want), len(calls))])
+	}
+	if !slices.Equal(sorted, want) {
+		return fmt.Errorf("got the effects %q and the last error %q, want %q", calls, last.Error, s.Effects)
+	}
+	for label, value := range s.Got {
+		if got[label] != value {
+			return fmt.Errorf("%s returned %q, want %q", label, got[label], value)
+		}
+	}
+	return nil
+}
