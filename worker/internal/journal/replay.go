@@ -155,10 +155,11 @@ func (s *scope) mayContinue() error {
 
 // awaitCancellation delays the replay of a step that the handler cancelled until it does so again, so that errors arrive in the same order.
 func (c *stepCall) awaitCancellation(e *pb.JournalEntry, d detail) {
-	select {
-	case <-c.ctx.Done():
-	case <-time.After(c.journal.replayWait(e, d, nil)):
-	}
+	j := c.journal
+	// The wait lasts for its whole bound, and outlasts an experiment with the failure that cancelled the step.
+	never := &slot{}
+	never.current.Store(&pb.JournalEntry{StartedAt: e.GetFinishedAt()})
+	j.await(c.ctx, &replayWatch{failure: e, detail: d, later: []*slot{never}, extend: func() bool { return j.replay.held > 0 }})
 }
 
 // awaitBarrier holds new work until the handler has replayed what it did about earlier failures. A branch that such a failure stopped is

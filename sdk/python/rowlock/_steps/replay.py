@@ -85,7 +85,7 @@ class Replay:
         """Give the handler time to cancel a step again."""
         never = {"kind": "", "name": "", "started_at": failure.get("finished_at")}
         self.unreached["", ""] = never
-        yield from self._hold({"finished_at": failure.get("started_at")}, [never])
+        yield from self._hold({"finished_at": failure.get("started_at")}, [never], outlasts_experiments=True)
 
     def _hold(self, failure: Message, awaited: list[Message], outlasts_experiments: bool = False) -> Operation[bool]:
         """Wait until entries are reached, and report whether they were. The list shrinks from its end."""

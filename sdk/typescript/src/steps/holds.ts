@@ -2,8 +2,8 @@ import { clearTimeout, setTimeout } from "node:timers";
 import type { Goal } from "./replay.js";
 
 /**
- * Why a call is held. If the handler cannot continue, they are given up in this order. `aborted` is the experiment of a
- * step that its signal aborted, which comes second because another failure has probably caused that.
+ * Why a call is held. If the handler cannot continue, they are given up in this order. `aborted` is for a step that
+ * its signal aborted, which comes second because another failure has probably caused that.
  */
 const PURPOSES = ["experiment", "aborted", "turn", "barrier"] as const;
 export type Purpose = (typeof PURPOSES)[number];

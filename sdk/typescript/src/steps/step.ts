@@ -77,6 +77,16 @@ class StepCall {
     if (replay.isEarly(entry) && !(await this.flow.hold("turn", replay.turn(entry)))) replay.abandonTurns();
   }
 
+  /** Lets the failure that aborted this step reach the handler first, as it did before. */
+  async #awaitAbort(entry: Entry): Promise<void> {
+    const { signal } = this.options;
+    if (!signal || signal.aborted) return;
+    const progress = (): void => this.#journal.replay.onProgress?.();
+    signal.addEventListener("abort", progress);
+    await this.flow.hold("aborted", { failure: entry, next: () => (signal.aborted ? undefined : entry) });
+    signal.removeEventListener("abort", progress);
+  }
+
   /** Throws a recorded failure, unless the step is to run again. */
   async #replayFailure(entry: Entry): Promise<void> {
     const { flow, name } = this;
@@ -93,6 +103,7 @@ class StepCall {
     }
     // A handler that calls a failed step again gets the failures that it got before, and then a new call.
     if (!this.#hasRetries && flow.failures.calls(name) >= (detail?.calls ?? 1)) return;
+    if (isAbort(detail?.error)) await this.#awaitAbort(entry);
     await this.#awaitTurn(entry);
     const message = entry.error ?? "";
     let error = detail ? detail.error : new StepFailed(name, message);
