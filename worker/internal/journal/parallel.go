@@ -9,13 +9,9 @@ import (
 // group is one call of Parallel.
 type group struct {
 	running int // branches that have not returned and are not at the barrier
-	failed  bool
 	// replayed means that a branch has failed as in an earlier attempt, in which Parallel has therefore returned.
 	replayed bool
 }
-
-// stalled reports whether a branch has failed, and all others have returned or are at the barrier. g may be nil. The caller holds mu.
-func (g *group) stalled() bool { return g != nil && g.failed && g.running <= 0 }
 
 func (s *scope) atBarrier(calls int) {
 	if j := s.journal; s.group != nil {
@@ -87,7 +83,7 @@ func (s *scope) end(err error) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	s.group.running, s.group.failed = s.group.running-1, s.group.failed || err != nil
+	s.group.running--
 	if err != nil && !s.worked && (open == nil || open.ofStep()) { // no work has followed an open timeout or failure of a child
 		s.group.replayed = true
 	}

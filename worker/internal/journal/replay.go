@@ -178,7 +178,7 @@ func (s *scope) awaitBarrier(ctx context.Context) error {
 	}
 	w.stop = func() bool {
 		abandoned, _ := s.abandoned()
-		return j.replay.barrier == nil || abandoned || s.group.stalled()
+		return j.replay.barrier == nil || abandoned
 	}
 	var err error
 	if w.detail, err = j.detailOf(w.failure); err != nil {
@@ -217,7 +217,7 @@ func (s *scope) awaitReaction(ctx context.Context) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for branch := s; branch.group != nil; branch = branch.parent {
+	for branch := s; branch.group != nil && ctx.Err() == nil; branch = branch.parent {
 		branch.worked = true
 	}
 	return nil

@@ -2,7 +2,7 @@ import { MAX_MESSAGE, truncate } from "../values/text.js";
 import { causesOf, type Failure, failed, Permanent } from "../worker/outcome.js";
 import { encodeError } from "./error-detail.js";
 import type { Journal } from "./journal.js";
-import { entriesOf } from "./retries.js";
+import { entriesOf, retrySleep } from "./retries.js";
 import type { Entry, Write } from "./store.js";
 
 /** A failure that has not been written. */
@@ -130,7 +130,8 @@ export class StepFailures {
 
   #write(name: string, write: Write, isFollowed: boolean): Promise<Entry> {
     // Work may already depend on the failure that this one replaces.
-    const reopen = isFollowed || stands(this.journal.get("step", name)) ? "never" : "by_retry";
+    const replaced = retrySleep(this.journal, name) ? undefined : this.journal.get("step", name);
+    const reopen = isFollowed || stands(replaced) ? "never" : "by_retry";
     return this.journal.write({ ...write, name, reopen }, entriesOf(this.journal, name));
   }
 }
