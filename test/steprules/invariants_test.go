@@ -99,10 +99,8 @@ func (c *checker) call(line int, e event) {
 	}
 	p, i := c.find(e.label)
 	for _, later := range c.called {
-		// Only recorded work makes a provisional failure stand, and a failure that ends an attempt is not recorded.
-		q, k := c.find(later)
-		unrecorded := c.failures[e.label] != "" && c.failures[later] != "" && q.Attempts == 0
-		if p.precedes(i, q, k) && !unrecorded && !c.inReplacedChild(event{label: e.label}) {
+		// Only recorded work makes a provisional failure stand, and a retry removes the record of the last step that has failed.
+		if q, k := c.find(later); p.precedes(i, q, k) && c.failures[later] == "" && !c.inReplacedChild(event{label: e.label}) {
 			c.report(line, outOfOrder, "%s ran after %s", e.label, later)
 			break
 		}
@@ -219,8 +217,8 @@ func (c *checker) ended(line int, end event) {
 		if i := slices.IndexFunc(thrown, func(e event) bool { return e.value == cancelled }); i >= 0 {
 			c.report(line, notCancelled, "it was delivered at %s", thrown[i].label)
 		}
-	case "dead_letter":
-		if len(c.killed) == 0 && !slices.ContainsFunc(thrown, c.isFinal) {
+	case "dead_letter": // a kill makes failures stand, and so can a repair that leaves later entries out of reach
+		if len(c.killed) == 0 && !c.named && !slices.ContainsFunc(thrown, c.isFinal) {
 			c.report(line, notRetried, "the last attempt saw only %v", thrown)
 		}
 	}
@@ -229,8 +227,8 @@ func (c *checker) ended(line int, end event) {
 // isFinal reports whether an error that the handler has seen could rightly make the task a dead letter.
 func (c *checker) isFinal(e event) bool {
 	p, _ := c.find(e.label)
-	if e.value == other || e.value == lost { // a step that was cancelled stays failed if the operator names only the cause
-		return c.named || p.Attempts > 0 && p.guarded()
+	if e.value == other || e.value == lost {
+		return p.Attempts > 0 && p.guarded()
 	}
 	if p.swallows(e.value) {
 		return false

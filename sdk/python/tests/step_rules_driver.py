@@ -9,12 +9,12 @@ import json
 import socketserver
 import sys
 import traceback
+from collections.abc import Callable
 from typing import Any
-
-from step_rules_handler import DELAYS, ahandle, handle
 
 from rowlock import NewTask, NotFoundError, StateError, Worker, task
 from rowlock.testing import Memory
+from tests.step_rules_handler import DELAYS, ahandle, handle
 
 
 class Run:
@@ -34,7 +34,7 @@ class Run:
             t = client.get(ident)
             error = t.errors[-1].message if t.errors else ""
             return {"state": t.state, "reason": t.reason, "error": error, "waiting_for": t.waiting_for}
-        result: Any = {
+        actions: dict[str, Callable[[], Any]] = {
             "enqueue": lambda: client.enqueue(self.task),
             "run": self.memory.run,
             "advance": lambda: self.memory.advance(action["ms"] / 1000),
@@ -45,7 +45,8 @@ class Run:
             "retry": lambda: client.retry(ident)[0],
             "only_step": lambda: client.retry_only_step(ident, name),
             "from_step": lambda: client.retry_from_step(ident, name),
-        }[action["do"]]()
+        }
+        result = actions[action["do"]]()
         if "child" not in action:
             self.id = getattr(result, "new_id", "") or getattr(result, "task_id", "") or self.id or result.id
         return {"result": next((flag for flag in ("queued", "duplicate", "started") if getattr(result, flag, False)), "")}

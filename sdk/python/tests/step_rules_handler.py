@@ -119,7 +119,7 @@ class Attempt:
             "await": ("all", (handles,), {}),
             "race": ("first", (name, handles), {"keep": op.get("keep", False)}),
         }
-        return calls[op.get("until", op["op"])]
+        return calls[op.get("until") or op["op"]]
 
 
 def timeout_of(op: Op) -> float | None:
