@@ -170,16 +170,59 @@ func TestScheduleAndBackupHealth(t *testing.T) {
 	b.quiet(t)
 }
 
+// TestReplaceRun checks that Trigger now starts exactly one run, whatever is in its way.
+func TestReplaceRun(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	started, release := make(chan struct{}, 2), make(chan struct{})
+	startWorker(t, s.client, worker.Config{Queues: map[string]int{"deaf": 1}}, handlers{
+		worker.AnyKind: func(context.Context, *worker.RawTask) error { started <- struct{}{}; <-release; return nil },
+	})
+	defer close(release)
+	for _, c := range []struct {
+		name, template string
+		held           bool // a second trigger waits for the first run
+	}{
+		{"workflow", `"workflow": {"tasks": [{"ref": "a", "queue": "idle"}]}`, false},
+		{"batch", `"batch": {"tasks": [{"queue": "idle"}]}`, false},
+		{"queued", `"overlap": "queue_one", "task": {"queue": "idle"}`, true},
+		{"deaf", `"overlap": "cancel", "task": {"queue": "deaf"}`, true},
+	} {
+		address := s.url + "v1/schedules/" + c.name
+		call(t, "PUT", address, "", `{"spec": {"expression": "`+nightly(0)+`"}, `+c.template+`}`, "")
+		call(t, "POST", address+":trigger", "", `{}`, "")
+		if c.name == "deaf" {
+			<-started
+		}
+		if c.held {
+			call(t, "POST", address+":trigger", "", `{}`, "")
+		}
+		s.visit(t, "#/schedules")
+		s.click(t, "Trigger now: "+c.name)
+		s.confirm(t, "Replace the run")
+		s.gone(t, "Replace the run")
+		s.expectAPI(t, "schedules/"+c.name,
+			`((s) => [s.live_tasks, Boolean(s.queued_at), s.health.recent_runs.length, s.health.recent_runs[1]?.outcome])(r.schedule)`,
+			"1,false,2,cancelled")
+	}
+	s.quiet(t)
+}
+
 func TestFailingBackups(t *testing.T) {
 	t.Parallel()
+	// A member checks its destination when it starts. Only n2 has one, and it leads only after that is broken, so no backup succeeds.
 	dir := filepath.Join(t.TempDir(), "backups")
-	members := cluster.ForTest(t, binary, 1, "--backup-to", dir)
-	must(t, members.Start(t.Context()))
-	b, c := open(t), connect(t, members)
+	members := newCluster(t)
+	members.BootstrapExpect, members.Join, members.Members[1].Flags = 1, members.Addrs()[:1], []string{"--backup-to", dir}
+	must(t, members.Start(t.Context(), 0))
+	members.BootstrapExpect = 0
+	must(t, members.Start(t.Context(), 1, 2))
 	must(t, errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600)))
-	_, err := c.Enqueue(t.Context(), args("send")) // the first backup waits until the cluster is in use
+	b, follower := open(t), proxy(t, members.Members[0].HTTP)
+	_, err := connect(t, members).Enqueue(t.Context(), args("send")) // the first backup may wait until the cluster is in use
 	must(t, err)
-	b.do(t, chromedp.Navigate(proxy(t, members.Members[0].HTTP)))
+	call(t, "POST", follower+"v1/leader:transfer", "", `{"id": "n2"}`, "")
+	b.do(t, chromedp.Navigate(follower))
 	b.until(t, "a banner", `/Backups are failing.*not a directory/.test(document.querySelector(".banner.bad")?.innerText)`)
 	b.click(t, "View the backups")
 	b.see(t, "First failure")

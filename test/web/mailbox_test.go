@@ -49,6 +49,8 @@ func TestMailboxesAndRepairs(t *testing.T) {
 	_, err = s.client.Enqueue(t.Context(), args("refund"), client.Queue("durable"))
 	must(t, err)
 
+	s.visit(t, `#/tasks?where=reason=="waiting_for_signal"`)
+	s.see(t, "Waits for approval")
 	s.visit(t, "#/queues/durable")
 	s.click(t, "Blocked")
 	s.see(t, "Waits for approval")

@@ -18,8 +18,8 @@ const read = async (name: string) => (await get("schedules/{name}", { name })).s
 
 const unfinished = (s: Schedule) => [...s.live_task_ids, ...s.live_workflow_ids, ...s.live_batch_ids];
 
-/** The other overlap policies start a new run without help. */
-const mustWait = (s: Schedule) => s.live_tasks > 0 && (s.overlap === "skip" || s.overlap === "queue_one");
+/** Under the policy cancel, a trigger asks the earlier run to stop. If a tick is held, that has been tried already. */
+const mustWait = (s: Schedule) => s.live_tasks > 0 && (s.overlap === "skip" || s.overlap === "queue_one" || Boolean(s.queued_at));
 
 /** The small button is for lists, and stays on the page. The large one opens the new run. */
 export function TriggerButton({ of: { name, task }, small = false }: { of: Schedule; small?: boolean }) {
