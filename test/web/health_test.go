@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -267,6 +270,26 @@ func TestQueueAndWorkerHealth(t *testing.T) {
 	s.click(t, "Show the tasks that it ran last")
 	s.see(t, dead.ID)
 	s.quiet(t, "status of 404")
+}
+
+func TestPausedWorker(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
+	t.Cleanup(endpoint.Close)
+	for range 20 {
+		_, err := s.client.Enqueue(t.Context(), args("send"), client.Queue("hooks"))
+		must(t, err)
+	}
+	cmd := exec.CommandContext(t.Context(), binary, "worker", "--queues", "hooks", "--name", "php-1", "--http", endpoint.URL)
+	cmd.Env = append(os.Environ(), "ROWLOCK_ADDR="+s.server.Addr)
+	must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test kills it
+	s.visit(t, "#/workers")
+	s.see(t, "Paused")
+	s.click(t, "php-1")
+	s.until(t, "the reason", `/paused leasing .*502/.test(document.querySelector(".problem")?.innerText)`)
+	s.quiet(t)
 }
 
 func TestDeadlinesAndScheduleAlerts(t *testing.T) {

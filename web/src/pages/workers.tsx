@@ -3,6 +3,7 @@ import { hidesWorkers } from "../access";
 import { post } from "../api";
 import { filterURL, showTasks } from "../filter";
 import { count, duration, num } from "../format";
+import { Finding } from "../health/verdict";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Worker } from "../schema";
@@ -22,7 +23,8 @@ export function Workers({ route }: { route: Route }) {
 function Marks({ of: w }: { of: Worker }) {
   return (
     <>
-      {w.draining && <Tag tone="warn">Draining</Tag>} {w.silent_since && <Tag tone="bad">Unresponsive</Tag>}
+      {w.draining && <Tag tone="warn">Draining</Tag>} {w.silent_since && <Tag tone="bad">Unresponsive</Tag>}{" "}
+      {w.paused_reason && <Tag tone="bad">Paused</Tag>}
     </>
   );
 }
@@ -157,6 +159,11 @@ function One({ id }: { id: string }) {
         </>
       }
     >
+      {w.paused_reason && (
+        <Finding bad>
+          The worker paused leasing <When at={w.paused_since} />: {w.paused_reason}
+        </Finding>
+      )}
       <div class="split">
         <div>
           {outcomes?.last_failed_task_id && (
