@@ -135,6 +135,9 @@ func clockProblem(v clock.Verdict, offset time.Duration) string {
 	case clock.Wrong:
 		return fmt.Sprintf("its clock is %s %s the majority's", size, side)
 	case clock.Disputed:
+		if offset.Abs() <= clock.Tolerance {
+			return "no majority of the voters' clocks agree; its own clock matches the time in use"
+		}
 		return fmt.Sprintf("no majority of the voters' clocks agree, and its clock is %s %s the time in use", size, side)
 	case clock.Jumped:
 		return fmt.Sprintf("its clock has jumped %s ahead of the time in use", size)

@@ -32,10 +32,12 @@ func (s *peerStatus) health(heartbeat time.Duration, last uint64) error {
 		return s.err
 	case s.LastContact < 0 || s.LastContact > 2*heartbeat:
 		return errors.New("it does not hear from the leader")
-	case s.LastIndex+maxTrailing < last || !s.applied.keepsUp(s.progress, s.at) || s.Condition != nil && !s.Condition.Follows:
-		return fmt.Errorf("it is catching up, and has applied %d of %d entries", s.progress, last)
+	case s.LastIndex+maxTrailing >= last && s.applied.keepsUp(s.progress, s.at) && (s.Condition == nil || s.Condition.Follows):
+		return nil
+	case s.progress >= last:
+		return errors.New("it was catching up a moment ago")
 	}
-	return nil
+	return fmt.Errorf("it is catching up, and has applied %d of %d entries", s.progress, last)
 }
 
 // healthOf returns why another member is not healthy, or nil. Only the leader knows that.

@@ -27,6 +27,11 @@ type MemoryStatus struct {
 	HeapFull bool
 }
 
+// StepsTakeTurns reports whether memory is so full that only a few tasks at a time may start steps.
+func (s MemoryStatus) StepsTakeTurns() bool {
+	return s.ClusterBudget != 0 && s.Used >= s.ClusterBudget/100*journalPercent
+}
+
 func (n *Node) memoryStatus() MemoryStatus {
 	c, heapFull := n.memory.cluster.Load(), n.config.Memory.HeapFull
 	return MemoryStatus{

@@ -208,6 +208,7 @@ func (p *replayer) run(ctx context.Context) error {
 		for _, e := range entries {
 			if p.pastTarget(e) {
 				p.reached = true
+				p.warnOfJump(e)
 				break
 			}
 			if err := p.step(e); err != nil {
@@ -240,6 +241,16 @@ func (p *replayer) pastTarget(e logarchive.Entry) bool {
 	}
 	h, err := task.ReadHeader(e.Data)
 	return err == nil && h.Time > p.target.Time.UnixMicro()
+}
+
+// warnOfJump warns if the first entry past the target time was written by a clock that was ahead. Later entries may then precede the
+// target in real time.
+func (p *replayer) warnOfJump(e logarchive.Entry) {
+	h, err := task.ReadHeader(e.Data)
+	if at := time.UnixMicro(h.Time); err == nil && at.Sub(p.config.Plan.Covers.To.Time) > ClockAlarm || time.Until(at) > ClockAlarm {
+		p.config.Logger.Warn("the cluster's clock jumped ahead before the target time, so later changes are missing: use --to-index to get them",
+			"state_time", time.UnixMicro(p.now).UTC(), "next_index", e.Index, "next_time", at.UTC())
+	}
 }
 
 // step applies an entry, and verifies the resulting state if its hash is known. After an error, the position is unchanged but the machine

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -291,5 +292,18 @@ func TestReplayRequiresEmptyDirectory(t *testing.T) {
 	}
 	if _, err := Replay(t.Context(), ReplayConfig{Dir: dir, Logger: testLogger(t)}); !errors.Is(err, store.ErrNotEmpty) {
 		t.Error(err)
+	}
+}
+
+func TestReplayWarnsIfAWrongClockEndsIt(t *testing.T) {
+	end := time.Now().Add(-time.Hour)
+	for next, want := range map[time.Duration]bool{-time.Minute: false, 30 * 24 * time.Hour: true} {
+		var log bytes.Buffer
+		p := &replayer{config: ReplayConfig{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
+		p.config.Plan.Covers.To.Time = end
+		p.warnOfJump(logarchive.Entry{Index: 7, Data: task.AppendHeader(nil, task.Header{Time: end.Add(next).UnixMicro()})})
+		if got := bytes.Contains(log.Bytes(), []byte("next_index=7")); got != want {
+			t.Errorf("an entry %s after the archive's end: got the log %q, want a warning: %v", next, &log, want)
+		}
 	}
 }

@@ -60,6 +60,11 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 		return nil, err
 	}
 	out.Reasons = append(out.Reasons, explainOperations(ctx, ahead, &t, s.now())...)
+	if t.State == task.Scheduled && !t.Reason.Suspended() && s.node.Status().Memory.StepsTakeTurns() {
+		out.Reasons = append(out.Reasons, &pb.Reason{
+			Code: "memory_full", Message: "is snoozed at each new step until it gets a turn, because memory is full: see 'rowlock doctor'",
+		})
+	}
 	out.Summary = fmt.Sprintf("Task %s %s.", id, out.GetReasons()[0].GetMessage())
 	return out, nil
 }

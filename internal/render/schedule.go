@@ -12,6 +12,9 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// maxCountedTicks is the number of missed ticks up to which the server's count is exact.
+const maxCountedTicks = 1000
+
 // Schedule is the output form of a schedule, including the template for its tasks.
 type Schedule struct {
 	Name          string       `json:"name"`
@@ -337,6 +340,8 @@ func createdKind[T any](page []T, groups func(T) (workflow, batch string)) strin
 
 func (k Tick) why() string {
 	switch {
+	case k.MissedTicks > maxCountedTicks:
+		return fmt.Sprintf("late: over %d ticks up to %s", maxCountedTicks, k.LastNominalAt.Format(time.RFC3339))
 	case k.MissedTicks > 1:
 		return fmt.Sprintf("late: %d ticks up to %s", k.MissedTicks, k.LastNominalAt.Format(time.RFC3339))
 	case k.MissedTicks == 1:

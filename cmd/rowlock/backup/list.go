@@ -117,7 +117,9 @@ func backupTable(t *render.Table, page []render.Backup, now time.Time) {
 			tasks, agreed = fmt.Sprint(*b.LiveTasks), yes(b.Agreed)
 		}
 		verified := "-"
-		if b.Verified != nil {
+		if b.Verified != nil && b.Verified.After(now) { // a clock was wrong
+			verified = render.Clock(*b.Verified, now)
+		} else if b.Verified != nil {
 			verified = render.Span(now.Sub(*b.Verified)) + " ago"
 		}
 		t.Row(path.Base(b.Name), b.Kind, render.Clock(b.Created, now), render.Size(uint64(b.SizeBytes)), tasks, agreed, yes(b.Encrypted), yes(b.SignedBy != ""), verified, b.Problem)

@@ -130,7 +130,7 @@ func (b *backupTasks) unpack(ctx context.Context) error {
 
 // stage opens the state at the target point of a destination, by applying the archived log to a full backup.
 func (b *backupTasks) stage(ctx context.Context) error {
-	made, err := b.from.stage(ctx, b.p, slog.New(slog.DiscardHandler))
+	made, err := b.from.stage(ctx, b.p, slog.New(slog.NewTextHandler(b.p.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	if err != nil {
 		return err
 	}

@@ -51,6 +51,8 @@ func (d *Doctor) memory(m *member) {
 	part, _ := m.values.largest("rowlock_memory_backlog_bytes")
 	fix := memoryRemedy(part, queue) + "; or restart the members with more memory (--memory-limit)"
 	switch {
+	case raftfsm.MemoryStatus{Used: used, ClusterBudget: budget}.StepsTakeTurns():
+		d.add(Bad, "memory", id, fix, "new tasks are refused, and tasks take turns to run steps: %s", found)
 	case used >= budget:
 		d.add(Bad, "memory", id, fix, "new tasks are refused: %s", found)
 	case s.GetHeapFull():

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -22,5 +23,16 @@ func TestUnknownMemoryLimitIsReported(t *testing.T) {
 	}
 	if got := examine(nil).Findings; len(got) != 0 {
 		t.Errorf("a version that does not report its memory: got %+v, want no findings", got)
+	}
+}
+
+func TestTurnsForStepsAreReported(t *testing.T) {
+	for used, want := range map[uint64]bool{110 << 20: false, 120 << 20: true} {
+		d := newDoctor()
+		s := &rowlockv1.MemoryStatus{UsedBytes: used, BudgetBytes: 100 << 20, ClusterBudgetBytes: 100 << 20}
+		d.memory(&member{status: &rowlockv1.GetStatusResponse{NodeId: "n1", Condition: &rowlockv1.Condition{Memory: s}}})
+		if f := d.only(t); strings.Contains(fmt.Sprint(f), "take turns") != want {
+			t.Errorf("%d bytes used: got %+v, want turns to be mentioned: %v", used, f, want)
+		}
 	}
 }
