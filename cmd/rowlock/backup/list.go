@@ -118,7 +118,7 @@ func backupTable(t *render.Table, page []render.Backup, now time.Time) {
 		}
 		verified := "-"
 		if b.Verified != nil && b.Verified.After(now) { // a clock was wrong
-			verified = render.Clock(*b.Verified, now)
+			verified = render.Clock(b.Verified, now)
 		} else if b.Verified != nil {
 			verified = render.Span(now.Sub(*b.Verified)) + " ago"
 		}

@@ -255,7 +255,7 @@ func restoreOffline(p *cli.Program, f *restoreFlags, members []offline.Member, s
 	}
 	done := &restored{}
 	r := offline.Restore{
-		Members: members, Fetch: s.fetch, Hash: &s.hash, Why: f.why, Logger: logger, Now: time.Now,
+		Members: members, Fetch: s.fetch, Hash: &s.hash, Why: f.why, Logger: logger, Now: p.Now,
 		Confirm: func(sum offline.Summary) error {
 			done = s.summary(sum.Restored)
 			done.ClusterID, done.DataDirs, done.TokensRestored = sum.ClusterID, dirs, true
