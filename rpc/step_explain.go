@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -54,7 +55,7 @@ func (v explainer) awaited(e *task.JournalEntry) string {
 	return fmt.Sprintf("signal %q", e.Name)
 }
 
-// standingFailures continues the explanation of a failed task with the failures that a retry replays, and the narrowest repair.
+// standingFailures continues the explanation of a failed task with the failures that a retry replays, and the repairs, safest first.
 func (v explainer) standingFailures(t *task.Task) string {
 	const limit = 3
 	failures, total := v.StandingFailures(t.ID, limit)
@@ -72,7 +73,62 @@ func (v explainer) standingFailures(t *task.Task) string {
 	if v.FeatureLevel() < task.LevelStepRules {
 		flag = "--from-step"
 	}
-	return fmt.Sprintf("%s: to run it again, use 'rowlock task retry %s %s %q'", text.String(), t.ID, flag, failures[0].Name)
+	return fmt.Sprintf("%[1]s: use 'rowlock task retry %[2]s' to finish any work that is left, such as a compensation, or enqueue a new "+
+		"task to start over; the work after the failure stays in effect, so use 'rowlock task retry %[2]s %[3]s %[4]q' only if that work "+
+		"undid no earlier step", text.String(), t.ID, flag, failures[0].Name)
+}
+
+// childRepair continues the explanation of a dead letter with what a retry does about a child.
+func (v explainer) childRepair(t *task.Task) (text string) {
+	for _, e := range v.RetryProspects(t.ID, t.FinishedAt) {
+		switch {
+		case e.Kind != task.EntryChild:
+		case e.State == task.EntryDone:
+			text = fmt.Sprintf("; child %q has completed since, and 'rowlock task retry %s' continues with its result", e.Name, t.ID)
+		case v.LiveState(e.Child) == task.DeadLetter:
+			return fmt.Sprintf("; 'rowlock task retry %s' also retries child %q (task %s)", t.ID, e.Name, e.Child)
+		}
+	}
+	return text
+}
+
+// retryWarnings returns the reasons why a retry may not do what an operator expects. The CLI prints them when it retries a task.
+func (v explainer) retryWarnings(t *task.Task) (out []*pb.Reason) {
+	dead := t.State == task.DeadLetter
+	if dead && t.Reason == task.ReasonFailed && len(v.RetryProspects(t.ID, t.FinishedAt)) == 0 {
+		if f, _ := v.StandingFailures(t.ID, 1); len(f) > 0 && f[0].Next.Kind != task.NoEntry {
+			out = append(out, &pb.Reason{Code: "failure_stands", Message: fmt.Sprintf(
+				"is likely to fail again after a plain retry, which does not repeat %q", f[0].Name)})
+		}
+	}
+	if t.UniqueKey == "" || !dead && t.Reason != task.ReasonWaitingForSignal {
+		return out
+	}
+	holder := v.KeyHolder(cmp.Or(t.OriginQueue, t.Queue), t.UniqueKey)
+	if state := v.LiveState(holder); holder == t.ID || state == task.None || state == task.DeadLetter {
+		return out
+	}
+	text := fmt.Sprintf("has lost its unique key %q to task %s, which gets all new messages for that key", t.UniqueKey, holder)
+	if dead {
+		text += "; after a retry, both tasks run"
+	}
+	if t.Unreceived > 0 {
+		text += fmt.Sprintf("; this task keeps its %s", countOf(t.Unreceived, "unreceived message"))
+	}
+	return append(out, &pb.Reason{Code: "unique_key_lost", Message: text})
+}
+
+// interruption continues the explanation of a cancelled task with the entries at which its handler was told.
+func interruption(t *task.Task) string {
+	entries := t.Interrupted()
+	if len(entries) == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("; its handler got the cancellation in place of %s %q", pb.JournalEntry_Kind(entries[0].Kind), entries[0].Name)
+	if len(entries) > 1 {
+		text += fmt.Sprintf(" and %d more (see 'rowlock task steps %s')", len(entries)-1, t.ID)
+	}
+	return text
 }
 
 // standing says why a retry replays a failure.
@@ -93,7 +149,7 @@ func standing(f *task.StandingFailure) string {
 // stepNotes returns the reasons that a task's graceful cancellation and mailboxes add in any state.
 func stepNotes(t *task.Task) (out []*pb.Reason) {
 	if c := t.Cancellation; c.Reason != task.NoReason && !t.State.Finished() {
-		text := "is being cancelled, and its handler will be told at its next step or wait"
+		text := "is being cancelled, and its handler will be told at its next step or wait, but not at a step that follows a failure"
 		if c.Delivered != 0 {
 			text = "is being cancelled, and its handler has not finished compensating"
 		}

@@ -78,7 +78,7 @@ type explainer struct {
 
 // explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
 func (v explainer) explain(t *task.Task) []*pb.Reason {
-	reasons := append(v.explainState(t), stepNotes(t)...)
+	reasons := slices.Concat(v.explainState(t), stepNotes(t), v.retryWarnings(t))
 	why, suspended := v.Suspended()
 	if !suspended || t.State.Finished() || t.State == task.DeadLetter || t.State == task.Running {
 		return reasons
@@ -113,7 +113,7 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(t)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.failedParent(t)) + v.standingFailures(t)}}
+		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.failedParent(t)) + v.childRepair(t) + v.standingFailures(t)}}
 	default:
 		return v.pending(t)
 	}
@@ -126,7 +126,7 @@ func explainScheduled(t *task.Task) *pb.Reason {
 		r.Code = "retry_backoff"
 		r.Message = fmt.Sprintf("failed %s of at most %d and will be retried at %s", times(int(t.Failures)), t.MaxAttempts, clock(t.RunAt))
 		if n := len(t.Errors); n > 0 {
-			r.Message += fmt.Sprintf("; the last error was: %s", message.Clip(t.Errors[n-1].Message))
+			r.Message += fmt.Sprintf("; the last error was: %s", headline(t.Errors[n-1].Message))
 		}
 	}
 	return r
@@ -204,7 +204,7 @@ func explainFinished(t *task.Task) *pb.Reason {
 			text = fmt.Sprintf("depends on a task that can no longer complete, and was cancelled at %s", clock(t.FinishedAt))
 		}
 	}
-	return &pb.Reason{Code: "finished", Message: text}
+	return &pb.Reason{Code: "finished", Message: text + interruption(t)}
 }
 
 // failedParent describes the parent that caused a task to be dead-lettered. It returns "" if that is unknown.
@@ -254,9 +254,22 @@ func explainDead(t *task.Task, failedParent string) string {
 		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there", t.OriginQueue)
 	}
 	if n := len(t.Errors); n > 0 {
-		text += fmt.Sprintf("; the last error was: %s", message.Clip(t.Errors[n-1].Message))
+		text += fmt.Sprintf("; the last error was: %s", headline(t.Errors[n-1].Message))
 	}
 	return text
+}
+
+// headline returns the first line of an error, without the stack trace that may follow. It shortens a long line between words.
+func headline(text string) string {
+	const limit = 160
+	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	if len(line) <= limit {
+		return strings.TrimSpace(line)
+	}
+	if end := strings.LastIndexByte(line[:limit], ' '); end > limit/2 {
+		return line[:end] + " …"
+	}
+	return message.Clip(line)
 }
 
 func clock(t task.Time) string { return time.UnixMicro(t).UTC().Format("2006-01-02 15:04:05 UTC") }

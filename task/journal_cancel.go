@@ -83,12 +83,60 @@ func (m *Machine) windDown(s slot, r *record) bool {
 		for e := range m.journalOf(r).watched() {
 			numbers = append(numbers, e.number())
 		}
-		m.toPending(s, r)
-		m.interrupt(s, r, numbers)
+		if numbers = m.journalOf(r).interruptible(numbers); len(numbers) > 0 {
+			m.toPending(s, r)
+			m.interrupt(s, r, numbers)
+		}
 	case r.state == Scheduled:
 		m.toPending(s, r)
 	}
 	return true
+}
+
+// mayBeCompensating reports whether the handler's next steps may be its reaction to a failure: it has not saved a checkpoint, or begun and
+// completed a sleep or a wait for a signal, since then. A cancellation in place of such a step would skip the compensation. Failures with
+// the sorted numbers are ignored.
+func (j journal) mayBeCompensating(ignored []uint32) bool {
+	var reached uint32
+	var started Time
+	for _, e := range j.all() {
+		if k := e.kind(); (k == EntryCheckpoint || k == EntrySleep || k == EntrySignal) && e.position() != 0 && e.isProgress(e.state()) {
+			reached, started = max(reached, e.lastReached()), max(started, e.started())
+		}
+	}
+	retrying := j.retrying()
+	for _, e := range j.all() {
+		switch {
+		case !e.failed() || contains(ignored, e.number()):
+		case e.kind() != EntryStep: // its number is from before the failure
+			if e.ended() >= started {
+				return true
+			}
+		case e.number() > reached && !retrying[string(e.name())]:
+			return true
+		}
+	}
+	return false
+}
+
+// interruptsStep reports whether a cancellation is to be delivered in place of the step that c writes.
+func (m *Machine) interruptsStep(r *record, c *change) bool {
+	return m.stepStateOf(r).cancel.requested() && !m.journalOf(r).mayBeCompensating(c.forget)
+}
+
+// interruptible returns those of the pending entries to which a cancellation may be delivered.
+func (j journal) interruptible(numbers []uint32) []uint32 {
+	if !j.mayBeCompensating(nil) {
+		return numbers
+	}
+	slices.Sort(numbers)
+	_, sleeps := j.retriedSteps(numbers)
+	return slices.DeleteFunc(numbers, func(n uint32) bool { return contains(sleeps, n) })
+}
+
+// Interrupted returns the entries of a task from DecodeFinished to which its cancellation was delivered, without their values.
+func (t *Task) Interrupted() []JournalEntry {
+	return t.journal.views(t.journal.numbers(func(e entry) bool { return e.mark() == markInterrupted }))
 }
 
 // interrupt delivers a requested cancellation to pending entries that are not awaited. A step that waits for its own retry is interrupted

@@ -217,12 +217,27 @@ func (m *Machine) StandingFailures(id ID, limit int) (failures []StandingFailure
 	return failures, len(found)
 }
 
-// reachedAfter returns the first entry that was written after a failure.
+// reachedAfter returns the first entry that began after a failure. A step that was already running belongs to another branch, unless the
+// worker does not confirm failures: it may record a failure together with the next step.
 func (j journal) reachedAfter(failure entry) JournalEntry {
 	for _, e := range j.all() {
-		if e.number() > failure.number() && e.position() != 0 && (e.kind() == EntryStep || e.started() >= failure.ended()) {
+		follows := e.started() >= failure.ended() || e.kind() == EntryStep && failure.mark() == unmarked
+		if e.number() > failure.number() && e.position() != 0 && follows {
 			return j.view(e)
 		}
 	}
 	return JournalEntry{}
+}
+
+// RetryProspects returns, without values, the entries that give the retry of a dead letter a chance to end differently: the failures that
+// it may undo, and the children that have completed since the given time.
+func (m *Machine) RetryProspects(id ID, since Time) []JournalEntry {
+	s := m.index.get(id)
+	if s == 0 {
+		return nil
+	}
+	j := m.journalOf(m.tasks.at(s))
+	return j.views(union(j.unmarkedFailures(), j.numbers(func(e entry) bool {
+		return j.provisional(e) || e.kind() == EntryChild && e.state() == EntryDone && e.ended() > since
+	})))
 }

@@ -13,6 +13,11 @@ func (m *Machine) recipient(c *Signal) ID {
 	return c.ID
 }
 
+// KeyHolder returns the task that receives the signals for a unique key, or 0.
+func (m *Machine) KeyHolder(queue, key string) ID {
+	return m.recipient(&Signal{Queue: queue, UniqueKey: key})
+}
+
 func (m *Machine) signal(c *Signal) Result {
 	item := Item{ID: m.recipient(c)}
 	s := m.index.get(item.ID)

@@ -53,17 +53,31 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	}
 }
 
-// interruptWait delivers a requested cancellation to the entries that a task is about to wait for, and reports whether there was one.
+// interruptWait delivers a requested cancellation to the entries that a task is about to wait for, and reports whether it did.
 func (m *Machine) interruptWait(s slot, r *record, sorted []uint32) bool {
-	if !m.stepStateOf(r).cancel.requested() {
-		return false
+	numbers := m.toInterrupt(r, sorted)
+	if len(numbers) > 0 {
+		m.interrupt(s, r, numbers)
 	}
-	var numbers []uint32
-	for e := range m.journalOf(r).withCandidates(func(e entry) bool { return len(sorted) == 0 || contains(sorted, e.number()) }) {
+	return len(numbers) > 0
+}
+
+// toInterrupt returns the entries that get a requested cancellation if the task waits for those with the sorted numbers.
+func (m *Machine) toInterrupt(r *record, sorted []uint32) (numbers []uint32) {
+	if !m.stepStateOf(r).cancel.requested() {
+		return nil
+	}
+	j := m.journalOf(r)
+	for e := range j.withCandidates(func(e entry) bool { return len(sorted) == 0 || contains(sorted, e.number()) }) {
 		numbers = append(numbers, e.number())
 	}
-	m.interrupt(s, r, numbers)
-	return true
+	return j.interruptible(numbers)
+}
+
+// InterruptsWait reports whether a task would get a requested cancellation if it waited for the given entries.
+func (m *Machine) InterruptsWait(id ID, await []uint32) bool {
+	s := m.index.get(id)
+	return s != 0 && len(m.toInterrupt(m.tasks.at(s), slices.Sorted(slices.Values(await)))) > 0
 }
 
 // waitsFor returns the reason and the timer of a suspended task.

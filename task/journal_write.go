@@ -65,7 +65,7 @@ func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
 		c.findOld(j)
 	}
 	switch {
-	case w.Interrupt && c.old == nil && !m.stepStateOf(r).cancel.requested():
+	case w.Interrupt && c.old == nil && !m.interruptsStep(r, &c):
 		m.prepare(s, r, &change{JournalWrite: &JournalWrite{}, confirm: c.confirm})
 		return nil, OK
 	case w.Kind == NoEntry:

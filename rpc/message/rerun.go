@@ -20,8 +20,9 @@ func Rerun(t *task.Task, c *task.Rewind, now task.Time, level uint32) (task.NewT
 	}
 	if name := t.Compensation(); name != "" && c.Name == "" {
 		return n, nil, fault.New(codes.FailedPrecondition, "compensated",
-			"task %s compensated for its cancellation, starting with %q: name the first step to run again with 'rowlock task retry %s --from-step'",
-			t.ID, name, t.ID)
+			"task %s compensated for its cancellation, starting with %q: enqueue a new task to start over; "+
+				"'rowlock task retry %s --from-step NAME' keeps the idempotency keys, so a service that deduplicates does not "+
+				"repeat an effect that the compensation undid", t.ID, name, t.ID)
 	}
 	for i := range plan.Steps {
 		if e := &plan.Steps[i]; e.Omitted && e.Kind != task.EntryChild && e.State != task.EntryFailed {

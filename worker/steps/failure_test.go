@@ -98,7 +98,8 @@ func TestFailureStandsAfterCleanup(t *testing.T) {
 	}
 	r := run(t, handler, workertest.UseJournal(j))
 	tr.expect(t, r, worker.FailedForGood, "hold capture it release")
-	if text := r.Err.Error(); !strings.Contains(text, `step "release" followed`) || !strings.Contains(text, "--only-step 'capture it'") {
+	if text := r.Err.Error(); !strings.Contains(text, `step "release" followed its failure and stays in effect`) ||
+		!strings.Contains(text, "--only-step 'capture it'") {
 		t.Errorf("the error is %q, want it to name the later step and the repair", text)
 	}
 	j.Retry()

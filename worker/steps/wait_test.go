@@ -127,6 +127,27 @@ func TestGracefulCancel(t *testing.T) {
 	}
 }
 
+func TestCancellationDoesNotReplaceACompensation(t *testing.T) {
+	var tr trace
+	j := &workertest.Journal{}
+	r := run(t, func(ctx context.Context) error {
+		_ = steps.Do(ctx, "ship", func(context.Context) error {
+			j.Cancel(24 * time.Hour)
+			return errors.New("no truck")
+		}, steps.MaxAttempts(1))
+		if err := tr.step(ctx, "refund", 2, steps.MaxAttempts(3), steps.Backoff(hourly)); err != nil {
+			return err
+		}
+		if err := tr.step(ctx, "mail", 0); err != nil {
+			return err
+		}
+		return steps.Sleep(ctx, "nap", time.Hour)
+	}, workertest.UseJournal(j))
+	if tr.expect(t, r, worker.Completed, "refund refund refund mail"); !r.Cancelled {
+		t.Error("the task completed, want it cancelled")
+	}
+}
+
 func TestGracePeriodEnds(t *testing.T) {
 	r := run(t, func(ctx context.Context) error {
 		_ = failing("charge", nil)(ctx)

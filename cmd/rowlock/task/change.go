@@ -226,9 +226,9 @@ except the named one, which must be sent again.`,
 			var notes strings.Builder
 			switch {
 			case step != "":
-				retry = retryStep(c, step, *onlyStep != "", &notes)
+				retry = noteReasons(c, retryStep(c, step, *onlyStep != "", &notes), &notes, "unique_key_lost")
 			case out.People():
-				retry = noteRepeatedSteps(c, retry, &notes)
+				retry = noteReasons(c, noteRepeatedSteps(c, retry, &notes), &notes, "unique_key_lost", "failure_stands")
 			}
 			err := retry.run(ctx, out, ids)
 			if out.People() {

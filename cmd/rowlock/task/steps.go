@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -80,6 +81,10 @@ func retryStep(c *cli.Connection, name string, only bool, notes io.Writer) bulk 
 			result.NewId = response.GetTaskId()
 		}
 		describeRemoved(notes, response)
+		if err == nil && !only && (result.GetNewId() == "" || c.RequireFeatureLevel(ctx, stepRules, "a retry") == nil) {
+			fmt.Fprintln(notes, "The idempotency keys stay the same, so a service that deduplicates does not repeat an effect, "+
+				"even one that was undone. To start over, enqueue a new task.")
+		}
 		return []*rowlockv1.TaskResult{result}, err
 	}}
 }
@@ -138,4 +143,26 @@ func repeatedKeys(ctx context.Context, c *cli.Connection, id string) string {
 		return ""
 	}
 	return "the same"
+}
+
+// noteReasons adds a warning to notes for each reason with one of the codes that the explanation of a retried task had. It checks the first
+// 100 tasks, and ignores errors, which must not prevent the retry.
+func noteReasons(c *cli.Connection, retry bulk, notes io.Writer, codes ...string) bulk {
+	left := 100
+	return bulk{done: retry.done, call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+		before := make([]*rowlockv1.ExplainTaskResponse, min(left, len(ids)))
+		left -= len(before)
+		for i := range before {
+			before[i], _ = c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: ids[i]})
+		}
+		results, err := retry.call(ctx, ids, requestID)
+		for i, result := range results[:min(len(results), len(before))] {
+			for _, reason := range before[i].GetReasons() {
+				if err == nil && result.GetError().GetCode() == 0 && slices.Contains(codes, reason.GetCode()) {
+					fmt.Fprintf(notes, "Warning: task %s %s.\n", ids[i], reason.GetMessage())
+				}
+			}
+		}
+		return results, err
+	}}
 }

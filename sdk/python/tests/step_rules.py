@@ -41,7 +41,7 @@ class Rules:
                 steps.step("release", effect, "release")
 
         ident = self.begin(capture, max_attempts=3)
-        with self.assertRaisesRegex(TaskFailedError, f"(?s)step 'release' followed.*task retry {ident} --only-step capture"):
+        with self.assertRaisesRegex(TaskFailedError, f"(?s)step 'release' .*in effect.*retry {ident} --only-step capture"):
             self.result(ident)
         self.assertEqual((effect, len(self.client.get(ident).errors)), (["capture", "release"], 1))
         self.client.retry_only_step(ident, "capture")
@@ -403,6 +403,40 @@ class Rules:
             steps.step("ship", effect, "ship", max_attempts=2)
 
         self.assertEqual((self.result(self.begin(long, timeout=3600)), effect), (None, ["start", "start", "ship"]))
+
+    def test_a_graceful_cancellation_does_not_replace_a_compensation(self):
+        effect = Effects()
+
+        @task
+        def order(rethrow: bool):
+            try:
+                steps.step("ship", lambda: (self.client.cancel(current_task().id, grace="1h"), fail()), max_attempts=1)
+            except StepFailed:
+                steps.step("refund", effect, "refund", 1, max_attempts=2, backoff=[0.05])
+                if rethrow:
+                    raise
+            steps.checkpoint("refunded", False).save(True)
+            steps.step("more", effect, "more")
+
+        for rethrow, state in ((True, "dead_letter"), (False, "cancelled")):
+            effect.clear()
+            self.assertEqual((self.client.wait(self.begin(order, rethrow), LONGEST).state, effect), (state, ["refund"] * 2))
+
+    def test_an_interrupted_cleanup_runs_under_a_second_name(self):
+        effect = Effects()
+
+        @task
+        def pay():
+            try:
+                steps.step("pay", lambda: bool(self.client.cancel(current_task().id, grace="1h")))
+            finally:
+                try:
+                    steps.step("unlock", effect, "unlock")
+                except TaskCancelled:
+                    steps.step("unlock after cancel", effect, "unlock")
+                    raise
+
+        self.assertEqual((self.client.wait(self.begin(pay), LONGEST).state, effect), ("cancelled", ["unlock"]))
 
     def test_a_graceful_cancellation_is_raised_at_one_recorded_point(self):
         effect = Effects()

@@ -175,6 +175,21 @@ for (const [place, connect] of Object.entries({
       });
     }
 
+    test("a graceful cancellation does not replace a compensation", async (t, client, queue) => {
+      const effects: string[] = [];
+      const type = task("order", { queue }, async (_, { id }) => {
+        const ship = () => client.cancel(id, { grace: "1h" }).then(() => Promise.reject(new Error("no truck")));
+        const refund = () => assert.ok(effects.push("refund") > 1);
+        await steps
+          .step("ship", ship, { maxAttempts: 1 })
+          .catch(() => steps.step("refund", refund, { maxAttempts: 2, backoff: { delays: [50] } }));
+        await (await steps.checkpoint("refunded", false)).save(true);
+        await steps.step("more", () => effects.push("more"));
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
+      assert.deepEqual(effects, ["refund", "refund"]);
+    });
+
     test("a step that hangs fails before its task times out", async (t, client, queue) => {
       const type = task("hung", { queue, timeout: "3s" }, async () => {
         const e = await steps.step("ship", () => new Promise(() => {}), { maxAttempts: 1 }).catch((e) => e);
@@ -269,6 +284,12 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
     const { errors } = await run(id, "scheduled");
     assert.deepEqual([seen.slice(0, 2), errors], [[true, "past"], []]);
     assert.doesNotMatch(writes.join(), /confirm|reopen|error_detail|forget_prefix|candidates|until|mailbox/);
+
+    const saga = task("old-saga", { queue: "old-saga" }, () =>
+      steps.step("ship", () => assert.fail()).finally(() => steps.step("refund", () => 1)),
+    );
+    const dead = await work(t, client, saga, "old-saga")((await client.enqueue(saga)).id, "dead_letter");
+    assert.match(JSON.stringify(dead.errors), /--from-step ship/);
   });
 
   it("gives a step with its own attempts most of the task's timeout", async (t) => {

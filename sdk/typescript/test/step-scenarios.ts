@@ -331,7 +331,7 @@ export const scenarios: Record<string, Scenario> = {
         throw new Error("wrapped", { cause: new AggregateError([cause]) });
       }
     },
-    error: /step "a b" is not retried, because sleep "cleanup" followed .* --only-step 'a b'\): wrapped/,
+    error: /step "a b" is not retried, because sleep "cleanup" followed .* in effect .* --only-step 'a b'\): wrapped/,
     ran: ["a"],
   },
   "a failure stands after a cleanup that follows it later": {

@@ -103,13 +103,13 @@ func (j *Journal) explainStanding(err error) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	var next *pb.JournalEntry
+	var next *pb.JournalEntry // the last entry: earlier ones may belong to other branches
 	for _, s := range j.slots {
 		e := s.entry()
 		if s.kind == pb.JournalEntry_step && e.GetProvisional() {
 			return err
 		}
-		if e.GetPosition() > f.slot.entry().GetNumber() && (next == nil || e.GetPosition() < next.GetPosition()) {
+		if e.GetPosition() > f.slot.entry().GetNumber() && (next == nil || e.GetPosition() > next.GetPosition()) {
 			next = e
 		}
 	}
@@ -123,7 +123,8 @@ func (j *Journal) explainStanding(err error) error {
 	if !j.level6() {
 		flag = "--from-step"
 	}
-	advice := fmt.Sprintf("%s is not retried, because %s followed its failure; to run it again, use: rowlock task retry %s %s %s",
+	advice := fmt.Sprintf("%s is not retried, because %s followed its failure and stays in effect; enqueue a new task to start over, "+
+		"or, only if that work undid no earlier step, use: rowlock task retry %s %s %s",
 		f.slot.key, work, j.attempt.Task.GetId(), flag, shellWord(f.slot.name))
 	return permanentf("%.3000w (%s)", err, advice)
 }

@@ -143,11 +143,13 @@ class Dependence:
                 return ""
             name = cause.key[1]
             later = (e for e in journal.entries.values() if e["number"] > cause.number and e["name"] != name + retries.SUFFIX)
-            work = cause.followed_by or next((f"{e['kind']} {e['name']!r}" for e in later), "other work")
+            last = max(later, key=lambda e: e["number"], default=None)  # earlier entries may belong to other branches
+            work = cause.followed_by or (f"{last['kind']} {last['name']!r}" if last else "other work")
         option = "--only-step" if journal.level >= 6 else "--from-step"
         return (
-            f"step {name!r} is not retried, because {work} followed its failure. "
-            f"To run it again: rowlock task retry {journal.running.id} {option} {shlex.quote(name)}"
+            f"step {name!r} is not retried, because {work} followed its failure and stays in effect. "
+            "Enqueue a new task to start over, or, only if that work undid no earlier step, use: "
+            f"rowlock task retry {journal.running.id} {option} {shlex.quote(name)}"
         )
 
 

@@ -57,8 +57,8 @@ class Journals:
             if any(e["state"] in ("pending", "done") for e in confirmed):
                 return {"error": {"code": 9, "reason": "journal_changed", "message": "a repair has changed the journal"}}
             j.confirm(confirmed)
-            if w.get("interrupt") and not j.cancel_requested:
-                return {}
+            if w.get("interrupt") and (not j.cancel_requested or j.may_be_compensating(w.get("forget", ()))):
+                return {"cancel_requested": j.cancel_requested}
             result = self._apply(j, w)
             j.update()
             if entry := result.get("entry"):
@@ -185,8 +185,8 @@ class Journals:
         pending = sum(e["state"] == "pending" for e in j.awaited)
         if not pending or (j.first and pending < len(j.awaited)):
             return ""
-        if j.cancel_requested:
-            j.interrupt(j.watched())
+        if j.cancel_requested and (entries := j.interruptible()):
+            j.interrupt(entries)
             return ""
         kinds = [e["kind"] for e in j.watched()]
         return "waiting_for_signal" if "signal" in kinds else "waiting_for_children" if "child" in kinds else "sleeping"

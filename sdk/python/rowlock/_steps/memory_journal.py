@@ -43,6 +43,10 @@ def mailbox_of(e: Message) -> str:
     return str(e.get("mailbox") or e["name"])
 
 
+def _is_backoff(entry: Message) -> bool:
+    return bool(entry["kind"] == "sleep" and entry["name"].endswith(SUFFIX))
+
+
 def _key(e: Message) -> tuple[str, str]:
     return e["kind"], e["name"]
 
@@ -192,6 +196,26 @@ class MemoryJournal:
         for e in reopened:
             e["reopened"] = True
         self.remove(e for e in reopened if e["number"] == latest)
+
+    def may_be_compensating(self, ignored: Iterable[int] = ()) -> bool:
+        """Report whether no checkpoint, and no sleep or signal that ended well, has followed some failure."""
+        entries, ignored = self.entries.values(), set(ignored)
+        done = [e for e in entries if e["state"] == "done" and e.get("position") and not _is_backoff(e)]
+        passed = [e for e in done if e["kind"] in ("checkpoint", "sleep", "signal")]
+        reached = max((max(e["number"], e["position"]) for e in passed), default=0)
+        begun = max((e["begun"] for e in passed), default=-1)
+        return any(
+            e["number"] > reached and ("sleep", e["name"] + SUFFIX) not in self.entries
+            if e["kind"] == "step"
+            else e["ended"][1] > begun
+            for e in entries
+            if e["state"] in ("failed", "timed_out") and e["number"] not in ignored
+        )
+
+    def interruptible(self) -> list[Message]:
+        """Return the watched entries to which a cancellation may be delivered."""
+        compensating = self.may_be_compensating()
+        return [e for e in self.watched() if not (compensating and _is_backoff(e))]
 
     def interrupt(self, entries: list[Message]) -> None:
         """Deliver the graceful cancellation to entries. A step that waits for its retry takes the place of its sleep."""

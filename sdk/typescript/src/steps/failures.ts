@@ -99,11 +99,14 @@ export class StepFailures {
     const entries = [...this.journal.entries()].sort((a, b) => a.number - b.number);
     const failure = entries.find((e) => stands(e) && this.#thrown.get(e.name)?.some((thrown) => causes.has(thrown)));
     if (!failure || entries.some((e) => e.provisional)) return error;
-    const later = entries.find((e) => e.number > failure.number && e.state !== "failed");
+    // Earlier entries may belong to other branches.
+    const later = entries.filter((e) => e.number > failure.number && e.state !== "failed").at(-1);
     const step = `step ${JSON.stringify(failure.name)}`;
     const work = later ? `${later.kind} ${JSON.stringify(later.name)}` : "other work";
-    const repair = `rowlock task retry ${this.taskId} --only-step ${shellWord(failure.name)}`;
-    const message = `${step} is not retried, because ${work} followed its failure (to run it again: ${repair})`;
+    const flag = this.journal.hasRules ? "--only-step" : "--from-step";
+    const repair = `rowlock task retry ${this.taskId} ${flag} ${shellWord(failure.name)}`;
+    const advice = `enqueue a new task to start over, or, only if that work undid no earlier step, use: ${repair}`;
+    const message = `${step} is not retried, because ${work} followed its failure and stays in effect (${advice})`;
     return Object.assign(new Permanent(error), { message: `${message}: ${outcome.message}` });
   }
 

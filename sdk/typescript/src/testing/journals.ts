@@ -11,7 +11,7 @@ import {
 } from "../steps/store.js";
 import type { ApiNewTask, Stored } from "./memory.js";
 import { confirmSteps, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
-import { type Item, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
+import { type Item, isBackoff, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
 
 /** A JournalWrite message. */
 export interface ApiWrite extends Omit<Write, "value" | "error_detail" | "child"> {
@@ -287,12 +287,12 @@ export class Journals {
     const state = this.#state(t);
     const { journal, cancellation } = state;
     journal.settle();
-    if (w.interrupt && cancellation?.isDelivered !== false) return {};
     const confirmed = journal.numbered(w.confirm);
     if (confirmed.some((e) => e.state === "pending" || e.state === "done")) {
       throw refuse("a repair has undone the failure", "journal_changed");
     }
     for (const e of confirmed) Object.assign(e, { provisional: false, reopened: false });
+    if (w.interrupt && (cancellation?.isDelivered !== false || journal.mayBeCompensating(w.forget))) return {};
     const previous = w.kind && journal.find(w.kind, w.name);
     const isNewValue = w.kind === "checkpoint" && (w.revision ?? 0) > Number(previous?.revision ?? 0);
     const forgotten = journal.numbered(w.forget);
@@ -352,10 +352,12 @@ export class Journals {
   #interrupt(t: Stored): void {
     const { journal, suspension, cancellation } = this.#state(t);
     if (!suspension || cancellation?.isDelivered !== false) return;
+    const isCompensating = journal.mayBeCompensating();
+    const entries = journal.watched(suspension.entries).filter((e) => !(isCompensating && isBackoff(e)));
+    if (entries.length === 0) return;
     cancellation.isDelivered = true;
-    for (const e of journal.watched(suspension.entries)) {
-      const isRetry = e.kind === "sleep" && e.name.endsWith(RETRY_SUFFIX);
-      const step = isRetry ? journal.find("step", e.name.slice(0, -RETRY_SUFFIX.length)) : undefined;
+    for (const e of entries) {
+      const step = isBackoff(e) ? journal.find("step", e.name.slice(0, -RETRY_SUFFIX.length)) : undefined;
       if (step) journal.remove([e]);
       journal.finish(step ?? e, "cancelled", { interrupted: true });
       const child = this.host.find(e.child_id ?? "");

@@ -16,6 +16,8 @@ export interface Message {
 export interface Item extends Entry {
   /** Orders the ends of entries. The clock's resolution is too low for that. */
   order?: number;
+  /** The order of the last event before the entry was added. */
+  begun?: number;
   /** Which retries reopen a provisional failure of a step. */
   reopen?: string | undefined;
   message?: Message | undefined;
@@ -40,6 +42,8 @@ const MAX_MESSAGES = 1_000;
 export const isUnreceived = (e: Entry): boolean =>
   e.kind === "message" || (e.kind === "signal" && e.state === "done" && !e.position);
 
+export const isBackoff = (e: Entry): boolean => e.kind === "sleep" && e.name.endsWith(RETRY_SUFFIX);
+
 /** The entries of one task in the test client, with its mailboxes and races. */
 export class TaskJournal {
   /** In the order of their numbers. */
@@ -55,6 +59,21 @@ export class TaskJournal {
   inherit(other: TaskJournal, items: Item[]): void {
     this.items = items.map((e) => ({ ...e }));
     [this.last, this.#order, this.iterations] = [other.last, other.#order, new Map(other.iterations)];
+  }
+
+  /** Whether no checkpoint, and no sleep or signal that ended well, has followed some failure. */
+  mayBeCompensating(ignored: readonly number[] = []): boolean {
+    let [reached, begun] = [0, 0];
+    for (const e of this.items) {
+      if (e.state !== "done" || !e.position || isBackoff(e)) continue;
+      if (e.kind !== "checkpoint" && e.kind !== "sleep" && e.kind !== "signal") continue;
+      [reached, begun] = [Math.max(reached, e.number, e.position), Math.max(begun, e.begun ?? 0)];
+    }
+    return this.items.some((e) => {
+      if ((e.state !== "failed" && e.state !== "timed_out") || ignored.includes(e.number)) return false;
+      if (e.kind !== "step") return (e.order ?? 0) > begun;
+      return e.number > reached && !this.find("sleep", e.name + RETRY_SUFFIX);
+    });
   }
 
   find(kind: StepKind, name: string): Item | undefined {
@@ -78,6 +97,7 @@ export class TaskJournal {
       throw errorOf({ code: 9, message: `the journal has ${MAX_ENTRIES} entries`, reason: "journal_full" });
     }
     const item: Item = { number: ++this.last, kind, name, state: "pending", started_at: this.#time() };
+    item.begun = this.#order;
     this.items.push(item);
     return item;
   }
@@ -188,6 +208,6 @@ function byOrder(a: Item, b: Item): number {
 
 /** Returns an entry in the API's form. */
 export function view(item: Item): Entry {
-  const { order: _o, reopen: _r, message: _m, keep: _k, hasWon: _w, lostTo: _l, ...entry } = item;
+  const { order: _o, begun: _b, reopen: _r, message: _m, keep: _k, hasWon: _w, lostTo: _l, ...entry } = item;
   return { ...entry, value_bytes: Buffer.byteLength(entry.value ?? "", "base64") };
 }
