@@ -154,7 +154,7 @@ lint: $(addprefix $(TOOLS)/,golangci-lint buf apidiff) ## Run golangci-lint and 
 
 .PHONY: tidy
 tidy: ## Run go mod tidy in every module
-	for module in . $(NESTED_MODULES); do (cd $$module && go mod tidy); done
+	for module in . $(NESTED_MODULES) test/k8s/unittest; do (cd $$module && go mod tidy); done
 
 .PHONY: generate
 generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the dashboard's list of task options and the reference pages
@@ -301,7 +301,8 @@ fuzz: ## Fuzz every decoder for FUZZTIME each
 
 .PHONY: k8s-test
 k8s-test: ## Test deploy/k8s and deploy/helm with the API server's validation and helm-unittest
-	cd test/k8s && go test -count=1 . && go test -count=1 -run TestEveryBlockRuns ./kubelet && go tool helm-unittest --strict ../../deploy/helm
+	cd test/k8s && go test -count=1 . && go test -count=1 -run TestEveryBlockRuns ./kubelet
+	cd test/k8s/unittest && go tool helm-unittest --strict ../../../deploy/helm
 
 .PHONY: cluster-test
 cluster-test: build ## Run the docs' helm and kubectl commands against a real control plane (Linux, as root; needs micromamba)
@@ -340,11 +341,17 @@ mutation-sample: ## Run a sample of four mutants that rotates with each commit
 clean: ## Remove build output, but not the tools in .bin
 	rm -rf bin
 
-# Compiling it takes many minutes, so a machine with micromamba gets conda-forge's.
-$(TOOLS)/goreleaser:
+# These take many minutes to compile, so a machine with micromamba gets conda-forge's builds.
+# $(call prebuilt,name,module path,version)
+define prebuilt
+$(TOOLS)/$(1):
 	@mkdir -p $(TOOLS)
-	{ command -v micromamba >/dev/null && micromamba create -y -q -p $(TOOLS)/conda -c conda-forge goreleaser=$(RELEASER_VERSION:v%=%) && \
-	  ln -sf conda/bin/goreleaser $@; } || GOBIN=$(TOOLS) CGO_ENABLED=0 go install github.com/goreleaser/goreleaser/v2@$(RELEASER_VERSION)
+	{ command -v micromamba >/dev/null && micromamba create -y -q -p $(TOOLS)/conda-$(1) -c conda-forge $(1)=$(3:v%=%) && \
+	  ln -sf conda-$(1)/bin/$(1) $$@; } || GOBIN=$(TOOLS) CGO_ENABLED=0 go install $(2)@$(3)
+endef
+
+$(eval $(call prebuilt,goreleaser,github.com/goreleaser/goreleaser/v2,$(RELEASER_VERSION)))
+$(eval $(call prebuilt,helm-docs,github.com/norwoodj/helm-docs/cmd/helm-docs,$(HELMDOCS_VERSION)))
 
 # $(call tool,name,module path,version)
 define tool
@@ -357,7 +364,6 @@ $(eval $(call tool,apidiff,golang.org/x/exp/cmd/apidiff,$(APIDIFF_VERSION)))
 $(eval $(call tool,cyclonedx-gomod,github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod,$(SBOM_VERSION)))
 $(eval $(call tool,govulncheck,golang.org/x/vuln/cmd/govulncheck,$(VULN_VERSION)))
 $(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,$(LINT_VERSION)))
-$(eval $(call tool,helm-docs,github.com/norwoodj/helm-docs/cmd/helm-docs,$(HELMDOCS_VERSION)))
 $(eval $(call tool,protoc-gen-go,google.golang.org/protobuf/cmd/protoc-gen-go,$(GEN_GO_VERSION)))
 $(eval $(call tool,protoc-gen-go-grpc,google.golang.org/grpc/cmd/protoc-gen-go-grpc,$(GEN_GRPC_VERSION)))
 $(eval $(call tool,protoc-gen-grpc-gateway,github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway,$(GATEWAY_VERSION)))
