@@ -101,12 +101,14 @@ func (m *Machine) noteProgress(s slot, r *record, kind EntryKind) {
 	m.updateSummary(s, r, r.state)
 }
 
-func (m *Machine) setRepeats(r *record, repeats bool) {
+func (m *Machine) setRepeats(s slot, r *record, repeats bool) {
 	if st := m.stepStateOf(r); st.repeats != repeats && m.level >= LevelStepRules {
-		if st.repeats = repeats; repeats {
-			st.baseline = 0 // the forgotten entries were no progress after all
+		if st.repeats = repeats; repeats { // the forgotten entries were no progress after all
+			x := m.tasks.extend(r)
+			x.failures, st.baseline = uint16(min(int(x.failures)+int(st.baseline), math.MaxUint16)), 0
 		}
 		m.setStepState(r, &st)
+		m.updateSummary(s, r, r.state)
 	}
 }
 

@@ -313,7 +313,7 @@ func (m *Machine) prepare(s slot, r *record, c *change) {
 		overwritten = c.old.number()
 	}
 	if c.Kind == EntryCheckpoint && c.changes {
-		m.setRepeats(r, false)
+		m.setRepeats(s, r, false)
 	}
 	if len(c.Cancel)+len(c.forget) == 0 {
 		return
@@ -331,7 +331,7 @@ func (m *Machine) prepare(s slot, r *record, c *change) {
 		m.nextIteration(r, c.ForgetPrefix)
 	}
 	if forgot && c.Kind == EntryCheckpoint && !c.changes {
-		m.setRepeats(r, true)
+		m.setRepeats(s, r, true)
 	}
 }
 

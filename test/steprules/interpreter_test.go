@@ -133,9 +133,10 @@ func (in interpreter) durable(ctx context.Context, o op, label string) (string, 
 		return steps.Step(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, options...)
 	case "sleep":
 		due := time.UnixMilli(in.Started + int64(o.MS))
-		if o.Until == "date" {
+		switch o.Until {
+		case "date":
 			return "", steps.SleepUntil(ctx, o.Name, due)
-		} else if o.Until == "difference" {
+		case "difference":
 			return "", steps.Sleep(ctx, o.Name, time.Until(due))
 		}
 		return "", steps.Sleep(ctx, o.Name, ms(o.MS))

@@ -82,9 +82,10 @@ func (s scenario) compare(last reply, events []event) error {
 	var calls, want []string
 	got := map[string]string{}
 	for _, e := range events {
-		if e.kind == "call" {
+		switch e.kind {
+		case "call":
 			calls = append(calls, e.label)
-		} else if e.kind == "got" {
+		case "got":
 			got[e.label] = e.value
 		}
 	}

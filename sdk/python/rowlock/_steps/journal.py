@@ -507,6 +507,8 @@ class Journal:
         if saved or (key[0] != "checkpoint" and (key[0] == "child" or entry["state"] == "done") and not result.get("existing")):
             self.running._restarted |= self.level >= 6 or (saved and bool(write.get("forget")))
             self.recorded = entry if entry["state"] == "done" else self.recorded
+        elif key[0] == "checkpoint" and write.get("forget"):  # the forgotten entries were no progress after all
+            self.running._restarted = False
         if known.get("number", 0) <= entry["number"]:
             self.entries[key] = entry
         return entry

@@ -227,6 +227,7 @@ export class Journal {
     if (cancel.length > 0) write.cancel = cancel;
     write.forget_prefix = prefix;
     write.isProgress ||= changed && forget.length > 0;
+    write.undoesProgress = !changed && forget.length > 0;
     const { iteration } = await this.apply(write, forget);
     if (iteration) this.#iterations.set(prefix, iteration);
     for (const [kind, key] of names) this.#slots.get(kind)?.delete(key);

@@ -101,6 +101,7 @@ export class LeaseStore implements JournalStore {
       try {
         const result = await this.access.writer.write(message, lease);
         if (write.isProgress && !result.existing) lease.hasProgressed = true;
+        else if (write.undoesProgress) lease.hasProgressed = false;
         return result;
       } catch (e) {
         // The step has run, so giving up would repeat its effect.

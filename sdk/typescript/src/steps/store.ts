@@ -64,6 +64,8 @@ export interface Write {
   revision?: number;
   /** Whether it restarts the count of the task's attempts. It is not sent. */
   isProgress?: boolean;
+  /** It forgets entries without a new checkpoint value, so they were no progress after all. */
+  undoesProgress?: boolean;
   /** From `encodeChild`. */
   child?: object;
   forget?: number[] | undefined;
