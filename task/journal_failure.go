@@ -99,8 +99,8 @@ func (m *Machine) confirmStepFailures(s slot, r *record) {
 	}
 }
 
-// reopenSteps reopens the provisional failures of steps whose marks are at most limit. It removes those that no entry follows, and leaves
-// the decision about the others to the worker.
+// reopenSteps reopens the provisional failures of steps whose marks are at most limit. It leaves the decision about them to the worker,
+// but removes one that no entry follows. That one stays too if there is another provisional failure, because it may be its compensation.
 func (m *Machine) reopenSteps(s slot, r *record, limit entryMark) {
 	if m.level < LevelStepRules {
 		return
@@ -121,13 +121,14 @@ func (m *Machine) reopenSteps(s slot, r *record, limit entryMark) {
 	}
 	m.touch(s, r)
 	retrying, last := j.retrying(), uint32(0)
+	undecided := j.numbers(func(e entry) bool { return e.kind() == EntryStep && j.provisional(e) && !retrying[string(e.name())] })
 	for _, e := range open {
 		if !retrying[string(e.name())] {
 			e[entryFlags] |= entryReopened
 			last = e.number()
 		}
 	}
-	if last == latest {
+	if last == latest && len(undecided) == 1 {
 		m.removeEntries(r, func(e entry) bool { return e.number() == last })
 	}
 }

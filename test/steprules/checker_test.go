@@ -31,6 +31,7 @@ func TestInvariants(t *testing.T) {
 		{"a call hold k; a got hold 1; a call pay p; a got pay 1; operator from_step hold; b call pay p", ""},
 		{"a call hold k; a got hold 1; a call pay p; a got pay 1; operator from_step pay; b call hold k", repeated},
 		{"a call pay p; a fail pay declined; a call refund r; b call pay p", outOfOrder},
+		{"a call pay p; a fail pay declined; a call refund r; a fail refund busy; b call pay p", outOfOrder},
 		{"a call pay p; a fail pay declined; a call left l; b call pay p", outOfOrder},
 		{"a call left l; a fail left busy; a call right r; b call left l", ""},
 		{"a call turn/out#1 k1; b call turn/out#0 k0", outOfOrder},

@@ -99,8 +99,7 @@ func (c *checker) call(line int, e event) {
 	}
 	p, i := c.find(e.label)
 	for _, later := range c.called {
-		// Only recorded work makes a provisional failure stand, and a retry removes the record of the last step that has failed.
-		if q, k := c.find(later); p.precedes(i, q, k) && c.failures[later] == "" && !c.inReplacedChild(event{label: e.label}) {
+		if q, k := c.find(later); p.precedes(i, q, k) && !c.inReplacedChild(event{label: e.label}) {
 			c.report(line, outOfOrder, "%s ran after %s", e.label, later)
 			break
 		}

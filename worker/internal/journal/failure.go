@@ -47,6 +47,28 @@ func (j *Journal) settle(caller Caller, retried key) error {
 	return j.confirm(confirmed...)
 }
 
+// writePossibleCompensations ends a failed attempt. Its last failures stay unwritten, so that the retry runs those steps, unless the
+// journal has a provisional failure. They may then be its compensations, and the retry's experiment needs their entries.
+func (j *Journal) writePossibleCompensations() error {
+	j.settling.Lock()
+	defer j.settling.Unlock()
+	undecided := false
+	j.mu.Lock()
+	open := slices.Clone(j.open)
+	for _, s := range j.slots {
+		undecided = undecided || s.kind == pb.JournalEntry_step && s.entry().GetProvisional()
+	}
+	j.mu.Unlock()
+	for _, f := range open {
+		if undecided && f.unwritten != nil && !f.unwritten.snoozed && f.slot.entry() == nil {
+			if err := j.writeFailure(f, false); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // writeFailure writes an open failure, in place of any earlier one of the step. The caller holds settling.
 func (j *Journal) writeFailure(f *failure, stands bool) error {
 	backoff, old := j.lookup(retryKey(f.slot.name)), f.slot.entry()

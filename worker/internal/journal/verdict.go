@@ -190,17 +190,22 @@ func (j *Journal) Finish(err error) {
 	case v.Ending != Returned || v.Err != nil:
 		j.Abort()
 	}
-	// A failed attempt leaves its last failures unwritten, so that the retry runs those steps again.
-	if v = j.Verdict(err); v.Ending == Suspended || v.Ending == Cancelled || v.Ending == Returned && v.Err == nil {
-		j.writeLastFailures()
+	switch v = j.Verdict(err); {
+	case v.Ending == Suspended, v.Ending == Cancelled, v.Ending == Returned && v.Err == nil:
+		j.writeLast(func() error { return j.settle(nil, key{}) })
+	case v.Ending == Returned && j.ctx.Err() == nil && !newRun(v.Err, time.Now()).snoozed:
+		j.writeLast(j.writePossibleCompensations)
 	}
 }
 
-// writeLastFailures writes the failures that no operation has followed. Nothing depends on them, so the outcome holds even if it fails.
-func (j *Journal) writeLastFailures() {
-	if j.settle(nil, key{}) != nil {
+// writeLast writes failures that no operation has followed. Nothing depends on them, so the outcome holds even if it fails.
+func (j *Journal) writeLast(write func() error) {
+	j.mu.Lock()
+	broken := j.broken
+	j.mu.Unlock()
+	if write() != nil {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		j.broken = nil
+		j.broken = broken
 	}
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from base64 import b64encode
+from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
@@ -80,12 +81,26 @@ class Dependence:
 
     def settle(self, recording: bool = False, retried: str = "") -> Operation[None]:
         """Make durable what the next operation may depend on. `recording` means that it will add an entry."""
+        return self._settle(lambda f: _is_due(f, recording) and f.key != ("step", retried))
+
+    def record_possible_compensations(self) -> Operation[None]:
+        """End a failed attempt. Its last failures are recorded only if the journal has a provisional one.
+
+        They may then be its compensations, and the retry's experiment needs their entries.
+        """
+        with self._journal.lock:
+            entries, standing = self._journal.entries, {key for key, f in self.seen.items() if f.stands}
+            undecided = any(key[0] == "step" and e.get("provisional") and key not in standing for key, e in entries.items())
+        if undecided:
+            yield from self._settle(lambda f: not f.number and f.key not in entries)
+
+    def _settle(self, is_due: Callable[[Failure], bool]) -> Operation[None]:
         journal = self._journal
         while self.undecided or self._writing:
             with journal.lock:
                 due = []
                 if self._writing is None:
-                    due = [f for f in self.undecided.values() if _is_due(f, recording) and f.key != ("step", retried)]
+                    due = [f for f in self.undecided.values() if is_due(f)]
                     if not due:
                         return
                     self._writing = journal.request()

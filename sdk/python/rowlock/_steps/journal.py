@@ -365,11 +365,13 @@ class Journal:
                 yield request
         if self.unwinding is not None and any(e is self.unwinding for e in stacks.causes(error)):
             self.suspension = None  # the handler was only waiting for its threads before raising this
-        if self.suspension is not None or (self.broken is None and (error is None or self.is_cancellation(error))):
-            broken = self.broken
-            with suppress(Exception):  # nothing depends on these failures yet, so the next attempt may run their steps
+        broken = self.broken
+        with suppress(Exception):  # nothing depends on these failures yet, so the next attempt may run their steps
+            if self.suspension is not None or (broken is None and (error is None or self.is_cancellation(error))):
                 yield from self.dependence.settle()
-            self.broken = broken
+            elif not self.running.stopped and not isinstance(broken or error, (errors.Snooze, failures.JournalChanged)):
+                yield from self.dependence.record_possible_compensations()
+        self.broken = broken
         cancelled = self.running.stopped and isinstance(error, asyncio.CancelledError)
         if self.broken is not None and self.broken is not error and not cancelled:
             raise self.broken

@@ -190,12 +190,13 @@ class MemoryJournal:
             e |= {"provisional": False, "reopened": False}
 
     def reopen_steps(self, by: tuple[str, ...]) -> None:
-        """Reopen the provisional failures of steps, and remove one that no entry follows."""
+        """Reopen the provisional failures of steps, and remove one that no entry follows unless it may compensate another."""
         latest = max((max(e["position"], e["number"]) for e in self.entries.values() if e.get("position")), default=0)
         reopened = [e for e in self.entries.values() if e.get("provisional") and e.get("reopen") in by]
         for e in reopened:
             e["reopened"] = True
-        self.remove(e for e in reopened if e["number"] == latest)
+        if sum(e["kind"] == "step" and bool(e.get("provisional")) for e in self.entries.values()) == 1:
+            self.remove(e for e in reopened if e["number"] == latest)
 
     def may_be_compensating(self, ignored: Iterable[int] = ()) -> bool:
         """Report whether no checkpoint, and no sleep or signal that ended well, has followed some failure."""

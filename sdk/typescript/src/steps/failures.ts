@@ -83,12 +83,19 @@ export class StepFailures {
     );
   }
 
-  /** Ends a failed attempt. The retry runs the steps whose failures are open, unless they were aborted and the handler went on. */
-  recordCancelled(): Promise<void> {
-    return this.#flush(
+  /**
+   * Ends a failed attempt. The retry runs the steps whose failures are open, unless they were aborted and the handler went on. If the
+   * journal has a provisional failure, they may be its compensations, and the retry's experiment needs their entries.
+   */
+  async recordLast(error: unknown): Promise<void> {
+    const { journal } = this;
+    await this.#flush(
       [...this.#open].filter(([, o]) => o.isCancelled && this.#hasContinued),
       [],
     );
+    if (this.#open.size === 0 || journal.store.stopped || failed(error).kind !== "failed") return;
+    if (![...journal.entries()].some((e) => e.kind === "step" && e.provisional)) return;
+    for (const [name, { write }] of this.#open) if (!journal.get("step", name)) await this.#write(name, write, false);
   }
 
   /** Returns the error that ends the attempt. It is permanent if every retry would replay it. */

@@ -216,7 +216,7 @@ export class Flow {
     const isCancelled = this.#isCancelled && [...causesOf(thrown?.error)].some((e) => e instanceof TaskCancelled);
     const hasFailed = thrown && !this.#interruption && !isCancelled;
     try {
-      await (hasFailed ? failures.recordCancelled() : failures.record());
+      await (hasFailed ? failures.recordLast(thrown.error) : failures.record());
     } catch (e) {
       // Other errors are the journal's problem. A task that has completed does not need the record.
       if (e instanceof Postponed && (this.#interruption || hasFailed)) return this.#outcomeOf(e);

@@ -2,14 +2,13 @@
 import { RETRY_SUFFIX } from "../steps/replay.js";
 import { type Item, isUnreceived, type TaskJournal } from "./task-journal.js";
 
-/** Reopens the provisional failures of steps. One that no entry follows is removed, and the next attempt decides about the others. */
+/** Reopens the provisional failures of steps. One that no entry follows is removed, unless it may compensate another. */
 export function reopenSteps(journal: TaskJournal, by: "retry" | "operator"): void {
-  const open = journal.items.filter(
-    (e) => e.kind === "step" && e.provisional && (by === "operator" || e.reopen === "by_retry"),
-  );
+  const undecided = journal.items.filter((e) => e.kind === "step" && e.provisional);
+  const open = undecided.filter((e) => by === "operator" || e.reopen === "by_retry");
   const latest = journal.items.reduce((max, e) => (e.position ? Math.max(max, e.position, e.number) : max), 0);
   for (const e of open) e.reopened = true;
-  journal.remove(open.filter((e) => e.number === latest));
+  if (undecided.length === 1) journal.remove(open.filter((e) => e.number === latest));
 }
 
 /** Makes the provisional failures of steps stand, because an attempt has ended without an outcome. */
