@@ -134,6 +134,9 @@ func (m *Machine) abandon(parent *record, e entry) {
 	}
 }
 
+// Abandoned returns the children that the next Tick cancels.
+func (m *Machine) Abandoned() []ID { return append([]ID(nil), m.abandoned...) }
+
 // abandonChildren propagates the cancellation of a task.
 func (m *Machine) abandonChildren(r *record) {
 	for _, e := range m.journalOf(r).all() {

@@ -214,7 +214,7 @@ func (e entry) lastReached() uint32 {
 //
 // A later signal that has arrived is kept, because its sender received an acknowledgement and will not resend it. If the step that recorded
 // the winner of a race (steps.First) is removed, so are the entries that the race cancelled. A cancelled entry counts as ready, and would
-// otherwise win the repeated race.
+// otherwise win the repeated race. No step has cancelled the candidates of race entries or interrupted entries, which need LevelStepRules.
 func (j journal) rewound(name string, only bool) (removed []uint32, from uint32) {
 	found := false
 	from = math.MaxUint32
@@ -230,13 +230,13 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 		from = math.MaxUint32
 	}
 	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
-	backoff := name + retrySuffix
+	backoff, raced := name+retrySuffix, j.raced()
 	for _, e := range j.all() {
 		named := string(e.name()) == name && e.kind() != EntryMessage || e.kind() == EntrySleep && string(e.name()) == backoff
 		remove := named || e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone)
 		if remove {
 			removed = append(removed, e.number())
-		} else if e.state() == EntryCancelled {
+		} else if e.state() == EntryCancelled && e.mark() != markInterrupted && !contains(raced, e.number()) {
 			losers[e.ended()] = append(losers[e.ended()], e.number())
 		}
 		if e.kind() == EntryStep {
@@ -248,6 +248,15 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 	}
 	slices.Sort(removed)
 	return removed, from
+}
+
+// raced returns the sorted numbers of the candidates of all race entries.
+func (j journal) raced() (numbers []uint32) {
+	for _, e := range j.all() {
+		numbers = append(numbers, e.candidates()...)
+	}
+	slices.Sort(numbers)
+	return numbers
 }
 
 // views returns the entries with the sorted numbers, by position and without values.

@@ -147,9 +147,12 @@ func (a *attempt) runChildren(tb TB, j *Journal) {
 	tb.Helper()
 	m := j.lock()
 	m.leaseAll()
+	// The machine gets no Tick, which would also end its leases, so it never cancels the stand-ins of abandoned children.
+	abandoned := slices.Sorted(slices.Values(m.Abandoned()))
 	var ready []*spawn
 	for _, s := range j.children {
-		if !s.started && m.LiveState(s.standIn) == task.Running && a.children[s.task.GetKind()] != nil {
+		_, cancelled := slices.BinarySearch(abandoned, s.standIn)
+		if !s.started && !cancelled && m.LiveState(s.standIn) == task.Running && a.children[s.task.GetKind()] != nil {
 			s.started, ready = true, append(ready, s)
 			s.journal.keyPrefix = j.replacedChild(m.childLeases[s.standIn].KeyPrefix)
 		}
