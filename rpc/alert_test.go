@@ -1,7 +1,9 @@
 package rpc
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -172,4 +174,86 @@ func TestInvalidAlertsAreRejected(t *testing.T) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
+}
+
+// TestBackupAlert checks that broken backups fire the alerts that cover all queues, and that an unknown verdict does not resolve them.
+func TestBackupAlert(t *testing.T) {
+	t.Parallel()
+	var backups atomic.Pointer[BackupStatus]
+	backups.Store(&BackupStatus{})
+	m := startExamined(t, t.TempDir(), func(_ *raftfsm.Config, c *Config) { c.Backups = func() BackupStatus { return *backups.Load() } })
+	alerts, all, some := pb.NewAlertServiceClient(m.conn), newHook(t), newHook(t)
+	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "all", Schedules: []string{"*"}, Url: all.URL}))
+	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "some", Schedules: []string{"*"}, Queues: []string{"mail"}, Url: some.URL}))
+	working := BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Hour}
+	for i, step := range []struct {
+		backups  BackupStatus
+		messages int
+		text     string
+	}{
+		{BackupStatus{}, 0, ""},
+		{BackupStatus{Problem: "no space"}, 1, "no space"},
+		{BackupStatus{}, 1, "no space"},
+		{working, 2, "is over"},
+		{BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Minute}, 3, "A backup is due every 1m"},
+	} {
+		backups.Store(&step.backups)
+		m.ahead.Add(int64(3 * time.Minute))
+		m.server.alerts.Look(t.Context())
+		if n := len(all.got); n != step.messages || n > 0 && !strings.Contains(fmt.Sprint(all.got[n-1]["text"]), step.text) {
+			t.Fatalf("step %d: got %v, want %d messages, the last with %q", i, all.got, step.messages, step.text)
+		}
+	}
+	if len(some.got) != 0 {
+		t.Errorf("an alert for one queue got %v, want nothing", some.got)
+	}
+}
+
+// TestNotificationListsCurrentCauses checks that a notification omits repaired schedules, and has one cause for each of the others.
+func TestNotificationListsCurrentCauses(t *testing.T) {
+	t.Parallel()
+	m := startExamined(t, t.TempDir())
+	alerts, h := pb.NewAlertServiceClient(m.conn), newHook(t)
+	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "cron", Schedules: []string{"*"}, Url: h.URL}))
+	session := m.session("reports")
+	fail := func(name string) {
+		m.trigger(name)
+		m.kill(m.leaseNext(session), "boom")
+	}
+	problems := &fixedProblems{}
+	for _, name := range []string{"a", "b"} {
+		m.must(m.schedules().PutSchedule(m.ctx(), daily(name)))
+	}
+	expect := func(want string) {
+		t.Helper()
+		m.ahead.Add(int64(time.Second))
+		m.server.alerts.Look(t.Context())
+		var last struct{ Causes []alert.Cause }
+		text, _ := json.Marshal(h.got[len(h.got)-1])
+		m.must(nil, json.Unmarshal(text, &last))
+		if len(last.Causes) != 1 || last.Causes[0].Schedule+" "+last.Causes[0].Verdict != want {
+			t.Fatalf("got the causes %+v, want only %s", last.Causes, want)
+		}
+	}
+	fail("a")
+	expect("a failing")
+	m.trigger("a")
+	m.completeWith(m.leaseNext(session), nil)
+	fail("b")
+	expect("b failing")
+	m.server.alerts.WatchSchedules(problems)
+	for _, verdict := range []string{"stopped", "failing"} {
+		problems.list = []alert.ScheduleProblem{{Name: "b", Verdict: verdict, Queues: []string{"reports"}}}
+		expect("b " + verdict)
+	}
+}
+
+// fixedProblems reports the unhealthy schedules that a test chooses.
+type fixedProblems struct {
+	alert.Schedules
+	list []alert.ScheduleProblem
+}
+
+func (f *fixedProblems) Unhealthy(context.Context) ([]alert.ScheduleProblem, error) {
+	return f.list, nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -65,6 +66,18 @@ func (s *clusterService) GetBackupHealth(ctx context.Context, _ *pb.GetBackupHea
 	worst := worseOf(out.GetBackups(), out.GetArchive())
 	out.Verdict, out.Reason, out.Unhealthy = worst.GetVerdict(), worst.GetReason(), worst.GetUnhealthy()
 	return out, nil
+}
+
+// backupVerdicts implements alert.Backups.
+func (s *clusterService) backupVerdicts(ctx context.Context) (backups, archive alert.BackupVerdict, err error) {
+	convert := func(h *pb.BackupHealth) alert.BackupVerdict {
+		v := h.GetVerdict()
+		return alert.BackupVerdict{
+			Verdict: v, Reason: h.GetReason(), Broken: v == verdictFailing || v == verdictOverdue, Unknown: v == verdictUnknown,
+		}
+	}
+	health, err := s.GetBackupHealth(ctx, &pb.GetBackupHealthRequest{})
+	return convert(health.GetBackups()), convert(health.GetArchive()), err
 }
 
 // worseOf returns the part that determines the cluster's verdict, or backups if they have the same verdict.

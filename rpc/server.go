@@ -85,6 +85,7 @@ func New(cfg Config) (*Server, error) {
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.WatchSchedules(scheduleWatch{node: cfg.Node, output: s.output, now: cfg.AgreedNow})
+	s.alerts.WatchBackups((&clusterService{node: cfg.Node, now: cfg.Now, agreedNow: cfg.AgreedNow, backups: cfg.Backups}).backupVerdicts)
 	if s.forward, err = members.NewForwarder(cfg.Node, s.peers, s.guard.Forwarding, cfg.timeoutScale); err != nil {
 		return nil, errors.Join(err, s.close())
 	}

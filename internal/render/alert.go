@@ -92,11 +92,16 @@ func (a *Alert) state() string {
 	var queues []string
 	for _, c := range a.Causes {
 		name := c.Queue
-		if c.Schedule != "" {
+		switch {
+		case c.Schedule != "":
 			name = "schedule " + c.Schedule
-		} else if c.Member != "" {
+		case c.Member != "":
 			name = "the clock of " + c.Member
-		} else if name == "" {
+		case c.Condition == "backup":
+			name = "the backups"
+		case c.Condition == "archive":
+			name = "the log archive"
+		case name == "":
 			name = "the cluster's time"
 		}
 		if len(queues) == 0 || queues[len(queues)-1] != name {

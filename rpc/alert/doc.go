@@ -1,4 +1,4 @@
-// Package alert sends webhook notifications about problems with queues and schedules, for deployments that do not collect metrics.
+// Package alert sends webhook notifications about problems with queues, schedules, clocks and backups, for deployments without metrics.
 //
 // Alerts and their firing causes are documents in the replicated state. Only the leader evaluates them, and it commits its intent before it
 // sends a notification. A deposed leader therefore cannot send, and the next leader knows what was sent. If the leader dies before the

@@ -50,6 +50,9 @@ type Keeper struct {
 	schedules Schedules         // may be nil
 	problems  []ScheduleProblem // as of the current Look
 
+	backups  Backups                  // may be nil
+	verdicts map[string]BackupVerdict // by condition, as of the current Look
+
 	mu    sync.Mutex // guards the fields below, which are reset when leadership is lost
 	seen  map[string]map[Cause]time.Time
 	tried map[string]time.Time // time of the last attempt, by notification ID
@@ -104,6 +107,7 @@ func (k *Keeper) Look(ctx context.Context) {
 		return
 	}
 	k.lookAtSchedules(ctx, documents)
+	k.lookAtBackups(ctx)
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentWebhooks)
 	for i := range documents {
@@ -124,25 +128,30 @@ func (k *Keeper) Look(ctx context.Context) {
 
 // process updates an alert's causes, and sends a notification if one is due.
 func (k *Keeper) process(ctx context.Context, r *Record, queues []task.QueueMeter, now time.Time) error {
-	changed := k.update(r, queues, now)
-	if r.Due == "" && !changed {
+	found := append(k.causes(r, queues, now), k.scheduleCauses(r, now)...)
+	changed := k.update(r, found, now)
+	current := *r
+	current.Causes = r.holding(found)
+	// If no cause holds, an undelivered notification waits until one returns or the alert is resolved.
+	due := r.Due != "" && (len(current.Causes) > 0 || len(r.Causes) == 0)
+	if !due && !changed {
 		return nil
 	}
-	if r.Due != "" && !k.claimAttempt(r, now) {
+	if due && !k.claimAttempt(r, now) {
 		return nil
 	}
-	if r.Due != "" {
+	if due {
 		r.Tries++
 	}
 	// Commit before sending. Only the current leader can commit, so only one member sends.
-	if err := k.put(ctx, r); err != nil || r.Due == "" {
+	if err := k.put(ctx, r); err != nil || !due {
 		return err
 	}
 	status := firing
 	if len(r.Causes) == 0 {
 		status = resolved
 	}
-	if err := r.send(ctx, k.sender, k.withEvidence(ctx, r).message(status, k.node.Status().ClusterID, now)); err != nil {
+	if err := r.send(ctx, k.sender, k.withEvidence(ctx, &current).message(status, k.node.Status().ClusterID, now)); err != nil {
 		k.logger.Warn("cannot deliver an alert notification; retrying", "alert", r.Name, "webhook", r.Webhook(), "error", err)
 		if r.Problem == err.Error() {
 			return nil
@@ -168,7 +177,7 @@ func (k *Keeper) claimAttempt(r *Record, now time.Time) bool {
 
 // update updates an alert's causes. It schedules a notification if a cause was added or the last one was resolved. It reports whether the
 // record changed.
-func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool {
+func (k *Keeper) update(r *Record, found []Cause, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	seen := k.seen[r.Name]
@@ -176,15 +185,15 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 		seen = map[Cause]time.Time{}
 		k.seen[r.Name] = seen
 	}
-	found := append(k.causes(r, queues, now), k.scheduleCauses(r, now)...)
 	before := len(r.Causes)
 	short := k.samples.incomplete(now)
 	r.Causes = slices.DeleteFunc(r.Causes, func(c Cause) bool {
 		key := c.key()
-		if _, ok := seen[key]; !ok || c.Condition == FailureRate && short || slices.ContainsFunc(found, func(f Cause) bool { return f.is(&c) }) {
+		unknown := c.Condition == FailureRate && short || k.verdicts[c.Condition].Unknown
+		if _, ok := seen[key]; !ok || unknown || slices.ContainsFunc(found, func(f Cause) bool { return f.is(&c) }) {
 			seen[key] = now
 		}
-		if now.Sub(seen[key]) < resolveDelay {
+		if now.Sub(seen[key]) < resolveDelay && !slices.ContainsFunc(found, func(f Cause) bool { return f.replaces(&c) }) {
 			return false
 		}
 		delete(seen, key)
@@ -206,7 +215,7 @@ func (k *Keeper) update(r *Record, queues []task.QueueMeter, now time.Time) bool
 // causes returns the conditions that hold now, sorted by queue name.
 func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (found []Cause) {
 	if len(r.Queues) == 0 || slices.Contains(r.Queues, "*") {
-		found = k.clockCauses(now)
+		found = append(k.clockCauses(now), k.backupCauses(now)...)
 	}
 	for i := range queues {
 		q := &queues[i]

@@ -37,7 +37,7 @@ type Record struct {
 }
 
 // Conditions are the thresholds of an alert. Each queue is compared with them separately. An alert for all queues also fires if a
-// clock or the cluster's time is wrong.
+// clock or the cluster's time is wrong, or if backups or the log archive are failing or overdue.
 type Conditions struct {
 	Queues      []string `json:"queues,omitempty"`       // names or patterns; empty means all
 	FailureRate *float64 `json:"failure_rate,omitempty"` // fires if a larger share of the attempts failed
@@ -54,6 +54,8 @@ const (
 	ClockOffset = "clock_offset_seconds"
 	TimeAhead   = "time_ahead_seconds"
 	Schedule    = "schedule"
+	Backup      = "backup"
+	Archive     = "archive"
 )
 
 // Cause is a condition of a queue or member for which an alert fires.
@@ -64,7 +66,7 @@ type Cause struct {
 	Value     float64   `json:"value"` // the measured value when the cause was added
 	Since     time.Time `json:"since"`
 
-	// These describe an unhealthy schedule. Error and Output are set only in notifications.
+	// These describe an unhealthy schedule. Error and Output are set only in notifications. Backup and Archive have a Verdict and Reason.
 	Schedule string `json:"schedule,omitempty"`
 	Verdict  string `json:"verdict,omitempty"`
 	Reason   string `json:"reason,omitempty"`
@@ -84,11 +86,30 @@ func (c *Cause) key() Cause {
 
 func (c *Cause) is(other *Cause) bool { return c.key() == other.key() }
 
+// replaces reports whether c is another cause of the same schedule as old.
+func (c *Cause) replaces(old *Cause) bool {
+	return c.Schedule != "" && c.Schedule == old.Schedule && !c.is(old)
+}
+
+// holding returns the latest observation of each of the alert's causes that is among found. The others only wait to be resolved.
+func (r *Record) holding(found []Cause) (causes []Cause) {
+	for i := range r.Causes {
+		if at := slices.IndexFunc(found, func(f Cause) bool { return f.is(&r.Causes[i]) }); at >= 0 {
+			c := found[at]
+			c.Since = r.Causes[i].Since
+			causes = append(causes, c)
+		}
+	}
+	return causes
+}
+
 // String describes the cause for a notification.
 func (c *Cause) String() string {
 	switch c.Condition {
 	case Schedule:
 		return c.scheduleText()
+	case Backup, Archive:
+		return c.Reason
 	case FailureRate:
 		return fmt.Sprintf("%s: %.0f %% of the attempts fail", c.Queue, 100*c.Value)
 	case ClockOffset:

@@ -57,11 +57,15 @@ func (k *Keeper) scheduleCauses(r *Record, now time.Time) (found []Cause) {
 		if at := slices.IndexFunc(p.Queues, r.covers); at >= 0 && task.MatchAnyQueue(r.Schedules, p.Name) {
 			found = append(found, Cause{
 				Queue: p.Queues[at], Condition: Schedule, Value: 1, Since: now.UTC().Truncate(time.Second),
-				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: strings.ToValidUTF8(p.Reason[:min(len(p.Reason), maxReason)], ""),
+				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason),
 			})
 		}
 	}
 	return found
+}
+
+func clipReason(reason string) string {
+	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
 }
 
 // withEvidence returns a copy of r for a notification, with the errors and output of its newest causes. They are read for each
