@@ -71,12 +71,15 @@ func (n *Node) Archive() (ArchiveStatus, bool) {
 	if !c.active {
 		return s, true
 	}
+	recorded := s.At
 	// Use the archiver's own position, because the replicated position may refer to a full backup that is not yet written.
 	s.Index, s.At = c.end.Index, c.end.StateTime
 	switch {
 	case c.end.Index != 0 && c.end.Index >= n.Applied():
 	case s.At != 0:
 		s.Lag = max(time.Duration(a.clock.Now()-s.At)*time.Microsecond, 0)
+	case recorded != 0 && c.problem != "": // this leader cannot read the destination, so the lag began under an earlier one
+		s.Lag = max(time.Duration(a.clock.Now()-recorded)*time.Microsecond, time.Since(c.since))
 	default:
 		s.Lag = time.Since(c.since)
 	}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -183,6 +184,32 @@ func TestArchiveSurvivesDestinationOutage(t *testing.T) {
 	r, err := s.replay(t, logarchive.Target{})
 	if err != nil || r.LiveTasks != 1201 {
 		t.Errorf("%d tasks: %v", r.LiveTasks, err)
+	}
+}
+
+// TestArchiveLagOutlivesLeader checks that the lag does not restart under a leader that cannot read the destination.
+func TestArchiveLagOutlivesLeader(t *testing.T) {
+	t.Parallel()
+	s := newTestBucket(t)
+	g := newCluster(t, 3, func(c *Config) { stableLeader(c); s.config(c) })
+	g.mustApply(enqueue("q", 1))
+	s.archived(g)
+	eventually(t, "all members know the archive's position", func() bool {
+		return !slices.ContainsFunc(g.running(), func(m *member) bool { a, _ := m.Archive(); return a.Index == 0 })
+	})
+	dir := strings.TrimPrefix(s.String(), "file://")
+	eventually(t, "a file replaces the destination", func() bool { // a write in progress may create the directory again
+		return os.RemoveAll(dir) == nil && os.WriteFile(dir, nil, 0o600) == nil
+	})
+	failing := func() bool { a, _ := g.leader().Archive(); return a.Active && a.Problem != "" }
+	eventually(t, "archiving fails", failing)
+	failed := time.Now()
+	eventually(t, "the lag grows", func() bool { return time.Since(failed) > time.Second })
+	g.handOver()
+	eventually(t, "archiving fails on the next leader", failing)
+	want := time.Since(failed) - time.Second/2
+	if a, _ := g.leader().Archive(); a.Lag < want {
+		t.Errorf("got a lag of %v, want at least %v", a.Lag, want)
 	}
 }
 

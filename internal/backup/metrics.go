@@ -38,6 +38,9 @@ type metrics struct {
 	bytes           int64
 	took            time.Duration // the duration of the last backup that this member saved
 
+	// inherited is what the previous leader knew as last. It is exported until this leader has read the destination.
+	inherited time.Time
+
 	checked, unused bool     // see Status
 	failure         *Failure // nil until this leader has a result of its own
 }
@@ -88,10 +91,13 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 	m.failures.Collect(to)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	gauge := func(d *prometheus.Desc, v float64) { to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v) }
 	if !m.leads {
+		if !m.inherited.IsZero() {
+			gauge(m.success, unix(m.inherited))
+		}
 		return
 	}
-	gauge := func(d *prometheus.Desc, v float64) { to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v) }
 	gauge(m.success, unix(m.last))
 	gauge(m.verified, unix(m.lastVerified))
 	if m.archivesLog {

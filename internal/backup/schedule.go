@@ -97,8 +97,14 @@ func (s *Schedule) Run(ctx context.Context) {
 func (s *Schedule) step(ctx context.Context) {
 	if !s.Leads() {
 		s.listed, s.unverified, s.logDue, s.pruneDue = false, nil, false, false
-		s.metrics.set(func() { s.metrics.leads, s.metrics.checked, s.metrics.failure = false, false, nil })
+		s.metrics.set(func() {
+			s.metrics.leads, s.metrics.checked, s.metrics.failure, s.metrics.inherited = false, false, nil, time.Time{}
+		})
 		return
+	}
+	if !s.listed {
+		last := s.Status().Last
+		s.metrics.set(func() { s.metrics.inherited = last })
 	}
 	now := s.Now()
 	if wait := now.Sub(s.failed); !s.failed.IsZero() && wait >= 0 && wait < min(retryAfter, s.Every) {

@@ -52,6 +52,16 @@ func TestFailureOutlivesLeader(t *testing.T) {
 		c.advance(time.Hour)
 		two.step(t.Context())
 	}
+	const metric = "rowlock_backup_last_success_timestamp_seconds"
+	if got, _ := two.value(t, metric); got != unix(good.Last) {
+		t.Errorf("the next leader's %s is %v, want %v", metric, got, unix(good.Last))
+	}
+	two.leads.Store(false)
+	two.step(t.Context())
+	if got, ok := two.value(t, metric); ok {
+		t.Errorf("a follower's %s is %v, want none", metric, got)
+	}
+	two.leads.Store(true)
 
 	must(t, os.Remove(dir))
 	must(t, os.Rename(away, dir))
