@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/rowlock/rowlock/worker"
@@ -14,6 +15,8 @@ const (
 	errorTail = 4<<10 - 256
 	// stdoutTail is how much of a failed program's standard output is added to the task's output. The worker always has room for it.
 	stdoutTail = 32 << 10
+	// quotedLines and quotedBytes limit the standard output in an error that also has standard error.
+	quotedLines, quotedBytes = 3, 1 << 10
 )
 
 // capture collects what one run of a program prints.
@@ -50,11 +53,24 @@ func (c *capture) failed(err error) error {
 		if len(text) > 0 && (c.task.EncodesResult() || bytes.IndexByte(text, 0) >= 0) {
 			return fmt.Errorf("%w (see the task's output)", err)
 		}
+	} else if c.live && !c.task.EncodesResult() {
+		text = withStdout(text, bytes.TrimSpace(c.stdout.bytes))
 	}
 	if len(text) == 0 {
 		return err
 	}
 	return fmt.Errorf("%w: %s", err, strings.ToValidUTF8(string(text), "?"))
+}
+
+// withStdout adds the last lines of stdout to stderr, because cron jobs often print their error there and only warnings to stderr. They
+// come first, because the summary of an error prefers later lines.
+func withStdout(stderr, stdout []byte) []byte {
+	if len(stdout) == 0 || bytes.IndexByte(stdout, 0) >= 0 {
+		return stderr
+	}
+	lines := bytes.Split(stdout[max(0, len(stdout)-quotedBytes):], []byte("\n"))
+	quoted := bytes.Join(lines[max(0, len(lines)-quotedLines):], []byte("\n"))
+	return slices.Concat(quoted, []byte("\n"), stderr[max(0, len(stderr)+len(quoted)+1-errorTail):])
 }
 
 func (c *capture) keepStdout() {

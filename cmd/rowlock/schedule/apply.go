@@ -219,6 +219,9 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 		return result, err
 	}
 	stored := response.GetSchedule()
+	if e.keepZone && e.GetSpec().GetTimeZone() == "" {
+		e.Spec.TimeZone = stored.GetSpec().GetTimeZone()
+	}
 	if e.abridged {
 		if result.Warnings, err = keepPayloads(e, stored); err != nil {
 			return result, err

@@ -94,5 +94,8 @@ func (a *applier) applyConverted(cmd *cobra.Command, schedules []cronfile.Schedu
 	if err != nil {
 		return cli.Usagef("%s; nothing was changed", err)
 	}
+	for i := range entries {
+		entries[i].keepZone = true
+	}
 	return a.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return a.apply(ctx, c, entries, "") })
 }

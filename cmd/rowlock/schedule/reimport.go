@@ -94,7 +94,7 @@ func crontabEntry(s interface {
 }, prefix string,
 ) (e cronfile.Entry, ok bool) {
 	zone := strings.TrimPrefix(s.GetSpec().GetTimeZone(), "UTC") // UTC is the default
-	e = cronfile.Entry{Name: strings.TrimPrefix(s.GetName(), prefix), Times: s.GetSpec().GetExpression() + " " + zone}
+	e = cronfile.Entry{Name: strings.TrimPrefix(s.GetName(), prefix), Times: s.GetSpec().GetExpression(), Zone: zone}
 	return e, json.Unmarshal(s.GetTask().GetPayload(), &e.Command) == nil && e.Command.Command != ""
 }
 

@@ -111,7 +111,8 @@ func (c *Converter) note(format string, args ...any) {
 // add translates a schedule's expression, validates it and keeps the schedule.
 func (c *Converter) add(where, dialect string, s Schedule) error {
 	if s.Spec.TimeZone = cmp.Or(s.Spec.TimeZone, c.Zone); s.Spec.TimeZone == "" {
-		c.note("schedules without a time zone use UTC; if their source ran in another zone, pass --zone")
+		c.note("schedules without a time zone use UTC (with --apply, stored ones keep their zone); " +
+			"if their source ran in another zone, pass --zone")
 	}
 	expression, warnings, err := cron.Translate(dialect, s.Spec.Expression, c.Prefix+cmp.Or(s.seed, s.Name))
 	if err == nil {

@@ -9,7 +9,8 @@ import (
 // Entry is a schedule for a crontab entry, either stored or newly converted.
 type Entry struct {
 	Name    string // without the prefix
-	Times   string // the expression and time zone
+	Times   string // the expression
+	Zone    string
 	Command Command
 }
 
@@ -29,12 +30,19 @@ func (e Entry) Imported() bool {
 	return false
 }
 
+// matchLevels is the number of keys of an entry.
+const matchLevels = 8
+
 // keys returns what identifies an entry, from the closest match to the loosest. Each includes the user and the command.
-func (e Entry) keys() [6]string {
+func (e Entry) keys() [matchLevels]string {
 	command, stdin := unwrap(e.Command.Command)
 	exact := e.Command.User + "\x00" + e.Command.Command + "\x00"
 	loose := e.Command.User + "\x00" + strings.Join(strings.Fields(command), " ") + "\x00" + stdin + "\x00"
-	return [...]string{exact + e.Times + "\x00" + e.Name, exact + e.Times, loose + e.Times, exact + e.Name, exact, loose}
+	zoned := e.Times + "\x00" + e.Zone
+	return [...]string{
+		exact + zoned + "\x00" + e.Name, exact + zoned, loose + zoned, exact + e.Times, loose + e.Times,
+		exact + e.Name, exact, loose,
+	}
 }
 
 // Match pairs converted entries with the stored ones that run the same command, so that history and pauses stay with a command whatever
@@ -68,7 +76,7 @@ var repeatSuffix = regexp.MustCompile(`-\d{1,5}$`)
 
 // pair returns the name of each converted entry's stored counterpart, or "".
 func pair(converted, stored []Entry) []string {
-	var candidates [6]map[string][]string
+	var candidates [matchLevels]map[string][]string
 	for level := range candidates {
 		candidates[level] = map[string][]string{}
 	}
