@@ -102,6 +102,8 @@ func displayName(word string) string {
 func findingTitle(check string, subjects []string) string {
 	of := displayName(strings.Join(subjects, ", "))
 	switch {
+	case check == "archive" && of == "log":
+		return "log archive"
 	case check == "group", slices.Contains([]string{"proof", "log", "history"}, of): // such as "quorum of the cluster"
 		return of + " of the " + displayName(check)
 	case of == "cluster":

@@ -175,7 +175,7 @@ func reserve(t *testing.T, n int) []string {
 // TestFindingTitles checks that the title of each kind of finding is a natural phrase.
 func TestFindingTitles(t *testing.T) {
 	for want, f := range map[string][2]string{
-		"quorum of the cluster": {"group", "quorum"}, "backup of the cluster": {"backup", "group"}, "log of the archive": {"archive", "log"},
+		"quorum of the cluster": {"group", "quorum"}, "backup of the cluster": {"backup", "group"}, "log archive": {"archive", "log"},
 		"proof of the backup": {"backup", "proof"}, "member n2": {"member", "n2"}, "port API n1:7300": {"port", "API n1:7300"}, "clock of members": {"clock", "members"},
 	} {
 		if got := findingTitle(f[0], []string{f[1]}); got != want {

@@ -31,7 +31,7 @@ func newHealth(h interface {
 }
 
 func (h Health) table(t *Table) {
-	t.Pair("health", hyphens(h.Verdict))
+	t.Pair("health", h.Verdict)
 	t.Pair("reason", h.Reason)
 }
 
@@ -92,9 +92,9 @@ func newRun(r *rowlockv1.ScheduleRun) *Run {
 // short returns the verdict for a list.
 func (h ScheduleHealth) short() string {
 	if h.Slow {
-		return hyphens(h.Verdict) + ",slow"
+		return h.Verdict + ",slow"
 	}
-	return hyphens(h.Verdict)
+	return h.Verdict
 }
 
 // successAge returns how long ago the last successful run ended.

@@ -154,10 +154,12 @@ func (e *Schedule) Error() string {
 		return fmt.Sprintf("no schedule %q", e.Name)
 	case task.ScheduleOverlap:
 		if e.ID == 0 {
-			return fmt.Sprintf("schedule %q already has a queued tick, and its overlap policy allows only one", e.Name)
+			return fmt.Sprintf("schedule %q already has a queued tick, and its overlap policy allows only one: "+
+				"wait for the unfinished run, or find it with 'rowlock schedule history' and end it with 'rowlock task cancel ID'", e.Name)
 		}
 		what := [...]string{task.NoGroup: "task", task.WorkflowGroup: "workflow", task.BatchGroup: "batch"}[e.Group]
-		return fmt.Sprintf("%s %s of schedule %q has not finished, and the overlap policy forbids another run", what, e.ID, e.Name)
+		return fmt.Sprintf("%[1]s %[2]s of schedule %[3]q has not finished, and the overlap policy forbids another run: "+
+			"wait, or end it with 'rowlock %[1]s cancel %[2]s'", what, e.ID, e.Name)
 	case task.UniqueTaken:
 		return fmt.Sprintf("the unique key is taken by task %s", e.ID)
 	}
