@@ -245,6 +245,8 @@ class Handle(Generic[T_co]):
             failure = SignalTimeout(f"the signal {self.name!r} did not arrive in time", name=self.name)
         else:
             raise errors.Permanent(f"the {self.kind} {self.name!r} was cancelled by first(): pass keep=True to wait for it later")
+        if entry.get("provisional"):  # no recorded work has followed it, so it must not overtake an earlier failure
+            yield from self._journal.replay.pass_barrier()
         self._journal.dependence.deliver(entry, failure)
         raise failure
 

@@ -96,6 +96,9 @@ func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	for i, h := range handles {
 		s.passed()
 		if err := failureOf(h.Entry()); err != nil {
+			if stopped := s.awaitTurn(ctx, h.Entry()); stopped != nil {
+				return nil, stopped
+			}
 			s.journal.give(err, h)
 			return nil, err
 		}
@@ -105,6 +108,24 @@ func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	}
 	s.journal.give(nil, handles...)
 	return values, nil
+}
+
+// awaitTurn holds a provisional timeout or failure of a child at the barrier. No recorded work has followed it, so it must not overtake
+// the failures that work has followed.
+func (s *scope) awaitTurn(ctx context.Context, e *pb.JournalEntry) error {
+	s.journal.mu.Lock()
+	barrier := s.journal.replay.barrier
+	s.journal.mu.Unlock()
+	if barrier == nil || !e.GetProvisional() {
+		return nil
+	}
+	if err := s.awaitBarrier(ctx); err != nil {
+		return err
+	}
+	if err := s.awaitReaction(ctx); err != nil || ctx.Err() == nil {
+		return err
+	}
+	return s.journal.interrupted(interruption(ctx))
 }
 
 // cancellationAt returns an error if a graceful cancellation was delivered to one of the handles.

@@ -169,13 +169,17 @@ export class Flow {
 
   /** Resolves, within an operation, when it may start work that is not recorded yet. */
   async admit(): Promise<void> {
-    const { journal } = this;
-    const goal = journal.replay.barrier();
-    if (goal) {
-      await this.hold("barrier", goal); // even a goal that is met waits for the microtasks, in which an error may still travel
-      journal.replay.passBarrier();
-    }
-    if (journal.hasUnconfirmed) await journal.confirm();
+    await this.passBarrier();
+    if (this.journal.hasUnconfirmed) await this.journal.confirm();
+  }
+
+  /** Resolves, within an operation, when the handler has replayed its reaction to the recorded failures. */
+  async passBarrier(): Promise<void> {
+    const { replay } = this.journal;
+    const goal = replay.barrier();
+    if (!goal) return;
+    await this.hold("barrier", goal); // even a goal that is met waits for the microtasks, in which an error may still travel
+    replay.passBarrier();
   }
 
   /** Waits, within an operation, for the first or all of some entries. The attempt ends instead of continuing. */

@@ -71,6 +71,8 @@ export class EntryHandle {
     if (pending.length > 0) return flow.wait(pending, false);
     const failure = entries.find((e) => e.state !== "done");
     if (failure) {
+      // No recorded work has followed a provisional failure, so it must not overtake the failures that work has followed.
+      if (failure.provisional) await flow.passBarrier();
       journal.dependOn(failure);
       throw failureOf(failure);
     }
