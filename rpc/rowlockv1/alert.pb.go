@@ -176,9 +176,10 @@ func (x *Alert) GetOmitOutput() bool {
 // AlertCause is a condition for which an alert is firing.
 type AlertCause struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty for a condition of the clocks.
+	// Empty for a condition of the clocks or the backups.
 	Queue string `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
-	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds and time_ahead_seconds.
+	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds, time_ahead_seconds, backup
+	// and archive.
 	Condition string `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The value at the time the alert started firing.
 	Value float64                `protobuf:"fixed64,3,opt,name=value,proto3" json:"value,omitempty"`
