@@ -80,6 +80,9 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 		l, err := g.leader().TimeLead()
 		return err == nil && l.Ahead && strings.Contains(g.leader().Status().Degraded, "the cluster's time is 7")
 	})
+	for _, m := range g.running() { // a next leader with readings from before the correction would advance the time again
+		eventually(t, "each member has the corrected time", func() bool { return time.Until(m.Now()) < time.Hour })
+	}
 	old := g.leader()
 	old.proposer.pause(time.Second) // the next entry has both commands, and no step follows it
 	refused := make(chan error, 1)
