@@ -11,3 +11,5 @@ func groupProcesses(int) processes { return nil }
 func readProcess(int) *process { return nil }
 
 func peerOf(net.Conn) int { return 0 }
+
+func exitFailed(int) bool { return false }

@@ -154,7 +154,9 @@ func (j *jobs) working() bool {
 			}
 		}
 	}
-	return len(all) > 0
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return len(all) > 0 || exitFailed(j.leader) // a suspension must not overtake the error of a script that has just exited
 }
 
 func piped(from, to *process) bool {
