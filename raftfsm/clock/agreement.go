@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -40,6 +41,8 @@ type Agreement struct {
 	readings map[string]reading
 	updated  task.Duration // monotonic time of the last Update
 	slept    time.Duration // value of suspended at the last Update
+	// jumpSeen is when a quorum was first found to be far ahead of the estimate, if that has not been confirmed or refuted yet.
+	jumpSeen task.Duration
 	// peak is the highest estimate so far. The only voter's clock may return to it after a backward step.
 	peak task.Duration
 	// lagging is set while the only voter's clock has been behind the state since the start, as on a machine that boots without the time.
@@ -87,6 +90,9 @@ func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) 
 	received := a.mono()
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	if sent < a.jumpSeen {
+		return
+	}
 	a.readings[voter] = reading{low: wall.UnixMicro() - received, high: wall.UnixMicro() - sent, taken: received, abstains: wall.IsZero()}
 }
 
@@ -188,12 +194,33 @@ func (a *Agreement) followQuorum(p poll, own reading, state task.Duration) {
 	if !a.known.Load() || !p.agrees() {
 		estimate = max(estimate, state) // the log is the only other evidence
 	}
+	if !p.agrees() { // different wrong clocks are no majority
+		floor = slices.MinFunc(p.clocks, func(x, y reading) int { return cmp.Compare(x.low, y.low) }).low
+	}
+	if a.known.Load() && !a.confirmJump(floor > estimate+Tolerance.Microseconds(), len(p.clocks) == len(a.voters)) {
+		return
+	}
 	estimate = max(min(estimate, ceiling), floor)
 	if own.low >= floor && own.low <= possible && abs(own.low-estimate) <= Tolerance.Microseconds() {
 		estimate = own.low // the most precise reading, because it has no round trip
 	}
 	a.estimate.Store(estimate)
 	a.peak, a.lagging = estimate, false
+}
+
+// confirmJump reports whether the readings can be used. A reading may be of a clock that has been corrected since, so the first readings
+// that show a jump are discarded. New ones show whether the quorum's clocks are ahead together. complete means that all voters have one.
+func (a *Agreement) confirmJump(jump, complete bool) bool {
+	now := max(a.mono(), 1)
+	if jump && (a.jumpSeen == 0 || now-a.jumpSeen > readingLife.Microseconds()) {
+		a.jumpSeen = now
+		clear(a.readings)
+		return false
+	}
+	if jump || complete {
+		a.jumpSeen = 0
+	}
+	return true
 }
 
 // followOwn follows a clock that no other confirms. At the start, a jump cannot be told from downtime, so the clock is accepted. After
@@ -226,7 +253,7 @@ const (
 	Unknown Verdict = iota
 	// Right means that the clock agrees with a majority.
 	Right
-	// Wrong means that a majority of the voters' clocks are all earlier or all later.
+	// Wrong means that a majority of the voters' clocks agree on an earlier or later time.
 	Wrong
 	// Disputed means that no majority agrees, so it is not known which clock is wrong.
 	Disputed
@@ -247,10 +274,10 @@ func (a *Agreement) Judge() (Verdict, time.Duration) {
 	switch floor, _, ceiling := p.bounds(); {
 	case a.alone(p) && offset > Tolerance:
 		return Jumped, offset
-	case own.high < floor-tolerance || own.low > ceiling+tolerance:
-		return Wrong, offset
 	case !p.agrees():
 		return Disputed, offset
+	case own.high < floor-tolerance || own.low > ceiling+tolerance:
+		return Wrong, offset
 	}
 	return Right, offset
 }

@@ -38,18 +38,20 @@ func (v *voters) run(d time.Duration) {
 	for range d / time.Second {
 		time.Sleep(time.Second) // fixed wait: simulated time
 		var ids []string
-		for i, offset := range v.offsets {
+		for i := range v.offsets {
 			if i > 0 || !v.standby {
 				ids = append(ids, strconv.Itoa(i))
 			}
+		}
+		for i, offset := range v.offsets {
 			v.Measure(strconv.Itoa(i), func() (time.Time, bool) {
 				if offset == old {
 					return time.Time{}, true
 				}
 				return time.Now().Add(offset), offset != down
 			})
+			v.Update(ids) // as a member does after each response
 		}
-		v.Update(ids)
 	}
 }
 
@@ -72,23 +74,25 @@ func TestMajorityDecidesTime(t *testing.T) {
 		verdict          Verdict
 		starting, change time.Duration
 	}{
-		"own clock ahead":           {clocks: offsets{month, 0, 0}, verdict: Wrong},
-		"own clock behind":          {clocks: offsets{-month, 0, 0}, verdict: Wrong},
-		"another clock ahead":       {clocks: offsets{0, month, 0}, verdict: Right},
-		"another clock behind":      {clocks: offsets{0, -month, 0}, verdict: Right},
-		"within the tolerance":      {clocks: offsets{4 * time.Second, 0, 0}, verdict: Right},
-		"two of five ahead":         {clocks: offsets{month, month, 0, 0, 0}, verdict: Wrong},
-		"half of four ahead":        {clocks: offsets{month, month, 0, 0}, verdict: Disputed},
-		"one of two ahead":          {clocks: offsets{month, 0}, verdict: Disputed},
-		"one of two behind":         {clocks: offsets{-month, 0}, verdict: Disputed, starting: state},
-		"one ahead and one down":    {clocks: offsets{month, 0, down}, verdict: Disputed},
-		"majority down":             {clocks: offsets{month, down, down}, verdict: Unknown, starting: state},
-		"all ahead":                 {clocks: offsets{month, month, month}, verdict: Right, starting: month, change: month},
-		"all set back":              {clocks: offsets{-month, -month, -month}, verdict: Right, starting: -month, change: -month},
-		"standby ahead":             {clocks: offsets{month, 0}, standby: true, verdict: Wrong},
-		"one ahead and one old":     {clocks: offsets{month, 0, old}, verdict: Disputed},
-		"all others old":            {clocks: offsets{0, old, old}, verdict: Right},
-		"one old and the rest down": {clocks: offsets{0, old, down}, verdict: Right},
+		"own clock ahead":            {clocks: offsets{month, 0, 0}, verdict: Wrong},
+		"own clock behind":           {clocks: offsets{-month, 0, 0}, verdict: Wrong},
+		"another clock ahead":        {clocks: offsets{0, month, 0}, verdict: Right},
+		"another clock behind":       {clocks: offsets{0, -month, 0}, verdict: Right},
+		"within the tolerance":       {clocks: offsets{4 * time.Second, 0, 0}, verdict: Right},
+		"two of five ahead":          {clocks: offsets{month, month, 0, 0, 0}, verdict: Wrong},
+		"half of four ahead":         {clocks: offsets{month, month, 0, 0}, verdict: Disputed},
+		"one of two ahead":           {clocks: offsets{month, 0}, verdict: Disputed},
+		"one of two behind":          {clocks: offsets{-month, 0}, verdict: Disputed, starting: state},
+		"one ahead and one down":     {clocks: offsets{month, 0, down}, verdict: Disputed},
+		"two different wrong clocks": {clocks: offsets{0, month, 2 * month}, verdict: Disputed},
+		"all others ahead":           {clocks: offsets{0, month, month}, verdict: Wrong, starting: month, change: month},
+		"majority down":              {clocks: offsets{month, down, down}, verdict: Unknown, starting: state},
+		"all ahead":                  {clocks: offsets{month, month, month}, verdict: Right, starting: month, change: month},
+		"all set back":               {clocks: offsets{-month, -month, -month}, verdict: Right, starting: -month, change: -month},
+		"standby ahead":              {clocks: offsets{month, 0}, standby: true, verdict: Wrong},
+		"one ahead and one old":      {clocks: offsets{month, 0, old}, verdict: Disputed},
+		"all others old":             {clocks: offsets{0, old, old}, verdict: Right},
+		"one old and the rest down":  {clocks: offsets{0, old, down}, verdict: Right},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -106,6 +110,21 @@ func TestMajorityDecidesTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestSuccessiveWrongClocksAreNoMajority has a clock go wrong just after another was corrected, whose last reading still counts.
+func TestSuccessiveWrongClocksAreNoMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVoters(t, 0, month, 0)
+		v.run(5 * time.Second)
+		v.offsets = []time.Duration{month, 0, 0}
+		v.Update([]string{"0", "1", "2"})
+		if ahead := time.Until(v.Now()); ahead > Tolerance {
+			t.Errorf("the estimate is %s ahead, want 0", ahead)
+		}
+		v.run(5 * time.Second)
+		v.expect(Wrong, 0)
+	})
 }
 
 func TestOnlyVoterIgnoresJump(t *testing.T) {
