@@ -288,10 +288,16 @@ type DeadLetterGroup struct {
 	ExampleID     string `json:"example_id"`
 	ExampleError  string `json:"example_error"`
 	ExampleReason string `json:"example_reason"`
-	// Workers has up to 10 of the WorkersTotal workers that ran the last attempts, and WorkerLabels has the labels that they all share.
-	Workers      []WorkerFailures  `json:"workers,omitempty"`
-	WorkersTotal int               `json:"workers_total,omitempty"`
-	WorkerLabels map[string]string `json:"worker_labels,omitempty"`
+	// RanOn describes the workers that ran the last attempts. It is nil if none is known.
+	RanOn *GroupWorkers `json:"ran_on,omitempty"`
+}
+
+// GroupWorkers describes the workers on which a group of dead letters failed.
+type GroupWorkers struct {
+	// Workers has up to 10 of the Total workers, and Labels has the labels that they all share.
+	Workers []WorkerFailures  `json:"workers"`
+	Total   int               `json:"total"`
+	Labels  map[string]string `json:"labels,omitempty"`
 }
 
 // DeadLetterGroups holds the largest groups of dead letters.
@@ -321,8 +327,10 @@ func (c *Client) DeadLetterGroups(ctx context.Context, s Selection, limit int) (
 			Fingerprint: g.GetFingerprint(), Queue: g.GetQueue(), Kind: g.GetKind(), Tasks: g.GetTasks(),
 			FirstAt: at(g.GetFirstAt()), LastAt: at(g.GetLastAt()),
 			ExampleID: g.GetExampleId(), ExampleError: g.GetExampleError(), ExampleReason: g.GetExampleReason(),
-			Workers: workerFailuresOf(g.GetWorkers()), WorkersTotal: int(g.GetWorkersTotal()), WorkerLabels: g.GetWorkerLabels(),
 		})
+		if n := int(g.GetWorkersTotal()); n > 0 {
+			out.Groups[len(out.Groups)-1].RanOn = &GroupWorkers{Workers: workerFailuresOf(g.GetWorkers()), Total: n, Labels: g.GetWorkerLabels()}
+		}
 	}
 	return out, nil
 }

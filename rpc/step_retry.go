@@ -52,9 +52,10 @@ const maxRewindRounds = 3
 // rewind proposes c for a live task, and returns the entries that it repeats.
 func (s *stepService) rewind(ctx context.Context, request string, c *task.Rewind) (item task.Item, removed []task.JournalEntry, err error) {
 	for range maxRewindRounds {
-		err = s.node.Read(ctx, false, func(v *raftfsm.View) (err error) {
-			removed = v.RemovedBy(c)
-			c.Child, err = endedChild(v, c.ID, v.FailedChild(c))
+		err = s.node.Read(ctx, false, func(v *raftfsm.View) error {
+			removed = v.RepeatedBy(c)
+			child, err := endedChild(v, c.ID, v.FailedChild(c))
+			c.Child = task.EndedChild{ID: child.ID, State: child.State, Result: string(child.Result)}
 			return err
 		})
 		if err != nil {

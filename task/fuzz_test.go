@@ -69,7 +69,7 @@ func sampleCommands() []task.Command {
 			ConfirmsFailures: true, ForgetPrefix: "p", Mailbox: "m", Candidates: []uint32{1, 2}, Keep: true, Until: start, Interrupt: true,
 		}}},
 		&task.Signal{Queue: "q", UniqueKey: "m", Name: "s", Payload: []byte("p"), MessageID: "1", Start: &task.NewTask{Queue: "q"}},
-		&task.Rewind{ID: 2, Name: "s", Only: true, Child: task.ParentOutcome{ID: 3, State: task.Completed, Result: []byte("r")}},
+		&task.Rewind{ID: 2, Name: "s", Only: true, Child: task.EndedChild{ID: 3, State: task.Completed, Result: "r"}},
 		&task.Cancel{IDs: []task.ID{9}, Grace: second},
 		&task.Retry{IDs: []task.ID{2}},
 		&task.Delete{IDs: []task.ID{9}, Only: task.DeadLetter},

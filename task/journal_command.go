@@ -120,7 +120,14 @@ type Rewind struct {
 	// Only repeats the named entries and keeps all others. It requires LevelStepRules. A failed child that is live is retried. One that is
 	// not must be described by Child, or the code is ResolveAgain.
 	Only  bool
-	Child ParentOutcome // its ID, State and Result; the state is None if the proposer did not find it
+	Child EndedChild
+}
+
+// EndedChild is the outcome of a child that is not live. The state is None if the proposer did not find it.
+type EndedChild struct {
+	ID     ID
+	State  State
+	Result string // not a slice, so that a Rewind is comparable
 }
 
 // HasChildren reports whether the command may create tasks.
@@ -232,7 +239,7 @@ func (c *Rewind) encode(b []byte) []byte {
 func (c *Rewind) decode(r *reader) {
 	c.ID, c.Name = ID(r.uint()), r.string()
 	if c.Only = len(r.b) > 0; c.Only {
-		c.Child = ParentOutcome{ID: ID(r.uint()), State: State(r.byteMax(byte(stateCount - 1))), Result: r.bytes()}
+		c.Child = EndedChild{ID: ID(r.uint()), State: State(r.byteMax(byte(stateCount - 1))), Result: r.string()}
 	}
 }
 

@@ -310,7 +310,7 @@ func TestStepRuleCommandsRoundTrip(t *testing.T) {
 			}}},
 			&task.Signal{Name: m.name(), MessageID: m.name()},
 			&task.Signal{Name: m.name(), Start: &start},
-			&task.Rewind{Name: m.name(), Only: true, Child: task.ParentOutcome{ID: task.ID(r.Uint64()), State: task.Completed, Result: m.value()}},
+			&task.Rewind{Name: m.name(), Only: true, Child: task.EndedChild{ID: task.ID(r.Uint64()), State: task.Completed, Result: m.name()}},
 			&task.Cancel{IDs: []task.ID{1}, Grace: 1 + r.Int64N(hour)},
 		}
 		_, entry := (&group{}).encode(commands)

@@ -157,7 +157,7 @@ func (m *Machine) repeatChild(s slot, r *record, c *Rewind) (kept uint32) {
 			_ = m.retry(m.index.get(child.id), child) // a dead letter is never refused
 		}
 	case c.Child.State == Completed:
-		m.setEntry(r, j, offset, EntryDone, m.now, c.Child.Result)
+		m.setEntry(r, j, offset, EntryDone, m.now, []byte(c.Child.Result))
 	default:
 		return 0
 	}
@@ -270,8 +270,8 @@ func (j journal) views(numbers []uint32) (entries []JournalEntry) {
 	return entries
 }
 
-// RemovedBy returns the entries of a live task that a Rewind would repeat, by position and without values.
-func (m *Machine) RemovedBy(c *Rewind) []JournalEntry {
+// RepeatedBy returns the entries of a live task that a Rewind would repeat, by position and without values.
+func (m *Machine) RepeatedBy(c *Rewind) []JournalEntry {
 	s := m.index.get(c.ID)
 	if s == 0 {
 		return nil

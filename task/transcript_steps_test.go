@@ -97,7 +97,7 @@ func (s *stepStage) repairLine(a *arguments) {
 	case "rewind":
 		c := &task.Rewind{ID: id, Only: a.flag("only"), Name: a.word()}
 		if child, ok := s.ended[s.machine().FailedChild(c)]; ok {
-			c.Child = task.ParentOutcome{ID: child.ID, State: child.State, Result: child.Result}
+			c.Child = task.EndedChild{ID: child.ID, State: child.State, Result: string(child.Result)}
 		}
 		s.change(a, c)
 	case "rerun":

@@ -191,11 +191,12 @@ func (o *Outcomes) table(t *Table, now time.Time) {
 
 // groupWorkers names the worker of a group of dead letters or counts its workers, and adds the labels that they share.
 func groupWorkers(g *client.DeadLetterGroup) string {
-	switch len(g.Workers) {
-	case 0:
+	on := g.RanOn
+	switch {
+	case on == nil || len(on.Workers) == 0:
 		return "-"
-	case 1:
-		return strings.TrimSpace(g.Workers[0].WorkerID + " " + labels(g.WorkerLabels))
+	case len(on.Workers) == 1:
+		return strings.TrimSpace(on.Workers[0].WorkerID + " " + labels(on.Labels))
 	}
-	return strings.TrimSpace(Count(g.WorkersTotal, "worker") + " " + labels(g.WorkerLabels))
+	return strings.TrimSpace(Count(on.Total, "worker") + " " + labels(on.Labels))
 }
