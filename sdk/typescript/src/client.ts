@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { fromApi, part, query } from "./api.js";
 import { Batches } from "./batches.js";
+import { performance } from "./clock.js";
 import { type Codec, outputSubject } from "./codec.js";
 import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
 import { type Duration, milliseconds, seconds, sleep } from "./duration.js";

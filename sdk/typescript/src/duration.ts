@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from "./clock.js";
 import { RowlockError } from "./errors.js";
 import { onAbort } from "./signals.js";
 

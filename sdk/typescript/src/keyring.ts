@@ -1,6 +1,7 @@
 import { createHmac, randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { xchacha20poly1305 } from "@noble/ciphers/chacha";
+import { performance } from "./clock.js";
 import type { Codec } from "./codec.js";
 import { RowlockError } from "./errors.js";
 
@@ -52,7 +53,7 @@ export function emptyKeyring(): Keyring {
 }
 
 class Ring implements Keyring {
-  #read = Date.now();
+  #read = performance.now();
 
   constructor(
     private keys: Key[],
@@ -103,8 +104,8 @@ class Ring implements Keyring {
 
   /** Reloads the file if it is older than `age`. If that fails, the current keys are kept. */
   #refresh(age: number): void {
-    if (!this.path || Date.now() - this.#read < age) return;
-    this.#read = Date.now();
+    if (!this.path || performance.now() - this.#read < age) return;
+    this.#read = performance.now();
     try {
       this.keys = parseKeys(readFileSync(this.path, "utf8"), this.path);
     } catch {}

@@ -1,3 +1,4 @@
+import { performance } from "./clock.js";
 import { type Connection, firstToken } from "./connection.js";
 import { sleep } from "./duration.js";
 import { messageOf, RowlockError } from "./errors.js";

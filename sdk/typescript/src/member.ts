@@ -1,4 +1,5 @@
 import { statSync } from "node:fs";
+import { clearInterval, performance, setInterval } from "./clock.js";
 import { pem, type TlsConfig } from "./connection.js";
 import { type Certificates, NoResponse, type Pool, type Response, Wire } from "./http.js";
 import type { ForwardProxy } from "./proxy.js";

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import { setImmediate } from "node:timers";
+import { performance, setImmediate } from "./clock.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import { ProxyLimitError } from "./failures.js";
 import type { Caller, CallOptions } from "./link.js";

@@ -1,4 +1,5 @@
 import { fromApi, query } from "./api.js";
+import { clearTimeout, performance, setTimeout } from "./clock.js";
 import { sleep } from "./duration.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import type { State } from "./info.js";

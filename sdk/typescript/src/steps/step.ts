@@ -1,4 +1,4 @@
-import { clearTimeout, setTimeout } from "node:timers";
+import { clearTimeout, performance, setTimeout } from "../clock.js";
 import { decodeRecorded } from "../values/recorded.js";
 import { chainOf, type Failure, failed, Permanent } from "../worker/outcome.js";
 import { decodeError } from "./error-detail.js";

@@ -1,4 +1,4 @@
-import { setImmediate } from "node:timers";
+import { performance, setImmediate } from "../clock.js";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import { backoff, type Caller } from "../link.js";

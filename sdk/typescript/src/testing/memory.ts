@@ -1,3 +1,4 @@
+import { performance } from "../clock.js";
 import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
 import type { Encoding } from "../encode.js";

@@ -1,3 +1,4 @@
+import { clearTimeout, performance, setImmediate, setTimeout } from "../clock.js";
 import type { Settled } from "./attempt.js";
 import type { Settings } from "./config.js";
 import type { Lease } from "./lease.js";

@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { part } from "../api.js";
+import { performance } from "../clock.js";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import type { Caller } from "../link.js";

@@ -1,6 +1,7 @@
 // The thread that sends a worker's heartbeats and output, and that acts when a handler blocks the main thread. See programs.ts.
 import { writeSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "../clock.js";
 import { RowlockError } from "../errors.js";
 import { Link } from "../link.js";
 import { Exchange } from "./exchange.js";

@@ -1,4 +1,5 @@
 import { Worker as Thread } from "node:worker_threads";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "../clock.js";
 import type { FromThread, ThreadData, ToThread } from "./messages.js";
 import { heartbeatProgram } from "./programs.js";
 

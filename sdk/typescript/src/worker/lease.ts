@@ -1,3 +1,4 @@
+import { performance } from "../clock.js";
 import type { Settled } from "./attempt.js";
 import { type StopCause, Stopped } from "./outcome.js";
 import type { LeasedTask, RunningTask } from "./running.js";

@@ -8,14 +8,14 @@ export interface HeldLease {
   token: string;
   /** Its entry in the `LeaseBoard`. */
   ticket: number;
-  /** When the attempt times out, by Date.now. */
+  /** When the attempt times out, by the wall clock. */
   deadline: number;
 }
 
 export interface ThreadData {
   connection: Connection;
   session: string;
-  /** The session's TTL in milliseconds, and when the session was requested, by Date.now. */
+  /** The session's TTL in milliseconds, and when the session was requested, by the wall clock. */
   ttl: number;
   since: number;
   /** The memory of the `LeaseBoard`. */

@@ -1,3 +1,4 @@
+import { setTimeout } from "../clock.js";
 import { RowlockError } from "../errors.js";
 import type { Link } from "../link.js";
 

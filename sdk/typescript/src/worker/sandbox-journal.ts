@@ -1,5 +1,6 @@
 // A sandboxed handler's journal. The steps run in the sandbox, and the worker, which has the keys and the connections, stores them.
 
+import { performance } from "../clock.js";
 import { PLAIN } from "../codec.js";
 import { encodeTask } from "../encode.js";
 import { type ErrorCode, messageOf, RowlockError } from "../errors.js";

@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { isAbsolute } from "node:path";
 import { pathToFileURL } from "node:url";
+import { clearTimeout, setImmediate, setTimeout } from "../clock.js";
 import { RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
 import { flowOf } from "../steps/scope.js";

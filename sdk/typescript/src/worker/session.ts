@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { url as inspectorUrl } from "node:inspector";
 import type { Client } from "../client.js";
+import { performance, setImmediate, wallClock } from "../clock.js";
 import { messageOf, RowlockError } from "../errors.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Settled } from "./attempt.js";
@@ -69,7 +70,7 @@ export class Session {
 
   /** Registers a worker, and waits for the cluster until the signal is aborted. */
   static async open(client: Client, settings: Settings, owner: SessionOwner, signal: AbortSignal): Promise<Session> {
-    const since = Date.now();
+    const since = wallClock();
     const { session_id, ttl_seconds } = await client.link.call<{ session_id: string; ttl_seconds: number }>({
       method: "POST",
       path: "/sessions",
@@ -219,7 +220,7 @@ export class Session {
       .filter((t) => !this.leases.has(t.token))
       .map((t) => new Lease(t, this, this.owner.board.add()));
     if (leases.length === 0) return leases;
-    const now = Date.now();
+    const now = wallClock();
     const hold = leases.map((lease) => {
       const { given, ticket, timeout } = lease;
       this.leases.set(given.token, lease);

@@ -1,5 +1,6 @@
 import { EventEmitter } from "node:events";
 import type { Client } from "../client.js";
+import { clearInterval, clearTimeout, performance, setInterval, setTimeout } from "../clock.js";
 import { sleep } from "../duration.js";
 import { RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
