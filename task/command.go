@@ -212,6 +212,8 @@ type Outcome struct {
 	Session uint64       // if not 0, the lease must belong to this session
 	Await   []uint32     // entry numbers that a suspension waits for; empty means all pending entries
 	First   bool         // a suspension ends at the first ready entry
+	// Shielded means that a graceful cancellation does not interrupt the suspension. It requires LevelStepRules.
+	Shielded bool
 }
 
 // Finish records outcomes: Items[i] = {ID, Code, State}, where State is the task's resulting state. On NotLive, the proposer looks for the

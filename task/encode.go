@@ -311,7 +311,7 @@ func (c *Finish) encode(b []byte) []byte {
 			b = append(b, byte(o.Revoke))
 		}
 		if o.Kind == OutcomeSuspend {
-			b = appendBool(appendNumbers(b, o.Await), o.First)
+			b = append(appendNumbers(b, o.Await), o.suspensionFlags())
 		}
 	}
 	return b
@@ -330,9 +330,27 @@ func (c *Finish) decode(r *reader) {
 			o.Revoke = RevokeReason(r.byteMax(byte(revokeCount - 1)))
 		}
 		if o.Kind == OutcomeSuspend {
-			o.Await, o.First = r.numbers(), r.bool()
+			o.Await = r.numbers()
+			flags := r.byteMax(suspendFirst | suspendShielded)
+			o.First, o.Shielded = flags&suspendFirst != 0, flags&suspendShielded != 0
 		}
 	}
+}
+
+// The flags of an encoded suspension.
+const (
+	suspendFirst = 1 << iota
+	suspendShielded
+)
+
+func (o *Outcome) suspensionFlags() (flags byte) {
+	if o.First {
+		flags |= suspendFirst
+	}
+	if o.Shielded {
+		flags |= suspendShielded
+	}
+	return flags
 }
 
 // minOutcome is the smallest encoding of an Outcome.

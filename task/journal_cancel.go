@@ -73,11 +73,11 @@ func (m *Machine) offerCancellation(s slot, r *record) {
 // windDown delivers a requested cancellation to a suspended task, and ends a backoff. It returns false if the task is not being cancelled
 // gracefully.
 func (m *Machine) windDown(s slot, r *record) bool {
-	c := m.stepStateOf(r).cancel
+	st := m.stepStateOf(r)
 	switch {
-	case c.At == 0 || r.state == DeadLetter:
+	case st.cancel.At == 0 || r.state == DeadLetter:
 		return false
-	case !c.requested():
+	case !st.cancel.requested(), st.shielded && m.isSuspended(r):
 	case m.isSuspended(r):
 		var numbers []uint32
 		for e := range m.journalOf(r).watched() {
@@ -91,6 +91,13 @@ func (m *Machine) windDown(s slot, r *record) bool {
 		m.toPending(s, r)
 	}
 	return true
+}
+
+func (m *Machine) setShielded(r *record, shielded bool) {
+	if st := m.stepStateOf(r); st.shielded != shielded && m.level >= LevelStepRules {
+		st.shielded = shielded
+		m.setStepState(r, &st)
+	}
 }
 
 // mayBeCompensating reports whether the handler's next steps may be its reaction to a failure: it has not saved a checkpoint, or begun and

@@ -22,6 +22,7 @@ type stepState struct {
 	baseline   uint16 // the attempts before the last progress, which do not count towards the limit
 	undone     bool   // a child failure that the current lease saw has been undone; see Machine.undoChildFailure
 	repeats    bool   // a checkpoint has forgotten entries without changing its value, so new entries may repeat them
+	shielded   bool   // a graceful cancellation does not interrupt the last suspension
 	// If the current run was started for messages, held is their number and heldUpTo is their highest origin.
 	held, heldUpTo uint32
 }
@@ -32,13 +33,14 @@ var emptyStepState = new(stepState).append(nil)
 func (st *stepState) append(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
 	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
-	return appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo))
+	return appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded)
 }
 
 func (r *reader) stepState() stepState {
 	return stepState{
 		keyPrefix: r.string(), iterations: r.bytes(), replaced: r.bytes(), digests: r.bytes(), cancel: r.cancellation(),
 		baseline: uint16(r.uintMax(math.MaxUint16)), undone: r.bool(), repeats: r.bool(), held: r.number(), heldUpTo: r.number(),
+		shielded: r.bool(),
 	}
 }
 

@@ -23,6 +23,7 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	m.expireEntries(s, r)
 	m.failLostChildren(s, r)
 	m.leave(s, r)
+	m.setShielded(r, o.Shielded)
 	x := m.tasks.extend(r)
 	x.attempt--
 	x.deaths, x.expires = 0, 0
@@ -35,7 +36,7 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 		}
 	}
 	ready := len(awaited) == 0 || o.First && len(awaited) < len(numbers)
-	if ready || m.interruptWait(s, r, numbers) {
+	if ready || !o.Shielded && m.interruptWait(s, r, numbers) {
 		m.placeLast(r)
 		m.transit(s, r, Pending)
 		return

@@ -82,6 +82,9 @@ func LevelOf(c Command) uint32 {
 			return LevelStepRules
 		}
 	case *Finish:
+		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Shielded }) {
+			return LevelStepRules
+		}
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeSuspend }) {
 			return LevelSteps
 		}

@@ -60,6 +60,7 @@ func (s *stepStage) execute(a *arguments) {
 		l := s.leases[s.id(a)]
 		s.change(a, &task.Finish{Outcomes: []task.Outcome{{
 			ID: l.ID, Token: l.Token, Kind: kind, Data: []byte(a.value("text")), Delay: a.duration("for"), Await: s.numbers(l.ID, a.list("on")),
+			Shielded: a.value("shielded") == "yes",
 		}}})
 	case a.verb == "enqueue":
 		s.add(task.NewTask{

@@ -583,7 +583,9 @@ type Suspension struct {
 	// Entry numbers. Empty means all pending entries.
 	Entries []uint32 `protobuf:"varint,1,rep,packed,name=entries,proto3" json:"entries,omitempty"`
 	// Resume when the first of the entries is ready, instead of all.
-	First         bool `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	First bool `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	// A graceful cancellation does not interrupt this wait. It requires feature level 6.
+	Shielded      bool `protobuf:"varint,3,opt,name=shielded,proto3" json:"shielded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -628,6 +630,13 @@ func (x *Suspension) GetEntries() []uint32 {
 func (x *Suspension) GetFirst() bool {
 	if x != nil {
 		return x.First
+	}
+	return false
+}
+
+func (x *Suspension) GetShielded() bool {
+	if x != nil {
+		return x.Shielded
 	}
 	return false
 }
@@ -712,11 +721,12 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\f_by_operatorB\a\n" +
 	"\x05_keepB\x11\n" +
 	"\x0f_message_digestB\t\n" +
-	"\a_starts\"<\n" +
+	"\a_starts\"X\n" +
 	"\n" +
 	"Suspension\x12\x18\n" +
 	"\aentries\x18\x01 \x03(\rR\aentries\x12\x14\n" +
-	"\x05first\x18\x02 \x01(\bR\x05firstB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"\x05first\x18\x02 \x01(\bR\x05first\x12\x1a\n" +
+	"\bshielded\x18\x03 \x01(\bR\bshieldedB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_journal_proto_rawDescOnce sync.Once

@@ -76,6 +76,7 @@ func (s *Service) suspension(out *task.Outcome, in *pb.Suspension) error {
 	if s.featureLevel() < task.LevelSteps {
 		return fault.Invalid("suspended requires feature level %d: finish upgrading all members", task.LevelSteps)
 	}
+	out.Shielded = in.GetShielded() && s.featureLevel() >= task.LevelStepRules // below that level, nothing interrupts a wait
 	return message.Suspension(out, in)
 }
 

@@ -97,6 +97,8 @@ func (in interpreter) run(ctx context.Context, o op) error {
 		return in.try(ctx, o)
 	case "parallel":
 		return in.parallel(ctx, o)
+	case "shield":
+		return steps.Shield(ctx, func() error { return in.block(ctx, o.Do) })
 	case "loop":
 		return in.loop(ctx, o)
 	}

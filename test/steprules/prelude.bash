@@ -28,7 +28,7 @@ export -f note pause effect
 # durable LABEL ARGUMENT... runs 'rowlock step', and sets value. start is for commands that only start a handle.
 start() {
   local code=0
-  value=$(rowlock step "${@:2}") || { code=$?; note threw "$1" "${CODES[$code]:-other}"; }
+  value=$(rowlock step --shield="${SHIELD:-false}" "${@:2}") || { code=$?; note threw "$1" "${CODES[$code]:-other}"; }
   return $code
 }
 durable() {

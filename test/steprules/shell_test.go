@@ -57,6 +57,10 @@ func (s *script) block(ops []op) {
 			s.try(o)
 		case "parallel":
 			s.parallel(o)
+		case "shield":
+			s.line("SHIELD=true")
+			s.block(o.Do)
+			s.line("SHIELD=false")
 		case "loop":
 			s.line("n=$(rowlock step checkpoint %s --initial 0) || exit\nwhile ((n < %d)); do\nSUFFIX='#'$n", o.Name, o.Times)
 			s.block(o.Do)

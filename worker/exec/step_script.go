@@ -36,6 +36,18 @@ func (s *script) do(ctx context.Context, req stepsocket.Request, run runCommand)
 	if req.Inside != "" {
 		return nil, journal.Fail(ctx, fmt.Errorf("steps cannot be nested: move 'rowlock step %s' out of step %q", req.Op, req.Inside))
 	}
+	if !req.Shield {
+		return s.perform(ctx, req, run)
+	}
+	var output []byte
+	err := journal.Shield(ctx, func() (err error) {
+		output, err = s.perform(ctx, req, run)
+		return err
+	})
+	return output, err
+}
+
+func (s *script) perform(ctx context.Context, req stepsocket.Request, run runCommand) ([]byte, error) {
 	switch req.Op {
 	case stepsocket.Run:
 		return runStep(ctx, req, run)

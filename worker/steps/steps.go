@@ -61,6 +61,10 @@ func Do(ctx context.Context, name string, fn func(context.Context) error, option
 // errors.Is give the same result for a replay of that error. The sentinels of packages context, io/fs and client are registered.
 func RegisterSentinels(sentinels ...error) { errorrecord.Register(sentinels...) }
 
+// Shield runs fn, which may use steps and waits, and delivers no graceful cancellation to the task meanwhile. Use it for a cleanup, whose
+// first step would otherwise return ErrTaskCancelled. The cancellation's deadline still applies.
+func Shield(ctx context.Context, fn func() error) error { return journal.Shield(ctx, fn) }
+
 // IdempotencyKey returns a key that is the same in every attempt and rerun of the task: "TASK_ID/NAME", or "TASK_ID.ITERATION/NAME" after a
 // checkpoint has forgotten the name. Pass it to other systems, because a step runs again if its worker dies before the result is recorded.
 // It returns "" outside a handler.

@@ -174,8 +174,8 @@ func (j *Journal) resume() {
 	if s == nil {
 		return
 	}
-	if m.InterruptsWait(m.id, s.GetEntries()) || m.readyAt(s) <= m.now() {
-		o.Await, o.First = s.GetEntries(), s.GetFirst()
+	if m.interrupts(s) || m.readyAt(s) <= m.now() {
+		o.Await, o.First, o.Shielded = s.GetEntries(), s.GetFirst(), s.GetShielded()
 	}
 	m.report(o)
 	j.suspension = nil
@@ -223,7 +223,7 @@ func (j *Journal) skip() bool {
 		}
 		ready := m.readyAt(j.suspension)
 		switch {
-		case ready <= m.now(), m.InterruptsWait(m.id, j.suspension.GetEntries()), !m.live():
+		case ready <= m.now(), m.interrupts(j.suspension), !m.live():
 			return m.live()
 		case len(j.events) > 0 && j.events[0].at.Microseconds() <= ready-m.start.UnixMicro():
 			m.elapsed = j.events[0].at

@@ -129,6 +129,11 @@ func (m *machine) readyAt(s *pb.Suspension) task.Time {
 	return all
 }
 
+// interrupts reports whether a requested cancellation ends a suspension.
+func (m *machine) interrupts(s *pb.Suspension) bool {
+	return !s.GetShielded() && m.InterruptsWait(m.id, s.GetEntries())
+}
+
 // store is a Journal as the handler uses it. Its leases have all entries with their values.
 type store struct{ *Journal }
 

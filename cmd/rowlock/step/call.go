@@ -17,6 +17,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
 	"github.com/rowlock/rowlock/worker/steps"
@@ -33,8 +35,8 @@ const (
 const killTime = 100 * time.Millisecond
 
 // call sends a request to the script's worker, runs the command if the worker asks for it, and prints the response.
-func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command ...string) error {
-	path := p.Getenv(stepsocket.EnvSocket)
+func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ...string) error {
+	ctx, path := cmd.Context(), p.Getenv(stepsocket.EnvSocket)
 	if path == "" {
 		return cli.Usagef("'rowlock step' works only in a script that 'rowlock worker --exec' runs: %s is not set", stepsocket.EnvSocket)
 	}
@@ -42,6 +44,7 @@ func call(ctx context.Context, p *cli.Program, req stepsocket.Request, command .
 		return cli.Usagef("the name %q is not valid UTF-8", req.Name+req.Mailbox)
 	}
 	req.Inside = p.Getenv(stepsocket.EnvStep)
+	req.Shield, _ = cmd.Flags().GetBool(shieldFlag) // all step commands have it
 	conn, err := net.Dial("unix", path)
 	if err != nil {
 		return cli.Exitf(stepsocket.ExitError, "cannot reach the worker: the attempt has ended, or this is another user (%s)",

@@ -45,6 +45,7 @@ Exit codes:
 			return err
 		},
 	}
+	cmd.PersistentFlags().Bool(shieldFlag, false, "do not let a graceful cancellation interrupt this command; for cleanup")
 	cmd.AddCommand(
 		runCommand(p), checkpointCommand(p),
 		timeCommand(p, stepsocket.Sleep, "Suspend the task for a duration, counted from the first call"),
@@ -57,6 +58,8 @@ Exit codes:
 	)
 	return cmd
 }
+
+const shieldFlag = "shield"
 
 func runCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
@@ -91,7 +94,7 @@ this and all later attempts of the task get that exit code.`,
 			return err
 		}
 		req := stepsocket.Request{Op: stepsocket.Run, Name: args[0], Retries: retries, Duration: *timeout}
-		return call(cmd.Context(), p, req, args[1:]...)
+		return call(cmd, p, req, args[1:]...)
 	}
 	return cmd
 }
@@ -142,7 +145,7 @@ func checkpointCommand(p *cli.Program) *cobra.Command {
 			}
 			req.Forget = []string{*forget}
 		}
-		return call(cmd.Context(), p, req)
+		return call(cmd, p, req)
 	}
 	return cmd
 }
@@ -176,7 +179,7 @@ cancels them.`,
 		if err != nil {
 			return cli.Usagef("%s", err)
 		}
-		return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.Spawn, Name: args[0], Value: encoded})
+		return call(cmd, p, stepsocket.Request{Op: stepsocket.Spawn, Name: args[0], Value: encoded})
 	}
 	return cmd
 }
@@ -192,7 +195,7 @@ ending in a newline. If any failed, nothing is printed, and the exit code is tha
 		Example: "  rowlock step all | jq -s add\n  rowlock step all resize-small",
 		Args:    cli.Args(0, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.All, Handles: args})
+			return call(cmd, p, stepsocket.Request{Op: stepsocket.All, Handles: args})
 		},
 	}
 }
@@ -211,7 +214,7 @@ The winner is recorded as NAME, and the other candidates are cancelled. Print it
 	}
 	keep := cmd.Flags().Bool("keep", false, "do not cancel the other candidates")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return call(cmd.Context(), p, stepsocket.Request{Op: stepsocket.First, Name: args[0], Handles: args[1:], Keep: *keep})
+		return call(cmd, p, stepsocket.Request{Op: stepsocket.First, Name: args[0], Handles: args[1:], Keep: *keep})
 	}
 	return cmd
 }

@@ -35,7 +35,7 @@ func timeCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Command 
 			return err
 		}
 		req.Op = op
-		return call(cmd.Context(), p, req)
+		return call(cmd, p, req)
 	}
 	return cmd
 }
@@ -112,7 +112,7 @@ func signalCommand(p *cli.Program, op stepsocket.Op, short string) *cobra.Comman
 				return cli.Usagef("the mailbox is empty: give it a name")
 			}
 		}
-		return call(cmd.Context(), p, stepsocket.Request{Op: op, Name: args[0], Mailbox: mailbox, Duration: timeout})
+		return call(cmd, p, stepsocket.Request{Op: op, Name: args[0], Mailbox: mailbox, Duration: timeout})
 	}
 	return cmd
 }

@@ -54,6 +54,7 @@ type Request struct {
 	Forget   []string      `json:"forget,omitempty"`
 	Handles  []string      `json:"handles,omitempty"`
 	Keep     bool          `json:"keep,omitempty"`
+	Shield   bool          `json:"shield,omitempty"`
 	Retries  *Retries      `json:"retries,omitempty"`
 }
 

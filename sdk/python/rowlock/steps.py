@@ -16,7 +16,8 @@ import asyncio
 import json
 import math
 from base64 import b64decode
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import datetime, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
@@ -43,8 +44,8 @@ if TYPE_CHECKING:
 __all__ = [
     "Child", "ChildFailed", "Cursor", "Handle", "SignalTimeout", "StepFailed", "StepTimeout", "Suspended", "TaskCancelled",
     "aall", "acheckpoint", "afirst", "all", "areceive", "asignal", "asleep", "asleep_until", "aspawn", "aspawn_many", "astep",
-    "atimer", "atimer_until", "await_signal", "checkpoint", "first", "idempotency_key", "receive", "signal", "sleep",
-    "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
+    "atimer", "atimer_until", "await_signal", "checkpoint", "first", "idempotency_key", "receive", "shield", "signal",
+    "sleep", "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
 ]  # fmt: skip
 
 P = ParamSpec("P")
@@ -111,6 +112,19 @@ async def astep(
     call = execution.Step(journal, name, hint, max_attempts, backoff, timeout)
     entry = await call.arun(partial(fn, *args))
     return call.value if entry is None else await _arun(suspend(journal, [entry], first=False))
+
+
+@contextmanager
+def shield() -> Iterator[None]:
+    """Deliver no graceful cancellation to the task until the block ends, so that a cleanup runs whole. It also works in async handlers."""
+    journal = current()
+    with journal.lock:
+        journal.shields += 1
+    try:
+        yield
+    finally:
+        with journal.lock:
+            journal.shields -= 1
 
 
 def idempotency_key(name: str) -> str:

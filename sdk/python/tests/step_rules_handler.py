@@ -174,6 +174,10 @@ class Sync(Attempt):
         for future in futures:
             future.result()
 
+    def run_shield(self, op: Op) -> None:
+        with steps.shield():
+            self.block(op["do"])
+
     def run_loop(self, op: Op) -> None:
         n = steps.checkpoint(op["name"], 0)
         while n.value < op["times"]:
@@ -227,6 +231,10 @@ class Async(Attempt):
                     group.create_task(self.block(branch))
         else:
             raise Permanent("TaskGroup requires Python 3.11")
+
+    async def run_shield(self, op: Op) -> None:
+        with steps.shield():
+            await self.block(op["do"])
 
     async def run_loop(self, op: Op) -> None:
         n = await steps.acheckpoint(op["name"], 0)

@@ -179,6 +179,7 @@ async function block(s: Scope, ops: Op[] = []): Promise<void> {
   for (const op of ops) {
     if (op.op !== "step") s.signal?.throwIfAborted();
     if (op.op === "pause") await pause(s, op, s.signal);
+    else if (op.op === "shield") await steps.shield(() => block(s, op.do));
     else await ({ try: attempt, parallel, loop }[op.op] ?? noted)(s, op);
   }
 }

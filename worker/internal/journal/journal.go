@@ -78,6 +78,7 @@ type Journal struct {
 	pause           time.Duration // the servers ask for a snooze instead of another step
 	cancelRequested bool          // a graceful cancellation waits to be delivered
 	cancelDelivered bool
+	shields         int // calls of Shield in progress
 
 	active     int           // operations in progress
 	changed    chan struct{} // see changes

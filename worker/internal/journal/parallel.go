@@ -112,6 +112,5 @@ func (s *scope) join(ctx context.Context, g *group, branches []scope, err error)
 	if err := j.settle(caller, key{}); err != nil {
 		return err
 	}
-	all := suspensionOf(waits)
-	return s.suspend(ctx, wait{numbers: all.GetEntries(), first: all.GetFirst()})
+	return s.suspend(ctx, combine(waits))
 }

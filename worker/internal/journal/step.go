@@ -101,8 +101,8 @@ func (c *stepCall) admit() error {
 		return err
 	}
 	j.mu.Lock()
-	pause, cancelled, recorded := j.pause, j.cancelRequested, j.recorded
-	j.cancelRequested = false
+	pause, cancelled, recorded := j.pause, j.cancelRequested && j.shields == 0, j.recorded
+	j.cancelRequested = j.cancelRequested && !cancelled
 	j.mu.Unlock()
 	if cancelled {
 		result, err := j.write(&pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true}, c.slot, c.backoff())

@@ -15,9 +15,10 @@ const parkPoll = 20 * time.Millisecond
 
 // wait is a request to suspend until all of some entries are ready, or the first.
 type wait struct {
-	numbers []uint32
-	first   bool
-	forked  bool // it is not from the scope's owner
+	numbers  []uint32
+	first    bool
+	forked   bool // it is not from the scope's owner
+	shielded bool // see Shield
 }
 
 // yield waits for an entry that does not exist, so the task resumes at once, with a new timeout.
@@ -91,15 +92,19 @@ func (s *scope) park(ctx context.Context, caller Caller, owner bool) {
 func (j *Journal) Suspension() *pb.Suspension {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return suspensionOf(j.root.waits)
+	w := combine(j.root.waits)
+	return &pb.Suspension{Entries: w.numbers, First: w.first, Shielded: (w.shielded || j.shields > 0) && j.level6()}
 }
 
-func suspensionOf(waits []wait) *pb.Suspension {
+// combine returns a wait that ends no later than the first of several.
+func combine(waits []wait) wait {
 	if len(waits) == 1 {
-		return &pb.Suspension{Entries: waits[0].numbers, First: waits[0].first}
+		return waits[0]
 	}
 	var numbers []uint32
+	shielded := false
 	for _, w := range waits {
+		shielded = shielded || w.shielded
 		if w.first {
 			numbers = append(numbers, w.numbers...)
 		} else { // the wait lasts at least as long as any one entry, and naming all would resume the task for each
@@ -107,5 +112,5 @@ func suspensionOf(waits []wait) *pb.Suspension {
 		}
 	}
 	slices.Sort(numbers)
-	return &pb.Suspension{Entries: slices.Compact(numbers), First: true}
+	return wait{numbers: slices.Compact(numbers), first: true, shielded: shielded}
 }

@@ -137,7 +137,7 @@ class Step:
         if self._policy and journal.recorded and journal.time_left() < journal.running.timeout_seconds / 2:
             return journal.recorded  # the next attempt has the whole timeout
         yield from journal.dependence.settle(recording=True)
-        if journal.cancel_requested:
+        if journal.cancel_requested and not journal.shields:
             [entry] = yield from journal.write(
                 [{"kind": "step", "name": name, "interrupt": True, "forget": journal.remains_of(name)}]
             )
@@ -196,7 +196,7 @@ class Step:
         journal = self._journal
         entry = drivers.run(self._fail_attempt(error))
         with journal.lock:
-            journal.suspension = journal.suspension or {"entries": [entry["number"]], "first": True}
+            journal.suspension = journal.suspension or journal.shielding({"entries": [entry["number"]], "first": True})
         journal.store.suspend(journal.running.id, journal.running.token, journal.suspension)
         journal.running._end("lease_lost")
 

@@ -85,6 +85,8 @@ class Journal:
         self.broken: Exception | None = None
         """Once it is set, no operation starts, and the attempt ends with it."""
         self.cancel_requested = bool(lease.get("cancel_requested"))
+        self.shields = 0
+        """The open `shield` blocks, which delay that cancellation."""
         self.cancelled = False
         """A graceful cancellation was raised in the handler."""
         self.pause: float = lease.get("pause_seconds") or 0.0
@@ -155,6 +157,10 @@ class Journal:
         """Raise `Stopped`, which the handler cannot ignore, if it must stop."""
         if self.running.stopped:
             raise self.fail(errors.Stopped(self.running.stopped))
+
+    def shielding(self, suspension: Message) -> Message:
+        """Return a suspension that a graceful cancellation does not interrupt if a `shield` block is open."""
+        return suspension | {"shielded": True} if self.shields and self.level >= 6 else suspension
 
     def check_open(self) -> None:
         """Raise unless an operation may start."""

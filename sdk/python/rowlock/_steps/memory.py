@@ -178,6 +178,7 @@ class Journals:
         """Make a task wait for entries."""
         j = self.of(task_id)
         j.awaited, j.first = j.numbered(suspension["entries"]), suspension["first"]
+        j.shielded = suspension.get("shielded", False)
 
     def waits_for(self, task_id: str) -> str:
         """Return the reason for a task's suspension; empty if it can continue."""
@@ -185,7 +186,7 @@ class Journals:
         pending = sum(e["state"] == "pending" for e in j.awaited)
         if not pending or (j.first and pending < len(j.awaited)):
             return ""
-        if j.cancel_requested and (entries := j.interruptible()):
+        if j.cancel_requested and not j.shielded and (entries := j.interruptible()):
             j.interrupt(entries)
             return ""
         kinds = [e["kind"] for e in j.watched()]

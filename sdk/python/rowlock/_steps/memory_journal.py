@@ -59,7 +59,7 @@ class MemoryJournal:
         """In the order of their numbers. A message has its number in place of its name."""
         self.last = 0
         self.awaited: list[Message] = []
-        self.first = False
+        self.first = self.shielded = False
         self.key_prefix = ""
         self.iterations: dict[str, int] = {}
         self.message_ids: deque[str] = deque(maxlen=MAX_MESSAGES)

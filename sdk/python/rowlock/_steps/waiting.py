@@ -57,7 +57,7 @@ def _decide(journal: Journal) -> Operation[None]:
                 _fail_if_uncaught(journal)
                 if thread := journal.branches.root.thread:
                     journal.unwinding = None if journal.branches.root.waiting else stacks.handled_in(thread)
-                journal.suspension = _combine(list(journal.waits.values()))
+                journal.suspension = journal.shielding(_combine(list(journal.waits.values())))
                 raise errors.Suspended
             pause = Pause(journal.idle.future(), seconds)
         yield pause

@@ -315,7 +315,8 @@ export class Flow {
       const advice = "end that work before the wait, or move it into a step";
       this.journal.store.warn("branch", `a suspension was delayed by a branch that still awaits ${awaited}: ${advice}`);
     }
-    this.interrupt({ kind: "suspended", ...merge(this.#waits) });
+    const isShielded = this.journal.shields > 0 && this.journal.hasRules;
+    this.interrupt({ kind: "suspended", ...merge(this.#waits), ...(isShielded && { shielded: true }) });
   }
 }
 

@@ -50,6 +50,8 @@ export class Journal {
   isLoaded = false;
   /** A graceful cancellation waits to be delivered. */
   isCancelRequested = false;
+  /** The calls of `shield` in progress. They delay that cancellation. */
+  shields = 0;
   /** If it is not 0, the task must snooze for this many milliseconds instead of starting a step. */
   pause = 0;
   /** The last entry that this attempt has recorded and that is not pending. */

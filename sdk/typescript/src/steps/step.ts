@@ -124,7 +124,7 @@ class StepCall {
     }
     if (journal.hasUnconfirmed || journal.replay.barrier()) await flow.admit();
     journal.throwIfStopped();
-    if (journal.isCancelRequested) await this.#deliverCancellation();
+    if (journal.isCancelRequested && journal.shields === 0) await this.#deliverCancellation();
     if (journal.pause > 0) throw new Postponed("waiting for memory", { kind: "snoozed", delay: journal.pause });
     if (policy.retries && journal.store.deadline - performance.now() < flow.owner.task.timeout / 2) await this.#yield();
     const start = performance.now();

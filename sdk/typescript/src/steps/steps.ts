@@ -97,6 +97,8 @@ export interface Steps {
     handles: List,
     options?: { keep?: boolean | undefined },
   ): Promise<Awaited<List[number]>>;
+  /** Runs `fn`, which may use steps and waits, and delivers no graceful cancellation to the task meanwhile. Use it for cleanup. */
+  shield<T>(fn: () => T): Promise<Awaited<T>>;
 }
 
 const checkSignal = optionCheck<SignalOptions<unknown>>("a signal", { timeout: true, schema: true });
@@ -272,5 +274,13 @@ export const steps = {
   first: inFlow(async (flow, name: string, handles: Handles, options: { keep?: boolean } = {}) => {
     checkFirst(options, console);
     return EntryHandle.first(flow, name, await Promise.all(handles), options.keep === true);
+  }),
+  shield: inFlow(async ({ journal }, fn: () => unknown) => {
+    journal.shields++;
+    try {
+      return await fn();
+    } finally {
+      journal.shields--;
+    }
   }),
 } satisfies Record<keyof Steps, unknown> as unknown as Steps;

@@ -108,6 +108,8 @@ export interface Terms extends Requests {
 export interface Suspension {
   entries: number[];
   first: boolean;
+  /** A graceful cancellation does not interrupt the wait. */
+  shielded?: boolean | undefined;
 }
 
 /** The journal of one lease. Its methods reject with a `RowlockError`, whose code is `stale_lease` if the lease is lost. */

@@ -43,7 +43,7 @@ interface State {
   baseline: number;
   /** A checkpoint has forgotten entries without a new value, so only a signal is progress. */
   repeats?: boolean;
-  suspension?: { entries: Item[]; first: boolean } | undefined;
+  suspension?: { entries: Item[]; first: boolean; shielded: boolean } | undefined;
   /** A graceful cancellation. */
   cancellation?: { reason: string; isDelivered: boolean };
   /** The unreceived messages for which the task was started again. */
@@ -123,11 +123,11 @@ export class Journals {
     return { duplicate, queued: duplicate };
   }
 
-  suspend(t: Stored, { entries: numbers, first }: Suspension): void {
+  suspend(t: Stored, { entries: numbers, first, shielded = false }: Suspension): void {
     const state = this.#state(t);
     const entries = state.journal.numbered(numbers);
     const has = (kind: StepKind): boolean => state.journal.watched(entries).some((e) => e.kind === kind);
-    state.suspension = { entries, first };
+    state.suspension = { entries, first, shielded };
     t.reason = has("signal") ? "waiting_for_signal" : has("child") ? "waiting_for_children" : "sleeping";
     t.state = t.reason === "sleeping" ? "scheduled" : "blocked";
     this.#update(t);
@@ -351,7 +351,7 @@ export class Journals {
   /** Delivers a requested cancellation to the entries that a suspended task waits for. */
   #interrupt(t: Stored): void {
     const { journal, suspension, cancellation } = this.#state(t);
-    if (!suspension || cancellation?.isDelivered !== false) return;
+    if (!suspension || suspension.shielded || cancellation?.isDelivered !== false) return;
     const isCompensating = journal.mayBeCompensating();
     const entries = journal.watched(suspension.entries).filter((e) => !(isCompensating && isBackoff(e)));
     if (entries.length === 0) return;

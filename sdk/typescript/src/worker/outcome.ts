@@ -1,6 +1,7 @@
 import { types } from "node:util";
 import { type Duration, milliseconds } from "../duration.js";
 import { messageOf } from "../errors.js";
+import type { Suspension } from "../steps/store.js";
 
 // Unlike instanceof, a brand also identifies errors from another copy of this package.
 const brand = Symbol.for("rowlock.outcome");
@@ -102,8 +103,7 @@ export interface Failure {
 type Incomplete = Failure | { kind: "snoozed"; delay: number } | { kind: "released" };
 
 /** How an attempt ended. */
-export type Outcome =
-  { kind: "completed"; result: unknown } | { kind: "suspended"; entries: number[]; first: boolean } | Incomplete;
+export type Outcome = { kind: "completed"; result: unknown } | ({ kind: "suspended" } & Suspension) | Incomplete;
 
 /** Returns an error followed by its causes. */
 export function chainOf(error: unknown): unknown[] {

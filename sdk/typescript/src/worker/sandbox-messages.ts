@@ -1,4 +1,5 @@
 // Messages between a worker and a sandbox process. They are sent by structured clone.
+import type { Suspension } from "../steps/store.js";
 import type { Hints } from "../values/hints.js";
 import type { StopCause } from "./outcome.js";
 import type { TaskData, TaskLog } from "./running.js";
@@ -16,7 +17,7 @@ export type ErrorChain = { name: string; message: string; stack: string }[];
 export type SandboxOutcome =
   | { kind: "completed"; bytes: Uint8Array; raw: boolean }
   | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number }
-  | { kind: "suspended"; entries: number[]; first: boolean }
+  | ({ kind: "suspended" } & Suspension)
   | { kind: "released" }
   | { kind: "snoozed"; delay: number };
 

@@ -315,7 +315,11 @@ function apiOutcome({ given: { id: task_id, token }, outcome }: Lease): ApiOutco
       };
     }
     case "suspended":
-      return { task_id, token, suspended: { entries: outcome.entries, first: outcome.first } };
+      return {
+        task_id,
+        token,
+        suspended: { entries: outcome.entries, first: outcome.first, shielded: outcome.shielded },
+      };
     case "snoozed":
       return { task_id, token, snoozed_seconds: outcome.delay / 1000 };
     default:
