@@ -92,8 +92,9 @@ func UniqueMode(m Mode) Option {
 }
 
 // Debounce merges calls with the same unique key into one task. The task runs with the latest arguments once there has been no call for
-// delay, and at most limit after the first call (0 is unlimited). Later calls replace only the arguments and the run time, and their
-// Receipts have Existing set. A running task is not changed: the call creates a new task, which takes over the key.
+// delay, and at most limit after the first call (0 is unlimited). Later calls replace only the arguments, the labels and the run
+// time, and their Receipts have Existing set. A task that is running or of another kind is not changed: the call creates a new task, which
+// takes over the key.
 func Debounce(key string, delay, limit time.Duration) Option {
 	return func(t *rowlockv1.NewTask) {
 		t.UniqueKey, t.UniqueMode = key, rowlockv1.UniqueMode_debounce

@@ -83,17 +83,34 @@ func (e *TaskFailedError) Error() string {
 func (e *TaskFailedError) Is(target error) bool { return target == ErrTaskFailed }
 
 // Result waits for the task to finish and decodes its result as JSON. It returns ErrTaskFailed if the task did not complete. A dead letter
-// may still complete later if it is retried.
+// may still complete later if it is retried. If the ID is from a receipt with Existing set, use ResultOf.
 func Result[T any](ctx context.Context, c *Client, id string) (result T, err error) {
 	t, err := c.Wait(ctx, id)
 	if err != nil {
 		return result, err
 	}
+	return resultOf[T](t)
+}
+
+// ResultOf is like Result for a task that was enqueued with args. It returns ErrConflict if a unique key returned a task of another kind,
+// whose result has another meaning.
+func ResultOf[T any](ctx context.Context, c *Client, args Args, id string) (result T, err error) {
+	t, err := c.Wait(ctx, id)
+	if err != nil {
+		return result, err
+	}
+	if t.Kind != args.Kind() {
+		return result, fmt.Errorf("%w: task %s is of kind %q, not %q: give each kind its own unique keys", ErrConflict, id, t.Kind, args.Kind())
+	}
+	return resultOf[T](t)
+}
+
+func resultOf[T any](t *TaskInfo) (result T, err error) {
 	if t.State != Completed {
 		return result, &TaskFailedError{Task: t}
 	}
 	if err := t.DecodeResult(&result); err != nil {
-		return result, fmt.Errorf("the result of task %s: %w", id, err)
+		return result, fmt.Errorf("the result of task %s: %w", t.ID, err)
 	}
 	return result, nil
 }

@@ -103,7 +103,7 @@ func (m *Machine) resolveUniqueKey(q *queue, key uniqueKey, t *NewTask, waits []
 	}
 	r := m.tasks.at(victim)
 	switch {
-	case m.inProgress(r): // debounce mode: the holder continues without the key
+	case m.yieldsKey(r, t):
 		if !q.admits(len(t.Payload), nil) {
 			return Item{Code: QueueFull}, false
 		}

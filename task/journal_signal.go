@@ -28,6 +28,8 @@ func (m *Machine) signal(c *Signal) Result {
 		item = m.startWith(c)
 	case s == 0 || m.sweep(s, m.tasks.at(s)):
 		item.Code = NotLive
+	case c.Start != nil && m.isOtherKind(m.tasks.at(s), c.Start):
+		item.Code = UniqueTaken
 	default:
 		r := m.tasks.at(s)
 		m.expireEntries(s, r)

@@ -95,7 +95,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 	}
 	holder := m.live[h.holder]
 	owned := taken && m.owns(h.holder, key)
-	if owned && n.UniqueMode == task.UniqueDebounce && holder.State != task.Running {
+	if owned && n.UniqueMode == task.UniqueDebounce && m.merges(holder, n) {
 		return m.join(n.Batch, m.debounce(q, holder, n))
 	}
 	if again := !owned && n.RetryOf == h.holder && m.level >= task.LevelCorrected; taken && !again {
@@ -112,7 +112,7 @@ func (m *model) enqueueFor(n task.NewTask, workflow task.ID) task.Item {
 		return task.Item{Code: task.QueueFull}
 	case instead != nil:
 		m.toHistory(instead, task.Cancelled, task.ReasonReplaced)
-	case owned: // it is running, and continues without its key
+	case owned: // it is running or of another kind, and continues without its key
 		holder.keyless = true
 	}
 	t := m.newTask(q, n)

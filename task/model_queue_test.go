@@ -103,7 +103,12 @@ func (m *model) fits(q *modelQueue, payload int, instead *modelTask) bool {
 	return (s.MaxTasks == 0 || tasks <= s.MaxTasks) && (s.MaxBytes == 0 || bytes <= s.MaxBytes)
 }
 
-// debounce gives a waiting task a new payload and postpones it.
+// merges reports whether a debounced task changes the holder of its key, instead of taking the key from it.
+func (m *model) merges(holder *modelTask, n task.NewTask) bool {
+	return holder.State != task.Running && (holder.Kind == n.Kind || m.level < 6)
+}
+
+// debounce gives a waiting task a new payload and labels, and postpones it.
 func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item {
 	_, bytes := m.used(q)
 	limit := q.Settings.MaxBytes
@@ -111,6 +116,9 @@ func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item 
 		return task.Item{ID: t.ID, Code: task.QueueFull}
 	}
 	t.Payload, t.PayloadLen = n.Payload, uint32(len(n.Payload))
+	if m.level >= 6 {
+		t.Labels = n.Labels
+	}
 	runAt := n.RunAt
 	if n.Delay > 0 {
 		runAt = m.now + n.Delay

@@ -269,7 +269,7 @@ func (m *model) wouldAccept(s *modelSchedule, t modelTick) bool {
 				gone = append(gone, h.holder)
 			}
 		case task.UniqueDebounce:
-			if owned && !runs {
+			if owned && m.merges(m.live[h.holder], n) {
 				return false
 			}
 		}

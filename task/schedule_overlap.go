@@ -95,7 +95,7 @@ func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 		case !free:
 			return false
 		case victim == 0:
-		case m.tasks.at(victim).state == Running, m.level >= levelOverlapSeesProgress && m.inProgress(m.tasks.at(victim)):
+		case m.tasks.at(victim).state == Running, m.level >= levelOverlapSeesProgress && m.yieldsKey(m.tasks.at(victim), &t):
 			// In debounce mode, the holder continues without the key.
 		case t.UniqueMode == UniqueDebounce || slices.Contains(deps.waits, e.holder):
 			return false

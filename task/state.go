@@ -123,8 +123,8 @@ const (
 	UniqueReturn
 	// UniqueReplace cancels the existing task and accepts the new one. If the existing task is in progress, the new one is refused.
 	UniqueReplace
-	// UniqueDebounce gives the existing task the new payload and postpones it. If the existing task is in progress, the new task is
-	// accepted and takes over the key.
+	// UniqueDebounce gives the existing task the new payload and labels, and postpones it. If the existing task is in progress or of
+	// another kind, the new task is accepted and takes over the key.
 	UniqueDebounce
 
 	uniqueModeCount

@@ -122,7 +122,7 @@ func (l Label) bits() labelBits {
 	return 1<<(h>>27) | 1<<(h>>22&31) | 1<<(h>>17&31)
 }
 
-// setLabels stores the label bits of a task that enters a slot. A task's labels never change.
+// setLabels stores the label bits of a task that enters a slot, or whose labels a debounce has replaced.
 func (c *summaryIndex) setLabels(s slot, bits labelBits) {
 	chunk := &c.labels[s>>summaryBits]
 	if *chunk == nil {

@@ -200,7 +200,7 @@ func (s *stepStage) leaseLine() {
 func (s *stepStage) sendLine(a *arguments) {
 	c := &task.Signal{MessageID: a.value("id"), Payload: stepValue(a.value("value"))}
 	if c.UniqueKey = a.value("start"); c.UniqueKey != "" {
-		c.Queue, c.Start = "q", &task.NewTask{Queue: "q"}
+		c.Queue, c.Start = "q", &task.NewTask{Queue: "q", Kind: a.value("kind")}
 	} else {
 		c.ID = s.id(a)
 	}

@@ -3,6 +3,7 @@ package task
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"slices"
 )
 
 // uniqueKey is the first half of the SHA-256 of a queue number and a user's key. The hash makes deliberate collisions impractical, and the
@@ -56,7 +57,7 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item
 		if s := m.index.get(e.holder); !m.inProgress(m.tasks.at(s)) {
 			return Item{}, s, true
 		}
-	case UniqueDebounce: // Machine.debounce has already handled a waiting holder
+	case UniqueDebounce: // Machine.debounce has already handled a holder that keeps the key
 		if ended {
 			return Item{}, 0, true
 		}
@@ -159,8 +160,22 @@ func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
 	return true
 }
 
-// debounce gives the waiting holder of a key the payload of t and postpones it. The holder's other options are unchanged. It returns false
-// if the key has no holder or the holder is in progress.
+// levelPayloadKeepsMeaning is the level from which a payload stays with what a handler needs to decode it. The kind selects the handler and
+// is authenticated with an encrypted payload, and any label may describe the payload's encoding.
+const levelPayloadKeepsMeaning = level6
+
+// isOtherKind reports whether data that was encoded for t must not be given to r.
+func (m *Machine) isOtherKind(r *record, t *NewTask) bool {
+	return m.level >= levelPayloadKeepsMeaning && m.kindOf(r) != t.Kind
+}
+
+// yieldsKey reports whether r, the live holder of a key, continues unchanged and without the key when t is enqueued with it.
+func (m *Machine) yieldsKey(r *record, t *NewTask) bool {
+	return t.UniqueMode == UniqueDebounce && (m.inProgress(r) || m.isOtherKind(r, t))
+}
+
+// debounce gives the waiting holder of a key the payload and labels of t and postpones it. The holder's other options are unchanged. It
+// returns false if the key has no holder or the holder yields it.
 func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	e, taken := m.unique[key]
 	if !taken || !m.hasKey(e.holder, key) {
@@ -168,7 +183,7 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	}
 	s := m.index.get(e.holder)
 	r := m.tasks.at(s)
-	if m.inProgress(r) {
+	if m.yieldsKey(r, t) {
 		return Item{}, false
 	}
 	if !q.admitsPayload(r, len(t.Payload)) {
@@ -176,6 +191,11 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	}
 	m.touch(s, r)
 	m.replacePayload(q, r, t.Payload)
+	if c := m.coldOf(r); m.level >= levelPayloadKeepsMeaning && !slices.Equal(c.labels, t.Labels) {
+		c.labels = t.Labels
+		m.setCold(r, c)
+		m.summaryIndex.setLabels(s, m.labelBitsOf(r))
+	}
 	m.postpone(s, r, t)
 	return Item{ID: r.id, Code: Existing, State: r.state}, true
 }

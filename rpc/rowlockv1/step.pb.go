@@ -740,8 +740,8 @@ type SignalTaskRequest struct {
 	// Sends a message: it joins the mailbox that name gives, whatever became of earlier waits, unless the task has recently accepted a
 	// message with this ID. Up to 256 bytes. It requires feature level 6.
 	MessageId string `protobuf:"bytes,8,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
-	// The task to enqueue, in the same command, if no task holds unique_key in queue. Those two fields override its own. It requires
-	// feature level 6.
+	// The task to enqueue, in the same command, if no task holds unique_key in queue. Those two fields override its own. If a task of
+	// another kind holds the key, the request fails with unique_taken. It requires feature level 6.
 	Start         *NewTask `protobuf:"bytes,9,opt,name=start,proto3" json:"start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -42,7 +42,7 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   let { bytes, hints, change } = snapshot(encoding, t.payload, what);
   let isExact = encoding.strictValues !== false && !change;
   if (hints) {
-    // Debouncing replaces a task's payload but not its labels, so only a schema can restore its types.
+    // Below feature level 6, debouncing replaces a payload but not its labels, so only a schema can restore its types.
     const isDebounced = task.unique_mode === "debounce";
     const labels = isDebounced ? undefined : hintLabels(hints, task.labels as object | undefined);
     if (labels) task.labels = { ...(task.labels as object), ...labels };
