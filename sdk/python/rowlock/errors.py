@@ -206,7 +206,18 @@ class Permanent(Exception):
     """Raised by a handler: a retry is pointless, and the task becomes a dead letter."""
 
 
-class RetryAfter(Exception):
+class _Picklable(Exception):
+    """An exception whose `args` are not the arguments of its constructor, so unpickling must not call that."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return (_restore, (type(self), self.args), vars(self))
+
+
+def _restore(cls: type[Exception], args: tuple[Any, ...]) -> Exception:
+    return cls.__new__(cls, *args)
+
+
+class RetryAfter(_Picklable):
     """Raised by a handler: the attempt failed, and the next one waits at least `delay`."""
 
     def __init__(self, delay: Duration, message: str = "") -> None:
@@ -214,7 +225,7 @@ class RetryAfter(Exception):
         super().__init__(message or f"to be tried again after {self.delay:g} s")
 
 
-class Snooze(Exception):
+class Snooze(_Picklable):
     """Raised by a handler: the task runs again after `delay`, without using an attempt."""
 
     def __init__(self, delay: Duration) -> None:
@@ -222,7 +233,7 @@ class Snooze(Exception):
         super().__init__(f"snoozed for {self.delay:g} s")
 
 
-class Stopped(Exception):
+class Stopped(_Picklable):
     """Raised in a handler by `RunningTask.check` and `sleep` when it is to stop. `cause` is why.
 
     | cause | what happened |
@@ -237,9 +248,6 @@ class Stopped(Exception):
     def __init__(self, cause: str) -> None:
         super().__init__(f"the task was told to stop: {cause}")
         self.cause = cause
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return (Stopped, (self.cause,))
 
 
 class Suspended(BaseException):
