@@ -27,6 +27,7 @@ from rowlock._wire import CONNECT_TIMEOUT, ECHO, TICK, USER_AGENT, NotHTTPError,
 
 # Limits for each client and event loop, so that a large `gather` does not open a connection for every call.
 MAX_CALLS, MAX_LONG_POLLS = 32, 256
+LAST_POLL = 1.0  # seconds after its timeout for which a wait may still be queued
 
 
 class _Pool:
@@ -40,6 +41,12 @@ class _Pool:
         )
         self.slots: weakref.WeakKeyDictionary[Transport, tuple[asyncio.Semaphore, asyncio.Semaphore]] = weakref.WeakKeyDictionary()
         self.lifetime = self._live(asyncio.get_running_loop())
+
+    def slot(self, transport: Transport, long_poll: bool) -> asyncio.Semaphore:
+        """Return the semaphore that limits a client's calls or its long polls."""
+        if transport not in self.slots:
+            self.slots[transport] = (asyncio.Semaphore(MAX_CALLS), asyncio.Semaphore(MAX_LONG_POLLS))
+        return self.slots[transport][long_poll]
 
     async def _live(self, loop: asyncio.AbstractEventLoop) -> AsyncGenerator[None, None]:
         """Close the session when the loop finalizes its asynchronous generators, as `asyncio.run` does."""
@@ -87,30 +94,40 @@ def _at_exit() -> None:
         _abandon(loop)
 
 
-async def run(transport: Transport, plan: Plan[T], long_poll: bool) -> T:
-    """Make the calls of a plan."""
+async def can_long_poll(transport: Transport) -> bool:
+    """Report whether a long poll would start at once."""
+    return not (await _pool()).slot(transport, long_poll=True).locked()
+
+
+async def run(transport: Transport, plan: Plan[T], long_poll: bool, until: float = math.inf) -> T:
+    """Make the calls of a plan. `until` is the deadline of a wait, which limits the time in the queue."""
     pool = await _pool()
-    if transport not in pool.slots:
-        pool.slots[transport] = (asyncio.Semaphore(MAX_CALLS), asyncio.Semaphore(MAX_LONG_POLLS))
-    queued_at = time.monotonic()
-    async with pool.slots[transport][long_poll]:
+    slot, queued_at = pool.slot(transport, long_poll), time.monotonic()
+    if until == math.inf or not slot.locked():
+        await slot.acquire()
+    else:
+        try:
+            await asyncio.wait_for(slot.acquire(), max(until - queued_at, 0) + LAST_POLL)
+        except asyncio.TimeoutError:
+            raise errors._WaitTimeoutError("the state of the task is unknown at the timeout: all connections are busy") from None
+    try:
         # Time in the queue counts towards retry_for only while no server responds.
         spent = time.monotonic() - max(queued_at, transport.route.reached_at) if transport.route.failures else 0.0
-        try:
-            request = next(plan)
-            while True:
-                try:
-                    message = await _call(transport, pool.session, request, spent)
-                except errors.RowlockError as e:
-                    request = plan.throw(e)
-                else:
-                    spent = 0.0
-                    request = plan.send(message)
-        except StopIteration as end:
-            result: T = end.value
-            return result
-        finally:
-            plan.close()
+        request = next(plan)
+        while True:
+            try:
+                message = await _call(transport, pool.session, request, spent)
+            except errors.RowlockError as e:
+                request = plan.throw(e)
+            else:
+                spent = 0.0
+                request = plan.send(message)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    finally:
+        slot.release()
+        plan.close()
 
 
 async def _call(transport: Transport, session: aiohttp.ClientSession, request: Request, spent: float) -> Any:

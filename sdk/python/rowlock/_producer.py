@@ -7,11 +7,12 @@ its requests instead.
 from __future__ import annotations
 
 import hashlib
+import itertools
 import socket
 import threading
 import uuid
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from rowlock import errors
@@ -39,10 +40,14 @@ class Producer:
         self._sequence = 0
         self._unacked: set[int] = set()
 
-    def enqueue(self, tasks: list[Message], request_id: str | None) -> Plan[list[Message | errors.RowlockError]]:
-        """Return a result or an error for each task. If the servers accepted no request, raise the error instead."""
-        chunks = _chunks(tasks, MAX_BYTES if request_id else self._max_bytes)
-        pending = deque((chunk, _derived(request_id, f"/{n}" if n else "")) for n, chunk in enumerate(chunks))
+    def enqueue(
+        self, tasks: list[Message], request_id: str | None, own_ids: Mapping[int, str] | None = None
+    ) -> Plan[list[Message | errors.RowlockError]]:
+        """Return a result or an error for each task. If the servers accepted no request, raise the error instead.
+
+        `own_ids` has the request IDs of individual tasks by index. Each of these tasks gets its own request.
+        """
+        pending = deque(_requests(tasks, MAX_BYTES if request_id else self._max_bytes, request_id, own_ids))
         results: list[Message | errors.RowlockError] = []
         failure: errors.RowlockError | None = None
         accepted = False
@@ -153,6 +158,21 @@ def _derived(request_id: str | None, suffix: str) -> str | None:
 
 def _size(task: Message) -> int:
     return len(task.get("payload", "")) + 200
+
+
+def _requests(
+    tasks: list[Message], max_bytes: int, request_id: str | None, own_ids: Mapping[int, str] | None
+) -> Iterator[tuple[list[Message], str | None]]:
+    """Divide tasks into requests, in order, and give each its ID."""
+    runs: Any = [(None, tasks)]
+    if own_ids:
+        groups = itertools.groupby(range(len(tasks)), lambda i: i if i in own_ids else None)
+        runs = ((None if i is None else own_ids[i], [tasks[j] for j in group]) for i, group in groups)
+    n = 0
+    for own_id, run in runs:
+        for chunk in _chunks(run, max_bytes):
+            yield chunk, own_id or _derived(request_id, f"/{n}" if n else "")
+            n += not own_id
 
 
 def _chunks(tasks: list[Message], max_bytes: int) -> Iterator[list[Message]]:

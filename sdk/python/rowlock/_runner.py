@@ -267,7 +267,8 @@ class Runner:
         try:
             result = self._encode(running, end)
         except Exception as e:
-            end = Outcome("failed", error=outcome.describe(e), exception=e)
+            cause = f"{outcome.FINISHED}, but the codec failed on its result: " if end.state == "completed" else ""
+            end = Outcome("failed", error=_text.truncate(cause + outcome.describe(e), outcome.MAX_ERROR), exception=e)
             result = self._encode(running, end)
         try:
             if end.state in ("failed", "permanent") and not attempt.abandoned:

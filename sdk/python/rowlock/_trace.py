@@ -1,15 +1,37 @@
 """Propagates traces from producers to handlers.
 
-OpenTelemetry is used only if the program has already imported it.
+OpenTelemetry is used only if the program has already imported it. A task's `trace_context` holds the traceparent, and other
+headers are stored in labels.
 """
 
 from __future__ import annotations
 
+import functools
+import logging
+import os
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from typing import TYPE_CHECKING, Any
 
+from rowlock.errors import Snooze, Stopped
 from rowlock.running import RunningTask, _current
+
+if TYPE_CHECKING:
+    from rowlock.outcome import Outcome
+
+log = logging.getLogger("rowlock")
+
+BAGGAGE = "baggage"
+MAX_LABELS, MAX_LABEL_BYTES = 32, 256  # the server's limits
+MAX_PARTS = 4  # labels for one header
+
+Observer = Callable[[RunningTask], AbstractContextManager[Callable[["Outcome"], None]]]
+"""Returns a context manager for one attempt. Its value is called with the outcome just before it is exited."""
+
+observers: list[Observer] = []
+header_sources: list[Callable[[], Mapping[str, str]]] = []
+"""Functions that return headers to store with each new task."""
 
 
 def context() -> str:
@@ -24,16 +46,93 @@ def context() -> str:
     return task.trace_context if task else ""
 
 
+def headers() -> dict[str, str]:
+    """Return the headers to store with a task that is enqueued in this context."""
+    found: dict[str, str] = {}
+    if (baggage := sys.modules.get("opentelemetry.baggage")) and baggage.get_all() and (propagator := _baggage_propagator()):
+        propagator.inject(found)
+    for source in header_sources:
+        found.update(source())
+    return found
+
+
+@functools.cache
+def _baggage_propagator() -> Any:
+    from opentelemetry.baggage.propagation import W3CBaggagePropagator
+
+    names = os.environ.get("OTEL_PROPAGATORS") or BAGGAGE
+    return W3CBaggagePropagator() if BAGGAGE in map(str.strip, names.split(",")) else None
+
+
+def with_headers(labels: Mapping[str, str], new: Mapping[str, str]) -> dict[str, str]:
+    """Add ASCII headers to labels, as `name`, `name.2` and so on. List items that do not fit are omitted, so the task is valid."""
+    merged = dict(labels)
+    for name, value in new.items():
+        if name in labels:
+            continue
+        room, kept = min(MAX_PARTS, MAX_LABELS - len(merged)) * MAX_LABEL_BYTES, ""
+        for item in value.split(","):
+            if len(longer := f"{kept},{item}" if kept else item) <= room:
+                kept = longer
+            else:
+                _warn_of_omission(name)
+        for n, start in enumerate(range(0, len(kept), MAX_LABEL_BYTES)):
+            merged[_part(name, n)] = kept[start : start + MAX_LABEL_BYTES]
+    return merged
+
+
+def header(labels: Mapping[str, str], name: str) -> str:
+    """Read a header that `with_headers` has stored."""
+    return "".join(labels.get(_part(name, n), "") for n in range(MAX_PARTS))
+
+
+def _part(name: str, n: int) -> str:
+    return f"{name}.{n + 1}" if n else name
+
+
+@functools.cache
+def _warn_of_omission(name: str) -> None:
+    log.warning("part of the %s header is not propagated: it is limited to %d of a task's %d labels", name, MAX_PARTS, MAX_LABELS)
+
+
+class Attempt:
+    """Reports one attempt to the observers. Their errors are logged, and do not change the outcome."""
+
+    def __init__(self, task: RunningTask, active: list[Observer]) -> None:
+        self._stack = ExitStack()
+        self._reports: list[Callable[[Outcome], None]] = []
+        for observe in active:
+            try:
+                self._reports.append(self._stack.enter_context(observe(task)))
+            except Exception:
+                log.exception("tracing failed")
+
+    def end(self, outcome: Outcome) -> None:
+        try:
+            with self._stack:
+                for report in self._reports:
+                    report(outcome)
+        except Exception:
+            log.exception("tracing failed")
+
+
+def begin(task: RunningTask) -> Attempt | None:
+    """Start to observe an attempt, or return None if nothing does."""
+    active = [_span, *observers] if "opentelemetry.trace" in sys.modules else observers
+    return Attempt(task, active) if active else None
+
+
 @contextmanager
-def span(task: RunningTask) -> Iterator[None]:
-    """Run a handler in a child span of the producer's span."""
-    if "opentelemetry.trace" not in sys.modules:
-        yield
-        return
-    from opentelemetry import trace
+def _span(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
+    """Run a handler in a child span of the producer's span, with the producer's baggage."""
+    from opentelemetry import context, trace
     from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-    parent = TraceContextTextMapPropagator().extract({"traceparent": task.trace_context}) if task.trace_context else None
+    parent = context.get_current()
+    if task.trace_context:
+        parent = TraceContextTextMapPropagator().extract({"traceparent": task.trace_context}, parent)
+    if BAGGAGE in task.labels and (propagator := _baggage_propagator()):
+        parent = propagator.extract({BAGGAGE: header(task.labels, BAGGAGE)}, parent)
     attributes: dict[str, str | int] = {
         "messaging.system": "rowlock",
         "messaging.operation.name": "process",
@@ -43,9 +142,26 @@ def span(task: RunningTask) -> Iterator[None]:
         "rowlock.kind": task.kind,
         "rowlock.attempt": task.attempt,
     }
-    tracer = trace.get_tracer("rowlock")
-    with tracer.start_as_current_span(f"process {task.queue}", context=parent, kind=trace.SpanKind.CONSUMER, attributes=attributes):
-        yield
+
+    def report(outcome: Outcome) -> None:
+        span.set_attribute("rowlock.outcome", outcome.state)
+        if outcome.state in ("failed", "permanent"):
+            _set_error(span, outcome.exception, outcome.error.partition("\n")[0])
+
+    token, tracer = context.attach(parent), trace.get_tracer("rowlock")
+    try:
+        with tracer.start_as_current_span(f"process {task.queue}", kind=trace.SpanKind.CONSUMER, attributes=attributes) as span:
+            yield report
+    finally:
+        context.detach(token)
+
+
+def _set_error(span: Any, error: BaseException | None, description: str) -> None:
+    from opentelemetry import trace
+
+    if error is not None:
+        span.record_exception(error)
+    span.set_status(trace.Status(trace.StatusCode.ERROR, description))
 
 
 @contextmanager
@@ -57,5 +173,12 @@ def step_span(task: RunningTask, name: str) -> Iterator[None]:
     from opentelemetry import trace
 
     attributes = {"messaging.message.id": task.id, "rowlock.kind": task.kind, "rowlock.step": name}
-    with trace.get_tracer("rowlock").start_as_current_span(f"step {name}", attributes=attributes):
-        yield
+    with trace.get_tracer("rowlock").start_as_current_span(
+        f"step {name}", attributes=attributes, record_exception=False, set_status_on_exception=False
+    ) as span:
+        try:
+            yield
+        except Exception as e:
+            if not isinstance(e, Snooze) and not (isinstance(e, Stopped) and e.cause != "timeout"):
+                _set_error(span, e, f"{type(e).__name__}: {e}")
+            raise

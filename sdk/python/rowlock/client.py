@@ -16,13 +16,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from urllib.parse import quote
 
-from rowlock import _config, _fork, _http, _plan, _values, errors, records
+from rowlock import _config, _fork, _http, _plan, _values, errors, hooks, records
 from rowlock._plan import Plan, Request, T
-from rowlock._producer import Producer
+from rowlock._producer import Producer, _derived
 from rowlock.batches import Batches
 from rowlock.errors import Duration
 from rowlock.keyring import Codec, Keyring
-from rowlock.options import NewTask, TaskOptions, timestamp
+from rowlock.options import NewTask, TaskOptions, report_ignored, timestamp
 from rowlock.queues import Queues
 from rowlock.records import Event, Explanation, SignalReceipt, State, StepInfo, TaskChange, TaskInfo, WorkerInfo
 from rowlock.running import _current
@@ -41,6 +41,7 @@ log = logging.getLogger("rowlock")
 
 LONGEST_WAIT = 50.0  # seconds that one long poll lasts
 ASYNC_WAIT = 10.0  # shorter, because asyncio callers take turns with a limited number of connections
+SHORTEST_WAIT = 0.001  # a wait of 0 selects the server's default
 PATIENCE = 3.0  # seconds before logging that no worker can run the task
 
 
@@ -55,6 +56,13 @@ class Receipt(Generic[R]):
     """Why enqueueing failed, in the receipts of a `PartialError`."""
     _client: Client | None = dataclasses.field(default=None, repr=False, compare=False)
     _returns: Any = dataclasses.field(default=Any, repr=False, compare=False)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Omit the client, whose connections cannot be pickled. The copy uses the default client."""
+        return (Receipt, (self.id, self.existing, self.error, None, self._returns))
+
+    def __copy__(self) -> Receipt[R]:
+        return self
 
     def _of(self) -> Client:
         if self.error is not None:
@@ -144,12 +152,12 @@ class Client:
         """Like `call`, for asyncio."""
         return await self._arun(_plan.single(Request(method, path, body, query, wait, retry_for)), long_poll=wait > 0)
 
-    async def _arun(self, plan: Plan[T], long_poll: bool = False) -> T:
+    async def _arun(self, plan: Plan[T], long_poll: bool = False, until: float = math.inf) -> T:
         if not isinstance(self._caller, _http.Transport):  # a test double, which may block
             return await asyncio.to_thread(_plan.run, self._caller, plan)
         from rowlock import _aio
 
-        return await _aio.run(self._caller, plan, long_poll)
+        return await _aio.run(self._caller, plan, long_poll, until)
 
     # Enqueueing
 
@@ -172,12 +180,13 @@ class Client:
         """Enqueue any number of tasks, in as many requests as needed, and return their receipts in order.
 
         It is not atomic. If only some tasks are enqueued, for whatever reason, `PartialError` has a receipt for every task.
+        A task with its own request ID is sent in its own request.
         """
-        return _plan.run(self._caller, self._enqueue_many([self._message(t) for t in tasks], request_id))
+        return _plan.run(self._caller, self._enqueue_many(tasks, request_id))
 
     async def aenqueue_many(self, tasks: Iterable[NewTask], *, request_id: str | None = None) -> list[Receipt[Any]]:
         """Like `enqueue_many`, for asyncio."""
-        return await self._arun(self._enqueue_many([self._message(t) for t in tasks], request_id))
+        return await self._arun(self._enqueue_many(tasks, request_id))
 
     def _message(self, task: NewTask) -> dict[str, Any]:
         """Encode a task. The lease of a running member lets it join that member's batch after the batch is closed."""
@@ -187,19 +196,39 @@ class Client:
         return message
 
     def _enqueue(self, task: str | NewTask, payload: Any, request_id: str | None, options: TaskOptions) -> Plan[Receipt[Any]]:
-        new = NewTask(task, payload, options) if isinstance(task, str) else task.with_options(options)
-        return self._enqueue_one(self._message(new), request_id)  # encoded now, before the caller can change the payload
+        if isinstance(task, str):
+            new = NewTask(task, payload, options, request_id=request_id)
+        else:
+            new = task.with_options(options)
+            if request_id:
+                new = new._with_request_id(request_id)
+            if payload is not None:
+                report_ignored(task.kind, "the payload argument has no effect, because a NewTask has its own")
+        new = hooks._prepare(new)
+        return self._enqueue_one(new, self._message(new))  # encoded now, before the caller can change the options
 
-    def _enqueue_one(self, message: dict[str, Any], request_id: str | None) -> Plan[Receipt[Any]]:
-        [result] = yield from self._producer.enqueue([message], request_id)
+    def _enqueue_one(self, task: NewTask, message: dict[str, Any]) -> Plan[Receipt[Any]]:
+        [result] = yield from self._producer.enqueue([message], task.request_id)
         receipt = self._receipt(result)
         if receipt.error is not None:
             raise receipt.error
+        if hooks._after and not receipt.existing:
+            hooks._announce(task, receipt.id)
         return receipt
 
-    def _enqueue_many(self, messages: Any, request_id: str | None) -> Plan[Any]:
-        results = yield from self._producer.enqueue(messages, request_id)
+    def _enqueue_many(self, tasks: Iterable[NewTask], request_id: str | None) -> Plan[Any]:
+        # A generator may change the options of a task that it has yielded, so each is encoded at once.
+        prepared = [(new := hooks._prepare(t), self._message(new)) for t in tasks]
+        return self._enqueue_prepared(prepared, request_id, _own_request_ids([t for t, _ in prepared]))
+
+    def _enqueue_prepared(
+        self, prepared: Sequence[tuple[NewTask, dict[str, Any]]], request_id: str | None, own_ids: dict[int, str] | None = None
+    ) -> Plan[Any]:
+        results = yield from self._producer.enqueue([message for _, message in prepared], request_id, own_ids)
         receipts = [self._receipt(r) for r in results]
+        for (task, _), receipt in zip(prepared, receipts, strict=True) if hooks._after else ():
+            if not (receipt.error or receipt.existing):
+                hooks._announce(task, receipt.id)
         if any(isinstance(r, errors.InvalidError) for r in results):
             raise errors._PartlyInvalidError(receipts)
         if any(r.error for r in receipts):
@@ -298,15 +327,28 @@ class Client:
     async def await_task(self, task_id: str, timeout: Duration | None = None) -> TaskInfo:
         """Like `wait`, for asyncio."""
         until = math.inf if timeout is None else time.monotonic() + errors.seconds(timeout)
-        wait = PATIENCE
-        while (task := await self._arun(self._poll(task_id, wait, until), long_poll=True)) is None:
-            wait = ASYNC_WAIT
-        return task
+        start, wait = time.monotonic(), PATIENCE
+        while True:
+            if await self._can_long_poll():
+                task = await self._arun(self._poll(task_id, wait, until), long_poll=True)
+                wait = ASYNC_WAIT
+            elif (task := await self._arun(self._poll(task_id, SHORTEST_WAIT, until), until=until)) is None:
+                now = time.monotonic()  # the pauses grow, so that thousands of waits do not overload the server
+                await asyncio.sleep(min(0.25 + (now - start) / 2, ASYNC_WAIT, until - now))
+            if task is not None:
+                return task
+
+    async def _can_long_poll(self) -> bool:
+        if not isinstance(self._caller, _http.Transport):
+            return True
+        from rowlock import _aio
+
+        return await _aio.can_long_poll(self._caller)
 
     def _poll(self, task_id: str, wait: float, until: float) -> Plan[TaskInfo | None]:
         """Make one long poll, and return the task if it has ended."""
         path = f"/v1/tasks/{_part(task_id)}"
-        left = max(until - time.monotonic(), 0.001)  # a wait of 0 selects the server's default
+        left = max(until - time.monotonic(), SHORTEST_WAIT)
         query = {"wait_seconds": min(wait, left)}
         try:
             response = yield Request("GET", f"{path}:wait", None, query, min(wait, left), left if left < self.retry_for else None)
@@ -440,16 +482,18 @@ class Client:
         If no task has the key, `start` is enqueued with the message. Its own queue and key are the defaults. A message with the
         `message_id` of a recent one is a duplicate. Raises `MailboxFullError` if the task has too many unreceived messages.
         """
+        start = start and hooks._prepare(start)
         body = self._send(task_id, mailbox, payload, message_id, queue, unique, start)
-        return records.read(SignalReceipt, self.call("POST", "/v1/tasks:signal", body))
+        return _sent(start, self.call("POST", "/v1/tasks:signal", body))
 
     async def asend(
         self, task_id: str | None, mailbox: str, payload: Any = None, *,
         message_id: str | None = None, queue: str | None = None, unique: str = "", start: NewTask | None = None,
     ) -> SignalReceipt:  # fmt: skip
         """Like `send`, for asyncio."""
+        start = start and hooks._prepare(start)
         body = self._send(task_id, mailbox, payload, message_id, queue, unique, start)
-        return records.read(SignalReceipt, await self.acall("POST", "/v1/tasks:signal", body))
+        return _sent(start, await self.acall("POST", "/v1/tasks:signal", body))
 
     def _send(
         self, task_id: str | None, mailbox: str, payload: Any,
@@ -457,7 +501,10 @@ class Client:
     ) -> Any:  # fmt: skip
         if start is not None and task_id:
             raise errors.InvalidError("a message that may start a task needs a unique key, not a task ID")
-        new = {} if start is None else self._message(start)
+        new = {}
+        if start is not None:
+            start._report_request_id("in a task that a message starts")
+            new = self._message(start)
         queue, unique = queue or new.get("queue", "default"), unique or new.get("unique_key", "")
         body = self._signal(task_id, mailbox, payload, queue, unique, None) | {"message_id": message_id or uuid.uuid4().hex}
         return body | {"start": new} if new else body
@@ -521,6 +568,26 @@ class Client:
     def drain_worker(self, worker: str) -> None:
         """Make a worker finish its current tasks and then exit."""
         self.call("POST", f"/v1/workers/{_part(worker)}:drain", {})
+
+
+def _own_request_ids(tasks: Sequence[NewTask]) -> dict[int, str]:
+    """Return the request IDs of tasks by index. Different tasks with the same ID get distinct ones, so that none is lost."""
+    ids: dict[int, str] = {}
+    variants: dict[str, dict[tuple[str, bytes], int]] = {}
+    for i, task in enumerate(tasks):
+        if task.request_id:
+            seen = variants.setdefault(task.request_id, {})
+            if n := seen.setdefault((task.kind, task.data()), len(seen)):
+                report_ignored(task.kind, "different tasks of one call have the same request_id, and all of them are enqueued")
+            ids[i] = cast("str", _derived(task.request_id, f"#{n}" if n else ""))
+    return ids
+
+
+def _sent(start: NewTask | None, response: dict[str, Any]) -> SignalReceipt:
+    receipt = records.read(SignalReceipt, response)
+    if start is not None and receipt.started:
+        hooks._announce(start, receipt.task_id)
+    return receipt
 
 
 def _part(text: str) -> str:

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import difflib
+import hashlib
+import json
 import re
 from base64 import b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import InitVar, dataclass, field
 from datetime import datetime
 from typing import Any, Literal, TypedDict, cast
 
 from rowlock import _values
+from rowlock._values.compare import Difference, Effect
+from rowlock._values.policy import Policy
 from rowlock.errors import Duration, InvalidError, seconds
 from rowlock.keyring import Codec
 from rowlock.records import BatchInfo
@@ -29,7 +33,10 @@ class BackoffPolicy(TypedDict, total=False):
 
 
 class TaskOptions(TypedDict, total=False):
-    """The options of a task. Defaults come from the queue's settings. The server validates the values."""
+    """The options of a task. Defaults come from the queue's settings. The server validates the values.
+
+    A later value replaces an earlier one, and None unsets the option.
+    """
 
     queue: str
     """Defaults to `default`. A queue is created with its first task."""
@@ -89,6 +96,30 @@ class TaskOptions(TypedDict, total=False):
     """The W3C traceparent to continue. Defaults to OpenTelemetry's current span."""
 
 
+def without_none(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options that are set."""
+    return {name: value for name, value in options.items() if value is not None}
+
+
+def merge(options: Mapping[str, Any], changes: Mapping[str, Any]) -> TaskOptions:
+    """Return task options with changes applied. Raise InvalidError for an unknown option, even if it is None."""
+    check(changes)
+    return cast("TaskOptions", without_none({**options, **changes}))
+
+
+_policy = Policy()
+
+
+def report_ignored(kind: str, problem: str) -> None:
+    """Log once that part of a call has no effect, or raise InvalidError if ROWLOCK_STRICT_VALUES is set."""
+    difference = Difference(Effect.CHANGED, problem)
+    try:
+        _policy.check(difference)
+    except ValueError:
+        raise InvalidError(f"cannot enqueue {kind}: {problem}") from None
+    _policy.warn((kind, problem), f"task {kind}", difference)
+
+
 def _names(value: str | Sequence[str]) -> list[str]:
     return [value] if isinstance(value, str) else [str(v) for v in value]
 
@@ -100,6 +131,7 @@ def _backoff(value: BackoffPolicy | Sequence[Duration]) -> dict[str, Any]:
     if unknown:
         raise InvalidError(f"unknown backoff option {', '.join(sorted(unknown))}: expected initial, maximum, multiplier, or delays")
     message: dict[str, Any] = {}
+    value = cast("BackoffPolicy", without_none(value))
     if "initial" in value:
         message["initial_seconds"] = seconds(value["initial"])
     if "maximum" in value:
@@ -152,6 +184,8 @@ class NewTask:
     """A value to encode as JSON, or raw bytes. It is encoded immediately, so later changes to it are not sent."""
     options: TaskOptions = field(default_factory=TaskOptions)
     _encoded: InitVar[bytes | None] = None
+    request_id: str | None = field(default=None, kw_only=True)
+    """An idempotency key: another enqueue with the same ID within 24 hours returns the first receipt."""
     _data: bytes = field(init=False, repr=False, compare=False)
 
     def __post_init__(self, _encoded: bytes | None) -> None:
@@ -185,6 +219,8 @@ class NewTask:
                 by, when = _PARENTS[name]
                 dependencies += [{by: n, "when": when} for n in _names(cast("str | Sequence[str]", value))]
             elif name == "ordered":
+                if self.options.get("singleton") not in (None, value):
+                    report_ignored(self.kind, "singleton and ordered are the same key, so only the later of the two applies")
                 message |= {"singleton_key": value, "ordered": True}
             elif name == "run_at":
                 message["run_at"] = timestamp(cast("datetime | str", value))
@@ -193,7 +229,7 @@ class NewTask:
             elif name == "cancel_on_parent_failure":
                 message["on_parent_failure"] = "cancel" if value else "dead_letter"
             else:  # labels, require
-                message[name] = {str(k): str(v) for k, v in cast("Mapping[str, str]", value).items()}
+                message[name] = {str(k): str(v) for k, v in cast("Mapping[str, Any]", value).items() if v is not None}
         if dependencies:
             message["dependencies"] = dependencies
         message.setdefault("queue", "default")
@@ -207,4 +243,24 @@ class NewTask:
 
     def with_options(self, options: TaskOptions) -> NewTask:
         """Return a copy with some options changed."""
-        return NewTask(self.kind, self.payload, cast("TaskOptions", {**self.options, **options}), self._data) if options else self
+        if not options:
+            return self
+        return NewTask(self.kind, self.payload, merge(self.options, options), self._data, request_id=self.request_id)
+
+    def with_labels(self, labels: Mapping[str, str]) -> NewTask:
+        """Return a copy with these labels in addition to its own."""
+        return self.with_options({"labels": {**(self.options.get("labels") or {}), **labels}})
+
+    def _with_request_id(self, request_id: str | None) -> NewTask:
+        return NewTask(self.kind, self.payload, self.options, self._data, request_id=request_id)
+
+    def _report_request_id(self, place: str) -> None:
+        """Report a request ID in a place where the task is not enqueued by a request of its own."""
+        if self.request_id:
+            report_ignored(self.kind, f"request_id has no effect {place}: use unique and unique_for to prevent duplicates")
+
+
+def group_request_id(group: str, tasks: Iterable[NewTask]) -> str | None:
+    """Return the request ID that a graph or a batch takes from its tasks, if any of them has one."""
+    ids = sorted(t.request_id for t in tasks if t.request_id)
+    return hashlib.sha256(json.dumps([group, ids]).encode()).hexdigest()[:32] if ids else None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+import logging
 import traceback
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from concurrent.futures import Future
@@ -26,15 +27,21 @@ from rowlock.tasks import Task
 
 T = TypeVar("T")
 
+log = logging.getLogger("rowlock.worker")
+
 Middleware = Callable[[RunningTask], AbstractContextManager[Any] | AbstractAsyncContextManager[Any]]
 """Returns a context manager, sync or async, that is entered before each handler and exited after it."""
 
 CLASS_PATH = "_rowlock_class_path"
-"""An exception with this attribute is reported under that name. Django's task results need the full path of the class."""
+"""An exception with this attribute is reported under that name. Django's task results need the full path of the class, and
+Python's own traceback."""
+NO_RETRY = "_rowlock_no_retry"
+"""An exception with this attribute is not retried. Its value says why."""
 
 MAX_RESULT = 64 << 10
 """The limit of servers that predate durable steps. Later ones accept 1 MiB."""
 MAX_ERROR = 4 << 10
+FINISHED = "the handler finished its work"  # starts the error of a result that cannot be stored
 FRAMES = 8  # of a traceback in an error message
 
 _shared_loop = _fork.PerProcess(AsyncThread)  # for callers without a worker, such as tests
@@ -69,13 +76,15 @@ def run(
     """
     token, loop = _current.set(running), loop or _shared_loop.get()
     running._branches = started = branches.Branches()
+    observed = _trace.begin(running)
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
-        with _trace.span(running), ExitStack() as stack:
+        with ExitStack() as stack:
             for make in middleware:
                 manager = make(running)
                 stack.enter_context(manager if isinstance(manager, AbstractContextManager) else _OnLoop(manager, loop))
             bound = task.arguments(running.payload)
+            running._retry_test = task._retry_test
             try:
                 with started:
                     value = task.fn(*bound.args, **bound.kwargs)
@@ -92,9 +101,11 @@ def run(
             # Middleware sees a suspension as a return, so it commits the work of recorded steps and reports no error.
             end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:  # sys.exit in a handler ends its attempt, not the worker
-        return failed(running, e)
+        end = failed(running, e)
     finally:
         _current.reset(token)
+    if observed is not None:
+        observed.end(end)
     return end
 
 
@@ -102,26 +113,29 @@ async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware:
     """Run an async handler."""
     token = _current.set(running)
     running._branches = started = branches.Branches(asyncio.current_task())
+    observed = _trace.begin(running)
     try:
         end = _NO_RESULT  # if a middleware suppresses an exception
-        with _trace.span(running):
-            async with AsyncExitStack() as stack:
-                await _enter(stack, middleware, running)
-                bound = task.arguments(running.payload)
-                try:
-                    with started:
-                        value = await task.fn(*bound.args, **bound.kwargs)
-                except BaseException as e:
-                    value, journal = None, running._journal
-                    if not (journal and ((suspension := await drivers.arun(journal.finish(e))) or journal.is_cancellation(e))):
-                        raise
-                else:
-                    suspension = await drivers.arun(journal.finish(None)) if (journal := running._journal) else None
-                end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
+        async with AsyncExitStack() as stack:
+            await _enter(stack, middleware, running)
+            bound = task.arguments(running.payload)
+            running._retry_test = task._retry_test
+            try:
+                with started:
+                    value = await task.fn(*bound.args, **bound.kwargs)
+            except BaseException as e:
+                value, journal = None, running._journal
+                if not (journal and ((suspension := await drivers.arun(journal.finish(e))) or journal.is_cancellation(e))):
+                    raise
+            else:
+                suspension = await drivers.arun(journal.finish(None)) if (journal := running._journal) else None
+            end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:
-        return failed(running, e)
+        end = failed(running, e)
     finally:
         _current.reset(token)
+    if observed is not None:
+        observed.end(end)
     return end
 
 
@@ -205,21 +219,26 @@ def completed(task: Task[..., Any, Any], value: Any) -> Outcome:
         return _NO_RESULT
     try:
         result = bytes(value) if isinstance(value, (bytes, bytearray)) else task.encode_result(value)
-    except (TypeError, ValueError) as e:
-        raise Permanent(f"the result of {task.kind} cannot be stored: {e}") from None
+    except Exception as e:  # including those of the program's own serializers
+        raise Permanent(f"{FINISHED}, but the result of {task.kind} cannot be stored: {e}") from None
+    check_size(task.kind, result)
+    return Outcome("completed", result)
+
+
+def check_size(kind: str, result: bytes) -> None:
+    """Raise Permanent if a result is too large."""
     if len(result) > MAX_VALUE:
         raise Permanent(
-            f"the result of {task.kind} has {len(result):,} bytes, but the limit is {MAX_VALUE:,}: "
+            f"{FINISHED}, but the result of {kind} has {len(result):,} bytes, but the limit is {MAX_VALUE:,}: "
             "store it elsewhere and return a reference"
         )
-    return Outcome("completed", result)
 
 
 def failed(running: RunningTask, e: BaseException) -> Outcome:
     """Return the outcome for an exception."""
     if isinstance(e, Suspended) and running._journal and running._journal.suspension:  # a middleware waits
         return Outcome("suspended", suspension=running._journal.suspension)
-    no_retry = running._journal.dependence.why_no_retry(e) if running._journal else ""
+    no_retry = why_no_retry(running, e)
     e = _failed_wait(e) or e
     if isinstance(e, JournalChanged):
         return Outcome("released", exception=e)
@@ -230,14 +249,29 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
         if cause == "timeout":
             return Outcome("failed", error=f"the attempt timed out after {running.timeout_seconds:g} s", exception=e)
         return Outcome("released", exception=e)
-    text = describe(e)
-    if no_retry:
-        head, _, frames = text.partition("\n  at ")
-        text = f"{_text.truncate(head, MAX_ERROR // 2)}\n{no_retry}" + (frames and f"\n  at {frames}")
-        return Outcome("permanent", error=_text.truncate(text, MAX_ERROR), exception=e)
-    if isinstance(e, Permanent):
+    text = describe(e, no_retry)
+    if no_retry or isinstance(e, Permanent):
         return Outcome("permanent", error=text, exception=e)
     return Outcome("failed", error=text, delay=e.delay if isinstance(e, RetryAfter) else 0.0, exception=e)
+
+
+def why_no_retry(running: RunningTask, e: BaseException) -> str:
+    """Explain why an exception that is not `Permanent` ends the task, or return an empty string."""
+    journal, test = running._journal, running._retry_test
+    if reason := vars(e).get(NO_RETRY) or (journal and journal.dependence.why_no_retry(e)):
+        return str(reason)
+    # Timeouts, shutdowns and problems with the journal are not errors of the handler.
+    if test is None or running.stopped or (journal and journal.broken is e) or isinstance(e, (Permanent, Snooze, Stopped)):
+        return ""
+
+    def is_listed(error: BaseException) -> bool:
+        return isinstance(error, RetryAfter) or test(error) or (bool(group := members(error)) and all(map(is_listed, group)))
+
+    try:
+        return "" if is_listed(e) else "it is not retried, because retry_on does not include it"
+    except Exception:
+        log.exception("retry_on of %s failed, so the task is retried", running.kind)
+        return ""
 
 
 def _failed_wait(e: BaseException) -> BaseException | None:
@@ -247,8 +281,8 @@ def _failed_wait(e: BaseException) -> BaseException | None:
     return next(filter(None, map(_failed_wait, members(e))), None)
 
 
-def describe(e: BaseException) -> str:
-    """Format an exception for the servers: `ValueError: no such account`, followed by the innermost frames of the application."""
+def describe(e: BaseException, note: str = "") -> str:
+    """Format an exception for the servers: `ValueError: no such account`, a note, and the innermost frames of the application."""
     shown = e
     if isinstance(e, Permanent) and not str(e) and e.__cause__ is not None:
         shown = e.__cause__  # raise Permanent from error
@@ -260,9 +294,21 @@ def describe(e: BaseException) -> str:
         text = f"{path}: {text}"
     elif not isinstance(shown, (Permanent, RetryAfter)) or not text:
         text = f"{type(shown).__name__}: {text}" if text else type(shown).__name__
-    for line in _frames(shown.__traceback__):
-        text += "\n" + line
-    return _text.truncate(text, MAX_ERROR)
+    if note:
+        text = f"{_text.truncate(text, MAX_ERROR // 2)}\n{note}"
+    text = _text.truncate("\n".join([text, *_frames(shown.__traceback__)]), MAX_ERROR)
+    return _with_traceback(text, e) if path else text
+
+
+def _with_traceback(text: str, e: BaseException) -> str:
+    """Append as many of the last lines of Python's traceback as fit."""
+    room, lines = MAX_ERROR - len(text.encode()) - 1, list[str]()
+    for line in reversed(traceback.format_exception(e)):
+        line = _text.truncate(line, MAX_ERROR)
+        if (room := room - len(line.encode())) < 0:
+            break
+        lines.insert(0, line)
+    return f"{text}\n{''.join(lines)}" if lines else text
 
 
 def _frames(trace: TracebackType | None) -> list[str]:

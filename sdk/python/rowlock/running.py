@@ -82,6 +82,7 @@ class RunningTask:
         self._journal: Journal | None = None  # created by the first use of steps
         self._branches: Branches | None = None
         self._restarted = False  # progress has restarted the count of attempts
+        self._retry_test: Callable[[BaseException], bool] | None = None  # from `retry_on`, once the handler has started
 
     def _is_last_attempt(self) -> bool:
         # Attempts that ended in a worker death do not count against max_attempts.

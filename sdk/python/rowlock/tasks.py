@@ -5,12 +5,13 @@ from __future__ import annotations
 import copy
 import functools
 import inspect
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from rowlock import _trace, _values
+from rowlock import _kinds, _switches, _trace, _values
 from rowlock.client import Client, Receipt, default_client
-from rowlock.options import NewTask, TaskOptions, check
+from rowlock.errors import InvalidError
+from rowlock.options import NewTask, TaskOptions, merge
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -22,6 +23,20 @@ P = ParamSpec("P")
 C = TypeVar("C")
 R = TypeVar("R")
 
+RetryOn = type[BaseException] | Sequence[type[BaseException]] | Callable[[BaseException], bool]
+"""The exceptions that are retried: classes, or a function that decides."""
+
+_UNCHANGED: Any = object()
+
+
+def _retry_test(retry_on: RetryOn | None) -> Callable[[BaseException], bool] | None:
+    if retry_on is None or (callable(retry_on) and not isinstance(retry_on, type)):
+        return retry_on
+    classes: Any = tuple(retry_on) if isinstance(retry_on, (list, tuple, set, frozenset)) else (retry_on,)
+    if not all(isinstance(c, type) and issubclass(c, BaseException) for c in classes):
+        raise InvalidError(f"retry_on is {retry_on!r}: expected exception classes or a function")
+    return lambda e: isinstance(e, classes)
+
 
 class Task(Generic[P, C, R]):
     """A function that can be enqueued. Calling it directly runs it in the current process.
@@ -31,16 +46,21 @@ class Task(Generic[P, C, R]):
     """
 
     def __init__(
-        self, fn: Callable[P, C], kind: str = "", options: TaskOptions | None = None, client: Client | None = None
-    ) -> None:
+        self, fn: Callable[P, C], kind: str = "", options: TaskOptions | None = None, client: Client | None = None,
+        *, retry_on: RetryOn | None = None, qualified: bool | None = None, aliases: str | Sequence[str] | None = None,
+    ) -> None:  # fmt: skip
+        functools.update_wrapper(self, fn)  # first, because it copies the attributes of a function that is a task itself
+        qualified = not kind and (_switches.is_on("ROWLOCK_QUALIFIED_KINDS") if qualified is None else qualified)
         self.fn = fn
-        self.kind = kind or fn.__name__
-        self.default_options: TaskOptions = options or {}
+        self.kind = kind or (_kinds.qualified(fn) if qualified else fn.__name__)
+        self.aliases = (aliases,) if isinstance(aliases, str) else tuple(aliases or ())
+        """Other kinds that workers run with this function."""
+        self._short_name = fn.__name__ if qualified and aliases is None else ""
+        self._retry_test = _retry_test(retry_on)
+        self.default_options = merge({}, options or {})
         self.is_async = inspect.iscoroutinefunction(fn)
         self._client = client
         self._request_id: str | None = None
-        check(self.default_options)
-        functools.update_wrapper(self, fn)
         self._signature = _values.Signature(fn, self.kind)
 
     def __repr__(self) -> str:
@@ -50,35 +70,35 @@ class Task(Generic[P, C, R]):
         """Run the function in the current process."""
         return self.fn(*args, **kwargs)
 
-    def options(self, *, request_id: str | None = None, **options: Unpack[TaskOptions]) -> Task[P, C, R]:
+    def options(self, *, request_id: str | None = _UNCHANGED, **options: Unpack[TaskOptions]) -> Task[P, C, R]:
         """Return a copy with different options: `send_mail.options(delay=60).enqueue(to="ada@example.com")`.
 
         `request_id` is an idempotency key: another enqueue with the same ID within 24 hours returns the first receipt.
         """
-        check(options)
         other = copy.copy(self)
-        other.default_options = cast("TaskOptions", {**self.default_options, **options})
-        other._request_id = request_id
+        other.default_options = merge(self.default_options, options)
+        if request_id is not _UNCHANGED:
+            other._request_id = request_id
         return other
 
     def new(self, *args: P.args, **kwargs: P.kwargs) -> NewTask:
         """Capture the arguments for a schedule, a graph, a batch or `enqueue_many`."""
-        options = self.default_options
+        options = self.default_options.copy()
         if "trace_context" not in options and (context := _trace.context()):
-            options = cast("TaskOptions", {**options, "trace_context": context})
+            options["trace_context"] = context
         payload, data = self._signature.encode(args, kwargs)
-        return NewTask(self.kind, payload, options, data)
+        return NewTask(self.kind, payload, options, data, request_id=self._request_id)
 
     def enqueue(self, *args: P.args, **kwargs: P.kwargs) -> Receipt[R]:
         """Enqueue the task. When this returns, a majority of the servers have it on disk."""
         client = self._client or default_client()
-        receipt = client.enqueue(self.new(*args, **kwargs), request_id=self._request_id)
+        receipt = client.enqueue(self.new(*args, **kwargs))
         return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint)
 
     async def aenqueue(self, *args: P.args, **kwargs: P.kwargs) -> Receipt[R]:
         """Like `enqueue`, for asyncio."""
         client = self._client or default_client()
-        receipt = await client.aenqueue(self.new(*args, **kwargs), request_id=self._request_id)
+        receipt = await client.aenqueue(self.new(*args, **kwargs))
         return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint)
 
     @property
@@ -107,18 +127,34 @@ def task(fn: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, Coroutine[Any, A
 @overload
 def task(fn: Callable[P, R], /) -> Task[P, R, R]: ...
 @overload
-def task(*, kind: str = "", client: Client | None = None, **options: Unpack[TaskOptions]) -> _Decorator: ...
+def task(
+    *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[TaskOptions],
+) -> _Decorator: ...  # fmt: skip
 
 
-def task(fn: Any = None, /, *, kind: str = "", client: Client | None = None, **options: Any) -> Any:
+def task(
+    fn: Any = None, /, *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Any,
+) -> Any:  # fmt: skip
     """Turn a sync or async function into a task: `@task` or `@task(queue="mail", max_attempts=5)`.
 
-    `kind` identifies the task to workers in any language and defaults to the function's name. See `TaskOptions` for the rest.
+    - `kind` identifies the task to workers in any language, and defaults to the function's name.
+    - `qualified` makes that default `module.function`. ROWLOCK_QUALIFIED_KINDS=1 sets it for all tasks.
+    - `aliases` are former kinds, whose waiting tasks the function also runs. For a qualified task, the default is its plain name.
+    - `retry_on` limits retries to these exceptions and `RetryAfter`. Any other makes the task a dead letter.
+
+    See `TaskOptions` for the rest.
     """
 
     def make(fn: Any) -> Task[..., Any, Any]:
-        made: Task[..., Any, Any] = Task(fn, kind, cast("TaskOptions", options), client)
-        defined[made.kind] = made
+        made: Task[..., Any, Any] = Task(
+            fn, kind, cast("TaskOptions", options), client, retry_on=retry_on, qualified=qualified, aliases=aliases
+        )
+        for name in (made.kind, *made.aliases):
+            if name in defined:
+                _kinds.warn_of_collision(name, defined[name], made)
+            defined[name] = made
         return made
 
     return make if fn is None else make(fn)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack, closing
 from typing import Any
 
-from rowlock import errors
+from rowlock import _kinds, errors
 from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._in_process import InProcessExecutor
@@ -82,10 +82,7 @@ class Worker:
         - `max_stuck`: `run` stops and raises `RowlockError` when more handlers than this are stuck after a timeout.
         - `prefetch`: lease about 20 ms of work in advance while tasks finish quickly.
         """
-        self.handlers: dict[str, Task[..., Any, Any]] = {}
-        for t in tasks:
-            if self.handlers.setdefault(t.kind, t).fn is not t.fn:
-                raise errors.InvalidError(f"two tasks are of the kind {t.kind!r}: rename one with @task(kind=…)")
+        self.handlers = _kinds.handlers(tasks)
         if not self.handlers:
             raise errors.InvalidError("a worker needs at least one task: a function with @task")
         if queues is not None and not isinstance(queues, Mapping):

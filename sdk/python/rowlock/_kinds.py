@@ -1,0 +1,70 @@
+"""Names tasks, and finds the handler for each name."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import sys
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from rowlock.errors import InvalidError
+
+if TYPE_CHECKING:
+    from rowlock.tasks import Task
+
+log = logging.getLogger("rowlock")
+
+ADVICE = "rename one with @task(kind=…), or include the module with @task(qualified=True) or ROWLOCK_QUALIFIED_KINDS=1"
+
+
+def qualified(fn: Any) -> str:
+    """Return `module.function`, which is also Celery's default name."""
+    return f"{_module(fn)}.{fn.__name__}"
+
+
+def _module(fn: Any) -> str:
+    """Return the name under which a worker imports a function's module, even if that module runs as a script here."""
+    name = str(getattr(fn, "__module__", ""))
+    if name not in ("__main__", "__mp_main__"):
+        return name
+    module = sys.modules.get(name)
+    if spec := getattr(module, "__spec__", None):
+        return str(spec.name)
+    if not (file := getattr(module, "__file__", None)):
+        return name
+    path = Path(file).absolute()
+    parts = [path.stem]
+    while (path := path.parent).name and (path / "__init__.py").exists():
+        parts.insert(0, path.name)
+    return ".".join(parts)
+
+
+def _path(fn: Any) -> str:
+    return f"{_module(fn)}.{getattr(fn, '__qualname__', type(fn).__name__)}"
+
+
+def warn_of_collision(kind: str, old: Task[..., Any, Any], new: Task[..., Any, Any]) -> None:
+    """Log that two tasks have the same kind, unless one redefines the other, as a reload or a test does."""
+    first, second = _path(inspect.unwrap(old.fn)), _path(inspect.unwrap(new.fn))
+    is_local = "<locals>" in first + second and _module(old.fn) == _module(new.fn)
+    if first != second and not is_local:
+        log.warning("%s and %s are both of the kind %r, so either may get the other's tasks: %s", first, second, kind, ADVICE)
+
+
+def handlers(tasks: Iterable[Task[..., Any, Any]]) -> dict[str, Task[..., Any, Any]]:
+    """Return the handler of each kind and alias. A qualified task also handles its function's name, unless that is ambiguous."""
+    found: dict[str, Task[..., Any, Any]] = {}
+    by_short_name: dict[str, dict[str, Task[..., Any, Any]]] = defaultdict(dict)
+    for t in tasks:
+        for kind in (t.kind, *t.aliases):
+            if (other := found.setdefault(kind, t)).fn is not t.fn:
+                raise InvalidError(f"two tasks are of the kind {kind!r}, {_path(other.fn)} and {_path(t.fn)}: {ADVICE}")
+        if t._short_name:
+            by_short_name[t._short_name][t.kind] = t
+    for name, candidates in by_short_name.items():
+        if len(candidates) == 1:
+            found.setdefault(name, *candidates.values())
+    return found
