@@ -14,9 +14,9 @@
 import importlib
 from typing import TYPE_CHECKING
 
-from rowlock import outbox, steps
+from rowlock import hooks, outbox, steps
 from rowlock._version import __version__
-from rowlock.batches import NewBatch
+from rowlock.batches import BatchReceipt, NewBatch
 from rowlock.client import Client, Receipt, default_client, use_client
 from rowlock.discovery import discover
 from rowlock.errors import (
@@ -52,6 +52,7 @@ from rowlock.errors import (
     UnavailableError,
     UnknownOutcomeError,
 )
+from rowlock.hooks import after_enqueue, before_enqueue
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.periodic import apply_schedules, schedule
 from rowlock.records import Event, SignalReceipt, StepInfo, TaskInfo
@@ -75,6 +76,7 @@ else:
 __all__ = [
     "BackoffPolicy",
     "BatchClosedError",
+    "BatchReceipt",
     "ChildFailed",
     "Client",
     "ClosedError",
@@ -122,10 +124,13 @@ __all__ = [
     "Watch",
     "Worker",
     "__version__",
+    "after_enqueue",
     "apply_schedules",
+    "before_enqueue",
     "current_task",
     "default_client",
     "discover",
+    "hooks",
     "outbox",
     "schedule",
     "steps",

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from rowlock import errors, records
+from rowlock import _plan, errors, hooks, records
+from rowlock._producer import _derived
 from rowlock.errors import Duration
 from rowlock.keyring import Codec
-from rowlock.options import NewTask
+from rowlock.options import NewTask, group_request_id
 from rowlock.records import BatchInfo
 
 if TYPE_CHECKING:
@@ -36,12 +37,18 @@ class NewBatch:
 
     def message(self, codec: Codec) -> dict[str, Any]:
         """Return the batch in the format of the API."""
-        message: dict[str, Any] = {"name": self.name}
-        for name in ("on_success", "on_death", "on_complete"):
-            task: NewTask | None = getattr(self, name)
-            if task is not None:
-                message[name] = task.message(codec)
-        return message
+        return {"name": self.name} | {name: task.message(codec) for name, task in self._callbacks().items()}
+
+    def _callbacks(self) -> dict[str, NewTask]:
+        return {name: task for name in ("on_success", "on_death", "on_complete") if (task := getattr(self, name)) is not None}
+
+
+@dataclass(frozen=True)
+class BatchReceipt:
+    """The IDs of an enqueued batch and of its tasks, in order."""
+
+    batch_id: str
+    task_ids: list[str]
 
 
 class Batches:
@@ -59,10 +66,30 @@ class Batches:
 
         `on_success` and `on_complete` are enqueued only after the batch is closed.
         """
-        body = batch.message(self._client.codec) | {"request_id": request_id or uuid.uuid4().hex}
+        callbacks: dict[str, Any] = {name: hooks._prepare(task) for name, task in batch._callbacks().items()}
+        request_id = request_id or group_request_id("callbacks", callbacks.values()) or uuid.uuid4().hex
+        body = replace(batch, **callbacks).message(self._client.codec) | {"request_id": request_id}
         if batch.idle_timeout:
             body["idle_timeout_seconds"] = errors.seconds(batch.idle_timeout)
         return records.read(BatchInfo, self._client.call("POST", "/v1/batches", body)["batch"])
+
+    def enqueue(self, batch: NewBatch, tasks: Iterable[NewTask], *, request_id: str | None = None) -> BatchReceipt:
+        """Create a batch, add the tasks and close it: `enqueue(NewBatch(on_death=alert.new()), map(load.new, files))`.
+
+        If it raises an error such as `PartialError`, the batch stays open, so `on_success` is not enqueued. `request_id`, which
+        defaults to one derived from those of the tasks, makes it safe to repeat the call.
+        """
+        client = self._client
+        prepared = [(new := hooks._prepare(t), client._message(new)) for t in tasks]
+        for task, message in prepared:
+            if message.get("batch_id"):
+                raise errors.InvalidError(f"{task.kind} has the option in_batch, but a task can be in only one batch")
+        request_id = request_id or group_request_id("batch", [*(t for t, _ in prepared), *batch._callbacks().values()])
+        batch_id = self.create(batch, request_id=_derived(request_id, "/batch")).id
+        members = [(task, message | {"batch_id": batch_id}) for task, message in prepared]
+        receipts = _plan.run(client._caller, client._enqueue_prepared(members, request_id))
+        self.close(batch_id)
+        return BatchReceipt(batch_id, [receipt.id for receipt in receipts])
 
     def get(self, batch_id: str) -> BatchInfo:
         """Return a batch with its counts."""

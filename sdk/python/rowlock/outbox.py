@@ -13,6 +13,7 @@ import json
 from collections.abc import Iterable
 from typing import Any
 
+from rowlock import hooks
 from rowlock.errors import InvalidError
 from rowlock.keyring import Keyring
 from rowlock.options import NewTask
@@ -56,6 +57,8 @@ def statement(tasks: Iterable[NewTask], *, table: str = TABLE, placeholder: str 
 def _row(task: NewTask) -> dict[str, Any]:
     if not isinstance(task, NewTask):
         raise InvalidError(f"the outbox takes the result of a task's new() method, not {type(task).__name__}")
+    task = hooks._prepare(task)
+    task._report_request_id("in the outbox, where each row becomes one task")
     row = task.message(Keyring())
     if any("ref" in dependency for dependency in row.get("dependencies", ())):
         raise InvalidError("the options after, after_failure and after_end apply only in a graph: use depends_on")

@@ -13,6 +13,7 @@ the handler runs again when it can continue. Async handlers use `astep`, `asleep
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import json
 import math
 from base64 import b64decode
@@ -22,7 +23,7 @@ from datetime import datetime, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overload
 
-from rowlock import _django, _trace, errors, records, tasks
+from rowlock import _django, errors, hooks, records, tasks
 from rowlock._exchange import Message
 from rowlock._steps import execution
 from rowlock._steps.drivers import Operation
@@ -32,7 +33,7 @@ from rowlock._steps.journal import Journal, current
 from rowlock._steps.waiting import suspend
 from rowlock._values import stored
 from rowlock.errors import ChildFailed, Duration, SignalTimeout, StepFailed, StepTimeout, Suspended, TaskCancelled
-from rowlock.options import BackoffPolicy, NewTask, TaskOptions
+from rowlock.options import BackoffPolicy, NewTask
 from rowlock.running import current_task
 from rowlock.tasks import Task
 
@@ -578,9 +579,7 @@ async def aspawn_many(children: Mapping[str, NewTask], *, into: Any = None) -> l
 
 def _spawn_one(journal: Journal, name: str, task: Any, args: Any, kwargs: Any) -> Operation[list[Child[Any]]]:
     if isinstance(task, Task):
-        [entry] = yield from journal.create(
-            "child", [name], partial(_child, journal, _trace.context(), lambda _: task.new(*args, **kwargs))
-        )
+        [entry] = yield from _create_children(journal, [name], lambda _: task.new(*args, **kwargs))
         return [Child(journal, entry, task.returns)]
     if args or kwargs:
         raise errors.Permanent(f"child {name!r} has arguments, so it must be a function with @rowlock.task")
@@ -595,11 +594,24 @@ def _spawn(journal: Journal, children: dict[str, NewTask], into: Any) -> Operati
     def result_type(new: NewTask) -> Any:
         return into if into is not None else tasks.defined[new.kind].returns if new.kind in tasks.defined else Any
 
-    entries = yield from journal.create("child", list(children), partial(_child, journal, _trace.context(), children.__getitem__))
+    entries = yield from _create_children(journal, list(children), children.__getitem__)
     return [Child(journal, entry, result_type(new)) for entry, new in zip(entries, children.values(), strict=True)]
 
 
-def _child(journal: Journal, trace_context: str, task_of: Callable[[str], NewTask], name: str) -> Message:
-    new, defaults = task_of(name), {"queue": journal.running.queue or "default", "trace_context": trace_context}
-    inherited = {option: value for option, value in defaults.items() if value and not new.options.get(option)}
-    return {"child": new.with_options(cast("TaskOptions", inherited)).message(journal.store.codec)}
+def _create_children(journal: Journal, names: list[str], task_of: Callable[[str], NewTask]) -> Operation[list[Message]]:
+    """Return the entries of children. The enqueue hooks see only those that no earlier attempt has created."""
+    context, created = contextvars.copy_context(), dict[str, NewTask]()  # `fields` may run in another thread
+
+    def fields(name: str) -> Message:
+        new = task_of(name)
+        if not new.options.get("queue"):
+            new = new.with_options({"queue": journal.running.queue or "default"})
+        new = created[name] = hooks._prepare(new)
+        new._report_request_id("in a child, which is enqueued once for its name")
+        return {"child": new.message(journal.store.codec)}
+
+    entries = yield from journal.create("child", names, lambda name: context.run(fields, name))
+    for name, entry in zip(names, entries, strict=True):
+        if name in created and entry.get("child_id"):
+            hooks._announce(created[name], entry["child_id"])
+    return entries

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from rowlock import records
+from rowlock import errors, hooks, records
+from rowlock._producer import _derived
+from rowlock.batches import NewBatch
 from rowlock.keyring import Codec
-from rowlock.options import NewTask, TaskOptions
+from rowlock.options import NewTask, TaskOptions, group_request_id
 from rowlock.records import TaskInfo, WorkflowInfo
 
 if TYPE_CHECKING:
@@ -29,6 +32,8 @@ class Graph:
     name: str = ""
     """An optional display name."""
     tasks: dict[str, NewTask] = field(default_factory=dict)
+    on_failure: NewTask | None = None
+    """Enqueued once, when any task of the graph becomes a dead letter. It is the `on_death` callback of a batch of all tasks."""
 
     def add(self, ref: str, task: NewTask, **options: Unpack[TaskOptions]) -> Graph:
         """Add a task under a name that is unique in the graph. Returns the graph."""
@@ -48,6 +53,8 @@ class GraphReceipt:
 
     workflow_id: str
     task_ids: dict[str, str]
+    batch_id: str = ""
+    """The batch that has the graph's `on_failure` callback."""
 
 
 class Workflows:
@@ -57,10 +64,26 @@ class Workflows:
         self._client = client
 
     def enqueue(self, graph: Graph, *, request_id: str | None = None) -> GraphReceipt:
-        """Enqueue a graph atomically."""
-        body = {"name": graph.name, "tasks": graph.messages(self._client.codec), "request_id": request_id or uuid.uuid4().hex}
-        answer = self._client.call("POST", "/v1/workflows", body)
-        return GraphReceipt(answer["workflow_id"], answer["task_ids"])
+        """Enqueue a graph atomically. `request_id` defaults to one derived from those of its tasks."""
+        client, callbacks = self._client, [graph.on_failure] if graph.on_failure else []
+        tasks = {ref: hooks._prepare(task) for ref, task in graph.tasks.items()}
+        messages = [client._message(task) | {"ref": ref} for ref, task in tasks.items()]
+        request_id = request_id or group_request_id("graph", [*tasks.values(), *callbacks]) or uuid.uuid4().hex
+        batch_id = ""
+        if graph.on_failure is not None:
+            if any(message.get("batch_id") for message in messages):
+                raise errors.InvalidError("the tasks of a graph with on_failure cannot have in_batch: use that batch's on_death")
+            # A crash leaves either an empty batch, which expires, or an open one, whose on_death works.
+            batch = NewBatch(graph.name, on_death=graph.on_failure)
+            batch_id = client.batches.create(batch, request_id=_derived(request_id, "/batch")).id
+            messages = [message | {"batch_id": batch_id} for message in messages]
+        answer = client.call("POST", "/v1/workflows", {"name": graph.name, "tasks": messages, "request_id": request_id})
+        for ref, task in tasks.items():
+            hooks._announce(task, answer["task_ids"][ref])
+        if batch_id:
+            with suppress(errors.RowlockError):  # the graph is enqueued, and an idle batch closes itself
+                client.batches.close(batch_id)
+        return GraphReceipt(answer["workflow_id"], answer["task_ids"], batch_id)
 
     def get(self, workflow_id: str) -> WorkflowInfo:
         """Return a workflow with the counts of its tasks."""
