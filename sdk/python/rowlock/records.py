@@ -264,6 +264,45 @@ class ScheduleSpec:
 
 
 @dataclass(frozen=True)
+class ScheduleRun:
+    """A run of a schedule, or a series of `ticks` that created none."""
+
+    nominal_at: datetime | None = None
+    outcome: str = ""
+    """waiting, running, retrying, succeeded, failed, cancelled or unknown; for a series, skipped or missed."""
+    task_id: str = ""
+    workflow_id: str = ""
+    batch_id: str = ""
+    duration_seconds: float = 0.0
+    """From its creation to its end or until now, including waiting and retries."""
+    ended_at: datetime | None = None
+    retried: bool = False
+    slow: bool = False
+    ticks: int = 0
+
+
+@dataclass(frozen=True)
+class ScheduleHealth:
+    """Whether the runs of a schedule succeed."""
+
+    verdict: str = ""
+    """ok, new, unknown, paused or finished, or one of the unhealthy verdicts: failing, overdue, blocked, no_worker and stopped."""
+    reason: str = ""
+    unhealthy: bool = False
+    task_id: str = ""
+    """The task that failed, waits or blocks."""
+    last_run: ScheduleRun | None = None
+    last_success: ScheduleRun | None = None
+    usual_seconds: float = 0.0
+    """The median duration of recent successful runs, or 0 if there are fewer than three."""
+    slow: bool = False
+    recent_runs: list[ScheduleRun] = field(default_factory=list)
+    """Newest first."""
+    lost_ticks: int = 0
+    """The ticks since `last_run` that were skipped or missed."""
+
+
+@dataclass(frozen=True)
 class ScheduleInfo:
     """A snapshot of a schedule."""
 
@@ -291,6 +330,10 @@ class ScheduleInfo:
     """When the schedule fires, in English."""
     warnings: list[str] = field(default_factory=list)
     """Set only by a put: input that is valid but probably unintended."""
+    deadline_seconds: float = 0.0
+    """The value of `succeed_within`."""
+    health: ScheduleHealth | None = None
+    """None in a preview, and if the server is too old to report it."""
 
 
 @dataclass(frozen=True)

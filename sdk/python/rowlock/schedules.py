@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import logging
 import uuid
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, TypedDict, cast
 from urllib.parse import quote
 
 from rowlock import errors, records
 from rowlock.errors import Duration
-from rowlock.options import NewTask, timestamp
+from rowlock.options import NewTask, timestamp, without_none
 from rowlock.records import ScheduleInfo, ScheduleTick
 from rowlock.workflows import Graph
 
@@ -27,7 +27,7 @@ log = logging.getLogger("rowlock.schedules")
 
 
 class ScheduleOptions(TypedDict, total=False):
-    """The options of a schedule. The names match the Go package `client`."""
+    """The options of a schedule. The names match the Go package `client`. None unsets an option."""
 
     in_zone: str
     """The time zone of the expression, such as Europe/Berlin. Defaults to UTC."""
@@ -54,6 +54,8 @@ class ScheduleOptions(TypedDict, total=False):
     end_after_runs: int
     end_after_failures: int
     """End the schedule after this many consecutive dead letters."""
+    succeed_within: Duration
+    """Report the schedule as overdue if no run has succeeded this long after a tick. It does not stop a run."""
     start_paused: bool
     preview_only: bool
     """Validate the schedule and return its next times without storing it."""
@@ -80,6 +82,11 @@ def _expression(first: str, options: ScheduleOptions) -> str:
     return "\n".join(lines)
 
 
+def _check(tasks: Iterable[NewTask]) -> None:
+    for task in tasks:
+        task._report_request_id("in a schedule")
+
+
 class Schedules:
     """Schedule operations: `client.schedules`."""
 
@@ -97,7 +104,10 @@ class Schedules:
         workflow. The server's warnings, such as of a mistyped placeholder, are logged and returned in `warnings`.
         """
         codec = self._client.codec
+        _check(task.tasks.values() if isinstance(task, Graph) else [task])
         if isinstance(task, Graph):
+            if task.on_failure is not None:
+                raise errors.InvalidError("a scheduled graph cannot have on_failure: add a task with after_failure")
             return self._put(name, expression, {"workflow": {"name": task.name, "tasks": task.messages(codec)}}, options)
         return self._put(name, expression, {"task": task.message(codec)}, options)
 
@@ -106,6 +116,8 @@ class Schedules:
     ) -> ScheduleInfo:
         """Like `put`, but each tick creates a batch, adds the tasks and closes it."""
         codec = self._client.codec
+        tasks = [*tasks]
+        _check([*tasks, *batch._callbacks().values()])
         message = batch.message(codec) | {"tasks": [t.message(codec) for t in tasks]}
         return self._put(name, expression, {"batch": message}, options)
 
@@ -113,6 +125,9 @@ class Schedules:
         unknown = options.keys() - ScheduleOptions.__annotations__.keys()
         if unknown:
             raise errors.InvalidError(f"a schedule has no option {', '.join(sorted(unknown))}")
+        options = cast("ScheduleOptions", without_none(options))
+        if "succeed_within" in options:
+            body["deadline_seconds"] = errors.seconds(options["succeed_within"])
         spec: dict[str, Any] = {"expression": _expression(expression, options)}
         if "in_zone" in options:
             spec["time_zone"] = options["in_zone"]
@@ -146,9 +161,10 @@ class Schedules:
         """Return a schedule with its next times."""
         return records.read(ScheduleInfo, self._call("GET", name)["schedule"])
 
-    def list(self, prefix: str = "") -> Iterator[ScheduleInfo]:
-        """Iterate over the schedules in name order."""
-        for message in self._client.pages("/v1/schedules", "schedules", {"prefix": prefix}):
+    def list(self, prefix: str = "", *, unhealthy: bool = False) -> Iterator[ScheduleInfo]:
+        """Iterate over the schedules in name order, or with `unhealthy`, over those that need attention."""
+        query: dict[str, Any] = {"prefix": prefix, "unhealthy": True} if unhealthy else {"prefix": prefix}
+        for message in self._client.pages("/v1/schedules", "schedules", query):
             yield records.read(ScheduleInfo, message)
 
     def history(self, name: str) -> Iterator[ScheduleTick]:
