@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 from typing import Any
 
 from django.apps import apps as registry  # `apps` is also a submodule of this package
@@ -12,7 +13,7 @@ from django.utils.module_loading import module_has_submodule
 from rowlock.client import default_client
 from rowlock.discovery import discover
 from rowlock.options import NewTask
-from rowlock.tasks import Task
+from rowlock.tasks import Task, defined
 
 
 def autodiscover() -> list[Task[..., Any, Any]]:
@@ -22,8 +23,9 @@ def autodiscover() -> list[Task[..., Any, Any]]:
 
 
 def enqueue_on_commit(task: NewTask, *, using: str | None = None) -> None:
-    """Enqueue a task with the default client when the current transaction commits, or now if there is none.
+    """Enqueue a task when the current transaction commits, or now if there is none. Hooks see the caller's context variables.
 
     The task is lost if the process dies right after the commit. `rowlock.outbox` closes that gap.
     """
-    transaction.on_commit(lambda: default_client().enqueue(task), using=using)
+    context, client = contextvars.copy_context(), defined[task.kind]._client if task.kind in defined else None
+    transaction.on_commit(lambda: context.run((client or default_client()).enqueue, task), using=using)

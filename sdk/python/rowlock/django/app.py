@@ -13,12 +13,10 @@ def _make_worker() -> Worker:
         django.setup()
     tasks, queues = autodiscover(), set()
     if django.VERSION >= (6, 0):
-        from django.tasks import task_backends
+        from rowlock.django import backend
 
-        from rowlock.django.backend import RowlockBackend, handlers
-
-        tasks += handlers()
-        queues = {queue for backend in task_backends.all() if isinstance(backend, RowlockBackend) for queue in backend.queues}
+        tasks += backend.handlers()
+        queues = {queue for b in backend._backends() for queue in b.queues}
     if not tasks:
         raise InvalidError("no tasks found: define them in the tasks.py of an installed app, or list modules in ROWLOCK_IMPORTS")
     return Worker(tasks, queues=sorted(queues | {t.default_options.get("queue", "default") for t in tasks}))

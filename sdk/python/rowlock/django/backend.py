@@ -5,19 +5,23 @@ A task's kind is the dotted path of its function. Its payload has `args`, `kwarg
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
 import math
 import os
 import re
 import socket
+import sys
 import traceback
+from contextlib import suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, cast
+from types import ModuleType
+from typing import Any, cast
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
-from django.tasks import TaskContext, TaskResult, TaskResultStatus, signals
+from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, signals, task_backends
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.base import TaskError
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
@@ -25,14 +29,15 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 
 import rowlock
-from rowlock import _trace, outcome, records
+from rowlock import outcome, records
+from rowlock._trace import MAX_LABELS
 from rowlock.django import _json, autodiscover
-from rowlock.options import check
-
-if TYPE_CHECKING:
-    from django.tasks import Task
+from rowlock.options import merge
+from rowlock.tasks import _retry_test
 
 MAX_KIND_BYTES = 128
+ENQUEUED_AT = "django.enqueued_at"
+"""A label with the producer's time, on which `enqueue` and `get_result` agree. The server's is not in its response."""
 
 _STATUS = {
     "running": TaskResultStatus.RUNNING,
@@ -45,12 +50,25 @@ _registered: dict[str, tuple[Task, rowlock.Task[..., Any, Any]]] = {}
 
 
 def handlers() -> list[rowlock.Task[..., Any, Any]]:
-    """Return a Rowlock task for each imported Django task that uses this backend."""
+    """Return a Rowlock task for each imported Django task that uses this backend, or can be sent to it with `Task.using`."""
+    backends = _backends()
+    for module in list(sys.modules.values()) if backends else ():
+        # isinstance and vars would evaluate lazy objects and modules.
+        values = object.__getattribute__(module, "__dict__").values() if issubclass(type(module), ModuleType) else ()
+        for task in [v for v in list(values) if issubclass(type(v), Task) and v.module_path not in _registered]:
+            for backend in backends:
+                queue = task.queue_name if not backend.queues or task.queue_name in backend.queues else min(backend.queues)
+                with suppress(InvalidTask):  # no producer can send it to this backend either
+                    task.using(backend=backend.alias, queue_name=queue)  # this registers it
     return [handler for _, handler in _registered.values()]
 
 
+def _backends() -> list[RowlockBackend]:
+    return [backend for backend in task_backends.all() if isinstance(backend, RowlockBackend)]
+
+
 class RowlockBackend(BaseTaskBackend):
-    """Stores Django tasks in Rowlock with the default client. OPTIONS are the `rowlock.TaskOptions` of every task."""
+    """Stores Django tasks in Rowlock with the default client. OPTIONS are `retry_on` and the `TaskOptions` of every task."""
 
     supports_defer = True
     supports_async_task = True
@@ -60,10 +78,12 @@ class RowlockBackend(BaseTaskBackend):
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
         try:
-            check(self.options)
+            self._retry_test = _retry_test(self.options.get("retry_on"))
+            # Django's own backends run a task once, so retries are opt-in.
+            self._task_options = merge({"max_attempts": 1}, {k: v for k, v in self.options.items() if k != "retry_on"})
         except rowlock.InvalidError as e:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]['OPTIONS']: {e}") from None
-        if reserved := self.options.keys() & {"queue", "priority", "run_at"}:
+        if reserved := self._task_options.keys() & {"queue", "priority", "run_at"}:
             raise ImproperlyConfigured(f"TASKS[{alias!r}]['OPTIONS']: {min(reserved)} is set by each task, not by the backend")
 
     def validate_task(self, task: Task) -> None:
@@ -80,17 +100,17 @@ class RowlockBackend(BaseTaskBackend):
         self.validate_task(task)
         args, kwargs = normalize_json(args), normalize_json(kwargs)
         _json.check(task, args, kwargs)
-        # Django's own backends run a task once, so retries are opt-in.
-        options = {"max_attempts": 1, **self.options, "queue": task.queue_name, "priority": _priority(task.priority)}
+        options: dict[str, Any] = {**self._task_options, "queue": task.queue_name, "priority": _priority(task.priority)}
         using = {"backend": self.alias, "priority": task.priority, "queue_name": task.queue_name}
         if task.run_after is not None:
             aware = task.run_after if timezone.is_aware(task.run_after) else timezone.make_aware(task.run_after)
             options["run_at"], using["run_after"] = aware, task.run_after.isoformat()
-        if context := _trace.context():
-            options.setdefault("trace_context", context)
+        now, labels = timezone.now(), options.get("labels", {})
+        if len(labels) < MAX_LABELS:
+            options["labels"] = {**labels, ENQUEUED_AT: (now if timezone.is_aware(now) else timezone.make_aware(now)).isoformat()}
         payload = _json.dumps({"args": args, "kwargs": kwargs, "using": using})
-        receipt = rowlock.default_client().enqueue(task.module_path, payload, **cast("rowlock.TaskOptions", options))
-        result = _result(task, receipt.id, args, kwargs, enqueued_at=timezone.now())
+        receipt = rowlock.default_client().enqueue(task.module_path, payload, **options)
+        result = _result(task, receipt.id, args, kwargs, enqueued_at=now)
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -102,20 +122,24 @@ class RowlockBackend(BaseTaskBackend):
             raise TaskResultDoesNotExist(result_id) from None
         if info.kind not in _registered:
             autodiscover()
+            handlers()
         if info.kind not in _registered:
             raise TaskResultDoesNotExist(f"{result_id} is of kind {info.kind!r}, which is not a Django task of this project")
         payload = info.decode_payload()
         workers = [error.worker_id for error in info.errors] + [info.worker_id] * (info.state in ("running", "completed"))
+        enqueued_at = _enqueued_at(info)
+        # The producer's clock may be ahead of the server's.
+        started_at, finished_at = (t and enqueued_at and max(t, enqueued_at) for t in (info.started_at, info.finished_at))
         result = _result(
             _with_overrides(_registered[info.kind][0], payload.get("using")),
             info.id,
             payload["args"],
             payload["kwargs"],
             status=_STATUS.get(info.state, TaskResultStatus.READY),
-            enqueued_at=_local(info.enqueued_at),
-            started_at=_local(info.started_at),
-            last_attempted_at=_local(info.started_at),
-            finished_at=_local(info.finished_at),
+            enqueued_at=_local(enqueued_at),
+            started_at=_local(started_at),
+            last_attempted_at=_local(started_at),
+            finished_at=_local(finished_at),
             errors=[_stored_error(error) for error in info.errors],
             worker_ids=[""] * (info.attempt - len(workers)) + workers,  # the server retains only recent errors
         )
@@ -134,12 +158,19 @@ def _local(moment: datetime | None) -> datetime | None:
     return moment if moment is None or settings.USE_TZ else cast("datetime", timezone.make_naive(moment))
 
 
-def _with_overrides(task: Task, using: dict[str, Any] | None) -> Task:
-    changes = dict(using or {})
-    if "run_after" in changes:
-        changes["run_after"] = datetime.fromisoformat(changes["run_after"])
+def _enqueued_at(task: records.TaskInfo | rowlock.RunningTask) -> datetime | None:
     try:
-        return task.using(**changes)
+        return datetime.fromisoformat(task.labels[ENQUEUED_AT])
+    except (KeyError, ValueError):
+        return task.enqueued_at
+
+
+def _with_overrides(task: Task, using: dict[str, Any] | None) -> Task:
+    if not using:
+        return task
+    run_after = datetime.fromisoformat(using["run_after"]) if "run_after" in using else None
+    try:
+        return dataclasses.replace(task, **{**using, "run_after": run_after})
     except (InvalidTask, ImproperlyConfigured):  # the queue or backend has since been removed from the settings
         return task
 
@@ -158,7 +189,7 @@ def _update(result: TaskResult, **fields: Any) -> None:
 def _stored_error(error: records.TaskError) -> TaskError:
     named = re.match(r"(\w+(?:\.[\w<>]+)+): ", error.message)
     path = named[1] if named else "builtins.TimeoutError" if error.cause == "timeout" else "rowlock.errors.RowlockError"
-    return TaskError(exception_class_path=path, traceback=error.message)
+    return TaskError(exception_class_path=path, traceback=error.message.rstrip("\n") + "\n")
 
 
 class _Attempt:
@@ -172,13 +203,15 @@ class _Attempt:
             args,
             kwargs,
             status=TaskResultStatus.RUNNING,
-            enqueued_at=_local(self._running.enqueued_at),
+            enqueued_at=_local(_enqueued_at(self._running)),
             started_at=now,
             last_attempted_at=now,
             worker_ids=[""] * (self._running.attempt - 1) + [f"{socket.gethostname()}-{os.getpid()}"],
         )
         self.args = [TaskContext(task_result=self.result), *args] if task.takes_context else args
-        self.signal = {"sender": type(task.get_backend()), "task_result": self.result}
+        backend = self.result.task.get_backend()
+        self.signal = {"sender": type(backend), "task_result": self.result}
+        self._running._retry_test = getattr(backend, "_retry_test", None)
 
     def _suspended(self) -> bool:
         """Report whether the task waits, even if its function caught the suspension."""
@@ -188,21 +221,32 @@ class _Attempt:
         """Return the journal's error that ends the attempt, even if the function caught it."""
         return None if self._running._journal is None else self._running._journal.broken
 
-    def succeed(self, value: Any) -> None:
+    def succeed(self, value: Any) -> bytes | None:
+        """Return the encoded result."""
         if self._suspended():
             raise rowlock.Suspended
         if (broken := self._broken()) is not None:
             raise broken
-        _update(self.result, _return_value=normalize_json(value), status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+        try:
+            value = normalize_json(value)
+        except Exception as e:  # Django's backends report this error, so its class is kept
+            vars(e)[outcome.NO_RETRY] = f"{outcome.FINISHED}, but its result cannot be stored"
+            raise
+        encoded = _json.result(value)
+        outcome.check_size(self._running.kind, encoded or b"")
+        _update(self.result, _return_value=value, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+        return encoded
 
-    def fail(self, e: Exception) -> None:
+    def fail(self, e: BaseException) -> None:
         e = self._broken() or e
         journal = self._running._journal
-        if isinstance(e, (rowlock.Snooze, rowlock.Stopped)) or self._suspended() or (journal and journal.is_cancellation(e)):
+        if isinstance(e, (rowlock.Snooze, rowlock.Stopped, rowlock.Suspended)) or self._suspended():
+            return
+        if (journal and journal.is_cancellation(e)) or (self._running.stopped and not isinstance(e, Exception)):
             return
         path = vars(e)[outcome.CLASS_PATH] = f"{type(e).__module__}.{type(e).__qualname__}"
         self.result.errors.append(TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(e))))
-        if isinstance(e, rowlock.Permanent) or self._running._is_last_attempt() or (journal and journal.dependence.why_no_retry(e)):
+        if isinstance(e, rowlock.Permanent) or self._running._is_last_attempt() or outcome.why_no_retry(self._running, e):
             _update(self.result, status=TaskResultStatus.FAILED, finished_at=timezone.now())
 
 
@@ -213,27 +257,25 @@ def _handler(task: Task) -> rowlock.Task[..., Any, Any]:
         attempt = _Attempt(task, args, kwargs, using)
         signals.task_started.send_robust(**attempt.signal)
         try:
-            attempt.succeed(task.func(*attempt.args, **kwargs))
-        except Exception as e:
+            return attempt.succeed(task.func(*attempt.args, **kwargs))
+        except BaseException as e:
             attempt.fail(e)
             raise
         finally:
             if attempt.result.is_finished:
                 signals.task_finished.send_robust(**attempt.signal)
-        return _json.result(attempt.result.return_value)
 
     async def run_async(args: list[Any], kwargs: dict[str, Any], using: dict[str, Any] | None = None) -> Any:
         attempt = _Attempt(task, args, kwargs, using)
         await signals.task_started.asend_robust(**attempt.signal)
         try:
-            attempt.succeed(await task.func(*attempt.args, **kwargs))
-        except Exception as e:
+            return attempt.succeed(await task.func(*attempt.args, **kwargs))
+        except BaseException as e:
             attempt.fail(e)
             raise
         finally:
             if attempt.result.is_finished:
                 # Django's log receiver reads sys.exc_info(), which `asend_robust` would lose.
                 await sync_to_async(signals.task_finished.send_robust)(**attempt.signal)
-        return _json.result(attempt.result.return_value)
 
     return rowlock.task(kind=task.module_path, queue=task.queue_name)(run_async if inspect.iscoroutinefunction(task.func) else run)
