@@ -1,0 +1,78 @@
+"""Sentry integration: `sentry_sdk.init(integrations=[RowlockIntegration()])`, in producers and in workers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+import sentry_sdk
+from sentry_sdk.integrations import Integration
+from sentry_sdk.utils import event_from_exception
+
+from rowlock import _trace
+from rowlock.outcome import Outcome
+from rowlock.running import RunningTask
+
+_TRACE, _BAGGAGE = "sentry-trace", "sentry-baggage"
+
+
+class RowlockIntegration(Integration):
+    """Makes each attempt a transaction that is named after the task's kind, and reports final failures within it.
+
+    With `propagate_traces`, the tasks that this process enqueues continue its trace.
+    """
+
+    identifier = "rowlock"
+
+    def __init__(self, *, propagate_traces: bool = True) -> None:
+        self.propagate_traces = propagate_traces
+
+    @staticmethod
+    def setup_once() -> None:
+        """Start to observe enqueues and attempts. Sentry calls this."""
+        _trace.header_sources.append(_headers)
+        _trace.observers.append(_transaction)
+
+
+def _headers() -> dict[str, str]:
+    integration = sentry_sdk.get_client().get_integration(RowlockIntegration)
+    if integration is None or not integration.propagate_traces:
+        return {}
+    return {_TRACE: sentry_sdk.get_traceparent() or "", _BAGGAGE: sentry_sdk.get_baggage() or ""}
+
+
+@contextmanager
+def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
+    client = sentry_sdk.get_client()
+    if client.get_integration(RowlockIntegration) is None:
+        yield lambda _: None
+        return
+
+    def report(outcome: Outcome) -> None:
+        transaction.set_tag("rowlock.outcome", outcome.state)
+        if outcome.state not in ("failed", "permanent"):
+            transaction.set_status("aborted" if outcome.state == "released" else "ok")
+            return
+        transaction.set_status("deadline_exceeded" if task.stopped == "timeout" else "internal_error")
+        if outcome.exception is not None and (outcome.state == "permanent" or task._is_last_attempt()):
+            # The worker logs the same exception later, outside the trace. Sentry drops that event as a duplicate.
+            event, hint = event_from_exception(outcome.exception, client.options, {"type": "rowlock", "handled": False})
+            sentry_sdk.capture_event(event, hint=hint)
+
+    with sentry_sdk.isolation_scope() as scope:
+        scope.clear_breadcrumbs()
+        scope.set_context("rowlock", {"id": task.id, "kind": task.kind, "queue": task.queue, "attempt": task.attempt})
+        headers = {"sentry-trace": _trace.header(task.labels, _TRACE), "baggage": _trace.header(task.labels, _BAGGAGE)}
+        transaction = sentry_sdk.continue_trace(
+            {name: value for name, value in headers.items() if value}, op="queue.process", name=task.kind, source="task"
+        )
+        transaction.set_data("messaging.system", "rowlock")
+        transaction.set_data("messaging.destination.name", task.queue)
+        transaction.set_data("messaging.message.id", task.id)
+        transaction.set_data("messaging.message.body.size", len(task.payload))
+        transaction.set_data("messaging.message.retry.count", task.attempt - 1)
+        if task.enqueued_at is not None:
+            transaction.set_data("messaging.message.receive.latency", max(time.time() - task.enqueued_at.timestamp(), 0) * 1000)
+        with sentry_sdk.start_transaction(transaction, custom_sampling_context={"rowlock_task": task}):
+            yield report
