@@ -19,6 +19,14 @@ for (const [format, flags] of Object.entries(formats)) {
   });
 }
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
+buildSync({
+  entryPoints: ["src/worker/load-module.ts"],
+  outfile: "dist/cjs/worker/load-module.js",
+  platform: "node",
+  target: "node20",
+  format: "cjs",
+  sourcemap: true,
+});
 
 // The heartbeat thread and the sandbox process are bundled and embedded as text: see src/worker/programs.ts.
 const programs = { heartbeatProgram: "heartbeat-thread", sandboxProgram: "sandbox-process" };

@@ -10,6 +10,7 @@ import type { AnyHandledTask, HandledTask, TaskType } from "../task.js";
 import { optionCheck } from "../unknown-options.js";
 import { contentOf } from "../values/json.js";
 import { integer } from "./config.js";
+import { loadModule } from "./load-module.js";
 import { Crashed, Permanent, RetryAfter, Snooze } from "./outcome.js";
 import { sandboxProgram } from "./programs.js";
 import { hintsOf, type RunningTask, stoppedBy, surroundingsOf } from "./running.js";
@@ -80,7 +81,7 @@ export function sandboxed<Input, Payload, Result>(
   };
   // Workers use a SandboxPool instead. This runs in `runTask` and `TestClient.run`, in the test's own process.
   const handler = async (payload: Payload, t: RunningTask): Promise<Result> =>
-    findHandler(await import(url), spec).handler(payload, t);
+    findHandler(await loadModule(url), spec).handler(payload, t);
   return { ...type, handler: Object.assign(handler, { [SANDBOX]: spec }) };
 }
 
