@@ -23,7 +23,7 @@ export class StepFailed extends Error {
   constructor(
     readonly step: string,
     message: string,
-    options?: ErrorOptions,
+    options?: { cause?: unknown },
   ) {
     super(message, options);
   }
