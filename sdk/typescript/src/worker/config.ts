@@ -46,7 +46,7 @@ export interface WorkerConfig {
   refusePlain?: boolean | undefined;
   /** Stops the worker when it is aborted. */
   signal?: AbortSignal | undefined;
-  /** The process signals that stop the worker. A second one ends the process immediately. Default: SIGTERM and SIGINT. */
+  /** The process signals that stop the worker. Default: SIGTERM, SIGINT, and SIGHUP unless the application listens to it. */
   stopOn?: readonly NodeJS.Signals[] | undefined;
 }
 
@@ -91,7 +91,7 @@ export interface Settings {
   maxTasks: number;
   maxStuck: number;
   blockLimit: number;
-  stopOn: readonly NodeJS.Signals[];
+  stopOn: readonly NodeJS.Signals[] | undefined;
 }
 
 const MAX_CONCURRENCY = 1000;
@@ -130,7 +130,7 @@ export function settingsOf(c: WorkerConfig, tasks: readonly AnyHandledTask[], lo
     maxStuck: integer("maxStuck", c.maxStuck, 0, MAX_CONCURRENCY) ?? Math.max(concurrency, 16),
     blockLimit:
       c.maxBlocked === Number.POSITIVE_INFINITY ? c.maxBlocked : milliseconds(c.maxBlocked ?? 20_000, "maxBlocked"),
-    stopOn: c.stopOn ?? ["SIGTERM", "SIGINT"],
+    stopOn: stopSignals(c.stopOn),
   };
 }
 
@@ -138,6 +138,14 @@ export function settingsOf(c: WorkerConfig, tasks: readonly AnyHandledTask[], lo
 export function integer(name: string, value: number | undefined, min: number, max: number): number | undefined {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return value;
   throw new RowlockError("invalid", `${name} is ${value}, want ${min} to ${max}`);
+}
+
+function stopSignals(given: WorkerConfig["stopOn"]): Settings["stopOn"] {
+  if (given === undefined || given === null) return undefined;
+  const signals = typeof given === "string" ? [given] : [...given];
+  const fixed = signals.find((s) => s === "SIGKILL" || s === "SIGSTOP");
+  if (fixed) throw new RowlockError("invalid", `stopOn has ${fixed}, which a process cannot handle`);
+  return signals;
 }
 
 function kindsOf(tasks: readonly AnyHandledTask[]): string[] {

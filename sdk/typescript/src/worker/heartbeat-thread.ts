@@ -150,6 +150,12 @@ function checkOverdue(running: Entry[]): void {
   process.kill(process.pid, "SIGKILL");
 }
 
+async function closeSession(done: Int32Array): Promise<void> {
+  await link.call({ method: "DELETE", path: `/sessions/${session}`, once: true }).catch(() => {}); // or it expires
+  Atomics.store(done, 0, 1);
+  Atomics.notify(done, 0);
+}
+
 function log(message: string): void {
   try {
     writeSync(2, `rowlock: ${message}\n`);
@@ -178,6 +184,8 @@ port.on("message", (m: ToThread) => {
     output.write(m.output);
   } else if ("token" in m) {
     connection.token = m.token;
+  } else if ("close" in m) {
+    void closeSession(m.close);
   } else {
     ending.abort();
     clearTimeout(timer);

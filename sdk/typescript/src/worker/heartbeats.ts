@@ -14,7 +14,7 @@ export interface HeartbeatListener {
   broken(error: Error): void;
 }
 
-/** How long the thread may take to send its remaining output. */
+/** How long the thread may take to send its remaining output, or to close the session. */
 const STOP_TIMEOUT = 2_000;
 /** How often a token function is called for the thread. */
 const TOKEN_REFRESH = 30_000;
@@ -85,6 +85,14 @@ export class Heartbeats {
       this.#confirmations.set(++this.#count, resolve);
       this.post({ confirm: this.#count });
     });
+  }
+
+  /** Closes the session from the thread and blocks until then, because an exiting process no longer runs its event loop. */
+  closeSession(): void {
+    if (this.#exited) return;
+    const done = new Int32Array(new SharedArrayBuffer(4));
+    this.post({ close: done });
+    Atomics.wait(done, 0, 0, STOP_TIMEOUT);
   }
 
   /** Ends the thread once it has sent its remaining output. */

@@ -32,6 +32,8 @@ export type ToThread =
   | { confirm: number }
   | { output: Chunk }
   | { token: string }
+  /** Closes the session, and then sets and notifies the cell. */
+  | { close: Int32Array }
   | { end: true };
 
 export type FromThread =

@@ -78,6 +78,6 @@ async function receive(m: ToSandbox): Promise<void> {
 
 new Thread(WATCHDOG, { eval: true, execArgv: [], workerData: Number(process.env.ROWLOCK_SANDBOX_PARENT) });
 // Process managers signal every process of a service, but it is the worker that decides when handlers stop.
-process.on("SIGTERM", () => {}).on("SIGINT", () => {});
+for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"]) process.on(signal, () => {});
 process.on("uncaughtException", die).on("unhandledRejection", die);
 process.on("message", (m) => void receive(m as ToSandbox).catch(die));

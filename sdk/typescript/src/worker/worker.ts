@@ -13,6 +13,7 @@ import { LeaseBoard } from "./lease-board.js";
 import { Stopped, traceOf } from "./outcome.js";
 import { captureConsole, currentTask, type RunningTask } from "./running.js";
 import { Session, type SessionOwner } from "./session.js";
+import { shutdown } from "./shutdown.js";
 
 export type { WorkerConfig };
 
@@ -70,9 +71,6 @@ const STALL = 3_000;
 const PULSE = 250;
 const LONGEST_TIMER = 2 ** 31 - 1;
 
-/** The workers of this process that are running. */
-const running = new Set<Worker>();
-
 /** Leases tasks and runs their handlers. */
 export class Worker extends EventEmitter<WorkerEvents> {
   readonly #settings: Settings;
@@ -87,6 +85,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   readonly #crashReports = new Set<Promise<void>>();
   readonly #ready: Promise<void>;
   #resolveReady = (): void => {};
+  #rejectReady = (_: unknown): void => {};
   #run: Promise<WorkerEnd> | undefined;
   #end: WorkerEnd | undefined;
   #failure: Error | undefined;
@@ -116,9 +115,11 @@ export class Worker extends EventEmitter<WorkerEvents> {
       stuck: (lease, isStuck) => this.#stuck(lease, isStuck),
       warn: (message) => this.#warn(message),
     });
-    this.#ready = new Promise((resolve) => {
+    this.#ready = new Promise((resolve, reject) => {
       this.#resolveReady = resolve;
+      this.#rejectReady = reject;
     });
+    this.#ready.catch(() => {}); // nobody has to wait for it
     (this as EventEmitter).on("newListener", (event: string | symbol) => {
       if (typeof event !== "string" || Object.hasOwn(EVENTS, event) || EMITTER_EVENTS.includes(event)) return;
       this.#warn(`a worker never emits "${event}"; its events are ${Object.keys(EVENTS).join(", ")}`);
@@ -139,7 +140,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     return this.#dispatcher.stuck.size === 0;
   }
 
-  /** Resolves when the worker has registered with the cluster. */
+  /** Resolves when the worker has registered with the cluster. Rejects if it is refused or stopped before that. */
   get ready(): Promise<void> {
     return this.#ready;
   }
@@ -149,6 +150,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     if (this.#run !== undefined)
       throw new RowlockError("invalid", "a worker runs only once: create another with client.worker");
     this.#run = this.#supervise();
+    this.#run.catch(this.#rejectReady);
     return this.#run;
   }
 
@@ -176,16 +178,18 @@ export class Worker extends EventEmitter<WorkerEvents> {
   async #supervise(): Promise<WorkerEnd> {
     const { signal } = this.config;
     const stop = (): void => void this.stop();
-    const onSignal = (): void => {
-      this.#signalled = true;
-      stop();
-    };
     if (signal?.aborted) stop();
     const forget = onAbort(signal, stop);
-    for (const s of this.#settings.stopOn) process.once(s, onSignal);
+    const leave = shutdown().add({
+      stopOn: this.#settings.stopOn,
+      stop: () => {
+        this.#signalled = true;
+        stop();
+      },
+      exiting: () => this.#exiting(),
+    });
     const pulse = setInterval(() => this.#pulse(), PULSE); // also keeps the process alive
     const restoreConsole = this.config.captureConsole ? captureConsole() : undefined;
-    running.add(this);
     this.client.workers.add(this);
     try {
       const stopped = new Promise<void>((resolve) => onAbort(this.#ending.signal, resolve));
@@ -198,9 +202,8 @@ export class Worker extends EventEmitter<WorkerEvents> {
       restoreConsole?.();
       clearInterval(pulse);
       forget();
-      for (const s of this.#settings.stopOn) process.removeListener(s, onSignal);
-      running.delete(this);
       this.client.workers.delete(this);
+      leave();
     }
     if (this.#failure) throw this.#failure;
     if (this.#signalled && this.#dispatcher.hasHandlers) this.#exitSoon();
@@ -258,6 +261,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
 
   #finish(end: WorkerEnd): void {
     this.#end ??= end;
+    this.#rejectReady(new RowlockError("aborted", "the worker was stopped before it registered with the cluster"));
     this.#ending.abort();
     this.#dispatcher.close();
     this.#session?.stopPolling();
@@ -289,10 +293,19 @@ export class Worker extends EventEmitter<WorkerEvents> {
   #exitSoon(): void {
     setTimeout(() => {
       if (!this.#dispatcher.hasHandlers) return;
-      if (running.size > 0) return this.#exitSoon();
+      if (shutdown().hasWorkers) return this.#exitSoon();
       this.#warn("exiting, because handlers of released tasks are still running");
       process.exit();
     }, EXIT_DELAY).unref();
+  }
+
+  /** Releases the tasks that the application's own shutdown hook is cutting off. Otherwise they would count a worker death. */
+  #exiting(): void {
+    const { size } = this.#dispatcher.running;
+    const advice = "await worker.stop() in the shutdown hook to let them finish";
+    if (size > 0) this.#warn(`the process is exiting, so ${size} running tasks are released: ${advice}`);
+    void this.#executor.close();
+    if (this.#session?.isOpen) this.#session.heartbeats.closeSession();
   }
 
   /** Waits until a condition holds, the time is up, or the signal is aborted. */
