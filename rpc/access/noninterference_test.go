@@ -94,6 +94,7 @@ func TestNonInterference(t *testing.T) {
 		t.Errorf("routes without a method: %v", routes)
 	}
 	x.otherEndpoints()
+	x.linkedTasks(mail, all)
 	t.Logf("seed %d: %d requests to %d methods and %d routes", *seed, x.requests, len(all), endpoints-len(all))
 }
 

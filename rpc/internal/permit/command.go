@@ -125,15 +125,10 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 			}
 		}
 	case *task.Signal:
-		if c.Start != nil {
-			return p.newTask(refs, c.Start)
-		}
-		if c.ID == 0 {
-			return p.queue(p.Method, c.Queue)
-		}
-		refs.tasks = append(refs.tasks, c.ID)
+		return p.signal(refs, c)
 	case *task.Rewind:
 		refs.tasks = append(refs.tasks, c.ID)
+		refs.add(p.repetition(c))
 
 	default:
 		return p.deny(p.Method, "all queues")

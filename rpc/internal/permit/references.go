@@ -91,20 +91,6 @@ func (p *Permit) taskIDs(r Right, ids []task.ID) check {
 	}
 }
 
-// correctionTarget checks the queue in which a corrected task will run. Unless it is moved, a dead letter returns to its origin, so
-// access to a shared dead letter queue must not be enough to choose its payload.
-func (p *Permit) correctionTarget(c *task.Correct) check {
-	return func(v *raftfsm.View) error {
-		if c.Queue != "" && c.Queue != v.LiveQueue(c.ID) {
-			return p.queue(p.Produce, c.Queue)
-		}
-		if t, _ := v.Machine.Task(c.ID); t.OriginQueue != "" {
-			return p.queue(p.Produce, t.OriginQueue)
-		}
-		return nil
-	}
-}
-
 func (p *Permit) batchIDs(ids []task.ID) check {
 	return func(v *raftfsm.View) error {
 		for _, id := range ids {

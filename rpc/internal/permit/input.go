@@ -1,0 +1,65 @@
+package permit
+
+import (
+	"cmp"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/task"
+)
+
+// Choosing a task's input, or making it repeat recorded work, is equivalent to enqueueing it. The caller therefore needs the right to enqueue
+// to the queue in which the task runs. That may not be the queue through which the request reaches the task: a dead letter returns to its
+// origin, and a unique key still refers to a task that has been moved.
+
+// runsIn checks the queue in which a task runs. A task that does not exist is left to the handler.
+func (p *Permit) runsIn(v *raftfsm.View, id task.ID) error {
+	t, err := v.PeekTask(id)
+	if queue := cmp.Or(t.OriginQueue, t.Queue); err == nil && queue != "" && !p.Produce.covers(queue) {
+		return p.deny(p.Produce, "the queue in which task "+id.String()+" runs")
+	}
+	return err
+}
+
+// correctionTarget checks the queue in which a corrected task will run.
+func (p *Permit) correctionTarget(c *task.Correct) check {
+	return func(v *raftfsm.View) error {
+		if c.Queue != "" && c.Queue != v.LiveQueue(c.ID) {
+			return p.queue(p.Produce, c.Queue)
+		}
+		return p.runsIn(v, c.ID)
+	}
+}
+
+// signal collects the references of a signal or message.
+func (p *Permit) signal(refs *references, c *task.Signal) error {
+	if c.ID != 0 {
+		refs.tasks = append(refs.tasks, c.ID)
+		refs.add(func(v *raftfsm.View) error { return p.runsIn(v, c.ID) })
+		return nil
+	}
+	refs.add(func(v *raftfsm.View) error {
+		if holder := v.KeyHolder(c.Queue, c.UniqueKey); holder != 0 {
+			return p.runsIn(v, holder)
+		}
+		return nil
+	})
+	if err := p.queue(p.Method, c.Queue); err != nil || c.Start == nil {
+		return err
+	}
+	return p.newTask(refs, c.Start)
+}
+
+// repetition checks a task that is rewound, and the live children that the rewind cancels or retries.
+func (p *Permit) repetition(c *task.Rewind) check {
+	return func(v *raftfsm.View) error {
+		entries := v.RepeatedBy(c)
+		for i := range entries {
+			if child, ok := v.Machine.Task(entries[i].Child); ok && child.IsChildOf(c.ID) {
+				if err := p.runsIn(v, child.ID); err != nil {
+					return err
+				}
+			}
+		}
+		return p.runsIn(v, c.ID)
+	}
+}
