@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -38,7 +39,11 @@ func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.
 			return nil, err
 		}
 		granted := g.permit(p, method)
-		reply, err := handler(confine(ctx, granted), req)
+		serve := handler
+		if p.revocable() && members.IsLong(method, req) {
+			serve = g.whileValid(port, p, handler)
+		}
+		reply, err := serve(confine(ctx, granted), req)
 		g.record(ctx, audit, err)
 		if err != nil {
 			return nil, err

@@ -19,6 +19,8 @@ type directory struct {
 	tokens   map[Hash][]*holder // a session has a holder in each record that admitted its user
 	subjects map[string]*holder
 	groups   map[string][]*holder
+
+	principals map[*Principal]*holder
 }
 
 // holderKey identifies a holder across revisions. The hash is zero for the OIDC subject or group of a record.
@@ -124,6 +126,7 @@ func (g *Guard) rebuild() *directory {
 	known := g.cached.Load()
 	next := &directory{
 		holders: map[holderKey]*holder{}, tokens: map[Hash][]*holder{}, subjects: map[string]*holder{}, groups: map[string][]*holder{},
+		principals: map[*Principal]*holder{},
 	}
 	var records []task.Document
 	g.cfg.Node.Machine(func(m *task.Machine) {
@@ -154,7 +157,7 @@ func (d *directory) add(r *Record, previous *directory) {
 				h.Principal = old.Principal
 			}
 		}
-		d.holders[key] = h
+		d.holders[key], d.principals[h.Principal] = h, h
 		return h
 	}
 	if r.Subject != "" {

@@ -6,6 +6,10 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/rowlock/rowlock/rpc/fault"
 )
 
 const (
@@ -17,7 +21,7 @@ const (
 	lastUseResolution = time.Hour
 )
 
-// streams tracks the open streams and their callers.
+// streams tracks the open streams and long polls, and their callers.
 type streams struct {
 	mu   sync.Mutex // guards open
 	next uint64
@@ -83,27 +87,61 @@ func (g *Guard) Run(ctx context.Context) {
 }
 
 func (g *Guard) endStreams() {
-	var valid map[*Principal]bool
+	var d *directory
 	g.streams.endAll(func(p *Principal) error {
-		if p.TokenID == "" && len(p.holders) == 0 { // it does not depend on a record
+		if !p.revocable() {
 			return nil
 		}
-		now := g.cfg.Now()
-		if valid == nil { // read while the streams are locked, so that no caller is newer than the directory
-			valid = map[*Principal]bool{}
-			for _, h := range g.current().holders {
-				valid[h.Principal] = h.valid(now)
-			}
+		if d == nil { // read while the streams are locked, so that no caller is newer than the directory
+			d = g.current()
 		}
-		revoked := len(p.holders) == 0 && !valid[p] || slices.ContainsFunc(p.holders, func(h *holder) bool { return !valid[h.Principal] })
 		switch {
-		case revoked || !p.expiresAt.IsZero() && !now.Before(p.expiresAt):
+		case !d.stillGrants(p, g.cfg.Now()):
 			return errCredentialsChanged
 		case g.stale():
 			return errStale
 		}
 		return nil
 	})
+}
+
+// revocable reports whether the caller's rights depend on a record.
+func (p *Principal) revocable() bool { return p.TokenID != "" || len(p.holders) > 0 }
+
+// stillGrants reports whether a revocable caller has the rights with which it was authenticated.
+func (d *directory) stillGrants(p *Principal, now time.Time) bool {
+	valid := func(p *Principal) bool {
+		h := d.principals[p]
+		return h != nil && h.valid(now)
+	}
+	if len(p.holders) == 0 && !valid(p) || slices.ContainsFunc(p.holders, func(h *holder) bool { return !valid(h.Principal) }) {
+		return false
+	}
+	return p.expiresAt.IsZero() || now.Before(p.expiresAt)
+}
+
+// errGrantsChanged ends a long poll whose token is still valid. Clients retry it, whereas they give up on an authentication error.
+var errGrantsChanged = fault.Unavailable("resolve_again", "the token's grants changed while the request waited: retry it")
+
+// whileValid wraps the handler of a long poll, so that it ends like a stream when the caller's rights change. The rights are checked again
+// before the response is returned, because it may contain data that was written since the last periodic check. Leases in a withheld response
+// are recovered like those in a lost one.
+func (g *Guard) whileValid(port Port, p *Principal, handler grpc.UnaryHandler) grpc.UnaryHandler {
+	return func(ctx context.Context, req any) (any, error) {
+		waiting, end := context.WithCancelCause(ctx)
+		defer g.streams.add(p, end)() // waiting is not cancelled on return, because a handler may hold memory until the response is sent
+		reply, err := handler(waiting, req)
+		if g.current().stillGrants(p, g.cfg.Now()) {
+			if err != nil && errors.Is(context.Cause(waiting), errStale) {
+				return nil, errStale
+			}
+			return reply, err
+		}
+		if _, err := g.identify(ctx, port); err != nil {
+			return nil, err
+		}
+		return nil, errGrantsChanged
+	}
 }
 
 // recordLastUse stores the time of each token's last use, to within an hour.
