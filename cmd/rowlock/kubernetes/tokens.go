@@ -31,7 +31,8 @@ func tokensCommand(p *cli.Program, open func(p *cli.Program, namespace string) (
 
 The command waits for the cluster to start, but fails at once if the cluster rejects its credentials. It replaces the
 token in a generated Secret only if the cluster does not know it, for example after the volumes were deleted. If the
-Secret is missing but the name exists, the token is rotated, and the old one stays valid for a day.`,
+Secret is missing but the name exists, the token is rotated, and the old one stays valid for a day. The command fails
+instead if that name has any role other than ROLE.`,
 		Example: "  rowlock kubernetes tokens --namespace rowlock rowlock-worker-token=worker rowlock-prometheus-token=viewer",
 		Args:    cli.Args(1, 100),
 	}
@@ -99,9 +100,11 @@ func (g *generator) token(ctx context.Context, api rowlockv1.AccessServiceClient
 	if err != nil || !generated {
 		return err
 	}
-	var exists bool
+	var existing *rowlockv1.Token
 	for _, t := range known {
-		exists = exists || t.GetName() == name
+		if t.GetName() == name {
+			existing = t
+		}
 		for _, s := range t.GetSecrets() {
 			if bytes.Contains(secret.Data[cli.CredentialToken], []byte("_"+s.GetId()+"_")) {
 				return nil
@@ -110,7 +113,10 @@ func (g *generator) token(ctx context.Context, api rowlockv1.AccessServiceClient
 	}
 	token, id := access.NewToken()
 	hash := access.HashOf(token).String()
-	if exists {
+	if existing != nil {
+		if err := checkRole(existing, role); err != nil {
+			return err
+		}
 		_, err = api.RotateToken(ctx, &rowlockv1.RotateTokenRequest{Name: name, Hash: hash, Id: id, OverlapSeconds: proto.Float64(day.Seconds())})
 	} else {
 		_, err = api.CreateToken(ctx, &rowlockv1.CreateTokenRequest{
@@ -122,4 +128,16 @@ func (g *generator) token(ctx context.Context, api rowlockv1.AccessServiceClient
 	}
 	secret.Data[cli.CredentialToken] = []byte(token + "\n")
 	return g.write(ctx, secret)
+}
+
+// checkRole refuses to rotate a token that has more rights than the Secret is meant to have, or other ones. A token whose queues an
+// administrator has restricted is accepted.
+func checkRole(t *rowlockv1.Token, role string) error {
+	for _, g := range t.GetGrants() {
+		if !strings.EqualFold(g.GetRole(), strings.TrimSpace(role)) {
+			return cli.Exitf(cli.ExitRefused, "token %s already exists with the role %s, not %s: revoke it, or choose another name for the Secret",
+				t.GetName(), g.GetRole(), role)
+		}
+	}
+	return nil
 }

@@ -160,3 +160,16 @@ func TestTokensWaitOnlyForAnUnavailableCluster(t *testing.T) {
 		t.Errorf("without a server: %v", err)
 	}
 }
+
+func TestTokenWithAnotherRoleIsNotRotated(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	if err := c.tokens(c.bootstrap, "w=admin"); err != nil {
+		t.Fatal(err)
+	}
+	delete(c.secrets, "w")
+	err := c.tokens(c.bootstrap, "w=worker")
+	if _, written := c.secrets["w"]; written || err == nil || !strings.Contains(err.Error(), "the role admin, not worker") {
+		t.Errorf("got Secret written = %t and error %v, want no Secret and an error that names both roles", written, err)
+	}
+}
