@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from urllib.parse import quote
 
-from rowlock import _config, _fork, _http, _plan, _values, errors, hooks, records
+from rowlock import _config, _fork, _http, _plan, _switches, _values, errors, hooks, records
 from rowlock._plan import Plan, Request, T
 from rowlock._producer import Producer, _derived
 from rowlock.batches import Batches
@@ -106,11 +106,19 @@ class Client:
         retry_for: Duration = 30.0,
         attempt_timeout: Duration = 10.0,
         caller: _http.Caller | None = None,
+        eager: bool | None = None,
     ) -> None:
         """Read the settings; the first call connects.
 
         `retry_for` bounds a whole call, including its retries. `attempt_timeout` bounds one request to one server.
+        With `eager`, which defaults to ROWLOCK_EAGER, tasks run in this process as they are enqueued, and no server is used.
         """
+        self.eager = caller is None and (_switches.is_on("ROWLOCK_EAGER") if eager is None else eager)
+        if self.eager:
+            from rowlock._eager import Eager
+
+            caller = Eager()
+            codec = caller.codec
         self.codec: Codec = codec or Keyring(os.environ.get("ROWLOCK_PAYLOAD_KEYS", ""))
         self.retry_for = errors.seconds(retry_for)
         self._caller = caller or _http.Transport(

@@ -9,14 +9,19 @@ The client's codec is not applied: to encrypt payloads, give the keys to the rel
 
 from __future__ import annotations
 
+import contextvars
 import json
+import logging
 from collections.abc import Iterable
 from typing import Any
 
-from rowlock import hooks
+from rowlock import _switches, hooks
+from rowlock.client import default_client
 from rowlock.errors import InvalidError
 from rowlock.keyring import Keyring
 from rowlock.options import NewTask
+
+log = logging.getLogger("rowlock")
 
 TABLE = "rowlock_outbox"
 
@@ -36,6 +41,10 @@ def schema(table: str = TABLE) -> str:
 
 def enqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None:
     """Insert tasks in the current transaction of a psycopg or Django connection. The caller commits."""
+    if hasattr(connection, "on_commit") and _switches.is_on("ROWLOCK_EAGER"):
+        context = contextvars.copy_context()
+        connection.on_commit(lambda: context.run(default_client().enqueue_many, tasks))
+        return
     query, argument = statement(tasks, table=table)
     with connection.cursor() as cursor:
         cursor.execute(query, [argument])
@@ -49,6 +58,8 @@ async def aenqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None
 
 def statement(tasks: Iterable[NewTask], *, table: str = TABLE, placeholder: str = "%s") -> tuple[str, str]:
     """Return the INSERT statement and its only parameter, for other drivers. `placeholder` is their syntax, such as `$1`."""
+    if _switches.is_on("ROWLOCK_EAGER"):
+        log.warning("eager mode runs outbox tasks only with a Django connection: these wait for the relay")
     name = _quoted(table).replace("%", "%%") if placeholder.startswith("%") else _quoted(table)
     query = f"INSERT INTO {name} (task) SELECT jsonb_array_elements(CAST(CAST({placeholder} AS text) AS jsonb))"
     return query, json.dumps([_row(task) for task in tasks])

@@ -1,6 +1,22 @@
-"""The Django app that provides the management commands."""
+"""The Django app that provides the management commands and the ROWLOCK_EAGER setting."""
+
+from typing import Any
 
 from django.apps import AppConfig
+from django.core.signals import setting_changed
+
+from rowlock import _switches
+from rowlock.client import Client, use_client
+
+_replaced: list[Client | None] = []
+
+
+def _follow_override(*, setting: str, enter: bool, **_: Any) -> None:
+    """Replace the default client while `override_settings` changes ROWLOCK_EAGER."""
+    if setting == "ROWLOCK_EAGER" and enter:
+        _replaced.append(use_client(None))
+    elif setting == "ROWLOCK_EAGER" and _replaced:
+        use_client(_replaced.pop())
 
 
 class RowlockConfig(AppConfig):
@@ -8,3 +24,9 @@ class RowlockConfig(AppConfig):
 
     name = "rowlock.django"
     label = "rowlock"
+
+    def ready(self) -> None:
+        """Apply ROWLOCK_EAGER, also if the settings module has installed a client."""
+        setting_changed.connect(_follow_override)
+        if _switches.is_on("ROWLOCK_EAGER"):
+            use_client(Client(eager=True))

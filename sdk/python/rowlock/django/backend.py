@@ -109,9 +109,12 @@ class RowlockBackend(BaseTaskBackend):
         if len(labels) < MAX_LABELS:
             options["labels"] = {**labels, ENQUEUED_AT: (now if timezone.is_aware(now) else timezone.make_aware(now)).isoformat()}
         payload = _json.dumps({"args": args, "kwargs": kwargs, "using": using})
-        receipt = rowlock.default_client().enqueue(task.module_path, payload, **options)
+        client = rowlock.default_client()
+        receipt = client.enqueue(task.module_path, payload, **options)
         result = _result(task, receipt.id, args, kwargs, enqueued_at=now)
         signals.task_enqueued.send(type(self), task_result=result)
+        if client.eager:  # it has already run
+            result.refresh()
         return result
 
     def get_result(self, result_id: str) -> TaskResult:

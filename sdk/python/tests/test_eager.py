@@ -1,0 +1,122 @@
+"""Eager mode runs tasks in the calling process. No test here has a server."""
+
+import asyncio
+import os
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+import rowlock
+from rowlock import Client, Graph, InvalidError, NewBatch, TaskFailedError, Worker, current_task, steps, task
+from tests.conformance import eventually
+
+ran = []
+
+
+@task
+def note(value: object) -> object:
+    ran.append(value)
+    return value
+
+
+@task(max_attempts=3)
+def fail() -> None:
+    raise ValueError("broken")
+
+
+class Eager(unittest.TestCase):
+    def setUp(self):
+        patch = mock.patch.dict(os.environ, ROWLOCK_EAGER="1", ROWLOCK_URL="127.0.0.1:1")
+        patch.start()
+        self.addCleanup(patch.stop)
+        self.addCleanup(rowlock.use_client, rowlock.use_client(None))
+        self.client = rowlock.default_client()
+        ran.clear()
+
+    def test_tasks_run_before_enqueue_returns(self):
+        receipt = note.enqueue((1, 2))
+        note.options(delay="1d").enqueue("delayed")
+        asyncio.run(note.aenqueue("async"))
+        self.client.enqueue_many([note.new("many")])
+        self.client.workflows.enqueue(Graph().add("b", note.new("b"), after="a").add("a", note.new("a"), delay=60))
+        self.assertEqual(ran, [[1, 2], "delayed", "async", "many", "a", "b"])
+        self.assertEqual(Client("127.0.0.1:1").result(receipt.id), [1, 2])
+
+    def test_the_switch(self):
+        self.assertEqual([self.client.eager, Client(eager=False).eager], [True, False])
+        self.assertRaisesRegex(InvalidError, "unset ROWLOCK_EAGER", Worker([note]).run)
+        os.environ["ROWLOCK_EAGER"] = "0"
+        self.assertEqual([Client().eager, Client(eager=True).eager], [False, True])
+        os.environ["ROWLOCK_EAGER"] = "maybe"
+        self.assertRaisesRegex(InvalidError, "ROWLOCK_EAGER is 'maybe'", Client)
+
+    def test_failures_are_logged_and_start_callbacks(self):
+        with self.assertLogs("rowlock.worker") as logs:
+            receipt = fail.enqueue()
+            self.client.batches.enqueue(NewBatch(on_death=note.new("batch")), [fail.new()])
+            self.client.workflows.enqueue(Graph(on_failure=note.new("graph")).add("a", fail.new()))
+        self.assertEqual([(r.levelname, r.exc_info[0]) for r in logs.records[:2]], [("WARNING", ValueError), ("ERROR", ValueError)])
+        self.assertRaisesRegex(TaskFailedError, "broken", receipt.result)
+        self.assertEqual(ran, ["batch", "graph"])
+
+    def test_a_kind_of_another_program(self):
+        with self.assertLogs("rowlock") as logs:
+            self.client.enqueue("elsewhere")
+        self.assertIn("'elsewhere'", logs.output[0])
+        self.assertEqual(note.enqueue(1).result(), 1)
+
+    def test_handlers_enqueue_from_any_thread(self):
+        @task
+        async def from_asyncio() -> object:
+            return await (await note.aenqueue("inner")).aresult()
+
+        @task
+        def from_a_pool() -> object:
+            with ThreadPoolExecutor() as pool:
+                return pool.submit(lambda: note.enqueue("pool").result()).result()
+
+        self.assertEqual([from_asyncio.enqueue().result(), from_a_pool.enqueue().result()], ["inner", "pool"])
+
+    def test_the_tasks_of_several_threads_run_at_once(self):
+        barrier = threading.Barrier(4, timeout=60)
+
+        @task(max_attempts=1)
+        def meet(n: int) -> int:
+            barrier.wait()
+            return steps.spawn("child", note, n).result()
+
+        with ThreadPoolExecutor(4) as pool:
+            self.assertEqual(list(pool.map(lambda n: meet.enqueue(n).result(), range(20))), list(range(20)))
+        self.assertEqual(sorted(ran), list(range(20)))
+
+    def test_waits_take_real_time(self):
+        @task
+        def approve() -> None:
+            value = steps.wait("approval", timeout="3d")
+            steps.sleep("nap", 0.01)
+            note(value)
+            again.options(delay="1h").enqueue()
+
+        @task
+        def again() -> None:
+            note(current_task().kind)
+
+        receipt = approve.enqueue()
+        self.assertRaises(TimeoutError, receipt.result, 0.01)
+        self.client.signal(receipt.id, "approval", "yes")
+        eventually("it resumes without another call", lambda: ran)
+        receipt.result(60)
+        [waiting] = self.client.list(kind="again")
+        self.assertEqual((ran, waiting.state), (["yes"], "scheduled"))
+        self.client.cancel(waiting.id)
+
+    def test_ctrl_c_is_not_retried(self):
+        @task
+        def interrupted() -> None:
+            note("started")
+            raise KeyboardInterrupt
+
+        self.assertRaises(KeyboardInterrupt, interrupted.enqueue)
+        note.enqueue("next")
+        self.assertEqual(ran, ["started", "next"])
