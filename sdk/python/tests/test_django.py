@@ -1,6 +1,7 @@
 """A Django project with a worker started by its management command."""
 
 import asyncio
+import contextvars
 import json
 import os
 import subprocess
@@ -13,7 +14,7 @@ from pathlib import Path
 import django
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, transaction
-from django.test import TestCase
+from django.test import TestCase, override_settings
 from django.utils import timezone
 
 import rowlock
@@ -71,6 +72,31 @@ class Commands(unittest.TestCase):
                     self.assertEqual(len(tasks.enqueued()), order - 1)
                     transaction.set_rollback(order == 2)
             tasks.assert_enqueued(confirm, times=1)
+
+    def test_enqueue_on_commit_keeps_the_request_id_and_the_context(self):
+        from shop.orders.tasks import confirm
+
+        tenant = contextvars.ContextVar("tenant")
+        rowlock.before_enqueue(hook := lambda task: task.with_labels({"tenant": tenant.get()}))
+        self.addCleanup(rowlock.hooks.remove, hook)
+        with rowlock.testing.memory() as tasks, transaction.atomic():
+            tenant.set("ada")
+            for _ in range(2):
+                enqueue_on_commit(confirm.options(request_id="once").new(1))
+            tenant.set("bob")
+        self.assertEqual(tasks.assert_enqueued(confirm, times=1).labels, {"tenant": "ada"})
+
+    def test_eager_mode_waits_for_the_commit(self):
+        from shop.orders.tasks import confirm
+
+        with override_settings(ROWLOCK_EAGER=True):
+            client = rowlock.default_client()
+            with transaction.atomic():
+                enqueue_on_commit(confirm.new(new_order("ada")))
+                rowlock.outbox.enqueue(connection, confirm.new(new_order("bob")))
+                self.assertEqual(list(client.list(kind="confirm", states="completed")), [])
+            results = [t.decode_result() for t in client.list(kind="confirm", states="completed")]
+        self.assertEqual((results, rowlock.default_client().eager), (["confirmed to ada", "confirmed to bob"], False))
 
 
 class StepsInTransactions(unittest.TestCase):
@@ -158,6 +184,40 @@ class Backend(unittest.TestCase):
 
     def test_receivers_see_the_exception_of_an_async_task(self):
         self.assertEqual(self.signals(self.finish(self.jobs.reserve_async.enqueue())), ["RUNNING", "FAILED", "OutOfStock"])
+
+    def test_a_task_of_another_backend_is_sent_with_using(self):
+        result = self.finish(self.jobs.not_moved.using(backend="default").enqueue())
+        self.assertEqual(
+            (result.return_value, result.backend, self.signals(result)), ("moved", "default", ["RUNNING", "SUCCESSFUL"])
+        )
+
+    def test_a_fetched_result_equals_the_enqueued_one(self):
+        for use_tz in (True, False):
+            with override_settings(USE_TZ=use_tz):
+                result = self.jobs.add.using(run_after=timezone.now() + timedelta(days=1)).enqueue(1)
+                self.assertEqual(self.jobs.add.get_result(result.id), result)
+
+    def test_a_task_that_exits(self):
+        result = self.finish(self.jobs.leave.enqueue())
+        self.assertEqual(
+            (result.errors[0].exception_class, self.signals(result)), (SystemExit, ["RUNNING", "FAILED", "SystemExit"])
+        )
+        self.assertRegex(result.errors[0].traceback, r"(?s)sys.exit\(3\).*\nSystemExit: 3\n\Z")
+
+    def test_what_is_not_retried(self):
+        for problem, errors in (("listed", [KeyError] * 2), ("other", [ValueError]), ("result", [TypeError])):
+            result = self.finish(self.jobs.picky.enqueue(problem))
+            self.assertEqual([error.exception_class for error in result.errors], errors)
+            self.assertEqual(self.signals(result), ["RUNNING"] * len(errors) + ["FAILED", errors[0].__name__])
+        self.assertIn("the handler finished its work, but its result cannot be stored", result.errors[0].traceback)
+
+    def test_hooks_and_eager_mode(self):
+        seen = []
+        rowlock.after_enqueue(hook := lambda task, task_id: seen.append((task.kind, task_id)))
+        self.addCleanup(rowlock.hooks.remove, hook)
+        with override_settings(ROWLOCK_EAGER=True):
+            result = self.jobs.add.enqueue(1, 2)
+            self.assertEqual((result.return_value, seen), (3, [("shop.jobs.add", result.id)]))
 
     def test_retries_and_context(self):
         result = self.finish(self.jobs.flaky.enqueue())

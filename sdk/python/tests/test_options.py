@@ -8,14 +8,13 @@ import os
 import pickle
 import random
 import unittest
-import uuid
 from base64 import b64decode
 from datetime import datetime, timedelta, timezone
 from unittest import mock
 
 import rowlock
 from rowlock import Client, Graph, InvalidError, NewBatch, NewTask, TaskOptions, Worker, _aio, outbox, steps, task
-from tests.server import Server
+from tests.application import Case
 
 # A value for each option, and the fields of the API that it must become.
 OPTIONS = {
@@ -178,16 +177,9 @@ class Spellings(unittest.TestCase):
                     self.assertEqual((type(clone), str(clone), repr(vars(clone))), (cls, str(e), repr(vars(e))))
 
 
-class WithServer(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        server = Server()
-        cls.addClassCleanup(server.remove)
-        cls.client = Client(server.address)
-        cls.addClassCleanup(cls.client.close)
-
+class WithServer(Case):
     def setUp(self):
-        self.queue = f"q{uuid.uuid4().hex}"
+        super().setUp()
         self.charge = task(client=self.client, queue=self.queue)(charge)
 
     def orders(self):

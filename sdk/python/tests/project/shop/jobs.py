@@ -40,6 +40,23 @@ async def reserve_async():
     raise OutOfStock("no coffee")
 
 
+@task
+def leave():
+    sys.exit(3)
+
+
+@task(backend="immediate")
+def not_moved():
+    return "moved"
+
+
+@task(backend="selective")
+def picky(problem):
+    if problem == "result":
+        return object()
+    raise {"listed": KeyError, "other": ValueError}[problem]
+
+
 @task(backend="retrying", takes_context=True)
 def flaky(context):
     if context.attempt < 3:

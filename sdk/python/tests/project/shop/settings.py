@@ -10,5 +10,6 @@ TASKS = {
     "default": {"BACKEND": BACKEND, "QUEUES": ["default", "reports"]},
     "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
     "retrying": {"BACKEND": BACKEND, "OPTIONS": {"max_attempts": 3, "backoff": [0.01]}},
+    "selective": {"BACKEND": BACKEND, "OPTIONS": {"max_attempts": 2, "backoff": [0.01], "retry_on": [KeyError, TypeError]}},
 }
 ROWLOCK_IMPORTS = ["shop.jobs"] if django.VERSION >= (6, 0) else []

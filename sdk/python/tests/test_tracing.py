@@ -1,0 +1,129 @@
+"""Traces with the real OpenTelemetry and Sentry SDKs, whose output stays in memory."""
+
+import contextvars
+import logging
+import uuid
+
+import sentry_sdk
+from opentelemetry import baggage, context, trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from sentry_sdk.transport import Transport
+
+import rowlock
+from rowlock import _trace, current_task, steps, task
+from rowlock.sentry import RowlockIntegration
+from tests.application import Case, throw
+from tests.conformance import eventually
+
+spans = InMemorySpanExporter()
+
+
+class OpenTelemetry(Case):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        provider = TracerProvider()
+        provider.add_span_processor(SimpleSpanProcessor(spans))
+        trace.set_tracer_provider(provider)
+
+    def test_baggage_reaches_handlers_and_their_tasks(self):
+        @self.task
+        async def inner() -> dict:
+            return dict(baggage.get_all())
+
+        @self.task
+        def outer() -> list:
+            return [dict(baggage.get_all()), inner.enqueue().result(60), steps.spawn("child", inner).result()]
+
+        want = {"tenant": "a,b=ü", "long": "x" * 600}
+        for name, value in (want | {"huge": "y" * 2000}).items():
+            self.addCleanup(context.detach, context.attach(baggage.set_baggage(name, value)))
+        self.start(outer, inner)
+        with self.assertLogs("rowlock", logging.WARNING):
+            self.assertEqual(outer.enqueue().result(60), [want] * 3)
+        self.assertEqual(inner.options(labels={str(n): "" for n in range(32)}).enqueue().result(60), {})
+        self.assertEqual(contextvars.Context().run(inner.enqueue).result(60), {})
+
+    def test_headers_fit_in_labels(self):
+        for count in range(33):
+            for size in (1, 255, 256, 257, 1024, 1025):
+                own, value = {str(n): "" for n in range(count)}, "v" * size
+                stored = _trace.with_headers(own, {"h": value})
+                self.assertTrue(own.items() <= stored.items() and len(stored) <= 32 and all(len(v) <= 256 for v in stored.values()))
+                self.assertEqual(_trace.header(stored, "h"), value if size <= min(4, 32 - count) * 256 else "")
+
+    def test_only_failures_are_error_spans(self):
+        def snooze():
+            raise rowlock.Snooze(600)
+
+        for handler, want in [
+            (snooze, ["UNSET"]),
+            (lambda: steps.step("poll", snooze), ["UNSET", "UNSET"]),
+            (lambda: steps.step("fail", throw, "other"), ["ERROR", "ERROR"]),
+        ]:
+            spans.clear()
+            rowlock.testing.run(task(kind=uuid.uuid4().hex)(handler).new())
+            got = [(s.status.status_code.name, len(s.events)) for s in spans.get_finished_spans()]
+            self.assertEqual(got, [(status, int(status == "ERROR")) for status in want])
+
+
+class Sentry(Case):
+    def setUp(self):
+        super().setUp()
+        self.items = items = []
+
+        class Recorder(Transport):
+            def capture_envelope(self, envelope):
+                items.extend((item.type, item.payload.json, envelope.headers.get("trace")) for item in envelope.items)
+
+        sentry_sdk.init(
+            "http://key@127.0.0.1:1/1", transport=Recorder, integrations=[RowlockIntegration()], traces_sample_rate=1.0,
+            auto_enabling_integrations=False, release="r" * 200,
+        )  # fmt: skip
+        self.addCleanup(sentry_sdk.get_global_scope().set_client, None)
+
+    def events(self, kind, name):
+        return [event for k, event, _ in self.items if k == kind and event.get("transaction") == name]
+
+    def test_attempts_are_transactions_of_the_producers_trace(self):
+        def work():
+            sentry_sdk.set_tag("kind", current_task().kind)
+            with sentry_sdk.start_span(op="work"):
+                raise KeyError("key")
+
+        @self.task
+        async def asynchronous():
+            work()
+
+        tasks = [self.task(work), asynchronous]
+        with sentry_sdk.start_transaction(name="checkout") as producer:
+            receipts = [t.enqueue() for t in tasks]
+        self.start(*tasks)
+        for t, receipt in zip(tasks, receipts, strict=True):
+            receipt.wait(60)
+            transactions, [error] = self.events("transaction", t.kind), self.events("event", t.kind)
+            for attempt, event in enumerate(transactions):
+                span = event["contexts"]["trace"]
+                self.assertEqual((span["trace_id"], span["parent_span_id"]), (producer.trace_id, producer.span_id))
+                self.assertEqual((span["op"], span["status"], event["spans"][0]["op"]), ("queue.process", "internal_error", "work"))
+                self.assertEqual(span["data"]["messaging.message.retry.count"], attempt)
+            self.assertEqual(len(transactions), 2)
+            self.assertEqual(error["contexts"]["trace"]["span_id"], transactions[1]["contexts"]["trace"]["span_id"])
+            self.assertEqual((error["tags"]["kind"], error["contexts"]["rowlock"]["id"]), (t.kind, receipt.id))
+        self.assertEqual([kind for kind, _, _ in self.items].count("event"), 2)
+        self.assertEqual({sampling["transaction"] for _, _, sampling in self.items}, {"checkout"})
+
+    def test_a_snooze_is_no_error_and_sampling_is_inherited(self):
+        @self.task
+        def poll():
+            raise rowlock.Snooze(600)
+
+        with sentry_sdk.start_transaction(name="unsampled", sampled=False):
+            receipts = [poll.enqueue()]
+        receipts.append(contextvars.Context().run(poll.enqueue))
+        self.start(poll)
+        eventually("both are snoozed", lambda: all(self.client.get(r.id).state == "scheduled" for r in receipts))
+        [(_, event, _)] = self.items
+        self.assertEqual((event["contexts"]["trace"]["status"], event["contexts"]["rowlock"]["id"]), ("ok", receipts[1].id))
