@@ -1,0 +1,173 @@
+"""Runs the Python code of the README and the Celery guide as it is written, with a server, and with a Celery worker."""
+
+import ast
+import asyncio
+import contextvars
+import dataclasses
+import functools
+import inspect
+import logging
+import re
+import textwrap
+import threading
+import types
+from collections import Counter
+from contextlib import suppress
+from pathlib import Path
+
+import celery
+from celery.contrib.testing.worker import start_worker
+from celery.signals import before_task_publish
+
+import rowlock
+from rowlock import hooks
+from tests.application import Case
+from tests.conformance import eventually
+
+SDK = Path(__file__).parents[1]
+
+
+def blocks(name):
+    """Return the Python blocks of a page."""
+    return [textwrap.dedent(code) for code in re.findall(r"(?ms)^ *```python\n(.*?)^ *```$", (SDK / name).read_text())]
+
+
+def execute(code, namespace):
+    result = eval(compile(code, "guide", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT, dont_inherit=True), namespace)
+    if inspect.iscoroutine(result):
+        asyncio.run(result)
+
+
+class Guide(Case):
+    def module(self, name, **values):
+        """Return the namespace of an application's module. The hooks that a guide registers in it are removed after the test."""
+        namespace = vars(types.ModuleType(name))
+        namespace |= {"rowlock": rowlock, "current_tenant": contextvars.ContextVar("tenant", default="acme"), **values}
+        self.addCleanup(lambda: [hooks.remove(value) for value in namespace.values()])
+        return namespace
+
+
+@dataclasses.dataclass
+class Approval:
+    approved: bool
+
+
+class Printed(Exception):
+    """Ends a loop that prints forever."""
+
+
+class Readme(Guide):
+    def test_all_blocks(self):
+        calls = []
+
+        def record(name):
+            return rowlock.task(kind=name)(lambda argument=None: calls.append(name))
+
+        def print_once(*values):
+            calls.append(values[-1])
+            raise Printed
+
+        names = self.module(
+            "app", Approval=Approval, Graph=rowlock.Graph, NewBatch=rowlock.NewBatch, addresses=["a", "b"], print=print_once,
+            log=logging.getLogger("app"), ask_manager=lambda _: calls.append("ask"), pay=lambda *_: calls.append("pay"),
+            sign_up=lambda to: names["send_mail"].enqueue(to),
+            **{name: record(name) for name in ("report", "charge", "ship", "load", "summarize", "alert")},
+        )  # fmt: skip
+        stop = threading.Event()
+
+        def make_dead_letters():
+            while not stop.wait(0.05):
+                self.client.enqueue("unknown", queue="mail", ttl=0.001)
+
+        thread = threading.Thread(target=make_dead_letters)
+        thread.start()
+        try:
+            for code in blocks("README.md"):
+                with suppress(Printed):
+                    execute(code, names)
+        finally:
+            stop.set()
+            thread.join()
+        self.start(*(value for value in names.values() if isinstance(value, rowlock.Task)))
+        self.assertEqual(names["greet"].enqueue("Ada").result(60), "Hello Ada")
+        want = {"expired", "ask", "pay", "charge", "ship", "load", "summarize"}
+        eventually(f"the calls {want}", lambda: set(calls) == want)
+        eventually("five mails", lambda: len(list(self.client.list(kind="send_mail", states="completed"))) == 5)
+        self.assertEqual(self.client.get(names["receipt"].id).labels, {"tenant": "acme"})
+        self.assertEqual(rowlock.apply_schedules(), {"shop-nightly": "applied"})
+        tests = [value for name, value in names.items() if name.startswith("test_")]
+        self.assertTrue(tests)
+        for test in tests:
+            with rowlock.testing.memory() as tasks:
+                test(*[tasks] * len(inspect.signature(test).parameters))
+
+
+class FromCelery(Guide):
+    """The same checks pass for the Celery code and for its translation."""
+
+    def setUp(self):
+        self.attempts, self.reports, self.tenants = Counter(), [], {}
+        self.app = app = celery.Celery("shop", broker="memory://", backend="cache+memory://")
+        app.conf.update(broker_transport_options={"polling_interval": 0.01}, worker_hijack_root_logger=False)
+        app.conf.worker_prefetch_multiplier = 0  # with a limit, the worker pauses for seconds
+        app.task = functools.partial(app.task, shared=False)  # or the apps of later tests would get these tasks
+        self.addCleanup(app.close)
+        self.blocks = blocks("docs/celery.md")
+
+    def load(self, system, tenant, **values):
+        def deliver(to):
+            self.attempts[to] += 1
+            self.tenants[to] = tenant()
+            if to == "invalid" or (to == "flaky" and self.attempts[to] == 1):
+                raise ValueError(to) if to == "invalid" else ConnectionError(to)
+
+        names = self.module("shop.tasks", app=self.app, deliver=deliver, **values)
+        for code in self.blocks:
+            if code.startswith(f"# {system}\n"):
+                execute(code, names)
+        return names
+
+    def report(self):
+        def report(text):
+            self.reports.append(text)
+
+        return report
+
+    def start_celery(self):
+        worker = start_worker(self.app, queues=["celery", "mail"], perform_ping_check=False, loglevel="CRITICAL")
+        worker.__enter__()
+        self.addCleanup(worker.__exit__, None, None, None)
+
+    def check(self, names):
+        names["send_newsletter"](["bob", "flaky"])
+        eventually("the first report", lambda: self.reports)
+        names["send_newsletter"](["eve", "invalid"])
+        eventually("the second report", lambda: len(self.reports) == 2 and "eve" in self.tenants)
+        self.assertEqual(self.reports, ["sent", "failed"])
+        self.assertEqual(self.attempts, {"bob": 1, "flaky": 2, "eve": 1, "invalid": 1})  # Ada's mail is still delayed
+        self.assertEqual(set(self.tenants.values()), {"acme"})
+
+    def test_celery(self):
+        names = self.load(
+            "Celery", lambda: celery.current_task.request.tenant, chord=celery.chord, before_task_publish=before_task_publish,
+            report=self.app.task(name="report")(self.report()),
+        )  # fmt: skip
+        self.addCleanup(before_task_publish.disconnect, names["add_tenant"])
+        self.start_celery()
+        self.check(names)
+        self.assertEqual(names["send_mail"].name, "shop.tasks.send_mail")
+
+    def test_rowlock(self):
+        names = self.load("Rowlock", lambda: rowlock.current_task().labels["tenant"], report=rowlock.task(self.report()))
+        self.start(names["send_mail"], names["report"])
+        self.check(names)
+        self.assertEqual(names["send_mail"].kind, "shop.tasks.send_mail")
+
+    def test_a_cut_over_runs_messages_that_are_already_queued(self):
+        waiting = self.app.send_task("shop.tasks.send_mail", ["queued"], queue="mail")
+        names = self.load("Rowlock", lambda: None)
+        [code] = [code for code in self.blocks if not code.startswith(("# Celery\n", "# Rowlock\n"))]
+        execute(code, names)
+        self.start_celery()
+        waiting.get(60, interval=0.01)
+        self.assertEqual(self.attempts, {"queued": 1})
