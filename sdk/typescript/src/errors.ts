@@ -1,3 +1,4 @@
+import { inspect, types } from "node:util";
 import type { Receipt } from "./producer.js";
 
 /**
@@ -181,13 +182,19 @@ export function isOverload(e: RowlockError): boolean {
   return ["no_memory", "no_space", "overloaded"].includes(e.code) && e.reason !== "journal_full";
 }
 
+/** Reports whether a value is an error. Under Jest, those of Node.js itself belong to another realm and fail `instanceof`. */
+export function isError(value: unknown): value is Error {
+  return types.isNativeError(value) || value instanceof Error;
+}
+
 /** Returns the text of any thrown value. */
 export function messageOf(error: unknown): string {
-  if (error instanceof Error) return error.message || error.name;
+  if (isError(error)) return error.message || error.name;
   if (typeof error === "string") return error;
   try {
     return JSON.stringify(error) ?? String(error);
   } catch {
-    return Object.prototype.toString.call(error);
+    // It refers to itself or has a bigint. Nested objects are omitted, because those of HTTP libraries contain credentials.
+    return inspect(error, { depth: 0, breakLength: Number.POSITIVE_INFINITY, customInspect: false });
   }
 }

@@ -1,3 +1,4 @@
+import { types } from "node:util";
 import { type Duration, seconds } from "./duration.js";
 import { RowlockError } from "./errors.js";
 import { optionCheck } from "./unknown-options.js";
@@ -211,7 +212,6 @@ function on(field: "task_id" | "ref", when: string, list: readonly string[] | un
 /** Formats an optional time for the API. */
 export function timestamp(at: Date | undefined, name: string): string | undefined {
   if (at === undefined) return undefined;
-  if (!(at instanceof Date) || Number.isNaN(at.getTime()))
-    throw new RowlockError("invalid", `${name} is not a valid Date`);
+  if (!types.isDate(at) || Number.isNaN(at.getTime())) throw new RowlockError("invalid", `${name} is not a valid Date`);
   return at.toISOString();
 }

@@ -5,12 +5,14 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
+import { runInNewContext } from "node:vm";
 import {
   Client,
   type ClientConfig,
   handle,
   keyringOf,
   openKeyring,
+  Permanent,
   RowlockError,
   type StandardSchema,
   type TaskType,
@@ -56,7 +58,33 @@ describe("payloads", () => {
   it("make a result that is too large a permanent failure", async () => {
     const large = await runTask(task("large", () => "x".repeat(1 << 20)));
     assert.equal(large.outcome, "permanent");
-    assert.match(String(large.error), /1048578 bytes/);
+    assert.match(String(large.error), /the handler finished, but .*1048578 bytes/);
+  });
+
+  it("complete a task without a result that cannot be encoded, and log why", async () => {
+    const response = { body: "x".repeat(500_000), request: { list: [] as unknown[] } };
+    response.request.list.push(response);
+    for (const [result, cause] of [
+      [response, /request\.list\.0 is a circular reference/],
+      [() => {}, /is a function/],
+      [{ toJSON: () => assert.fail("the stream is closed") }, /the stream is closed/],
+    ] as const) {
+      const ran = await runTask(task("send", () => result));
+      assert.deepEqual([ran.outcome, ran.result], ["completed", undefined]);
+      assert.match(JSON.stringify(ran), new RegExp(`result is dropped: .*${cause.source}`));
+    }
+    const shared = { n: [1] };
+    const twice = { a: shared, b: [shared, { c: shared }], d: shared };
+    assert.deepEqual((await runTask(task("twice", () => twice))).result, twice);
+  });
+
+  it("may come from another realm", async () => {
+    const { at, bytes } = runInNewContext("({ at: new Date(4e12), bytes: new Uint8Array([255]) })");
+    const client = new TestClient();
+    const receipt = await client.enqueue("x", undefined, { runAt: at });
+    assert.deepEqual((await client.get(receipt)).runAt, new Date(4e12));
+    assert.deepEqual((await runTask(task("bytes", () => bytes))).result, new Uint8Array([255]));
+    assert.equal(new Permanent(runInNewContext("new Error('no such file')")).message, "no such file");
   });
 });
 

@@ -103,6 +103,23 @@ describe("a worker", { timeout: 240_000 }, () => {
     assert.match(t.errors[0]?.message ?? "", /server refused.*_seconds/);
   });
 
+  it("stores the cause of an aggregate error and of an object that refers to itself", async () => {
+    const declined: Record<string, unknown> = { message: "card declined" };
+    declined.self = declined;
+    const nested = new AggregateError([new Error("fetch failed", { cause: new Error("mirror is down") })], "");
+    nested.errors.push(nested);
+    const handlers = {
+      "mirror is down": () => Promise.any([Promise.reject(nested)]),
+      "card declined": () => Promise.reject(declined),
+    };
+    for (const [cause, handler] of Object.entries(handlers)) {
+      const failing = task("failing", { queue: "causes", maxAttempts: 1 }, handler);
+      const receipt = await client.enqueue(failing);
+      await client.work(failing, { maxTasks: 1, stopOn: [] });
+      assert.match((await client.get(receipt)).errors[0]?.message ?? "", new RegExp(cause));
+    }
+  });
+
   it("knows its task in what a handler calls", async () => {
     const deep = async (): Promise<string | undefined> => {
       await pause(1);

@@ -1,3 +1,4 @@
+import { TextDecoder, types } from "node:util";
 import * as lossless from "lossless-json";
 import { messageOf, RowlockError } from "../errors.js";
 
@@ -24,12 +25,25 @@ export function hasToJSON(value: unknown): value is { toJSON(key: string): unkno
 /** Calls toJSON once and with the key, as JSON.stringify does. The library would omit the key, and call the result's toJSON too. */
 export function callToJSON(key: string, value: unknown): unknown {
   const json = hasToJSON(value) ? value.toJSON(key) : value;
-  return hasToJSON(json) && !(json instanceof Date) ? { ...json, toJSON: undefined } : json;
+  return hasToJSON(json) && !types.isDate(json) ? { ...json, toJSON: undefined } : json;
 }
 
 /** Like JSON.stringify, but writes a bigint as an integer and keeps every `number` distinguishable from one. */
 export function stringify(value: unknown): string | undefined {
-  return lossless.stringify(value, callToJSON, undefined, [EXACT_FORM]);
+  // The library would follow a cycle until the stack overflows, and write everything beside it at each level.
+  const ancestors: unknown[] = [];
+  const path: string[] = [];
+  function replace(this: unknown, key: string, field: unknown): unknown {
+    if (typeof field !== "object" || field === null) return field;
+    const json = callToJSON(key, field);
+    const depth = ancestors.lastIndexOf(this) + 1;
+    while (ancestors.length > depth) ancestors.pop();
+    path[depth] = key;
+    if (ancestors.includes(json)) throw new TypeError(`${path.slice(1, depth + 1).join(".")} is a circular reference`);
+    ancestors.push(json);
+    return json;
+  }
+  return lossless.stringify(value, replace, undefined, [EXACT_FORM]);
 }
 
 /** Like JSON.parse, but returns a bigint for an integer that a `number` cannot hold exactly. */
@@ -44,7 +58,7 @@ export function parseJson(text: string): unknown {
 /** Encodes a value by the rules of JSON.stringify, which may change its type. Bytes are copied, and undefined is empty. */
 export function bytesOf(value: unknown, what: string): Uint8Array {
   if (value === undefined) return new Uint8Array();
-  if (value instanceof Uint8Array) return new Uint8Array(value);
+  if (types.isUint8Array(value)) return new Uint8Array(value);
   let text: string | undefined;
   try {
     text = stringify(value);

@@ -1,5 +1,5 @@
 import { type Codec, resultSubject } from "../codec.js";
-import { messageOf, RowlockError } from "../errors.js";
+import { messageOf } from "../errors.js";
 import { Scope } from "../steps/scope.js";
 import type { AnyHandledTask } from "../task.js";
 import { inTrace } from "../trace.js";
@@ -60,27 +60,33 @@ export async function attempt(
     const outcome = returned(value);
     if (outcome.kind !== "completed") return outcome;
     const { result } = outcome;
-    const bytes = result === undefined && !type.result ? EMPTY : await encodeResult(codec, type, task, result);
-    return { kind: "completed", result, bytes };
+    if (result === undefined && !type.result) return { kind: "completed", result, bytes: EMPTY };
+    return await completed(codec, type, task, result);
   } catch (error) {
     return outcomeOf(error, stoppedBy(task.signal), task.timeout);
   }
 }
 
-/** Validates and encodes a result. Errors are permanent, because a retry would repeat the work in vain. */
-async function encodeResult(
-  codec: Codec,
-  type: AnyHandledTask,
-  task: RunningTask,
-  result: unknown,
-): Promise<Uint8Array> {
+/**
+ * Returns the outcome of a handler that returned a result. A retry would repeat its work, so a result that cannot be encoded is dropped,
+ * and one that violates its schema or the size limit is a permanent failure.
+ */
+async function completed(codec: Codec, type: AnyHandledTask, task: RunningTask, result: unknown): Promise<Settled> {
+  let bytes: Uint8Array | undefined;
+  let problem: unknown;
   try {
-    const plain = bytesOf(result, "the result");
-    if (type.result) await validate(type.result, result, "the result");
-    const bytes = plain.length > 0 ? await codec.encode(resultSubject(task.id), plain) : plain;
-    checkSize(bytes, "the result");
-    return bytes;
+    bytes = bytesOf(result, "the result");
+    if (bytes.length > 0) bytes = await codec.encode(resultSubject(task.id), bytes);
   } catch (e) {
-    throw new Permanent(RowlockError.is(e) ? e : new Error(messageOf(e), { cause: e }));
+    [bytes, problem] = [undefined, e];
   }
+  try {
+    if (type.result) await validate(type.result, result, "the result");
+    if (bytes) checkSize(bytes, "the result");
+  } catch (e) {
+    throw new Permanent(new Error(`the handler finished, but its result was refused: ${messageOf(e)}`, { cause: e }));
+  }
+  if (bytes) return { kind: "completed", result, bytes };
+  task.log.warn("the handler finished, but its result is dropped: %s", messageOf(problem));
+  return { kind: "completed", result: undefined, bytes: EMPTY };
 }

@@ -1,3 +1,4 @@
+import { types } from "node:util";
 import type { Client } from "../client.js";
 import { outputSubject } from "../codec.js";
 import { sleep } from "../duration.js";
@@ -97,7 +98,7 @@ export class Executor {
     try {
       const { hints, change } = encodePayload(result, "the result");
       if (!change && (!hints || this.#withSchema.has(type.kind))) return;
-      if (result instanceof Uint8Array && contentOf(result) === result) return;
+      if (types.isUint8Array(result) && contentOf(result) === result) return;
       problem =
         change?.message ??
         "the result has dates, bigints or bytes, which lose their types unless the task has a result schema";
@@ -174,8 +175,8 @@ class LeaseSurroundings implements Surroundings {
       try {
         // Sent synchronously if possible, because the handler may block the thread next.
         const encoded = this.client.codec.encode(outputSubject(given.id), data.subarray(from, to));
-        if (encoded instanceof Promise) encoded.then(send, lost);
-        else send(encoded);
+        if (types.isUint8Array(encoded)) send(encoded);
+        else Promise.resolve(encoded).then(send, lost);
       } catch (e) {
         lost(e);
       }

@@ -1,6 +1,5 @@
-import { types } from "node:util";
 import { type Duration, milliseconds } from "../duration.js";
-import { messageOf } from "../errors.js";
+import { isError, messageOf } from "../errors.js";
 import type { Suspension } from "../steps/store.js";
 
 // Unlike instanceof, a brand also identifies errors from another copy of this package.
@@ -13,6 +12,8 @@ export const VERDICT = Symbol.for("rowlock.verdict");
 const MAX_CAUSES = 20;
 /** How many members of nested AggregateErrors are examined. */
 const MAX_ERRORS = 100_000;
+/** How many members of an AggregateError its text includes. */
+const MAX_MEMBERS = 10;
 /** The bounds of the snooze of a task whose payload key is missing. */
 const MIN_KEY_WAIT = 10_000;
 const MAX_KEY_WAIT = 300_000;
@@ -135,16 +136,25 @@ function find<T>(chain: unknown[], kind: string): T | undefined {
   return chain.find((e) => (e as { [brand]?: string } | undefined)?.[brand] === kind) as T | undefined;
 }
 
-/** Like `messageOf`, but also for errors of other realms, such as Jest's, and for errors whose properties throw. */
+/** Like `messageOf`, but it includes the members of an AggregateError, and tolerates properties that throw. */
 export function textOf(error: unknown, property: "message" | "stack"): string {
   try {
-    if (!types.isNativeError(error) && !(error instanceof Error)) return messageOf(error);
-    return String(
-      error[property] || error.message || (error as AggregateError).errors?.map(messageOf).join("; ") || error.name,
-    );
+    if (!isError(error)) return messageOf(error);
+    const own = String(error[property] || error.message || "");
+    const members = membersOf(error).map((e) => (isError(e) && e[property]) || messageOf(e));
+    if (property === "stack") return [own || error.name, ...members].join("\nIncluding: ");
+    return [own, members.filter((text) => !own.includes(text)).join("; ")].filter(Boolean).join(": ") || error.name;
   } catch {
     return "an unprintable error";
   }
+}
+
+/** Returns the first members of an AggregateError with their causes, including those of nested ones. */
+function membersOf(error: Error): unknown[] {
+  const { errors, name, message } = error as AggregateError;
+  const isAggregate = error instanceof AggregateError || name === "AggregateError" || !message;
+  if (!isAggregate || !Array.isArray(errors)) return [];
+  return [...causesOf({ errors })].filter((e, i) => i > 0 && e !== error).slice(0, MAX_MEMBERS);
 }
 
 /** Returns the stacks of an error and its causes. Other properties are omitted, because they often contain credentials. */

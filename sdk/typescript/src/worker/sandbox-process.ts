@@ -1,6 +1,8 @@
 // The process that runs a sandboxed handler, one task at a time. See programs.ts.
+import { types } from "node:util";
 import { Worker as Thread } from "node:worker_threads";
 import { PLAIN } from "../codec.js";
+import { isError } from "../errors.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt } from "./attempt.js";
 import { chainOf, failed, Stopped, textOf } from "./outcome.js";
@@ -28,7 +30,7 @@ let store: SandboxStore | undefined;
 
 function describe(error: unknown): ErrorChain {
   return chainOf(error).map((e) => ({
-    name: e instanceof Error ? String(e.name) : "Error",
+    name: isError(e) ? String(e.name) : "Error",
     message: textOf(e, "message"),
     stack: textOf(e, "stack"),
   }));
@@ -55,7 +57,7 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
   // The worker knows whether the handler was told to stop, so it gets the error as it was thrown.
   const o = await attempt(PLAIN, type, task, [], (error) => failed(error));
   let outcome: SandboxOutcome;
-  if (o.kind === "completed") outcome = { kind: "completed", bytes: o.bytes, raw: o.result instanceof Uint8Array };
+  if (o.kind === "completed") outcome = { kind: "completed", bytes: o.bytes, raw: types.isUint8Array(o.result) };
   else if (o.kind !== "failed") outcome = o;
   else {
     const { error, permanent, retryAfter } = o;

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { isAbsolute } from "node:path";
 import { pathToFileURL } from "node:url";
 import { clearTimeout, setImmediate, setTimeout } from "../clock.js";
-import { RowlockError } from "../errors.js";
+import { isError, RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
 import { flowOf } from "../steps/scope.js";
 import type { JournalStore } from "../steps/store.js";
@@ -248,7 +248,7 @@ class Sandbox {
         this.#current = { task, store, resolve };
         this.#send({ run: Object.fromEntries(Object.entries(data)) as typeof data, hints: hintsOf(task), journal });
       });
-      if (!(end instanceof Error)) return end;
+      if (!isError(end)) return end;
       throw signal.aborted ? new Error("the sandbox process was killed", { cause: signal.reason }) : end;
     } finally {
       this.#current = undefined;

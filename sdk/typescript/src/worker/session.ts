@@ -238,7 +238,11 @@ export class Session {
       if (error?.code === "invalid" && !lease.rejected) {
         // A retry would be refused in the same way.
         lease.rejected = true;
-        this.finish(lease, failed(new Permanent(`the server refused the handler's outcome: ${error.message}`)));
+        const what =
+          lease.outcome?.kind === "completed"
+            ? "the handler finished, but the server refused its result"
+            : "the server refused the handler's outcome";
+        this.finish(lease, failed(new Permanent(`${what}: ${error.message}`)));
         continue;
       }
       if (error && lease.ran && !lease.stopped) this.#warn(`the outcome of ${lease} was refused: ${error.message}`);
