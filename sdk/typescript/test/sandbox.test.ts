@@ -98,6 +98,25 @@ describe("a sandboxed handler", { timeout: 240_000 }, () => {
     assert.ok(worker.healthy);
   });
 
+  it("may clean up after its timeout, which affects neither its neighbour nor the worker's health", async () => {
+    const own = client.worker(sandboxed(misbehave, module), { queues: "cleanup", concurrency: 2, stopOn: [] });
+    let stuck = 0;
+    own.on("stuck", () => stuck++);
+    void own.run();
+    const options = { queue: "cleanup", maxAttempts: 1 };
+    const neighbour = await client.enqueue(misbehave, { how: "cooperate", file: join(server.dir, "healthy") }, options);
+    const file = join(server.dir, "timed-out");
+    await progressOf(client, neighbour.id);
+    await client.result(await client.enqueue(misbehave, { how: "echo" }, options)); // starts the second process
+    await client.wait(await client.enqueue(misbehave, { how: "linger", file }, { ...options, timeout: "2s" }));
+    await client.result(await client.enqueue(misbehave, { how: "echo" }, options));
+    assert.match(readFileSync(file, "utf8"), /^timeout /);
+    const t = await client.get(neighbour);
+    assert.deepEqual([t.state, t.attempt, stuck, pidsIn(file).some(isAlive)], ["running", 1, 0, false]);
+    await client.cancel(neighbour);
+    await own.stop();
+  });
+
   it("is told about a cancellation", async () => {
     const file = join(server.dir, "cancelled");
     const receipt = await client.enqueue(misbehave, { how: "cooperate", file });

@@ -204,7 +204,7 @@ export class Dispatcher {
       }
       this.#dispatch();
     };
-    this.running.set(lease, setTimeout(giveUp, STUCK_AFTER));
+    this.running.set(lease, setTimeout(giveUp, lease.cleanupTime + STUCK_AFTER));
     lease.stop("timeout");
   }
 }

@@ -16,7 +16,7 @@ import type { WorkerConfig } from "./config.js";
 import type { Lease } from "./lease.js";
 import { type Failure, failed, traceOf, waitForKey } from "./outcome.js";
 import { aside, type RunningTask, runningTask, type Surroundings, type TaskLog } from "./running.js";
-import { SandboxPool, sandboxOf } from "./sandbox.js";
+import { CLEANUP_TIME, SandboxPool, sandboxOf } from "./sandbox.js";
 
 /** Output is sent in chunks of this many bytes. */
 const CHUNK = 64 << 10;
@@ -31,7 +31,8 @@ export interface ExecutorListener {
 /** Runs one attempt: it decodes the task, calls the middleware and the handler, and logs a failure. */
 export class Executor {
   readonly #types = new Map<string, AnyHandledTask>();
-  readonly #pools: SandboxPool[] = [];
+  /** By kind. */
+  readonly #pools = new Map<string, SandboxPool>();
   /** The kinds that have a result schema. */
   readonly #withSchema = new Set<string>();
   /** The types whose results have been reported as lossy. */
@@ -56,7 +57,7 @@ export class Executor {
       if (type.result) this.#withSchema.add(type.kind);
       const sandbox = sandboxOf(type);
       const pool = sandbox && new SandboxPool(sandbox, config.captureConsole === true);
-      if (pool) this.#pools.push(pool);
+      if (pool) this.#pools.set(type.kind, pool);
       // The sandbox validates the result.
       this.#types.set(type.kind, pool ? { ...type, result: undefined, handler: (_, t) => pool.run(t) } : type);
     }
@@ -64,12 +65,12 @@ export class Executor {
 
   /** Starts a process for each sandboxed kind, and throws if its module cannot be loaded. */
   async start(): Promise<void> {
-    await Promise.all(this.#pools.map((pool) => pool.start()));
+    await Promise.all([...this.#pools.values()].map((pool) => pool.start()));
   }
 
   /** Kills all sandbox processes. */
   async close(): Promise<void> {
-    await Promise.all(this.#pools.map((pool) => pool.close()));
+    await Promise.all([...this.#pools.values()].map((pool) => pool.close()));
   }
 
   async execute(lease: Lease): Promise<Settled> {
@@ -82,6 +83,7 @@ export class Executor {
     } catch (e) {
       return this.#logged(lease, surroundings, await undecodable(e, lease, surroundings));
     }
+    if (this.#pools.has(type.kind)) lease.cleanupTime = CLEANUP_TIME;
     this.listener.active(lease.task);
     const outcome = await attempt(this.client.codec, type, lease.task, this.config.middleware);
     const hasEnded =

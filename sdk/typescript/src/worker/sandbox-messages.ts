@@ -26,6 +26,8 @@ export type FromSandbox =
   /** The process is about to exit because of this error. */
   | { fatal: ErrorChain }
   | { log: keyof TaskLog; message: string }
+  /** The handler has taken its task's signal, so it can react to a stop. */
+  | { listens: true }
   | { request: JournalRequest }
   | { output: string | Uint8Array }
   | { percent: number; message: string }

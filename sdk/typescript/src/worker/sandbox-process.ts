@@ -47,9 +47,14 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
   const report = (m: FromSandbox): void => void (controller === own && send(m));
   const ownStore = new SandboxStore(journal, own.signal, (request) => report({ request }));
   store = ownStore;
+  let listens = false;
   const task = connect(data, hints, {
     journal: () => ownStore,
-    signal: own.signal,
+    get signal() {
+      if (!listens) report({ listens: true });
+      listens = true;
+      return own.signal;
+    },
     log: (log, message) => report({ log, message }),
     output: (output) => report({ output }),
     progress: (percent, message) => report({ percent, message }),

@@ -43,8 +43,8 @@ const checkOptions = optionCheck<SandboxOptions>("sandboxed", {
   env: true,
 });
 
-/** After a cancellation or shutdown, a handler may clean up for this long. After a timeout or a lost lease it is killed at once. */
-const CLEANUP_TIME = 1_000;
+/** @internal How long a handler that was told to stop may clean up. */
+export const CLEANUP_TIME = 1_000;
 /** Idle processes beyond the first are ended after this long. */
 const IDLE_TIME = 30_000;
 /** The program is the first message, because it would clutter process listings as an argument. */
@@ -179,6 +179,8 @@ class Sandbox {
   #current: { task: RunningTask; store: JournalStore; resolve: (end: SandboxOutcome | Error) => void } | undefined;
   #exit: Error | undefined;
   #tasks = 0;
+  /** Whether the current handler has taken its task's signal. */
+  #listens = false;
 
   constructor(
     private readonly spec: SandboxSpec,
@@ -240,12 +242,15 @@ class Sandbox {
       forget = onAbort(signal, () => {
         const why = stoppedBy(signal) ?? "shutdown";
         this.#send({ stop: why });
-        timer = setTimeout(() => this.kill(), why === "timeout" || why === "lease_lost" ? 0 : CLEANUP_TIME);
+        // The next attempt may start soon, so only a handler that can notice its timeout gets time to clean up.
+        const isUrgent = why === "lease_lost" || (why === "timeout" && !this.#listens);
+        timer = setTimeout(() => this.kill(), isUrgent ? 0 : CLEANUP_TIME);
       });
       const end = await new Promise<SandboxOutcome | Error>((resolve) => {
         const store = surroundingsOf(task).journal();
         const journal = journalData(store);
         this.#current = { task, store, resolve };
+        this.#listens = false;
         this.#send({ run: Object.fromEntries(Object.entries(data)) as typeof data, hints: hintsOf(task), journal });
       });
       if (!isError(end)) return end;
@@ -273,6 +278,7 @@ class Sandbox {
     const { task, store, resolve } = this.#current;
     if ("log" in m) task.log[m.log]("%s", m.message);
     else if ("request" in m) void serveJournal(store, m.request).then((response) => this.#send({ response }));
+    else if ("listens" in m) this.#listens = true;
     else if ("output" in m) task.output(m.output);
     else if ("percent" in m) task.progress(m.percent, m.message);
     else if ("outcome" in m) {

@@ -17,6 +17,11 @@ export default async function misbehave({ how, file, value }, t) {
     writeFileSync(file, t.signal.reason.why);
     t.signal.throwIfAborted();
   }
+  if (how === "linger") {
+    await once(t.signal, "abort");
+    writeFileSync(file, `${t.signal.reason.why} ${process.pid}`);
+    for (;;);
+  }
   if (how === "kill") process.kill(process.pid, "SIGKILL");
   if (how === "reject") await new Promise(() => void Promise.reject(new RangeError("nobody handles this")));
   if (how === "permanent") throw new Permanent("no such account");
