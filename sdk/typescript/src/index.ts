@@ -25,8 +25,10 @@ export type { QueueInfo, QueueSettings, Rate } from "./queues.js";
 export {
   type Backfilled,
   type DeclaredSchedule,
+  type ScheduleHealth,
   type ScheduleInfo,
   type ScheduleOptions,
+  type ScheduleRun,
   type ScheduleTick,
   schedule,
 } from "./schedules.js";

@@ -35,6 +35,8 @@ export interface ScheduleOptions extends CallOptions {
   /** Ends the schedule after this many runs, or this many consecutive dead letters. */
   endAfterRuns?: number | undefined;
   endAfterFailures?: number | undefined;
+  /** The schedule's health is `overdue` if no run has succeeded this long after a tick. It does not stop a run. */
+  deadline?: Duration | undefined;
   /** Also pauses the schedule. */
   paused?: boolean | undefined;
   /** Validates the schedule and returns its next times, without storing it. */
@@ -58,6 +60,7 @@ const checkOptions = optionCheck<ScheduleOptions>(
     keepTicks: true,
     endAfterRuns: true,
     endAfterFailures: true,
+    deadline: true,
     paused: true,
     previewOnly: true,
   },
@@ -70,6 +73,8 @@ const checkOptions = optionCheck<ScheduleOptions>(
     limit: "use endAfterRuns",
   },
 );
+
+const checkList = optionCheck("schedules.list", { unhealthy: true });
 
 /** A schedule that is declared in code. `schedule` creates one. */
 export interface DeclaredSchedule {
@@ -110,8 +115,54 @@ export interface ScheduleInfo {
   failures: number;
   /** Why it ended: `max_runs` or `max_failures`. */
   ended?: string;
+  /** In milliseconds; 0 is none. Older servers omit it. */
+  deadline?: number;
+  /** Absent in a preview. Older servers omit it. */
+  health?: ScheduleHealth;
   createdAt: Date;
   updatedAt: Date;
+}
+
+/** Whether a schedule's runs succeed. Durations are in milliseconds. */
+export interface ScheduleHealth {
+  /** Such as `ok`, `new`, `failing`, `overdue` or `no_worker`; see docs/guides/schedules.md. */
+  verdict: string;
+  /** One sentence that explains the verdict. */
+  reason?: string;
+  /** Whether the schedule needs attention. */
+  unhealthy: boolean;
+  /** The task that failed, waits or blocks. */
+  taskId?: string;
+  /** The newest run, which may be unfinished. */
+  lastRun?: ScheduleRun;
+  lastSuccess?: ScheduleRun;
+  /** The median duration of recent successful runs; 0 if there are fewer than three. */
+  usual: number;
+  /** Whether an unfinished run or the last run is slow. */
+  slow: boolean;
+  /** Up to 20, newest first. */
+  recentRuns: ScheduleRun[];
+  /** How many ticks were skipped or missed since the last run. */
+  lostTicks: number;
+}
+
+/** A run of a schedule, or a series of ticks that created none. */
+export interface ScheduleRun {
+  nominalAt: Date;
+  /** For a run: `waiting`, `running`, `retrying`, `succeeded`, `failed`, `cancelled` or `unknown`. For a series: `skipped` or `missed`. */
+  outcome: string;
+  taskId?: string;
+  workflowId?: string;
+  batchId?: string;
+  /** Milliseconds from its creation to its end, or so far. */
+  duration: number;
+  endedAt?: Date;
+  /** Whether it succeeded only after a failure. */
+  retried: boolean;
+  /** Whether it took much longer than usual. */
+  slow: boolean;
+  /** The number of ticks in a series. */
+  ticks: number;
 }
 
 /** The outcome of a tick. */
@@ -245,6 +296,7 @@ export class Schedules {
       history_ticks: o.keepTicks,
       max_runs: o.endAfterRuns,
       max_failures: o.endAfterFailures,
+      deadline_seconds: seconds(o.deadline, "deadline"),
       paused: o.paused,
       dry_run: o.previewOnly,
     };
@@ -262,9 +314,14 @@ export class Schedules {
     return scheduleInfo((await this.client.call<{ schedule: object }>("GET", `/schedules/${part(name)}`)).schedule);
   }
 
-  /** Iterates by name over the schedules whose names start with a prefix. */
-  async *list(prefix?: string): AsyncGenerator<ScheduleInfo, void, undefined> {
-    for await (const page of this.client.pages<{ schedules: object[] }>("/schedules", { prefix }))
+  /** Iterates by name over the schedules whose names start with a prefix. With `unhealthy`, it omits those that need no attention. */
+  async *list(
+    prefix?: string,
+    options: { unhealthy?: boolean | undefined } = {},
+  ): AsyncGenerator<ScheduleInfo, void, undefined> {
+    checkList(options, this.client.link.logger);
+    const parameters = { prefix, unhealthy: options.unhealthy || undefined };
+    for await (const page of this.client.pages<{ schedules: object[] }>("/schedules", parameters))
       yield* page.schedules.map(scheduleInfo);
   }
 

@@ -133,6 +133,26 @@ describe("a worker", { timeout: 120_000 }, () => {
     await events.return();
   });
 
+  it("gives a schedule a deadline, and reads its health", async () => {
+    const report = task("report", { queue: "reports", maxAttempts: 1 }, (fails: boolean) => assert(!fails));
+    const names = ["health-good", "health-bad"];
+    for (const name of names) {
+      await client.schedules.put(name, "@yearly", report.of(name === "health-bad"), { deadline: "2h" });
+      await client.schedules.trigger(name);
+    }
+    await client.work(report, { maxTasks: 2, stopOn: [] });
+    const { deadline, health } = await client.schedules.get("health-good");
+    assert.deepEqual(
+      [deadline, health?.verdict, health?.lastSuccess?.endedAt instanceof Date],
+      [7_200_000, "ok", true],
+    );
+    const unhealthy = [];
+    for await (const s of client.schedules.list("health-", { unhealthy: true }))
+      unhealthy.push([s.name, s.health?.verdict]);
+    assert.deepEqual(unhealthy, [["health-bad", "failing"]]);
+    for (const name of names) await client.schedules.delete(name);
+  });
+
   it("creates declared schedules, keeps an operator's pause, and prunes by prefix", async () => {
     const tick = task("tick", { queue: "ticks" }, (_: undefined, t) => t.schedule);
     const declared = [schedule("shop-tick", "@every 1s", tick.of())];
