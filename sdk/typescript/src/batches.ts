@@ -21,13 +21,11 @@ export interface NewBatch {
   idleTimeout?: Duration | undefined;
 }
 
-const checkBatch = optionCheck<NewBatch>("a batch", {
-  name: true,
-  onSuccess: true,
-  onDeath: true,
-  onComplete: true,
-  idleTimeout: true,
-});
+const BATCH_FIELDS = { name: true, onSuccess: true, onDeath: true, onComplete: true } as const;
+const checkBatch = optionCheck<NewBatch>("a batch", { ...BATCH_FIELDS, idleTimeout: true });
+/** @internal */
+export const checkScheduledBatch = optionCheck("a scheduled batch", BATCH_FIELDS);
+const checkWait = optionCheck("batches.wait", { signal: true });
 
 /** The status of a batch's callback. */
 export interface BatchCallback {
@@ -104,7 +102,9 @@ export class Batches {
   }
 
   /** Waits until a batch has ended. It polls, backing off to once a second. */
-  async wait(id: string, { signal }: { signal?: AbortSignal } = {}): Promise<BatchInfo> {
+  async wait(id: string, options: { signal?: AbortSignal } = {}): Promise<BatchInfo> {
+    checkWait(options, this.client.link.logger);
+    const { signal } = options;
     for (let pause = 20; ; pause = Math.min(2 * pause, 1000)) {
       const batch = batchInfo(await this.client.call("GET", `/batches/${part(id)}`, undefined, { signal }));
       if (batch.state === "ended") return batch;

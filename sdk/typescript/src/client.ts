@@ -10,7 +10,7 @@ import { type ApiError, errorOf, PartialError, RowlockError } from "./errors.js"
 import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
 import { type Call, type Caller, type CallOptions, Link, type Logger, type Patience } from "./link.js";
-import { type TaskOptions, timestamp } from "./options.js";
+import { mergeOptions, ownOptions, type TaskOptions, timestamp } from "./options.js";
 import { Producer, type Receipt } from "./producer.js";
 import { Queues } from "./queues.js";
 import { Schedules } from "./schedules.js";
@@ -18,7 +18,15 @@ import { type StepInfo, stepInfo } from "./steps/info.js";
 import { type Recipient, type SendOptions, type SendReceipt, sendMessage, sendSignal } from "./steps/messages.js";
 import type { Page } from "./steps/store.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
-import { checkCallOptions, optionCheck } from "./unknown-options.js";
+import {
+  CALL_OPTIONS,
+  callOptions,
+  checkCallOptions,
+  checkRequest,
+  checkShape,
+  checkUnused,
+  optionCheck,
+} from "./unknown-options.js";
 import { splitLabels } from "./values/hints.js";
 import { snapshot, valuePolicy } from "./values/policy.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "./values/schema.js";
@@ -85,7 +93,20 @@ export interface Query {
 }
 
 const checkTls = optionCheck<TlsConfig>("tls", { ca: true, cert: true, key: true });
-const checkWait = optionCheck("wait", { signal: true, timeout: true, type: true });
+const checkGet = optionCheck("get", { omitPayload: true, signal: true });
+const checkWait = optionCheck("wait", { signal: true, timeout: true });
+const checkResult = optionCheck("result", { signal: true, timeout: true, type: true });
+const checkOutput = optionCheck("output", { attempt: true, follow: true, signal: true });
+const checkSteps = optionCheck("steps", { omitValues: true, signal: true });
+const checkCancel = optionCheck("cancel", { ...CALL_OPTIONS, grace: true });
+const checkKey = optionCheck("a task's key", { queue: true, unique: true });
+const checkCorrection = optionCheck<Correction>("a correction", {
+  id: true,
+  payload: true,
+  queue: true,
+  priority: true,
+  timeout: true,
+});
 const checkReschedule = optionCheck("reschedule", { delay: true, runAt: true, priority: true });
 const checkWatch = optionCheck<WatchQuery>(
   "watch",
@@ -219,10 +240,14 @@ export class Client {
   enqueue(kind: string, payload?: unknown, options?: TaskOptions & CallOptions): Promise<Receipt>;
   async enqueue(what: NewTask | AnyTaskType | string, ...args: unknown[]): Promise<Receipt> {
     const isNew = typeof what === "object" && "type" in what;
-    const { signal, requestId, ...options } = (args[isNew ? 0 : 1] ?? {}) as TaskOptions & CallOptions;
+    const given = args[isNew ? 0 : 1] ?? {};
+    const { logger } = this.link;
+    if (typeof given !== "object") checkShape(given, "a task", logger);
+    if (isNew) checkUnused(args[1], "enqueue(type.of(…), payload, options)", "pass the options second", logger);
+    const { signal, requestId, ...options } = ownOptions(given as TaskOptions & CallOptions);
     const type = typeof what === "string" ? task<unknown>(what) : what;
     const added =
-      "type" in type ? { ...type, options: { ...type.options, ...options } } : { type, payload: args[0], options };
+      "type" in type ? { ...type, options: mergeOptions(type.options, options) } : { type, payload: args[0], options };
     const receipt = await this.#producer.one(asMember(await encodeTask(this.encoding, added)), { signal, requestId });
     if (added.type.result) resultSchemas.set(receipt, added.type.result);
     return receipt;
@@ -252,8 +277,9 @@ export class Client {
     id: TaskRef<Result>,
     options: { omitPayload?: boolean; signal?: AbortSignal } = {},
   ): Promise<TaskInfo<Result>> {
+    checkGet(options, this.link.logger);
     const path = `/tasks/${part(idOf(id))}${query({ omit_payload: options.omitPayload })}`;
-    const { task } = await this.call<{ task: ApiTask }>("GET", path, undefined, options);
+    const { task } = await this.call<{ task: ApiTask }>("GET", path, undefined, callOptions(options));
     return withTypedResult(id, await taskInfo(this.codec, task));
   }
 
@@ -308,8 +334,9 @@ export class Client {
     id: string,
     leaves: State | undefined,
     options: { signal?: AbortSignal; timeout?: Duration },
+    check = checkWait,
   ): Promise<ApiTask> {
-    checkWait(options, this.link.logger);
+    check(options, this.link.logger);
     const { signal, timeout } = options;
     const until =
       timeout === undefined ? Number.POSITIVE_INFINITY : performance.now() + milliseconds(timeout, "timeout");
@@ -347,7 +374,7 @@ export class Client {
       type?: { readonly result: StandardSchema<unknown, Result> | undefined };
     } = {},
   ): Promise<Result> {
-    const ended = await this.#wait(idOf(id), undefined, options);
+    const ended = await this.#wait(idOf(id), undefined, options, checkResult);
     if (ended.state !== "completed") {
       const t = await taskInfo(this.codec, ended);
       const last = t.errors.at(-1)?.message;
@@ -369,6 +396,7 @@ export class Client {
     id: TaskRef,
     options: { attempt?: number; follow?: boolean; signal?: AbortSignal } = {},
   ): AsyncGenerator<TaskOutput, void, undefined> {
+    checkOutput(options, this.link.logger);
     const { attempt, follow, signal } = options;
     let after: string | undefined;
     for (let rest = 0; !signal?.aborted; ) {
@@ -388,6 +416,7 @@ export class Client {
   /** Streams task events in order, each once, and reconnects when a server stops. */
   watch(q: WatchQuery = {}, options: { signal?: AbortSignal } = {}): AsyncGenerator<TaskEvent, void, undefined> {
     checkWatch(q, this.link.logger);
+    checkRequest(options, this.link.logger);
     return watch(this.link, q, options.signal);
   }
 
@@ -402,7 +431,7 @@ export class Client {
     payload?: unknown,
     options: CallOptions = {},
   ): Promise<{ id: string; duplicate: boolean; queued?: true }> {
-    return sendSignal(this, targetOf(to), name, payload, options);
+    return sendSignal(this, targetOf(to, this.link.logger), name, payload, options);
   }
 
   /**
@@ -411,15 +440,16 @@ export class Client {
    */
   async send(to: Recipient, mailbox: string, payload?: unknown, options: SendOptions = {}): Promise<SendReceipt> {
     const isNew = typeof to === "object" && to !== null && "type" in to;
-    return sendMessage(this, isNew ? { start: to } : targetOf(to), mailbox, payload, options);
+    return sendMessage(this, isNew ? { start: to } : targetOf(to, this.link.logger), mailbox, payload, options);
   }
 
   /** Returns the journal of a live or finished task: its steps, checkpoints, sleeps, signals and children. */
   async steps(id: TaskRef, options: { omitValues?: boolean; signal?: AbortSignal } = {}): Promise<StepInfo[]> {
+    checkSteps(options, this.link.logger);
     const list: StepInfo[] = [];
     for (;;) {
       const path = `/tasks/${part(idOf(id))}/steps${query({ after: list.at(-1)?.number, omit_values: options.omitValues })}`;
-      const { journal } = await this.call<{ journal?: Page | null }>("GET", path, undefined, options);
+      const { journal } = await this.call<{ journal?: Page | null }>("GET", path, undefined, callOptions(options));
       for (const entry of journal?.entries ?? []) list.push(await stepInfo(this.codec, entry));
       if (!journal?.more) return list;
     }
@@ -448,7 +478,12 @@ export class Client {
     ids: TaskRef | readonly TaskRef[],
     options: CallOptions & { grace?: Duration | undefined } = {},
   ): Promise<Change[]> {
-    return this.#change("cancel", { ids: idsOf(ids), grace_seconds: seconds(options.grace, "grace") }, options);
+    checkCancel(options, this.link.logger);
+    return this.#change(
+      "cancel",
+      { ids: idsOf(ids), grace_seconds: seconds(options.grace, "grace") },
+      callOptions(options),
+    );
   }
 
   /** Makes dead letters and scheduled tasks pending immediately. For a finished task, it creates a new one. */
@@ -473,6 +508,7 @@ export class Client {
 
   /** Changes tasks and retries them. A live task keeps its ID; a finished task is enqueued again as `newId`. */
   async correct(corrections: readonly Correction[], options: CallOptions = {}): Promise<Change[]> {
+    for (const correction of corrections) checkCorrection(correction, this.link.logger);
     const list = corrections.map(async ({ id, payload, queue, priority, timeout }) => {
       let encoded: string | undefined;
       if (payload !== undefined) {
@@ -538,6 +574,7 @@ export class Client {
     body?: object,
     options: CallOptions = {},
   ): Promise<T> {
+    checkRequest(options, this.link.logger);
     const { signal, requestId } = options;
     const named = requestId !== undefined;
     const inQuery = named && method === "DELETE";
@@ -551,12 +588,9 @@ export class Client {
   }
 
   /** @internal Sends a request that changes state. It is applied once, however often it is retried. */
-  change<T>(
-    method: "POST" | "PUT" | "DELETE",
-    path: string,
-    body: object = {},
-    { requestId = randomUUID(), signal }: CallOptions = {},
-  ): Promise<T> {
+  change<T>(method: "POST" | "PUT" | "DELETE", path: string, body: object = {}, options: CallOptions = {}): Promise<T> {
+    checkRequest(options, this.link.logger);
+    const { requestId = randomUUID(), signal } = options;
     return this.call<T>(method, path, method === "DELETE" ? undefined : body, { requestId, signal });
   }
 
@@ -625,8 +659,9 @@ export function idOf(ref: TaskRef): string {
 }
 
 /** Returns the fields that identify the recipient of a signal. */
-function targetOf(to: Exclude<Recipient, NewTask>): Record<string, string> {
+function targetOf(to: Exclude<Recipient, NewTask>, logger: Logger): Record<string, string> {
   const byKey = typeof to === "object" && to !== null && "unique" in to;
+  if (byKey) checkKey(to, logger);
   return byKey ? { queue: to.queue ?? "default", unique_key: to.unique } : { task_id: idOf(to) };
 }
 

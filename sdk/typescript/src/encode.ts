@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Codec, payloadSubject } from "./codec.js";
 import { RowlockError } from "./errors.js";
-import { apiOptions } from "./options.js";
+import { apiOptions, mergeOptions } from "./options.js";
 import type { NewTask } from "./task.js";
 import { currentTrace } from "./trace.js";
 import { type Hints, hintLabels } from "./values/hints.js";
@@ -36,7 +36,7 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   const { kind, payload: schema } = t.type;
   if (typeof kind !== "string") throw new RowlockError("invalid", "a task's kind must be a string, such as send_email");
   const what = `the payload of kind ${JSON.stringify(kind)}`;
-  const task = apiOptions({ ...t.type.options, ...withoutUndefined(t.options) });
+  const task = apiOptions(mergeOptions(t.type.options, t.options));
   task.kind = kind;
   task.trace_context ??= currentTrace();
   let { bytes, hints, change } = snapshot(encoding, t.payload, what);
@@ -85,8 +85,4 @@ async function seal({ codec, template }: Encoding, kind: string, plain: Uint8Arr
     throw new RowlockError("invalid", `the server cannot replace ${placeholder} in an encrypted payload: ${advice}`);
   }
   return sealed.toString("base64");
-}
-
-function withoutUndefined<T extends object>(o: T): T {
-  return Object.fromEntries(Object.entries(o).filter(([, v]) => v !== undefined)) as T;
 }

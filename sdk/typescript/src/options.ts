@@ -1,7 +1,7 @@
 import { types } from "node:util";
 import { type Duration, seconds } from "./duration.js";
 import { RowlockError } from "./errors.js";
-import { optionCheck } from "./unknown-options.js";
+import { checkShape, optionCheck, warnOnce } from "./unknown-options.js";
 
 /** The delay before a retry: `initial * multiplier^(failures-1)` up to `maximum`, or a list of `delays` whose last repeats. */
 export interface Backoff {
@@ -154,10 +154,39 @@ export function apiBackoff(b: Backoff | undefined): ApiBackoff | undefined {
   };
 }
 
+/** The names that a task's options can have beside those of `TaskOptions`, depending on the call. */
+const OTHER_NAMES = ["signal", "requestId", "payload", "result"];
+
+/** Returns options whose fields are all own properties. Spreading them would lose inherited ones, such as the getters of a class. */
+export function ownOptions<T extends object>(options: T): T {
+  if (typeof options !== "object" || options === null) return options;
+  const prototype = Object.getPrototypeOf(options);
+  if (prototype === Object.prototype || prototype === null) return options;
+  checkShape(options, "a task", console);
+  const inherited = [...Object.keys(KNOWN), ...OTHER_NAMES].filter((name) => Reflect.get(options, name) !== undefined);
+  return { ...options, ...Object.fromEntries(inherited.map((name) => [name, Reflect.get(options, name)])) };
+}
+
+/** Combines two sets of options. An option that is undefined keeps its default, and so does a queue that is null. */
+export function mergeOptions(defaults: TaskOptions, given: TaskOptions): TaskOptions {
+  const merged: Record<string, unknown> = { ...defaults };
+  const own = ownOptions(given) as Record<string, unknown>;
+  for (const name of Object.keys(own)) {
+    const value = own[name];
+    if (value !== undefined && !(value === null && name === "queue")) merged[name] = value;
+  }
+  return merged;
+}
+
+/** Copies labels. Spreading a Map would lose its entries. */
+function labelsOf(labels: TaskOptions["labels"]): TaskOptions["labels"] {
+  return labels && (types.isMap(labels) ? Object.fromEntries(labels as Map<string, string>) : { ...labels });
+}
+
 /** Converts options to the API's form. The result shares nothing with them. */
 export function apiOptions(o: TaskOptions): Record<string, unknown> {
   for (const name of Object.keys(o)) {
-    if (!(name in KNOWN)) {
+    if (!Object.hasOwn(KNOWN, name)) {
       const advice = EQUIVALENTS[name]
         ? `use ${EQUIVALENTS[name]}`
         : `the options are ${Object.keys(KNOWN).join(", ")}`;
@@ -170,6 +199,7 @@ export function apiOptions(o: TaskOptions): Record<string, unknown> {
   if (o.debounce && (o.unique !== undefined || o.delay !== undefined)) {
     throw new RowlockError("invalid", "debounce has its own key and delay: omit unique and delay");
   }
+  if (o.debounce && o.uniqueMode !== undefined) warnOnce(console, "uniqueMode is ignored for a task with debounce");
   const dependencies = [
     ...on("task_id", "failure", o.dependsOnFailure),
     ...on("task_id", "any", o.dependsOnEnd),
@@ -195,8 +225,8 @@ export function apiOptions(o: TaskOptions): Record<string, unknown> {
     singleton_key: o.ordered ?? o.singleton,
     ordered: o.ordered === undefined ? undefined : true,
     sticky_key: o.sticky,
-    require: o.require && { ...o.require },
-    labels: o.labels && { ...o.labels },
+    require: labelsOf(o.require),
+    labels: labelsOf(o.labels),
     trace_context: o.traceContext,
     depends_on: o.dependsOn?.slice(),
     dependencies: dependencies.length > 0 ? dependencies : undefined,

@@ -2,7 +2,7 @@ import { type EnqueueMiddleware, encodeTask } from "./encode.js";
 import { RowlockError } from "./errors.js";
 import { emptyKeyring } from "./keyring.js";
 import type { NewTask } from "./task.js";
-import { optionCheck } from "./unknown-options.js";
+import { checkUnused, optionCheck, PER_TASK } from "./unknown-options.js";
 import { type ValuePolicy, valuePolicy } from "./values/policy.js";
 
 /** A database transaction. The clients of `pg`, PGlite and TypeORM have this method; for other libraries, see `Outbox.statement`. */
@@ -52,13 +52,17 @@ export class Outbox {
   }
 
   /** Inserts tasks with one statement. They are enqueued shortly after the transaction commits; delays and TTLs start then. */
-  async enqueue(tx: Transaction, tasks: NewTask | readonly NewTask[]): Promise<void> {
+  enqueue(tx: Transaction, tasks: NewTask | readonly NewTask[]): Promise<void>;
+  async enqueue(tx: Transaction, tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<void> {
+    checkUnused(unused, "outbox.enqueue(tx, tasks, options)", PER_TASK, console);
     const { text, values } = await this.statement(tasks);
     await tx.query(text, values);
   }
 
   /** Returns the statement that inserts tasks, and its only parameter. */
-  async statement(tasks: NewTask | readonly NewTask[]): Promise<{ text: string; values: [string] }> {
+  statement(tasks: NewTask | readonly NewTask[]): Promise<{ text: string; values: [string] }>;
+  async statement(tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<{ text: string; values: [string] }> {
+    checkUnused(unused, "outbox.statement(tasks, options)", PER_TASK, console);
     const encoding = { ...this.#policy, codec: emptyKeyring(), middleware: this.config.middleware ?? [] };
     const encoded = await Promise.all([tasks].flat().map((t) => encodeTask(encoding, t)));
     // In base64, because jsonb reorders keys, rewrites numbers and rejects \u0000.

@@ -1,5 +1,5 @@
 import { fromApi, part } from "./api.js";
-import { encodeBatch, type NewBatch } from "./batches.js";
+import { checkScheduledBatch, encodeBatch, type NewBatch } from "./batches.js";
 import type { Client } from "./client.js";
 import { type Duration, seconds } from "./duration.js";
 import { type Encoding, encodeTask } from "./encode.js";
@@ -7,7 +7,7 @@ import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import type { CallOptions } from "./link.js";
 import { timestamp } from "./options.js";
 import type { NewTask } from "./task.js";
-import { CALL_OPTIONS, optionCheck } from "./unknown-options.js";
+import { CALL_OPTIONS, callOptions, optionCheck } from "./unknown-options.js";
 import { encodeGraph, type Graph } from "./workflows.js";
 
 /** A schedule's options. */
@@ -74,6 +74,8 @@ const checkOptions = optionCheck<ScheduleOptions>(
   },
 );
 
+const checkSync = optionCheck("schedules.sync", { prune: true, signal: true });
+const checkRange = optionCheck("a backfill", { from: true, to: true, maxTicks: true, dryRun: true });
 const checkList = optionCheck("schedules.list", { unhealthy: true });
 
 /** A schedule that is declared in code. `schedule` creates one. */
@@ -231,6 +233,7 @@ export class Schedules {
     tasks: readonly NewTask[],
     options: ScheduleOptions = {},
   ): Promise<ScheduleInfo> {
+    checkScheduledBatch(batch, this.client.link.logger);
     const encoding = this.#encoding;
     const [callbacks, ...list] = await Promise.all([
       encodeBatch(encoding, batch),
@@ -245,8 +248,10 @@ export class Schedules {
    */
   async sync(
     declared: readonly DeclaredSchedule[],
-    { prune, signal }: { prune?: string | undefined; signal?: AbortSignal | undefined } = {},
+    options: { prune?: string | undefined; signal?: AbortSignal | undefined } = {},
   ): Promise<{ deleted: string[] }> {
+    checkSync(options, this.client.link.logger);
+    const { prune, signal } = options;
     const names = declared.map((s) => s.name);
     const duplicate = names.find((name, i) => names.indexOf(name) < i);
     if (duplicate !== undefined)
@@ -304,7 +309,7 @@ export class Schedules {
       "PUT",
       `/schedules/${part(name)}`,
       body,
-      o,
+      callOptions(o),
     );
     for (const warning of warnings) this.client.link.logger.warn(`rowlock: schedule ${name}: ${warning}`);
     return { ...scheduleInfo(schedule), ...(warnings.length > 0 && { warnings }) };
@@ -351,6 +356,7 @@ export class Schedules {
     range: { from: Date; to?: Date; maxTicks?: number; dryRun?: boolean },
     options: CallOptions = {},
   ): Promise<Backfilled[]> {
+    checkRange(range, this.client.link.logger);
     const body = {
       from: timestamp(range.from, "from"),
       to: timestamp(range.to, "to"),

@@ -1,4 +1,5 @@
-import type { TaskOptions } from "./options.js";
+import { ownOptions, type TaskOptions } from "./options.js";
+import { checkUnused } from "./unknown-options.js";
 import type { StandardSchema } from "./values/schema.js";
 import type { RunningTask } from "./worker/running.js";
 
@@ -80,18 +81,17 @@ export function task<Input, Payload, Result>(
   config?: TaskConfig<Input, Payload, Result>,
 ): TaskType<Input, Payload, Result>;
 export function task(kind: string, first?: unknown, second?: unknown): AnyTaskType {
-  const { payload, result, ...options } = (typeof first === "function" ? {} : (first ?? {})) as TaskConfig<
-    unknown,
-    unknown,
-    unknown
-  >;
+  const hasConfig = typeof first !== "function";
+  if (!hasConfig) checkUnused(second, "task(kind, handler, options)", "pass the options before the handler", console);
+  const config = (hasConfig ? (first ?? {}) : {}) as TaskConfig<unknown, unknown, unknown>;
+  const { payload, result, ...options } = ownOptions(config);
   const type: AnyTaskType = {
     kind,
     options,
     payload,
     result,
-    handler: (typeof first === "function" ? first : second) as Handler<unknown, unknown> | undefined,
-    of: (value?: unknown, more: TaskOptions = {}) => ({ type, payload: value, options: more }),
+    handler: (hasConfig ? second : first) as Handler<unknown, unknown> | undefined,
+    of: (value?: unknown, more: TaskOptions = {}) => ({ type, payload: value, options: ownOptions(more) }),
   };
   return type;
 }
@@ -100,6 +100,8 @@ export function task(kind: string, first?: unknown, second?: unknown): AnyTaskTy
 export function handle<Input, Payload, Result>(
   type: TaskType<Input, Payload, Result>,
   handler: Handler<Payload, Result>,
-): HandledTask<Input, Payload, Result> {
+): HandledTask<Input, Payload, Result>;
+export function handle(type: AnyTaskType, handler: Handler<unknown, unknown>, unused?: unknown): AnyHandledTask {
+  checkUnused(unused, "handle(type, handler, options)", "pass the options to task", console);
   return { ...type, handler };
 }

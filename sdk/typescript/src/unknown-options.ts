@@ -2,7 +2,9 @@ import { RowlockError } from "./errors.js";
 import type { CallOptions, Logger } from "./link.js";
 
 /** Bounds the memory for warnings that were already given. */
-const MAX_WARNINGS = 100;
+const MAX_WARNINGS = 1000;
+
+type Warner = Pick<Logger, "warn">;
 
 /**
  * Returns a check for an options object. It logs each unknown option once. It throws for those in `misleading`, which other libraries
@@ -12,25 +14,45 @@ export function optionCheck<T>(
   what: string,
   known: Record<keyof T, true>,
   misleading: Record<string, string> = {},
-): (options: object | undefined, logger: Pick<Logger, "warn">) => void {
-  const warned = new WeakMap<object, Set<string>>();
+): (options: object | undefined, logger: Warner) => void {
   return (options, logger) => {
-    if (typeof options !== "object" || options === null) return;
+    if (!checkShape(options, what, logger)) return;
     for (const [name, value] of Object.entries(options)) {
       if (value === undefined || Object.hasOwn(known, name)) continue;
       const problem = `${what} has no option ${JSON.stringify(name)}`;
       if (Object.hasOwn(misleading, name)) throw new RowlockError("invalid", `${problem}: ${misleading[name]}`);
-      const names = warned.get(logger) ?? new Set();
-      if (names.has(name) || names.size >= MAX_WARNINGS) continue;
-      warned.set(logger, names.add(name));
-      logger.warn(`rowlock: ${problem}, so it is ignored; the options are ${Object.keys(known).join(", ")}`);
+      warnOnce(logger, `${problem}, so it is ignored; the options are ${Object.keys(known).join(", ")}`);
     }
   };
 }
 
+/** Reports whether a value can hold options. It logs one that cannot, such as a number or a Map, unless it is absent. */
+export function checkShape(options: unknown, what: string, logger: Warner): options is object {
+  if (options === undefined || options === null) return false;
+  if (typeof options === "object" && !(Symbol.iterator in options)) return true;
+  const found = typeof options === "object" ? options.constructor?.name : typeof options;
+  warnOnce(logger, `${what} takes an object with options, so a value of type ${found} is ignored`);
+  return false;
+}
+
+/** Logs an argument that a call does not use. Types prevent it, but JavaScript programs have none. */
+export function checkUnused(argument: unknown, call: string, advice: string, logger: Warner): void {
+  if (argument !== undefined) warnOnce(logger, `the last argument of ${call} is ignored: ${advice}`);
+}
+
+const warned = new WeakMap<Warner, Set<string>>();
+
+/** Logs a message, unless the logger has already received it. */
+export function warnOnce(logger: Warner, message: string): void {
+  const messages = warned.get(logger) ?? new Set();
+  if (messages.has(message) || messages.size >= MAX_WARNINGS) return;
+  warned.set(logger, messages.add(message));
+  logger.warn(`rowlock: ${message}`);
+}
+
 export const CALL_OPTIONS: Record<keyof CallOptions, true> = { signal: true, requestId: true };
 
-const PER_TASK = "pass it for each task, as in type.of(payload, options)";
+export const PER_TASK = "pass it for each task, as in type.of(payload, options)";
 
 /** Checks the options of a request that enqueues several tasks. */
 export const checkCallOptions = optionCheck<CallOptions>("a request for several tasks", CALL_OPTIONS, {
@@ -39,3 +61,11 @@ export const checkCallOptions = optionCheck<CallOptions>("a request for several 
   queue: PER_TASK,
   priority: PER_TASK,
 });
+
+/** Checks the options of any other request. */
+export const checkRequest = optionCheck<CallOptions>("a request", CALL_OPTIONS);
+
+/** Returns the part of some options that concerns the request. */
+export function callOptions({ signal, requestId }: CallOptions): CallOptions {
+  return { signal, requestId };
+}

@@ -4,7 +4,7 @@ import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
 import type { CallOptions } from "./link.js";
 import type { NewTask } from "./task.js";
-import { checkCallOptions } from "./unknown-options.js";
+import { callOptions, checkCallOptions } from "./unknown-options.js";
 
 /** The tasks of a workflow by name. Their options `after`, `afterFailure` and `afterEnd` define the dependencies. */
 export type Graph = Readonly<Record<string, NewTask>>;
@@ -52,7 +52,7 @@ export class Workflows {
       "POST",
       "/workflows",
       body,
-      options,
+      callOptions(options),
     );
     return { workflowId: answer.workflow_id, taskIds: answer.task_ids };
   }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type EventEmitter, once } from "node:events";
 import { after, before, describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { Client, Permanent, Snooze, schedule, task, type WorkerMiddleware } from "@rowlock/sdk";
+import { Client, handle, Outbox, Permanent, Snooze, schedule, task, type WorkerMiddleware } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { z } from "zod";
 import { Server } from "./server.js";
@@ -185,6 +185,62 @@ describe("an unknown option", () => {
       client.watch(odd);
     }
     assert.equal(warnings.filter((w) => w.includes('has no option "colour", so it is ignored')).length, 7);
+  });
+
+  it("is logged by every call, as are options in the wrong place", async (test) => {
+    const warn = test.mock.method(console, "warn", () => {});
+    const odd = { colour: "red" } as never;
+    // biome-ignore lint/suspicious/noExplicitAny: these are the calls of a program without types
+    const calls: ((c: any) => unknown)[] = [
+      ...["get", "wait", "result", "steps", "cancel", "retry", "delete", "reset"].map(
+        (m) => (c: Client) => Reflect.get(c, m).call(c, "A", odd),
+      ),
+      (c) => c.output("A", odd).next(),
+      (c) => c.list({}, odd).next(),
+      (c) => c.watch({}, odd),
+      (c) => c.correct([{ id: "A", delay: "1h" }]),
+      (c) => c.signal("A", "s", 1, odd),
+      (c) => c.signal({ unique: "k", queueName: "q" }, "s"),
+      (c) => c.queues.pause("q", odd),
+      (c) => c.batches.wait("A", { timeout: "1s" }),
+      (c) => c.schedules.sync([], { prefix: "shop-" }),
+      (c) => c.schedules.backfill("s", { from: new Date(), preview: true }),
+      (c) => c.schedules.putBatch("s", "@daily", { idleTimeout: "1h" }, [t.of()]),
+      (c) => c.enqueue(t, undefined, 5_000),
+      (c) => c.enqueue(t, undefined, new Map([["delay", "1h"]])),
+      (c) => c.enqueue(t.of(), undefined, { delay: "1h" }),
+      (c) => c.enqueue(t, undefined, { debounce: { key: "k", delay: "1h" }, uniqueMode: "replace" }),
+      () => new Client("tasks.example.com" as never),
+      () => Reflect.apply(task, undefined, ["t", () => {}, { queue: "q" }]),
+      () => Reflect.apply(handle, undefined, [t, () => {}, { queue: "q" }]),
+      () => Reflect.apply(Outbox.prototype.statement, new Outbox(), [t.of(), { delay: "1h" }]),
+    ];
+    for (const [i, call] of calls.entries()) {
+      const before = warn.mock.callCount();
+      const client = new TestClient({ logger: { info() {}, warn: (m) => console.warn(m) } });
+      await (async () => call(client))().catch(() => {});
+      assert.match(String(warn.mock.calls[before]?.arguments[0]), /is ignored/, `call ${i}: ${call}`);
+    }
+  });
+
+  it("differs from a known one that is inherited or unset, which keeps its value", async () => {
+    class Settings {
+      get queue(): string {
+        return "mail";
+      }
+    }
+    const mail = task("mail", { queue: "mail" });
+    const client = new TestClient();
+    const receipts = await Promise.all([
+      client.enqueue(t.of(undefined, { queue: "mail" }), { queue: undefined } as object),
+      client.enqueue(mail, undefined, { queue: null as never }),
+      client.enqueue(t, undefined, new Settings()),
+      client.enqueue(t.of(undefined, Object.create({ queue: "mail" }))),
+      client.enqueue(task("t", new Settings())),
+    ]);
+    for (const [i, receipt] of receipts.entries()) assert.equal((await client.get(receipt)).queue, "mail", `call ${i}`);
+    const labelled = await client.enqueue(t, undefined, { labels: new Map([["a", "b"]]) as never });
+    assert.deepEqual((await client.get(labelled)).labels, { a: "b" });
   });
 
   it("is refused if it belongs to another library and would change the result", async () => {

@@ -6,7 +6,7 @@ import { encodeTask } from "../encode.js";
 import { RowlockError } from "../errors.js";
 import type { CallOptions } from "../link.js";
 import type { NewTask } from "../task.js";
-import { CALL_OPTIONS, optionCheck } from "../unknown-options.js";
+import { CALL_OPTIONS, callOptions, optionCheck } from "../unknown-options.js";
 import { snapshot } from "../values/policy.js";
 import { checkSize } from "../values/size.js";
 
@@ -65,7 +65,11 @@ export async function sendMessage(
     encode(client, name, value),
   ]);
   const body = { ...target, name, payload, message_id: options.messageId || randomUUID() };
-  const { task_id: id, duplicate, started } = await client.change<Response>("POST", "/tasks:signal", body, options);
+  const {
+    task_id: id,
+    duplicate,
+    started,
+  } = await client.change<Response>("POST", "/tasks:signal", body, callOptions(options));
   return { id, duplicate: duplicate === true, started: started === true };
 }
 

@@ -5,6 +5,7 @@ import { PLAIN } from "../codec.js";
 import { encodeTask } from "../encode.js";
 import { type ErrorCode, messageOf, RowlockError } from "../errors.js";
 import type { TaskOptions } from "../options.js";
+import { mergeOptions } from "../options.js";
 import type { Entry, JournalStore, Page, Terms, Write, Written } from "../steps/store.js";
 import { type NewTask, task } from "../task.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
@@ -86,8 +87,7 @@ export class SandboxStore implements JournalStore {
     const encoding = { codec: PLAIN, strictValues: this.strictValues, warn: this.warn.bind(this), middleware: [] };
     const { kind } = child.type;
     const payload = snapshot(encoding, child.payload, `the payload of kind ${JSON.stringify(kind)}`);
-    const given = Object.entries(child.options).filter(([, value]) => value !== undefined);
-    const options = structuredClone({ ...child.type.options, ...Object.fromEntries(given) });
+    const options = structuredClone(mergeOptions(child.type.options, child.options));
     await encodeTask(encoding, child); // applies the schema, which cannot be sent
     return this.#call({ child: { kind, payload, options } });
   }
