@@ -117,7 +117,7 @@ async def astep(
 
 @contextmanager
 def shield() -> Iterator[None]:
-    """Deliver no graceful cancellation to the task until the block ends, so that a cleanup runs whole. It also works in async handlers."""
+    """Deliver no graceful cancellation to the task until the block ends, so that a cleanup runs whole."""
     journal = current()
     with journal.lock:
         journal.shields += 1
