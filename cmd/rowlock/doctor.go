@@ -86,7 +86,7 @@ func printFixes(w io.Writer, findings []doctor.Finding) {
 		same[f] = append(same[f], subject)
 	}
 	for _, f := range order {
-		fmt.Fprintf(w, "\n%s: %s: %s\n  fix: %s\n", f.Grade, findingTitle(f.Check, same[f]), f.Found, f.Mend)
+		fmt.Fprintf(w, "\n%s: %s: %s\n  fix: %s\n", f.Grade, findingTitle(f.Check, same[f]), render.Plain(f.Found), f.Mend)
 	}
 }
 

@@ -39,7 +39,7 @@ func (x Explanation) Text(now time.Time) string {
 	var text strings.Builder
 	whose := "Task " + x.ID
 	for _, r := range x.Reasons {
-		sentence := whose + " " + r.text(now)
+		sentence := whose + " " + Plain(r.text(now))
 		if rest, ok := strings.CutPrefix(sentence, "It also is "); ok {
 			sentence = "It is also " + rest
 		}

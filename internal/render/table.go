@@ -55,7 +55,7 @@ func (t *Table) Row(values ...any) {
 	row := make(table.Row, len(values))
 	for i, value := range values {
 		if s, ok := value.(string); ok {
-			value = plain(s)
+			value = Plain(s)
 		}
 		row[i] = value
 		if i < len(t.columns) {
@@ -70,7 +70,7 @@ func (t *Table) Row(values ...any) {
 // Pair adds a name and its value. It adds nothing if the value is empty.
 func (t *Table) Pair(name, value string) {
 	if value != "" {
-		t.open().AppendRow(table.Row{name, plain(value)})
+		t.open().AppendRow(table.Row{name, Plain(value)})
 	}
 }
 
@@ -93,8 +93,8 @@ func (t *Table) text(line int) string {
 	return t.writer.Render()
 }
 
-// plain replaces control characters with spaces, so that untrusted text, such as an error message, cannot control the terminal.
-func plain(s string) string {
+// Plain replaces control characters with spaces, so that untrusted text, such as an error message, cannot control the terminal.
+func Plain(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {
 			return ' '

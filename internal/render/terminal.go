@@ -2,6 +2,7 @@ package render
 
 import (
 	"io"
+	"regexp"
 	"unicode/utf8"
 )
 
@@ -17,6 +18,9 @@ type Terminal struct {
 
 // maxSequence is the maximum length of an incomplete escape sequence that is buffered. Beyond it, the bytes are treated as text.
 const maxSequence = 64
+
+// colour matches the sequences that select colors and styles. Others that end in m, such as one with a private parameter, change modes.
+var colour = regexp.MustCompile(`^\x1b\[[0-9;:]*m$`)
 
 const (
 	escape = 0x1b
@@ -35,7 +39,7 @@ func (t *Terminal) Write(p []byte) (int, error) {
 				t.left = text
 				break
 			}
-			if n > 2 && text[1] == '[' && text[n-1] == 'm' && t.Colours {
+			if t.Colours && colour.Match(text[:n]) {
 				out = append(out, text[:n]...)
 				t.coloured = n > 3 && string(text[2:n]) != "0m"
 			}

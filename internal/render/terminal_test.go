@@ -1,6 +1,8 @@
 package render
 
 import (
+	"math/rand/v2"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -46,5 +48,21 @@ func TestTerminalFiltersControlSequences(t *testing.T) {
 	out.Reset()
 	if _, err := w.Write([]byte(long)); err != nil || !strings.HasSuffix(out.String(), "xxx") {
 		t.Errorf("a sequence without an end swallows what follows: %q, %v", out.String(), err)
+	}
+}
+
+func TestTerminalKeepsOnlyColours(t *testing.T) {
+	random, colours := rand.New(rand.NewPCG(1, 2)), regexp.MustCompile("\x1b\\[[0-9;:]*m")
+	for range 20000 {
+		var out strings.Builder
+		w, parts := &Terminal{W: &out, Colours: true}, []string{awkwardText(random), awkwardText(random)}
+		for _, part := range parts {
+			if _, err := w.Write([]byte(part)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if hasControls(colours.ReplaceAllString(out.String(), "")) {
+			t.Fatalf("%q becomes %q, want no control characters outside colours", parts, out.String())
+		}
 	}
 }

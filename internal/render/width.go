@@ -19,7 +19,7 @@ type column struct {
 
 // Width returns the number of columns of the terminal w. It returns 0, meaning unlimited, if w is not a terminal.
 func Width(w io.Writer) int {
-	file, ok := w.(*os.File)
+	file, ok := Unguarded(w).(*os.File)
 	if !ok {
 		return 0
 	}

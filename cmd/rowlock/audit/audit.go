@@ -140,7 +140,7 @@ func tailCommand(p *cli.Program) *cobra.Command {
 				after = r.GetSequence() - min(r.GetSequence(), uint64(*lines))
 			}
 			err = follow(ctx, c, after, true, func(page *rowlockv1.ListAuditResponse) error {
-				return auditlog.WriteLines(p.Stdout, render.NewAuditRecords(page.GetRecords()))
+				return auditlog.WriteLines(cli.Exact(p.Stdout), render.NewAuditRecords(page.GetRecords()))
 			})
 			if errors.Is(err, context.Canceled) { // Ctrl-C is the normal way to stop.
 				return nil
@@ -162,7 +162,7 @@ func exportCommand(p *cli.Program) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			return follow(ctx, c, 0, false, func(page *rowlockv1.ListAuditResponse) error {
-				return auditlog.WriteLines(p.Stdout, render.NewAuditRecords(page.GetRecords()))
+				return auditlog.WriteLines(cli.Exact(p.Stdout), render.NewAuditRecords(page.GetRecords()))
 			})
 		})
 	}

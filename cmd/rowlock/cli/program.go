@@ -9,10 +9,12 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"golang.org/x/sys/unix"
+
+	"github.com/rowlock/rowlock/internal/render"
 )
 
 // Program contains the environment of one invocation of rowlock. Commands use it instead of the process's environment and standard streams,
-// so that tests can run many invocations in one process.
+// so that tests can run many invocations in one process. Stdout and Stderr escape control characters; see render.Guard.
 type Program struct {
 	Stdin   io.Reader
 	Stdout  io.Writer
@@ -24,8 +26,19 @@ type Program struct {
 
 // IsTerminal reports whether a reader or writer is a terminal.
 func IsTerminal(stream any) bool {
+	if w, ok := stream.(io.Writer); ok {
+		stream = render.Unguarded(w)
+	}
 	file, ok := stream.(*os.File)
 	return ok && (isatty.IsTerminal(file.Fd()) || isatty.IsCygwinTerminal(file.Fd()))
+}
+
+// Exact returns the writer for data that must arrive byte for byte, such as an export. Only a terminal stays guarded.
+func Exact(w io.Writer) io.Writer {
+	if IsTerminal(w) {
+		return w
+	}
+	return render.Unguarded(w)
 }
 
 // TellUnread warns on stderr if stdin has data that the command does not read, and adds the consequence to the warning. This is not an

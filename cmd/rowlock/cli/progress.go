@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/schollz/progressbar/v3"
+
+	"github.com/rowlock/rowlock/internal/render"
 )
 
 // Progress is a progress bar on stderr. Its methods do nothing if stderr is not a terminal.
@@ -15,7 +17,7 @@ func (p *Program) Progress(total int64, what, unit string) *Progress {
 		return &Progress{}
 	}
 	return &Progress{bar: progressbar.NewOptions64(total,
-		progressbar.OptionSetWriter(p.Stderr),
+		progressbar.OptionSetWriter(render.Unguarded(p.Stderr)),
 		progressbar.OptionSetDescription(what),
 		progressbar.OptionSetItsString(unit),
 		progressbar.OptionShowIts(),

@@ -40,7 +40,7 @@ func (e *WriteError) Unwrap() error { return e.err }
 func OpenTaskWriter(stdout io.Writer, path string, written int64) (*TaskWriter, error) {
 	l := &TaskWriter{path: path, Bytes: written, Keep: written > 0}
 	if path == "" {
-		l.w = bufio.NewWriterSize(stdout, 64<<10)
+		l.w = bufio.NewWriterSize(Exact(stdout), 64<<10)
 		return l, nil
 	}
 	if err := l.preparePath(written > 0); err != nil {

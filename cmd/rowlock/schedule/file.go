@@ -142,7 +142,7 @@ func exportCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return render.Write(p.Stdout, render.JSON, list)
+			return render.Write(cli.Exact(p.Stdout), render.JSON, list)
 		})
 	}
 	return cmd

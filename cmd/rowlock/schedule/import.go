@@ -73,7 +73,7 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 		if a.importing {
 			return a.applyConverted(cmd, schedules)
 		}
-		return render.Write(p.Stdout, render.JSON, schedules)
+		return render.Write(cli.Exact(p.Stdout), render.JSON, schedules)
 	}
 	return cmd
 }

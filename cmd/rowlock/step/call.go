@@ -83,7 +83,7 @@ func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ..
 	case resp.Code != 0:
 		return &cli.ExitError{Code: resp.Code, Text: resp.Error}
 	}
-	_, err = p.Stdout.Write(resp.Output)
+	_, err = cli.Exact(p.Stdout).Write(resp.Output)
 	return err
 }
 
@@ -94,7 +94,7 @@ func run(ctx context.Context, p *cli.Program, command []string, name, key string
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin, cmd.Stdout = p.Stdin, &output
 	cmd.Env = append(slices.Clip(p.Env), stepsocket.EnvStep+"="+name, stepsocket.EnvKey+"="+key)
-	err := runWithStderr(cmd, io.MultiWriter(&stderr, p.Stderr))
+	err := runWithStderr(cmd, io.MultiWriter(&stderr, cli.Exact(p.Stderr)))
 	if err == nil {
 		return stepsocket.Outcome{Output: output}
 	}

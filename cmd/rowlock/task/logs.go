@@ -73,9 +73,9 @@ type logs struct {
 }
 
 func (l *logs) print(ctx context.Context, c *client.Client) (err error) {
-	l.to = l.p.Stdout
+	l.to = render.Unguarded(l.p.Stdout)
 	if cli.IsTerminal(l.p.Stdout) {
-		terminal := &render.Terminal{W: l.p.Stdout, Colours: l.p.Getenv("NO_COLOR") == ""}
+		terminal := &render.Terminal{W: l.to, Colours: l.p.Getenv("NO_COLOR") == ""}
 		defer func() { err = errors.Join(err, terminal.Close()) }()
 		l.to = terminal
 	}
@@ -167,7 +167,7 @@ func (l *logs) end() error {
 		fmt.Fprintf(l.p.Stderr, "No output is stored for task %s. For its result, "+
 			"run 'rowlock task get %s'.\n", l.query.TaskID, l.query.TaskID)
 	}
-	if l.to != l.p.Stdout { // Start the shell prompt on a new line.
+	if cli.IsTerminal(l.p.Stdout) { // Start the shell prompt on a new line.
 		return l.breakLine()
 	}
 	return nil

@@ -116,7 +116,7 @@ func printWaitReasons(ctx context.Context, p *cli.Program, c *cli.Connection, id
 		}
 		if code := resp.GetReasons()[0].GetCode(); code != lastCode {
 			lastCode = code
-			fmt.Fprintln(p.Stderr, render.NewExplanation(resp).Summary)
+			fmt.Fprintln(p.Stderr, render.Plain(render.NewExplanation(resp).Summary))
 		}
 	}
 }

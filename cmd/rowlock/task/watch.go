@@ -108,5 +108,5 @@ func eventText(e *client.Event) string {
 	add(e.Attempt > 0, "attempt %d", e.Attempt)
 	add(e.RetryCount > 0, "%s", render.Count(e.RetryCount, "failed attempt"))
 	add(e.Kind != "", "kind %s", e.Kind)
-	return strings.Join(words, "  ")
+	return render.Plain(strings.Join(words, "  "))
 }

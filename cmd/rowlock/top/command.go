@@ -32,7 +32,7 @@ token for some queues shows only those queues.`,
 	every := cmd.Flags().Duration("interval", 2*time.Second, "refresh interval, at least 1s")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		in, _ := p.Stdin.(*os.File)
-		screen, _ := p.Stdout.(*os.File)
+		screen, _ := render.Unguarded(p.Stdout).(*os.File)
 		switch {
 		case *every < time.Second:
 			return cli.Usagef("--interval %s: want at least 1s", *every)
@@ -56,7 +56,7 @@ token for some queues shows only those queues.`,
 				return out.Print(o, nil)
 			}
 			l.width = render.Width(p.Stdout)
-			_, err = fmt.Fprintln(p.Stdout, frame(o, l))
+			_, err = fmt.Fprintln(&render.Terminal{W: render.Unguarded(p.Stdout), Colours: true}, frame(o, l))
 			return err
 		})
 	}
