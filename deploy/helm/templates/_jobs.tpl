@@ -53,7 +53,10 @@ template:
 {{- end -}}
 {{- end -}}
 
-{{/* A Job, from the same list. A Job cannot be changed, so its name depends on its spec and on the release's revision. */}}
+{{/*
+A Job, from the same list. A Job cannot be changed, so its name depends on its spec and on the release's revision. 'helm template' has
+no revisions and finds nothing with lookup. There, Argo CD replaces the Job at each sync, and it expires so that the next apply runs it again.
+*/}}
 {{- define "rowlock.job" -}}
 {{- $root := first . -}}
 {{- $spec := include "rowlock.jobSpec" . -}}
@@ -61,8 +64,15 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "rowlock.name" $root }}-{{ first (last .) }}-{{ print $spec $root.Release.Revision | sha256sum | trunc 8 }}
+  namespace: {{ $root.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" $root | nindent 4 }}
+  annotations:
+    argocd.argoproj.io/hook: Sync
+    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation
 spec:
+  {{- if not (lookup "v1" "Service" $root.Release.Namespace "") }}
+  ttlSecondsAfterFinished: 60
+  {{- end }}
   {{- $spec | nindent 2 }}
 {{- end -}}

@@ -47,6 +47,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}-credentials
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
 ---
@@ -54,6 +55,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}-credentials
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
 rules:
@@ -70,6 +72,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}-credentials
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
 roleRef:
@@ -95,6 +98,7 @@ apiVersion: batch/v1
 kind: CronJob
 metadata:
   name: {{ $name }}-renew
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.jobLabels" . | nindent 4 }}
 spec:

@@ -7,6 +7,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-dashboard-{{ $dashboard }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" $ | nindent 4 }}
     {{- with $.Values.dashboards.labels }}

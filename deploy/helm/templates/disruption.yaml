@@ -4,6 +4,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "rowlock.name" . }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
 spec:

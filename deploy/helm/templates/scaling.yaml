@@ -17,6 +17,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
   name: {{ $name }}-{{ $pool.name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}
@@ -66,6 +67,7 @@ apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:
   name: {{ $name }}-{{ $pool.name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}
@@ -97,6 +99,7 @@ apiVersion: keda.sh/v1alpha1
 kind: TriggerAuthentication
 metadata:
   name: {{ $name }}-{{ $pool.name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     app.kubernetes.io/name: {{ $name }}
     app.kubernetes.io/component: {{ $pool.name }}

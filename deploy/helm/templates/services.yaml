@@ -4,6 +4,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-members
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
     prometheus-job: rowlock
@@ -28,6 +29,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
 spec:

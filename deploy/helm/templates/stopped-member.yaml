@@ -6,7 +6,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-stopped-member
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   {{- with .Values.podLabels }}
   labels:
     {{- toYaml . | nindent 4 }}
