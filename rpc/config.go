@@ -57,7 +57,8 @@ type Config struct {
 	StopTimeout time.Duration
 	// MaxLag is the number of log entries by which a member may lag and still be ready. The default is 10,000.
 	MaxLag uint64
-	// AdvertiseHost is the host at which clients and other members reach this member. The default is the host of APIAddr.
+	// AdvertiseHost is the host at which clients and other members reach this member. The default is the host of APIAddr or,
+	// if that is a wildcard, of the Raft address.
 	AdvertiseHost string
 	// Security configures TLS between clients and this member. If it is nil, TLS is disabled.
 	Security *cert.Security

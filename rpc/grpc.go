@@ -70,15 +70,18 @@ func (s *Server) advertised() string { return s.advertise(s.APIAddr()) }
 // advertisedHTTP returns the address at which clients reach this member's HTTP port.
 func (s *Server) advertisedHTTP() string { return s.advertise(s.HTTPAddr()) }
 
+// advertise returns the address to dial for a listener. A wildcard is not an address, and no certificate lists it, so it is replaced by
+// the host at which members reach Raft.
 func (s *Server) advertise(addr string) string {
-	if s.cfg.AdvertiseHost == "" {
+	listening, port, err := net.SplitHostPort(addr)
+	host := s.cfg.AdvertiseHost
+	if host == "" && net.ParseIP(listening).IsUnspecified() {
+		host, _, err = net.SplitHostPort(s.cfg.Node.Status().Address)
+	}
+	if err != nil || host == "" {
 		return addr
 	}
-	_, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return addr
-	}
-	return net.JoinHostPort(s.cfg.AdvertiseHost, port)
+	return net.JoinHostPort(host, port)
 }
 
 // callWorkers is the number of pooled goroutines that handle requests, which avoids growing a new stack each time. A stream occupies one
