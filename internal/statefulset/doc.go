@@ -1,5 +1,7 @@
-// Package statefulset removes members from their cluster when their Kubernetes StatefulSet is scaled down, so that a deleted pod does not
-// remain a voter. The leader reads only the replica count from the API server. Package raftfsm performs the removal.
+// Package statefulset keeps a cluster consistent with its Kubernetes StatefulSet, which it only reads.
+//
+// When the set is scaled down, the leader removes members, so that a deleted pod does not remain a voter. Package raftfsm performs the
+// removal. When a rollout deletes a pod that the quorum needs, its member keeps running until the other voters are healthy.
 //
 // Invariant: a failed API request never makes a member leave. A stale replica count can only demote a running member until the next read,
 // because a member is removed only after it has stopped.
