@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/url"
 	"os"
 	"os/signal"
 	"slices"
@@ -85,10 +86,12 @@ rest without counting an attempt. A second signal stops it immediately.`,
 		"exit when no eligible task is pending, ignoring delayed tasks and retries")
 	cmd.Flags().IntVar(&flags.maxTasks, "max-tasks", 0, "exit after running this many tasks (default: never)")
 	cmd.Flags().BoolVar(&flags.crontab, "crontab", false, "run the commands of imported crontabs; whoever can enqueue can then run any command")
-	metricsAddr := cmd.Flags().String("metrics-addr", "", "listen address for worker metrics, such as 127.0.0.1:7303 (default: disabled)")
+	cmd.Flags().BoolVar(&flags.awaitHTTP, "await-http", false, "lease no task until the --http endpoint accepts connections")
+	metricsAddr := cmd.Flags().String("metrics-addr", "",
+		"listen address for /metrics, /healthz and /readyz, such as 127.0.0.1:7303 (default: disabled)")
 	endpoint := cmd.Flags().String("otlp-endpoint", "",
 		"OpenTelemetry endpoint for attempt spans, such as http://collector:4318 (default: OTEL_EXPORTER_OTLP_ENDPOINT)")
-	cli.Settings(cmd.Flags(), "queues", "max-running", "until-empty", "max-tasks", "crontab", "metrics-addr", "otlp-endpoint")
+	cli.Settings(cmd.Flags(), "queues", "max-running", "until-empty", "max-tasks", "crontab", "await-http", "metrics-addr", "otlp-endpoint")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		logger, err := log.Logger()
 		if err != nil {
@@ -131,6 +134,9 @@ rest without counting an attempt. A second signal stops it immediately.`,
 		defer exec.ReapOrphans(0)()
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP) // Shut down gracefully if the terminal is closed.
 		defer stop()
+		if target, err := url.Parse(flags.url); flags.awaitHTTP && flags.url != "" && err == nil && !awaitHTTP(ctx, target, logger) {
+			return export.close()
+		}
 		return runWorker(ctx, clientConfig, config, flags.kinds, handler, export)
 	}
 	return cmd
@@ -194,6 +200,7 @@ type workerFlags struct {
 	crontab     bool
 	env         []string // added to the environment of exec
 	url         string
+	awaitHTTP   bool
 	credentials outbound.Credentials // for url
 	pool        string
 	name        string

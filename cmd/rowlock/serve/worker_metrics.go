@@ -40,6 +40,14 @@ func listenForMetrics(ctx context.Context, addr string) (*exporter, error) {
 	return &exporter{server.NewRegistry(), l}, nil
 }
 
+// close releases an exporter that has not served.
+func (e *exporter) close() error {
+	if e == nil {
+		return nil
+	}
+	return e.listener.Close()
+}
+
 // serve serves the metrics of a worker until stop is called.
 func (e *exporter) serve(w *worker.Worker, logger *slog.Logger) (stop func() error, err error) {
 	if e == nil {
@@ -49,13 +57,16 @@ func (e *exporter) serve(w *worker.Worker, logger *slog.Logger) (stop func() err
 		return nil, errors.Join(fmt.Errorf("metrics: %w", err), e.listener.Close())
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /healthz", func(out http.ResponseWriter, _ *http.Request) {
-		if err := w.Healthy(); err != nil {
-			http.Error(out, err.Error(), http.StatusServiceUnavailable)
-			return
+	scrape, ready := promhttp.HandlerFor(e.registry, promhttp.HandlerOpts{}), probe(func() error { return readiness(w) })
+	mux.Handle("GET /healthz", probe(w.Healthy))
+	mux.Handle("GET /readyz", ready)
+	// The Helm chart probes /metrics?ready, because it also runs released images, which have no /readyz.
+	mux.HandleFunc("GET /metrics", func(out http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("ready") {
+			ready(out, r)
+		} else {
+			scrape.ServeHTTP(out, r)
 		}
-		fmt.Fprintln(out, "ok")
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	logger.Info("serving metrics", "http", e.listener.Addr().String())
@@ -68,4 +79,15 @@ func (e *exporter) serve(w *worker.Worker, logger *slog.Logger) (stop func() err
 		}
 		return err
 	}, nil
+}
+
+// probe responds with 503 while check fails.
+func probe(check func() error) http.HandlerFunc {
+	return func(out http.ResponseWriter, _ *http.Request) {
+		if err := check(); err != nil {
+			http.Error(out, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(out, "ok")
+	}
 }
