@@ -320,8 +320,9 @@ manifests: $(TOOLS)/helm-docs ## Render deploy/k8s and the chart's README from t
 	cd test/k8s && go test -count=1 -run '^Test(Rendered|Reach)$$' . -update
 
 .PHONY: rules-test
-rules-test: ## Test the alerting rules with Prometheus' rule engine
-	cd test/rules && go test -count=1 ./...
+rules-test: ## Test the alerting rules with Prometheus' rule engine and promtool (on Debian, downloads it if missing)
+	@command -v promtool >/dev/null || [ -x $(TOOLS)/promtool ] || .ci/prometheus $(TOOLS)
+	cd test/rules && PATH="$$PATH:$(TOOLS)" go test -count=1 ./...
 
 .PHONY: dashboards-test
 dashboards-test: ## Test the Grafana dashboards against a Prometheus that scrapes a cluster (on Debian, downloads it if missing)

@@ -23,7 +23,7 @@ var examples = slices.Concat(healthExamples, taskExamples, resourceExamples, bac
 // threshold fire no alert.
 func TestAlerts(t *testing.T) {
 	for _, e := range examples {
-		e.every, e.length = max(e.every, 30*time.Second), max(e.length, 30*time.Minute)
+		e = e.complete()
 		t.Run(e.alert, func(t *testing.T) {
 			evaluate(t, e.fires, e.every, e.length, e.onTime(t))
 			for i, series := range e.quiet {
@@ -31,6 +31,12 @@ func TestAlerts(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSlowAPIUnderOperator checks the summary when the Prometheus Operator's service label has displaced Rowlock's.
+func TestSlowAPIUnderOperator(t *testing.T) {
+	e := examples[slices.IndexFunc(examples, func(e example) bool { return e.alert == "RowlockSlowAPI" })].complete()
+	evaluate(t, strings.ReplaceAll(e.fires, "service=", `service="rowlock-members", exported_service=`), e.every, e.length, e.onTime(t))
 }
 
 // onTime checks that the alert fires when it should.

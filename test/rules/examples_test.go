@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -15,6 +16,21 @@ type example struct {
 	quiet []string      // sets of series that must fire no alert
 
 	every, length time.Duration
+	unscraped     bool // Prometheus has no target besides those in fires
+}
+
+// complete returns the example with its defaults, and with a healthy target of another cluster in each set of series.
+func (e example) complete() example {
+	e.every, e.length = max(e.every, 30*time.Second), max(e.length, 30*time.Minute)
+	target := fmt.Sprintf("\n"+`up{job="rowlock", cluster="other"} 1x%d`, e.length/e.every)
+	if !e.unscraped {
+		e.fires += target
+	}
+	e.quiet = slices.Clone(e.quiet)
+	for i := range e.quiet {
+		e.quiet[i] += target
+	}
+	return e
 }
 
 var healthExamples = []example{{
@@ -31,6 +47,18 @@ var healthExamples = []example{{
 		rowlock_member_silent_seconds{instance="n1", member="n2"} 0x84
 		rowlock_member_silent_seconds{instance="n1", member="n3"} 0x2 0+30x80`,
 	quiet: []string{`rowlock_member_silent_seconds{instance="n1", member="n3"} 0x2 30 60 90 0x80`},
+}, {
+	alert: "RowlockClusterGone", after: 4 * time.Minute, says: "All members have disappeared from service discovery",
+	fires: `
+		up{job="rowlock", cluster="a", instance="n1"} 1x2 stale
+		up{job="rowlock", cluster="a", instance="n2"} 1x3 stale`,
+	quiet: []string{`
+		up{job="rowlock", cluster="a", instance="n1"} 1x3 stale
+		up{job="rowlock", cluster="a", instance="n1 at a new address"} _x6 1x80`},
+}, {
+	alert: "RowlockNotScraped", after: 10 * time.Minute, says: "Prometheus has found no member to scrape", unscraped: true,
+	fires: `up{job="another", instance="n1"} 1x84`,
+	quiet: []string{`up{job="another", instance="n1"} 1x84`},
 }, {
 	alert: "RowlockClockWrong", after: 150 * time.Second, says: "The clock of member n3 is off by 1h 0m 0s",
 	fires: `

@@ -1,6 +1,6 @@
 # Alerts for Rowlock. Each runbook_url explains the alert and the response. Clusters are distinguished by the cluster label of their
 # members, which scrape.yaml sets. Metrics without the rowlock_ prefix are selected by job="rowlock", because other programs use the
-# same names.
+# same names. Every rule keeps the namespace label, by which Alertmanager routes alerts.
 groups:
   - name: rowlock-health
     rules:
@@ -19,6 +19,22 @@ groups:
         annotations:
           summary: "Member {{ $labels.member }} has not responded to the leader for {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/no-leader.md#one-member-is-down
+      # If service discovery lists no member, every series ends, and no other alert can fire.
+      - alert: RowlockClusterGone
+        expr: group by (cluster, namespace) (last_over_time(up{job="rowlock"}[1d])) unless on (cluster, namespace) up{job="rowlock"}
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "All members have disappeared from service discovery"
+          runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/no-leader.md
+      # Takes over after a day, or if Prometheus has no earlier samples.
+      - alert: RowlockNotScraped
+        expr: absent_over_time(up{job="rowlock"}[1d])
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has found no member to scrape"
+          runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/alerts.md
       - alert: RowlockClockWrong
         expr: abs(rowlock_member_clock_offset_seconds) > 5
         for: 1m
@@ -34,21 +50,22 @@ groups:
           summary: "The cluster's time is {{ $value | humanizeDuration }} ahead of the clocks"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/clocks.md#set-the-time-back
       - alert: RowlockNoLeader
-        expr: sum by (cluster) (rowlock_raft_leader) < 1
+        expr: sum by (cluster, namespace) (rowlock_raft_leader) < 1
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no leader and accepts no writes"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/no-leader.md
+      # The Prometheus Operator sets its own service label, and renames Rowlock's to exported_service.
       - alert: RowlockSlowAPI
-        expr: histogram_quantile(0.99, sum by (cluster, le, service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask"}[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, le, service, exported_service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask"}[5m]))) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.service }}.{{ $labels.method }} takes {{ $value | humanizeDuration }} (99th percentile)"
+          summary: "{{ or $labels.exported_service $labels.service }}.{{ $labels.method }} takes {{ $value | humanizeDuration }} (99th percentile)"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/capacity.md
       - alert: RowlockHighErrorRate
-        expr: sum by (cluster) (rate(api_errors_total{job="rowlock"}[5m])) / sum by (cluster) (rate(api_requests_total{job="rowlock"}[5m])) > 0.01
+        expr: sum by (cluster, namespace) (rate(api_errors_total{job="rowlock"}[5m])) / sum by (cluster, namespace) (rate(api_requests_total{job="rowlock"}[5m])) > 0.01
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -96,7 +113,7 @@ groups:
           summary: "{{ $value }} tasks of queue {{ $labels.queue }} are pending, and no worker serves it"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/capacity.md
       - alert: RowlockFailingTasks
-        expr: sum by (cluster, queue) (rate(rowlock_queue_failed_attempts_total[10m])) / sum by (cluster, queue) (rate(rowlock_queue_completed_total[10m]) + rate(rowlock_queue_failed_attempts_total[10m])) > 0.05
+        expr: sum by (cluster, namespace, queue) (rate(rowlock_queue_failed_attempts_total[10m])) / sum by (cluster, namespace, queue) (rate(rowlock_queue_completed_total[10m]) + rate(rowlock_queue_failed_attempts_total[10m])) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -104,8 +121,8 @@ groups:
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/dead-letters.md
       - record: queue:rowlock_queue_attempt_seconds:mean30m
         expr: |
-          sum by (cluster, queue) (rate(rowlock_queue_attempt_seconds_sum[30m]))
-            / sum by (cluster, queue) (rate(rowlock_queue_attempt_seconds_count[30m]))
+          sum by (cluster, namespace, queue) (rate(rowlock_queue_attempt_seconds_sum[30m]))
+            / sum by (cluster, namespace, queue) (rate(rowlock_queue_attempt_seconds_count[30m]))
       - alert: RowlockTasksRunLonger
         expr: queue:rowlock_queue_attempt_seconds:mean30m > 3 * (queue:rowlock_queue_attempt_seconds:mean30m offset 1d)
         for: 15m
@@ -114,13 +131,13 @@ groups:
           summary: "Attempts of queue {{ $labels.queue }} take three times as long as yesterday: {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/stuck-tasks.md
       - alert: RowlockDeadLetters
-        expr: sum by (cluster, queue) (rowlock_queue_tasks{state="dead_letter"}) > 10
+        expr: sum by (cluster, namespace, queue) (rowlock_queue_tasks{state="dead_letter"}) > 10
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} has {{ $value }} dead letters"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/dead-letters.md
       - alert: RowlockScheduleUnhealthy
-        expr: max by (cluster, schedule) (rowlock_schedule_unhealthy) > 0
+        expr: max by (cluster, namespace, schedule) (rowlock_schedule_unhealthy) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -143,7 +160,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/disk-full.md
       - alert: RowlockSlowDisk
-        expr: sum by (instance) (rate(rowlock_log_store_seconds_sum{operation="store_logs"}[5m])) / sum by (instance) (rate(rowlock_log_store_seconds_count{operation="store_logs"}[5m])) > 0.05
+        expr: sum by (cluster, namespace, instance) (rate(rowlock_log_store_seconds_sum{operation="store_logs"}[5m])) / sum by (cluster, namespace, instance) (rate(rowlock_log_store_seconds_count{operation="store_logs"}[5m])) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -158,7 +175,7 @@ groups:
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/capacity.md
       - alert: RowlockBacklogMemoryHigh
         expr: >-
-          max by (cluster, queue) (
+          max by (cluster, namespace, queue) (
           sum without (part) (rowlock_memory_backlog_bytes) / (rowlock_memory_budget_bytes > 0)
           * ignoring (queue) group_right () (rowlock_memory_largest_queue_bytes >= bool 0)) > 0.8
         labels: {severity: warning}
@@ -167,7 +184,7 @@ groups:
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/memory-full.md
       - alert: RowlockMemoryFull
         expr: >-
-          max by (cluster, queue) (rowlock_memory_largest_queue_bytes
+          max by (cluster, namespace, queue) (rowlock_memory_largest_queue_bytes
           and ignoring (queue) (rowlock_memory_full == 1 or increase(rowlock_memory_refusals_total[5m]) > 0))
         labels: {severity: critical}
         annotations:
@@ -183,56 +200,56 @@ groups:
   - name: rowlock-backups
     rules:
       - alert: RowlockCertificateEnds
-        expr: min by (cluster) (rowlock_tls_expiry_timestamp_seconds) - time() < 14 * 24 * 3600
+        expr: min by (cluster, namespace) (rowlock_tls_expiry_timestamp_seconds) - time() < 14 * 24 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "A certificate expires in {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/guides/tls.md#renew-and-rotate
       - alert: RowlockNoBackup
-        expr: max by (cluster) (rowlock_backup_configured) == 0
+        expr: max by (cluster, namespace) (rowlock_backup_configured) == 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "Scheduled backups are not enabled on any member"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md
       - alert: RowlockBackupOld
-        expr: time() - max by (cluster) (rowlock_backup_last_success_timestamp_seconds) > 26 * 3600
+        expr: time() - max by (cluster, namespace) (rowlock_backup_last_success_timestamp_seconds) > 26 * 3600
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "The last valid backup is {{ $value | humanizeDuration }} old"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md
       - alert: RowlockBackupUnproven
-        expr: time() - max by (cluster) (rowlock_backup_last_verified_timestamp_seconds) > 50 * 3600
+        expr: time() - max by (cluster, namespace) (rowlock_backup_last_verified_timestamp_seconds) > 50 * 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "No backup from the last two days has passed a test restore"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md#test-restore-it
       - alert: RowlockLogUnproven
-        expr: time() - max by (cluster) (rowlock_backup_log_verified_timestamp_seconds) > 50 * 3600 and on(cluster) max by (cluster) (rowlock_backup_trial_restores) == 1
+        expr: time() - max by (cluster, namespace) (rowlock_backup_log_verified_timestamp_seconds) > 50 * 3600 and on (cluster, namespace) max by (cluster, namespace) (rowlock_backup_trial_restores) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The archived log of the last two days has not passed a test replay"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md#archive-the-log
       - alert: RowlockBackupFailing
-        expr: sum by (cluster) (increase(rowlock_backup_failures_total[15m])) > 0
+        expr: sum by (cluster, namespace) (increase(rowlock_backup_failures_total[15m])) > 0
         for: 20m
         labels: {severity: warning}
         annotations:
           summary: "Scheduled backups keep failing; the leader's log has the error"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md#the-destination-fails
       - alert: RowlockArchiveFailing
-        expr: max by (cluster) (rowlock_archive_failing) == 1
+        expr: max by (cluster, namespace) (rowlock_archive_failing) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Log archiving is failing"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/backup.md#the-destination-fails
       - alert: RowlockOtherHistory
-        expr: max by (cluster) (rowlock_archive_other_history) == 1 or max by (cluster) (rowlock_backup_other_history) == 1
+        expr: max by (cluster, namespace) (rowlock_archive_other_history) == 1 or max by (cluster, namespace) (rowlock_backup_other_history) == 1
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -62,5 +62,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/rowlock.rules.yaml" | nindent 2 }}
+  {{- /* An alert about absent series has only the labels of its selector. */}}
+  {{- $absent := `absent_over_time(up{job="rowlock"` }}
+  {{- .Files.Get "files/rowlock.rules.yaml" | replace $absent (printf "%s, namespace=%q" $absent .Release.Namespace) | nindent 2 }}
 {{- end }}
