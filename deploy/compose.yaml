@@ -3,14 +3,14 @@
 #   rowlock cert issue --ca ca --member --name server --host n1,n2,n3,localhost
 #   mkdir credentials && mv server.pem credentials/tls.crt && mv server.key credentials/tls.key && cp ca/ca.pem credentials/ca.crt
 #   rowlock token new --out credentials/token
-#   sudo chown -R 65532 credentials    # the containers' user
-# Then:
+#   docker run --rm -v "$PWD/credentials:/credentials:z" docker.io/library/busybox chown -R 65532 /credentials
+# The last command gives the files to the containers' user, whose ID on the host differs if Docker is rootless. Then:
 #   docker compose up --build --detach
 #   docker compose exec n1 rowlock cluster members
 name: rowlock
 
 x-member: &member
-  image: rowlock
+  # No image name: each service gets its own tag, because concurrent builds of one tag can fail. They share the build cache.
   build:
     context: ..
     dockerfile: deploy/Containerfile

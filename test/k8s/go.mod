@@ -4,6 +4,7 @@ module github.com/rowlock/rowlock/test/k8s
 go 1.26.8
 
 require (
+	github.com/moby/patternmatcher v0.6.0
 	golang.org/x/net v0.47.0
 	golang.org/x/sys v0.38.0
 	helm.sh/helm/v3 v3.19.5
