@@ -16,6 +16,15 @@ app.kubernetes.io/component: member
 {{- .Values.tls.existingSecret | default (printf "%s-tls" (include "rowlock.name" .)) -}}
 {{- end -}}
 
+{{/* The names in the member certificate, besides loopback, separated by commas. */}}
+{{- define "rowlock.hosts" -}}
+{{- $name := include "rowlock.name" . -}}
+{{- $domain := printf "%s.svc" .Release.Namespace -}}
+{{- $hosts := list $name (printf "%s.%s" $name .Release.Namespace) (printf "%s.%s" $name $domain) -}}
+{{- $hosts = concat $hosts (list (printf "%s.%s.cluster.local" $name $domain) (printf "*.%s-members.%s" $name $domain)) -}}
+{{- concat $hosts ((.Values.credentials).hosts | default list) | join "," -}}
+{{- end -}}
+
 {{/* A member's credentials, also used by the command line in its pod. */}}
 {{- define "rowlock.credentials" -}}
 - name: credentials

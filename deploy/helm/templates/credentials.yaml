@@ -12,11 +12,8 @@ the other Job needs the members, so hooks would deadlock with --wait. Pods start
 
 {{- $tls := include "rowlock.tlsSecret" . -}}
 {{- if and (not .Values.tls.existingSecret) (not .Values.tls.certManager.enabled) (include "rowlock.generates" (list . $tls)) -}}
-  {{- $hosts := list $name (printf "%s.%s" $name .Release.Namespace) (printf "%s.%s" $name $domain) -}}
-  {{- $hosts = concat $hosts (list (printf "%s.%s.cluster.local" $name $domain) (printf "*.%s-members.%s" $name $domain)) -}}
-  {{- $hosts = concat $hosts ((.Values.credentials).hosts | default list) -}}
   {{- $secrets = list (printf "%s-ca" $name) $tls -}}
-  {{- $certificateArgs = list (printf "--ca-secret=%s-ca" $name) (printf "--tls-secret=%s" $tls) (printf "--host=%s" (join "," $hosts)) -}}
+  {{- $certificateArgs = list (printf "--ca-secret=%s-ca" $name) (printf "--tls-secret=%s" $tls) (printf "--host=%s" (include "rowlock.hosts" .)) -}}
   {{- if and .Values.tls.requireClientCert (not .Values.tls.clientSecret) -}}
     {{- $secrets = append $secrets (include "rowlock.clientSecret" .) -}}
     {{- $certificateArgs = append $certificateArgs (printf "--client-secret=%s" (last $secrets)) -}}

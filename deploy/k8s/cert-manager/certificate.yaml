@@ -3,6 +3,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member
@@ -15,14 +16,18 @@ spec:
   renewBefore: 720h
   privateKey:
     algorithm: ECDSA
-    size: 256
     rotationPolicy: Always
+    size: 256
   usages: [digital signature, server auth, client auth]
+  # Rowlock ignores the subject, but issuers such as Vault require one.
+  commonName: "rowlock.rowlock.svc"
   # This URI identifies a member certificate.
   uris: ["urn:rowlock:member"]
   dnsNames:
     - localhost
     - rowlock
+    - rowlock.rowlock
     - rowlock.rowlock.svc
-    - "*.rowlock-members.rowlock.svc"
-  ipAddresses: ["127.0.0.1", "::1"]
+    - rowlock.rowlock.svc.cluster.local
+    - '*.rowlock-members.rowlock.svc'
+  ipAddresses: ["127.0.0.1","::1"]
