@@ -18,10 +18,18 @@ followReplicas: true
 # -- Number of members that bootstrap a new cluster, or `replicaCount` if that is lower. Do not change it when you scale
 bootstrapExpect: 3
 
+rollout:
+  # -- Allow an upgrade while a member is down, to repair that member
+  repair: false
+  # -- How long a member that a rollout replaces keeps running if the quorum needs it. Requires `followReplicas`
+  holdSeconds: 86400
+  # -- Also refuse unsafe rollouts from Argo CD and kubectl. Requires permission to create a ValidatingAdmissionPolicy
+  admissionPolicy: false
+
 credentials:
   # -- Run Jobs that create missing Secrets: certificates, the bootstrap token, and tokens for workers and Prometheus
   generate: true
-  # -- Additional DNS names and IP addresses for the generated member certificate
+  # -- Additional DNS names and IP addresses for the member certificate
   hosts: []
   # -- Annotations for the Jobs' pods, for example to exclude them from a service mesh
   podAnnotations: {}
@@ -42,6 +50,12 @@ tls:
       name: ""
     # -- Additional DNS names for the certificate
     dnsNames: []
+    # -- Common name, at most 64 characters (default: NAME.NAMESPACE.svc, or NAME if that is too long)
+    commonName: ""
+    # -- Subject fields that the issuer requires, such as organizations
+    subject: {}
+    # -- Key type that the issuer requires, such as {algorithm: RSA, size: 2048} (default: ECDSA P-256)
+    privateKey: {}
     duration: 2160h
     renewBefore: 720h
 
@@ -122,12 +136,14 @@ podDisruptionBudget:
   enabled: true
 
 networkPolicy:
-  # -- Restrict Raft to members and the API to this namespace
+  # -- Restrict Raft to members, the API and metrics to this namespace, and handlers to their own pod
   enabled: true
   # -- Additional NetworkPolicy peers that can reach the API
   clients: []
   # -- Additional NetworkPolicy peers that can scrape metrics
   scrapers: []
+  # -- Additional NetworkPolicy ingress rules for the workers' pods
+  workerIngress: []
 
 serviceMonitor:
   # -- Create a ServiceMonitor for the Prometheus Operator
@@ -158,8 +174,8 @@ workers:
     queues: [default]
     concurrency: 16
     handler:
-      image: registry.k8s.io/e2e-test-images/agnhost:2.53
-      args: [netexec, --http-port=8080, --udp-port=-1]
+      image: docker.io/hashicorp/http-echo:1.0.0
+      args: ["-listen=127.0.0.1:8080", "-text={}"]
       port: 8080
       resources:
         requests:

@@ -4,6 +4,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member
@@ -26,3 +27,27 @@ spec:
       ports:
         - port: api
         - port: http
+---
+# Other pods can reach only the workers' metrics, not their handlers.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: rowlock-workers
+  namespace: "rowlock"
+  labels:
+    app.kubernetes.io/name: rowlock
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: rowlock
+    matchExpressions:
+      - key: app.kubernetes.io/component
+        operator: In
+        values:
+          - "worker"
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector: {}
+      ports:
+        - port: worker-metrics

@@ -4,6 +4,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: rowlock-worker
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: worker
@@ -11,6 +12,11 @@ metadata:
     rowlock/replica-count: "2"
 spec:
   replicas: 2
+  # A pod is stopped only after its replacement has been ready for this long.
+  minReadySeconds: 5
+  strategy:
+    rollingUpdate:
+      maxUnavailable: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: rowlock
@@ -43,20 +49,16 @@ spec:
             matchLabels:
               app.kubernetes.io/name: rowlock
               app.kubernetes.io/component: worker
-      # A sidecar: it starts before the worker leases its first task, and stops after the last task has finished.
+      # A sidecar: it starts before the worker leases its first task, and stops after the last task has finished. It should listen only
+      # on 127.0.0.1, because its requests carry no token.
       initContainers:
         - name: handler
-          image: registry.k8s.io/e2e-test-images/agnhost:2.53
+          image: docker.io/hashicorp/http-echo:1.0.0
           restartPolicy: Always
-          args: ["netexec","--http-port=8080","--udp-port=-1"]
+          args: ["-listen=127.0.0.1:8080","-text={}"]
           ports:
             - name: handler
               containerPort: 8080
-          startupProbe:
-            tcpSocket:
-              port: handler
-            periodSeconds: 1
-            failureThreshold: 60
           resources:
             limits:
               memory: 256Mi
@@ -82,6 +84,7 @@ spec:
             - --name=$(POD_NAME)
             - --queues=default
             - --concurrency=16
+            - "--metrics-addr=:7303"
             - --http=http://localhost:8080/
             - --grace-period=30s
           env:
@@ -93,8 +96,22 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # The kubelet cannot probe a port on loopback, so the worker waits for the handler.
+            - name: ROWLOCK_AWAIT_HTTP
+              value: "true"
             - name: ROWLOCK_CREDENTIALS_DIR
               value: /etc/rowlock/credentials
+          ports:
+            - name: worker-metrics
+              containerPort: 7303
+          # Ready once the worker has registered with the members. This path is the same as /readyz, but older images also serve it.
+          readinessProbe:
+            httpGet:
+              path: /metrics?ready
+              port: worker-metrics
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
           resources:
             limits:
               memory: 256Mi

@@ -86,7 +86,9 @@ func reachTable(t *testing.T) string {
 		case *appsv1.Deployment:
 			workers = o
 		case *networkingv1.NetworkPolicy:
-			policy = o
+			if o.Name == "rowlock" {
+				policy = o
+			}
 		}
 	}
 	if policy == nil || len(policy.Spec.PolicyTypes) != 1 || policy.Spec.PolicyTypes[0] != networkingv1.PolicyTypeIngress {

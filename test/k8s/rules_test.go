@@ -232,6 +232,11 @@ func (m *manifests) workerRules(client *corev1.Service, wrong *problems) {
 	if want := client.Name + ".$(POD_NAMESPACE).svc:7300"; flags["--addr"] != want || !hasPort(client, 7300) {
 		wrong.add("--addr is %s, the service's %s", flags["--addr"], want)
 	}
+	c := d.Spec.Template.Spec.Containers[0]
+	if p := c.ReadinessProbe; p == nil || fmt.Sprintf(":%d", portNumber(c, p.HTTPGet.Port)) != flags["--metrics-addr"] ||
+		d.Spec.MinReadySeconds < 1 || d.Spec.Strategy.RollingUpdate.MaxUnavailable.String() != "0" {
+		wrong.add("%s: a broken worker can replace a working one", d.Name)
+	}
 	grace, err := time.ParseDuration(flags["--grace-period"])
 	if stop := time.Duration(*d.Spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second; err != nil || stop < grace+10*time.Second {
 		wrong.add("%s: %s to stop, with tasks that may go on for %s (%v)", d.Name, stop, grace, err)
@@ -349,7 +354,7 @@ func (m *manifests) budgetRules(wrong *problems) {
 }
 
 func (m *manifests) otherRules(wrong *problems) {
-	member := &m.members[0].Spec.Template
+	var policies []*networkingv1.NetworkPolicy
 	for _, o := range m.others {
 		switch o := o.(type) {
 		case *autoscalingv2.HorizontalPodAutoscaler:
@@ -357,23 +362,38 @@ func (m *manifests) otherRules(wrong *problems) {
 				wrong.add("%s: members are voters, their number is an operator's choice", o.Name)
 			}
 		case *networkingv1.NetworkPolicy:
-			s, err := metav1.LabelSelectorAsSelector(&o.Spec.PodSelector)
-			if err != nil || !s.Matches(labels.Set(member.Labels)) {
-				wrong.add("the network policy isn't the members'")
-			}
-			open := map[string]bool{}
-			for _, rule := range o.Spec.Ingress {
-				for _, p := range rule.Ports {
-					open[p.Port.StrVal] = true
-				}
-			}
-			for _, p := range member.Spec.Containers[0].Ports {
-				if !open[p.Name] {
-					wrong.add("the network policy shuts port %s", p.Name)
-				}
-			}
+			policies = append(policies, o)
 		default:
 			wrong.add("nothing checks a %T", o)
 		}
+	}
+	policyRules("members", &m.members[0].Spec.Template, policies, wrong)
+	policyRules("workers", &m.workers[0].Spec.Template, policies, wrong)
+}
+
+// policyRules checks that one network policy selects the pods, and that it opens exactly the ports of their main container.
+func policyRules(owner string, pod *corev1.PodTemplateSpec, policies []*networkingv1.NetworkPolicy, wrong *problems) {
+	policies = slices.DeleteFunc(slices.Clone(policies), func(p *networkingv1.NetworkPolicy) bool {
+		s, err := metav1.LabelSelectorAsSelector(&p.Spec.PodSelector)
+		return err != nil || !s.Matches(labels.Set(pod.Labels))
+	})
+	if len(policies) != 1 {
+		wrong.add("%d network policies select the %s", len(policies), owner)
+		return
+	}
+	open := map[string]bool{}
+	for _, rule := range policies[0].Spec.Ingress {
+		for _, p := range rule.Ports {
+			open[p.Port.String()] = true
+		}
+	}
+	for _, p := range pod.Spec.Containers[0].Ports {
+		if !open[p.Name] {
+			wrong.add("the network policy shuts port %s", p.Name)
+		}
+		delete(open, p.Name)
+	}
+	for name := range open {
+		wrong.add("the network policy opens port %s of the %s", name, owner)
 	}
 }

@@ -34,4 +34,38 @@ spec:
       ports:
         - port: http
     {{- end }}
+{{- with .Values.workers }}
+---
+# Other pods can reach only the workers' metrics, not their handlers.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "rowlock.name" $ }}-workers
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    app.kubernetes.io/name: {{ include "rowlock.name" $ }}
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: {{ include "rowlock.name" $ }}
+    matchExpressions:
+      - key: app.kubernetes.io/component
+        operator: In
+        values:
+          {{- range . }}
+          - {{ .name | quote }}
+          {{- end }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector: {}
+        {{- with $.Values.networkPolicy.scrapers }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      ports:
+        - port: worker-metrics
+    {{- with $.Values.networkPolicy.workerIngress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end }}
 {{- end }}

@@ -24,6 +24,11 @@ spec:
   {{- if not $autoscaled }}
   replicas: {{ include "rowlock.replicas" (list $ "Deployment" (printf "%s-%s" $name $pool.name) (dig "replicaCount" 1 $pool)) }}
   {{- end }}
+  # A pod is stopped only after its replacement has been ready for this long.
+  minReadySeconds: 5
+  strategy:
+    rollingUpdate:
+      maxUnavailable: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: {{ $name }}
@@ -61,8 +66,9 @@ spec:
             matchLabels:
               app.kubernetes.io/name: {{ $name }}
               app.kubernetes.io/component: {{ $pool.name }}
-      {{- with $pool.handler }}
-      # A sidecar: it starts before the worker leases its first task, and stops after the last task has finished.
+      {{- with include "rowlock.handler" $pool | fromYaml }}
+      # A sidecar: it starts before the worker leases its first task, and stops after the last task has finished. It should listen only
+      # on 127.0.0.1, because its requests carry no token.
       initContainers:
         - name: handler
           image: {{ .image }}
@@ -84,11 +90,10 @@ spec:
           ports:
             - name: handler
               containerPort: {{ .port }}
+          {{- with .startupProbe }}
           startupProbe:
-            tcpSocket:
-              port: handler
-            periodSeconds: 1
-            failureThreshold: 60
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           {{- with .resources }}
           resources:
             {{- toYaml . | nindent 12 }}
@@ -115,6 +120,7 @@ spec:
             - --name=$(POD_NAME)
             - --queues={{ join "," $pool.queues }}
             - --concurrency={{ $pool.concurrency | default 16 }}
+            - {{ printf "--metrics-addr=%s" (include "rowlock.metricsAddr" $pool) | quote }}
             {{- if $pool.exec }}
             - {{ printf "--exec=%s" $pool.exec | quote }}
             {{- else if $pool.http }}
@@ -140,6 +146,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            {{- if $pool.handler }}
+            # The kubelet cannot probe a port on loopback, so the worker waits for the handler.
+            - name: ROWLOCK_AWAIT_HTTP
+              value: "true"
+            {{- end }}
             {{- if not $.Values.insecure }}
             - name: ROWLOCK_CREDENTIALS_DIR
               value: /etc/rowlock/credentials
@@ -157,6 +168,19 @@ spec:
           {{- with $pool.extraEnvFrom }}
           envFrom:
             {{- toYaml . | nindent 12 }}
+          {{- end }}
+          {{- with include "rowlock.metricsPort" $pool }}
+          ports:
+            - name: worker-metrics
+              containerPort: {{ . }}
+          # Ready once the worker has registered with the members. This path is the same as /readyz, but older images also serve it.
+          readinessProbe:
+            httpGet:
+              path: /metrics?ready
+              port: worker-metrics
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
           {{- end }}
           resources:
             {{- toYaml ($pool.resources | default (dict "requests" (dict "cpu" "100m" "memory" "64Mi") "limits" (dict "memory" "256Mi"))) | nindent 12 }}

@@ -40,3 +40,20 @@ tests:
       - contains:
           path: spec.template.spec.containers[0].env
           content: {name: SCALER_TOKEN, valueFrom: {secretKeyRef: {name: held, key: token}}}
+
+  - it: keeps the example handler on loopback, where the kubelet cannot probe it
+    asserts:
+      - contains: {path: 'spec.template.spec.initContainers[0].args', content: '-listen=127.0.0.1:8080'}
+      - notExists: {path: 'spec.template.spec.initContainers[0].startupProbe'}
+      - contains: {path: 'spec.template.spec.containers[0].env', content: {name: ROWLOCK_AWAIT_HTTP, value: "true"}}
+
+  - it: probes the pool's own metrics address, unless it is on loopback
+    set:
+      workers:
+        - {name: a, queues: [a], http: b, extraArgs: [--metrics-addr, ":9000"]}
+        - {name: b, queues: [a], http: b, extraEnv: [{name: ROWLOCK_METRICS_ADDR, value: "0.0.0.0:9001"}]}
+        - {name: c, queues: [a], http: b, extraArgs: ["--metrics-addr=127.0.0.1:9002"]}
+    asserts:
+      - {equal: {path: 'spec.template.spec.containers[0].ports[0].containerPort', value: 9000}, documentIndex: 0}
+      - {equal: {path: 'spec.template.spec.containers[0].ports[0].containerPort', value: 9001}, documentIndex: 1}
+      - {notExists: {path: 'spec.template.spec.containers[0].readinessProbe'}, documentIndex: 2}

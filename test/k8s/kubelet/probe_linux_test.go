@@ -19,7 +19,7 @@ func (p *pod) probe(ctx context.Context) {
 		<-ctx.Done()
 		return
 	}
-	if !p.awaitResult(ctx, c.StartupProbe, true) {
+	if c.StartupProbe != nil && !p.awaitResult(ctx, c.StartupProbe, true) {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -32,7 +32,11 @@ func (p *pod) probe(ctx context.Context) {
 			}
 		}
 	})
-	p.awaitResult(ctx, c.LivenessProbe, false)
+	if c.LivenessProbe == nil {
+		<-ctx.Done()
+	} else {
+		p.awaitResult(ctx, c.LivenessProbe, false)
+	}
 	cancel()
 	readiness.Wait()
 }

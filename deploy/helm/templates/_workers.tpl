@@ -1,0 +1,31 @@
+{{/* The address of a pool's metrics and readiness probe. A pool can set its own, by flag or by variable. */}}
+{{- define "rowlock.metricsAddr" -}}
+{{- $addr := ":7303" -}}
+{{- range .extraEnv }}{{ if and (eq .name "ROWLOCK_METRICS_ADDR") .value }}{{ $addr = .value }}{{ end }}{{ end -}}
+{{- $previous := "" -}}
+{{- range .extraArgs -}}
+{{- if hasPrefix "--metrics-addr=" . }}{{ $addr = trimPrefix "--metrics-addr=" . }}{{ else if eq $previous "--metrics-addr" }}{{ $addr = . }}{{ end -}}
+{{- $previous = . -}}
+{{- end -}}
+{{- $addr -}}
+{{- end -}}
+
+{{/* The port of that address, or nothing if the kubelet cannot reach it. */}}
+{{- define "rowlock.metricsPort" -}}
+{{- $addr := include "rowlock.metricsAddr" . -}}
+{{- if not (regexMatch `^(localhost|127\.|\[::1\])` $addr) }}{{ regexFind ":[1-9][0-9]*$" $addr | trimPrefix ":" }}{{ end -}}
+{{- end -}}
+
+{{/*
+A pool's handler, as YAML. The example handler of charts up to 0.3.0 runs any command that it is sent, and 'helm upgrade --reuse-values'
+keeps it in the values, so it is replaced by the current example.
+*/}}
+{{- define "rowlock.handler" -}}
+{{- $handler := deepCopy (.handler | default dict) -}}
+{{- $oldImage := eq ($handler.image | default "") "registry.k8s.io/e2e-test-images/agnhost:2.53" -}}
+{{- if and $oldImage (eq (join " " $handler.args) "netexec --http-port=8080 --udp-port=-1") -}}
+{{- $_ := set $handler "image" "docker.io/hashicorp/http-echo:1.0.0" -}}
+{{- $_ := set $handler "args" (list "-listen=127.0.0.1:8080" "-text={}") -}}
+{{- end -}}
+{{- toYaml $handler -}}
+{{- end -}}
