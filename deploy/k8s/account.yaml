@@ -3,6 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member
@@ -11,6 +12,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member
@@ -24,6 +26,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member

@@ -3,6 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member

@@ -3,11 +3,13 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member
   annotations:
     rowlock/replica-count: "3"
+    rowlock/pod-checksum: "e2b5f418756aeed8"
 spec:
   serviceName: rowlock-members
   replicas: 3
@@ -37,8 +39,9 @@ spec:
       automountServiceAccountToken: true
       # Otherwise the Service named rowlock would set ROWLOCK_… variables, which the program reads as settings.
       enableServiceLinks: false
-      # Covers the preStop pause, leadership transfer, in-flight requests and a final checkpoint.
-      terminationGracePeriodSeconds: 40
+      # 40 s cover the preStop pause, leadership transfer, in-flight requests and a final checkpoint.
+      # For the rest, a member that a rollout replaces keeps running if the quorum needs it.
+      terminationGracePeriodSeconds: 86440
       securityContext:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
@@ -94,6 +97,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # Tells the member whether a rollout is stopping it. Unlike a flag, the variable is ignored by older images.
+            - name: ROWLOCK_STATEFULSET_REVISION
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['controller-revision-hash']
             # For the server, and for the command line in this pod.
             - name: ROWLOCK_CREDENTIALS_DIR
               value: /etc/rowlock/credentials
@@ -118,6 +126,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 180
+            terminationGracePeriodSeconds: 40
           # Checks only this process, because restarting members would not restore a lost quorum.
           livenessProbe:
             httpGet:
@@ -127,6 +136,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
+            terminationGracePeriodSeconds: 40
           # Ready when a leader is known and this member is up to date.
           readinessProbe:
             httpGet:
@@ -179,7 +189,9 @@ spec:
                     - key: token
                       path: token
   volumeClaimTemplates:
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: rowlock-members
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member
@@ -29,6 +30,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: rowlock
+  namespace: "rowlock"
   labels:
     app.kubernetes.io/name: rowlock
     app.kubernetes.io/component: member

@@ -214,6 +214,33 @@ func TestChartDashboards(t *testing.T) {
 	}
 }
 
+// TestChartNamespace checks that every object is in the release's namespace, which 'helm template' does not add by itself.
+func TestChartNamespace(t *testing.T) {
+	files, err := render(t, `{serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}, dashboards: {enabled: true}, recovery: {args: [check]},
+  tls: {certManager: {enabled: true, issuerRef: {name: a}}}, workers: [{name: a, queues: [a], http: b, autoscale: {maxReplicas: 2}},
+  {name: b, queues: [b], http: b, autoscale: {by: cpu, maxReplicas: 2}}]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defaults, err := render(t, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files["generated credentials"] = defaults["credentials.yaml"]
+	delete(files, "NOTES.txt")
+	for name, text := range files {
+		for document := range strings.SplitSeq(text, "\n---\n") {
+			var object struct {
+				Kind     string
+				Metadata struct{ Namespace string }
+			}
+			if err := yaml.Unmarshal([]byte(document), &object); err != nil || object.Metadata.Namespace != "rowlock" {
+				t.Errorf("%s: got %+v (%v), want the namespace rowlock", name, object, err)
+			}
+		}
+	}
+}
+
 // TestChartTest checks that the pod of `helm test` is valid, and that rowlock accepts its arguments.
 func TestChartTest(t *testing.T) {
 	files, err := render(t, "")

@@ -116,6 +116,10 @@ func run(m *testing.M) int {
 }
 
 var built = sync.OnceValue(func() error {
+	if path := os.Getenv("ROWLOCK_BINARY"); path != "" {
+		programPath = path
+		return nil
+	}
 	command := exec.Command("go", "build", "-trimpath", "-o", programPath, "./cmd/rowlock")
 	command.Dir, command.Env = "../..", append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := command.CombinedOutput(); err != nil {

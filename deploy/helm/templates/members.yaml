@@ -1,7 +1,10 @@
 {{- $name := include "rowlock.name" . -}}
-{{- $secured := not .Values.insecure -}}
 {{- $replicas := include "rowlock.replicas" (list . "StatefulSet" $name .Values.replicaCount) -}}
 {{- $expect := min .Values.bootstrapExpect (max .Values.replicaCount $replicas) -}}
+{{- $pod := include "rowlock.memberPod" (list . $expect) -}}
+{{- /* The checksum omits the image, so that it does not depend on the chart's version. */ -}}
+{{- $checksum := $pod | replace (printf "image: %s\n" (include "rowlock.image" .)) "\n" | fromYaml | toJson | sha256sum | trunc 16 -}}
+{{- include "rowlock.checkRollout" (list . $checksum) -}}
 # The members. Each has the stable name {{ $name }}-N and its own volume. Up to five are voters; the rest are standbys.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -12,6 +15,10 @@ metadata:
     {{- include "rowlock.member" . | nindent 4 }}
   annotations:
     rowlock/replica-count: {{ .Values.replicaCount | quote }}
+    rowlock/pod-checksum: {{ $checksum | quote }}
+    {{- if (.Values.rollout).repair }}
+    rowlock/repair: "true"
+    {{- end }}
 spec:
   serviceName: {{ $name }}-members
   replicas: {{ $replicas }}
@@ -21,6 +28,11 @@ spec:
   minReadySeconds: 5
   updateStrategy:
     type: RollingUpdate
+    {{- if (.Values.rollout).repair }}
+    # With a partition, a deleted pod returns with the new template even before its turn.
+    rollingUpdate:
+      partition: 0
+    {{- end }}
   persistentVolumeClaimRetentionPolicy:
     whenScaled: Retain
     whenDeleted: Retain
@@ -28,6 +40,30 @@ spec:
     matchLabels:
       {{- include "rowlock.member" . | nindent 6 }}
   template:
+    {{- $pod }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ . }}
+        {{- end }}
+        # Every acknowledged change waits for this disk's fsync: choose a storage class on SSDs, and never a network file
+        # system.
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}
+
+{{- /* The pod template, from a list of the chart's context and the value of --bootstrap-expect. */ -}}
+{{- define "rowlock.memberPod" -}}
+{{- $expect := last . -}}
+{{- with first . -}}
+{{- $name := include "rowlock.name" . -}}
+{{- $hold := ternary (dig "holdSeconds" 86400 (.Values.rollout | default dict)) 0 .Values.followReplicas | int -}}
+{{- $secured := not .Values.insecure }}
     metadata:
       labels:
         {{- include "rowlock.member" . | nindent 8 }}
@@ -47,8 +83,11 @@ spec:
       automountServiceAccountToken: {{ .Values.followReplicas }}
       # Otherwise the Service named {{ $name }} would set ROWLOCK_… variables, which the program reads as settings.
       enableServiceLinks: false
-      # Covers the preStop pause, leadership transfer, in-flight requests and a final checkpoint.
-      terminationGracePeriodSeconds: 40
+      # 40 s cover the preStop pause, leadership transfer, in-flight requests and a final checkpoint.
+      {{- if $hold }}
+      # For the rest, a member that a rollout replaces keeps running if the quorum needs it.
+      {{- end }}
+      terminationGracePeriodSeconds: {{ add 40 $hold }}
       {{- include "rowlock.pullSecrets" . | nindent 6 | trimSuffix "\n      " }}
       {{- include "rowlock.placement" .Values | nindent 6 | trimSuffix "\n      " }}
       securityContext:
@@ -70,7 +109,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
-              {{- include "rowlock.member" $ | nindent 14 }}
+              {{- include "rowlock.member" (first $) | nindent 14 }}
         {{- end }}
       containers:
         - name: rowlock
@@ -124,6 +163,13 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            {{- if $hold }}
+            # Tells the member whether a rollout is stopping it. Unlike a flag, the variable is ignored by older images.
+            - name: ROWLOCK_STATEFULSET_REVISION
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['controller-revision-hash']
+            {{- end }}
             {{- if $secured }}
             # For the server, and for the command line in this pod.
             - name: ROWLOCK_CREDENTIALS_DIR
@@ -163,6 +209,9 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 180
+            {{- if $hold }}
+            terminationGracePeriodSeconds: 40
+            {{- end }}
           # Checks only this process, because restarting members would not restore a lost quorum.
           livenessProbe:
             httpGet:
@@ -172,6 +221,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
+            {{- if $hold }}
+            terminationGracePeriodSeconds: 40
+            {{- end }}
           # Ready when a leader is known and this member is up to date.
           readinessProbe:
             httpGet:
@@ -207,18 +259,5 @@ spec:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-  volumeClaimTemplates:
-    - apiVersion: v1
-      kind: PersistentVolumeClaim
-      metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ . }}
-        {{- end }}
-        # Every acknowledged change waits for this disk's fsync: choose a storage class on SSDs, and never a network file
-        # system.
-        resources:
-          requests:
-            storage: {{ .Values.persistence.size }}
+{{- end -}}
+{{- end }}

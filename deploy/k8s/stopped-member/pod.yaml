@@ -4,7 +4,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: rowlock-stopped-member
-  namespace: rowlock
+  namespace: "rowlock"
 spec:
   # Run only once, because the command changes the files.
   restartPolicy: Never

@@ -61,6 +61,9 @@ func (p *pod) resolveEnv() error {
 }
 
 func (p *pod) field(selector *corev1.ObjectFieldSelector) string {
+	if label, ok := strings.CutPrefix(selector.FieldPath, "metadata.labels"); ok {
+		return p.Labels[strings.Trim(label, "[']")]
+	}
 	return map[string]string{"metadata.name": p.Name, "metadata.namespace": p.Namespace}[selector.FieldPath]
 }
 

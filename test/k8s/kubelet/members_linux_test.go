@@ -94,6 +94,34 @@ func TestStuckRollout(t *testing.T) {
 	l.awaitAllHandled()
 }
 
+// TestRolloutWithHelm3 runs the scenario that TestDocs runs with Helm 4.
+func TestRolloutWithHelm3(t *testing.T) {
+	long(t)
+	script, _ := expand(t, "rollout")
+	newCluster(t, true).view(t, "rowlock", 3).sh(script)
+}
+
+// TestFailureDuringRollout loses a member's node after the rollout has begun. The member that is being replaced must keep the quorum.
+func TestFailureDuringRollout(t *testing.T) {
+	long(t)
+	c := installed(t, 3)
+	l := c.startLoad()
+	before := c.members()
+	c.sh(`kubectl rollout restart statefulset/rowlock -n rowlock
+		await is 'pod rowlock-1' .metadata.deletionTimestamp`)
+	c.must(before["rowlock-0"].lose()) // during the preStop pause of rowlock-1
+	c.sh("await paused rowlock-1")
+	l.awaitProgress()
+	l.forgive() // including calls in flight to the lost node
+	l.checkNoFailures("while the rollout is paused")
+	if c.members()["rowlock-1"] != before["rowlock-1"] {
+		t.Error("rowlock-1 was replaced")
+	}
+	c.sh("kubectl delete pod -n rowlock --force --grace-period=0 rowlock-0")
+	c.awaitVoters(3)
+	l.awaitAllHandled()
+}
+
 // TestNodeLoss disconnects the leader's node. Another member must take over, and once the pod is deleted it must restart with its volume.
 func TestNodeLoss(t *testing.T) {
 	long(t)

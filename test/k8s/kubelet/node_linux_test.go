@@ -79,7 +79,8 @@ func (c *cluster) list() (pods []*pod) {
 	return pods
 }
 
-// schedule binds a pod's claims and then the pod. Like the scheduler, it refuses a claim that is missing or being deleted.
+// schedule binds a pod's claims and then the pod. Like the scheduler, it refuses a claim that is missing or being deleted. The
+// label test/unavailable on a claim simulates a volume that cannot be attached.
 func (p *pod) schedule(ctx context.Context) error {
 	claims := p.cluster.api.PersistentVolumeClaims(p.Namespace)
 	for _, v := range p.Spec.Volumes {
@@ -92,6 +93,9 @@ func (p *pod) schedule(ctx context.Context) error {
 		}
 		if claim.DeletionTimestamp != nil {
 			return fmt.Errorf("claim %s is being deleted", claim.Name)
+		}
+		if claim.Labels["test/unavailable"] != "" {
+			return fmt.Errorf("claim %s is unavailable", claim.Name)
 		}
 		if claim.Status.Phase != corev1.ClaimBound {
 			claim.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, Capacity: claim.Spec.Resources.Requests}

@@ -32,9 +32,12 @@ runs
 await prints 'map(.cluster_id) | unique | length == 2' rowlock backup coverage --from s3://backups/rowlock -o json
 
 cluster=$(member cluster status -o json | jq -r .cluster_id)
+kubectl get pvc data-rowlock-0 -n rowlock -o json | jq '{apiVersion, kind, spec, metadata: {name: "data-rowlock-3", labels: .metadata.labels}}' |
+  kubectl create -n rowlock -f - # of a member that was scaled away
 doc docs/runbook/kubernetes.md#recover-from-quorum-loss 1
 doc docs/runbook/kubernetes.md#recover-from-quorum-loss 2
 doc docs/runbook/kubernetes.md#recover-from-quorum-loss 3
+fails kubectl get pvc data-rowlock-3 -n rowlock
 voters 3
 prints ".cluster_id != \"$cluster\"" member cluster status -o json
 member task get "$last"

@@ -1,0 +1,62 @@
+# A release of chart 0.3.0 is upgraded, and then again while a member is down.
+released 0.3.0
+helm install rowlock released/deploy/helm -n rowlock --create-namespace --set 'workers[0].name=worker,workers[0].queues={default}' \
+  --set 'workers[0].handler.image=registry.k8s.io/e2e-test-images/agnhost:2.53,workers[0].handler.port=8080' \
+  --set 'workers[0].handler.args={netexec,--http-port=8080,--udp-port=-1}' >/dev/null
+voters 3
+kept=$(member enqueue orders)
+doc docs/runbook/capacity.md#bigger-members 1
+voters 3
+is 'pod rowlock-0' '.spec.containers[0].resources.limits.memory == "8Gi"'
+kubectl rollout status deployment/rowlock-worker -n rowlock
+is 'deployment rowlock-worker' '.spec.template.spec.initContainers[0].image | contains("agnhost") | not'
+
+upgrade() { helm upgrade rowlock deploy/helm -n rowlock --reuse-values "$@" >/dev/null; }
+# refused COMMAND…: the command fails to protect the quorum.
+refused() { { fails "$@"; } 2>&1 | grep 'would lose the quorum'; }
+# survivor COMMAND…: runs rowlock in the pod that stays ready.
+survivor() { kubectl exec -n rowlock rowlock-1 -- rowlock "$@"; }
+take_down() {
+  kubectl label pvc data-rowlock-0 -n rowlock test/unavailable=true
+  kubectl delete pod rowlock-0 -n rowlock
+  await is 'statefulset rowlock' '.status | .replicas == 3 and .readyReplicas == 2'
+}
+bring_back() { kubectl label pvc data-rowlock-0 -n rowlock test/unavailable-; }
+
+# Upgrades that restart the members are refused. Others work, such as this one, whose workers cannot reach the cluster.
+take_down
+before=$(member_pods)
+refused upgrade --set image.tag=v2
+restart() {
+  doc deploy/helm/README.md#upgrade 2
+}
+refused restart
+working=$(kubectl get pod -n rowlock -l app.kubernetes.io/component=worker -o json | jq -r '.items[] | select(.metadata.deletionTimestamp | not).metadata.name')
+helm get values rowlock -n rowlock -o json | jq '{workers: [.workers[0] + {extraArgs: ["--tls-server-name=wrong"]}]}' >broken.json
+upgrade -f broken.json --set rollout.admissionPolicy=true
+await refused kubectl patch statefulset rowlock -n rowlock --dry-run=server -p '{"spec": {"template": {"metadata": {"annotations": {"a": "b"}}}}}'
+refused kubectl rollout restart statefulset/rowlock -n rowlock
+test "$before" = "$(member_pods)"
+
+# A repair pauses at the first member, which keeps the quorum.
+doc docs/runbook/kubernetes.md#repair-a-member-with-an-upgrade 1
+await paused rowlock-2
+survivor enqueue default --wait
+test "$before" = "$(member_pods)"
+# The volume returns only for a pod with the new values.
+{ await is 'pod rowlock-0' '.spec.containers[0].resources.limits.memory == "4Gi"' && bring_back; } &
+doc docs/runbook/kubernetes.md#repair-a-member-with-an-upgrade 2
+voters 3
+member task get "$kept"
+is "pod $working" '.metadata.deletionTimestamp | not'
+is 'deployment rowlock-worker' '.status | .replicas == 2 and .readyReplicas == 1'
+
+# Without a check, as in Argo CD, the rollout also pauses, until it is forced.
+upgrade --set rollout.admissionPolicy=false
+take_down
+helm get values rowlock -n rowlock -o yaml | helm template rowlock deploy/helm -n rowlock -f - -s templates/members.yaml --set image.tag=v2 >v2.yaml
+await kubectl apply -f v2.yaml --server-side --force-conflicts
+await paused rowlock-2
+survivor enqueue default --wait
+doc docs/runbook/kubernetes.md#repair-a-member-with-an-upgrade 3
+await is 'pod rowlock-2' '.spec.containers[0].image == "rowlock:v2"'
