@@ -6,12 +6,15 @@ import contextvars
 import logging
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import datetime, timezone
 from typing import Any
 
 from rowlock import _fork, _trace, errors
 from rowlock._http import Line, Query
+from rowlock._plan import RUN_EAGER
 from rowlock._runner import log_failure
 from rowlock.outcome import Outcome
 from rowlock.running import RunningTask, _current
@@ -30,12 +33,17 @@ class _Tasks(Memory):
         self._mutex = threading.Lock()
         self._advanced_at = time.monotonic()
         self._ticking = False
+        self._times: defaultdict[str, dict[str, str]] = defaultdict(dict)  # of attempts, which the double does not record
         _trace.observers.append(self._observe)
 
     def call(self, *args: Any, **kwargs: Any) -> Any:
         with self._mutex:
             self._catch_up()
-            return super().call(*args, **kwargs)
+            response = super().call(*args, **kwargs)
+            return response | {"task": task | self._times[task["id"]]} if (task := response.get("task")) else response
+
+    def _record(self, task: RunningTask, field: str) -> None:
+        self._times[task.id][field] = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
     def _catch_up(self) -> None:
         before, self._advanced_at = self._advanced_at, time.monotonic()
@@ -74,10 +82,14 @@ class _Tasks(Memory):
         def report(end: Outcome) -> None:
             if isinstance(end.exception, KeyboardInterrupt):
                 raise end.exception
+            if end.state in ("completed", "permanent") or (end.state == "failed" and task._is_last_attempt()):
+                self._record(task, "finished_at")
             # Retries are immediate, so those between the first attempt and the last would only repeat the traceback.
             if end.state == "permanent" or (end.state == "failed" and (task.attempt == 1 or task._is_last_attempt())):
                 log_failure(task, end.exception, serious=end.state == "permanent")
 
+        self._times.pop(task.id, None)
+        self._record(task, "started_at")
         self._mutex.release()
         try:
             yield report
@@ -86,6 +98,23 @@ class _Tasks(Memory):
 
 
 _tasks = _fork.PerProcess(_Tasks)
+_held = contextvars.ContextVar("rowlock_eager_held", default=False)
+
+
+@contextmanager
+def held() -> Iterator[None]:
+    """Run the tasks that a block enqueues at its end."""
+    token = _held.set(True)
+    try:
+        yield
+    finally:
+        _held.reset(token)
+        _run_unless_held(_tasks.get())
+
+
+def _run_unless_held(tasks: _Tasks) -> None:
+    if _current.get() is None and not _held.get():  # the tasks that a handler enqueues run after it
+        tasks.run_ready()
 
 
 class Eager:
@@ -103,15 +132,17 @@ class Eager:
             return self._wait(tasks, path.removesuffix(":wait"), wait)
         if path == "/v1/sessions":
             raise errors.InvalidError("in eager mode, tasks run where they are enqueued: unset ROWLOCK_EAGER to run a worker")
+        if path == RUN_EAGER.path:
+            return _run_unless_held(tasks)
         try:
             response = tasks.call(method, path, body, query=query)
         except NotImplementedError as e:
             raise errors.InvalidError(f"eager mode: {e}") from None
-        # Tasks that a handler enqueues run after it. Their delays apply, or a task that enqueues itself would never end.
-        if method != "GET" and _current.get() is None:
-            if path in ("/v1/tasks", "/v1/workflows"):
+        if method == "POST" and path in ("/v1/tasks", "/v1/workflows"):
+            if _current.get() is None:  # a handler's delays apply, or a task that enqueues itself would never end
                 self._skip_delays(tasks, body["tasks"], response)
-            tasks.run_ready()
+        elif method != "GET":
+            _run_unless_held(tasks)
         return response
 
     def _skip_delays(self, tasks: _Tasks, messages: list[dict[str, Any]], response: Any) -> None:

@@ -25,6 +25,9 @@ class Request(NamedTuple):
     retry_for: float | None = None
 
 
+RUN_EAGER = Request("POST", "/eager:run")
+"""Makes an eager client run the tasks that it has enqueued. It is a request of its own, so that the enqueue hooks finish first."""
+
 Plan = Generator[Request, Any, T]
 
 

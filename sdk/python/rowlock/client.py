@@ -222,6 +222,8 @@ class Client:
             raise receipt.error
         if hooks._after and not receipt.existing:
             hooks._announce(task, receipt.id)
+        if self.eager:
+            yield _plan.RUN_EAGER
         return receipt
 
     def _enqueue_many(self, tasks: Iterable[NewTask], request_id: str | None) -> Plan[Any]:
@@ -237,6 +239,8 @@ class Client:
         for (task, _), receipt in zip(prepared, receipts, strict=True) if hooks._after else ():
             if not (receipt.error or receipt.existing):
                 hooks._announce(task, receipt.id)
+        if self.eager:
+            yield _plan.RUN_EAGER
         if any(isinstance(r, errors.InvalidError) for r in results):
             raise errors._PartlyInvalidError(receipts)
         if any(r.error for r in receipts):

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from rowlock import errors, hooks, records
+from rowlock import _plan, errors, hooks, records
 from rowlock._producer import _derived
 from rowlock.batches import NewBatch
 from rowlock.keyring import Codec
@@ -80,6 +80,8 @@ class Workflows:
         answer = client.call("POST", "/v1/workflows", {"name": graph.name, "tasks": messages, "request_id": request_id})
         for ref, task in tasks.items():
             hooks._announce(task, answer["task_ids"][ref])
+        if client.eager:
+            _plan.run(client._caller, _plan.single(_plan.RUN_EAGER))
         if batch_id:
             with suppress(errors.RowlockError):  # the graph is enqueued, and an idle batch closes itself
                 client.batches.close(batch_id)

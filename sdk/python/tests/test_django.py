@@ -215,8 +215,10 @@ class Backend(unittest.TestCase):
         seen = []
         rowlock.after_enqueue(hook := lambda task, task_id: seen.append((task.kind, task_id)))
         self.addCleanup(rowlock.hooks.remove, hook)
-        with override_settings(ROWLOCK_EAGER=True):
+        with override_settings(ROWLOCK_EAGER=True), self.assertLogs("django.tasks", "DEBUG") as logs:
             result = self.jobs.add.enqueue(1, 2)
+            self.assertRegex(" ".join(logs.output), "enqueued.*RUNNING.*SUCCESSFUL")
+            self.assertTrue(result.enqueued_at <= result.started_at <= result.finished_at)
             self.assertEqual((result.return_value, seen), (3, [("shop.jobs.add", result.id)]))
 
     def test_retries_and_context(self):

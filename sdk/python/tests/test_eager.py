@@ -43,6 +43,14 @@ class Eager(unittest.TestCase):
         self.assertEqual(ran, [[1, 2], "delayed", "async", "many", "a", "b"])
         self.assertEqual(Client("127.0.0.1:1").result(receipt.id), [1, 2])
 
+    def test_hooks_finish_before_the_task_runs(self):
+        rowlock.after_enqueue(hook := lambda *_: ran.append("hook"))
+        self.addCleanup(rowlock.hooks.remove, hook)
+        note.enqueue("task")
+        self.client.enqueue_many([note.new("task")])
+        self.client.workflows.enqueue(Graph().add("a", note.new("task")))
+        self.assertEqual(ran, ["hook", "task"] * 3)
+
     def test_the_switch(self):
         self.assertEqual([self.client.eager, Client(eager=False).eager], [True, False])
         self.assertRaisesRegex(InvalidError, "unset ROWLOCK_EAGER", Worker([note]).run)

@@ -97,6 +97,17 @@ class RowlockBackend(BaseTaskBackend):
 
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
         """Enqueue a task. It is durable when this returns."""
+        client = rowlock.default_client()
+        if not client.eager:
+            return self._enqueue(client, task, args, kwargs)
+        from rowlock import _eager
+
+        with _eager.held():  # task_enqueued precedes task_started
+            result = self._enqueue(client, task, args, kwargs)
+        result.refresh()
+        return result
+
+    def _enqueue(self, client: rowlock.Client, task: Task, args: Any, kwargs: Any) -> TaskResult:
         self.validate_task(task)
         args, kwargs = normalize_json(args), normalize_json(kwargs)
         _json.check(task, args, kwargs)
@@ -109,12 +120,9 @@ class RowlockBackend(BaseTaskBackend):
         if len(labels) < MAX_LABELS:
             options["labels"] = {**labels, ENQUEUED_AT: (now if timezone.is_aware(now) else timezone.make_aware(now)).isoformat()}
         payload = _json.dumps({"args": args, "kwargs": kwargs, "using": using})
-        client = rowlock.default_client()
         receipt = client.enqueue(task.module_path, payload, **options)
         result = _result(task, receipt.id, args, kwargs, enqueued_at=now)
         signals.task_enqueued.send(type(self), task_result=result)
-        if client.eager:  # it has already run
-            result.refresh()
         return result
 
     def get_result(self, result_id: str) -> TaskResult:
