@@ -47,7 +47,8 @@ class Producer:
 
         `own_ids` has the request IDs of individual tasks by index. Each of these tasks gets its own request.
         """
-        pending = deque(_requests(tasks, MAX_BYTES if request_id else self._max_bytes, request_id, own_ids))
+        is_single, max_bytes = len(tasks) == 1 and not own_ids, MAX_BYTES if request_id else self._max_bytes
+        pending = deque([(tasks, request_id)] if is_single else _requests(tasks, max_bytes, request_id, own_ids))
         results: list[Message | errors.RowlockError] = []
         failure: errors.RowlockError | None = None
         accepted = False

@@ -123,6 +123,7 @@ class Signature:
                 raise InvalidError(f"task {kind} takes *{p.name}, but arguments are sent by name: use named parameters")
         self._extra = next((p.name for p in parameters if p.kind is p.VAR_KEYWORD), "")
         self._names = [p.name for p in parameters if p.name != self._extra]
+        self._ordinary = all(p.kind is p.POSITIONAL_OR_KEYWORD for p in parameters)
         self._required = [p.name for p in parameters if p.name != self._extra and p.default is p.empty]
         # The parameter that may have been the only one when a waiting task was enqueued.
         self._primary = "" if len(self._required) > 1 else next(iter(self._required or self._names), "")
@@ -147,7 +148,7 @@ class Signature:
     def encode(self, args: Any, kwargs: Any) -> tuple[Any, bytes]:
         """Return the payload of a call and its JSON. Raise InvalidError if a worker would reject it, or if `Policy` does."""
         resolved = self._resolve()
-        arguments = self._signature.bind(*args, **kwargs).arguments
+        arguments = self._bind(args, kwargs)
         if self._extra:
             extra = arguments.pop(self._extra, {})
             if clash := extra.keys() & set(self._names):
@@ -188,6 +189,12 @@ class Signature:
         for name, difference in differences.items():
             self._policy.warn(name if name in self._names else self._extra, f"task {self._kind}{note}", difference)
         return payload, data
+
+    def _bind(self, args: Any, kwargs: Any) -> dict[str, Any]:
+        """Return the arguments by name. The usual call, which passes all of them in order, avoids the cost of `bind`."""
+        if self._ordinary and len(args) <= len(self._names) and [*kwargs] == self._names[len(args) :]:
+            return dict(zip(self._names, (*args, *kwargs.values()), strict=True))
+        return self._signature.bind(*args, **kwargs).arguments
 
     def encode_result(self, value: Any) -> bytes:
         """Return a result as JSON. A result that its annotation would change is only logged, because the task has already run."""
