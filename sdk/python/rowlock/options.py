@@ -155,6 +155,7 @@ def timestamp(value: datetime | str) -> str:
     return value.isoformat()
 
 
+_NAMES = frozenset(TaskOptions.__annotations__)
 _SAME = ("queue", "priority", "max_attempts", "max_worker_deaths", "unique_mode", "fair_key", "trace_context")
 _RENAMED = {"unique": "unique_key", "singleton": "singleton_key", "sticky": "sticky_key", "in_batch": "batch_id"}
 _SECONDS = {
@@ -170,8 +171,8 @@ _PARENTS = {
 def check(options: Mapping[str, Any]) -> None:
     """Raise InvalidError for an unknown option."""
     for name in options:
-        if name not in TaskOptions.__annotations__:
-            near = difflib.get_close_matches(name, TaskOptions.__annotations__, 1)
+        if name not in _NAMES:
+            near = difflib.get_close_matches(name, _NAMES, 1)
             raise InvalidError(f"a task has no option {name!r}" + (f": did you mean {near[0]!r}?" if near else ""))
 
 

@@ -155,7 +155,9 @@ class Signature:
                 raise InvalidError(f"cannot enqueue {self._kind}: keyword {min(clash)} has the name of a positional-only parameter")
             arguments |= extra
         payload = arguments[resolved.whole] if resolved.whole and arguments else arguments
-        types = {name: resolved.types.get(name) or resolved.extra or _Type(Any) for name in arguments}
+        types = resolved.types
+        if self._extra:
+            types = {name: types.get(name) or resolved.extra or _Type(Any) for name in arguments}
 
         def differences_in(data: bytes) -> Differences:
             text = data.decode()
