@@ -1,14 +1,22 @@
-"""Traces with the real OpenTelemetry and Sentry SDKs, whose output stays in memory."""
+"""Traces with the real OpenTelemetry and Sentry SDKs, whose output stays on this machine."""
 
 import contextvars
+import gzip
 import logging
+import subprocess
+import sys
+import tempfile
+import threading
 import uuid
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 
 import sentry_sdk
 from opentelemetry import baggage, context, trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from sentry_sdk.envelope import Envelope
 from sentry_sdk.transport import Transport
 
 import rowlock
@@ -18,6 +26,19 @@ from tests.application import Case, throw
 from tests.conformance import eventually
 
 spans = InMemorySpanExporter()
+
+APP = """
+import rowlock, sentry_sdk
+from rowlock.sentry import RowlockIntegration
+
+sentry_sdk.init(
+    "http://key@127.0.0.1:{port}/1", integrations=[RowlockIntegration()], traces_sample_rate=1.0, auto_enabling_integrations=False,
+    shutdown_timeout=60, _experiments={{"transport_compression_algo": "gzip"}},
+)
+
+@rowlock.task
+def work(): ...
+"""
 
 
 class OpenTelemetry(Case):
@@ -127,3 +148,27 @@ class Sentry(Case):
         eventually("both are snoozed", lambda: all(self.client.get(r.id).state == "scheduled" for r in receipts))
         [(_, event, _)] = self.items
         self.assertEqual((event["contexts"]["trace"]["status"], event["contexts"]["rowlock"]["id"]), ("ok", receipts[1].id))
+
+    def test_a_recycled_process_sends_its_transactions(self):
+        received = []
+
+        class Ingest(BaseHTTPRequestHandler):
+            def do_POST(self):
+                body = self.rfile.read(int(self.headers["Content-Length"]))
+                received.extend(item.payload.json for item in Envelope.deserialize(gzip.decompress(body)).items)
+                self.send_response(200)
+                self.end_headers()
+
+            def log_message(self, *_):
+                pass
+
+        with HTTPServer(("127.0.0.1", 0), Ingest) as ingest, tempfile.TemporaryDirectory() as directory:
+            threading.Thread(target=ingest.serve_forever, args=[0.01]).start()
+            self.addCleanup(ingest.shutdown)
+            Path(directory, "app.py").write_text(APP.format(port=ingest.server_port))
+            ids = [self.client.enqueue("work", queue=self.queue).id for _ in range(2)]
+            command = ["-m", "rowlock", "worker", "app", "--queues", self.queue, "--until-empty", "--max-tasks-per-child", "1"]
+            environment = {"ROWLOCK_URL": self.server.address, "PYTHONPATH": str(Path(rowlock.__file__).parents[1])}
+            subprocess.run([sys.executable, *command], cwd=directory, env=environment, check=True, timeout=120)
+            ingest.shutdown()  # before its socket is closed
+        self.assertEqual(sorted(e["contexts"]["rowlock"]["id"] for e in received if e.get("type") == "transaction"), ids)
