@@ -17,13 +17,14 @@ import (
 // tasks, by priority, weight and kind.
 //
 // A lost wake-up would leave a task pending while a worker is idle. The dispatcher therefore maintains this invariant for every requester
-// with free capacity and every pending task that it could lease: either a Lease command of the requester is in flight, or run has been
-// signalled and the requester is in dirty or the wait list of the task's queue is in dirtyLists. It holds for two reasons:
+// with free capacity and every pending task that it could lease: either a Lease command of the requester or from the wait list of the
+// task's queue is in flight, or run has been signalled and the requester is in dirty or that list is in dirtyLists. It holds because:
 //   - A task becomes pending only through a log entry, whose effects name its queue. Applied adds the queue's wait list to dirtyLists after
 //     the results of that entry have been handled.
 //   - Capacity becomes free only through the result of a Lease or Finish command, or a change of capacity. Each adds the requester to
 //     dirty, unless no task is left for it. That is known from a result with fewer tasks than requested, or from a call to PendingFor made
 //     after the requester or wait list was removed from dirty or dirtyLists.
+//   - The result of a command from a wait list adds that list to dirtyLists.
 //
 // In addition, a sweep visits all requesters once a second. It retries failed commands, and counts each missed requester as a late wake-up.
 // Tests require that count to be zero.
@@ -101,7 +102,7 @@ func (d *dispatcher) add(t *leaseRequester) error {
 				d.patterns = append(d.patterns, l)
 			}
 		}
-		l.requesters = append(l.requesters, t)
+		l.requesters, t.waitLists = append(l.requesters, t), append(t.waitLists, l)
 	}
 	d.push(t)
 	d.signal()
@@ -146,12 +147,9 @@ func (d *dispatcher) drop(t *leaseRequester) {
 // leaseOnce proposes one Lease command for a requester that has not been added yet. It does so if tasks are pending for it, or if it has a
 // request ID, for which a result may already be recorded.
 func (d *dispatcher) leaseOnce(t *leaseRequester) {
-	c := candidate{leaseRequester: t}
-	d.node.Machine(func(m *task.Machine) { c.pending = m.PendingFor(t.session) })
-	if t.requestID != "" {
-		c.pending = max(c.pending, uint64(t.capacity))
-	}
-	d.propose(d.share([]candidate{c}))
+	var asks []leaseProposal
+	d.inspect(func(m *task.Machine) { asks = t.ask(nil, t.look(m, t.requestID != "" || t.replaying), nil) })
+	d.propose(asks)
 }
 
 // retire stops t from requesting more leases, and reports whether a result is in flight or being delivered.
@@ -213,7 +211,7 @@ func (d *dispatcher) finish(t *leaseRequester, outcomes []task.Outcome, done fun
 	d.mu.Lock()
 	t.freeing += len(outcomes)
 	n := 0
-	if !t.starved {
+	if !t.starved() {
 		if n = min(max(t.available(), 0), len(outcomes)); n > 0 {
 			cs = append(cs, t.requestLeases(n))
 		}
@@ -272,7 +270,7 @@ func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, 
 	switch {
 	case err != nil: // the sweep retries, if the requester is still served
 	case len(res.Items) < requested && !t.replaying && !res.Partial:
-		t.starved = true
+		t.starve()
 	default:
 		d.push(t)
 	}

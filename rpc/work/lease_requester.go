@@ -1,6 +1,7 @@
 package work
 
 import (
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -46,12 +47,14 @@ type leaseRequester struct {
 	rounds      int  // Lease commands created so far
 	payloadSize int  // estimated bytes per task; see updatePayloadSize
 	missed      bool // see sweep
-	starved     bool // the last result had fewer tasks than requested, and no task has become pending in its queues since
 	replaying   bool // the last result was replayed, so the original request may have been granted tasks by its next command
 	queued      bool // is in dispatcher.dirty
 	touched     bool // is in dispatcher.touched
 	retired     bool // requests no more leases
 	concluded   bool // the result that ends a Lease request has arrived, and is being delivered or has been
+
+	waitLists    []*waitList
+	starvedUntil uint64 // see starved
 }
 
 func newLeaseRequester(s *task.Session, deliver func([]task.Leased, error) bool) *leaseRequester {
@@ -108,37 +111,38 @@ func (t *leaseRequester) requestLeases(n int) task.Command {
 	return &task.Request{ID: message.RequestPart(t.requestID, t.rounds-1), Owner: t.owner, Command: lease}
 }
 
-// waitList holds the requesters of one queue or queue pattern, which are served round-robin.
-type waitList struct {
-	name       string // the queue name or pattern
-	requesters []*leaseRequester
-	unvisited  int  // number of requesters not examined since tasks last became pending
-	next       int  // index of the next requester to serve
-	queued     bool // is in dispatcher.dirtyLists
+// ask appends a command that requests up to n leases, if t has capacity for any.
+func (t *leaseRequester) ask(asks []leaseProposal, n int, source *waitList) []leaseProposal {
+	if n = min(n, t.available()); n <= 0 {
+		return asks
+	}
+	if source != nil {
+		source.requested += n
+	}
+	return append(asks, leaseProposal{t, n, t.requestLeases(n), source})
 }
 
-// each calls fn for each requester in round-robin order, until fn returns false. The next call starts after the last requester visited.
-func (l *waitList) each(fn func(*leaseRequester) bool) {
-	for range len(l.requesters) {
-		if l.next >= len(l.requesters) {
-			l.next = 0
-		}
-		t := l.requesters[l.next]
-		l.next++
-		if !fn(t) {
-			return
-		}
+// look returns the number of pending tasks that t could lease, and notes whether it is starved. If a result may already be recorded for its
+// request, that is at least its capacity.
+func (t *leaseRequester) look(m *task.Machine, mayBeRecorded bool) int {
+	pending := int(min(m.PendingFor(t.session), math.MaxInt32))
+	if mayBeRecorded {
+		pending = max(pending, t.capacity)
 	}
+	if t.starvedUntil = 0; pending == 0 {
+		t.starve()
+	}
+	return pending
 }
 
-func (l *waitList) remove(t *leaseRequester) {
-	for i, other := range l.requesters {
-		if other == t {
-			l.requesters = append(l.requesters[:i], l.requesters[i+1:]...)
-			if l.next > i {
-				l.next--
-			}
-			return
-		}
+// starved reports whether t has found no task, and none has become pending in its queues since.
+func (t *leaseRequester) starved() bool { return t.wakeups() < t.starvedUntil }
+
+func (t *leaseRequester) starve() { t.starvedUntil = t.wakeups() + 1 }
+
+func (t *leaseRequester) wakeups() (n uint64) {
+	for _, l := range t.waitLists {
+		n += l.wakeups
 	}
+	return n
 }
