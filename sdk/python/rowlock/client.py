@@ -39,6 +39,7 @@ R = TypeVar("R")
 
 log = logging.getLogger("rowlock")
 
+RETRY_FOR, ATTEMPT_TIMEOUT = 30.0, 10.0  # seconds
 LONGEST_WAIT = 50.0  # seconds that one long poll lasts
 ASYNC_WAIT = 10.0  # shorter, because asyncio callers take turns with a limited number of connections
 SHORTEST_WAIT = 0.001  # a wait of 0 selects the server's default
@@ -103,8 +104,8 @@ class Client:
         tls_cert: str | None = None,
         tls_key: str | None = None,
         codec: Codec | None = None,
-        retry_for: Duration = 30.0,
-        attempt_timeout: Duration = 10.0,
+        retry_for: Duration | None = RETRY_FOR,
+        attempt_timeout: Duration | None = ATTEMPT_TIMEOUT,
         caller: _http.Caller | None = None,
         eager: bool | None = None,
     ) -> None:
@@ -120,11 +121,11 @@ class Client:
             caller = Eager()
             codec = caller.codec
         self.codec: Codec = codec or Keyring(os.environ.get("ROWLOCK_PAYLOAD_KEYS", ""))
-        self.retry_for = errors.seconds(retry_for)
+        self.retry_for = errors.seconds(RETRY_FOR if retry_for is None else retry_for)
         self._caller = caller or _http.Transport(
             _config.resolve(addrs, token=token, token_file=token_file, tls_ca=tls_ca, tls_cert=tls_cert, tls_key=tls_key),
             retry_for=self.retry_for,
-            attempt_timeout=errors.seconds(attempt_timeout),
+            attempt_timeout=errors.seconds(ATTEMPT_TIMEOUT if attempt_timeout is None else attempt_timeout),
         )
         self._producers = _fork.PerProcess(functools.partial(Producer, numbered=isinstance(self._caller, _http.Transport)))
         self.queues = Queues(self)
@@ -528,7 +529,7 @@ class Client:
             data = b"" if payload is None else bytes(payload) if isinstance(payload, (bytes, bytearray)) else _values.dumps(payload)
         except (TypeError, ValueError) as e:
             raise errors.InvalidError(f"cannot send the signal {name!r}: {e}") from None
-        target = {"task_id": task_id} if task_id else {"queue": queue, "unique_key": unique}
+        target = {"task_id": task_id} if task_id else {"queue": queue or "default", "unique_key": unique}
         text = b64encode(data and self.codec.encode(f"signal:{name}", data)).decode()
         return {**target, "name": name, "payload": text, "request_id": request_id or uuid.uuid4().hex}
 
@@ -611,8 +612,8 @@ def _part(text: str) -> str:
     return quote(text, safe="")
 
 
-def _list(value: str | Sequence[str]) -> Any:
-    return [value] if isinstance(value, str) and value else [*value]
+def _list(value: str | Sequence[str] | None) -> Any:
+    return [value] if isinstance(value, str) and value else [*(value or ())]
 
 
 _default: Client | None = None

@@ -191,6 +191,8 @@ class NewTask:
 
     def __post_init__(self, _encoded: bytes | None) -> None:
         object.__setattr__(self, "_data", self._encode() if _encoded is None else _encoded)
+        if self.options is None:
+            object.__setattr__(self, "options", {})
 
     def _encode(self) -> bytes:
         if self.payload is None:

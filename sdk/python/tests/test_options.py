@@ -219,6 +219,13 @@ class WithServer(Case):
             self.assertEqual(self.client.enqueue_many(tasks), self.client.enqueue_many(tasks))
         self.assertEqual(self.orders(), [0, 1, 2])
 
+    def test_none_is_unset_in_other_calls(self):
+        client = Client(self.server.address, retry_for=None, attempt_timeout=None)
+        self.addCleanup(client.close)
+        receipt = client.enqueue(NewTask("unset", None, None), unique="unset")
+        self.assertEqual([t.id for t in client.list(queue=None, states=None, where=None, kind="unset")], [receipt.id])
+        self.assertEqual(client.signal(None, "go", queue=None, unique="unset").task_id, receipt.id)
+
     def test_the_deadline_and_health_of_a_schedule(self):
         schedules = self.client.schedules
         self.assertEqual(schedules.put("late", "@yearly", self.charge.new(1), succeed_within="1h").deadline_seconds, 3600)
