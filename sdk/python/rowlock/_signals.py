@@ -5,22 +5,33 @@ from __future__ import annotations
 import os
 import signal
 import threading
+import time
 from typing import Any
+
+ECHO = 0.5  # seconds within which the same signal is a duplicate, such as the one that `uv run` forwards
 
 _replaced: dict[int, Any] = {}  # the handlers from before the worker's
 _forking = threading.local()
 
 
 class StopSignals:
-    """Counts SIGTERM and SIGINT inside a `with` block. Outside the main thread it does nothing."""
+    """Counts requests to stop inside a `with` block. Outside the main thread it does nothing.
+
+    SIGHUP is never a second request, because a closing terminal sends it repeatedly. It is left alone if the program handles or
+    ignores it, as under nohup.
+    """
 
     def __init__(self) -> None:
         self.count = 0
         self._previous: dict[int, Any] = {}
+        self._received: dict[int, float] = {}
 
     def __enter__(self) -> StopSignals:
         if threading.current_thread() is threading.main_thread():
-            for number in (signal.SIGTERM, signal.SIGINT):
+            numbers = [signal.SIGTERM, signal.SIGINT]
+            if hasattr(signal, "SIGHUP") and signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:
+                numbers.append(signal.SIGHUP)
+            for number in numbers:
                 self._previous[number] = signal.signal(number, self._receive) or signal.SIG_DFL
             _replaced.update(self._previous)
         return self
@@ -30,8 +41,18 @@ class StopSignals:
             signal.signal(number, handler)
             _replaced.pop(number, None)
 
-    def _receive(self, *_: object) -> None:
-        self.count += 1
+    def pass_on(self) -> None:
+        """Call the program's own handlers for the signals that were received, which were meant for it too."""
+        for number in self._received:
+            if callable(handler := self._previous[number]) and handler is not signal.default_int_handler:
+                handler(number, None)
+
+    def _receive(self, number: int, _: object) -> None:
+        if number not in (signal.SIGTERM, signal.SIGINT):
+            self.count = self.count or 1
+        elif number not in self._received or time.monotonic() - self._received[number] > ECHO:
+            self.count = self.count + 1 if self._received else 1
+            self._received[number] = time.monotonic()
 
 
 # A process that a handler forks must not inherit the worker's handlers, or `Process.terminate` would have no effect on it.

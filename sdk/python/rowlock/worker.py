@@ -36,8 +36,8 @@ class Worker:
     `run` executes handlers in this process, where a stuck one cannot be killed. `python -m rowlock worker app:worker` runs the same
     worker in supervised processes.
 
-    SIGTERM and Ctrl-C stop it gracefully: it takes no more tasks, lets running ones finish within the grace period, and releases
-    the rest without using up an attempt.
+    In the main thread, SIGTERM, SIGHUP and Ctrl-C stop it gracefully: it takes no more tasks, lets running ones finish within the
+    grace period, and releases the rest without using up an attempt. Then it calls the program's own handler of the signal.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class Worker:
         - `send_output`: send what handlers log and write to the servers, for `rowlock task logs`.
         - `middleware`: context managers, sync or async, around each handler, such as `lambda task: database.session()`.
         - `on_start`, `on_stop`: functions, sync or async, that each process calls before its first task and after its last.
-        - `stop_timeout`: how long a handler may continue after a timeout or a lost lease before it counts as stuck.
+        - `stop_timeout`: how long a handler may continue after a timeout or a lost lease before `Stopped` is raised in it.
         - `max_stuck`: `run` stops and raises `RowlockError` when more handlers than this are stuck after a timeout.
         - `prefetch`: lease about 20 ms of work in advance while tasks finish quickly.
         """
@@ -143,6 +143,7 @@ class Worker:
             )
             dispatcher.run()
             self.drained = dispatcher.drained
+        signals.pass_on()
 
     def _announce(self, suffix: str = "") -> None:
         log.info("%s serves %s: %s%s", self.name, ", ".join(self._weights()), ", ".join(self.handlers), suffix)
