@@ -1,4 +1,4 @@
-"""Gives each task fresh Django database connections, as Django does for each request, and keeps steps out of transactions."""
+"""Manages Django's database connections and cache clients around each task, and keeps steps out of transactions."""
 
 from __future__ import annotations
 
@@ -11,12 +11,33 @@ from typing import Any
 from rowlock.running import RunningTask
 
 _is_write = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE|REPLACE|TRUNCATE|CREATE|ALTER|DROP)\b", re.IGNORECASE).match
+_idle_caches: list[dict[str, Any]] = []  # the cache backends of finished tasks, by alias
 
 
 def in_use() -> bool:
     """Report whether the application has set up Django's database layer."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     return settings is not None and settings.configured and "django.db" in sys.modules
+
+
+def _lend_caches() -> dict[str, Any]:
+    """Give the task the cache backends of an earlier one. Django keeps them in the context, which is new for each task."""
+    try:
+        backends = _idle_caches.pop()
+    except IndexError:
+        return {}
+    for alias, backend in backends.items():
+        sys.modules["django.core.cache"].caches[alias] = backend
+    return backends
+
+
+def _keep_caches(backends: dict[str, Any]) -> None:
+    if (caches := getattr(sys.modules.get("django.core.cache"), "caches", None)) is not None:
+        for alias in caches:
+            if alias not in backends and hasattr(caches._connections, alias):
+                backends[alias] = caches[alias]
+    if backends:
+        _idle_caches.append(backends)
 
 
 @contextmanager
@@ -26,9 +47,11 @@ def connections(_: RunningTask) -> Iterator[None]:
 
     reset_queries()
     close_old_connections()
+    backends = _lend_caches()
     try:
         yield
     finally:
+        _keep_caches(backends)
         close_old_connections()
 
 
@@ -39,9 +62,11 @@ async def async_connections(_: RunningTask) -> AsyncIterator[None]:
     from django.db import connections
 
     async with ThreadSensitiveContext():  # type: ignore[no-untyped-call,unused-ignore]
+        backends = _lend_caches()
         try:
             yield
         finally:
+            _keep_caches(backends)
             await sync_to_async(connections.close_all)()
 
 
