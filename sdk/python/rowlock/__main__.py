@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from rowlock import _app, _supervisor, errors, periodic
+from rowlock import _app, _launch, _supervisor, errors, periodic
 from rowlock._pool import StartupError
 from rowlock._version import __version__
 from rowlock.worker import default_name
@@ -84,6 +84,11 @@ def boolean(text: str) -> bool:
     return text.lower() in ("true", "1")
 
 
+def boolean_or_auto(text: str) -> bool | str:
+    """Parse true, false or auto."""
+    return text if text == "auto" else boolean(text)
+
+
 def numbers(text: str) -> dict[str, int]:
     """Parse names with optional numbers: mail=3,reports."""
     found = {}
@@ -112,7 +117,12 @@ SETTINGS: list[Option] = [
     ("concurrency", int, "N", "tasks that each process runs at once (default 16)"),
     ("max_running", numbers, "Q=N,…", "tasks of a queue that each process runs at once"),
     ("grace_period", duration, "DURATION", "how long running tasks may continue during a shutdown (default 20s)"),
-    ("stop_timeout", duration, "DURATION", "how long a handler may continue after its timeout before it is killed (default 1s)"),
+    (
+        "stop_timeout",
+        duration,
+        "DURATION",
+        "how long a handler may continue after its timeout until it is interrupted (default 1s)",
+    ),
     ("name", str, "NAME", "worker_id that operators see"),
     ("pool", str, "POOL", "pool that tasks can require"),
     ("labels", pairs, "KEY=VALUE,…", "labels that tasks can require"),
@@ -128,6 +138,15 @@ COMMAND_OPTIONS: list[tuple[Option, str]] = [
     (
         ("max_memory_per_child", size, "SIZE", "replace a process whose resident memory exceeds this after a task, such as 512MiB"),
         "0",
+    ),
+    (
+        (
+            "fork",
+            boolean_or_auto,
+            "auto|true|false",
+            "import once and fork; auto (default): with a -per-child limit, if it is safe",
+        ),
+        "auto",
     ),
     (("middleware", words, "MODULE:NAME,…", "functions that return a context manager to wrap each handler"), ""),
     (("on_start", words, "MODULE:NAME,…", "functions that each process calls before its first task"), ""),
@@ -209,8 +228,8 @@ def _run(options: argparse.Namespace, arguments: Sequence[str]) -> int:
         _app.start_logging(options.log_level)
         try:
             return _supervisor.run(options)
-        except _supervisor.CustomCallerError:
-            obstacle = "they cannot use a Client with a custom caller"
+        except _supervisor.UnsupervisableError as e:
+            obstacle = str(e)
     if options.max_tasks_per_child or options.max_memory_per_child:
         raise _app.UsageError(f"--max-tasks-per-child and --max-memory-per-child need supervised processes, but {obstacle}")
     worker = None if options.multiprocess or options.reload else _app.load(options)
@@ -227,10 +246,15 @@ def _run(options: argparse.Namespace, arguments: Sequence[str]) -> int:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line and return the exit status: 0, 1 after a failure, or 2 for invalid usage."""
-    return _main(arguments, is_subprocess=False)
+    return _main(arguments)
 
 
-def _main(arguments: Sequence[str] | None, is_subprocess: bool) -> int:
+def _main(arguments: Sequence[str] | None, *, is_program: bool = False, is_subprocess: bool = False) -> int:
+    """`is_program` means that the program exists only to run this command, so that each child may run it again."""
+    if fds := _launch.passed_descriptors():
+        from rowlock import _child  # it needs POSIX
+
+        sys.exit(_child.main(*fds))
     arguments = sys.argv[1:] if arguments is None else arguments
     options = parser().parse_args(arguments)
     if "" not in sys.path and os.getcwd() not in sys.path:
@@ -241,6 +265,7 @@ def _main(arguments: Sequence[str] | None, is_subprocess: bool) -> int:
             print(periodic._run_command(options.prune, options.dry_run))
             return 0
         _resolve(options)
+        options.own_command = _launch.own_command() if is_program or list(arguments) == sys.argv[1:] else None
         if is_subprocess:  # started by `_subprocesses`, with the same arguments
             options.processes, options.multiprocess, options.reload = 0, False, False
         return _run(options, arguments)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import faulthandler
 import fcntl
+import logging
 import os
 import resource
 import signal
 import socket
 import sys
-import threading
 from contextlib import suppress
 from functools import partial
 
-from rowlock import _app, errors
+from rowlock import _app, _interrupt, _template, errors
 from rowlock._channel import Channel
 from rowlock._exchange import Message
 from rowlock._http import Transport
@@ -22,23 +22,35 @@ from rowlock._runner import Runner, log_failure, read_task
 from rowlock._signals import StopSignals
 from rowlock.worker import Worker
 
-POLL_INTERVAL = 0.2  # seconds between checks for signals and `Worker.stop`
+log = logging.getLogger("rowlock.worker")
+
+POLL_INTERVAL = 0.1  # seconds between checks for signals, `Worker.stop` and stuck handlers
 
 
 def main(channel_fd: int, lifeline: int) -> int:
-    """Run the process and return its exit status."""
-    _die_with_supervisor(lifeline)
+    """Run the process and return its exit status.
+
+    It starts no thread before the application is imported, because gevent cannot patch such a process and a fork would lose it.
+    """
+    channel = _connect(channel_fd, lifeline)
     with suppress(RuntimeError, OSError):  # there is no standard error
         faulthandler.enable(all_threads=False)
-    channel = Channel(socket.socket(fileno=channel_fd))
+    channel.send(("started",))
     while (batches := channel.receive()) == []:
         pass
     if batches is None:
         return 1
-    options, sys.argv = batches[0][0][1]
+    _, (options, sys.argv), may_fork = batches[0][0]
     try:
         worker = _app.load(options)
         _app.start_logging(options.log_level)
+        if may_fork and options.fork == "auto" and (obstacle := _template.obstacle([channel_fd, lifeline])):
+            log.info("each process imports the application instead of being forked, because %s: see --fork", obstacle)
+        elif may_fork:
+            if not (fds := _template.serve(channel)):
+                return 0
+            os.close(lifeline)
+            channel = _connect(*fds)
         worker._supervised_run = partial(_serve, worker, channel, options.max_memory_per_child)
         worker.run()  # a subclass may override it
     except (_app.UsageError, errors.RowlockError) as e:
@@ -46,22 +58,18 @@ def main(channel_fd: int, lifeline: int) -> int:
     return 0
 
 
-def _die_with_supervisor(lifeline: int) -> None:
-    """Kill this process group when the pipe's other end closes."""
+def _connect(channel_fd: int, lifeline: int) -> Channel:
+    """Open the channel. On Linux, also have the kernel kill this process group when the lifeline's other end closes.
+
+    Unlike the check in `_obey`, that works while a handler holds the interpreter lock.
+    """
     os.set_inheritable(lifeline, False)
-    group = os.getpid()
     if hasattr(fcntl, "F_SETSIG"):
-        # Linux sends the signal itself, so this also works while a handler holds the interpreter lock.
         with suppress(OSError):
             fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
-            fcntl.fcntl(lifeline, fcntl.F_SETOWN, -group)
+            fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpgrp())
             fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
-
-    def watch() -> None:
-        os.read(lifeline, 1)
-        os.killpg(group, signal.SIGKILL)
-
-    threading.Thread(target=watch, name="rowlock-lifeline", daemon=True).start()
+    return Channel(socket.socket(fileno=channel_fd))
 
 
 def _resident_memory() -> int:
@@ -87,28 +95,41 @@ def _serve(worker: Worker, channel: Channel, max_memory: int) -> None:
     runner = Runner(app, on_outcome, lambda *progress: channel.send(("progress", *progress)))
     with StopSignals() as signals, runner:
         channel.send(("ready", Hello(worker._settings(), transport.config, transport.attempt_timeout)))
-        while (batches := channel.receive(POLL_INTERVAL)) is not None:
-            # Only the supervisor ends the grace period: a service manager may signal all processes at once.
-            if signals.count:
-                signals.count = 0
-                channel.send(("retire",))
-            if worker._stop.is_set():
-                worker._stop.clear()
-                channel.send(("shutdown",))
-            for batch in batches:
-                for kind, *values in batch:
-                    if kind == "run":
-                        runner.accept(*values)
-                    elif kind == "stop":
-                        runner.stop(*values)
-                    elif kind == "abandon":
-                        channel.send(("abandoned", values[0], runner.abandon(values[0])))
-                        runner.interrupt(values[0])
-                    elif kind == "report":
-                        log_failure(read_task(values[0]), *values[1:])
-                    elif kind == "announce":
-                        worker._announce(f" (process {os.getpid()})")
-                    elif kind == "exit":
-                        worker.drained = values[0]
-                        return
-            runner.flush()
+        obey = partial(_obey, worker, runner, channel, signals)
+        if worker.concurrency == 1:  # only the main thread can set signal handlers, or be interrupted in a blocking call
+            _interrupt.allow_signal()
+            runner.lend_thread(obey)
+        else:
+            obey()
+
+
+def _obey(worker: Worker, runner: Runner, channel: Channel, signals: StopSignals) -> None:
+    """Carry out the supervisor's messages until it says to exit."""
+    interrupted: list[str] = []
+    while (batches := channel.receive(POLL_INTERVAL)) is not None:
+        # Only the supervisor ends the grace period: a service manager may signal all processes at once.
+        if signals.count:
+            signals.count = 0
+            channel.send(("retire",))
+        if worker._stop.is_set():
+            worker._stop.clear()
+            channel.send(("shutdown",))
+        for batch in batches:
+            for kind, *values in batch:
+                if kind == "run":
+                    runner.accept(*values)
+                elif kind == "stop":
+                    runner.stop(*values)
+                elif kind == "abandon":
+                    channel.send(("abandoned", values[0], runner.abandon(values[0])))
+                elif kind == "report":
+                    log_failure(read_task(values[0]), *values[1:])
+                elif kind == "announce":
+                    worker._announce(f" (process {os.getpid()})")
+                elif kind == "exit":
+                    worker.drained = values[0]
+                    return
+        runner.flush()
+        if interrupted != (interrupted := runner.interrupt()):
+            channel.send(("interrupted", interrupted))
+    os.killpg(0, signal.SIGKILL)  # the supervisor has died

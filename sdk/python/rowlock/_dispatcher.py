@@ -22,6 +22,7 @@ log = logging.getLogger("rowlock.worker")
 # Times are in seconds.
 TICK = 0.05
 STOP_WAIT = 5.0  # for handlers that were told to stop after the grace period
+MIN_PATIENCE = 0.5  # for an exception to reach a stuck handler, however short the stop timeout is
 STALL = 3.0  # a loop that was blocked this long may have lost the leases it had not started
 MAX_QUEUED = 1.0  # a prefetched task that has waited this long goes back to its queue
 SNOOZE = 1.0  # for a task that cannot start here yet
@@ -29,7 +30,7 @@ PREFETCH_WINDOW = 0.02  # prefetch as many tasks as finish in this time
 PREFETCH_MIN_RATE = 200  # tasks per second below which nothing is prefetched
 MAX_PREFETCH = 1000
 LINGER = 0.01  # longest time that outcomes wait for a larger batch while enough tasks are prefetched
-MAX_SUSPECTS = 1000  # remembered IDs of tasks that may have crashed a process
+MAX_SUSPECTS = 1000  # remembered IDs of tasks that need a process of their own
 
 
 @dataclass(frozen=True)
@@ -67,7 +68,7 @@ class Executor(Protocol):
         """Ask the handler to stop, for `lease.cause`."""
 
     def abandon(self, lease: Lease, problem: str) -> None:
-        """Log and deal with a handler that ignored the request to stop. Its slot becomes free."""
+        """Log a handler that ignored the request to stop, and raise an exception in it. Its slot becomes free."""
 
     def report(self, lease: Lease, error: Exception, serious: bool) -> None:
         """Log a failure that the handler did not raise, through the application's logging."""
@@ -159,7 +160,8 @@ class Dispatcher:
         return [lease for lease in self._running.values() if not lease.stuck]
 
     def _busy(self) -> bool:
-        return bool(self._active() or self._outcomes or any(s.undelivered for s in self._sessions))
+        awaited = any(not lease.stuck or now() < lease.cleanup_ends for lease in self._running.values())
+        return bool(awaited or self._outcomes or any(s.undelivered for s in self._sessions))
 
     def _step(self) -> None:
         self._loop.run_once(LINGER if self._outcomes else TICK)
@@ -259,7 +261,7 @@ class Dispatcher:
             lease.stuck_at = min(lease.stuck_at, now() + max(self._settings.stop_timeout, self._settings.grace_period))
 
     def _abandon(self, lease: Lease) -> None:
-        lease.stuck = True
+        lease.stuck, lease.cleanup_ends = True, now() + max(self._settings.stop_timeout, MIN_PATIENCE)
         problem = {"cancelled": "the task was cancelled", "lease_lost": "the lease was lost"}.get(lease.cause)
         problem = f"{problem or f'the attempt timed out after {lease.timeout:g} s'} and the handler did not stop"
         self._executor.abandon(lease, problem)
@@ -269,13 +271,25 @@ class Dispatcher:
 
     def on_outcome(self, lease: Lease, outcome: Message) -> None:
         """Handle the end of a handler."""
-        del self._running[lease.task_id]
+        self.detach(lease)
         self._finished += 1
         self._send(lease, outcome)
 
+    def on_interrupted(self, lease: Lease) -> None:
+        """Give a stuck handler that has got an exception the grace period to clean up."""
+        lease.cleanup_ends = max(lease.cleanup_ends, lease.stuck_at + self._settings.grace_period)
+
+    def detach(self, lease: Lease) -> None:
+        """Let later attempts of the task start."""
+        if self._running.get(lease.task_id) is lease:
+            del self._running[lease.task_id]
+
     def on_killed(self, leases: list[Lease]) -> None:
         """Handle tasks whose process the worker killed. Those that were not the reason keep their attempt."""
+        shared = not all(lease.cause for lease in leases)
         for lease in leases:
+            if shared and (lease.stuck or lease.message.get("redelivered")):
+                self._suspect(lease)  # so that the same tasks do not meet again
             if lease.cause == "timeout" and not lease.stuck:
                 error = TimeoutError(f"the attempt timed out after {lease.timeout:g} s")
                 self._executor.report(lease, error, serious=False)
@@ -297,8 +311,11 @@ class Dispatcher:
                 lease.isolate = True
                 lease.message |= {"journal": {"more": True}, "restarted": True}  # the handler may have recorded steps
                 self._blocked.append(lease)
-                self._suspects[lease.task_id] = None  # in case it is snoozed and leased again
-        while len(self._suspects) > MAX_SUSPECTS:
+                self._suspect(lease)  # in case it is snoozed and leased again
+
+    def _suspect(self, lease: Lease) -> None:
+        self._suspects[lease.task_id] = None
+        if len(self._suspects) > MAX_SUSPECTS:
             del self._suspects[next(iter(self._suspects))]
 
     # Events of the sessions: see `Listener`

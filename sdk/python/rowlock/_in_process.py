@@ -49,7 +49,9 @@ class InProcessExecutor:
     def abandon(self, lease: Lease, problem: str) -> None:
         self.stuck.add(lease)
         stack = self.runner.abandon(lease.token)
-        advice = "It cannot be killed in this process, so the worker is unhealthy until it returns"
+        if self.runner.has_suspended(lease.token):  # a step has timed out; its retry or compensation must not wait for the thread
+            self._dispatcher.detach(lease)
+        advice = "An exception is raised in it, but it cannot be killed in this process. The worker is unhealthy until it ends"
         self.report(lease, TimeoutError(f"{problem}. {advice}:\n{stack}"), serious=True)
         if (count := sum(s.cause == "timeout" for s in self.stuck)) > self._max_stuck:
             text = (
@@ -61,7 +63,8 @@ class InProcessExecutor:
         log_failure(read_task(lease.message), error, serious)
 
     def tick(self, stopping: bool) -> None:
-        pass
+        for token in self.runner.interrupt():
+            self._dispatcher.on_interrupted(self._leases[token])
 
     def terminate(self) -> None:
         pass

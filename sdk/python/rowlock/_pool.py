@@ -1,7 +1,7 @@
 """The executor of the worker command: child processes that are replaced when they crash, hang or reach a limit.
 
 Messages are tuples. To a child (see `_child`): configure, announce, run, stop, abandon, report, exit.
-From a child: ready, outcome, progress, abandoned, retire, shutdown.
+From a child: started, template, ready, outcome, progress, abandoned, interrupted, retire, shutdown.
 """
 
 from __future__ import annotations
@@ -11,20 +11,22 @@ import math
 import os
 import selectors
 import signal
+import socket
 import subprocess
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal
 
-from rowlock import _channel
+from rowlock import _channel, _launch
 from rowlock._dispatcher import TICK, Dispatcher, Settings
 from rowlock._http import Transport
 from rowlock._loop import Loop
 from rowlock._runner import log_failure, read_task
 from rowlock._session import Lease
+from rowlock._template import Copy, Template
 from rowlock.client import Client
 from rowlock.running import now
 
@@ -32,8 +34,7 @@ log = logging.getLogger("rowlock.worker")
 
 # Times are in seconds.
 EXIT_TIMEOUT = 10.0  # for stop hooks and interpreter shutdown
-STACK_TIMEOUT = 0.25  # for a child to report the stack of a stuck handler before it is killed
-RESPONSE_TIMEOUT = 3.0  # the same while it runs other tasks; a silent child cannot run those either
+RESPONSE_TIMEOUT = 3.0  # for a child to report the stack of a stuck handler; a silent child cannot run its other tasks either
 ISOLATED_IDLE = 1.0  # until an idle process for suspected tasks exits
 MAX_RESTART_DELAY = 10.0
 MIN_ISOLATED = 4  # processes for suspected tasks that may exist even in a smaller pool
@@ -57,31 +58,38 @@ class Hello:
 class StartupError(Exception):
     """The application failed to load. The child has printed why."""
 
-    def __init__(self, status: int) -> None:
+    def __init__(self, status: int, in_launcher: bool) -> None:
         super().__init__(f"the worker process {_describe_exit(status)} during startup")
         self.status = status
+        self.in_launcher = in_launcher
+        """Whether it ended before it reached the worker command, unlike this process."""
 
 
 class _Child:
-    def __init__(self, isolated: bool) -> None:
-        # The child kills its process group when this pipe closes, which the kernel does if the supervisor dies.
+    def __init__(self, isolated: bool, start: Callable[[Sequence[int]], subprocess.Popen[bytes] | Copy]) -> None:
+        # The child's process group is killed when this pipe closes, which the kernel does if the supervisor dies.
         lifeline, self.lifeline = os.pipe()
         try:
-            flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # as multiprocessing does
-            self.process, self.channel = _channel.spawn("rowlock._child", flags=flags, fds=[lifeline])
+            ours, theirs = socket.socketpair()
+            with theirs:
+                self.channel = _channel.Channel(ours)
+                self.process = start([theirs.fileno(), lifeline])
         except OSError:
             os.close(self.lifeline)
             raise
         finally:
             os.close(lifeline)
         self.channel.socket.setblocking(False)
-        self.state: Literal["starting", "ready", "retiring", "disconnected", "exiting", "killed"] = "starting"
+        self.state: Literal["starting", "template", "ready", "retiring", "disconnected", "exiting", "killed"] = "starting"
+        self.in_launcher = not isinstance(self.process, Copy)
         self.isolated = isolated
         self.leases: dict[str, Lease] = {}
         self.stuck: dict[str, str] = {}  # by token, what to report; empty once it is reported
         self.accepted = 0
         self.idle_since = now()
-        self.respond_by = self.kill_at = math.inf
+        self.kill_at = self.respond_by = math.inf  # deadlines for an exit and for a response
+        self.grace_ends = math.inf  # for the other tasks, once a handler has been stuck
+        self.resume_at = math.inf  # from when it takes tasks again if its replacement cannot start
         self.messages: list[tuple[Any, ...]] = []
         self.unsent = bytearray()
         self.events = 0  # registered with the selector
@@ -89,6 +97,23 @@ class _Child:
     @property
     def active(self) -> int:
         return len(self.leases) - len(self.stuck)
+
+    def is_overdue(self, time: float) -> bool:
+        """Report whether it must be killed."""
+        if time >= min(self.kill_at, self.respond_by):
+            return True
+        if not self.stuck or any(time < self.leases[token].cleanup_ends for token in self.stuck):
+            return False
+        # A task that has been delivered before may have been killed before, by any worker, so it is left to finish.
+        others = [lease for token, lease in self.leases.items() if token not in self.stuck]
+        return not others or (time >= self.grace_ends and not any(lease.message.get("redelivered") for lease in others))
+
+    def is_done(self, time: float) -> bool:
+        """Report whether it should exit."""
+        if self.leases or self.state not in ("ready", "retiring"):
+            return False
+        was_stuck = self.grace_ends < math.inf  # the exception may have left any library in an inconsistent state
+        return self.state == "retiring" or was_stuck or (self.isolated and time - self.idle_since > ISOLATED_IDLE)
 
     def kill(self) -> None:
         self.state = "killed"
@@ -101,8 +126,12 @@ class ProcessPool:
 
     supervised = True
 
-    def __init__(self, loop: Loop, size: int, max_tasks_per_child: int, configuration: Any) -> None:
-        self._loop, self._size, self._configuration = loop, size, configuration
+    def __init__(
+        self, loop: Loop, size: int, max_tasks_per_child: int, command: Sequence[str], configuration: Any, fork: bool
+    ) -> None:
+        self._loop, self._size, self._command, self._configuration = loop, size, command, configuration
+        self._fork = fork  # whether children come from a template; the first child to start may decline to be one
+        self._template: Template | None = None
         self._max_tasks_per_child = max_tasks_per_child or math.inf
         self.quota: float = math.inf
         """Tasks after which a shared child gets no more, without being replaced."""
@@ -119,13 +148,13 @@ class ProcessPool:
         self._startup_error: StartupError | None = None
 
     def open(self, cancelled: Callable[[], object]) -> Hello | None:
-        """Start the children and wait for all of them, so that the first tasks are spread evenly."""
-        while sum(c.state == "ready" for c in self._children) < self._size:
+        """Start the children and wait for all of them, so that the first tasks are spread evenly. One is enough if others fail."""
+        while len(self._shared()) < (1 if self._startup_error else self._size):
             self.tick(stopping=False)
             self.flush()
             if cancelled():
                 return None
-            if self._startup_error is not None:
+            if self._startup_error is not None and not self._children:
                 raise self._startup_error
             self._loop.run_once(TICK)
         return self._hello
@@ -144,6 +173,8 @@ class ProcessPool:
             self.flush()
             self._loop.run_once(0.01)
             self.tick(stopping=True)
+        if self._template is not None:
+            self._template.close(EXIT_TIMEOUT)
         for lease, error, serious in self._reports:
             log_failure(read_task(lease.message), error, serious)
 
@@ -212,8 +243,9 @@ class ProcessPool:
         self._active -= 1
         child.messages.append(("abandon", lease.token))
         self._retire(child, logging.WARNING, f"is stuck in {lease}")
-        child.respond_by = min(child.respond_by, now() + (RESPONSE_TIMEOUT if child.active else STACK_TIMEOUT))
-        child.kill_at = min(child.kill_at, now() + max(self._hello.settings.grace_period, STACK_TIMEOUT))
+        child.respond_by = min(child.respond_by, max(now() + RESPONSE_TIMEOUT, lease.cleanup_ends))
+        child.grace_ends = min(child.grace_ends, now() + self._hello.settings.grace_period)
+        child.resume_at = min(child.resume_at, now())
 
     def report(self, lease: Lease, error: Exception, serious: bool) -> None:
         self._reports.append((lease, error, serious))
@@ -238,22 +270,22 @@ class ProcessPool:
     def tick(self, stopping: bool) -> None:
         self._stopping |= stopping
         time = now()
+        if self._template is not None and not self._template.receive():
+            self._lose_template(self._template)
         for child in list(self._children):
-            if child.process.poll() is not None:
-                self._reap(child)
+            if (status := child.process.poll()) is not None:
+                self._reap(child, status)
+            elif child.state == "template":
+                self._adopt_template(child)
             elif child.state == "killed":
                 pass
-            elif time >= min(child.kill_at, child.respond_by) or (
-                child.stuck and not child.active and child.respond_by == math.inf
-            ):
+            elif child.is_overdue(time):
                 if child.state == "exiting":
                     log.warning("process %d did not exit within %g s: killing it", child.process.pid, EXIT_TIMEOUT)
                 elif child.active:
                     log.warning("killing process %d: %d other tasks return to their queues", child.process.pid, child.active)
                 child.kill()
-            elif not child.leases and (
-                child.state == "retiring" or (child.state == "ready" and child.isolated and time - child.idle_since > ISOLATED_IDLE)
-            ):
+            elif child.is_done(time):
                 self._ask_to_exit(child)
         for _ in range(self._size - sum(c.state in ("starting", "ready") and not c.isolated for c in self._children)):
             self._spawn(isolated=False)
@@ -269,17 +301,36 @@ class ProcessPool:
     # The life of a child
 
     def _spawn(self, isolated: bool) -> None:
-        if self._stopping or now() < self._spawn_at:
+        awaits_template = self._fork and self._template is None
+        if self._stopping or now() < self._spawn_at or (self._startup_error and self._dispatcher is None):
+            return
+        if awaits_template and any(c.state in ("starting", "template") for c in self._children):
             return
         try:
-            child = _Child(isolated)
+            child = _Child(isolated, self._template.fork if self._template else partial(_launch.start, self._command))
         except OSError as e:
             log.error("could not start a worker process: %s", e)
             self._delay_restart()
             return
         self._children.append(child)
-        child.messages.append(("configure", self._configuration))
+        if self._template is None:
+            child.messages.append(("configure", self._configuration, awaits_template))
         self._watch(child, selectors.EVENT_READ)
+
+    def _adopt_template(self, child: _Child) -> None:
+        assert not isinstance(child.process, Copy)
+        self._watch(child, 0)
+        self._children.remove(child)
+        self._template = Template(child.process, child.channel, child.lifeline)
+
+    def _lose_template(self, template: Template) -> None:
+        log.warning("the template process %d has ended: replacing it and its copies", template.process.pid)
+        self._template = None
+        for child in self._children:
+            if child.process.poll() is None:
+                child.kill()
+        template.close(0)
+        self._delay_restart()
 
     def _delay_restart(self) -> None:
         self._restart_delay = min(self._restart_delay * 2 or 0.5, MAX_RESTART_DELAY)
@@ -287,15 +338,23 @@ class ProcessPool:
 
     def _retire(self, child: _Child, level: int, reason: str) -> None:
         if child.state == "ready":
-            child.state = "retiring"
+            assert self._hello is not None
+            child.state, child.resume_at = "retiring", now() + self._hello.settings.grace_period
             log.log(level, "process %d %s: replacing it", child.process.pid, reason)
+
+    def _resume_retiring(self) -> None:
+        """Use processes that long tasks keep alive. They may hold what a replacement needs, such as a port bound at import."""
+        for child in self._children:
+            if child.state == "retiring" and child.active and now() >= child.resume_at:
+                child.state, child.accepted = "ready", len(child.leases)
+                log.warning("process %d takes tasks again, because its replacement cannot start", child.process.pid)
 
     def _ask_to_exit(self, child: _Child, drained: bool = False) -> None:
         child.state, child.respond_by, child.kill_at = "exiting", math.inf, now() + EXIT_TIMEOUT
         child.messages.append(("exit", drained))
 
-    def _reap(self, child: _Child) -> None:
-        state, status = child.state, child.process.returncode
+    def _reap(self, child: _Child, status: int) -> None:
+        state = child.state
         child.kill()  # whatever its handlers started
         while child.events and child.channel.readable(0):  # outcomes that it sent before it died
             self._read(child)
@@ -309,10 +368,13 @@ class ProcessPool:
             self._report_stuck(child, token, "")
         leases = list(child.leases.values())
         if state == "starting":
-            self._startup_error = StartupError(status)
+            self._startup_error = StartupError(status, child.in_launcher)
             self._delay_restart()
             if self._dispatcher is not None and not self._stopping:
                 log.error("%s: retrying in %g s", self._startup_error, self._restart_delay)
+                self._resume_retiring()
+        elif state in ("exiting", "killed") and self._startup_error is not None:
+            self._spawn_at = 0.0  # it may have held what its replacement needs
         elif state in ("ready", "retiring", "disconnected"):
             running = f" while running {', '.join(map(str, leases[:16]))}" if leases else ""
             log.warning("process %d %s%s", child.process.pid, _describe_exit(status), running)
@@ -367,8 +429,16 @@ class ProcessPool:
         for kind, *values in messages:
             getattr(self, f"_on_{kind}")(child, *values)
 
+    def _on_started(self, child: _Child) -> None:
+        child.in_launcher = False
+
+    def _on_template(self, child: _Child) -> None:
+        if child.state == "starting":
+            child.state = "template"
+
     def _on_ready(self, child: _Child, hello: Hello) -> None:
         self._hello = self._hello or hello
+        self._fork = isinstance(child.process, Copy)
         self._restart_delay = 0.0
         if child.state == "starting":
             child.state, child.idle_since = "ready", now()
@@ -381,8 +451,6 @@ class ProcessPool:
         if token in child.stuck:
             self._report_stuck(child, token, "")
             del child.stuck[token]
-            if not child.stuck:
-                child.kill_at = child.respond_by = math.inf
         else:
             self._active -= 1
         del self._owners[token]
@@ -399,6 +467,11 @@ class ProcessPool:
     def _on_abandoned(self, child: _Child, token: str, stack: str) -> None:
         child.respond_by = math.inf
         self._report_stuck(child, token, stack)
+
+    def _on_interrupted(self, child: _Child, tokens: list[str]) -> None:
+        assert self._dispatcher is not None
+        for token in child.stuck.keys() & tokens:
+            self._dispatcher.on_interrupted(child.leases[token])
 
     def _on_retire(self, child: _Child) -> None:
         self._retire(child, logging.DEBUG, "received a signal")

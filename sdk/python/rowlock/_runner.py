@@ -7,8 +7,6 @@ import contextvars
 import inspect
 import logging
 import math
-import sys
-import threading
 import traceback
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -18,6 +16,7 @@ from typing import Any
 
 from rowlock import _django, _text, errors, outcome, records
 from rowlock._exchange import Message
+from rowlock._interrupt import Target
 from rowlock._output import Capture, Output
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, ThreadPool
@@ -25,7 +24,7 @@ from rowlock.client import Client
 from rowlock.keyring import Keyring, UnreadableError
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware, Outcome
-from rowlock.running import RunningTask
+from rowlock.running import RunningTask, now
 from rowlock.tasks import Task
 
 log = logging.getLogger("rowlock.worker")
@@ -35,10 +34,11 @@ Hook = Callable[[], object]
 
 MAX_PROGRESS = 1000  # bytes of a progress message
 STOP_HOOK_TIMEOUT = 10.0  # seconds for an async stop hook, whose event loop a stuck handler may block
+INTERRUPT_INTERVAL = 1.0  # seconds between exceptions in a handler that continues
 
 
 class Interrupted(BaseException):
-    """Raised in a handler that ignored a request to stop. Its process is about to be replaced."""
+    """Raised in a handler that has caught `Stopped` and continues."""
 
 
 @dataclass(frozen=True)
@@ -58,15 +58,30 @@ class Application:
 class _Attempt:
     running: RunningTask
     token: str
-    thread: int | None = None
+    target: Target | None = None
     coroutine: asyncio.Task[Outcome] | None = None
     abandoned: bool = False
+    interrupt_at: float = 0.0
 
-    def executing_thread(self) -> int | None:
+    def occupied(self) -> Target | None:
         """Return the thread that the handler occupies: that of a sync handler, or the event loop's if an async one blocks it."""
         if self.coroutine is not None and not getattr(self.coroutine.get_coro(), "cr_running", False):
             return None
-        return self.thread
+        return self.target
+
+    def interrupt(self) -> None:
+        """Raise `Stopped` in the handler, or `Interrupted` if it has discarded that. Leave it alone while it handles either."""
+        running, told = self.running, self.running._told
+        if now() < self.interrupt_at or (told and told()) or (target := self.occupied()) is None:
+            return
+        self.interrupt_at = now() + INTERRUPT_INTERVAL
+        base = Interrupted if told else errors.Stopped
+
+        def initialize(error: BaseException) -> None:  # another thread accepts only a class, which it calls without arguments
+            running._tell(error)
+            base.__init__(error, running.stopped)  # type: ignore[arg-type]
+
+        target.throw(type(base.__name__, (base,), {"__init__": initialize, "__module__": base.__module__}))
 
 
 def read_task(message: Message) -> RunningTask:
@@ -102,11 +117,12 @@ class Runner:
         self._async = AsyncThread()
         self._attempts: dict[str, _Attempt] = {}
         self._new: list[_Attempt] = []
-        self._interrupt_lock = threading.Lock()
+        self._abandoned: list[_Attempt] = []
         self._output: Output | None = None
         self._capture = Capture()
         self._codec_may_block = type(app.client.codec) is not Keyring
         self._store = Store(app.client, self._decrypt)
+        self.lend_thread = self._threads.lend_thread
 
     def __enter__(self) -> Runner:
         try:
@@ -166,13 +182,14 @@ class Runner:
             attempt.running._end(cause)
 
     def abandon(self, token: str) -> str:
-        """Give up on a handler and return its stack."""
+        """Give up on a handler, which `interrupt` then stops, and return its stack."""
         attempt = self._attempts.get(token)
         if attempt is None:
             return ""
         attempt.abandoned = True
+        self._abandoned.append(attempt)
         frames = []
-        if (thread := attempt.executing_thread()) is not None and (frame := sys._current_frames().get(thread)):
+        if (target := attempt.occupied()) is not None and (frame := target.frame()):
             frames = [f for f, _ in traceback.walk_stack(frame)][::-1]
         elif attempt.coroutine is not None:
             awaited: Any = attempt.coroutine.get_coro()
@@ -183,14 +200,17 @@ class Runner:
             del frames[0]
         return "".join(traceback.StackSummary.extract((f, f.f_lineno) for f in frames[-outcome.FRAMES :]).format()).rstrip()
 
-    def interrupt(self, token: str) -> None:
-        """Raise `Interrupted` in an abandoned handler as soon as it runs Python code.
+    def interrupt(self) -> list[str]:
+        """Raise exceptions in abandoned handlers, and return the tokens of those that have got one. Call it periodically."""
+        self._abandoned = [a for a in self._abandoned if a.token in self._attempts]
+        for attempt in self._abandoned:
+            attempt.interrupt()
+        return [a.token for a in self._abandoned if a.running._told or (a.coroutine is not None and a.occupied() is None)]
 
-        This can leave libraries in an inconsistent state, so it is only for a process that takes no more tasks.
-        """
-        with self._interrupt_lock:
-            if (attempt := self._attempts.get(token)) and (thread := attempt.executing_thread()) is not None:
-                _raise_in_thread(thread, Interrupted)
+    def has_suspended(self, token: str) -> bool:
+        """Report whether the task was suspended in the place of its handler, which can then record nothing more."""
+        attempt = self._attempts.get(token)
+        return bool(attempt and (journal := attempt.running._journal) and journal.suspension)
 
     def _progress(self, token: str, percent: int, message: str) -> None:
         self._on_progress(token, percent, _text.truncate(str(message), MAX_PROGRESS))
@@ -202,16 +222,15 @@ class Runner:
         middleware, around_await = self._app.middleware, list[Middleware]()
         if _django.in_use():
             middleware, around_await = (_django.connections, *middleware), [_django.async_connections]
+        target = Target()
         try:
-            attempt.thread = threading.get_ident()
+            attempt.target = target
             try:
                 end = self._prepare(running) or outcome.run(task, running, middleware, self._async, around_await)
             finally:
-                with self._interrupt_lock:
-                    thread, attempt.thread = attempt.thread, None
-                    if attempt.abandoned and thread is not None:
-                        _raise_in_thread(thread, None)
-        except Interrupted as e:  # it arrived just as the handler returned
+                target.close()
+        except (errors.Stopped, Interrupted) as e:  # it arrived just as the handler returned
+            target.close()
             end = outcome.failed(running, e)
         return self._conclude(attempt, end)
 
@@ -229,11 +248,12 @@ class Runner:
         if end is None:
             middleware = (_django.async_connections, *self._app.middleware) if _django.in_use() else self._app.middleware
             attempt.coroutine = outcome.cancellable(running, handle(middleware))
-            attempt.thread = threading.get_ident()
+            attempt.target = target = Target()
             try:
                 end = await attempt.coroutine
             except asyncio.CancelledError as e:  # before it began
                 end = outcome.failed(running, e)
+            target.close()
         if end.state in ("completed", "suspended") and not self._codec_may_block:
             self._on_outcome(self._conclude(attempt, end))
         else:  # log handlers may block
@@ -304,13 +324,3 @@ class Runner:
 def _leave_to_others(running: RunningTask, requirement: str) -> Outcome:
     """Snooze a task that only another worker can run."""
     return Outcome("snoozed", delay=running._wait_for_worker(requirement))
-
-
-def _raise_in_thread(thread: int, exception: type[BaseException] | None) -> None:
-    """Schedule an exception in a thread, or withdraw it. Only CPython can."""
-    try:
-        import ctypes
-
-        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), exception and ctypes.py_object(exception))
-    except (ImportError, AttributeError):
-        pass

@@ -50,6 +50,8 @@ class Lease:
     stuck_at: float = math.inf
     """When a handler that ignores that request counts as stuck."""
     stuck: bool = False
+    cleanup_ends: float = 0.0
+    """Until when a stuck handler is waited for."""
     finished: bool = False
     """Its outcome is decided."""
 

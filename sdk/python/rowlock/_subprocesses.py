@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import logging
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Sequence
+
+from rowlock import _launch
 
 log = logging.getLogger("rowlock")
 
@@ -17,10 +18,7 @@ RESTART_DELAY = 1.0
 
 def run(arguments: Sequence[str], processes: int, stop_requests: Callable[[], int]) -> int:
     """Run the command line in each process until all have exited, and return the first status that is not 0."""
-    program = (
-        f"import sys; sys.path[:] = {list(map(str, sys.path))!r}; from rowlock.__main__ import _main; sys.exit(_main(None, True))"
-    )
-    command = [sys.executable, "-c", program, *arguments]
+    command = [*_launch.plain_command("from rowlock.__main__ import _main; sys.exit(_main(None, is_subprocess=True))"), *arguments]
     running: list[subprocess.Popen[bytes]] = []
     start_times = [0.0] * processes
     status = forwarded = 0
@@ -32,7 +30,7 @@ def run(arguments: Sequence[str], processes: int, stop_requests: Callable[[], in
                     process.terminate()
             while start_times and start_times[0] <= time.monotonic():
                 del start_times[0]
-                running.append(subprocess.Popen(command))
+                running.append(subprocess.Popen(command, env=_launch.environment()))
             time.sleep(POLL_INTERVAL)
             for process in [p for p in running if p.poll() is not None]:
                 running.remove(process)

@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
-from rowlock import _subprocesses, errors
+from rowlock import _launch, _subprocesses, errors
 from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._loop import Loop
 from rowlock._pool import ProcessPool, StartupError
@@ -26,8 +26,8 @@ SCAN_INTERVAL = 0.5  # seconds between two scans for changed files
 MAX_LEASES = 4096  # per session, on the servers
 
 
-class CustomCallerError(Exception):
-    """The application's client cannot be recreated in another process."""
+class UnsupervisableError(Exception):
+    """The application cannot run in supervised processes. The message says why."""
 
 
 def run(options: argparse.Namespace, arguments: Sequence[str] | None = None) -> int:
@@ -43,18 +43,25 @@ def run(options: argparse.Namespace, arguments: Sequence[str] | None = None) -> 
 def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> int:
     drained = False
     with closing(Loop()) as loop:
-        pool = ProcessPool(loop, options.processes, options.max_tasks_per_child, (options, sys.argv))
+        command = options.own_command or _launch.plain_command("from rowlock.__main__ import main; main()")
+        recycles = bool(options.max_tasks_per_child or options.max_memory_per_child)
+        fork = recycles if options.fork == "auto" else options.fork
+        pool = ProcessPool(loop, options.processes, options.max_tasks_per_child, command, (options, sys.argv), fork)
         try:
             if (hello := pool.open(stop_requests)) is None:
                 return 0
             if hello.config is None:
-                raise CustomCallerError
+                raise UnsupervisableError("they cannot use a Client with a custom caller")
             settings = _scaled(hello.settings, options.processes)
             pool.quota = hello.settings.max_tasks or math.inf
             with hello.client() as client:
                 dispatcher = Dispatcher(client, settings, loop, pool, stop_requests)
                 dispatcher.run()
             drained = dispatcher.drained
+        except StartupError as e:
+            if e.in_launcher and e.status >= 0:  # for example, manage.py binds a port that this process already has
+                raise UnsupervisableError(f"{sys.argv[0]} fails when it is started a second time") from None
+            raise
         finally:
             pool.close(drained)
     if drained:

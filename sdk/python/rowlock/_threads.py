@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import queue
+import sys
 import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
@@ -13,6 +14,11 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 CLEANUP_TIMEOUT = 1.0  # seconds for asyncio tasks that handlers left behind
+
+
+def are_greenlets() -> bool:
+    """Report whether gevent has replaced threads."""
+    return (monkey := sys.modules.get("gevent.monkey")) is not None and bool(monkey.is_module_patched("threading"))
 
 
 class ThreadPool:
@@ -40,6 +46,23 @@ class ThreadPool:
                 self._threads += 1
                 threading.Thread(target=self._work, name=f"{self._name}-{self._threads}", daemon=True).start()
         self._jobs.put((function, arguments, then))
+
+    def lend_thread(self, feed: Callable[[], object]) -> None:
+        """Run jobs in the calling thread until `feed`, which submits them from a new thread, returns."""
+        self._threads += 1
+        self._idle += 1
+        fed: Future[object] = Future()
+
+        def run() -> None:
+            try:
+                fed.set_result(feed())
+            except BaseException as e:
+                fed.set_exception(e)
+            self.close()
+
+        threading.Thread(target=run, name=f"{self._name}-feed", daemon=True).start()
+        self._work()
+        fed.result()
 
     def _work(self) -> None:
         while (job := self._jobs.get()) is not None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import threading
 import time
+import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -73,6 +74,7 @@ class RunningTask:
     def __post_init__(self) -> None:
         self._stop: threading.Event | None = None  # created by `sleep`, because most handlers never need it
         self._cause = ""
+        self._told: Callable[[], BaseException | None] | None = None  # a weak reference to the latest `Stopped` that it got
         self._tell_stop: Callable[[], object] | None = None
         self._note: Callable[[int, str], None] | None = None
         self._out: Callable[[str], object] | None = None
@@ -102,7 +104,7 @@ class RunningTask:
     def check(self) -> None:
         """Raise `Stopped` if the handler must stop. Call it in long loops; async handlers are cancelled automatically."""
         if self._cause:
-            raise Stopped(self._cause)
+            raise self._tell(Stopped(self._cause))
         if (limit := _step_limit.get()) and time.monotonic() >= limit[0]:
             raise StepTimeout(limit[1])
 
@@ -138,6 +140,11 @@ class RunningTask:
             if ref in (p.ref, p.task_id):
                 return p
         raise LookupError(f"task {self.id} doesn't depend on {ref!r}")
+
+    def _tell(self, error: BaseException) -> BaseException:
+        """Note the exception that tells the handler to stop. While that exists, the handler is cleaning up."""
+        self._told = weakref.ref(error)
+        return error
 
     def _end(self, cause: str) -> None:
         """Ask the handler to stop."""

@@ -6,13 +6,14 @@ import fcntl
 import logging
 import multiprocessing
 import os
+import signal
 import subprocess
 import sys
 import time
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from rowlock import Worker, current_task, task
+from rowlock import Stopped, Worker, current_task, task
 
 retained = []
 
@@ -99,6 +100,17 @@ def hang(how: str):
 @task
 async def hang_async(how: str):
     hang(how)
+
+
+@task
+def clean_up_slowly():
+    signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # only the main thread may
+    try:
+        time.sleep(600)
+    except Stopped as e:
+        time.sleep(1.5)  # fixed wait: longer than the worker waits for a handler that has got no exception
+        record("cleaned", e.cause)
+        raise
 
 
 @task

@@ -8,11 +8,12 @@ import random
 import subprocess
 import sys
 import threading
+import time
 from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 from unittest import TestCase, mock
 
-from rowlock import Client, RowlockError, Snooze, Worker, _channel, _text, current_task, records, task
+from rowlock import Client, RowlockError, Snooze, Stopped, Worker, _channel, _text, current_task, records, task
 from rowlock._runner import read_task
 from rowlock._session import Lease
 from rowlock.running import RunningTask
@@ -28,17 +29,19 @@ from django.conf import settings
 settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}})
 django.setup()
 from asgiref.sync import sync_to_async
+from django.core.cache import caches
 from django.db import connection
-from rowlock import task
+from rowlock import current_task, task
 
 @task
 def plain():
     connection.cursor().execute("SELECT 1")
     connection.connection.close()  # as when the database restarts
+    return vars(caches["default"]).setdefault("first_task", current_task().id)
 
 @task
 async def awaited():
-    await sync_to_async(plain.fn)()
+    return await sync_to_async(plain.fn)()
 
 @task
 def wrapped():
@@ -206,6 +209,27 @@ class Handlers(CommandTest):
         stuck.result(LONGEST)
         self.assertTrue(worker.healthy)
 
+    def test_a_handler_that_discards_its_timeout_is_interrupted_again(self):
+        seen = []
+
+        @task
+        def stubborn():
+            try:
+                while True:
+                    try:
+                        while True:
+                            time.sleep(0.01)
+                    except Exception as e:
+                        seen.append(isinstance(e, Stopped) and e.cause)
+            finally:
+                seen.append("ended")
+
+        worker = self.start(stubborn, stop_timeout=0)
+        with self.assertLogs("rowlock.worker", "ERROR"):
+            self.enqueue(stubborn, timeout=1, max_attempts=1)
+            eventually("it has ended", lambda: "ended" in seen and worker.healthy)
+        self.assertEqual(seen, ["timeout", "ended"])
+
     def test_too_many_stuck_handlers_end_the_worker(self):
         block, _, _ = self.stuck_task()
         self.start(block, stop_timeout=0.05, max_stuck=0)
@@ -275,11 +299,12 @@ class Handlers(CommandTest):
         eventually("it is the only lease", lambda: len(list(self.client.list(queue=self.queue, states=["running"]))) == 1)
         gate.set()
 
-    def test_django_connections_are_refreshed(self):
+    def test_django_connections_are_refreshed_and_caches_are_reused(self):
         (self.directory / "app.py").write_text(DJANGO_APP)
         self.worker("--concurrency", "1", target="app")
-        for kind in ("plain", "awaited", "wrapped") * 3:
-            self.client.enqueue(kind, queue=self.queue, max_attempts=1).result(LONGEST)
+        kinds = ("plain", "awaited", "wrapped") * 3
+        backends = {self.client.enqueue(kind, queue=self.queue, max_attempts=1).result(LONGEST) for kind in kinds}
+        self.assertLessEqual(len(backends), 2)  # "wrapped" has one in its thread and one on the event loop
 
 
 class InterpreterLock(CommandTest):

@@ -348,8 +348,8 @@ class Steps(Scenarios, Rules, CommandTest):
         other = self.start(blocks, queues=["hung"], grace_period=0)
         idents = [self.client.enqueue(blocks.new(), queue="hung", timeout=10, max_attempts=1).id, self.begin(awaits, timeout=10)]
         eventually("the blocked step has failed", lambda: self.states(idents[0]) == {"ship": "failed"})
-        gate.set()
         self.assertEqual(([self.result(ident) for ident in idents], runs), (["StepTimeout"] * 2, {"ship": 2, "start": 3}))
+        gate.set()  # only now: the compensation must not wait for the blocked thread
         other.stop()
 
     def test_a_lost_lease_stops_the_handler_and_records_nothing(self):

@@ -2,6 +2,7 @@
 
 import json
 import sys
+import time
 import unittest
 
 from tests import supervised as app
@@ -65,6 +66,29 @@ class Timeouts(CommandTest):
         self.open_gate()
         task = neighbour.wait(LONGEST)
         self.assertEqual((task.state, task.attempt), ("completed", 1))
+
+    def test_a_neighbour_is_killed_only_once(self):
+        self.ready_worker("--grace-period", "100ms")
+        neighbour = self.enqueue(app.gated, "neighbour", max_attempts=1)
+        for starts in (1, 2):
+            self.wait_for("neighbour", starts)
+            self.enqueue(app.hang, "sleep", timeout=1, max_attempts=1)
+            self.wait_for("errors", starts)
+        time.sleep(1)  # fixed wait: the process must not be killed
+        self.open_gate()
+        self.assertEqual(str(neighbour.result(LONGEST)), self.lines("neighbour")[1])
+
+    def test_the_retry_of_a_handler_that_froze_its_process_runs_alone(self):
+        self.ready_worker()
+        self.enqueue(app.gated, "neighbour")
+        self.wait_for("neighbour")
+        self.enqueue(app.hang, "lock", timeout=1, backoff=[0.01], max_attempts=2)
+        self.assertNotEqual(self.wait_for("hanging", 2)[1], self.wait_for("neighbour", 2)[1])
+
+    def test_at_concurrency_1_a_blocking_call_is_interrupted_and_the_cleanup_finishes(self):
+        self.enqueue(app.clean_up_slowly, timeout=1, max_attempts=1)
+        self.assert_exits(self.worker("--concurrency", "1", "--stop-timeout", "0s", "--until-empty"))
+        self.assertEqual(self.lines("cleaned"), ["timeout"])
 
     def test_a_cancelled_handler_is_killed_after_the_grace_period(self):
         self.ready_worker("--grace-period", "100ms")

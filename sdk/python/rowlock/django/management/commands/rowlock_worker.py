@@ -6,7 +6,7 @@ from typing import Any
 
 from django.core.management.base import BaseCommand
 
-from rowlock.__main__ import main
+from rowlock.__main__ import _main
 
 
 class Command(BaseCommand):
@@ -27,5 +27,5 @@ class Command(BaseCommand):
 
     def handle(self, *args: str, **options: Any) -> None:
         """Run until the worker is stopped."""
-        if status := main(["worker", "rowlock.django.app:worker", *args]):
+        if status := _main(["worker", "rowlock.django.app:worker", *args], is_program=sys.argv[1:2] == ["rowlock_worker"]):
             sys.exit(status)

@@ -1,0 +1,64 @@
+"""Raises exceptions in running handlers."""
+
+from __future__ import annotations
+
+import signal
+import sys
+import threading
+from types import FrameType
+from typing import Any
+
+from rowlock import _threads
+
+_wakeable: list[int] = []  # the main thread, once a signal may interrupt its system calls
+
+
+def allow_signal() -> None:
+    """Let exceptions end blocking calls in the calling thread, which must be the main thread of a process that the worker owns."""
+    signal.signal(signal.SIGURG, lambda *_: None)  # a scheduled exception is raised in this function, and leaves the call with it
+    _wakeable.append(threading.get_ident())
+
+
+class Target:
+    """The thread that creates it, or its greenlet if gevent has replaced threads."""
+
+    __slots__ = ("_greenlet", "_lock", "_open", "_raised", "_thread")
+
+    def __init__(self) -> None:
+        self._thread = threading.get_ident()
+        self._greenlet: Any = sys.modules["gevent"].getcurrent() if _threads.are_greenlets() else None
+        self._lock = threading.Lock()
+        self._open, self._raised = True, False
+
+    def frame(self) -> FrameType | None:
+        """Return its innermost frame."""
+        return sys._current_frames().get(self._thread) if self._greenlet is None else self._greenlet.gr_frame
+
+    def throw(self, exception: type[BaseException]) -> None:
+        """Raise an exception in it. A blocked thread other than the main one gets it when it next runs Python code."""
+        if self._greenlet is not None:
+            sys.modules["gevent"].get_hub().loop.run_callback(lambda: self._open and self._greenlet.throw(exception))
+            return
+        with self._lock:
+            if self._open:
+                self._raised = True
+                _schedule(self._thread, exception)
+                if self._thread in _wakeable:
+                    signal.pthread_kill(self._thread, signal.SIGURG)
+
+    def close(self) -> None:
+        """Accept no more exceptions, and withdraw one that has not been raised. It may be raised in this call."""
+        with self._lock:
+            self._open = False
+            if self._raised:
+                _schedule(self._thread, None)
+
+
+def _schedule(thread: int, exception: type[BaseException] | None) -> None:
+    """Schedule an exception in a thread, or withdraw it. Only CPython can."""
+    try:
+        import ctypes
+
+        ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), exception and ctypes.py_object(exception))
+    except (ImportError, AttributeError):
+        pass

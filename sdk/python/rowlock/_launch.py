@@ -1,0 +1,60 @@
+"""Starts the processes that run handlers in the way that the worker command itself was started."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Sequence
+
+_VARIABLE = "_ROWLOCK_SUPERVISOR"  # its process ID, followed by the descriptors that it has passed
+
+
+def own_command() -> list[str] | None:
+    """Return the command line of this process, or None if running it again might not lead to the same `sys.argv`.
+
+    It includes the interpreter's flags and any launcher, such as manage.py or `-m gevent.monkey`.
+    """
+    program, *arguments = sys.argv
+    is_gone = program in ("", "-") or (program.endswith(".py") and not os.path.exists(program))  # standard input, or a chdir
+    if arguments and sys.orig_argv[-len(arguments) :] == arguments and not is_gone:
+        return [sys.executable, *sys.orig_argv[1:]]
+    return None
+
+
+def plain_command(statement: str) -> list[str]:
+    """Return a command line that runs a statement with this interpreter's flags and module path."""
+    flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # as multiprocessing does; it omits -u
+    flags += ["-u"] if getattr(sys.__stdout__, "write_through", False) else []
+    path = [p for p in sys.path if isinstance(p, str)]
+    return [sys.executable, *flags, "-c", f"import sys; sys.path[:] = {path!a}; {statement}"]
+
+
+def environment() -> dict[str, str]:
+    """Return the environment in which a new interpreter runs the same `sitecustomize`.
+
+    OpenTelemetry's removes itself from PYTHONPATH, because it is not meant for the application's own subprocesses.
+    """
+    variables = dict(os.environ)
+    listed = [p for p in variables.get("PYTHONPATH", "").split(os.pathsep) if p]
+    directory = os.path.dirname(getattr(sys.modules.get("sitecustomize"), "__file__", None) or "")
+    library = os.path.dirname(os.__file__)
+    precedes_library = library in sys.path and directory in sys.path[: sys.path.index(library)]
+    if directory and precedes_library and directory not in listed:
+        variables["PYTHONPATH"] = os.pathsep.join([directory, *listed])
+    return variables
+
+
+def start(command: Sequence[str], fds: Sequence[int]) -> subprocess.Popen[bytes]:
+    """Start a process in which `passed_descriptors` returns `fds`.
+
+    It leads a new session, so signals from the terminal do not reach it and its descendants can be killed with it.
+    """
+    variables = environment() | {_VARIABLE: " ".join(map(str, (os.getpid(), *fds)))}
+    return subprocess.Popen(command, env=variables, pass_fds=fds, start_new_session=True)
+
+
+def passed_descriptors() -> list[int]:
+    """Return the descriptors if `start` started this process, and otherwise none. Only the first call finds them."""
+    parent, *fds = map(int, os.environ.pop(_VARIABLE, "0").split())
+    return fds if parent == os.getppid() else []  # a launcher's own subprocesses inherit the variable

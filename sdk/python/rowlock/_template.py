@@ -1,0 +1,148 @@
+"""A template is a process that has imported the application and runs no task. Forking it costs far less than another import.
+
+The supervisor sends one byte with the descriptors for a copy. The template sends ("forked", pid) and later ("exited", pid, status).
+"""
+
+from __future__ import annotations
+
+import fcntl
+import gc
+import os
+import signal
+import socket
+import stat
+import subprocess
+import sys
+import weakref
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+
+from rowlock import _threads
+from rowlock._channel import Channel
+from rowlock._signals import StopSignals
+from rowlock.running import now
+
+# Times are in seconds.
+POLL_INTERVAL = 0.02
+FORK_TIMEOUT = 10.0
+
+
+class Template:
+    """The supervisor's side."""
+
+    def __init__(self, process: subprocess.Popen[bytes], channel: Channel, lifeline: int) -> None:
+        self.process, self._channel, self._lifeline = process, channel, lifeline
+        self._copies: dict[int, Copy] = {}
+        self._newest: Copy | None = None
+        self._connected = True
+
+    def fork(self, fds: Sequence[int]) -> Copy:
+        """Start a copy in which `serve` returns `fds`."""
+        socket.send_fds(self._channel.socket, [b"\0"], fds)
+        deadline = now() + FORK_TIMEOUT
+        while self._newest is None and now() < deadline and self.receive(POLL_INTERVAL):
+            pass
+        copy, self._newest = self._newest, None
+        if copy is None:
+            self.process.kill()
+            raise ChildProcessError(f"the template process {self.process.pid} did not fork")
+        return copy
+
+    def receive(self, timeout: float = 0.0) -> bool:
+        """Process the template's messages, and report whether it is still running."""
+        messages = self._channel.receive(timeout) if self._connected else None
+        self._connected = messages is not None
+        for kind, pid, *status in messages or ():
+            if kind == "forked":
+                self._newest = self._copies[pid] = Copy(self, pid)
+            else:
+                self._copies.pop(pid).returncode = status[0]
+        return self._connected
+
+    def close(self, timeout: float) -> None:
+        """Let the template exit. Remaining copies count as killed, because nothing can report their status."""
+        self._connected = False
+        self._channel.socket.close()
+        with suppress(subprocess.TimeoutExpired):
+            self.process.wait(timeout)
+        self.process.kill()
+        self.process.wait()
+        os.close(self._lifeline)
+        for copy in self._copies.values():
+            copy.returncode = -signal.SIGKILL
+
+
+class Copy:
+    """A forked process, with the part of `Popen` that the pool uses."""
+
+    def __init__(self, template: Template, pid: int) -> None:
+        self._template, self.pid = template, pid
+        self.returncode: int | None = None
+
+    def poll(self) -> int | None:
+        return self.returncode
+
+    def wait(self, timeout: float) -> None:
+        deadline = now() + timeout
+        while self.returncode is None and now() < deadline and self._template.receive(POLL_INTERVAL):
+            pass
+
+
+def obstacle(own_fds: Collection[int]) -> str:
+    """Return why a copy of this process would not work like a new process that imports the application, if it would not."""
+    if sys.platform != "linux" or not os.path.isdir("/proc/self/fd"):
+        return "only Linux shows whether that is safe"
+    if _threads.are_greenlets():
+        return "it uses gevent"
+    for fd in map(int, os.listdir("/proc/self/fd")):
+        with suppress(OSError):  # the descriptor of the listing itself
+            is_log = stat.S_ISREG(os.fstat(fd).st_mode) and fcntl.fcntl(fd, fcntl.F_GETFL) & os.O_APPEND
+            if fd > 2 and fd not in own_fds and not is_log:
+                return f"it opens {os.readlink(f'/proc/self/fd/{fd}')} at import"
+    if _count_threads() > 1:
+        # Libraries that are prepared for a fork stop their threads before it, or restart them in the copy.
+        if (pid := os.fork()) == 0:
+            os._exit(min(_count_threads(), 255))
+        if os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) < _count_threads():
+            return "it starts a thread at import"
+    return ""
+
+
+def _count_threads() -> int:
+    return len(os.listdir("/proc/self/task"))
+
+
+def serve(channel: Channel) -> list[int]:
+    """Fork on request. Return the passed descriptors in each copy, and none in the template once the supervisor is done."""
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(Exception):
+            stream.flush()  # or each copy would repeat what is buffered
+    gc.freeze()  # collections in a copy would touch, and so duplicate, all memory
+    copies: set[int] = set()
+    with StopSignals():  # a service manager may signal every process
+        channel.send(("template",))
+        while True:
+            for pid in list(copies):
+                if (ended := os.waitpid(pid, os.WNOHANG))[0]:
+                    copies.remove(pid)
+                    channel.send(("exited", pid, os.waitstatus_to_exitcode(ended[1])))
+            if not channel.readable(POLL_INTERVAL):
+                continue
+            try:
+                _, fds, _, _ = socket.recv_fds(channel.socket, 1, 2)
+            except ConnectionError:
+                return []
+            if not fds:
+                return []
+            pid = os.fork()
+            with suppress(OSError):
+                os.setpgid(pid, pid)  # in both processes, so that the group exists before either relies on it
+            if pid == 0:
+                # What the import has created, such as a temporary directory, must outlive this copy.
+                for finalizer in list(getattr(weakref.finalize, "_registry", ())):
+                    finalizer.atexit = False
+                return fds
+            copies.add(pid)
+            channel.send(("forked", pid))
+            for fd in fds:
+                os.close(fd)

@@ -1,0 +1,112 @@
+"""How the processes of the worker command start: like the command itself, or as copies of a template."""
+
+import os
+import signal
+import sys
+import unittest
+
+from tests import supervised as app
+from tests.command import PACKAGE, CommandTest, alive
+from tests.conformance import LONGEST, eventually
+
+# As OpenTelemetry's does, it hides itself from subprocesses.
+SITECUSTOMIZE = """
+import os, sys
+os.environ["PYTHONPATH"] = os.environ["PYTHONPATH"].partition(os.pathsep)[2]
+sys.customized = True
+"""
+
+LAUNCHER = """
+import sys
+from rowlock import task
+from rowlock.__main__ import main
+
+@task
+def describe():
+    return [getattr(sys, "customized", False), sys._xoptions, sys.stdout.write_through]
+
+sys.exit(main())
+"""
+
+PORT = """
+import socket
+from tests.supervised import *
+port = socket.socket(socket.AF_UNIX)
+port.bind("\\0" + __file__)
+"""
+
+FORKED_APP = """
+import os, tempfile, threading
+from tests.supervised import *
+record("imports")
+scratch = tempfile.TemporaryDirectory(dir=".")
+log = open("appended", "a")
+
+def start_thread():
+    threading.Thread(target=threading.Event().wait, daemon=True).start()
+
+start_thread()
+if not os.environ.get("UNPREPARED"):
+    os.register_at_fork(after_in_child=start_thread)
+
+@task
+def scratch_exists():
+    return os.path.isdir(scratch.name)
+"""
+
+
+@unittest.skipUnless(sys.platform == "linux", "needs abstract sockets and /proc")
+class Startup(CommandTest):
+    def write(self, name, source):
+        (self.directory / name).parent.mkdir(exist_ok=True)
+        (self.directory / name).write_text(source)
+
+    def test_flags_sitecustomize_and_the_launcher_apply_to_handlers(self):
+        self.write("site/sitecustomize.py", SITECUSTOMIZE)
+        self.write("launch.py", LAUNCHER)
+        path = os.pathsep.join([str(self.directory / "site"), str(PACKAGE)])
+        self.python("-u", "-X", "mine=1", "launch.py", "worker", "__main__", "--queues", self.queue, PYTHONPATH=path)
+        self.assertEqual(self.client.enqueue("describe", queue=self.queue).result(LONGEST), [True, {"mine": "1"}, True])
+
+    def test_a_launcher_that_cannot_run_twice_runs_the_handlers_itself(self):
+        self.write("launch.py", PORT + LAUNCHER)
+        command = self.python("launch.py", "worker", "__main__", "--queues", self.queue)
+        self.assertEqual(self.enqueue(app.pid).result(LONGEST), command.pid)
+        self.assertIn("launch.py fails when it is started a second time", "".join(self.lines("log")))
+
+    def test_a_process_whose_port_blocks_its_replacement_keeps_serving(self):
+        self.write("metrics.py", PORT)
+        self.worker("--stop-timeout", "0s", "--grace-period", "10m", "--max-tasks-per-child", "100", target="metrics")
+        long = self.enqueue(app.gated, "long")
+        (pid,) = self.wait_for("long")
+        self.enqueue(app.hang, "spin", timeout=1, max_attempts=1)
+        self.wait_for("interrupted")
+        self.assertEqual(self.enqueue(app.pid).result(LONGEST), int(pid))
+        self.open_gate()
+        self.assertEqual(long.result(LONGEST), int(pid))
+        eventually("it exits once it is idle", lambda: not alive(pid))
+        self.assertIn("because it opens socket:", "".join(self.lines("log")))
+
+    def test_recycled_processes_are_forked(self):
+        self.write("forked.py", FORKED_APP)
+        supervisor = self.worker("--max-tasks-per-child", "1", "--on-stop", "tests.supervised:stopped", target="forked")
+        pids = {str(self.enqueue(app.pid).result(LONGEST)) for _ in range(3)}
+        self.assertEqual(set(self.wait_for("stopped", 3)), pids)
+        self.assertTrue(self.client.enqueue("scratch_exists", queue=self.queue).result(LONGEST))
+        self.assertIn("killed by SIGKILL", self.enqueue(app.crash, max_worker_deaths=1).wait(LONGEST).errors[-1].message)
+        (template,) = self.lines("imports")
+
+        running = self.enqueue(app.gated, "running", max_attempts=1, max_worker_deaths=1)
+        self.wait_for("running")
+        os.kill(int(template), signal.SIGKILL)
+        first, second = self.wait_for("running", 2)
+        self.assertFalse(alive(first))
+        self.assertEqual(self.client.get(running.id).worker_deaths, 0)
+
+        supervisor.kill()
+        eventually("nothing outlives the supervisor", lambda: not any(map(alive, [second, *self.lines("imports")])))
+
+    def test_an_application_that_would_lose_a_thread_is_not_forked(self):
+        self.write("forked.py", FORKED_APP)
+        self.worker("--max-memory-per-child", "1GiB", target="forked", UNPREPARED="1")
+        self.assertEqual([str(self.enqueue(app.pid).result(LONGEST))], self.lines("imports"))
