@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/internal/backup"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
+	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -45,7 +46,7 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 	s.SameHistory = n.SameHistory
 	s.Pace = n.BackupPacer()
 	s.Now, s.Logger = n.Now, c.Logger
-	if log != nil && log.Bucket.String() == s.To.String() {
+	if log != nil && bucket.Same(log.Bucket, s.To) {
 		s.Log, s.LogEncrypted = true, len(log.Options.Recipients) > 0
 	}
 	return s.Register(r)

@@ -67,7 +67,7 @@ type Info struct {
 // `s3://bucket/prefix?endpoint=host:port&region=…&insecure=true`, in which only the bucket is required.
 //
 // S3 credentials come from the environment (AWS_ACCESS_KEY_ID and related variables), from ~/.aws/credentials, or from the machine's IAM
-// role. AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the proxy variables apply.
+// role. AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE and the proxy variables apply.
 func Open(ctx context.Context, address string) (Bucket, error) {
 	if !strings.Contains(address, "://") {
 		if address == "" {
@@ -90,6 +90,22 @@ func Open(ctx context.Context, address string) (Bucket, error) {
 	default:
 		return nil, fmt.Errorf("%w %s: %q is neither file nor s3", ErrAddress, address, u.Scheme)
 	}
+}
+
+// Same reports whether a and b are the same destination. Their addresses are not enough, because String omits the endpoint.
+func Same(a, b Bucket) bool {
+	x, aIsS3 := a.(*s3)
+	y, bIsS3 := b.(*s3)
+	return a.String() == b.String() && (!aIsS3 || !bIsS3 || x.store() == y.store())
+}
+
+// Discard removes an object whose contents are also in another object. Unlike Remove, it also frees the space in a versioned bucket, if the
+// credentials and the bucket's retention settings allow that.
+func Discard(ctx context.Context, b Bucket, name string) error {
+	if s, ok := b.(*s3); ok {
+		return s.discard(ctx, name)
+	}
+	return b.Remove(ctx, name)
 }
 
 // checkName rejects object names that are not valid relative paths, or that would be hidden files in a directory.

@@ -109,7 +109,12 @@ func (f *file) Size() int64 { return f.size }
 // List walks the directory. It follows symbolic links, as Put and Open do.
 func (d *directory) List(ctx context.Context, prefix string) ([]Info, error) {
 	w := walk{ctx: ctx, root: d.root, prefix: prefix}
-	if err := w.directory("", nil); err != nil {
+	err := w.directory("", nil)
+	if err == nil && w.vanished { // its replacement may have been created after the directory was read
+		w.found = nil
+		err = w.directory("", nil)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("list %s: %w", d.root, err)
 	}
 	slices.SortFunc(w.found, func(a, b Info) int { return strings.Compare(a.Name, b.Name) })
@@ -122,6 +127,8 @@ type walk struct {
 	root   string
 	prefix string
 	found  []Info
+
+	vanished bool // a file was removed during the walk
 }
 
 // directory visits the named directory. above holds its ancestors, to detect cycles of symbolic links. An unreadable subdirectory is listed
@@ -165,6 +172,7 @@ func (w *walk) entry(name string, above []fs.FileInfo) error {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
+		w.vanished = true
 	case err != nil:
 		if err = unreadable(path, err); !errors.Is(err, ErrUnreadable) {
 			return err

@@ -67,12 +67,24 @@ func (s *s3) Probe(ctx context.Context) error {
 
 // hasAny reports whether there is an object under the prefix.
 func (s *s3) hasAny(ctx context.Context) (bool, error) {
+	if err := s.confirmRegion(ctx); err != nil {
+		return false, err
+	}
+	found, err := s.listOne(ctx)
+	if err != nil {
+		return false, s.translateError("list", "", err)
+	}
+	return found, nil
+}
+
+// listOne is like hasAny, but returns the S3 library's error.
+func (s *s3) listOne(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stop listing after the first object
-	first, any := <-s.client.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix, Recursive: true, MaxKeys: 1})
+	first, any := <-s.client().ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix, Recursive: true, MaxKeys: 1})
 	switch {
 	case any && first.Err != nil:
-		return false, s.translateError("list", "", first.Err)
+		return false, first.Err
 	case any:
 		return true, nil
 	}

@@ -3,7 +3,6 @@ package bucket
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -11,10 +10,12 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/rowlock/rowlock/internal/base/outbound"
 )
@@ -32,7 +33,13 @@ const (
 
 // s3 is a Bucket that stores objects under a prefix in an S3 bucket.
 type s3 struct {
-	client  *minio.Client
+	endpoint      string
+	options       minio.Options
+	credentials   *credentialChain
+	current       atomic.Pointer[minio.Client]
+	regionAssumed atomic.Bool // see confirmRegion
+	versioned     atomic.Bool // the last upload created a version
+
 	bucket  string
 	prefix  string // empty, or ends in a slash
 	text    string
@@ -80,23 +87,21 @@ func newS3Over(u *url.URL, transport http.RoundTripper) (*s3, error) {
 	if err != nil {
 		return nil, bad("%v", err)
 	}
-	client, err := minio.New(endpoint, &minio.Options{
-		Creds: credentials.NewChainCredentials([]credentials.Provider{
-			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
-		}),
-		Secure: secure, Region: q.Get("region"), MaxRetries: maxRetries, Transport: transport,
-	})
-	if err != nil {
-		return nil, bad("%v", err)
-	}
-	client.SetAppInfo("rowlock", "1")
 	if u.Host == "" {
 		return nil, bad("the bucket is missing: s3://bucket/prefix")
 	}
-	return &s3{
-		client: client, bucket: u.Host, prefix: prefix, text: "s3://" + path.Join(u.Host, prefix), part: partSize,
+	s := &s3{
+		endpoint: endpoint, credentials: newCredentialChain(),
+		bucket: u.Host, prefix: prefix, text: "s3://" + path.Join(u.Host, prefix), part: partSize,
 		retrier: outageRetrier{minWait: time.Minute, maxWait: 15 * time.Minute, pause: time.Second},
-	}, nil
+	}
+	s.options = minio.Options{Creds: credentials.New(s.credentials), Secure: secure, MaxRetries: maxRetries, Transport: transport}
+	region := cmp.Or(q.Get("region"), s3utils.GetRegionFromURL(url.URL{Host: endpoint}))
+	s.regionAssumed.Store(region == "" && environmentRegion() != "")
+	if err := s.connect(cmp.Or(region, environmentRegion())); err != nil {
+		return nil, bad("%v", err)
+	}
+	return s, nil
 }
 
 // chooseEndpoint returns the host of the URL's parameters, of the environment or of AWS, in that order, and whether it uses TLS.
@@ -129,17 +134,23 @@ func (s *s3) Open(ctx context.Context, name string) (Object, error) {
 	if err := checkName(name); err != nil {
 		return nil, err
 	}
-	info, err := s.client.StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
+	if err := s.confirmRegion(ctx); err != nil {
+		return nil, err
+	}
+	info, err := s.client().StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
 	if err != nil {
-		return nil, s.translateError("open", name, err)
+		return nil, s.translateReadError(ctx, "open", name, err)
 	}
 	return &s3Object{ctx: ctx, bucket: s, name: name, size: info.Size, etag: info.ETag, since: time.Now()}, nil
 }
 
 // List lists all objects under the prefix.
 func (s *s3) List(ctx context.Context, prefix string) ([]Info, error) {
+	if err := s.confirmRegion(ctx); err != nil {
+		return nil, err
+	}
 	var out []Info
-	for o := range s.client.ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
+	for o := range s.client().ListObjects(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
 		if o.Err != nil {
 			return nil, s.translateError("list", prefix, o.Err)
 		}
@@ -160,28 +171,31 @@ func (s *s3) Remove(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	err := s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+	if err := s.confirmRegion(ctx); err != nil {
+		return err
+	}
+	err := s.client().RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
 	if err == nil || minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 		return nil
 	}
 	return s.translateError("remove", name, err)
 }
 
-// translateError converts an S3 error into this package's errors, and adds the operation and the object's name.
-func (s *s3) translateError(action, name string, err error) error {
-	what := fmt.Errorf("%s %s/%s: %w", action, s.text, name, err)
-	r := minio.ToErrorResponse(err)
-	switch {
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return what
-	case r.Code == minio.NoSuchKey:
-		return fmt.Errorf("%w: %s/%s", ErrNotFound, s.text, name)
-	case r.Code == minio.NoSuchBucket:
-		return fmt.Errorf("%w %s: there is no bucket %s: create it first", ErrMissing, s.text, s.bucket)
-	case r.StatusCode == http.StatusInsufficientStorage, r.Code == "XMinioStorageFull", r.Code == "QuotaExceeded":
-		return fmt.Errorf("%w: %w", ErrNoSpace, what)
-	case r.StatusCode == http.StatusForbidden, r.StatusCode == http.StatusUnauthorized:
-		return fmt.Errorf("%w: %w: check the credentials and their permissions", ErrRefused, what)
+// discard permanently removes the object's current version. If the bucket has no versions, or protects them, it is the same as Remove.
+func (s *s3) discard(ctx context.Context, name string) error {
+	if s.versioned.Load() && checkName(name) == nil {
+		info, err := s.client().StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
+		if err == nil && s.client().RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{VersionID: info.VersionID}) == nil {
+			return nil
+		}
 	}
-	return what
+	return s.Remove(ctx, name)
+}
+
+// store identifies the object store. All of AWS counts as one, because its bucket names are global.
+func (s *s3) store() string {
+	if s3utils.IsAmazonEndpoint(url.URL{Host: s.endpoint}) {
+		return awsEndpoint
+	}
+	return strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(s.endpoint), ":443"), ":80")
 }

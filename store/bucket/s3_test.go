@@ -2,6 +2,8 @@ package bucket
 
 import (
 	"encoding/pem"
+	"errors"
+	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
@@ -50,5 +52,52 @@ func TestCABundle(t *testing.T) {
 	must(t, err)
 	if got := readAll(t, b, "backup"); string(got) != "content" {
 		t.Errorf("read %q", got)
+	}
+}
+
+func TestSame(t *testing.T) {
+	clearAWS(t)
+	for _, c := range []struct {
+		a, b string
+		want bool
+	}{
+		{"s3://backups/x?endpoint=a.test", "s3://backups/x?endpoint=b.test", false},
+		{"s3://backups/x?endpoint=a.test", "s3://backups/x/?endpoint=A.test:443&region=r", true},
+		{"s3://backups/x", "s3://backups/x?endpoint=s3.eu-west-1.amazonaws.com", true},
+		{"s3://backups/x", "s3://backups/y", false},
+		{"/backups", "file:///backups/", true},
+	} {
+		if got := Same(open(t, c.a), open(t, c.b)); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
+
+// TestRefusedObjectIsUnreadable checks that a refusal counts as ErrUnreadable only if it spares the rest of the destination.
+func TestRefusedObjectIsUnreadable(t *testing.T) {
+	for _, c := range []struct {
+		status     int
+		code       string
+		head, list bool // whether these requests are refused too
+	}{
+		{http.StatusForbidden, "InvalidObjectState", false, false},
+		{http.StatusBadRequest, "KMS.DisabledException", false, false},
+		{http.StatusForbidden, "AccessDenied", true, false},
+		{http.StatusForbidden, "InvalidAccessKeyId", true, true},
+	} {
+		b := open(t, buckettest.Serve(t, "", buckettest.Refuse(c.status, c.code, func(r *http.Request) bool {
+			object := strings.HasSuffix(r.URL.Path, "/old")
+			return r.Method == http.MethodGet && (object || c.list) || r.Method == http.MethodHead && c.head
+		})))
+		_, err := b.Put(t.Context(), "old", strings.NewReader("content"))
+		must(t, err)
+		o, err := b.Open(t.Context(), "old")
+		if err == nil {
+			_, err = o.ReadAt(make([]byte, 1), 0)
+			must(t, o.Close())
+		}
+		if err == nil || errors.Is(err, ErrUnreadable) == c.list {
+			t.Errorf("%+v: got %v, want ErrUnreadable: %t", c, err, !c.list)
+		}
 	}
 }

@@ -43,7 +43,7 @@ func (o *s3Object) ReadAt(b []byte, off int64) (int, error) {
 			}
 			return err
 		}); err != nil {
-			return n, o.bucket.translateError("read", o.name, err)
+			return n, o.bucket.translateReadError(o.ctx, "read", o.name, err)
 		}
 	}
 	if want < len(b) {
@@ -75,7 +75,7 @@ func (o *s3Object) seek(off int64) error {
 	if err := errors.Join(opts.SetRange(off, o.size-1), opts.SetMatchETag(o.etag)); err != nil {
 		return err
 	}
-	core := minio.Core{Client: o.bucket.client}
+	core := minio.Core{Client: o.bucket.client()}
 	stream, _, _, err := core.GetObject(o.ctx, o.bucket.bucket, o.bucket.prefix+o.name, opts)
 	if err != nil {
 		return err

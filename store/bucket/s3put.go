@@ -33,9 +33,16 @@ func (s *s3) Put(ctx context.Context, name string, r io.Reader) (int64, error) {
 	if err := checkName(name); err != nil {
 		return 0, err
 	}
-	u := upload{s3: s, core: minio.Core{Client: s.client}, key: s.prefix + name, since: time.Now(), from: &contextReader{ctx: ctx, from: r}}
+	if err := s.confirmRegion(ctx); err != nil {
+		return 0, err
+	}
+	u := upload{s3: s, core: minio.Core{Client: s.client()}, key: s.prefix + name, since: time.Now(), from: &contextReader{ctx: ctx, from: r}}
 	if err := u.send(ctx); err != nil {
-		return 0, s.translateError("write", name, err)
+		err = s.translateError("write", name, err)
+		if u.leftover != nil {
+			err = fmt.Errorf("%w; its uploaded parts remain, because AbortMultipartUpload failed: %s", err, u.leftover.Error())
+		}
+		return 0, err
 	}
 	return u.size, nil
 }
@@ -50,6 +57,8 @@ type upload struct {
 	body  bytes.Buffer // the part that is being sent
 	parts []minio.CompletePart
 	size  int64
+
+	leftover error // why the parts of a failed upload could not be removed
 }
 
 // next reads the next part into u.body. It reports whether the part is short, and therefore the last.
@@ -67,7 +76,8 @@ func (u *upload) send(ctx context.Context) error {
 	}
 	if last {
 		return u.retry(ctx, func() error {
-			_, err := u.core.PutObject(ctx, u.bucket, u.key, bytes.NewReader(u.body.Bytes()), u.size, u.digest(), "", putOptions())
+			info, err := u.core.PutObject(ctx, u.bucket, u.key, bytes.NewReader(u.body.Bytes()), u.size, u.digest(), "", putOptions())
+			u.versioned.Store(info.VersionID != "")
 			return err
 		})
 	}
@@ -131,7 +141,7 @@ func (u *upload) complete(ctx context.Context, id, own string) error {
 		if minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
 			return err
 		}
-		there, statErr := u.client.StatObject(ctx, u.bucket, u.key, minio.StatObjectOptions{})
+		there, statErr := u.client().StatObject(ctx, u.bucket, u.key, minio.StatObjectOptions{})
 		switch {
 		case statErr == nil && there.UserMetadata[uploadKey] == own:
 			return nil
@@ -146,7 +156,9 @@ func (u *upload) complete(ctx context.Context, id, own string) error {
 func (u *upload) abort(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	_ = u.core.AbortMultipartUpload(ctx, u.bucket, u.key, id) // on failure, the store's lifecycle rule removes them
+	if err := u.core.AbortMultipartUpload(ctx, u.bucket, u.key, id); minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
+		u.leftover = err
+	}
 }
 
 func (u *upload) retry(ctx context.Context, request func() error) error {

@@ -67,7 +67,7 @@ func (s *serveFlags) destinations(ctx context.Context, version string, logger *s
 	if log != nil {
 		places = append(places, destination{"archive-to", log.Bucket})
 	}
-	if schedule != nil && (log == nil || log.Bucket.String() != schedule.To.String()) {
+	if schedule != nil && (log == nil || !bucket.Same(log.Bucket, schedule.To)) {
 		places = append(places, destination{"backup-to", schedule.To})
 	}
 	for _, d := range places {

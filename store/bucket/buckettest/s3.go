@@ -36,9 +36,24 @@ func Serve(t *testing.T, prefix string, wrap func(http.Handler) http.Handler) st
 	}
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	t.Setenv("AWS_ACCESS_KEY_ID", AccessKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", SecretKey)
 	return fmt.Sprintf("s3://backups/%s?region=us-east-1&insecure=true&endpoint=%s", prefix, strings.TrimPrefix(server.URL, "http://"))
+}
+
+// Refuse returns a wrapper for Serve that responds with an S3 error to each request for which refused is true.
+func Refuse(status int, code string, refused func(r *http.Request) bool) func(http.Handler) http.Handler {
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if !refused(r) {
+				next.ServeHTTP(w, r)
+				return
+			}
+			w.WriteHeader(status)
+			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%[1]s</Message></Error>", code)
+		})
+	}
 }
 
 // unchunk decodes the signed chunked encoding that clients use without TLS. gofakes3 supports it only for single-part uploads.
