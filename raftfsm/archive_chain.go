@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/store/archive"
-	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
@@ -60,7 +59,10 @@ func (a *archiver) inspect(ctx context.Context, timeline string) (f chainStatus,
 				"to", a.config.Bucket.String(), "name", s.Name, "error", s.Err)
 		}
 		end, err := usable.End(ctx, a.config.Bucket, a.config.Options.Keys())
-		if errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrTruncated) || errors.Is(err, archive.ErrFormat) || errors.Is(err, bucket.ErrUnreadable) {
+		if err == nil {
+			err = usable.CheckBase(ctx, a.config.Bucket, a.config.Options.Keys())
+		}
+		if logarchive.Unusable(err) {
 			a.logger.Warn("the last full backup is unusable; restarting the archive with a new one",
 				"to", a.config.Bucket.String(), "error", err)
 			f.gap, err = err, nil
@@ -194,7 +196,7 @@ func (a *archiver) resume(ctx context.Context, end *logarchive.Link) error {
 	if err != nil {
 		return err
 	}
-	a.end, a.tail = end, archive.Manifest{}
+	a.end, a.pieces = end, logarchive.Pieces{}
 	a.fresh, a.resumedAt, a.wrote = true, end.Index, nil
 	a.condition.reach(*a.end)
 	a.logger.Info("archiving the log", "to", a.config.Bucket.String(), "timeline", a.timeline, "behind", a.end.Index)
@@ -204,7 +206,7 @@ func (a *archiver) resume(ctx context.Context, end *logarchive.Link) error {
 // startOver starts a new chain with a full backup, and makes the members keep the entries that follow the backup. oldEnd is the last index
 // of the previous chain, or 0.
 func (a *archiver) startOver(ctx context.Context, oldEnd uint64, why error) error {
-	a.end, a.tail = nil, archive.Manifest{}
+	a.end, a.pieces = nil, logarchive.Pieces{}
 	if errors.Is(why, ErrLogGap) && a.lastGap != oldEnd { // report each gap once, even if the full backup is retried
 		a.lastGap = oldEnd
 		a.metrics.gaps.Inc()

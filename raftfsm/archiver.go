@@ -15,10 +15,6 @@ import (
 const (
 	// archivePoll is how often the archiver checks whether an archive is due.
 	archivePoll = 100 * time.Millisecond
-	// An archive that is smaller than smallBytes and younger than smallSpan is rewritten together with the next entries, so that a quiet
-	// cluster creates few objects.
-	smallBytes = 1 << 20
-	smallSpan  = time.Hour
 	// announceBytes is the amount of newly archived log after which the archiver replicates the last archived index without waiting for
 	// NoteEvery. Members need that index to compact their logs.
 	announceBytes = 64 << 20
@@ -55,10 +51,9 @@ type archiver struct {
 
 	// The fields below are used only by run.
 	timeline  string
-	end       *logarchive.Link // end of the chain, or nil if it must be located first
-	tail      archive.Manifest // last archive of the chain, if this leader wrote it
-	began     time.Time        // when the first entries of tail were archived
-	shipped   time.Time        // when the archiver last caught up with the applied log
+	end       *logarchive.Link  // end of the chain, or nil if it must be located first
+	pieces    logarchive.Pieces // the small archives at the end of the chain that this leader wrote
+	shipped   time.Time         // when the archiver last caught up with the applied log
 	announced time.Time
 	located   time.Time // when the chain was last verified at the destination
 	fresh     bool      // set until the first recheck, which looks for another writer
@@ -73,7 +68,7 @@ type archiver struct {
 
 // run archives the log until ctx is done. A request that is in progress may still complete afterward, which is harmless.
 func (a *archiver) run(ctx context.Context) {
-	a.end, a.tail, a.shipped, a.announced, a.backoff = nil, archive.Manifest{}, time.Time{}, time.Time{}, 0
+	a.end, a.pieces, a.shipped, a.announced, a.backoff = nil, logarchive.Pieces{}, time.Time{}, time.Time{}, 0
 	a.condition.begin()
 	defer a.condition.stop()
 	timer := time.NewTimer(0)
@@ -140,7 +135,7 @@ func (a *archiver) step(ctx context.Context) error {
 		return nil
 	}
 	if now := a.currentTimeline(); now != a.timeline || a.end == nil {
-		a.timeline, a.end, a.tail = now, nil, archive.Manifest{}
+		a.timeline, a.end, a.pieces = now, nil, logarchive.Pieces{}
 		if err := a.locate(ctx); err != nil {
 			return err
 		}
@@ -244,21 +239,13 @@ func (a *archiver) currentTimeline() (name string) {
 	return name
 }
 
-// ship writes the next archive, merged with the previous one if that is small, and reports whether more entries may be waiting. It returns
+// ship writes the next archive, which may merge the small ones before it, and reports whether more entries may be waiting. It returns
 // ErrLogGap if the next entry is not in the log.
 func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	if a.log.applied() <= a.end.Index {
 		return false, nil
 	}
-	base, merge := *a.end, a.tailIsSmall()
-	if merge {
-		base = logarchive.Link{Index: a.tail.PrevIndex, Term: a.tail.PrevTerm, SHA256: a.tail.PrevSHA256, StateTime: a.tail.FirstStateTime.UnixMicro()}
-	}
-	b, err := a.shipper.Collect(ctx, base)
-	if merge && errors.Is(err, ErrLogGap) {
-		merge = false
-		b, err = a.shipper.Collect(ctx, *a.end)
-	}
+	b, err := a.pieces.Collect(ctx, &a.shipper, *a.end)
 	if err != nil || b.Last() <= a.end.Index {
 		return false, err
 	}
@@ -266,36 +253,35 @@ func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 		return false, nil
 	}
 	more = b.Last() < a.log.applied()
-	manifest, old := a.baseManifest(b.Last()), a.tail.Name().String()
+	manifest := a.baseManifest(b.Last())
 	wrote, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (logarchive.Object, error) {
-		o, err := a.shipper.Put(ctx, b, manifest)
-		if err == nil && merge {
-			// The new archive contains all entries of the old one, so failing to remove the old one is harmless.
-			if err := a.config.Bucket.Remove(ctx, old); err != nil {
-				a.logger.Debug("cannot remove a redundant archive", "name", old, "error", err)
-			}
-		}
-		return o, err
+		return a.shipper.Put(ctx, b, manifest)
 	})
 	if err != nil {
 		return false, err
 	}
-	if !merge {
-		a.began = time.Now()
-	}
+	a.discard(ctx, a.pieces.Written(b, wrote.Manifest.Name().String()))
 	if a.fresh {
 		a.wrote = append(a.wrote, wrote.Manifest.Name().String())
 	}
 	end := logarchive.LinkOf(wrote.Manifest)
-	a.end, a.tail = &end, wrote.Manifest
+	a.end = &end
 	a.metrics.objects.Inc()
 	a.metrics.bytes.Add(float64(wrote.Size))
 	return more, nil
 }
 
-// tailIsSmall reports whether the last archive should be merged with the next entries.
-func (a *archiver) tailIsSmall() bool {
-	return a.tail.Index != 0 && a.tail.Body.PlainSize < smallBytes && time.Since(a.began) < smallSpan
+// discard removes archives that have been merged. A failure is harmless, and pruning removes them later.
+func (a *archiver) discard(ctx context.Context, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	_, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, logarchive.Discard(ctx, a.config.Bucket, names)
+	})
+	if err != nil && ctx.Err() == nil {
+		a.logger.Warn("cannot remove log archives that have been merged", "at", a.config.Bucket.String(), "error", err)
+	}
 }
 
 // baseManifest returns the metadata for an archive that ends at index last. The shipper adds the fields that describe the contents.

@@ -140,8 +140,18 @@ func TestArchiveFollowsLog(t *testing.T) {
 	if err != nil || r.LiveTasks != 200 {
 		t.Errorf("%d tasks: %v", r.LiveTasks, err)
 	}
-	if l := s.line(t); len(l.Fulls) != 1 || len(l.Segments) > 3 {
-		t.Errorf("%d full backups and %d small archives", len(l.Fulls), len(l.Segments))
+	if l := s.line(t); len(l.Fulls) != 1 {
+		t.Errorf("got %d full backups, want 1", len(l.Fulls))
+	}
+	s.archived(g)
+	small := s.line(t).Segments[0].Name
+	eventually(t, "the first small archive is merged", func() bool {
+		g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Payload: make([]byte, 100<<10)}}})
+		s.archived(g)
+		return s.line(t).Segments[0].Name != small
+	})
+	if _, err := s.replay(t, logarchive.Target{}); err != nil {
+		t.Errorf("after the merge: %v", err)
 	}
 }
 

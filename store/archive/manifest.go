@@ -62,6 +62,8 @@ type Manifest struct {
 	PrevIndex      uint64    `json:"prev_index,omitempty"`
 	PrevTerm       uint64    `json:"prev_term,omitempty"`
 	PrevSHA256     string    `json:"prev_sha256,omitempty"`
+	// Rewound is the index of the last entry, in this archive or an earlier one of its chain, that set the state time back. It is 0 if none did.
+	Rewound uint64 `json:"rewound_index,omitempty"`
 
 	Body Body `json:"body"`
 }

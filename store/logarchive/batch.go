@@ -17,11 +17,13 @@ type Link struct {
 	SHA256 string
 	// StateTime is the state time after the last entry.
 	StateTime task.Time
+	// Rewound is the index of the chain's last entry that set the state time back, or 0.
+	Rewound uint64
 }
 
 // LinkOf returns the end of a full backup or log archive.
 func LinkOf(m archive.Manifest) Link {
-	l := Link{Index: m.Index, Term: m.Term, StateTime: m.StateTime.UnixMicro()}
+	l := Link{Index: m.Index, Term: m.Term, StateTime: m.StateTime.UnixMicro(), Rewound: m.Rewound}
 	if m.Kind == archive.Log {
 		l.SHA256 = m.Body.PlainSHA256
 	}
@@ -36,6 +38,10 @@ type Batch struct {
 	object    bytes.Buffer
 	writer    *archive.Writer
 	scratch   []byte
+
+	size    int      // of the uncompressed body
+	entries []Entry  // all entries while size is below smallBytes, for Pieces
+	merges  []string // the archives that this one replaces
 }
 
 // NewBatch starts an archive that continues the chain after base.
@@ -58,6 +64,9 @@ func (b *Batch) Add(e Entry) error {
 	if _, err := b.writer.Write(b.scratch); err != nil {
 		return err
 	}
+	if b.size += len(b.scratch); b.size < smallBytes {
+		b.entries = append(b.entries, e)
+	}
 	if b.end.advance(e); b.first.Index == 0 {
 		b.first, b.begins = Entry{Index: e.Index, Term: e.Term}, b.end.StateTime
 	}
@@ -78,7 +87,7 @@ func (b *Batch) Seal(about archive.Manifest) (object []byte, m archive.Manifest,
 	m.FirstIndex, m.FirstTerm, m.FirstStateTime = b.first.Index, b.first.Term, timeOf(b.begins)
 	m.Index, m.Term, m.Entries = b.end.Index, b.end.Term, b.Entries()
 	m.PrevIndex, m.PrevTerm, m.PrevSHA256 = b.base.Index, b.base.Term, b.base.SHA256
-	m.StateTime = timeOf(b.end.StateTime)
+	m.StateTime, m.Rewound = timeOf(b.end.StateTime), b.end.Rewound
 	if m, err = b.writer.Close(m); err != nil {
 		return nil, m, err
 	}
@@ -103,6 +112,9 @@ func (l *Link) advance(e Entry) {
 		return
 	}
 	if h, err := task.ReadHeader(e.Data); err == nil && (h.Time > l.StateTime || h.Time < l.StateTime && task.StepsRewindTime(e.Data)) {
+		if h.Time < l.StateTime {
+			l.Rewound = e.Index
+		}
 		l.StateTime = h.Time
 	}
 }

@@ -48,6 +48,9 @@ func (c *Chain) End() Link { return c.at }
 func (c *Chain) Next(ctx context.Context) (entries []Entry, m archive.Manifest, err error) {
 	err = retryIfMissing(func() error {
 		entries, m, err = c.next(ctx)
+		if errors.Is(err, ErrGap) && c.refresh(ctx) == nil { // a listing during a merge can miss both the old archives and the new one
+			entries, m, err = c.next(ctx)
+		}
 		if errors.Is(err, bucket.ErrNotFound) {
 			err = errors.Join(err, c.refresh(ctx))
 		}

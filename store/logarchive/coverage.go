@@ -37,6 +37,9 @@ type Span struct {
 	Missing uint64 `json:"missing"`
 	// Problem describes an unusable archive. It explains why the span ends at To or, if one of the times is zero, why that time is unknown.
 	Problem string `json:"problem,omitempty"`
+	// Rewound is the index of the span's last entry that set the cluster's time back, or 0. Some points before the next full backup can then be
+	// selected only by index.
+	Rewound uint64 `json:"rewound_index,omitempty"`
 }
 
 // Spans returns the ranges that a destination covers, sorted by cluster, timeline and index. It reads only the manifests at both ends of
@@ -74,6 +77,14 @@ func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 	for i := 0; i < len(l.Fulls); {
 		first := l.Fulls[i]
 		s := Span{ClusterID: l.ClusterID, Timeline: l.Timeline, From: Point{Index: first.Index}}
+		if n := len(spans); n > 0 {
+			s.Missing = s.From.Index - spans[n-1].To.Index
+		}
+		if _, err := ReadManifest(ctx, b, first.Name, keys); Unusable(err) { // the span starts at the next full backup instead
+			s.To, s.Fulls, s.Bytes, s.Problem = s.From, 1, first.Size, err.Error()
+			spans, i = append(spans, s), i+1
+			continue
+		}
 		reach, end := l.Reach(first.Index)
 		last := first.Name
 		if end != nil {
@@ -94,9 +105,6 @@ func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 			if lost.First <= reach+1 && lost.Last > reach {
 				s.Problem = "nothing after it: " + lost.Err.Error()
 			}
-		}
-		if n := len(spans); n > 0 {
-			s.Missing = s.From.Index - spans[n-1].To.Index
 		}
 		if err := s.readTimes(ctx, b, first.Name, last, keys); err != nil {
 			return nil, err
@@ -123,6 +131,9 @@ func (s *Span) readTimes(ctx context.Context, b bucket.Bucket, first, last strin
 		return nil
 	}
 	s.From.Time, s.To.Time = from.Moment(), to.Moment()
+	if to.Rewound > s.From.Index {
+		s.Rewound = to.Rewound
+	}
 	if !s.To.Time.IsZero() && s.To.Time.Before(s.From.Time) { // the clocks of the cluster and of the first backup's creator can differ
 		s.From.Time = s.To.Time
 	}

@@ -11,6 +11,6 @@
 // # The chain
 //
 // An archive's manifest identifies the preceding entry by index and term, and the preceding archive by the SHA-256 of its uncompressed
-// body. Archives may overlap: two members can archive the same entries around a leader change, and small archives are merged with later
-// entries before they are removed. Overlapping entries must be identical. A reader stops with an error at a mismatch or a gap.
+// body. Archives may overlap: two members can archive the same entries around a leader change, and small archives are merged once
+// before they are removed. Overlapping entries must be identical. A reader stops with an error at a mismatch or a gap.
 package logarchive

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sort"
 
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
@@ -121,11 +122,28 @@ func (l *Line) Newest(ctx context.Context, b bucket.Bucket, keys archive.Keys) (
 		switch {
 		case err == nil:
 			list = append(list, m)
-		case !unusable(err):
+		case !Unusable(err):
 			return nil, err
 		}
 	}
 	return list, nil
+}
+
+// CheckBase returns nil if the end of the line can be reached from a usable full backup. Otherwise it returns the error of the newest one.
+// The line must have a full backup.
+func (l *Line) CheckBase(ctx context.Context, b bucket.Bucket, keys archive.Keys) (newest error) {
+	end, _ := l.Reach(l.Fulls[len(l.Fulls)-1].Index)
+	for _, f := range slices.Backward(l.Fulls) {
+		if reach, _ := l.Reach(f.Index); reach < end {
+			break
+		}
+		_, err := ReadManifest(ctx, b, f.Name, keys)
+		if !Unusable(err) {
+			return err
+		}
+		newest = cmp.Or(newest, err)
+	}
+	return newest
 }
 
 // Spoilt is an unusable log archive, with the reason.
@@ -139,7 +157,7 @@ type Spoilt struct {
 func (l *Line) Sound(ctx context.Context, b bucket.Bucket, keys archive.Keys) (sound Line, spoilt []Spoilt, err error) {
 	sound = *l
 	for _, full := range l.Fulls {
-		for {
+		for tries := 1; ; tries++ {
 			_, end := sound.Reach(full.Index)
 			if end == nil {
 				break
@@ -149,18 +167,37 @@ func (l *Line) Sound(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 			if err == nil {
 				break
 			}
-			if !unusable(err) {
+			if !Unusable(err) {
 				return sound, nil, err
 			}
 			spoilt = append(spoilt, Spoilt{last, err})
 			sound.Segments = slices.DeleteFunc(slices.Clone(sound.Segments), func(s Segment) bool { return s.Name == last.Name })
+			if tries%probesInTurn == 0 {
+				sound.dropUnusableRun(ctx, b, full.Index, last.Last, keys)
+			}
 		}
 	}
 	return sound, spoilt, nil
 }
 
-// unusable reports whether err means that the archive itself is damaged or unreadable, as opposed to a failure to reach the destination.
-func unusable(err error) bool {
+// probesInTurn is the number of unusable archives after which Sound stops reading them one by one.
+const probesInTurn = 16
+
+// dropUnusableRun drops a long run of unusable archives at the end of the range from after to upTo, except its first. A bucket's lifecycle
+// rule or a disabled key affects thousands of consecutive archives, so it finds the start of the run by bisection.
+func (l *Line) dropUnusableRun(ctx context.Context, b bucket.Bucket, after, upTo uint64, keys archive.Keys) {
+	span := slices.DeleteFunc(l.Behind(after), func(s Segment) bool { return s.Last > upTo })
+	first := sort.Search(len(span), func(i int) bool {
+		_, err := ReadManifest(ctx, b, span[i].Name, keys)
+		return Unusable(err)
+	})
+	if first < len(span) {
+		l.Segments = slices.DeleteFunc(l.Segments, func(s Segment) bool { return s.First > span[first].First && s.Last <= upTo })
+	}
+}
+
+// Unusable reports whether err means that the archive itself is damaged or unreadable, as opposed to a failure to reach the destination.
+func Unusable(err error) bool {
 	for _, reason := range []error{archive.ErrDamaged, archive.ErrTruncated, archive.ErrFormat, bucket.ErrUnreadable} {
 		if errors.Is(err, reason) {
 			return true
@@ -182,6 +219,9 @@ func (l *Line) Tail(ctx context.Context, b bucket.Bucket, keys archive.Keys) (ta
 			return Link{}, false, nil
 		}
 		m, err := ReadManifest(ctx, b, end.Name, keys)
+		if Unusable(err) {
+			return Link{}, false, nil
+		}
 		return LinkOf(m), err == nil, err
 	}
 	return Link{}, false, nil

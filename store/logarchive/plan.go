@@ -47,6 +47,8 @@ type Plan struct {
 	Segments []Segment        // log archives of the same timeline after the full backup
 	Target   Target
 	Covers   Span // the span that contains the target
+	// Skipped describes later full backups that could not be used. If the log does not reach them, the plan ends at an older state.
+	Skipped error
 }
 
 // ErrNotCovered means that the archives at a destination do not cover the requested point.
@@ -76,6 +78,7 @@ func makePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys
 	for i := len(lines) - 1; i >= 0; i-- {
 		p, ok, err := lines[i].plan(ctx, b, r.Target, keys)
 		if ok {
+			p.Skipped = errors.Join(unread, p.Skipped)
 			return p, err
 		}
 		unread = errors.Join(unread, err)
@@ -145,8 +148,9 @@ func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive
 		if err != nil {
 			return Plan{}, true, err
 		}
-		p := Plan{Full: f, Manifest: m, Segments: sound.Behind(f.Index), Target: t}
-		return p, true, p.check(ctx, b, l, keys)
+		p := Plan{Full: f, Manifest: m, Segments: sound.Behind(f.Index), Target: t, Skipped: unread}
+		err = p.check(ctx, b, l, keys)
+		return p, true, err
 	}
 	return Plan{}, false, unread
 }

@@ -15,7 +15,7 @@ import (
 // Verified describes a log archive that passed Verify.
 type Verified struct {
 	Manifest archive.Manifest
-	// Before is the name of the preceding log archive or full backup. It is empty if the destination does not have it.
+	// Before is the name of the preceding log archive or full backup. It is empty if that is missing or unreadable.
 	Before string
 }
 
@@ -78,6 +78,7 @@ func findPredecessor(ctx context.Context, b bucket.Bucket, m archive.Manifest, k
 		p, err := ReadManifest(ctx, b, name, keys)
 		switch {
 		case errors.Is(err, bucket.ErrNotFound): // merged into a larger archive since the listing
+		case errors.Is(err, bucket.ErrUnreadable): // this says nothing about the archive that follows it
 		case err != nil:
 			other = errors.Join(other, err)
 		case m.PrevTerm != 0 && p.Term != m.PrevTerm || m.PrevSHA256 != "" && p.Body.PlainSHA256 != m.PrevSHA256:
