@@ -50,6 +50,8 @@ type Opened struct {
 	Size   int64
 	// Clusters lists the clusters that have full backups at the destination. It is set only if the latest backup was requested.
 	Clusters []string
+	// Skipped describes the later backups that could not be opened. It is set only if the latest backup was requested.
+	Skipped error
 	*archive.Reader
 	object bucket.Object
 }
@@ -148,7 +150,7 @@ func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys ar
 		if newest != nil {
 			o, err := OpenAt(ctx, b, newest.Name, keys)
 			if err == nil {
-				o.Clusters = clusters
+				o.Clusters, o.Skipped = clusters, problemsAfter(list, newest)
 			}
 			return o, err
 		}
@@ -157,4 +159,14 @@ func latest(ctx context.Context, b bucket.Bucket, objects []bucket.Info, keys ar
 		return nil, fmt.Errorf("no backup at %s is usable; the last one failed with: %w", b, list[n-1].Err)
 	}
 	return nil, fmt.Errorf("%w: there is none at %s", ErrNone, b)
+}
+
+// problemsAfter returns the errors of the backups that follow e in its cluster.
+func problemsAfter(list []Entry, e *Entry) (err error) {
+	for i := range list {
+		if later := &list[i]; later.ClusterID == e.ClusterID && inOrder(later, e) > 0 {
+			err = errors.Join(err, later.Err)
+		}
+	}
+	return err
 }

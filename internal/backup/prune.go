@@ -42,6 +42,7 @@ type Decision struct {
 //   - each cluster's newest good full backup, and its newest backup that passed a test restore;
 //   - all archives of a cluster that has no good full backup;
 //   - full backups that cannot be opened, so that an operator can inspect them;
+//   - what an unreadable full backup would need if it became readable again;
 //   - all archives of a cluster that has an unreadable directory, whose contents may depend on them;
 //   - log archives with entries after the oldest retained full backup, including those of later timelines;
 //   - the full backups from which such log archives start, for example after a gap or a restore.
@@ -52,7 +53,7 @@ func Plan(list []Entry, p Policy) []Decision {
 		if n < 0 {
 			n = len(list)
 		}
-		out = append(out, planCluster(list[:n], p)...)
+		out = append(out, planCautiously(list[:n], p)...)
 		list = list[n:]
 	}
 	return out

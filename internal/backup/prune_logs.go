@@ -49,6 +49,9 @@ func keepLogs(all []Decision, p Policy) {
 			if d.Timeline != oldest.Timeline {
 				d.Why = "on a later timeline than a retained full backup"
 			}
+			if d.Err != nil {
+				d.Why = "it cannot be read: " + d.Err.Error()
+			}
 			line(d).logs = append(line(d).logs, d)
 		}
 	}
@@ -121,13 +124,15 @@ func (l *timelineArchives) keepBases() {
 	}
 }
 
-// reach returns the last index of the contiguous archived log that follows the index from.
+// reach returns the last index of the contiguous, readable log that follows the index from.
 func (l *timelineArchives) reach(from uint64) uint64 {
 	for _, g := range l.logs {
 		if g.First > from+1 {
 			break
 		}
-		from = max(from, g.Index)
+		if g.Err == nil {
+			from = max(from, g.Index)
+		}
 	}
 	return from
 }

@@ -242,17 +242,24 @@ func (s *Schedule) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for i := range list {
-		if e := &list[i]; errors.Is(e.Err, bucket.ErrUnreadable) {
-			s.Logger.Warn("skipping an unreadable backup", "at", s.To.String(), "name", e.Name, "error", e.Err)
-		}
-	}
+	s.warnOfUnreadable(list)
 	s.record(list)
 	if err := s.recordLog(ctx, list); err != nil {
 		return err
 	}
 	s.listed, s.listedAt = true, s.Now()
 	return nil
+}
+
+// warnOfUnreadable logs the newest unreadable archives. There can be thousands in cold storage.
+func (s *Schedule) warnOfUnreadable(list []Entry) {
+	left := 10
+	for i := len(list) - 1; i >= 0 && left > 0; i-- {
+		if e := &list[i]; errors.Is(e.Err, bucket.ErrUnreadable) {
+			s.Logger.Warn("skipping an unreadable backup", "at", s.To.String(), "name", e.Name, "error", e.Err)
+			left--
+		}
+	}
 }
 
 // recordLog updates the metrics with the time up to which the newest timeline's log has been verified.
@@ -366,7 +373,12 @@ func (s *Schedule) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n, err := Remove(ctx, s.To, Plan(list, s.Policy))
+	plan, err := PlanAt(ctx, s.To, list, s.Policy)
+	if err != nil {
+		return err
+	}
+	s.warnOfUnreadable(list)
+	n, err := Remove(ctx, s.To, plan)
 	if n > 0 {
 		s.Logger.Info("removed old backups and logs", "at", s.To.String(), "archives", n)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,12 +38,7 @@ func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
 	if !archivedTo(line, s.saved.Index) {
 		return false, nil
 	}
-	from := line.Fulls[0].Name
-	for _, f := range line.Fulls {
-		if f.Index < s.saved.Index {
-			from = f.Name
-		}
-	}
+	from := s.previousBackup(ctx, line)
 	t, err := VerifyLog(ctx, s.To, LogOptions{
 		ClusterID: line.ClusterID, Timeline: line.Timeline, From: from, Keys: s.Keys, Dir: s.TempDir, Pace: s.Pace,
 	})
@@ -59,6 +55,19 @@ func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
 	s.metrics.set(func() { s.metrics.lastLogVerified = end.Time })
 	s.Logger.Info("verified the archived log", "at", s.To.String(), "behind", from, "index", end.Index, "until", end.Time)
 	return true, MarkLog(ctx, s.To, t, s.Now())
+}
+
+// previousBackup returns the name of the last readable full backup before the saved one or, if there is none, of the saved one.
+func (s *Schedule) previousBackup(ctx context.Context, line *logarchive.Line) string {
+	for _, f := range slices.Backward(line.Fulls) {
+		if f.Index >= s.saved.Index {
+			continue
+		}
+		if _, err := logarchive.ReadManifest(ctx, s.To, f.Name, s.Keys); !errors.Is(err, bucket.ErrUnreadable) {
+			return f.Name
+		}
+	}
+	return s.saved.Name().String()
 }
 
 // archivedTo reports whether a timeline's log archives reach the given index. It ignores earlier gaps.
@@ -94,10 +103,10 @@ func MarkLog(ctx context.Context, b bucket.Bucket, t *Timeline, now time.Time) e
 	return err
 }
 
-// readLogMark returns the time up to which a timeline's last test replay succeeded, or the zero time if none is recorded.
+// readLogMark returns the time up to which a timeline's last test replay succeeded, or the zero time if no record can be read.
 func readLogMark(ctx context.Context, b bucket.Bucket, cluster, timeline string) (time.Time, error) {
 	text, err := readMark(ctx, b, logMarkName(cluster, timeline))
-	if errors.Is(err, bucket.ErrNotFound) {
+	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrUnreadable) {
 		return time.Time{}, nil
 	}
 	if err != nil {

@@ -157,7 +157,7 @@ func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int,
 		r.Problem = err
 		return r, unlessArchiveFault(err)
 	}
-	r.From.Time = m.StateTime
+	r.From.Time = m.Moment()
 	hashes := map[uint64]string{}
 	for _, f := range line.Fulls[at+1:] {
 		if other, err := logarchive.ReadManifest(ctx, b, f.Name, o.Keys); err == nil { // errors are reported if a replay starts there
@@ -180,6 +180,11 @@ func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int,
 	}
 	if p := made.Position; p.Index > 0 {
 		r.To = logarchive.Point{Index: p.Index, Time: made.StateTime}
+		if made.StateTime.UnixMicro() <= 0 { // no command has set the state time yet
+			r.To.Time = r.From.Time
+		} else if r.To.Time.Before(r.From.Time) { // the backup has only its creator's clock
+			r.From.Time = r.To.Time
+		}
 		r.Entries, r.Compared, r.LiveTasks = made.Entries, made.Verified, made.LiveTasks
 		if made.Hash != 0 {
 			r.Hash = archive.HashText(made.Hash)

@@ -2,13 +2,16 @@ package backup
 
 import (
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
+	"github.com/rowlock/rowlock/store/bucket/buckettest"
 )
 
 // hide replaces an object with a symbolic link to itself, which even root cannot read.
@@ -72,5 +75,35 @@ func TestUnreadableDirectoryPreventsPruning(t *testing.T) {
 		if want := d.ClusterID == "other" && d.Index == 2; d.Remove != want {
 			t.Errorf("%s: removed %t: %s", d.Name, d.Remove, d.Why)
 		}
+	}
+}
+
+// TestPruningKeepsLogOfUnreadableBackup checks that the log after an unreadable backup is kept for as long as the policy would keep the backup.
+func TestPruningKeepsLogOfUnreadableBackup(t *testing.T) {
+	cold := func(e *Entry) { e.Err, e.Manifest = bucket.ErrUnreadable, archive.Manifest{} }
+	list := []Entry{full(10, 2, cold), full(20, 1), full(30, 0), logs(archive.Timeline0, 11, 20), logs(archive.Timeline0, 21, 30)}
+	for daily, want := range map[int]string{3: "10 20 30 log 11-20 log 21-30", 2: "10 20 30 log 21-30"} {
+		if got := kept(Plan(list, Policy{Daily: daily})); got != want {
+			t.Errorf("%d daily backups: kept %q, want %q", daily, got, want)
+		}
+	}
+}
+
+// TestPruningKeepsBackupAfterColdLog checks that a backup is kept if the log that would replace it cannot be read.
+func TestPruningKeepsBackupAfterColdLog(t *testing.T) {
+	list := []Entry{full(10, 9), full(20, 1), full(30, 0), logs(archive.Timeline0, 11, 20), logs(archive.Timeline0, 21, 30)}
+	policy := Policy{Last: 1, Moments: 1000 * 24 * time.Hour}
+	if got := kept(Plan(list, policy)); got != "10 30 log 11-20 log 21-30" {
+		t.Fatalf("with a readable log: kept %q, want all but 20", got)
+	}
+	b, err := bucket.Open(t.Context(), buckettest.Serve(t, "", buckettest.Refuse(http.StatusForbidden, "InvalidObjectState", func(r *http.Request) bool {
+		return r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, list[3].Name)
+	})))
+	must(t, err)
+	_, err = b.Put(t.Context(), list[3].Name, strings.NewReader("cold"))
+	must(t, err)
+	plan, err := PlanAt(t.Context(), b, list, policy)
+	if got := kept(plan); err != nil || got != "10 20 30 log 11-20 log 21-30" {
+		t.Errorf("kept %q with %v, want all", got, err)
 	}
 }
