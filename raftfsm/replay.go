@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"time"
 
@@ -64,6 +65,8 @@ type Replayed struct {
 	Verified uint64
 	// SetAside describes what was written to ReplayConfig.SetAside.
 	SetAside setaside.Summary
+	// Audit is the state's audit log, newest record first.
+	Audit []task.AuditRecord
 }
 
 var (
@@ -352,6 +355,7 @@ func (p *replayer) finish() (Replayed, error) {
 	}
 	r := p.reachedState()
 	r.Path, r.Level = store.Dir(p.config.Dir).State(), p.machine.FeatureLevel()
+	r.Audit = p.machine.AuditBefore(0, math.MaxInt32)
 	return r, nil
 }
 

@@ -106,6 +106,9 @@ func (s *Source) StateTime() time.Time { return s.at }
 // Index returns the index of the last log entry that the state includes.
 func (s *Source) Index() uint64 { return s.view.Position().Index }
 
+// Queues returns the state's queues.
+func (s *Source) Queues() []task.Queue { return s.catalog.Queues() }
+
 // Selection selects tasks. A task must satisfy every field that is set.
 type Selection struct {
 	// IDs lists the tasks to look up. If it is nil, all tasks are scanned.

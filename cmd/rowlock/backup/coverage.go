@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -58,12 +59,27 @@ func printRecoveryWindows(p *cli.Program, spans []logarchive.Span) {
 		for n < len(spans) && spans[n].ClusterID == spans[0].ClusterID {
 			n++
 		}
-		if from, to := (logarchive.Point{Time: logarchive.Since(spans[:n])}), spans[n-1].To; from.Time.UnixMicro() > 0 && to.Time.After(from.Time) {
-			fmt.Fprintf(p.Stdout, "\ncluster %s can be restored to any point in the "+
-				"last %s: %s to %s\n", spans[0].ClusterID, render.Span(to.Time.Sub(from.Time)),
-				from.Clock(), to.Clock())
-		}
+		printRecoveryWindow(p, spans[:n])
 		spans = spans[n:]
+	}
+}
+
+func printRecoveryWindow(p *cli.Program, spans []logarchive.Span) {
+	last := spans[len(spans)-1]
+	from, to := logarchive.Point{Time: logarchive.Since(spans)}, last.To
+	for _, s := range slices.Backward(spans) {
+		if s.Rewound != 0 {
+			fmt.Fprintf(p.Stdout, "\ncluster %s can be restored to any --to-index in these ranges. Its time was set back at entry %d, so "+
+				"--to-time does not reach the points from the clock's jump to the first full backup after that entry\n", s.ClusterID, s.Rewound)
+			return
+		}
+		if s.Missing > 0 {
+			break
+		}
+	}
+	if from.Time.UnixMicro() > 0 && to.Time.After(from.Time) {
+		fmt.Fprintf(p.Stdout, "\ncluster %s can be restored to any point in the last %s: %s to %s\n",
+			last.ClusterID, render.Span(to.Time.Sub(from.Time)), from.Clock(), to.Clock())
 	}
 }
 

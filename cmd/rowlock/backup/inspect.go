@@ -46,6 +46,9 @@ func (w *backupSelector) find(cmd *cobra.Command, args []string, keys archive.Ke
 		from = args[0]
 	}
 	o, err := backup.Find(cmd.Context(), from, name, w.cluster, keys)
+	if err == nil {
+		warnOfSkipped(cmd.ErrOrStderr(), o.Skipped)
+	}
 	if err == nil && len(o.Clusters) > 1 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "rowlock: %s has backups of %d clusters; the newest belongs to %s: "+
 			"select a cluster with --cluster-id\n",

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"io"
 	"path"
 	"time"
 
@@ -151,5 +152,12 @@ func (l *logSpans) print(p *cli.Program) {
 	for _, s := range l.spans {
 		fmt.Fprintf(p.Stdout, "\n%s of cluster %s, timeline %s: entries %d to %d, %s\n",
 			render.Count(s.archives, "log archive"), s.cluster, s.timeline, s.first, s.last, render.Size(uint64(s.bytes)))
+	}
+}
+
+// warnOfSkipped reports archives that a command had to skip. err may be nil.
+func warnOfSkipped(stderr io.Writer, err error) {
+	if err != nil {
+		fmt.Fprintf(stderr, "rowlock: warning: skipping an unusable archive: %s\n", cli.OneLine(err.Error()))
 	}
 }

@@ -151,6 +151,14 @@ func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err
 // resumePoint returns the position after which archiving resumes on a timeline. It prefers the end of the last log archive, so that a newer
 // full backup leaves no gap in the archived log. If the members no longer have those entries, it resumes after that backup.
 func (l *logShipper) resumePoint(ctx context.Context, line *logarchive.Line, keys archive.Keys) (logarchive.Link, error) {
+	sound, spoilt, err := line.Sound(ctx, l.to, keys)
+	if err != nil {
+		return logarchive.Link{}, err
+	}
+	for _, s := range spoilt {
+		warnOfSkipped(l.p.Stderr, s.Err)
+	}
+	line = &sound
 	tail, ok, err := line.Tail(ctx, l.to, keys)
 	if err != nil {
 		return tail, err
@@ -172,7 +180,12 @@ func (l *logShipper) resumePoint(ctx context.Context, line *logarchive.Line, key
 			return tail, err
 		}
 	}
-	return line.End(ctx, l.to, keys)
+	end, err := line.End(ctx, l.to, keys)
+	if errors.Is(err, bucket.ErrUnreadable) { // The log is worth keeping, because the backup may become readable again.
+		warnOfSkipped(l.p.Stderr, err)
+		return logarchive.Link{Index: line.Fulls[len(line.Fulls)-1].Index}, nil
+	}
+	return end, err
 }
 
 // checkSameHistory checks that a log archive matches the cluster's log. Indexes and terms are not enough, because a copy of the cluster can

@@ -58,7 +58,10 @@ archives, even if older full backups are kept.`,
 		if err != nil {
 			return err
 		}
-		plan := backup.Plan(found, policy)
+		plan, err := backup.PlanAt(cmd.Context(), b, found, policy)
+		if err != nil {
+			return err
+		}
 		view := newPruneView(plan, *dryRun)
 		if view.Removed > 0 && !*dryRun {
 			if err := confirm.Ask(true, "remove %d of %s at %s", view.Removed, render.Count(len(plan), "archive"), b); err != nil {

@@ -49,7 +49,8 @@ type restored struct {
 	DryRun       bool       `json:"dry_run,omitempty"`
 	EndOf        string     `json:"end_of_timeline,omitempty"`
 
-	SetAside *setaside.Summary `json:"set_aside,omitempty"`
+	SetAside  *setaside.Summary `json:"set_aside,omitempty"`
+	Deletions []deletion        `json:"deletions,omitempty"` // the newest ones that the state includes
 
 	Tokens         int  `json:"backup_tokens"`
 	TokensRestored bool `json:"tokens_restored"`
@@ -61,7 +62,7 @@ func (s *stagedState) summary(r store.Restored) *restored {
 	return &restored{
 		Timeline: logarchive.TimelineName(r.Timeline.ID), OldCluster: s.cluster, Index: r.Was.Index, StateTime: &at,
 		Hash: archive.HashText(r.Hash), LiveTasks: r.LiveTasks, Queues: r.Queues, FeatureLevel: r.Level,
-		EndOf: s.endOf, SetAside: s.setAside, Tokens: r.Tokens,
+		EndOf: s.endOf, SetAside: s.setAside, Tokens: r.Tokens, Deletions: s.deletions[:min(len(s.deletions), shownDeletions)],
 	}
 }
 
@@ -71,6 +72,9 @@ func (r *restored) text(name string, now time.Time) string {
 		name, render.Count(r.LiveTasks, "live task"), render.Count(r.Queues, "queue"), render.Clock(r.StateTime, now), r.Index, r.OldCluster)
 	if r.EndOf != "" {
 		text += "\nIt is " + r.describeTimelineEnd() + "."
+	}
+	for _, line := range describeDeletions(r.Deletions) {
+		text += "\nIt includes " + line + "."
 	}
 	if r.Tokens > 0 {
 		text += "\nTokens: " + r.tokens(false) + "."
@@ -116,6 +120,9 @@ func (r *restored) table(t *render.Table, now time.Time) {
 		t.Pair("tokens", r.tokens(!r.DryRun))
 	}
 	if r.DryRun {
+		for _, line := range describeDeletions(r.Deletions) {
+			t.Pair("includes", line)
+		}
 		t.Pair("dry run", "the backup is valid; nothing was changed")
 		return
 	}
@@ -134,7 +141,8 @@ func restoreCommand(p *cli.Program) *cobra.Command {
 		Long: `Restore a backup into new data directories or a running cluster.
 
 --from is an archive or a backup destination. For a destination, the latest state is restored. --to-time and
---to-index restore an earlier point by replaying the archived log from the preceding full backup.
+--to-index restore an earlier point by replaying the archived log from the preceding full backup. The
+latest state includes any deletions: the summary lists the last ones, with the --to-index that precedes each.
 
 To create a new cluster with a new ID, pass --data-dir, or --member once per member. The directories must be
 empty. Then start the servers; --join and --bootstrap-expect are not required.

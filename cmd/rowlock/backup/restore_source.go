@@ -57,6 +57,8 @@ type stagedState struct {
 	time      time.Time
 	endOf     string // the timeline that ended before the target time, if any; see detectTimelineEnd
 	progress  *cli.Phases
+	skipped   error             // later backups that could not be used
+	deletions []deletion        // set only for the latest state of a destination
 	setAside  *setaside.Summary // nil if no command was set aside
 }
 
@@ -93,6 +95,7 @@ func (f *restoreSourceFlags) stage(ctx context.Context, p *cli.Program, logger *
 	if err != nil {
 		return nil, errors.Join(err, s.remove())
 	}
+	warnOfSkipped(p.Stderr, s.skipped)
 	return s, nil
 }
 
@@ -171,7 +174,11 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 	if len(made.SetAside.Panics) > 0 {
 		s.setAside = &made.SetAside
 	}
-	s.cluster, s.name = plan.Full.ClusterID, plan.Full.Name
+	s.cluster, s.name, s.skipped = plan.Full.ClusterID, plan.Full.Name, plan.Skipped
+	if target == (logarchive.Target{}) {
+		plan.Covers.To.Index = made.Position.Index // The archive may have grown during the replay.
+		s.deletions = deletionsIn(made.Audit, plan.Covers)
+	}
 	if err := s.detectTimelineEnd(ctx, b, plan, made); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,11 +33,12 @@ type backupTasks struct {
 	where  string
 	all    bool
 
-	sel    extract.Selection
-	filter *filter.Filter
-	source *extract.Source
-	name   string
-	remove func() error // releases the archive or the staged state that source reads
+	sel       extract.Selection
+	filter    *filter.Filter
+	source    *extract.Source
+	name      string
+	deletions []deletion   // those in the state that may concern the selection
+	remove    func() error // releases the archive or the staged state that source reads
 }
 
 func (b *backupTasks) add(flags *pflag.FlagSet) {
@@ -104,7 +106,7 @@ func (b *backupTasks) open(ctx context.Context) (err error) {
 		now := b.source.StateTime().UnixMicro()
 		b.sel.Match = func(t *task.Task) (bool, error) { return b.filter.Match(t, now, ctx.Err) }
 	}
-	return nil
+	return b.explain(ctx)
 }
 
 // unpack opens the state in a single archive.
@@ -135,6 +137,7 @@ func (b *backupTasks) stage(ctx context.Context) error {
 		return err
 	}
 	b.name, b.remove = made.name, made.remove
+	b.deletions = slices.DeleteFunc(made.deletions, func(d deletion) bool { return !d.concerns(b.queue) })
 	b.source, err = extract.OpenState(made.path, made.time)
 	return err
 }

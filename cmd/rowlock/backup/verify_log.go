@@ -44,7 +44,7 @@ func (v verifiedLog) table(t *render.Table, now time.Time) {
 	t.Pair("sound", "yes: every entry decodes; use --log to check the resulting state")
 	follows := v.Follows
 	if follows == "" {
-		follows = "an archive that is not at this destination"
+		follows = "an archive that is not at this destination, or is unreadable"
 	}
 	t.Pair("follows", follows)
 	v.Backup.Table(t, now)
