@@ -98,7 +98,7 @@ func (n *Node) checkLog(ctx context.Context, r *CheckResult) error {
 		case err == nil:
 			r.LogEntries++
 		case errors.Is(err, store.ErrCorrupt):
-			r.add(Finding{File: "raft.db", Part: "entries", Text: err.Error(), Grave: true})
+			r.add(Finding{File: n.log.LogStore.EntriesFile(), Part: "entries", Text: err.Error(), Grave: true})
 		case !errors.Is(err, raft.ErrLogNotFound):
 			return err
 		}

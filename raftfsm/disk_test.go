@@ -198,6 +198,11 @@ func TestOpenRejectsCorruptLog(t *testing.T) {
 			if err := errors.Join(os.Remove(store.Dir(copied).State()), os.WriteFile(path, b, 0o600)); err != nil {
 				t.Fatal(err)
 			}
+			report, err := store.CheckDir(t.Context(), copied, store.CheckOptions{})
+			blamed, _, _ := strings.Cut(file, "/")
+			if n := len(report.Findings); err != nil || n == 0 || report.Findings[n-1].File != blamed {
+				t.Errorf("got the findings %v and %v, want one in %s", report.Findings, err, blamed)
+			}
 			c.DataDir = copied
 			if _, err := Open(c); !errors.Is(err, store.ErrCorrupt) {
 				t.Fatalf("got %v, want store.ErrCorrupt", err)

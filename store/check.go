@@ -20,7 +20,7 @@ import (
 
 // Finding describes damage or an inconsistency in a member's files.
 type Finding struct {
-	File  string    `json:"file"`            // state.db, raft.db, identity.json or diverged
+	File  string    `json:"file"`            // state.db, raft.db, raft-log, identity.json or diverged
 	Part  string    `json:"part"`            // a bucket, or another part of the file or state
 	Tasks []task.ID `json:"tasks,omitempty"` // the affected tasks, if known; at most 100
 	Text  string    `json:"text"`
@@ -387,18 +387,35 @@ func (c *check) indexed(tx *bbolt.Tx, x chunk) ([]task.ID, error) {
 	return nil, nil
 }
 
-const logFile = "raft.db"
+// The names of the log's files in findings.
+const logFile, segmentsDir = "raft.db", "raft-log"
+
+// EntriesFile returns the name of the file or directory, within the data directory, that holds the log's entries.
+func (l *LogStore) EntriesFile() string {
+	if l.Kind() == LogWAL {
+		return segmentsDir
+	}
+	return logFile
+}
+
+// segmentsError is a failure to open the segments, as opposed to raft.db.
+type segmentsError struct{ error }
+
+func (e segmentsError) Unwrap() error { return e.error }
 
 // log checks the log of a stopped member: its pages, each entry, and that there is no gap between the state file and the log.
 func (c *check) log(d Dir) error {
 	c.Progress("log")
 	l, err := readLogFiles(d)
-	if errors.Is(err, fs.ErrNotExist) && l == nil {
+	if errors.Is(err, fs.ErrNotExist) && !errors.As(err, new(segmentsError)) {
 		c.add(Finding{File: logFile, Part: "structure", Grave: true, Text: "there is no log: this is normal for a restored directory that has never been started, which needs no repair; otherwise votes and entries are lost"})
 		return nil
 	}
 	if l != nil {
 		defer func() { _ = l.closeFiles() }() // opened read-only
+	}
+	if errors.As(err, new(segmentsError)) {
+		return c.structural(segmentsDir, err)
 	}
 	if err != nil {
 		return c.structural(logFile, err)
@@ -409,7 +426,7 @@ func (c *check) log(d Dir) error {
 	}
 	c.LogEntries = last - first + 1
 	if at := c.Position.Index; c.Loaded && first > at+1 {
-		c.add(Finding{File: logFile, Part: "entries", Grave: true, Text: fmt.Sprintf(
+		c.add(Finding{File: l.EntriesFile(), Part: "entries", Grave: true, Text: fmt.Sprintf(
 			"they begin at %d, but the state file ends at %d: the entries in between are missing", first, at)})
 	}
 	term := uint64(0)
@@ -419,11 +436,11 @@ func (c *check) log(d Dir) error {
 		}
 		var entry raft.Log
 		if err := l.getLog(i, &entry); err != nil {
-			c.add(Finding{File: logFile, Part: "entries", Text: fmt.Sprintf("entry %d: %s", i, err), Grave: i > c.Position.Index})
+			c.add(Finding{File: l.EntriesFile(), Part: "entries", Text: fmt.Sprintf("entry %d: %s", i, err), Grave: i > c.Position.Index})
 			continue
 		}
 		if entry.Term < term {
-			c.add(Finding{File: logFile, Part: "entries", Text: fmt.Sprintf("entry %d has term %d, but the previous entry has term %d", i, entry.Term, term), Grave: true})
+			c.add(Finding{File: l.EntriesFile(), Part: "entries", Text: fmt.Sprintf("entry %d has term %d, but the previous entry has term %d", i, entry.Term, term), Grave: true})
 		}
 		term = entry.Term
 		if i > c.Position.Index && entry.Type == raft.LogCommand {
@@ -449,7 +466,7 @@ func (c *check) replay(l *LogStore) error {
 		if more, err = c.Replay(c.loaded, &entry); errors.Is(err, task.ErrNewerLevel) {
 			return err
 		} else if err != nil {
-			c.add(Finding{File: logFile, Part: PartReplay, Text: err.Error(), Grave: true})
+			c.add(Finding{File: l.EntriesFile(), Part: PartReplay, Text: err.Error(), Grave: true})
 			break
 		}
 	}
@@ -479,7 +496,9 @@ func readLogFiles(d Dir) (*LogStore, error) {
 		return nil, openError(d.Log(), err)
 	}
 	if walk.elsewhere {
-		err = l.openSegments(wal.OpenReadOnly)
+		if err = l.openSegments(wal.OpenReadOnly); err != nil {
+			err = segmentsError{err}
+		}
 		if l.segments == nil {
 			return nil, errors.Join(err, l.bolt.Close())
 		}

@@ -301,7 +301,7 @@ func (x *CheckMemberResponse) GetSummary() *CheckSummary {
 // CheckFinding describes corrupt or inconsistent data.
 type CheckFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// state.db, raft.db, or memory if the in-memory state differs from the state file.
+	// state.db, raft.db, raft-log, or memory if the in-memory state differs from the state file.
 	File string `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
 	// The affected part of the file or state.
 	Part string `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`

@@ -85,6 +85,18 @@ func atMember(ctx context.Context, flags *cli.ClientFlags, c *cli.Connection, m 
 		return fn(ctx, m.id, rowlockv1.NewMaintenanceServiceClient(c.Conn()))
 	}
 	other, err := flags.Only(ctx, m.addr)
+	if exit := (*cli.ExitError)(nil); errors.As(err, &exit) && exit.Code == cli.ExitUnavailable {
+		// Through a forwarded port, only the member at --addr is reachable, and not at the address that it advertises.
+		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+		if err != nil {
+			return err
+		}
+		if status.GetNodeId() == m.id {
+			return fn(ctx, m.id, rowlockv1.NewMaintenanceServiceClient(c.Conn()))
+		}
+		return cli.Exitf(cli.ExitUnavailable, "this host cannot reach member %s at %s: if it is running, use a host or pod in the members' "+
+			"network, or select the member at --addr with --member %s", m.id, m.addr, status.GetNodeId())
+	}
 	if err != nil {
 		return err
 	}
