@@ -57,3 +57,26 @@ func TestTracePropagatesThroughWorker(t *testing.T) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 }
+
+// TestMalformedTracingVariablesAreWarnings checks that variables that a platform sets for every process stop no command.
+func TestMalformedTracingVariablesAreWarnings(t *testing.T) {
+	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer collector.Close()
+	server := started(t, "dev")
+	defer server.stop()
+	for _, name := range []string{
+		"RESOURCE_ATTRIBUTES", "TRACES_SAMPLER", "BSP_MAX_QUEUE_SIZE", "EXPORTER_OTLP_HEADERS", "EXPORTER_OTLP_TIMEOUT", "EXPORTER_OTLP_CERTIFICATE",
+	} {
+		t.Setenv("OTEL_"+name, "nonsense,")
+	}
+	env := []string{"ROWLOCK_ADDR=" + server.API, "OTEL_EXPORTER_OTLP_ENDPOINT=" + collector.URL, "TRACEPARENT=" + strings.Repeat("x", 513)}
+	for _, args := range [][]string{
+		{"TRACEPARENT", "enqueue", "mail"}, {"OTEL_RESOURCE_ATTRIBUTES", "worker", "--queues", "mail", "--exec", "true", "--max-tasks", "1"},
+	} {
+		var stderr strings.Builder
+		if code := Main(t.Context(), args[1:], strings.NewReader(""), io.Discard, &stderr, env); code != cli.ExitDone ||
+			!strings.Contains(stderr.String(), args[0]) {
+			t.Fatalf("%s: got exit code %d and %q, want 0 and a warning about %s", args[1], code, &stderr, args[0])
+		}
+	}
+}

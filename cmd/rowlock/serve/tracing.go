@@ -3,7 +3,6 @@ package serve
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"net/url"
 	"strings"
@@ -67,17 +66,19 @@ func traced(ctx context.Context, p *cli.Program, flag string, handler worker.Han
 	if err != nil || endpoint == "" {
 		return handler, func() {}, err
 	}
+	// The SDK reports other malformed variables to this handler, and then uses its defaults.
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("cannot export traces", "error", err) }))
 	exporter, err := otlptracehttp.New(ctx, otlptracehttp.WithEndpointURL(endpoint))
 	if err != nil {
-		return nil, nil, fmt.Errorf("traces: %w", err)
+		logger.Warn("tracing is off: the OTEL_EXPORTER_OTLP variables are invalid", "error", err)
+		return handler, func() {}, nil
 	}
 	res, err := resource.New(ctx,
 		resource.WithAttributes(attribute.String("service.name", "rowlock-worker"), attribute.String("service.version", p.Version)),
 		resource.WithHost(), resource.WithTelemetrySDK(), resource.WithFromEnv()) // The environment overrides the other attributes.
-	if err != nil {
-		return nil, nil, fmt.Errorf("traces: %w", err)
+	if err != nil { // res has the other attributes.
+		logger.Warn("traces lack some resource attributes: check OTEL_RESOURCE_ATTRIBUTES", "error", err)
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { logger.Warn("cannot export traces", "error", err) }))
 	provider := sdk.NewTracerProvider(sdk.WithBatcher(exporter), sdk.WithResource(res))
 	return tracing.Middleware(provider)(handler), func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)

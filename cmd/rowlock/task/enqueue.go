@@ -95,7 +95,7 @@ command with the same --request-id.`,
 			return err
 		}
 		if newTask.GetTraceContext() == "" { // Continue the trace of the task that runs this command.
-			newTask.TraceContext = p.Getenv("TRACEPARENT")
+			newTask.TraceContext = p.TraceParent()
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			if !cmd.Flags().Changed("payload") {

@@ -161,7 +161,9 @@ func (s *startFlags) value(p *cli.Program, message *signalFlags) (task *rowlockv
 		return nil, err
 	}
 	task.Queue, task.UniqueKey = message.queue, message.uniqueKey
-	task.TraceContext = cmp.Or(task.GetTraceContext(), p.Getenv("TRACEPARENT"))
+	if task.GetTraceContext() == "" {
+		task.TraceContext = p.TraceParent()
+	}
 	if task.Payload, err = cli.ReadPayload(p, s.payload, message.raw); err != nil {
 		return nil, cli.Usagef("%s", strings.Replace(err.Error(), "--payload", "--start-payload", 1))
 	}
