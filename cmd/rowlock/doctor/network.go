@@ -77,6 +77,10 @@ func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	config := d.TLS.Clone()
 	config.NextProtos = []string{"h2"}
 	conn, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
+	if errors.As(err, new(tls.RecordHeaderError)) {
+		d.add(Bad, "tls", addr, "use the API port (default 7300), or omit --tls-ca if the servers do not use TLS", "this port does not use TLS")
+		return false
+	}
 	if err != nil {
 		d.add(Bad, "tls", addr, "check that the server's certificate covers this name and is signed by the CA in --tls-ca, "+
 			"and that the clocks are correct",

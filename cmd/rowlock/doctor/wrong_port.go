@@ -2,15 +2,20 @@ package doctor
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/url"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/cert"
 )
 
 // maxResponseBytes limits how much of an HTTP response from an unidentified server is read.
@@ -19,8 +24,9 @@ const maxResponseBytes = 1 << 20
 // diagnoseRequestError adds a finding for a failed API request. Either the token was rejected, or addr is not a working API port.
 func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err error) {
 	s := status.Convert(err)
-	switch s.Code() {
-	case codes.Unauthenticated, codes.PermissionDenied:
+	denied := s.Code() == codes.Unauthenticated || s.Code() == codes.PermissionDenied
+	switch {
+	case denied && !strings.Contains(s.Message(), "unexpected HTTP status code"): // gRPC also gives these codes to plain HTTP responses.
 		d.explained = true
 		if d.Credentials == nil {
 			d.add(Bad, "token", addr, "pass a token with --token-file or ROWLOCK_TOKEN", "the server requires a token: %s", s.Message())
@@ -47,12 +53,59 @@ func (d *Doctor) diagnoseWrongPort(ctx context.Context, addr, message string) {
 	case isFormingMessage(text):
 		d.explained = true
 		d.add(Bad, "port", "API "+addr, other, "this is the HTTP port of a server that is waiting to join a cluster, not its API port")
+	case (code == http.StatusUnauthorized || code == http.StatusForbidden) && d.servesProbes(ctx, addr):
+		d.explained = true
+		d.add(Bad, "port", "API "+addr, other, "this is the HTTP port of a member, not its API port")
 	case strings.Contains(text, "Raft port"):
 		d.explained = true
 		d.add(Bad, "port", "API "+addr, other, "this is the Raft port of a member, not its API port")
-	default:
+	case !d.diagnoseByHandshake(ctx, addr, other):
 		d.add(Bad, "health", addr, other, "no gRPC response: %s", message)
 	}
+}
+
+// servesProbes reports whether addr responds to the liveness probe, which needs no token.
+func (d *Doctor) servesProbes(ctx context.Context, addr string) bool {
+	code, _ := d.get(ctx, addr, "/healthz")
+	return code == http.StatusOK
+}
+
+// diagnoseByHandshake identifies a TLS port that does not respond to this client's requests, and reports whether it added a finding. A
+// member's ports differ in the protocols that they negotiate: the API offers only HTTP/2, and the Raft port none.
+func (d *Doctor) diagnoseByHandshake(ctx context.Context, addr, portFix string) bool {
+	state, ok := handshake(ctx, addr, "h2")
+	if !ok {
+		return false
+	}
+	before := len(d.Findings)
+	if slices.ContainsFunc(state.PeerCertificates[0].URIs, func(u *url.URL) bool { return u.String() == cert.MemberURI }) {
+		if older, _ := handshake(ctx, addr, "http/1.1"); older.NegotiatedProtocol != "" {
+			d.add(Bad, "port", "API "+addr, portFix, "this is the HTTP port of a member, not its API port")
+		} else if state.NegotiatedProtocol == "" {
+			d.add(Bad, "port", "API "+addr, portFix, "this is the Raft port of a member, not its API port")
+		}
+	}
+	if d.TLS == nil {
+		d.add(Bad, "tls", addr, "specify the servers' CA with --tls-ca or --credentials-dir", "the server uses TLS, but this client has no CA")
+	}
+	d.explained = d.explained || len(d.Findings) > before
+	return len(d.Findings) > before
+}
+
+// handshake offers one protocol to a TLS server. It does not verify the server, which is safe because it sends nothing else.
+func handshake(ctx context.Context, addr, protocol string) (state tls.ConnectionState, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true, NextProtos: []string{protocol}}}
+	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return state, false
+	}
+	defer conn.Close()
+	if secured, ok := conn.(*tls.Conn); ok {
+		state = secured.ConnectionState()
+	}
+	return state, len(state.PeerCertificates) > 0
 }
 
 // apiAddressFix returns advice that names the API address of the member whose HTTP port is at addr.
