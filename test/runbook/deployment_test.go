@@ -39,6 +39,7 @@ func newDeployment(t *testing.T) *deployment {
 		m.ID, m.DataDir = fmt.Sprintf("rowlock-%d", i), filepath.Join(dir, "data", strconv.Itoa(i))
 	}
 	d.translate()
+	d.issueCredentials()
 	t.Cleanup(d.killWorkers)
 	if err := d.start(nil, 0, 1, 2); err != nil {
 		t.Fatal(err)
@@ -48,8 +49,26 @@ func newDeployment(t *testing.T) *deployment {
 
 // start starts members with additional flags.
 func (d *deployment) start(flags []string, members ...int) error {
-	d.Flags = flags
+	d.Flags = append(d.productionFlags(), flags...)
 	return d.Start(d.t.Context(), members...)
+}
+
+// productionFlags returns the server flags that the production checklist asks for. Only the archive interval is shorter than the default.
+func (d *deployment) productionFlags() []string {
+	in := func(name string) string { return filepath.Join(d.dir, name) }
+	return []string{
+		"--tls-cert", in("server.pem"), "--tls-key", in("server.key"), "--tls-ca", in("ca.pem"), "--bootstrap-token-file", in("bootstrap.token"),
+		"--backup-to", in("backups"), "--archive-to", in("backups"), "--archive-every", "500ms",
+	}
+}
+
+// issueCredentials creates the CA, the members' certificate and the bootstrap token.
+func (d *deployment) issueCredentials() {
+	const commands = `set -e; rowlock cert init --dir ca; rowlock cert issue --ca ca --member --name server --host n1.example.com
+cp ca/ca.pem ca.pem; rowlock token new --out bootstrap.token`
+	ctx, cancel := context.WithTimeout(d.t.Context(), waitTimeout)
+	defer cancel()
+	runBash(ctx, d.t, d.dir, commands)
 }
 
 // shortDir returns a temporary directory with a short path, because rowlock truncates long paths in its output.
@@ -161,9 +180,13 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 	return fmt.Errorf("worker %s: want start, stop, kill or wait", verb)
 }
 
-// environment returns the variables for commands and workers, which provide rowlock, jq and the cluster's addresses.
+// environment returns the variables for commands and workers, which provide rowlock, jq, the cluster's addresses and an admin's
+// credentials, as in the runbook's README.
 func (d *deployment) environment() []string {
-	return []string{"PATH=" + tools + ":" + os.Getenv("PATH"), "ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir}
+	return []string{
+		"PATH=" + tools + ":" + os.Getenv("PATH"), "ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir,
+		"ROWLOCK_TLS_CA=" + filepath.Join(d.dir, "ca.pem"), "ROWLOCK_TOKEN_FILE=" + filepath.Join(d.dir, "ada.token"),
+	}
 }
 
 func stop(p *process.Process) error {

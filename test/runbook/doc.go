@@ -1,5 +1,6 @@
 // Package runbook executes every command block in docs/runbook against a real cluster with real workers, and compares the output with the
-// page.
+// page. Every page gets the same production-like cluster: three members with TLS, tokens, scheduled backups and the log archive. Commands
+// run with the token of the admin ada.
 //
 // A page is Markdown with blocks like this:
 //
@@ -17,7 +18,8 @@
 //
 // Every block needs output, followed by at least one check: a command that must succeed within a few seconds. A command that should fail is
 // followed by <!-- exit: 4 -->, or by <!-- exit: any --> if its exit code depends on the machine. <!-- setup: … --> prepares the scenario
-// and is hidden from readers. Setups and checks can use await COMMAND, member start|stop|kill|wipe N, member start all [FLAGS], which
+// and is hidden from readers. Setups and checks can use await COMMAND, archived, which waits for the log archive,
+// member start|stop|kill|wipe N, member start all [FLAGS], which
 // bootstraps a cluster from empty members, and worker start|stop|kill|wait NAME [FLAGS]. "member crashed any TEXT" succeeds if a member has
 // exited after printing TEXT; a task of the kind injected-panic causes such a crash.
 //

@@ -11,12 +11,15 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// awaitSettled waits until all members of a new cluster are healthy and at the highest feature level.
+// awaitSettled waits until all members of a new cluster are healthy and at the highest feature level, and creates the admin's token.
 const awaitSettled = `
+export ROWLOCK_TOKEN_FILE=bootstrap.token
 await sh -c 'rowlock cluster members -o json | jq -e "length == 3 and all(.[]; .healthy)"'
 for addr in rowlock-0.rowlock-members:7300 rowlock-1.rowlock-members:7300 rowlock-2.rowlock-members:7300; do
   await sh -c "rowlock cluster status --addr $addr -o json | jq -e '.feature_level == .supported_level and .leader_id != null'"
-done`
+done
+rowlock token create ada --role admin --ttl 30d --out ada.token
+archived`
 
 // binary is the path of rowlock. tools is the directory with rowlock and jq, which is on the pages' PATH.
 var binary, tools string

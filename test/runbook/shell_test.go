@@ -19,6 +19,10 @@ import (
 const prelude = `
 await() { local i; for ((i = 0; i < 600; i++)); do "$@" >"$PAGE_DIR/await" 2>&1 && return 0; sleep 0.1; done; cat "$PAGE_DIR/await" >&2; echo "timed out waiting for: $*" >&2; return 1; }
 ask() { exec 9<>"/dev/tcp/${CONTROL%:*}/${CONTROL##*:}"; printf '%s\037' "$@" >&9; echo >&9; local answer; read -r answer <&9; exec 9>&-; [ "$answer" = ok ] || { echo "$answer" >&2; return 1; }; }
+archived() { # waits until the log archive has all changes so far
+  local index; index=$(rowlock cluster members -o json | jq -e 'map(.applied_index) | max') &&
+    await sh -c "rowlock backup coverage --from $PAGE_DIR/backups -o json | jq -e '.[-1].to.index >= $index'"
+}
 member() { ask member "$@"; }
 worker() { ask worker "$@"; }
 `
