@@ -59,6 +59,9 @@ func (s *alertService) PutAlert(ctx context.Context, req *pb.PutAlertRequest) (*
 	if r.URL == "" {
 		return nil, fault.Invalid("url is required for a new alert")
 	}
+	if err := r.CheckFormat(); err != nil {
+		return nil, fault.Invalid("url: %v", err)
+	}
 	if count >= alert.MaxAlerts {
 		return nil, fault.New(codes.ResourceExhausted, "too_many_alerts",
 			"too many alerts (limit %d): delete some, or let one alert cover several queues", count)
@@ -88,8 +91,10 @@ func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err e
 	switch {
 	case !tokenName.MatchString(r.Name):
 		return r, fault.Invalid("name %q: want up to 64 letters, digits, '.', '_' and '-', beginning with a letter or digit", message.Clip(r.Name))
-	case r.Format != alert.FormatJSON && r.Format != alert.FormatSlack:
-		return r, fault.Invalid("format %q: want json or slack", message.Clip(r.Format))
+	case !slices.Contains(alert.Formats, r.Format):
+		return r, fault.Invalid("format %q: want json, slack, alertmanager or pagerduty", message.Clip(r.Format))
+	case r.Format != alert.FormatJSON && r.Format != alert.FormatSlack && featureLevel(s.node) < task.LevelAlertFormats:
+		return r, raftfsm.ErrLevel
 	case len(r.Queues) > maxAlertQueues:
 		return r, fault.Invalid("queues has %d names (limit %d): use a pattern such as tenant-*", len(r.Queues), maxAlertQueues)
 	case wrong >= 0:

@@ -281,3 +281,6 @@ func (c *DeleteDocument) encode(b []byte) []byte {
 func (c *DeleteDocument) decode(r *reader) {
 	c.Space, c.Name, c.If = DocumentSpace(r.byte()), r.string(), r.uint()
 }
+
+// LevelAlertFormats is the feature level from which every member can send alerts to Alertmanager and PagerDuty.
+const LevelAlertFormats = level6

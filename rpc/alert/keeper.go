@@ -53,9 +53,10 @@ type Keeper struct {
 	backups  Backups                  // may be nil
 	verdicts map[string]BackupVerdict // by condition, as of the current Look
 
-	mu    sync.Mutex // guards the fields below, which are reset when leadership is lost
-	seen  map[string]map[Cause]time.Time
-	tried map[string]time.Time // time of the last attempt, by notification ID
+	mu       sync.Mutex // guards the fields below, which are reset when leadership is lost
+	seen     map[string]map[Cause]time.Time
+	tried    map[string]time.Time // time of the last attempt, by notification ID
+	repeated map[string]time.Time // time of the last repetition, by alert
 }
 
 // New returns a Keeper.
@@ -69,6 +70,7 @@ func (k *Keeper) forget() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.seen, k.tried = map[string]map[Cause]time.Time{}, map[string]time.Time{}
+	k.repeated = map[string]time.Time{}
 }
 
 // Run calls Look at the given interval until ctx is done.
@@ -135,7 +137,7 @@ func (k *Keeper) process(ctx context.Context, r *Record, queues []task.QueueMete
 	// If no cause holds, an undelivered notification waits until one returns or the alert is resolved.
 	due := r.Due != "" && (len(current.Causes) > 0 || len(r.Causes) == 0)
 	if !due && !changed {
-		return nil
+		return k.repeat(ctx, &current, now)
 	}
 	if due && !k.claimAttempt(r, now) {
 		return nil
@@ -161,6 +163,25 @@ func (k *Keeper) process(ctx context.Context, r *Record, queues []task.QueueMete
 	}
 	r.Due, r.Tries, r.Problem, r.SentAt = "", 0, "", now.UTC().Truncate(time.Second)
 	return k.put(ctx, r)
+}
+
+// repeat sends a firing alert again if its receiver needs that; see repeatEvery. A repetition is idempotent, so it is not committed first.
+func (k *Keeper) repeat(ctx context.Context, r *Record, now time.Time) error {
+	if r.Format != FormatAlertmanager || len(r.Causes) == 0 || r.Due != "" || now.Sub(r.SentAt) < repeatEvery {
+		return nil
+	}
+	k.mu.Lock()
+	due := now.Sub(k.repeated[r.Name]) >= repeatEvery
+	if due {
+		k.repeated[r.Name] = now
+	}
+	k.mu.Unlock()
+	if !due {
+		return nil
+	}
+	m := k.withEvidence(ctx, r).message(firing, k.node.Status().ClusterID, now)
+	m.ID = r.Name + "-" + strconv.FormatInt(now.UnixMilli(), 36)
+	return r.send(ctx, k.sender, m)
 }
 
 // claimAttempt reports whether a notification may be sent now, and if so records the attempt. The delay doubles after each attempt.

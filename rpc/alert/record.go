@@ -11,12 +11,6 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// The formats of notifications.
-const (
-	FormatJSON  = "json"
-	FormatSlack = "slack"
-)
-
 // Record is an alert. It is stored as a JSON document in task.SpaceAlert.
 type Record struct {
 	Name string `json:"-"`

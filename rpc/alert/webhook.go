@@ -3,7 +3,6 @@ package alert
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -98,15 +97,11 @@ func mayCall(to netip.Addr) bool {
 
 // send delivers a notification. Its errors do not include the URL.
 func (r *Record) send(ctx context.Context, s *sender, m *message) error {
-	var body any = m
-	if r.Format == FormatSlack {
-		body = map[string]string{"text": m.Text}
-	}
-	text, err := json.Marshal(body)
+	to, text, err := r.encode(m)
 	if err != nil {
 		return err
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, r.URL, bytes.NewReader(text))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(text))
 	if err != nil {
 		return errors.New("cannot send a request to its URL")
 	}

@@ -34,7 +34,7 @@ type Alert struct {
 	AgeSeconds *float64 `protobuf:"fixed64,4,opt,name=age_seconds,json=ageSeconds,proto3,oneof" json:"age_seconds,omitempty"`
 	// Fire when a queue has more dead letters than this.
 	DeadLetters *uint64 `protobuf:"varint,5,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`
-	// The notification format: json or slack.
+	// The notification format: json, slack, alertmanager or pagerduty.
 	Format string `protobuf:"bytes,6,opt,name=format,proto3" json:"format,omitempty"`
 	// For example, https://hooks.example.com/…
 	Webhook   string                 `protobuf:"bytes,7,opt,name=webhook,proto3" json:"webhook,omitempty"`

@@ -47,8 +47,13 @@ func putCommand(p *cli.Program) *cobra.Command {
 The URL is treated as a secret and is never displayed. Backups include it, so consider encrypting them.
 
 The webhook receives JSON with the fields id, alert, status (firing, resolved or test), causes and text.
---format slack sends only the text, for Slack, Mattermost and Google Chat. A notification is retried with the
-same id unless the response is 2xx. Redirects are not followed.`,
+A notification is retried with the same id unless the response is 2xx. Redirects are not followed. The other
+values of --format are:
+
+  slack         only the text, for Slack, Mattermost and Google Chat
+  alertmanager  for http://HOST:9093/api/v2/alerts; the labels are alertname="RowlockAlert", alert,
+                cluster_id and severity="warning"
+  pagerduty     for https://events.pagerduty.com/v2/enqueue?routing_key=KEY, with the integration key`,
 		Example: `  rowlock alert put billing --queues 'billing.*' --failure-rate 5% --age 15m --url-file hook.url
   echo "$SLACK_URL" | rowlock alert put anything --dead-letters 10 --format slack --url-file -`,
 		Args: cli.Args(1, 1),
@@ -66,7 +71,7 @@ same id unless the response is 2xx. Redirects are not followed.`,
 	cmd.Flags().StringSliceVar(&req.Schedules, "schedules", nil,
 		"fire when a schedule with one of these names or patterns is unhealthy; '*' for all")
 	cmd.Flags().BoolVar(&req.OmitOutput, "omit-output", false, "do not send a scheduled run's error and last lines of output to the webhook")
-	cmd.Flags().StringVar(&req.Format, "format", "json", "notification format: json or slack")
+	cmd.Flags().StringVar(&req.Format, "format", "json", "notification format: json, slack, alertmanager or pagerduty")
 	cmd.Flags().StringVar(&file, "url-file", "", "file containing the webhook URL, or - for stdin")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		req.Name = args[0]
