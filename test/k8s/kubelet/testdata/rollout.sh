@@ -23,7 +23,7 @@ take_down() {
 }
 bring_back() { kubectl label pvc data-rowlock-0 -n rowlock test/unavailable-; }
 
-# Upgrades that restart the members are refused. Others work, such as this one, whose workers cannot reach the cluster.
+# Upgrades that restart the members are refused. Others work, such as this one, whose workers lack the CA.
 take_down
 before=$(member_pods)
 refused upgrade --set image.tag=v2
@@ -32,7 +32,7 @@ restart() {
 }
 refused restart
 working=$(kubectl get pod -n rowlock -l app.kubernetes.io/component=worker -o json | jq -r '.items[] | select(.metadata.deletionTimestamp | not).metadata.name')
-helm get values rowlock -n rowlock -o json | jq '{workers: [.workers[0] + {extraArgs: ["--tls-server-name=wrong"]}]}' >broken.json
+helm get values rowlock -n rowlock -o json | jq '{workers: [.workers[0] + {extraArgs: ["--credentials-dir=/tmp"]}]}' >broken.json
 upgrade -f broken.json --set rollout.admissionPolicy=true
 await refused kubectl patch statefulset rowlock -n rowlock --dry-run=server -p '{"spec": {"template": {"metadata": {"annotations": {"a": "b"}}}}}'
 refused kubectl rollout restart statefulset/rowlock -n rowlock
@@ -50,6 +50,7 @@ voters 3
 member task get "$kept"
 is "pod $working" '.metadata.deletionTimestamp | not'
 is 'deployment rowlock-worker' '.status | .replicas == 2 and .readyReplicas == 1'
+is 'pod -l app.kubernetes.io/component=worker' 'all(.items[].status.containerStatuses[0]; .restartCount == 0)' # only the probe tells them apart
 
 # Without a check, as in Argo CD, the rollout also pauses, until it is forced.
 upgrade --set rollout.admissionPolicy=false
