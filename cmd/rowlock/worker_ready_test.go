@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"io"
 	"net"
 	"net/http"
@@ -9,29 +8,43 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
-	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // awaitReadiness waits until both readiness routes of a worker respond with the code and text.
 func awaitReadiness(t *testing.T, w *booted, code int, text string) {
 	t.Helper()
 	for _, path := range []string{"/readyz", "/metrics?ready"} {
-		cluster.Eventually(t, path+" responds with "+text, func(ctx context.Context) (bool, error) {
-			request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+w.HTTP+path, nil)
-			if err != nil {
-				return false, err
+		for deadline := time.Now().Add(time.Minute); ; <-time.After(20 * time.Millisecond) {
+			got, body := probeWorker(t, "http://"+w.HTTP+path)
+			if got == code && strings.HasPrefix(body, text) {
+				break
 			}
-			response, err := http.DefaultClient.Do(request)
-			if err != nil {
-				return false, err
+			if time.Now().After(deadline) {
+				t.Fatalf("%s: got %d %q, want %d %q", path, got, body, code, text)
 			}
-			defer response.Body.Close()
-			body, err := io.ReadAll(response.Body)
-			return response.StatusCode == code && strings.HasPrefix(string(body), text), err
-		})
+		}
 	}
+}
+
+func probeWorker(t *testing.T, url string) (int, string) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response.StatusCode, string(body)
 }
 
 func launchWorker(t *testing.T, until string, args ...string) *booted {
