@@ -57,10 +57,11 @@ class Receipt(Generic[R]):
     """Why enqueueing failed, in the receipts of a `PartialError`."""
     _client: Client | None = dataclasses.field(default=None, repr=False, compare=False)
     _returns: Any = dataclasses.field(default=Any, repr=False, compare=False)
+    _kind: str = dataclasses.field(default="", repr=False, compare=False)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Omit the client, whose connections cannot be pickled. The copy uses the default client."""
-        return (Receipt, (self.id, self.existing, self.error, None, self._returns))
+        return (Receipt, (self.id, self.existing, self.error, None, self._returns, self._kind))
 
     def __copy__(self) -> Receipt[R]:
         return self
@@ -76,11 +77,21 @@ class Receipt(Generic[R]):
 
     def result(self, timeout: Duration | None = None) -> R:
         """Return the handler's result. Raises `TaskFailedError` if the task was cancelled or is a dead letter."""
+        if self.existing:
+            self._check_kind(self.wait(timeout))
         return cast("R", self._of().result(self.id, timeout, into=self._returns))
 
     async def aresult(self, timeout: Duration | None = None) -> R:
         """Like `result`, for asyncio."""
+        if self.existing:
+            self._check_kind(await self._of().await_task(self.id, timeout))
         return cast("R", await self._of().aresult(self.id, timeout, into=self._returns))
+
+    def _check_kind(self, task: TaskInfo) -> None:
+        if self._kind and task.kind != self._kind:
+            advice = "give each kind its own unique keys, or ask the client for the result by ID"
+            text = f"task {task.id} is of kind {task.kind!r}, not {self._kind!r}: {advice}"
+            raise errors.ConflictError(text, status="ALREADY_EXISTS", existing_id=task.id)
 
 
 class Client:
@@ -218,7 +229,7 @@ class Client:
 
     def _enqueue_one(self, task: NewTask, message: dict[str, Any]) -> Plan[Receipt[Any]]:
         [result] = yield from self._producer.enqueue([message], task.request_id)
-        receipt = self._receipt(result)
+        receipt = self._receipt(result, message)
         if receipt.error is not None:
             raise receipt.error
         if hooks._after and not receipt.existing:
@@ -236,7 +247,7 @@ class Client:
         self, prepared: Sequence[tuple[NewTask, dict[str, Any]]], request_id: str | None, own_ids: dict[int, str] | None = None
     ) -> Plan[Any]:
         results = yield from self._producer.enqueue([message for _, message in prepared], request_id, own_ids)
-        receipts = [self._receipt(r) for r in results]
+        receipts = [self._receipt(r, message) for r, (_, message) in zip(results, prepared, strict=True)]
         for (task, _), receipt in zip(prepared, receipts, strict=True) if hooks._after else ():
             if not (receipt.error or receipt.existing):
                 hooks._announce(task, receipt.id)
@@ -248,11 +259,11 @@ class Client:
             raise errors.PartialError(receipts)
         return receipts
 
-    def _receipt(self, result: dict[str, Any] | errors.RowlockError) -> Receipt[Any]:
+    def _receipt(self, result: dict[str, Any] | errors.RowlockError, message: dict[str, Any]) -> Receipt[Any]:
         if isinstance(result, errors.RowlockError):
             return Receipt("", False, result, self)
         error = errors.from_status(result["error"], existing_id=result["task_id"]) if result.get("error") else None
-        return Receipt(result["task_id"], result.get("existing", False), error, self)
+        return Receipt(result["task_id"], result.get("existing", False), error, self, _kind=message["kind"])
 
     # Reading
 

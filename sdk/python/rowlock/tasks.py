@@ -93,13 +93,13 @@ class Task(Generic[P, C, R]):
         """Enqueue the task. When this returns, a majority of the servers have it on disk."""
         client = self._client or default_client()
         receipt = client.enqueue(self.new(*args, **kwargs))
-        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint)
+        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint, receipt._kind)
 
     async def aenqueue(self, *args: P.args, **kwargs: P.kwargs) -> Receipt[R]:
         """Like `enqueue`, for asyncio."""
         client = self._client or default_client()
         receipt = await client.aenqueue(self.new(*args, **kwargs))
-        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint)
+        return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint, receipt._kind)
 
     @property
     def returns(self) -> Any:

@@ -176,6 +176,8 @@ export type TaskRef<Result = unknown> = string | Receipt<Result>;
 
 /** The result schemas of the types that were enqueued. Receipts stay plain data. */
 const resultSchemas = new WeakMap<Receipt, StandardSchema>();
+/** The kinds that were enqueued, for the receipts that name an existing task. */
+const wantedKinds = new WeakMap<Receipt, string>();
 
 const DEFAULT_RETRY = 30_000;
 const DEFAULT_ATTEMPT = 10_000;
@@ -248,7 +250,9 @@ export class Client {
     const type = typeof what === "string" ? task<unknown>(what) : what;
     const added =
       "type" in type ? { ...type, options: mergeOptions(type.options, options) } : { type, payload: args[0], options };
-    const receipt = await this.#producer.one(asMember(await encodeTask(this.encoding, added)), { signal, requestId });
+    const encoded = await encodeTask(this.encoding, added);
+    const receipt = await this.#producer.one(asMember(encoded), { signal, requestId });
+    if (receipt.existing) wantedKinds.set(receipt, encoded.kind as string);
     if (added.type.result) resultSchemas.set(receipt, added.type.result);
     return receipt;
   }
@@ -267,6 +271,7 @@ export class Client {
     );
     const receipts = (await this.#producer.many(list, options)) as Receipt<Result>[];
     for (const [i, schema] of schemas.entries()) if (schema) resultSchemas.set(receipts[i] as Receipt, schema);
+    for (const [i, r] of receipts.entries()) if (r.existing) wantedKinds.set(r, JSON.parse(list[i] as string).kind);
     const refused = receipts.flatMap((r) => r.error ?? []);
     if (refused[0]) throw new PartialError(receipts, refused.length, refused[0]);
     return receipts;
@@ -375,6 +380,7 @@ export class Client {
     } = {},
   ): Promise<Result> {
     const ended = await this.#wait(idOf(id), undefined, options, checkResult);
+    checkKind(id, ended.kind);
     if (ended.state !== "completed") {
       const t = await taskInfo(this.codec, ended);
       const last = t.errors.at(-1)?.message;
@@ -623,11 +629,26 @@ export class Client {
   }
 }
 
+/** Returns the kind that was enqueued, if a unique key gave its receipt a task of another kind. */
+function otherKind(ref: TaskRef, kind: string): string | undefined {
+  const wanted = typeof ref === "string" ? undefined : wantedKinds.get(ref);
+  return wanted === kind ? undefined : wanted;
+}
+
+function checkKind(ref: TaskRef, kind: string): void {
+  const wanted = otherKind(ref, kind);
+  if (wanted === undefined) return;
+  const advice = "give each kind its own unique keys, or ask for the result by ID";
+  throw new RowlockError("conflict", `task ${idOf(ref)} is of kind "${kind}", not "${wanted}": ${advice}`, {
+    existingId: idOf(ref),
+  });
+}
+
 /** Restores the dates, bigints and bytes in a task's result, if the reference is a receipt whose type has a result schema. */
 async function withTypedResult<Result>(ref: TaskRef<Result>, t: TaskInfo): Promise<TaskInfo<Result>> {
   const schema = typeof ref === "string" ? undefined : resultSchemas.get(ref);
   const raw = rawResults.get(t);
-  if (schema && raw) t.result = await decodeResult(schema, raw);
+  if (schema && raw && !otherKind(ref, t.kind)) t.result = await decodeResult(schema, raw);
   return t as TaskInfo<Result>;
 }
 
