@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { handle, Permanent, RetryAfter, RowlockError, Snooze, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
@@ -96,8 +97,79 @@ describe("a client without a server", () => {
     await assert.rejects(client.schedules.get("nightly"), (e) => RowlockError.is(e, "not_found"));
   });
 
+  it("moves the time to live of a debounced task", async () => {
+    const client = new TestClient();
+    const options = { debounce: { key: "k", delay: "1h" }, ttl: "10m" } as const;
+    const receipt = await client.enqueue("index", 1, options);
+    client.advance("30m");
+    await client.enqueue("index", 2, options);
+    client.advance("65m");
+    assert.equal((await client.get(receipt)).state, "pending");
+    client.advance("6m");
+    assert.equal((await client.get(receipt)).reason, "expired");
+  });
+
   it("names what it can't do", async () => {
     await assert.rejects(new TestClient().queues.pause("mail"), /POST \/queues\/mail:pause.*rowlock dev/);
+  });
+});
+
+describe("the fields of the API", () => {
+  interface Schema {
+    $ref?: string;
+    properties?: object;
+  }
+  interface Operation {
+    parameters?: { name: string; in: string }[];
+    requestBody?: { content: Record<string, { schema: Schema }> };
+  }
+  const api = JSON.parse(
+    readFileSync(new URL("../../../../rpc/gateway/rowlock.openapi.json", import.meta.url), "utf8"),
+  ) as {
+    paths: Record<string, Record<string, Operation>>;
+    components: { schemas: Record<string, Schema> };
+  };
+  const fieldsOf = (name = ""): string[] =>
+    Object.keys(api.components.schemas[name.replace(/.*\//, "")]?.properties ?? {});
+
+  it("are modelled, or refused by name", async () => {
+    const refused: Record<string, string> = {};
+    const probe = async (where: string, field: string, method: string, path: string, body?: object): Promise<void> => {
+      const error = await new TestClient().call(method as "GET", path, body).catch((e) => e);
+      if (String(error).includes(`does not support the field ${field} of`))
+        refused[where] = `${refused[where] ?? ""} ${field}`.trim();
+    };
+    for (const [template, operations] of Object.entries(api.paths)) {
+      for (const [verb, { parameters = [], requestBody }] of Object.entries(operations)) {
+        const [method, path] = [verb.toUpperCase(), template.slice(3).replace(/\{\w+\}/g, "x")];
+        for (const { name } of parameters.filter((p) => p.in === "query"))
+          await probe(`${method} ${path}`, name, method, `${path}?${name}=1`);
+        for (const name of fieldsOf(requestBody?.content["application/json"]?.schema.$ref))
+          await probe(`${method} ${path}`, name, method, path, { [name]: 1 });
+      }
+    }
+    const nested: [string, string, (message: object) => object][] = [
+      ["NewTask", "/tasks", (m) => ({ tasks: [m] })],
+      ["Backoff", "/tasks", (m) => ({ tasks: [{ backoff: m }] })],
+      ["Dependency", "/tasks", (m) => ({ tasks: [{ dependencies: [m] }] })],
+      ["JournalWrite", "/journals:write", (m) => ({ writes: [m] })],
+    ];
+    for (const [message, path, wrap] of nested) {
+      assert.notDeepEqual(fieldsOf(message), [], message);
+      for (const name of fieldsOf(message)) await probe(message, name, "POST", path, wrap({ [name]: 1 }));
+    }
+    // A new field is refused, and so fails this test: model it, or add it here.
+    assert.deepEqual(refused, {
+      "GET /schedules": "limit cursor unhealthy",
+      "PUT /schedules/x": "schedule",
+      "GET /tasks": "limit cursor older_than_seconds worker_id where",
+      "GET /tasks/x:wait": "omit_payload",
+      "GET /tasks/x/steps": "after",
+      "POST /tasks:delete": "only_state",
+      "POST /tasks:signal": "payload_json",
+      NewTask: "payload_json",
+      JournalWrite: "value_json",
+    });
   });
 });
 

@@ -26,7 +26,7 @@ export type Enqueued<Payload = unknown> = TaskInfo & { payload: Payload };
 
 /**
  * An in-memory `Client` for testing producers. It validates payloads and options, and supports unique keys, dependencies,
- * workflows, batches, schedules and request IDs. `run` runs the enqueued tasks.
+ * workflows, batches, schedules and request IDs. `run` runs the enqueued tasks. A call or field that it does not model is an error.
  */
 export class TestClient extends Client {
   readonly #memory: Memory;
@@ -45,6 +45,7 @@ export class TestClient extends Client {
   }
 
   async #find(type?: AnyTaskType | string): Promise<Enqueued[]> {
+    this.#memory.refresh();
     const stored = [...this.#memory.tasks.values()].filter((t) => type === undefined || t.kind === kindOf(type));
     return Promise.all(stored.map(async ({ given: _, ...t }) => (await taskInfo(this.codec, t)) as Enqueued));
   }
@@ -160,9 +161,12 @@ export async function runTask<Input, Payload, Result>(
   const { bytes, hints } = encodePayload(payload, "the payload");
   const memory = new Memory(loggerOf({ logger: null }));
   const client = new Client({}, memory);
+  // The other options decide whether and when an attempt starts.
+  const { queue, timeout, priority, maxAttempts, fairKey, labels, traceContext } = type.options ?? {};
   const { id } = await client.enqueue(type.kind, undefined, {
-    queue: changes.queue,
-    timeout: changes.timeout || undefined,
+    ...{ priority, maxAttempts, fairKey, labels, traceContext },
+    queue: changes.queue ?? queue,
+    timeout: changes.timeout || timeout,
   });
   const stored = memory.tasks.get(id) as Stored;
   for (const [name, value] of Object.entries(signals)) await client.signal(id, name, value);
@@ -170,17 +174,19 @@ export async function runTask<Input, Payload, Result>(
     for (const value of list) await client.send(id, mailbox, value);
   const given = {
     id,
-    queue: "default",
+    queue: stored.queue,
     kind: type.kind,
     token: "1",
     attempt: 1,
-    max_attempts: 25,
-    priority: 5,
-    timeout_seconds: 0,
+    max_attempts: stored.max_attempts,
+    priority: stored.priority,
+    timeout_seconds: stored.timeout_seconds ?? 0,
+    fair_key: stored.fair_key ?? "",
+    trace_context: traceContext ?? "",
     worker_deaths: 0,
     enqueued_at: new Date().toISOString(),
     payload: Buffer.from(bytes).toString("base64"),
-    labels: (hints && hintLabels(hints)) ?? {},
+    labels: { ...labels, ...(hints && hintLabels(hints, labels)) },
   };
   const run = async (): Promise<Settled> => {
     const { journal } = memory.start(stored, client.encoding, stop);

@@ -88,6 +88,11 @@ export class Journals {
     };
   }
 
+  /** Reports whether a task is running or has recorded work. */
+  hasWork(t: Stored): boolean {
+    return t.state === "running" || (this.#states.get(t.id)?.journal.items.some((e) => e.position) ?? false);
+  }
+
   isSuspended(id: string): boolean {
     return this.#states.get(id)?.suspension !== undefined;
   }
@@ -156,8 +161,7 @@ export class Journals {
 
   /** Cancels a task, after a grace period in milliseconds if it may have something to compensate. */
   cancel(t: Stored, reason: string, grace: number): void {
-    const hasWork = t.state === "running" || this.#states.get(t.id)?.journal.items.some((e) => e.position);
-    if (grace <= 0 || !hasWork || isFinished(t) || t.state === "dead_letter") {
+    if (grace <= 0 || !this.hasWork(t) || isFinished(t) || t.state === "dead_letter") {
       this.host.cancel(t, reason);
       return;
     }

@@ -1,4 +1,4 @@
-import { performance } from "../clock.js";
+import { clearTimeout, performance, setTimeout } from "../clock.js";
 import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
 import type { Encoding } from "../encode.js";
@@ -11,9 +11,12 @@ import type { JournalStore } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
-import type { StopCause } from "../worker/outcome.js";
+import { type StopCause, Stopped } from "../worker/outcome.js";
 import { type LeasedTask, runningTask } from "../worker/running.js";
+import { Dispatch } from "./dispatch.js";
 import { type ApiWrite, Journals } from "./journals.js";
+import { checkFields, SCHEDULE, unsupported, validate } from "./requests.js";
+import { UniqueKeys } from "./unique-keys.js";
 
 /** A new task in the API's form. */
 export interface ApiNewTask {
@@ -28,6 +31,15 @@ export interface ApiNewTask {
   backoff?: { initial_seconds?: number; maximum_seconds?: number; multiplier?: number; delays_seconds?: number[] };
   unique_key?: string;
   unique_mode?: string;
+  unique_window_seconds?: number;
+  debounce_max_seconds?: number;
+  ttl_seconds?: number;
+  fair_key?: string;
+  singleton_key?: string;
+  ordered?: boolean;
+  sticky_key?: string;
+  labels?: Record<string, string>;
+  trace_context?: string;
   depends_on?: string[];
   dependencies?: { task_id?: string; ref?: string; when: string }[];
   on_parent_failure?: string;
@@ -47,6 +59,7 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   waiting_for?: string[];
   unreceived?: number;
   cancel_at?: string;
+  expires_at?: string | undefined;
   state: State;
   payload: string;
   priority: number;
@@ -78,11 +91,29 @@ interface Batch {
   id: string;
   state: "open" | "closed" | "ended";
   callbacks: Record<string, { task: ApiNewTask; state: string; task_id: string }>;
+  /** The existing tasks that unique keys returned in place of new members. */
+  joined: Set<Stored>;
+  /** Its idle timeout in milliseconds, and when a member was last added or ended. */
+  idleTimeout: number;
+  activeAt: number;
 }
 
 type Answer = (match: string[], body: Record<string, unknown>, query: URLSearchParams, call: Call) => unknown;
 
 const refuse = (code: number, message: string, reason: string): RowlockError => errorOf({ code, message, reason });
+const taken = (holder: Stored): RowlockError =>
+  errorOf(
+    { code: 6, message: `task ${holder.id} has the unique key ${holder.unique_key}`, reason: "unique_taken" },
+    { existingId: holder.id },
+  );
+const STATUS_CODES: Record<string, number> = { invalid: 3, not_found: 5, conflict: 6 };
+const statusOf = (e: RowlockError): object => ({
+  code: STATUS_CODES[e.code] ?? 9,
+  message: e.message,
+  reason: e.reason,
+});
+const timeOf = (ms: number): string => new Date(ms).toISOString();
+const MAX_TIMER = 2 ** 31 - 1;
 
 /** An in-memory implementation of the API requests that producers use. */
 export class Memory implements Caller {
@@ -93,15 +124,16 @@ export class Memory implements Caller {
   readonly #workflows = new Map<string, { name: string; ids: string[] }>();
   readonly #batches = new Map<string, Batch>();
   readonly #answers = new Map<string, unknown>(); // by request_id
+  readonly #keys = new UniqueKeys();
+  readonly #dispatch = new Dispatch();
+  readonly #running = new Map<Stored, AbortController>();
   readonly #journals = new Journals({
     find: (id) => this.tasks.get(id),
     now: () => this.now,
     task: (id) => this.#task(id),
     spawn: (child) => {
-      const there = child.unique_key ? this.#holder(child) : undefined;
-      if (there && child.unique_mode !== "replace") return undefined;
-      if (there) this.#end(there, "cancelled", "replaced");
-      return this.#add(child, true);
+      const holder = this.#admit(child, true);
+      return holder && this.#keepsKey(holder, child) ? undefined : this.#add(child);
     },
     cancel: (t, reason) => this.#end(t, "cancelled", reason),
     retry: (t) => this.#retry(t),
@@ -118,9 +150,11 @@ export class Memory implements Caller {
     const given = JSON.parse(text ?? JSON.stringify(body ?? {})) as Record<string, unknown>;
     const id = (given.request_id ?? url.searchParams.get("request_id") ?? undefined) as string | undefined;
     if (id !== undefined && this.#answers.has(id)) return this.#answers.get(id) as T;
-    for (const [route, answer] of this.#routes) {
+    for (const [route, fields, answer] of this.#routes) {
       const match = new RegExp(`^${route}$`).exec(`${method} ${url.pathname}`);
       if (!match) continue;
+      checkFields({ ...given, ...Object.fromEntries(url.searchParams) }, `request_id stale ${fields}`, match[0]);
+      if (route !== "POST /tasks") this.refresh(); // a plain enqueue does not look at other tasks
       const value = await answer(match.slice(1).map(decodeURIComponent), given, url.searchParams, {
         method,
         path: url.pathname,
@@ -130,15 +164,12 @@ export class Memory implements Caller {
       if (id !== undefined) this.#answers.set(id, value);
       return structuredClone(value) as T;
     }
-    throw new RowlockError(
-      "invalid",
-      `the test client does not support ${method} ${url.pathname}: test against 'rowlock dev'`,
-    );
+    throw unsupported(`${method} ${url.pathname}`);
   }
 
   // biome-ignore lint/correctness/useYield: it only throws
   async *stream(): AsyncGenerator<string, void, undefined> {
-    throw new RowlockError("invalid", "the test client does not support watch: test against 'rowlock dev'");
+    throw unsupported("watch");
   }
 
   next(): void {}
@@ -151,101 +182,166 @@ export class Memory implements Caller {
   clear(): void {
     for (const map of [this.tasks, this.schedules, this.#workflows, this.#batches, this.#answers, this.#journals])
       map.clear();
+    this.#keys.clear();
+    this.#dispatch.clear();
     this.#ahead = 0;
   }
 
   advance(ms: number): void {
     this.#ahead += ms;
     this.#journals.expire();
+    this.refresh();
   }
 
-  readonly #routes: [string, Answer][] = [
-    ["POST /producers", () => ({ producer_id: "1" })],
-    ["POST /tasks", (_, { tasks }) => ({ results: (tasks as ApiNewTask[]).map((t) => this.#accept(t)) })],
-    ["GET /tasks", (_, __, query) => ({ tasks: this.#list(query), next_cursor: "" })],
-    ["GET /tasks/([^/:]+)", ([id]) => ({ task: this.#task(id) })],
-    ["GET /tasks/([^/:]+):wait", ([id], _, query, call) => this.#wait(id, query.get("leaves_state"), call)],
+  /** Makes the tasks that are due pending, and ends those that have expired. */
+  refresh(): void {
+    const now = this.now;
+    for (const t of this.tasks.values()) {
+      if (t.expires_at && !hasEnded(t.state) && Date.parse(t.expires_at) <= now) this.#end(t, "dead_letter", "expired");
+      else if (t.state === "scheduled" && Date.parse(t.run_at) <= now && !this.#journals.isSuspended(t.id))
+        t.state = "pending";
+    }
+  }
+
+  /** Each route has the fields that it models, besides `request_id` and `stale`. */
+  readonly #routes: [string, string, Answer][] = [
+    ["POST /producers", "name", () => ({ producer_id: "1" })],
+    [
+      "POST /tasks",
+      "tasks producer_id sequence acked_below first_sent_at",
+      (_, { tasks }) => ({ results: (tasks as ApiNewTask[]).map((t) => this.#result(t)) }),
+    ],
+    [
+      "GET /tasks",
+      "queue kind states batch_id waiting_for newest_first omit_payload",
+      (_, __, query) => ({ tasks: this.#list(query).map((t) => shown(t, query)), next_cursor: "" }),
+    ],
+    ["GET /tasks/([^/:]+)", "omit_payload", ([id], _, query) => ({ task: shown(this.#task(id), query) })],
+    [
+      "GET /tasks/([^/:]+):wait",
+      "wait_seconds leaves_state",
+      ([id], _, query, call) => this.#wait(id, query.get("leaves_state"), call),
+    ],
     [
       "POST /tasks:cancel",
+      "ids grace_seconds",
       (_, { ids, grace_seconds = 0 }) =>
         this.#each(ids, (t) => this.#journals.cancel(t, "cancelled", Number(grace_seconds) * 1000)),
     ],
-    ["POST /tasks:retry", (_, { ids }) => this.#each(ids, (t) => this.#retry(t))],
-    ["POST /tasks:delete", (_, { ids }) => this.#each(ids, (t) => this.#delete(t))],
-    ["POST /tasks:signal", (_, body) => this.#signal(body as ApiSignal)],
-    ["GET /tasks/([^/:]+)/steps", ([id]) => ({ journal: this.#journals.page(this.#task(id).id) })],
+    ["POST /tasks:retry", "ids", (_, { ids }) => this.#each(ids, (t) => this.#retry(t))],
+    ["POST /tasks:delete", "ids", (_, { ids }) => this.#each(ids, (t) => this.#delete(t))],
+    [
+      "POST /tasks:signal",
+      "task_id queue unique_key name payload message_id start",
+      (_, body) => this.#signal(body as ApiSignal),
+    ],
+    ["GET /tasks/([^/:]+)/steps", "omit_values", ([id], _, query) => this.#steps(this.#task(id), query)],
     [
       "POST /tasks/([^/:]+):rewind",
+      "name only",
       ([id], { name, only }) => this.#rewind(this.#task(id), name as string, only === true),
     ],
     [
       "POST /journals:write",
+      "writes",
       (_, { writes }) => ({ results: (writes as ApiWrite[]).map((w) => this.#journals.write(w)) }),
     ],
-    ["POST /workflows", (_, { name, tasks }) => this.#graph(name as string, tasks as ApiNewTask[])],
-    ["GET /workflows/([^/:]+)", ([id]) => this.#workflow(id)],
-    ["POST /batches", (_, body) => this.#createBatch(body as Record<string, ApiNewTask | undefined>)],
-    ["GET /batches/([^/:]+)", ([id]) => ({ batch: this.#batchInfo(this.#batch(id)) })],
-    ["POST /batches/([^/:]+):close", ([id]) => this.#closeBatch(this.#batch(id))],
-    ["PUT /schedules/([^/:]+)", ([name = ""], body) => this.#putSchedule(name, body)],
-    ["GET /schedules", () => ({ schedules: [...this.schedules.values()], next_cursor: "" })],
-    ["GET /schedules/([^/:]+)", ([name]) => ({ schedule: this.#schedule(name) })],
-    ["DELETE /schedules/([^/:]+)", ([name = ""]) => ({ deleted: this.#schedule(name) && this.schedules.delete(name) })],
-    ["POST /schedules/([^/:]+):pause", ([name]) => Object.assign(this.#schedule(name), { paused: true })],
-    ["POST /schedules/([^/:]+):resume", ([name]) => Object.assign(this.#schedule(name), { paused: false })],
-    ["POST /schedules/([^/:]+):trigger", ([name]) => this.#trigger(this.#schedule(name))],
+    ["POST /workflows", "name tasks", (_, { name, tasks }) => this.#graph(name as string, tasks as ApiNewTask[])],
+    ["GET /workflows/([^/:]+)", "with_tasks", ([id]) => this.#workflow(id)],
+    [
+      "POST /batches",
+      "name on_success on_death on_complete idle_timeout_seconds",
+      (_, body) => this.#createBatch(body),
+    ],
+    ["GET /batches/([^/:]+)", "", ([id]) => ({ batch: this.#batchInfo(this.#batch(id)) })],
+    ["POST /batches/([^/:]+):close", "", ([id]) => this.#closeBatch(this.#batch(id))],
+    ["PUT /schedules/([^/:]+)", SCHEDULE, ([name = ""], body) => this.#putSchedule(name, body)],
+    ["GET /schedules", "prefix", (_, __, query) => this.#listSchedules(query.get("prefix") ?? "")],
+    ["GET /schedules/([^/:]+)", "", ([name]) => ({ schedule: this.#schedule(name) })],
+    [
+      "DELETE /schedules/([^/:]+)",
+      "",
+      ([name = ""]) => ({ deleted: this.#schedule(name) && this.schedules.delete(name) }),
+    ],
+    ["POST /schedules/([^/:]+):pause", "", ([name]) => Object.assign(this.#schedule(name), { paused: true })],
+    ["POST /schedules/([^/:]+):resume", "", ([name]) => Object.assign(this.#schedule(name), { paused: false })],
+    ["POST /schedules/([^/:]+):trigger", "", ([name]) => this.#trigger(this.#schedule(name))],
   ];
 
   #id(): string {
     return String(++this.#last).padStart(13, "0");
   }
 
-  #accept(given: ApiNewTask): object {
+  /** Enqueues a task and returns its EnqueueResult. */
+  #result(given: ApiNewTask): object {
     try {
-      const there = given.unique_key ? this.#holder(given) : undefined;
-      if (there && given.unique_mode === "replace") this.#end(there, "cancelled", "replaced");
-      else if (there) {
-        if (given.unique_mode === "debounce")
-          Object.assign(there, { payload: given.payload ?? "", run_at: this.#runAt(given) });
-        const existing = given.unique_mode === "return" || given.unique_mode === "debounce";
-        const error = existing
-          ? null
-          : { code: 6, message: `task ${there.id} has the unique key ${given.unique_key}`, reason: "unique_taken" };
-        return { task_id: there.id, existing, error };
-      }
-      return { task_id: this.#add(given).id, existing: false, error: null };
+      const { task, existing } = this.#accept(given);
+      return { task_id: task.id, existing, error: null };
     } catch (e) {
       if (!RowlockError.is(e)) throw e;
-      return {
-        task_id: "",
-        existing: false,
-        error: { code: e.code === "invalid" ? 3 : 9, message: e.message, reason: e.reason },
-      };
+      return { task_id: e.existingId ?? "", existing: e.existingId !== undefined, error: statusOf(e) };
     }
   }
 
-  #holder(given: ApiNewTask): Stored | undefined {
-    return [...this.tasks.values()].find(
-      (t) => t.queue === given.queue && t.unique_key === given.unique_key && !hasEnded(t.state),
-    );
+  /** Enqueues a task, or applies its unique mode to the holder of its key. */
+  #accept(given: ApiNewTask): { task: Stored; existing: boolean } {
+    const holder = this.#admit(given);
+    if (!holder || !this.#keepsKey(holder, given)) return { task: this.#add(given), existing: false };
+    if (given.unique_mode === "debounce") this.#debounce(holder, given);
+    else if (given.unique_mode !== "return") throw taken(holder);
+    if (given.batch_id && !hasEnded(holder.state)) this.#batch(given.batch_id).joined.add(holder);
+    return { task: holder, existing: true };
+  }
+
+  /** Throws if a task cannot be enqueued, and returns the holder of its unique key. `byMember` allows a closed batch. */
+  #admit(
+    given: ApiNewTask,
+    byMember = this.tasks.get(given.added_by?.task_id ?? "")?.state === "running",
+  ): Stored | undefined {
+    validate(given);
+    if (given.batch_id && this.#batch(given.batch_id).state !== "open" && !byMember)
+      throw refuse(9, `batch ${given.batch_id} is closed`, "batch_closed");
+    const parents = parentsOf(given).filter((d) => d.task_id);
+    if (given.unique_key || parents.length > 0) this.refresh();
+    for (const { task_id, when } of parents) {
+      const { state } = this.#task(task_id);
+      if (when === "success" && hasEnded(state) && state !== "completed")
+        throw refuse(9, `the required parent task ${task_id} is ${state}`, "dependency_failed");
+    }
+    return this.#keys.holder(given, this.now);
+  }
+
+  /** Reports whether the holder of a key keeps it when a task is enqueued with that key. */
+  #keepsKey(holder: Stored, given: ApiNewTask): boolean {
+    const isLive = !hasEnded(holder.state);
+    if (given.unique_mode === "replace") return isLive && this.#journals.hasWork(holder);
+    if (given.unique_mode === "debounce")
+      return isLive && !this.#journals.hasWork(holder) && holder.kind === given.kind;
+    return true;
+  }
+
+  /** Gives a waiting task a new payload and labels, and postpones it. Its remaining time to live counts from the new run time. */
+  #debounce(t: Stored, { payload = "", labels = {}, delay_seconds = 0, debounce_max_seconds }: ApiNewTask): void {
+    Object.assign(t, { payload, labels, given: { ...t.given, payload, labels } });
+    const [now, before] = [this.now, Date.parse(t.run_at)];
+    const limit = Date.parse(t.enqueued_at) + (debounce_max_seconds || Number.POSITIVE_INFINITY) * 1000;
+    const at = Math.min(now + delay_seconds * 1000, limit);
+    if ((t.retry_count > 0 && before > at) || (t.state === "pending" && at <= now)) return;
+    if (t.expires_at) t.expires_at = timeOf(Date.parse(t.expires_at) - Math.max(now, before) + Math.max(now, at));
+    t.run_at = timeOf(at);
+    this.#place(t);
   }
 
   #runAt(given: ApiNewTask): string {
     return given.run_at ?? new Date(this.now + (given.delay_seconds ?? 0) * 1000).toISOString();
   }
 
-  /** `byMember` allows a closed batch. */
-  #add(given: ApiNewTask, byMember = this.tasks.get(given.added_by?.task_id ?? "")?.state === "running"): Stored {
+  /** Stores a task that was admitted. It takes its unique key. */
+  #add(given: ApiNewTask): Stored {
     const { priority = 5 } = given;
-    if (!Number.isInteger(priority) || priority < 0 || priority > 9)
-      throw refuse(3, `priority must be 0 to 9, not ${priority}`, "invalid");
-    if (given.batch_id && this.#batch(given.batch_id).state !== "open" && !byMember)
-      throw refuse(9, `batch ${given.batch_id} is closed`, "batch_closed");
-    const dependencies = [
-      ...(given.depends_on ?? []).map((task_id) => ({ task_id, when: "success" })),
-      ...(given.dependencies ?? []).map(({ task_id = "", when }) => ({ task_id, when })),
-    ];
-    for (const { task_id } of dependencies) this.#task(task_id);
+    const holder = this.#keys.holder(given, this.now);
+    if (holder && given.unique_mode === "replace" && !hasEnded(holder.state))
+      this.#end(holder, "cancelled", "replaced");
     const { delay_seconds: _, added_by: __, ...rest } = given;
     const t: Stored = {
       ...rest,
@@ -261,9 +357,12 @@ export class Memory implements Caller {
       errors: [],
       result: "",
       reason: "",
-      dependencies,
+      dependencies: parentsOf(given),
       given,
     };
+    if (given.ttl_seconds) t.expires_at = timeOf(Math.max(this.now, Date.parse(t.run_at)) + given.ttl_seconds * 1000);
+    if (given.batch_id) this.#batch(given.batch_id).activeAt = this.now;
+    this.#keys.take(t);
     Object.defineProperty(t, "given", { enumerable: false }); // keeps it out of responses
     this.tasks.set(t.id, t);
     this.#place(t);
@@ -286,44 +385,61 @@ export class Memory implements Caller {
       }
     }
     t.state = blocked ? "blocked" : Date.parse(t.run_at) > this.now ? "scheduled" : "pending";
+    this.#dispatch.placeLast(t, this.now);
   }
 
   #end(t: Stored, state: State, reason: string): void {
     const abandoned = t.state === "dead_letter" && reason === "parent_cancelled";
     if (hasEnded(t.state) && !abandoned) throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
     Object.assign(t, { state, reason, finished_at: new Date(this.now).toISOString() });
+    this.#running.get(t)?.abort(new Stopped("cancelled"));
+    this.#dispatch.ended(t);
     this.#journals.ended(t);
     for (const child of this.tasks.values()) if (child.state === "blocked") this.#place(child);
-    if (t.batch_id) this.#callBack(this.#batch(t.batch_id));
+    for (const b of this.#batches.values()) if (t.batch_id === b.id || b.joined.has(t)) this.#callBack(b);
     for (const look of this.#waiting.splice(0)) look();
   }
 
   #retry(t: Stored): string | undefined {
     if (t.state === "completed" || t.state === "cancelled") return this.#rerun(t).id;
     this.#journals.retry(t);
+    if (t.reason === "expired") t.expires_at = undefined;
+    if (!this.#keys.holder(t, this.now)) this.#keys.take(t);
     Object.assign(t, { state: "pending", reason: "", retry_count: 0, run_at: new Date(this.now).toISOString() });
+    this.#dispatch.placeLast(t, this.now);
     return undefined;
   }
 
   #rerun(t: Stored): Stored {
+    const holder = this.#keys.holder(t, this.now);
+    if (holder && holder !== t) throw taken(holder);
     const next = this.#add(t.given);
     this.#journals.rerun(t, next);
     return next;
   }
 
   #delete(t: Stored): void {
-    if (t.spawned_by && !hasEnded(t.state)) this.#end(t, "cancelled", "cancelled");
+    if (!hasEnded(t.state)) this.#end(t, "cancelled", "cancelled");
     this.tasks.delete(t.id);
     this.#journals.delete(t.id);
   }
 
   #signal({ task_id, queue = "", unique_key = "", name = "", payload = "", message_id, start }: ApiSignal): object {
     this.#journals.expire();
-    const found = task_id ? this.#task(task_id) : this.#holder({ queue, kind: "", unique_key });
-    const t = found ?? (start && this.#add(start));
+    const found = task_id ? this.#task(task_id) : this.#keys.holder({ queue, unique_key }, this.now);
+    if (found && start && !hasEnded(found.state) && found.kind !== start.kind) throw taken(found);
+    const t = found ?? (start && this.#accept({ ...start, queue, unique_key }).task);
     if (!t) throw refuse(5, `no task in queue ${queue} has the unique key ${unique_key}`, "not_found");
     const message = { value: payload, id: message_id, starts: start !== undefined };
     return { task_id: t.id, started: !found, ...this.#journals.signal(t, name, message) };
+  }
+
+  #steps(t: Stored, query: URLSearchParams): object {
+    const { entries = [] } = this.#journals.page(t.id);
+    const omit = query.get("omit_values") === "true";
+    return {
+      journal: { entries: entries.map((e) => (omit && e.value ? { ...e, value: "", value_omitted: true } : e)) },
+    };
   }
 
   #rewind(t: Stored, name: string, only: boolean): object {
@@ -338,12 +454,13 @@ export class Memory implements Caller {
 
   #list(query: URLSearchParams): Stored[] {
     const states = query.getAll("states");
-    return [...this.tasks.values()].filter(
+    const found = [...this.tasks.values()].filter(
       (t) =>
         (states.length > 0 ? states.includes(t.state) : !hasEnded(t.state) || t.state === "dead_letter") &&
         (!query.has("waiting_for") || t.waiting_for?.includes(query.get("waiting_for") ?? "")) &&
         ["queue", "kind", "batch_id"].every((name) => !query.has(name) || t[name as "kind"] === query.get(name)),
     );
+    return query.get("newest_first") === "true" ? found.reverse() : found;
   }
 
   #each(ids: unknown, change: (t: Stored) => unknown): object {
@@ -352,11 +469,7 @@ export class Memory implements Caller {
         return { id, new_id: (change(this.#task(id)) as string) || "", error: null };
       } catch (e) {
         if (!RowlockError.is(e)) throw e;
-        return {
-          id,
-          new_id: "",
-          error: { code: e.code === "not_found" ? 5 : 9, message: e.message, reason: e.reason },
-        };
+        return { id, new_id: "", error: statusOf(e) };
       }
     });
     return { results };
@@ -380,6 +493,14 @@ export class Memory implements Caller {
   }
 
   #graph(name: string, tasks: ApiNewTask[]): object {
+    const keys = new Set<string>();
+    for (const t of tasks) {
+      if (t.unique_mode === "debounce") throw refuse(3, "unique_mode debounce is not allowed in a workflow", "invalid");
+      const [holder, key] = [this.#admit(t), JSON.stringify([t.queue, t.unique_key])];
+      if (holder && this.#keepsKey(holder, t)) throw taken(holder);
+      if (t.unique_key && keys.has(key)) throw refuse(3, `two tasks have the unique key ${t.unique_key}`, "invalid");
+      keys.add(key);
+    }
     const ids = new Map<string, string>();
     let rest = tasks;
     while (rest.length > 0) {
@@ -425,22 +546,41 @@ export class Memory implements Caller {
   #batch(id = ""): Batch {
     const b = this.#batches.get(id);
     if (!b) throw refuse(5, `there is no batch ${id}`, "no_such_batch");
+    if (
+      b.state === "open" &&
+      this.now - b.activeAt >= b.idleTimeout &&
+      this.#members(b).every((t) => hasEnded(t.state))
+    )
+      throw unsupported("a batch that is closed by its idle_timeout_seconds");
     return b;
   }
 
-  #createBatch(body: Record<string, ApiNewTask | undefined>): object {
+  #members(b: Batch): Stored[] {
+    return [...this.tasks.values()].filter((t) => t.batch_id === b.id || b.joined.has(t));
+  }
+
+  #createBatch(body: Record<string, unknown>): object {
     const callbacks: Batch["callbacks"] = {};
     for (const on of ["on_success", "on_death", "on_complete"]) {
-      const task = body[on];
+      const task = body[on] as ApiNewTask | undefined;
+      if (task) validate(task);
       if (task) callbacks[on] = { task, state: "waiting", task_id: "" };
     }
-    const batch: Batch = { id: this.#id(), state: "open", callbacks };
+    const idleTimeout = (Number(body.idle_timeout_seconds) || Number.POSITIVE_INFINITY) * 1000;
+    const batch: Batch = {
+      id: this.#id(),
+      state: "open",
+      callbacks,
+      joined: new Set(),
+      idleTimeout,
+      activeAt: this.now,
+    };
     this.#batches.set(batch.id, batch);
     return { batch: this.#batchInfo(batch) };
   }
 
   #batchInfo(b: Batch): object {
-    const tasks = [...this.tasks.values()].filter((t) => t.batch_id === b.id);
+    const tasks = this.#members(b);
     const count = (...states: State[]): number => tasks.filter((t) => states.includes(t.state)).length;
     const callbacks = Object.entries(b.callbacks).map(([on, { task, ...c }]) => [
       on,
@@ -468,7 +608,8 @@ export class Memory implements Caller {
 
   /** Enqueues the callbacks that are due. */
   #callBack(b: Batch): void {
-    const states = [...this.tasks.values()].filter((t) => t.batch_id === b.id).map((t) => t.state);
+    b.activeAt = this.now;
+    const states = this.#members(b).map((t) => t.state);
     const call = (on: string): void => {
       const c = b.callbacks[on];
       if (c?.state === "waiting")
@@ -496,6 +637,11 @@ export class Memory implements Caller {
     return { schedule };
   }
 
+  #listSchedules(prefix: string): object {
+    const names = [...this.schedules.keys()].filter((name) => name.startsWith(prefix)).sort();
+    return { schedules: names.map((name) => this.schedules.get(name)), next_cursor: "" };
+  }
+
   #schedule(name = ""): Record<string, unknown> {
     const s = this.schedules.get(name);
     if (!s) throw refuse(5, `there is no schedule ${JSON.stringify(name)}`, "no_such_schedule");
@@ -509,29 +655,41 @@ export class Memory implements Caller {
         "invalid",
         "the test client triggers schedules of single tasks only: test others against 'rowlock dev'",
       );
-    return {
-      task_id: this.#add({ ...task, schedule: s.name as string, nominal_at: new Date(this.now).toISOString() }).id,
-    };
+    const { name, overlap = "skip" } = s as { name: string; overlap?: string };
+    for (const t of this.tasks.values()) {
+      if (t.schedule !== name || hasEnded(t.state) || overlap === "allow") continue;
+      if (overlap === "skip") throw refuse(9, `task ${t.id} of schedule ${name} has not finished`, "schedule_overlap");
+      if (overlap === "queue_one" || (overlap === "cancel" && t.state === "running"))
+        throw unsupported(`a tick that is held by the overlap policy ${overlap}`);
+      this.#end(t, "cancelled", "superseded");
+    }
+    const { task: t, existing } = this.#accept({ ...task, schedule: name, nominal_at: timeOf(this.now) });
+    if (existing) throw taken(t);
+    return { task_id: t.id };
   }
 
   /** Returns the next task to run. With `later`, it advances the clock to that task. */
   #due(kinds: (kind: string) => boolean, later: boolean): Stored | undefined {
     this.#journals.expire();
-    const waiting = [...this.tasks.values()].filter(
-      (t) => (t.state === "pending" || t.state === "scheduled") && kinds(t.kind) && !this.#journals.isSuspended(t.id),
-    );
-    const deadline = this.#journals.nextDeadline((t) => kinds(t.kind));
-    const ahead = waiting.reduce((first, t) => Math.min(first, Date.parse(t.run_at)), deadline) - this.now;
-    if (ahead === Number.POSITIVE_INFINITY || (ahead > 0 && !later)) return undefined;
-    if (ahead > 0) this.advance(ahead);
-    waiting.sort((a, b) => Date.parse(a.run_at) - Date.parse(b.run_at));
-    const due = waiting.filter((t) => Date.parse(t.run_at) <= this.now);
-    return due.sort((a, b) => b.priority - a.priority || (a.id < b.id ? -1 : 1))[0] ?? this.#due(kinds, later);
+    this.refresh();
+    const admitted = this.#dispatch.admitted([...this.tasks.values()]).filter((t) => kinds(t.kind));
+    const next = this.#dispatch.next(admitted.filter((t) => t.state === "pending"));
+    if (next || !later) return next;
+    const at = admitted
+      .filter((t) => t.state === "scheduled" && !this.#journals.isSuspended(t.id))
+      .reduce(
+        (first, t) => Math.min(first, Date.parse(t.run_at)),
+        this.#journals.nextDeadline((t) => kinds(t.kind)),
+      );
+    if (at === Number.POSITIVE_INFINITY) return undefined;
+    this.advance(Math.max(at - this.now, 0));
+    return this.#due(kinds, later);
   }
 
   /** Starts an attempt of a task, and returns its journal and its limit of attempts. */
   start(t: Stored, encoding: Encoding, stopped?: StopCause): { journal: JournalStore; max_attempts: number } {
-    Object.assign(t, { state: "running", attempt: t.attempt + 1 });
+    Object.assign(t, { state: "running", attempt: t.attempt + 1, expires_at: undefined });
+    this.#dispatch.started(t);
     const terms = this.#journals.lease(t);
     const given = { id: t.id, kind: t.kind, token: "1", ...terms } as LeasedTask;
     const access = {
@@ -573,6 +731,7 @@ export class Memory implements Caller {
       });
       const { schedule, nominal_at, batch_id, callback_of, callback } = t;
       const { dependencies: _, given: __, ...leased } = t;
+      const stop = new AbortController();
       const task = await runningTask(
         codec,
         {
@@ -583,14 +742,20 @@ export class Memory implements Caller {
           related: { schedule, nominal_at, batch_id, callback_of, callback, parents } as object,
         },
         {
-          signal: new AbortController().signal,
+          signal: stop.signal,
           log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),
           output: () => {},
           journal: () => journal,
           progress: (percent, message) => Object.assign(t, { progress: { percent, message } }),
         },
       );
-      this.settle(t, await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware));
+      const timeout = Math.min(task.timeout, MAX_TIMER);
+      const timer = timeout > 0 ? setTimeout(() => stop.abort(new Stopped("timeout")), timeout) : undefined;
+      this.#running.set(t, stop);
+      const outcome = await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware);
+      clearTimeout(timer);
+      this.#running.delete(t);
+      this.settle(t, outcome);
     }
     return ran;
   }
@@ -630,6 +795,17 @@ export class Memory implements Caller {
     if (state === "pending") Object.assign(t, { state, attempt: 0, retry_count: 0 });
     else this.#end(t, state, reason);
   }
+}
+
+function parentsOf(t: ApiNewTask): Stored["dependencies"] {
+  return [
+    ...(t.depends_on ?? []).map((task_id) => ({ task_id, when: "success" })),
+    ...(t.dependencies ?? []).map(({ task_id = "", when }) => ({ task_id, when })),
+  ];
+}
+
+function shown(t: Stored, query: URLSearchParams): Stored {
+  return query.get("omit_payload") === "true" ? { ...t, payload: "", result: "" } : t;
 }
 
 /** Returns the retry delay in milliseconds, without the server's jitter. */

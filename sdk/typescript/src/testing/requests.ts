@@ -1,0 +1,67 @@
+// What the test client accepts. A field that is not listed here is refused, so that a new option is never ignored silently.
+
+import { errorOf, RowlockError } from "../errors.js";
+import type { ApiNewTask } from "./memory.js";
+
+/**
+ * The fields of the messages inside requests. The test client acts as one worker that has every label and never dies, so
+ * `require`, `sticky_key` and `max_worker_deaths` are only stored.
+ */
+const NEW_TASK = `queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
+  unique_key unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff depends_on dependencies
+  on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by`;
+
+const NESTED: Record<string, string> = {
+  tasks: NEW_TASK,
+  task: NEW_TASK,
+  start: NEW_TASK,
+  child: NEW_TASK,
+  on_success: NEW_TASK,
+  on_death: NEW_TASK,
+  on_complete: NEW_TASK,
+  backoff: "initial_seconds maximum_seconds multiplier delays_seconds",
+  dependencies: "task_id ref when",
+  writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
+    confirms_failures forget forget_prefix interrupt`,
+};
+
+/** Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from `revision` on. */
+export const SCHEDULE = `spec task workflow batch overlap paused dry_run misfire history_ticks max_runs max_failures deadline_seconds
+  revision next_at next_due_at next_times queued_at live_task_ids created_at updated_at live_tasks runs failures ended
+  live_workflow_ids live_batch_ids description health`;
+
+export function unsupported(what: string): RowlockError {
+  return new RowlockError("invalid", `the test client does not support ${what}: test against 'rowlock dev'`);
+}
+
+/** Throws if a message sets a field other than those in `accepted`, which are separated by white space. */
+export function checkFields(message: object, accepted: string, route: string): void {
+  const names = accepted.split(/\s+/);
+  for (const [name, value] of Object.entries(message)) {
+    if (!value) continue; // the default, as if it were absent
+    if (!names.includes(name)) throw unsupported(`the field ${name} of ${route}`);
+    const nested = NESTED[name];
+    if (nested) for (const one of [value].flat()) checkFields(one, nested, route);
+  }
+}
+
+/** Throws if the servers would refuse a task's combination of options. */
+export function validate(t: ApiNewTask): void {
+  const { priority = 5, delay_seconds: delay = 0, debounce_max_seconds: limit = 0 } = t;
+  const debounced = t.unique_mode === "debounce";
+  const rules: [unknown, string][] = [
+    [!Number.isInteger(priority) || priority < 0 || priority > 9, `priority must be 0 to 9, not ${priority}`],
+    [delay && t.run_at, "delay_seconds and run_at are mutually exclusive"],
+    [debounced && !delay, "delay_seconds is required with unique_mode debounce"],
+    [debounced && t.unique_window_seconds, "unique_window_seconds cannot be combined with unique_mode debounce"],
+    [limit && !debounced, "debounce_max_seconds requires unique_mode debounce"],
+    [limit && limit < delay, "debounce_max_seconds must not be below delay_seconds"],
+    [
+      !t.unique_key && (t.unique_mode || t.unique_window_seconds),
+      "unique_key is required with unique_mode or unique_window_seconds",
+    ],
+    [t.ordered && !t.singleton_key, "singleton_key is required with ordered"],
+    [t.ordered && t.sticky_key, "ordered cannot be combined with sticky_key"],
+  ];
+  for (const [isBroken, message] of rules) if (isBroken) throw errorOf({ code: 3, message, reason: "invalid" });
+}

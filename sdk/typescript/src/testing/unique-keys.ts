@@ -1,0 +1,26 @@
+import { hasEnded } from "../info.js";
+import type { ApiNewTask, Stored } from "./memory.js";
+
+type Keyed = Pick<ApiNewTask, "queue" | "unique_key">;
+
+const nameOf = (t: Keyed): string => JSON.stringify([t.queue, t.unique_key]);
+
+/** The unique keys of the test client. A key is taken while its holder has not ended, and until its window ends. */
+export class UniqueKeys {
+  readonly #entries = new Map<string, { holder: Stored; until: number }>();
+
+  clear(): void {
+    this.#entries.clear();
+  }
+
+  /** Returns the task that has the same key, which may have ended within its window. */
+  holder(t: Keyed, now: number): Stored | undefined {
+    const e = t.unique_key ? this.#entries.get(nameOf(t)) : undefined;
+    return e && (!hasEnded(e.holder.state) || e.until > now) ? e.holder : undefined;
+  }
+
+  take(holder: Stored): void {
+    const until = Date.parse(holder.enqueued_at) + (holder.unique_window_seconds ?? 0) * 1000;
+    if (holder.unique_key) this.#entries.set(nameOf(holder), { holder, until });
+  }
+}
