@@ -6,6 +6,7 @@
         tasks.run()
 
 There are no delays: retries run immediately, and waiting for a task runs it, skipping its sleeps and timing out its waits.
+A call or field that is not modelled raises `NotImplementedError`.
 """
 
 from __future__ import annotations
@@ -16,7 +17,9 @@ import json
 import math
 import re
 import threading
+import time
 from base64 import b64decode, b64encode
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -28,6 +31,7 @@ from zoneinfo import ZoneInfo
 
 from rowlock import errors, outcome, records, tasks
 from rowlock._http import Line, Query
+from rowlock._memory_requests import SCHEDULE, check_fields, unsupported, validate
 from rowlock._steps.memory import Journals
 from rowlock._steps.store import Store
 from rowlock.client import Client, use_client
@@ -39,6 +43,7 @@ from rowlock.tasks import Task
 
 ENDED = ("completed", "cancelled", "dead_letter")
 _SUSPENDED = ("sleeping", "waiting_for_signal", "waiting_for_children")
+_SEEN_BY_HANDLERS = ("queue", "priority", "max_attempts", "timeout_seconds", "labels", "fair_key", "trace_context")
 _MAX_SKIPS = 10_000  # of the clock in one call, because a handler may sleep in an endless loop
 
 
@@ -54,8 +59,10 @@ def run(
     arrived, by name. A wait for another signal times out, and without a timeout the state is `suspended`.
     """
     note, out = fields.pop("on_progress", None), fields.pop("on_output", None)
-    fields = {"id": "0000000000001", "kind": new.kind, "payload": new.data(), "max_attempts": 25, **fields}
     m = Memory()
+    # The task's other options decide whether and when an attempt starts.
+    options = {k: v for k, v in new.message(m.client.codec).items() if k in _SEEN_BY_HANDLERS}
+    fields = {"id": "0000000000001", "kind": new.kind, "payload": new.data(), "max_attempts": 25, **options, **fields}
     t = m._tasks[fields["id"]] = _Stored(fields["id"], {"kind": new.kind, "queue": fields.get("queue", "default")})
     t.journal_fields = m._journals.view
     for name, payload in (signals or {}).items():
@@ -72,11 +79,28 @@ def run(
 
 
 def _attempt(handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
-    if not handler.is_async:
-        return outcome.run(handler, running)
-    # Use a separate thread, because the test may be running an event loop.
+    timer = threading.Timer(running.timeout_seconds, running._end, ["timeout"])
+    if running.timeout_seconds:
+        timer.start()
+    try:
+        return _run_async(handler, running) if handler.is_async else outcome.run(handler, running)
+    finally:
+        timer.cancel()
+
+
+def _run_async(handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
+    """Run an async handler in a separate thread, because the test may be running an event loop."""
     ended: list[Outcome] = []
-    thread = threading.Thread(target=lambda: ended.append(asyncio.run(outcome.run_async(handler, running))))
+
+    async def main() -> None:
+        try:
+            ended.append(await outcome.cancellable(running, outcome.run_async(handler, running)))
+        except asyncio.CancelledError as e:  # it was stopped before it started
+            ended.append(outcome.failed(running, e))
+        finally:
+            running._tell_stop = None
+
+    thread = threading.Thread(target=lambda: asyncio.run(main()))
     thread.start()
     thread.join()
     return ended[0]
@@ -128,6 +152,15 @@ class _Stored:
     """The attempts before the last progress, which do not count."""
     due: float = 0.0
     """When its delay ends, on the clock of the journals."""
+    place: int = 0
+    """Orders the tasks that become ready at the same time."""
+    holds: bool = False
+    """It is ordered and has started, so it keeps its singleton key until it ends."""
+    enqueued: float = 0.0
+    expires: float = math.inf
+    """When it was enqueued, and when its time to live ends, on the clock of `Memory._time`."""
+    batches: set[str] = field(default_factory=set)
+    """Its own batch, and those in which a unique key returned it in place of a new member."""
     unchecked: BaseException | None = None
     """The exception of the last attempt, until the test observes that the task failed."""
 
@@ -179,12 +212,17 @@ class Memory:
         self._journals = Journals(self._now, self._spawn, self._cancel_child)
         self._store = Store(self.client, simulated=True)
         self._finished = self._skips = 0
+        self._holders: dict[tuple[str, str], _Stored] = {}  # the last task that took each unique key
+        self._workflows: dict[str, str] = {}  # their names
+        self._places = itertools.count()
+        self._next_expiry = math.inf
 
     # Inspecting tasks
 
     def enqueued(self, task: Task[..., Any, Any] | str | None = None) -> list[TaskInfo]:
         """Return the enqueued tasks in order, optionally only those of one task or kind."""
         kind = task.kind if isinstance(task, Task) else task
+        self._expire()
         return [t.info() for t in self._tasks.values() if kind in (None, t.message["kind"])]
 
     def assert_enqueued(self, task: Task[..., Any, Any] | str, /, *, times: int | None = None, **arguments: Any) -> TaskInfo:
@@ -226,9 +264,25 @@ class Memory:
         """Move the clock of sleeps, timeouts and delays forward. Tasks that become due are pending until the next `run`."""
         self._set_clock(self._journals.clock.now + max(errors.seconds(duration), 0.0))
 
+    def _time(self) -> float:
+        """Return the time for unique windows and expiry, which also pass in real time."""
+        return time.time() + self._journals.clock.now
+
+    def _expire(self) -> None:
+        if (at := self._time()) < self._next_expiry:
+            return
+        self._next_expiry = math.inf
+        for t in list(self._tasks.values()):
+            if t.state not in ENDED and t.expires <= at:
+                t.expires = math.inf
+                self._end(t, "dead_letter", "expired")
+            elif t.state not in ENDED:
+                self._next_expiry = min(self._next_expiry, t.expires)
+
     def _set_clock(self, at: float) -> None:
         self._journals.clock.now = at
-        for t in self._tasks.values():
+        self._expire()
+        for t in list(self._tasks.values()):
             if t.state == "scheduled" and t.reason not in _SUSPENDED and t.due <= at:
                 t.state = "pending"
             if t.state not in ENDED and self._journals.of(t.id).cancel_at <= at:
@@ -238,26 +292,41 @@ class Memory:
 
     def _progress(self, among: list[_Stored], delayed: bool) -> bool:
         """Run the tasks that are ready, or else skip to the next deadline. Report whether anything happened."""
-        deadline = min((self._journals.deadline(t.id) for t in among if t.reason in _SUSPENDED), default=math.inf)
-
-        def is_ready(t: _Stored) -> bool:
-            if t.state == "scheduled" and t.reason not in _SUSPENDED:
-                return delayed and t.due <= deadline
-            return t.state == "pending"
-
-        ready = list(filter(is_ready, among))
-        for t in filter(is_ready, ready):
-            self._run(t)
-            self._finished += t.state in ENDED
-            if t.reason in _SUSPENDED:
-                deadline = min(deadline, self._journals.deadline(t.id))
-        if ready or not delayed or deadline == math.inf:
-            return bool(ready)
+        ran = False
+        for t in _in_dispatch_order([t for t in among if t.state == "pending"]):
+            self._expire()
+            if t.state == "pending" and self._first_of_key(t) is t:
+                self._run(t)
+                self._finished += t.state in ENDED
+                ran = True
+        if ran or not delayed:
+            return ran
+        waiting = [t for t in among if t.state == "scheduled" or t.reason in _SUSPENDED]
+        deadline = min((self._journals.deadline(t.id) if t.reason in _SUSPENDED else t.due for t in waiting), default=math.inf)
+        if deadline == math.inf:
+            return False
         self._skips += 1
         if self._skips > _MAX_SKIPS:
             raise RuntimeError(f"time was skipped {_MAX_SKIPS:,} times: test an endless loop with advance() and run()")
-        self._set_clock(deadline)
+        self._set_clock(max(deadline, self._journals.clock.now))
         return True
+
+    def _first_of_key(self, t: _Stored) -> _Stored:
+        """Return the task that must run or end before another with the singleton key of `t` starts. It may be `t`."""
+        if not (key := t.message.get("singleton_key")):
+            return t
+        peers = [
+            p for p in self._tasks.values() if (p.message["queue"], p.message.get("singleton_key")) == (t.message["queue"], key)
+        ]
+        if busy := [p for p in peers if p.state == "running"] or [p for p in peers if p.holds]:
+            return busy[0]
+        pending = [p for p in peers if p.state == "pending"]
+        return min(pending, key=lambda p: (p.due, p.place)) if any(p.message.get("ordered") for p in pending) else t
+
+    def _place(self, t: _Stored, due: float) -> None:
+        """Make a task wait until `due`, behind the tasks that are ready by then."""
+        t.due, t.place = max(due, self._journals.clock.now), next(self._places)
+        t.state = "scheduled" if due > self._journals.clock.now else "pending"
 
     def _family(self, t: _Stored) -> list[_Stored]:
         """Return a task and its descendants."""
@@ -298,6 +367,7 @@ class Memory:
 
     def _run(self, t: _Stored) -> None:
         t.state, t.attempt = "running", t.attempt + 1
+        t.expires, t.holds = math.inf, bool(t.message.get("ordered"))
         message = {"max_attempts": 25, **t.message, **t.more, "id": t.id, "token": t.attempt, "attempt": t.attempt}
         self._note_progress(t)
         running = records.read(RunningTask, message | {"max_attempts": message["max_attempts"] + t.baseline})
@@ -340,11 +410,13 @@ class Memory:
             t.result = result and self.client.codec.encode(f"result:{t.id}", result)
             self._end(t, state)
 
+    def _has_work(self, t: _Stored) -> bool:
+        return t.state == "running" or any(e.get("position") for e in self._journals.of(t.id).entries.values())
+
     def _cancel(self, t: _Stored, reason: str, deadline: float) -> None:
         """Cancel a task. If it has started and there is time until the deadline, let it compensate."""
         j = self._journals.of(t.id)
-        started = t.state == "running" or any(e.get("position") for e in j.entries.values())
-        if deadline <= self._journals.clock.now or not started or t.state == "dead_letter":
+        if deadline <= self._journals.clock.now or not self._has_work(t) or t.state == "dead_letter":
             j.delivered = 0
             self._end(t, "cancelled", reason)
             return
@@ -360,7 +432,7 @@ class Memory:
         return Parent(p.id, p.message.get("ref", ""), p.state, self.client.codec.decode(f"result:{p.id}", p.result))
 
     def _end(self, t: _Stored, state: str, reason: str = "") -> None:
-        t.state, t.reason = state, reason
+        t.state, t.reason, t.holds = state, reason, False
         error = t.errors[-1]["message"] if state == "dead_letter" and t.errors else ""
         told = self._journals.task_ended(t.id, t.more.get("spawned_by", ""), state, b64encode(t.result).decode(), error)
         if told and (parent := self._tasks.get(t.more["spawned_by"])):
@@ -370,13 +442,14 @@ class Memory:
             blocked = child.state == "blocked" and child.reason not in _SUSPENDED
             if blocked and any(d["task_id"] == t.id for d in child.message.get("dependencies", ())):
                 self._unblock(child)
-        self._count(t.message.get("batch_id", ""))
+        for batch in t.batches:
+            self._count(batch)
 
     def _unblock(self, t: _Stored) -> None:
         """Update a blocked task from the states of its parents."""
         waits = False
-        for d in t.message["dependencies"]:
-            state, when = self._tasks[d["task_id"]].state, d["when"]
+        for d in t.message.get("dependencies", ()):
+            state, when = parent.state if (parent := self._tasks.get(d["task_id"])) else "cancelled", d["when"]
             if state not in ENDED:
                 waits = True
             elif when == "failure" and state == "completed":
@@ -384,7 +457,9 @@ class Memory:
             elif when == "success" and state != "completed":
                 cancel = t.message.get("on_parent_failure") == "cancel"
                 return self._end(t, "cancelled" if cancel else "dead_letter", "dependency_failed")
-        t.state = "blocked" if waits else "scheduled" if t.message.get("delay_seconds") else "pending"
+        self._place(t, t.due)
+        if waits:
+            t.state = "blocked"
         return None
 
     # The API
@@ -398,60 +473,108 @@ class Memory:
         name = body.get("request_id", "")
         if name and name in self._answers:
             return self._answers[name]
-        for pattern, answer in self._ROUTES.items():
+        for pattern, (answer, fields) in self._ROUTES.items():
             if match := re.fullmatch(pattern, f"{method} {path}"):
+                check_fields({**body, **(query or {})}, f"request_id stale {fields}", match[0])
+                self._expire()
                 result = answer(
                     self, *map(unquote, match.groups()), **({"body": body} if method != "GET" else {"query": query or {}})
                 )
                 if name:
                     self._answers[name] = result
                 return result
-        raise NotImplementedError(f"{method} {path} is not supported in memory: test it with a server ('rowlock dev')")
+        raise unsupported(f"{method} {path}")
 
     def events(self, path: str, query: Query, line: Line) -> Iterator[tuple[str, str, str]]:
         """Refuse to watch."""
-        raise NotImplementedError("watching is not supported in memory: test it with a server ('rowlock dev')")
+        raise unsupported("watching")
 
     def close(self) -> None:
         """Do nothing, so that the tasks can still be inspected."""
 
     def _add(self, message: dict[str, Any], **more: Any) -> _Stored:
+        """Store a task that was admitted. It takes its unique key."""
+        if (holder := self._holder(message)) and message.get("unique_mode") == "replace" and holder.state not in ENDED:
+            self._end(holder, "cancelled", "replaced")
         ident = next(i for n in itertools.count(len(self._tasks) + 1) if (i := f"{n:013d}") not in self._tasks)
-        t = _Stored(ident, json.loads(json.dumps(message)), more=more, journal_fields=self._journals.view)
-        for d in t.message.get("dependencies", ()):
-            if d.get("task_id") not in self._tasks:
-                raise errors.NotFoundError(f"no task {d.get('task_id')!r} to depend on", status="NOT_FOUND")
+        t = _Stored(ident, json.loads(json.dumps(message)), more=more, journal_fields=self._journals.view, enqueued=self._time())
         self._tasks[t.id] = t
-        t.due = self._journals.clock.now + t.message.get("delay_seconds", 0.0)
-        if "run_at" in t.message:
-            t.due = (datetime.fromisoformat(t.message["run_at"]) - self._now).total_seconds()
-        if t.message.get("dependencies"):
-            self._unblock(t)
-        elif t.message.get("delay_seconds") or "run_at" in t.message:
-            t.state = "scheduled"
+        self._take_key(t)
+        self._join(t, message)
+        t.due = self._journals.clock.now + message.get("delay_seconds", 0.0)
+        if "run_at" in message and (at := datetime.fromisoformat(message["run_at"])) > datetime.now(timezone.utc):
+            t.due = (at - self._now).total_seconds()
+        if ttl := message.get("ttl_seconds"):
+            t.expires = t.enqueued + max(t.due - self._journals.clock.now, 0.0) + ttl
+            self._next_expiry = min(self._next_expiry, t.expires)
+        self._unblock(t)
         return t
 
+    def _join(self, t: _Stored, message: dict[str, Any]) -> None:
+        if (batch := self._batches.get(message.get("batch_id", ""))) and t.state not in ENDED:
+            t.batches.add(batch["id"])
+            batch["active"] = self._time()
+
+    def _take_key(self, t: _Stored) -> None:
+        if key := t.message.get("unique_key"):
+            self._holders[t.message["queue"], key] = t
+
+    def _holder(self, message: dict[str, Any]) -> _Stored | None:
+        """Return the task that has a unique key, which may have ended within its window."""
+        t = self._holders.get((message.get("queue", ""), message.get("unique_key", "")))
+        if t is None or t.state not in ENDED:
+            return t
+        window = t.message.get("unique_window_seconds")
+        return t if window and t.enqueued + window > self._time() else None
+
+    def _admit(self, message: dict[str, Any], by_member: bool = False) -> _Stored | None:
+        """Raise an error if a task cannot be enqueued. Return the holder of its unique key, if that task keeps the key."""
+        validate(message)
+        adder = self._tasks.get(message.get("added_by", {}).get("task_id"))
+        by_member = by_member or (adder is not None and adder.state == "running")
+        if (batch := message.get("batch_id")) in self._batches and self._batch(batch)["state"] != "open" and not by_member:
+            raise errors.from_status({"code": 9, "reason": "batch_closed", "message": f"batch {batch} is closed"})
+        for d in message.get("dependencies", ()):
+            if "task_id" in d and self._find(d["task_id"]).state in ("cancelled", "dead_letter") and d["when"] == "success":
+                text = f"the required parent task {d['task_id']} has failed or was cancelled"
+                raise errors.from_status({"code": 9, "reason": "dependency_failed", "message": text})
+        holder, mode = self._holder(message), message.get("unique_mode")
+        if holder is None or mode not in ("replace", "debounce"):
+            return holder
+        if holder.state in ENDED:
+            return None
+        if mode == "replace":
+            return holder if self._has_work(holder) else None
+        return holder if not self._has_work(holder) and holder.message["kind"] == message["kind"] else None
+
+    def _accept(self, message: dict[str, Any], by_member: bool = False) -> dict[str, Any]:
+        """Enqueue a task, or apply its unique mode to the holder of its key. Return an EnqueueResult."""
+        try:
+            holder = self._admit(message, by_member)
+        except errors.RowlockError as e:
+            code = {"INVALID_ARGUMENT": 3, "NOT_FOUND": 5}.get(e.status, 9)
+            return {"task_id": "", "error": {"code": code, "reason": e.reason, "message": str(e)}}
+        if holder is None:
+            return {"task_id": self._add(message).id}
+        if message.get("unique_mode") == "debounce":
+            self._debounce(holder, message)
+        elif message.get("unique_mode") != "return":
+            return {"task_id": holder.id, "existing": True, "error": _taken(holder)}
+        self._join(holder, message)
+        return {"task_id": holder.id, "existing": True}
+
+    def _debounce(self, t: _Stored, message: dict[str, Any]) -> None:
+        """Give a waiting task a new payload and labels, and postpone it together with its expiry."""
+        t.message |= {"payload": message.get("payload", ""), "labels": dict(message.get("labels", {}))}
+        delay = min(message["delay_seconds"], t.enqueued + (message.get("debounce_max_seconds") or math.inf) - self._time())
+        if delay > 0 or t.state != "pending":
+            t.expires += max(delay, 0.0) - max(t.due - self._journals.clock.now, 0.0)
+            self._next_expiry = min(self._next_expiry, t.expires)
+            t.due = self._journals.clock.now + delay
+            self._unblock(t)
+
     def _enqueue(self, body: Any) -> Any:
-        results: list[dict[str, Any]] = []
-        for message in body["tasks"]:
-            key, mode = message.get("unique_key"), message.get("unique_mode", "reject")
-            same = [
-                t
-                for t in self._tasks.values()
-                if key and t.state not in ENDED and (t.message.get("unique_key"), t.message["queue"]) == (key, message["queue"])
-            ]
-            if same and mode == "replace" and same[0].state != "running":
-                self._end(same.pop(), "cancelled", "replaced")
-            if same and mode == "debounce":
-                same[0].message["payload"] = message.get("payload", "")
-            if not same:
-                results.append({"task_id": self._add(message).id})
-            elif mode in ("return", "debounce"):
-                results.append({"task_id": same[0].id, "existing": True})
-            else:
-                error = {"code": 6, "reason": "unique_taken", "message": f"task {same[0].id} has the unique key {key!r}"}
-                results.append({"task_id": same[0].id, "error": error})
-        return {"results": results}
+        return {"results": [self._accept(message) for message in body["tasks"]]}
 
     def _find(self, ident: str) -> _Stored:
         if ident not in self._tasks:
@@ -462,29 +585,35 @@ class Memory:
         return {"task": self._find(ident).observe()}
 
     def _wait(self, ident: str, query: Query) -> Any:
-        t = self._find(ident)
         self._skips = 0
+        self._finish(t := self._find(ident))
+        return {"task": t.observe(), "done": True}
+
+    def _finish(self, t: _Stored) -> None:
+        """Run a task to its end, after those that it waits for."""
         while t.state not in ENDED:
             if t.reason in _SUSPENDED:
                 if not self._progress(self._family(t), delayed=True):
                     raise RuntimeError(f"task {t.id} is {t.reason} without a timeout: send the signal first, with client.signal")
             elif t.state == "blocked":
                 for d in t.message["dependencies"]:
-                    self._wait(d["task_id"], query)
+                    self._wait(d["task_id"], {})
             elif t.state == "running":
                 raise RuntimeError(f"task {t.id} waits for itself")
+            elif (first := self._first_of_key(t)) is not t:
+                self._finish(first)
             else:
                 self._run(t)
-        return {"task": t.observe(), "done": True}
+            self._expire()
 
     def _list(self, query: Query) -> Any:
         states = query.get("states") or ["scheduled", "blocked", "pending", "running", "dead_letter"]
         same = {k: v for k, v in query.items() if k in ("queue", "kind", "batch_id") and v}
-        if query.get("where"):
-            raise NotImplementedError("filters are not supported in memory: test them with a server ('rowlock dev')")
         found = [t.observe() for t in self._tasks.values() if t.state in states]  # type: ignore[operator]
         if name := query.get("waiting_for"):
             found = [t for t in found if name in t["waiting_for"]]
+        if query.get("newest_first"):
+            found.reverse()
         return {"tasks": [t for t in found if all(t.get(k) == v for k, v in same.items())]}
 
     def _change(self, verb: str, body: Any) -> Any:
@@ -500,6 +629,8 @@ class Memory:
             elif verb == "retry" and t.reason not in _SUSPENDED:
                 self._retry(t)
             elif verb == "delete":
+                if t.state not in ENDED:
+                    self._end(t, "cancelled", "cancelled")  # its key and its dependents no longer wait for it
                 del self._tasks[ident]
             else:
                 results.append(
@@ -512,17 +643,23 @@ class Memory:
     def _retry(self, t: _Stored) -> None:
         for child in self._journals.reopen(t.id) if t.state == "dead_letter" else ():
             self._retry(self._find(child))
-        t.state, t.attempt, t.baseline, t.reason = "pending", 0, 0, ""
+        if self._holder(t.message) is None:
+            self._take_key(t)
+        t.attempt, t.baseline, t.reason = 0, 0, ""
+        self._place(t, 0.0)
+        self._next_expiry = min(self._next_expiry, t.expires)
         if parent := self._tasks.get(t.more.get("spawned_by", "")):
             self._resume(parent)
 
     def _rerun(self, t: _Stored, keep_entries: bool = False) -> str:
+        if (holder := self._holder(t.message)) and holder is not t:
+            raise errors.from_status(_taken(holder), existing_id=holder.id)
         new = self._add(t.message, retry_of=t.id)
         self._journals.inherit(new.id, t.id, keep_entries)
         return new.id
 
     def _spawn(self, parent: str, message: dict[str, Any]) -> dict[str, Any]:
-        result: dict[str, Any] = self._enqueue({"tasks": [message]})["results"][0]
+        result = self._accept(message, by_member=True)
         if "error" not in result:
             self._tasks[result["task_id"]].more["spawned_by"] = parent
         return result
@@ -547,11 +684,13 @@ class Memory:
 
     def _signal(self, body: Any) -> Any:
         ident = body.get("task_id", "")
-        for t in self._tasks.values() if not ident else ():
-            if t.state not in ENDED and (t.message["queue"], t.message.get("unique_key")) == (body["queue"], body["unique_key"]):
-                ident = t.id
+        if not ident and (holder := self._holder(body)):
+            if "start" in body and holder.state not in ENDED and holder.message["kind"] != body["start"]["kind"]:
+                raise errors.from_status(_taken(holder), existing_id=holder.id)
+            ident = holder.id
         if started := not ident and "start" in body:
-            ident = self._add(body["start"] | {"queue": body["queue"], "unique_key": body["unique_key"]}).id
+            self._admit(start := body["start"] | {"queue": body["queue"], "unique_key": body["unique_key"]})
+            ident = self._add(start).id
         t = self._find(ident or body["unique_key"])
         response = self._journals.signal(t.id, body, t.state in ("completed", "cancelled"))
         self._resume(t)
@@ -584,6 +723,11 @@ class Memory:
         return {"task_id": ident}
 
     def _graph(self, body: Any) -> Any:
+        keys = Counter((t["queue"], t["unique_key"]) for t in body["tasks"] if t.get("unique_key"))
+        if max(keys.values(), default=0) > 1 or any(t.get("unique_mode") == "debounce" for t in body["tasks"]):
+            raise errors.InvalidError("the tasks of a workflow cannot share a unique key or debounce", status="INVALID_ARGUMENT")
+        for holder in filter(None, map(self._admit, body["tasks"])):
+            raise errors.from_status(_taken(holder), existing_id=holder.id)
         left = {t["ref"]: t for t in body["tasks"]}
         ids: dict[str, str] = {}
         first = f"{len(self._tasks) + 1:013d}"
@@ -592,19 +736,40 @@ class Memory:
             if not ready:
                 raise errors.InvalidError(f"the tasks {', '.join(left)} wait for each other", status="INVALID_ARGUMENT")
             for t in ready:
-                parents = [d if "task_id" in d else d | {"task_id": ids.get(d["ref"])} for d in t.get("dependencies", ())]
+                parents = [
+                    d if "task_id" in d else d | {"task_id": self._find(ids.get(d["ref"], d["ref"])).id}
+                    for d in t.get("dependencies", ())
+                ]
                 ids[t["ref"]] = self._add(t | {"dependencies": parents}, workflow_id=first).id
                 del left[t["ref"]]
+        self._workflows[first] = body.get("name", "")
         return {"workflow_id": first, "task_ids": ids}
+
+    def _get_workflow(self, ident: str, query: Query) -> Any:
+        if ident not in self._workflows:
+            raise errors.NotFoundError(f"no workflow {ident!r}", status="NOT_FOUND", reason="no_such_workflow")
+        members = [t.observe() for t in self._tasks.values() if t.more.get("workflow_id") == ident]
+        counts = Counter(t["state"] if t["state"] in (*ENDED, "running") else "waiting" for t in members)
+        state = "running" if counts["waiting"] + counts["running"] else "failed" if counts["dead_letter"] else "completed"
+        shown = {"id": ident, "name": self._workflows[ident], "state": state, "tasks": len(members), "counts": counts}
+        return {"workflow": shown, "tasks": members}
 
     def _create_batch(self, body: Any) -> Any:
         ident = f"{len(self._batches) + 1:013d}"
-        self._batches[ident] = body | {"id": ident, "state": "open", "called": {}}
+        self._batches[ident] = body | {"id": ident, "state": "open", "called": {}, "active": self._time()}
         return self._get_batch(ident, {})
 
+    def _batch(self, ident: str) -> dict[str, Any]:
+        if (b := self._batches.get(ident)) is None:
+            raise errors.NotFoundError(f"no batch {ident!r}", status="NOT_FOUND", reason="no_such_batch")
+        is_idle = b["state"] == "open" and self._time() - b["active"] >= (b.get("idle_timeout_seconds") or math.inf)
+        if is_idle and all(t.state in ENDED for t in self._tasks.values() if ident in t.batches):
+            raise unsupported("a batch that is closed by its idle_timeout_seconds")
+        return b
+
     def _get_batch(self, ident: str, query: Query) -> Any:
-        b = self._batches[ident]
-        states = [t.state for t in self._tasks.values() if t.message.get("batch_id") == ident]
+        b = self._batch(ident)
+        states = [t.state for t in self._tasks.values() if ident in t.batches]
         counts = {s: states.count(s) for s in (*ENDED, "running")}
         shown = {"id": ident, "name": b.get("name", ""), "state": b["state"], "total": len(states), **counts}
         for name in ("on_success", "on_death", "on_complete"):
@@ -614,15 +779,14 @@ class Memory:
         return {"batch": shown | {"waiting": len(states) - sum(counts.values())}}
 
     def _close_batch(self, ident: str, body: Any) -> Any:
-        if self._batches[ident]["state"] == "open":
+        if self._batch(ident)["state"] == "open":
             self._batches[ident]["state"] = "closed"
         self._count(ident)
         return self._get_batch(ident, {})
 
     def _count(self, ident: str) -> None:
         """Enqueue the callbacks of a batch that are due."""
-        if not ident:
-            return
+        self._batches[ident]["active"] = self._time()
         b, counts = self._batches[ident], self._get_batch(ident, {})["batch"]
         ended = b["state"] == "closed" and not counts["waiting"] + counts["running"]
         due = {
@@ -637,12 +801,13 @@ class Memory:
                 b["called"][name] = self._add(b[name], callback_of=ident, callback=name).id
         if "on_death" in b:  # the callback handles the failures
             for t in self._tasks.values():
-                if t.message.get("batch_id") == ident:
+                if ident in t.batches:
                     t.unchecked = None
 
     def _put_schedule(self, name: str, body: Any) -> Any:
         shown = {"name": name, "spec": body["spec"], "overlap": body.get("overlap", "skip"), "paused": body.get("paused", False)}
-        self._schedules[name] = body
+        if not body.get("dry_run"):
+            self._schedules[name] = body
         return {"schedule": shown}
 
     def _schedule(self, name: str) -> dict[str, Any]:
@@ -654,7 +819,8 @@ class Memory:
         return self._put_schedule(name, self._schedule(name))
 
     def _list_schedules(self, query: Query) -> Any:
-        return {"schedules": [self._get_schedule(name, {})["schedule"] for name in sorted(self._schedules)]}
+        names = sorted(name for name in self._schedules if name.startswith(str(query.get("prefix") or "")))
+        return {"schedules": [self._get_schedule(name, {})["schedule"] for name in names]}
 
     def _delete_schedule(self, name: str, body: Any) -> Any:
         self._schedule(name)
@@ -666,6 +832,7 @@ class Memory:
             raise NotImplementedError(
                 "schedules of workflows and batches do not fire in memory: test them with a server ('rowlock dev')"
             )
+        self._apply_overlap(name, s.get("overlap", "skip"))
         tick = self._now.replace(microsecond=0) + timedelta(seconds=len(self._tasks))
         text, key = b64decode(s["task"].get("payload", "")).decode(), s["task"].get("unique_key", "")
         zone = s["spec"].get("time_zone")
@@ -675,30 +842,61 @@ class Memory:
         }.items():  # fmt: skip
             text, key = (part.replace("{{" + placeholder + "}}", value) for part in (text, key))
         expanded = {"payload": b64encode(text.encode()).decode()} | ({"unique_key": key} if key else {})
-        task = self._add(s["task"] | expanded, schedule=name, nominal_at=tick.isoformat())
-        return {"task_id": task.id}
+        if holder := self._admit(message := s["task"] | expanded):
+            raise errors.from_status(_taken(holder), existing_id=holder.id)
+        return {"task_id": self._add(message, schedule=name, nominal_at=tick.isoformat()).id}
 
-    _ROUTES: dict[str, Callable[..., Any]] = {  # noqa: RUF012
-        r"POST /v1/tasks": _enqueue,
-        r"GET /v1/tasks": _list,
-        r"GET /v1/tasks/([^/:]+)": _get,
-        r"GET /v1/tasks/([^/:]+):wait": _wait,
-        r"POST /v1/tasks:(cancel|retry|delete)": _change,
-        r"POST /v1/journals:write": _write_journals,
-        r"POST /v1/tasks/([^/:]+):suspend": _suspend,
-        r"POST /v1/tasks:signal": _signal,
-        r"GET /v1/tasks/([^/:]+)/steps": _steps,
-        r"POST /v1/tasks/([^/:]+):rewind": _rewind,
-        r"POST /v1/workflows": _graph,
-        r"POST /v1/batches": _create_batch,
-        r"GET /v1/batches/([^/:]+)": _get_batch,
-        r"POST /v1/batches/([^/:]+):close": _close_batch,
-        r"PUT /v1/schedules/([^/:]+)": _put_schedule,
-        r"GET /v1/schedules/([^/:]+)": _get_schedule,
-        r"GET /v1/schedules": _list_schedules,
-        r"DELETE /v1/schedules/([^/:]+)": _delete_schedule,
-        r"POST /v1/schedules/([^/:]+):trigger": _trigger,
+    def _apply_overlap(self, schedule: str, policy: str) -> None:
+        for t in list(self._tasks.values()):
+            if t.more.get("schedule") != schedule or t.state in ENDED or policy == "allow":
+                continue
+            if policy == "skip":
+                text = f"task {t.id} of schedule {schedule} has not finished"
+                raise errors.from_status({"code": 9, "reason": "schedule_overlap", "message": text})
+            if policy == "queue_one" or (policy == "cancel" and t.state == "running"):
+                raise unsupported(f"a tick that is held by the overlap policy {policy}")
+            self._end(t, "cancelled", "superseded")
+
+    # Each route has the fields that it models, besides request_id and stale.
+    _ROUTES: dict[str, tuple[Callable[..., Any], str]] = {  # noqa: RUF012
+        r"POST /v1/tasks": (_enqueue, "tasks first_sent_at"),
+        r"GET /v1/tasks": (_list, "queue kind states batch_id waiting_for newest_first"),
+        r"GET /v1/tasks/([^/:]+)": (_get, ""),
+        r"GET /v1/tasks/([^/:]+):wait": (_wait, "wait_seconds"),
+        r"POST /v1/tasks:(cancel|retry|delete)": (_change, "ids grace_seconds"),
+        r"POST /v1/journals:write": (_write_journals, "writes"),
+        r"POST /v1/tasks/([^/:]+):suspend": (_suspend, "suspension token"),
+        r"POST /v1/tasks:signal": (_signal, "task_id queue unique_key name payload message_id start"),
+        r"GET /v1/tasks/([^/:]+)/steps": (_steps, "omit_values"),
+        r"POST /v1/tasks/([^/:]+):rewind": (_rewind, "name only"),
+        r"POST /v1/workflows": (_graph, "name tasks"),
+        r"GET /v1/workflows/([^/:]+)": (_get_workflow, "with_tasks"),
+        r"POST /v1/batches": (_create_batch, "name on_success on_death on_complete idle_timeout_seconds"),
+        r"GET /v1/batches/([^/:]+)": (_get_batch, ""),
+        r"POST /v1/batches/([^/:]+):close": (_close_batch, ""),
+        r"PUT /v1/schedules/([^/:]+)": (_put_schedule, SCHEDULE),
+        r"GET /v1/schedules/([^/:]+)": (_get_schedule, ""),
+        r"GET /v1/schedules": (_list_schedules, "prefix"),
+        r"DELETE /v1/schedules/([^/:]+)": (_delete_schedule, ""),
+        r"POST /v1/schedules/([^/:]+):trigger": (_trigger, ""),
     }
+
+
+def _taken(holder: _Stored) -> dict[str, Any]:
+    return {"code": 6, "reason": "unique_taken", "message": f"task {holder.id} has the unique key {holder.message['unique_key']!r}"}
+
+
+def _in_dispatch_order(pending: list[_Stored]) -> list[_Stored]:
+    """Sort tasks by priority. Within a priority, the fair keys take turns."""
+    turns: Counter[tuple[int, str]] = Counter()
+
+    def rank(t: _Stored) -> tuple[int, int]:
+        lane = t.message.get("priority", 5), t.message.get("fair_key", "")
+        turns[lane] += 1
+        return -lane[0], turns[lane]
+
+    ranks = {t.id: rank(t) for t in pending}
+    return sorted(pending, key=lambda t: ranks[t.id])
 
 
 def _has(payload: Any, wanted: dict[str, Any]) -> bool:

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import re
 import unittest
+from collections import defaultdict
+from contextlib import suppress
 
 import rowlock.testing
 from rowlock import ConflictError, Graph, NewBatch, NewTask, Permanent, Snooze, TaskFailedError, current_task, default_client, task
+from tests.server import ROOT
 
 ran: list[str] = []
 
@@ -128,9 +133,72 @@ class Memory(unittest.TestCase):
         self.assertRegex(created.decode_payload()["a"], r"^\d{4}-\d\d-\d\d$")
         self.assertEqual(created.unique_key, "nightly")
 
+    def test_waiting_for_an_ordered_task_runs_those_before_it(self) -> None:
+        add.options(ordered="k").enqueue(1)
+        add.options(ordered="k").enqueue(2).result()
+        self.assertEqual(ran, ["1+1", "2+1"])
+
+    def test_a_debounce_moves_the_time_to_live(self) -> None:
+        debounced = add.options(unique="k", unique_mode="debounce", delay="1h", ttl="10m")
+        receipt = debounced.enqueue(1)
+        self.tasks.advance("30m")
+        debounced.enqueue(2)
+        self.tasks.advance("65m")
+        self.assertEqual(default_client().get(receipt.id).state, "pending")
+        self.tasks.advance("6m")
+        self.assertEqual(default_client().get(receipt.id).reason, "expired")
+
     def test_what_isnt_there_says_so(self) -> None:
         with self.assertRaisesRegex(NotImplementedError, "GET /v1/status is not supported in memory: test it with a server"):
             default_client().call("GET", "/v1/status")
+
+
+class Fields(unittest.TestCase):
+    maxDiff = None
+
+    def test_each_is_modelled_or_refused_by_name(self):
+        api = json.loads((ROOT / "rpc/gateway/rowlock.openapi.json").read_text())
+        schemas, refused = api["components"]["schemas"], defaultdict(list)
+
+        def probe(where, field, method, path, body=None, query=None):
+            with suppress(Exception):  # the request is incomplete
+                try:
+                    rowlock.testing.Memory().call(method, path, body, query=query)
+                except NotImplementedError as e:
+                    if f"the field {field} of" in str(e):
+                        refused[where].append(field)
+
+        for template, operations in api["paths"].items():
+            for verb, operation in operations.items():
+                method, path = verb.upper(), re.sub(r"\{\w+\}", "x", template)
+                for name in [p["name"] for p in operation.get("parameters", ()) if p["in"] == "query"]:
+                    probe(f"{method} {path}", name, method, path, query={name: 1})
+                body = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+                for name in schemas.get(body.get("$ref", "").split("/")[-1], {}).get("properties", ()):
+                    probe(f"{method} {path}", name, method, path, {name: 1})
+        for message, path, wrap in (
+            ("NewTask", "/v1/tasks", lambda m: {"tasks": [m]}),
+            ("Backoff", "/v1/tasks", lambda m: {"tasks": [{"backoff": m}]}),
+            ("Dependency", "/v1/tasks", lambda m: {"tasks": [{"dependencies": [m]}]}),
+            ("JournalWrite", "/v1/journals:write", lambda m: {"writes": [m]}),
+        ):
+            for name in schemas[message]["properties"]:
+                probe(message, name, "POST", path, wrap({name: 1}))
+        # A new field is refused, and so fails this test: model it, or add it here.
+        want = {
+            "GET /v1/schedules": "limit cursor unhealthy",
+            "PUT /v1/schedules/x": "schedule",
+            "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
+            "POST /v1/tasks": "acked_below producer_id sequence",
+            "GET /v1/tasks/x": "omit_payload",
+            "GET /v1/tasks/x:wait": "leaves_state omit_payload",
+            "GET /v1/tasks/x/steps": "after",
+            "POST /v1/tasks:delete": "only_state",
+            "POST /v1/tasks:signal": "payload_json",
+            "NewTask": "depends_on payload_json",
+            "JournalWrite": "value_json",
+        }
+        self.assertEqual({where: " ".join(fields) for where, fields in refused.items()}, want)
 
 
 @task(max_attempts=2)
