@@ -2,12 +2,9 @@ package clienttest
 
 import (
 	"context"
-	"fmt"
 	"net"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/rowlock/rowlock/client"
@@ -23,8 +20,8 @@ type TB interface {
 }
 
 // Memory is an in-memory server that records enqueued tasks, graphs, batches and signals for a test to inspect. It does not run them. It
-// honors unique keys and request IDs, but not cluster limits or queue settings. Other requests return an error; use Start to test them
-// against a real server.
+// honors unique keys, delays, times to live, dependencies and request IDs, but not cluster limits or queue settings. Other requests and
+// fields return an error that names them; use Start to test them against a real server.
 type Memory struct {
 	tb       TB
 	listener *bufconn.Listener
@@ -39,7 +36,7 @@ const bufferSize = 1 << 20
 func NewMemory(tb TB) *Memory {
 	tb.Helper()
 	m := &Memory{tb: tb, listener: bufconn.Listen(bufferSize), store: newStore()}
-	server := grpc.NewServer(grpc.UnaryInterceptor(explain), grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+	server := grpc.NewServer(grpc.UnaryInterceptor(screen), grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
 		method, _ := grpc.MethodFromServerStream(stream)
 		return unimplemented(method)
 	}))
@@ -92,18 +89,4 @@ func (m *Memory) Tasks() []*client.TaskInfo {
 		list = append(list, t)
 	}
 	return list
-}
-
-// explain replaces Unimplemented errors with a message that recommends a real server.
-func explain(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	answer, err := handler(ctx, req)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, unimplemented(info.FullMethod)
-	}
-	return answer, err
-}
-
-func unimplemented(method string) error {
-	return status.Error(codes.Unimplemented, fmt.Sprintf("clienttest.Memory supports only enqueueing: to test %s, "+
-		"use a server from clienttest.Start", method))
 }

@@ -78,6 +78,8 @@ func (s *store) recipient(req *rowlockv1.SignalTaskRequest) (k *storedTask, star
 		k = s.holder(&rowlockv1.NewTask{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey()})
 	}
 	switch {
+	case k != nil && !k.ended() && req.GetStart() != nil && k.task.GetKind() != req.GetStart().GetKind():
+		return nil, false, errorOf(k.taken())
 	case k != nil:
 		return k, false, nil
 	case req.GetStart() == nil:
@@ -86,8 +88,8 @@ func (s *store) recipient(req *rowlockv1.SignalTaskRequest) (k *storedTask, star
 	start := proto.CloneOf(req.GetStart())
 	start.Queue, start.UniqueKey = req.GetQueue(), req.GetUniqueKey()
 	result := s.enqueue(start)
-	if refusal := result.GetError(); refusal != nil {
-		return nil, false, withReason(codes.Code(refusal.GetCode()), refusal.GetReason(), refusal.GetMessage())
+	if result.GetError() != nil {
+		return nil, false, errorOf(result)
 	}
 	return s.find(result.GetTaskId()), true, nil
 }
@@ -106,11 +108,11 @@ func (k *storedTask) deliver(req *rowlockv1.SignalTaskRequest) (*rowlockv1.Signa
 	}
 	switch {
 	case finished && (id != "" || !resp.GetDuplicate()):
-		return nil, withReason(codes.FailedPrecondition, "signal_too_late", "the task has finished")
+		return nil, withReason(codes.FailedPrecondition, "signal_too_late", "the task has finished", "")
 	case resp.GetDuplicate() && (finished || id != "" || slices.ContainsFunc(entries, same)):
 		return resp, nil
 	case len(entries) >= maxMessages && kind == rowlockv1.JournalEntry_message:
-		return nil, withReason(codes.ResourceExhausted, "mailbox_full", "the mailbox is full")
+		return nil, withReason(codes.ResourceExhausted, "mailbox_full", "the mailbox is full", "")
 	case resp.GetDuplicate():
 		resp.Queued = new(true)
 	case id != "":
@@ -131,5 +133,11 @@ func (s stepService) ListSteps(_ context.Context, req *rowlockv1.ListStepsReques
 	if k == nil {
 		return nil, notFound("task", req.GetTaskId())
 	}
-	return &rowlockv1.ListStepsResponse{Journal: proto.CloneOf(k.task.GetJournal())}, nil
+	journal := proto.CloneOf(k.task.GetJournal())
+	for _, e := range journal.GetEntries() {
+		if req.GetOmitValues() && len(e.GetValue()) > 0 {
+			e.Value, e.ValueOmitted = nil, true
+		}
+	}
+	return &rowlockv1.ListStepsResponse{Journal: journal}, nil
 }

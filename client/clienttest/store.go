@@ -1,11 +1,11 @@
 package clienttest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/rowlock/rowlock/internal/base/taskoption"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -22,6 +21,7 @@ type store struct {
 	mu        sync.Mutex // guards what follows
 	tasks     []*storedTask
 	next      int
+	keys      map[[2]string]*storedTask // the last task that took each unique key of each queue
 	batches   map[string]*rowlockv1.Batch
 	responses map[string]proto.Message // keyed by request ID, or by producer and sequence number
 }
@@ -31,6 +31,8 @@ type storedTask struct {
 	request    *rowlockv1.NewTask
 	task       *rowlockv1.Task
 	messageIDs []string
+	runAt      time.Time
+	batches    []string // its own, and those in which a unique key returned it in place of a new member
 }
 
 func newStore() *store {
@@ -43,6 +45,7 @@ func (s *store) reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tasks, s.batches, s.responses = nil, map[string]*rowlockv1.Batch{}, map[string]proto.Message{}
+	s.keys = map[[2]string]*storedTask{}
 }
 
 func (s *store) ids() []string {
@@ -80,99 +83,23 @@ func (s *store) id() string {
 	return fmt.Sprintf("%013d", s.next)
 }
 
-// holder returns the live task that holds t's unique key, or nil.
-func (s *store) holder(t *rowlockv1.NewTask) *storedTask {
-	if t.GetUniqueKey() == "" {
-		return nil
-	}
-	for _, k := range s.tasks {
-		if k.request.GetUniqueKey() == t.GetUniqueKey() && k.request.GetQueue() == t.GetQueue() && k.task.GetState() != rowlockv1.Task_cancelled {
-			return k
-		}
-	}
-	return nil
-}
-
-// enqueue adds a task, applying its unique mode if the key is taken.
-func (s *store) enqueue(t *rowlockv1.NewTask) *rowlockv1.EnqueueResult {
-	if t.GetPriority() > 9 {
-		return refuse(codes.InvalidArgument, "invalid", fmt.Sprintf("priority must be 0 to 9, not %d", t.GetPriority()))
-	}
-	if b := s.batches[t.GetBatchId()]; t.GetBatchId() != "" {
-		if b == nil {
-			return refuse(codes.NotFound, "no_such_batch", "no batch "+t.GetBatchId())
-		}
-		if b.GetState() != rowlockv1.Batch_open {
-			return refuse(codes.FailedPrecondition, "batch_closed", "batch "+t.GetBatchId()+" is closed")
-		}
-	}
-	if there := s.holder(t); there != nil {
-		id := there.task.GetId()
-		switch t.GetUniqueMode() {
-		case rowlockv1.UniqueMode_return:
-			return &rowlockv1.EnqueueResult{TaskId: id, Existing: true}
-		case rowlockv1.UniqueMode_debounce:
-			there.task.Payload, there.request.Payload = t.GetPayload(), t.GetPayload()
-			return &rowlockv1.EnqueueResult{TaskId: id, Existing: true}
-		case rowlockv1.UniqueMode_replace:
-			there.task.State, there.task.Reason = rowlockv1.Task_cancelled, "replaced"
-		default:
-			r := refuse(codes.AlreadyExists, "unique_taken", "the unique key is taken by task "+id)
-			r.TaskId = id
-			return r
-		}
-	}
-	return &rowlockv1.EnqueueResult{TaskId: s.create(t).GetId()}
-}
-
 func refuse(code codes.Code, reason, message string) *rowlockv1.EnqueueResult {
 	return &rowlockv1.EnqueueResult{Error: &rowlockv1.Status{Code: int32(code), Reason: reason, Message: message}}
 }
 
-var copyOptions = taskoption.Copier[rowlockv1.Task, rowlockv1.NewTask]()
-
-// create stores a new task.
-func (s *store) create(t *rowlockv1.NewTask) *rowlockv1.Task {
-	now := timestamppb.Now()
-	out := &rowlockv1.Task{
-		Id: s.id(), State: rowlockv1.Task_pending, Priority: 5, Payload: t.GetPayload(),
-		PayloadBytes: uint32(len(t.GetPayload())),
-		EnqueuedAt:   now,
-		DependsOn:    t.GetDependsOn(),
-		Dependencies: t.GetDependencies(), OnParentFailure: t.GetOnParentFailure(),
-		Ref: t.GetRef(), BatchId: t.GetBatchId(),
-	}
-	copyOptions(out, t)
-	out.MaxAttempts = cmp.Or(t.GetMaxAttempts(), 25)
-	if t.Priority != nil {
-		out.Priority = t.GetPriority()
-	}
-	if t.GetTtlSeconds() > 0 {
-		out.ExpiresAt = later(now, t.GetTtlSeconds())
-	}
-	switch {
-	case len(t.GetDependsOn())+len(t.GetDependencies()) > 0:
-		out.State = rowlockv1.Task_blocked
-	case t.GetRunAt() != nil && t.GetRunAt().AsTime().After(now.AsTime()):
-		out.State, out.RunAt = rowlockv1.Task_scheduled, t.GetRunAt()
-	case t.GetDelaySeconds() > 0:
-		out.State, out.RunAt = rowlockv1.Task_scheduled, later(now, t.GetDelaySeconds())
-	}
-	if b := s.batches[t.GetBatchId()]; b != nil {
-		b.Total++
-		b.Waiting++
-	}
-	s.tasks = append(s.tasks, &storedTask{request: t, task: out})
-	return out
+func errorOf(r *rowlockv1.EnqueueResult) error {
+	return withReason(codes.Code(r.GetError().GetCode()), r.GetError().GetReason(), r.GetError().GetMessage(), r.GetTaskId())
 }
 
-func later(than *timestamppb.Timestamp, seconds float64) *timestamppb.Timestamp {
-	return timestamppb.New(than.AsTime().Add(duration(seconds)))
+// lock locks mu and brings the tasks up to date.
+func (s *store) lock() {
+	s.mu.Lock()
+	s.refresh()
 }
 
 // once calls answer, or returns the stored response if a request with the same name has already succeeded.
 func once[A proto.Message](s *store, name string, answer func() (A, error)) (A, error) {
-	s.mu.Lock()
+	s.lock()
 	defer s.mu.Unlock()
 	if there, ok := s.responses[name].(A); ok && name != "" {
 		return there, nil
@@ -191,7 +118,7 @@ type taskService struct {
 }
 
 func (t taskService) OpenProducer(context.Context, *rowlockv1.OpenProducerRequest) (*rowlockv1.OpenProducerResponse, error) {
-	t.store.mu.Lock()
+	t.store.lock()
 	defer t.store.mu.Unlock()
 	t.store.next++
 	return &rowlockv1.OpenProducerResponse{ProducerId: uint64(t.store.next), IdleTtlSeconds: 3600}, nil
@@ -212,21 +139,30 @@ func (t taskService) Enqueue(_ context.Context, req *rowlockv1.EnqueueRequest) (
 }
 
 func (t taskService) GetTask(_ context.Context, req *rowlockv1.GetTaskRequest) (*rowlockv1.GetTaskResponse, error) {
-	t.store.mu.Lock()
+	t.store.lock()
 	defer t.store.mu.Unlock()
 	k := t.store.find(req.GetId())
 	if k == nil {
 		return nil, notFound("task", req.GetId())
 	}
-	return &rowlockv1.GetTaskResponse{Task: proto.CloneOf(k.task)}, nil
+	task := proto.CloneOf(k.task)
+	if req.GetOmitPayload() {
+		task.Payload = nil
+	}
+	return &rowlockv1.GetTaskResponse{Task: task}, nil
 }
 
 func notFound(what, id string) error {
-	return withReason(codes.NotFound, "not_found", "no "+what+" "+id)
+	return withReason(codes.NotFound, "not_found", "no "+what+" "+id, "")
 }
 
-func withReason(code codes.Code, reason, message string) error {
-	s, err := status.New(code, message).WithDetails(&errdetails.ErrorInfo{Domain: "rowlock", Reason: reason})
+// withReason returns an error of the API. holder is the task that has a unique key, or "".
+func withReason(code codes.Code, reason, message, holder string) error {
+	info := &errdetails.ErrorInfo{Domain: "rowlock", Reason: reason}
+	if holder != "" {
+		info.Metadata = map[string]string{"task_id": holder}
+	}
+	s, err := status.New(code, message).WithDetails(info)
 	if err != nil {
 		return err
 	}
@@ -234,19 +170,22 @@ func withReason(code codes.Code, reason, message string) error {
 }
 
 func (t taskService) CancelTasks(_ context.Context, req *rowlockv1.CancelTasksRequest) (*rowlockv1.CancelTasksResponse, error) {
-	t.store.mu.Lock()
-	defer t.store.mu.Unlock()
-	out := &rowlockv1.CancelTasksResponse{}
-	for _, id := range req.GetIds() {
-		r := &rowlockv1.TaskResult{Id: id}
-		if k := t.store.find(id); k != nil {
-			k.task.State, k.task.Reason = rowlockv1.Task_cancelled, "cancelled"
-		} else {
-			r.Error = &rowlockv1.Status{Code: int32(codes.NotFound), Reason: "not_found", Message: "no task " + id}
+	return once(t.store, req.GetRequestId(), func() (*rowlockv1.CancelTasksResponse, error) {
+		out := &rowlockv1.CancelTasksResponse{}
+		for _, id := range req.GetIds() {
+			r := &rowlockv1.TaskResult{Id: id}
+			switch k := t.store.find(id); {
+			case k == nil:
+				r.Error = refuse(codes.NotFound, "not_found", "no task "+id).GetError()
+			case k.task.GetState() == rowlockv1.Task_cancelled:
+				r.Error = refuse(codes.FailedPrecondition, "wrong_state", "task "+id+" is cancelled").GetError()
+			default:
+				t.store.end(k, rowlockv1.Task_cancelled, "cancelled")
+			}
+			out.Results = append(out.Results, r)
 		}
-		out.Results = append(out.Results, r)
-	}
-	return out, nil
+		return out, nil
+	})
 }
 
 type workflowService struct {
@@ -256,9 +195,12 @@ type workflowService struct {
 
 func (w workflowService) EnqueueGraph(_ context.Context, req *rowlockv1.EnqueueGraphRequest) (*rowlockv1.EnqueueGraphResponse, error) {
 	return once(w.store, req.GetRequestId(), func() (*rowlockv1.EnqueueGraphResponse, error) {
+		if err := w.store.admitGraph(req.GetTasks()); err != nil {
+			return nil, err
+		}
 		out := &rowlockv1.EnqueueGraphResponse{TaskIds: map[string]string{}}
 		for _, n := range req.GetTasks() {
-			t := w.store.create(n)
+			t := w.store.create(n, out.GetWorkflowId())
 			if out.GetWorkflowId() == "" {
 				out.WorkflowId = t.GetId()
 			}
@@ -267,6 +209,24 @@ func (w workflowService) EnqueueGraph(_ context.Context, req *rowlockv1.EnqueueG
 		}
 		return out, nil
 	})
+}
+
+// admitGraph returns an error unless all tasks can be created. The caller holds mu.
+func (s *store) admitGraph(tasks []*rowlockv1.NewTask) error {
+	keys := map[[2]string]bool{}
+	for _, t := range tasks {
+		key := [2]string{t.GetQueue(), t.GetUniqueKey()}
+		switch holder, refusal := s.admit(t); {
+		case refusal != nil:
+			return errorOf(refusal)
+		case t.GetUniqueMode() == rowlockv1.UniqueMode_debounce, keys[key]:
+			return withReason(codes.InvalidArgument, "invalid", "the tasks of a workflow cannot share a unique key or debounce", "")
+		case holder != nil:
+			return errorOf(holder.taken())
+		}
+		keys[key] = t.GetUniqueKey() != ""
+	}
+	return nil
 }
 
 type batchService struct {
@@ -291,22 +251,22 @@ func (b batchService) CreateBatch(_ context.Context, req *rowlockv1.CreateBatchR
 }
 
 func (b batchService) GetBatch(_ context.Context, req *rowlockv1.GetBatchRequest) (*rowlockv1.GetBatchResponse, error) {
-	b.store.mu.Lock()
+	b.store.lock()
 	defer b.store.mu.Unlock()
 	batch := b.store.batches[req.GetId()]
 	if batch == nil {
 		return nil, notFound("batch", req.GetId())
 	}
-	return &rowlockv1.GetBatchResponse{Batch: proto.CloneOf(batch)}, nil
+	return &rowlockv1.GetBatchResponse{Batch: b.store.counted(batch)}, nil
 }
 
 func (b batchService) CloseBatch(_ context.Context, req *rowlockv1.CloseBatchRequest) (*rowlockv1.CloseBatchResponse, error) {
-	b.store.mu.Lock()
+	b.store.lock()
 	defer b.store.mu.Unlock()
 	batch := b.store.batches[req.GetId()]
 	if batch == nil {
 		return nil, notFound("batch", req.GetId())
 	}
 	batch.State, batch.ClosedAt = rowlockv1.Batch_closed, timestamppb.Now()
-	return &rowlockv1.CloseBatchResponse{Batch: proto.CloneOf(batch)}, nil
+	return &rowlockv1.CloseBatchResponse{Batch: b.store.counted(batch)}, nil
 }

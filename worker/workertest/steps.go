@@ -160,8 +160,8 @@ func (a *attempt) runChildren(tb TB, j *Journal) {
 	j.mu.Unlock()
 	for _, s := range ready {
 		raw, before := newTask(s.task.GetKind(), s.task.GetPayload()), s.journal.Elapsed()
-		raw.ID, raw.Queue = s.id, s.task.GetQueue()
-		raw.Labels, raw.TraceContext = s.task.GetLabels(), s.task.GetTraceContext()
+		raw.ID = s.id
+		applyOptions(&raw, s.task)
 		outcome := a.run(tb, a.children[raw.Kind], &raw, &s.journal, nil)
 		took := s.journal.Elapsed() - before + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
 		o := task.Outcome{ID: s.standIn, Kind: task.OutcomeComplete, Data: outcome.Result}

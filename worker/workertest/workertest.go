@@ -1,12 +1,14 @@
 package workertest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"sync"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -71,6 +73,7 @@ func Use(middleware ...worker.Middleware) Option {
 }
 
 // Run runs a handler once, as a Worker does: arguments are encoded as JSON, errors become outcomes, and a panic is a failure.
+// The task has the options of client.WithOptions.
 //
 // If the handler suspends, Run skips time until the task can continue, and runs the handler again. A wait whose signal is not sent
 // therefore times out. The outcome is worker.Suspended only if nothing could ever resume the task.
@@ -80,7 +83,14 @@ func Run[A client.Args](tb TB, handler func(context.Context, *worker.Task[A]) er
 	if err != nil {
 		tb.Fatalf("workertest: arguments of kind %q: %v", args.Kind(), err)
 	}
-	return RunRaw(tb, worker.Typed(handler), args.Kind(), payload, options...)
+	request := &pb.NewTask{}
+	if w, ok := any(args).(client.WithOptions); ok {
+		for _, o := range w.EnqueueOptions() {
+			o(request)
+		}
+	}
+	own := Task(func(t *worker.RawTask) { applyOptions(t, request) })
+	return RunRaw(tb, worker.Typed(handler), args.Kind(), payload, append([]Option{own}, options...)...)
 }
 
 // RunRaw is like Run, but for a handler that takes raw bytes.
@@ -111,6 +121,16 @@ func newTask(kind string, payload []byte) worker.RawTask {
 		MaxAttempts: 25,
 		Priority:    5,
 		EnqueuedAt:  time.Now(),
+	}
+}
+
+// applyOptions sets the options that a handler sees. The others decide whether and when an attempt starts.
+func applyOptions(t *worker.RawTask, request *pb.NewTask) {
+	t.Queue, t.MaxAttempts = cmp.Or(request.GetQueue(), t.Queue), cmp.Or(int(request.GetMaxAttempts()), t.MaxAttempts)
+	t.Labels, t.TraceContext, t.FairKey = request.GetLabels(), request.GetTraceContext(), request.GetFairKey()
+	t.Timeout = time.Duration(request.GetTimeoutSeconds() * float64(time.Second))
+	if request.Priority != nil {
+		t.Priority = int(request.GetPriority())
 	}
 }
 

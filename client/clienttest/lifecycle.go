@@ -1,0 +1,211 @@
+package clienttest
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/internal/base/taskoption"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// The methods in this file apply the servers' rules for tasks that have not started. Their callers hold mu.
+
+func (k *storedTask) ended() bool {
+	return k.task.GetState() == rowlockv1.Task_cancelled || k.task.GetState() == rowlockv1.Task_dead_letter
+}
+
+// holder returns the task that holds t's unique key, or nil. It may have ended within its window.
+func (s *store) holder(t *rowlockv1.NewTask) *storedTask {
+	k := s.keys[[2]string{t.GetQueue(), t.GetUniqueKey()}]
+	if k == nil || k.ended() && time.Since(k.task.GetEnqueuedAt().AsTime()) >= duration(k.request.GetUniqueWindowSeconds()) {
+		return nil
+	}
+	return k
+}
+
+// admit returns the reason to refuse t, or else the holder of its unique key if that task keeps the key.
+func (s *store) admit(t *rowlockv1.NewTask) (holder *storedTask, refusal *rowlockv1.EnqueueResult) {
+	if text := invalid(t); text != "" {
+		return nil, refuse(codes.InvalidArgument, "invalid", text)
+	}
+	if b := s.batches[t.GetBatchId()]; t.GetBatchId() != "" {
+		if b == nil {
+			return nil, refuse(codes.NotFound, "no_such_batch", "no batch "+t.GetBatchId())
+		}
+		if b.GetState() != rowlockv1.Batch_open {
+			return nil, refuse(codes.FailedPrecondition, "batch_closed", "batch "+t.GetBatchId()+" is closed")
+		}
+	}
+	if _, failed := s.parents(t, ""); failed {
+		return nil, refuse(codes.FailedPrecondition, "dependency_failed", "a required parent task has failed or was cancelled")
+	}
+	holder = s.holder(t)
+	debounced := t.GetUniqueMode() == rowlockv1.UniqueMode_debounce
+	if holder == nil || t.GetUniqueMode() == rowlockv1.UniqueMode_replace || debounced && (holder.ended() || holder.task.GetKind() != t.GetKind()) {
+		return nil, nil
+	}
+	return holder, nil
+}
+
+// enqueue adds a task, applying its unique mode if the key is taken.
+func (s *store) enqueue(t *rowlockv1.NewTask) *rowlockv1.EnqueueResult {
+	holder, refusal := s.admit(t)
+	switch {
+	case refusal != nil:
+		return refusal
+	case holder == nil:
+		return &rowlockv1.EnqueueResult{TaskId: s.create(t, "").GetId()}
+	case t.GetUniqueMode() == rowlockv1.UniqueMode_debounce:
+		s.debounce(holder, t)
+	case t.GetUniqueMode() != rowlockv1.UniqueMode_return:
+		return holder.taken()
+	}
+	holder.join(t.GetBatchId())
+	return &rowlockv1.EnqueueResult{TaskId: holder.task.GetId(), Existing: true}
+}
+
+func (k *storedTask) taken() *rowlockv1.EnqueueResult {
+	r := refuse(codes.AlreadyExists, "unique_taken", "the unique key is taken by task "+k.task.GetId())
+	r.TaskId, r.Existing = k.task.GetId(), true
+	return r
+}
+
+func (k *storedTask) join(batch string) {
+	if batch != "" && !k.ended() && !slices.Contains(k.batches, batch) {
+		k.batches = append(k.batches, batch)
+	}
+}
+
+// debounce gives k the payload and labels of t, and postpones it. Its remaining time to live counts from the new run time.
+func (s *store) debounce(k *storedTask, t *rowlockv1.NewTask) {
+	k.request.Payload, k.request.Labels = t.GetPayload(), t.GetLabels()
+	k.task.Payload, k.task.PayloadBytes, k.task.Labels = t.GetPayload(), uint32(len(t.GetPayload())), t.GetLabels()
+	delay, before := duration(t.GetDelaySeconds()), max(time.Until(k.runAt), 0)
+	if limit := t.GetDebounceMaxSeconds(); limit > 0 {
+		delay = max(min(delay, duration(limit)-time.Since(k.task.GetEnqueuedAt().AsTime())), 0)
+	}
+	if k.runAt = time.Now().Add(delay); k.task.GetExpiresAt() != nil {
+		k.task.ExpiresAt = timestamppb.New(k.task.GetExpiresAt().AsTime().Add(delay - before))
+	}
+	s.update(k)
+}
+
+var copyOptions = taskoption.Copier[rowlockv1.Task, rowlockv1.NewTask]()
+
+// create stores a task that was admitted. It takes its unique key.
+func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
+	if k := s.holder(t); k != nil && !k.ended() && t.GetUniqueMode() == rowlockv1.UniqueMode_replace {
+		s.end(k, rowlockv1.Task_cancelled, "replaced")
+	}
+	now := time.Now()
+	out := &rowlockv1.Task{
+		Id: s.id(), Priority: 5, Payload: t.GetPayload(), PayloadBytes: uint32(len(t.GetPayload())), EnqueuedAt: timestamppb.New(now),
+		DependsOn: t.GetDependsOn(), Dependencies: t.GetDependencies(), OnParentFailure: t.GetOnParentFailure(),
+		Ref: t.GetRef(), BatchId: t.GetBatchId(), WorkflowId: workflow,
+	}
+	copyOptions(out, t)
+	out.MaxAttempts = cmp.Or(t.GetMaxAttempts(), 25)
+	if t.Priority != nil {
+		out.Priority = t.GetPriority()
+	}
+	k := &storedTask{request: t, task: out, runAt: now.Add(duration(t.GetDelaySeconds()))}
+	if at := t.GetRunAt().AsTime(); at.After(now) {
+		k.runAt = at
+	}
+	if t.GetTtlSeconds() > 0 {
+		out.ExpiresAt = timestamppb.New(k.runAt.Add(duration(t.GetTtlSeconds())))
+	}
+	if t.GetUniqueKey() != "" {
+		s.keys[[2]string{t.GetQueue(), t.GetUniqueKey()}] = k
+	}
+	k.join(t.GetBatchId())
+	s.tasks = append(s.tasks, k)
+	s.update(k)
+	return out
+}
+
+// parents reports whether t waits for a parent, and whether one that must succeed has failed. A parent that is not stored counts as
+// unfinished, so that a test can make up its ID.
+func (s *store) parents(t *rowlockv1.NewTask, workflow string) (waits, failed bool) {
+	all := slices.Clone(t.GetDependencies())
+	for _, id := range t.GetDependsOn() {
+		all = append(all, &rowlockv1.Dependency{TaskId: id})
+	}
+	for _, d := range all {
+		ended := slices.ContainsFunc(s.tasks, func(k *storedTask) bool {
+			isMember := workflow != "" && k.task.GetWorkflowId() == workflow && k.task.GetRef() == d.GetRef()
+			return k.ended() && (isMember || k.task.GetId() == d.GetTaskId())
+		})
+		waits = waits || !ended
+		failed = failed || ended && d.GetWhen() != rowlockv1.Dependency_failure && d.GetWhen() != rowlockv1.Dependency_any
+	}
+	return waits, failed
+}
+
+// update derives the state of a task from its parents and the time.
+func (s *store) update(k *storedTask) {
+	if k.ended() {
+		return
+	}
+	waits, failed := s.parents(k.request, k.task.GetWorkflowId())
+	k.task.RunAt = nil
+	switch now := time.Now(); {
+	case failed && k.request.GetOnParentFailure() == rowlockv1.ParentFailure_cancel:
+		s.end(k, rowlockv1.Task_cancelled, "dependency_failed")
+	case failed:
+		s.end(k, rowlockv1.Task_dead_letter, "dependency_failed")
+	case k.task.GetExpiresAt() != nil && !k.task.GetExpiresAt().AsTime().After(now):
+		s.end(k, rowlockv1.Task_dead_letter, "expired")
+	case waits:
+		k.task.State = rowlockv1.Task_blocked
+	case k.runAt.After(now):
+		k.task.State, k.task.RunAt = rowlockv1.Task_scheduled, timestamppb.New(k.runAt)
+	default:
+		k.task.State = rowlockv1.Task_pending
+	}
+}
+
+// refresh updates the tasks whose run time or expiry has come.
+func (s *store) refresh() {
+	now := time.Now()
+	for _, k := range s.tasks {
+		due := k.task.GetState() == rowlockv1.Task_scheduled && !k.runAt.After(now)
+		if due || k.task.GetExpiresAt() != nil && !k.task.GetExpiresAt().AsTime().After(now) {
+			s.update(k)
+		}
+	}
+}
+
+// end ends a task and updates those that depend on it.
+func (s *store) end(k *storedTask, state rowlockv1.Task_State, reason string) {
+	k.task.State, k.task.Reason, k.task.FinishedAt = state, reason, timestamppb.Now()
+	for _, other := range s.tasks {
+		if other.task.GetState() == rowlockv1.Task_blocked {
+			s.update(other)
+		}
+	}
+}
+
+// counted returns a copy of a batch with the counts of its tasks.
+func (s *store) counted(batch *rowlockv1.Batch) *rowlockv1.Batch {
+	b := proto.CloneOf(batch)
+	for _, k := range s.tasks {
+		if !slices.Contains(k.batches, b.GetId()) {
+			continue
+		}
+		switch b.Total++; k.task.GetState() {
+		case rowlockv1.Task_cancelled:
+			b.Cancelled++
+		case rowlockv1.Task_dead_letter:
+			b.DeadLetter++
+		default:
+			b.Waiting++
+		}
+	}
+	return b
+}
