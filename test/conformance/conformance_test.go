@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/client/clienttest"
 	"github.com/rowlock/rowlock/test/process"
 	"github.com/rowlock/rowlock/worker"
 )
@@ -70,15 +72,21 @@ func newServer(t *testing.T) *server {
 	return s
 }
 
+func scenarios(t *testing.T) []scenario {
+	t.Helper()
+	list, err := load(filepath.Join("..", "..", "sdk", "conformance", "scenarios.json"))
+	if err != nil || len(list) == 0 {
+		t.Fatalf("%d scenarios, %v", len(list), err)
+	}
+	return list
+}
+
 // TestScenarios runs all scenarios. They share one server, except those that kill it.
 func TestScenarios(t *testing.T) {
-	scenarios, err := load(filepath.Join("..", "..", "sdk", "conformance", "scenarios.json"))
-	if err != nil || len(scenarios) == 0 {
-		t.Fatalf("%d scenarios, %v", len(scenarios), err)
-	}
+	t.Parallel()
 	shared := newServer(t)
 	t.Run("all", func(t *testing.T) { // waits for the parallel subtests before the server stops
-		for i, s := range scenarios {
+		for i, s := range scenarios(t) {
 			t.Run(s.Name, func(t *testing.T) {
 				t.Parallel()
 				on := shared
@@ -93,15 +101,19 @@ func TestScenarios(t *testing.T) {
 
 // run is the state of a running scenario.
 type run struct {
-	ctx     context.Context // ends with the scenario
-	server  *server
-	queue   string
-	client  *client.Client
-	kinds   map[string]*kind
-	names   map[string]string // IDs, by their names in the scenario
-	watches map[string]*watching
-	stop    func() error // stops the worker; nil if none is running
-	after   func() error // waits for the background work of a "meanwhile" step
+	ctx         context.Context // ends with the scenario
+	server      *server
+	memory      *clienttest.Memory // in place of server
+	concurrency int
+	order       runOrder
+	args        map[string]client.Args // of the named tasks
+	queue       string
+	client      *client.Client
+	kinds       map[string]*kind
+	names       map[string]string // IDs, by their names in the scenario
+	watches     map[string]*watching
+	stop        func() error // stops the worker; nil if none is running
+	after       func() error // waits for the background work of a "meanwhile" step
 }
 
 func play(t *testing.T, on *server, queue string, s *scenario) {
@@ -110,8 +122,19 @@ func play(t *testing.T, on *server, queue string, s *scenario) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	defer func() {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	(&run{server: on, queue: queue, client: c}).play(t, s)
+}
+
+func (r *run) play(t *testing.T, s *scenario) {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
-	r := &run{ctx: ctx, server: on, queue: queue, client: c, kinds: map[string]*kind{}, names: map[string]string{}, watches: map[string]*watching{}}
+	r.ctx, r.concurrency = ctx, cmp.Or(s.Concurrency, 4)
+	r.kinds, r.names, r.watches, r.args = map[string]*kind{}, map[string]string{}, map[string]*watching{}, map[string]client.Args{}
 	defer func() {
 		if r.stop != nil {
 			if err := r.stop(); err != nil {
@@ -121,9 +144,6 @@ func play(t *testing.T, on *server, queue string, s *scenario) {
 		cancel()
 		for _, w := range r.watches {
 			<-w.done
-		}
-		if err := c.Close(); err != nil {
-			t.Error(err)
 		}
 	}()
 	for name, entries := range s.Handlers {
@@ -158,12 +178,15 @@ func (r *run) startWorker() error {
 	if len(r.kinds) == 0 {
 		return nil
 	}
-	w, err := worker.New(r.client, worker.Config{Queues: map[string]int{r.queue: 1}, Concurrency: 4, GracePeriod: -1})
+	w, err := worker.New(r.client, worker.Config{Queues: map[string]int{r.queue: 1}, Concurrency: r.concurrency, GracePeriod: -1})
 	if err != nil {
 		return err
 	}
 	for name, k := range r.kinds {
-		w.HandleFunc(name, k.handle)
+		w.HandleFunc(name, func(ctx context.Context, t *worker.RawTask) error {
+			r.order.add(name)
+			return k.handle(ctx, t)
+		})
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

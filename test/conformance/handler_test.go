@@ -10,6 +10,24 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
+// runOrder lists the kinds of the runs that have started.
+type runOrder struct {
+	mu    sync.Mutex // guards kinds
+	kinds []string
+}
+
+func (o *runOrder) add(kind string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.kinds = append(o.kinds, kind)
+}
+
+func (o *runOrder) get() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.kinds
+}
+
 // kind is the handler for one task kind, with a record of its runs.
 type kind struct {
 	entries []entry

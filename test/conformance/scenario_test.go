@@ -14,10 +14,13 @@ import (
 
 // scenario is one scenario of scenarios.json. Unknown fields are errors.
 type scenario struct {
-	Name     string             `json:"name"`
-	Kills    bool               `json:"kills"`
-	Handlers map[string][]entry `json:"handlers"`
-	Steps    []step             `json:"steps"`
+	Name        string             `json:"name"`
+	Kills       bool               `json:"kills"`
+	Attempts    bool               `json:"attempts"`
+	Concurrency int                `json:"concurrency"`
+	NotOn       map[string]string  `json:"not_on"`
+	Handlers    map[string][]entry `json:"handlers"`
+	Steps       []step             `json:"steps"`
 }
 
 // entry describes one run of a handler.
@@ -39,6 +42,11 @@ type entry struct {
 type step struct {
 	Enqueue       *enqueueStep       `json:"enqueue"`
 	Wait          *waitStep          `json:"wait"`
+	Get           *getStep           `json:"get"`
+	Result        *resultStep        `json:"result"`
+	Order         *orderStep         `json:"order"`
+	Elapse        *elapseStep        `json:"elapse"`
+	Members       *membersStep       `json:"members"`
 	Reach         *reachStep         `json:"reach"`
 	Progress      *progressStep      `json:"progress"`
 	Ran           *ranStep           `json:"ran"`
@@ -109,6 +117,17 @@ type options struct {
 	Backoff               *backoff          `json:"backoff"`
 	Unique                string            `json:"unique"`
 	UniqueMode            string            `json:"unique_mode"`
+	UniqueFor             float64           `json:"unique_for"`
+	DebounceLimit         float64           `json:"debounce_limit"`
+	TTL                   float64           `json:"ttl"`
+	RunAt                 time.Time         `json:"run_at"`
+	MaxWorkerDeaths       int               `json:"max_worker_deaths"`
+	Singleton             string            `json:"singleton"`
+	Ordered               string            `json:"ordered"`
+	Sticky                string            `json:"sticky"`
+	Require               map[string]string `json:"require"`
+	DependsOnFailure      []string          `json:"depends_on_failure"`
+	DependsOnEnd          []string          `json:"depends_on_end"`
 	FairKey               string            `json:"fair_key"`
 	Labels                map[string]string `json:"labels"`
 	TraceContext          string            `json:"trace_context"`
@@ -145,17 +164,25 @@ func (o *options) of(r *run) ([]client.Option, error) {
 		}
 		add(true, client.Backoff(p))
 	}
-	if o.UniqueMode != "" {
+	if o.UniqueMode == "debounce" {
+		add(true, client.Debounce(o.Unique, seconds(o.Delay), seconds(o.DebounceLimit)))
+	} else if o.UniqueMode != "" {
 		mode, known := modes[o.UniqueMode]
 		if !known {
 			return nil, fmt.Errorf("unknown unique_mode %q", o.UniqueMode)
 		}
 		add(true, client.UniqueMode(mode))
 	}
-	var parents []string
-	for _, name := range o.DependsOn {
-		parents = append(parents, r.id(name))
+	for key, value := range o.Require {
+		add(true, client.Require(key, value))
 	}
+	add(o.UniqueFor != 0, client.UniqueFor(seconds(o.UniqueFor)))
+	add(o.TTL != 0, client.TTL(seconds(o.TTL)))
+	add(!o.RunAt.IsZero(), client.RunAt(o.RunAt))
+	add(o.MaxWorkerDeaths != 0, client.MaxWorkerDeaths(o.MaxWorkerDeaths))
+	add(o.Singleton != "", client.Singleton(o.Singleton))
+	add(o.Ordered != "", client.Ordered(o.Ordered))
+	add(o.Sticky != "", client.Sticky(o.Sticky))
 	add(o.Delay != 0, client.Delay(seconds(o.Delay)))
 	add(o.Timeout != 0, client.Timeout(seconds(o.Timeout)))
 	add(o.MaxAttempts != 0, client.MaxAttempts(o.MaxAttempts))
@@ -163,10 +190,19 @@ func (o *options) of(r *run) ([]client.Option, error) {
 	add(o.FairKey != "", client.FairKey(o.FairKey))
 	add(o.Labels != nil, client.Labels(o.Labels))
 	add(o.TraceContext != "", client.TraceContext(o.TraceContext))
-	add(parents != nil, client.DependsOn(parents...))
+	add(o.DependsOn != nil, client.DependsOn(r.ids(o.DependsOn)...))
+	add(o.DependsOnFailure != nil, client.DependsOnFailure(r.ids(o.DependsOnFailure)...))
+	add(o.DependsOnEnd != nil, client.DependsOnEnd(r.ids(o.DependsOnEnd)...))
 	add(o.Batch != "", client.InBatch(r.id(o.Batch)))
 	add(o.After != nil, client.After(o.After...))
 	add(o.AfterFailure != nil, client.AfterFailure(o.AfterFailure...))
 	add(o.CancelOnParentFailure, client.CancelOnParentFailure())
 	return list, nil
+}
+
+func (r *run) ids(names []string) (ids []string) {
+	for _, name := range names {
+		ids = append(ids, r.id(name))
+	}
+	return ids
 }

@@ -4,10 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/rowlock/rowlock/client"
 )
@@ -20,24 +23,33 @@ type enqueueStep struct {
 	As        string          `json:"as"`
 	Kind      string          `json:"kind"`
 	Payload   json.RawMessage `json:"payload"`
+	Send      string          `json:"send"`
 	RequestID string          `json:"request_id"`
 	Error     string          `json:"error"`
 	Message   string          `json:"message"`
 	Existing  string          `json:"existing"`
 }
 
-var refusals = map[string]error{"invalid": client.ErrInvalid, "conflict": client.ErrConflict}
+var refusals = map[string]error{"invalid": client.ErrInvalid, "conflict": client.ErrConflict, "state": client.ErrState, "batch_closed": client.ErrBatchClosed}
 
-func (s *enqueueStep) do(r *run) error {
+func (s *enqueueStep) call(r *run) (client.Receipt, error) {
 	opts, err := s.of(r)
 	if err != nil {
-		return err
+		return client.Receipt{}, err
 	}
 	ctx := r.ctx
 	if s.RequestID != "" {
 		ctx = client.WithRequestID(ctx, r.queue+"/"+s.RequestID)
 	}
-	receipt, err := r.client.Enqueue(ctx, args(s.Kind, s.Payload), opts...)
+	if s.Send == "" {
+		return r.client.Enqueue(ctx, args(s.Kind, s.Payload), opts...)
+	}
+	sent, err := r.client.SendOrStart(ctx, client.NewTask{Args: args(s.Kind, s.Payload), Options: opts}, s.Send, nil)
+	return client.Receipt{ID: sent.TaskID, Existing: !sent.Started}, err
+}
+
+func (s *enqueueStep) do(r *run) error {
+	receipt, err := s.call(r)
 	if s.Error != "" {
 		want, known := refusals[s.Error]
 		// The Go SDK capitalizes option names in its errors.
@@ -53,11 +65,11 @@ func (s *enqueueStep) do(r *run) error {
 	if err != nil {
 		return err
 	}
-	if s.Existing != "" && (receipt.ID != r.id(s.Existing) || !receipt.Existing) {
-		return fmt.Errorf("got %+v, want the task %s", receipt, s.Existing)
+	if receipt.Existing != (s.Existing != "") || receipt.Existing && receipt.ID != r.id(s.Existing) {
+		return fmt.Errorf("got %+v, want the existing task %q", receipt, s.Existing)
 	}
 	if s.As != "" {
-		r.names[s.As] = receipt.ID
+		r.names[s.As], r.args[s.As] = receipt.ID, args(s.Kind, s.Payload)
 	}
 	return nil
 }
@@ -77,6 +89,10 @@ func (s *waitStep) do(r *run) error {
 	if err != nil {
 		return err
 	}
+	return s.check(t)
+}
+
+func (s *waitStep) check(t *client.TaskInfo) error {
 	last := ""
 	if n := len(t.Errors); n > 0 {
 		last = t.Errors[n-1].Message
@@ -97,6 +113,73 @@ func same(result, want json.RawMessage) bool {
 	}
 	var a, b any
 	return json.Unmarshal(result, &a) == nil && json.Unmarshal(want, &b) == nil && reflect.DeepEqual(a, b)
+}
+
+type getStep struct {
+	waitStep
+	Kind    string            `json:"kind"`
+	Payload json.RawMessage   `json:"payload"`
+	Labels  map[string]string `json:"labels"`
+}
+
+func (s *getStep) do(r *run) error {
+	t, err := r.client.Get(r.ctx, r.id(s.Task))
+	if err != nil {
+		return err
+	}
+	if s.Kind != "" && t.Kind != s.Kind || s.Payload != nil && !same(t.Payload, s.Payload) || s.Labels != nil && !maps.Equal(t.Labels, s.Labels) {
+		return fmt.Errorf("the task has the kind %s, the payload %s and the labels %v, want %+v", t.Kind, t.Payload, t.Labels, *s)
+	}
+	return s.check(t)
+}
+
+type resultStep struct {
+	Task  string          `json:"task"`
+	Value json.RawMessage `json:"value"`
+	Error string          `json:"error"`
+}
+
+func (s *resultStep) do(r *run) error {
+	got, err := client.ResultOf[json.RawMessage](r.ctx, r.client, r.args[s.Task], r.id(s.Task))
+	if !errors.Is(err, refusals[s.Error]) || err == nil && !same(got, s.Value) {
+		return fmt.Errorf("got %s and the error %q, want %s%s", got, fmt.Sprint(err), s.Value, s.Error)
+	}
+	return nil
+}
+
+type orderStep struct {
+	Kinds []string `json:"kinds"`
+}
+
+func (s *orderStep) do(r *run) error {
+	err := r.await(func() (bool, error) { return len(r.order.get()) >= len(s.Kinds), nil })
+	if got := r.order.get(); !slices.Equal(got, s.Kinds) {
+		return fmt.Errorf("the runs were %v, want %v", got, s.Kinds)
+	}
+	return err
+}
+
+type elapseStep struct {
+	Seconds float64 `json:"seconds"`
+}
+
+func (s *elapseStep) do(*run) error {
+	time.Sleep(seconds(s.Seconds)) // fixed wait: the scenario lets a window or a time to live pass
+	return nil
+}
+
+type membersStep struct {
+	Batch     string `json:"batch"`
+	Total     uint64 `json:"total"`
+	Cancelled uint64 `json:"cancelled"`
+}
+
+func (s *membersStep) do(r *run) error {
+	b, err := r.client.Batches().Get(r.ctx, r.id(s.Batch))
+	if err == nil && (b.Total != s.Total || b.Cancelled != s.Cancelled) {
+		return fmt.Errorf("the batch has %d tasks and %d are cancelled, want %d and %d", b.Total, b.Cancelled, s.Total, s.Cancelled)
+	}
+	return err
 }
 
 type reachStep struct {
@@ -163,19 +246,27 @@ type tasksStep struct {
 }
 
 func (s *tasksStep) do(r *run) error {
+	n, err := r.countTasks()
+	if err == nil && n != s.Count {
+		return fmt.Errorf("the queue has %d tasks, want %d", n, s.Count)
+	}
+	return err
+}
+
+func (r *run) countTasks() (int, error) {
+	if r.memory != nil {
+		return len(r.memory.Tasks()), nil
+	}
 	seen := map[string]bool{} // a task that finishes between the lists is in both
 	for _, states := range [][]client.State{nil, {client.Completed, client.Cancelled}} {
 		for t, err := range r.client.List(r.ctx, client.Query{Queue: r.queue, States: states, PageSize: 1000}) {
 			if err != nil {
-				return err
+				return 0, err
 			}
 			seen[t.ID] = true
 		}
 	}
-	if n := len(seen); n != s.Count {
-		return fmt.Errorf("the queue has %d tasks, want %d", n, s.Count)
-	}
-	return nil
+	return len(seen), nil
 }
 
 type sameStep struct {
@@ -212,6 +303,7 @@ func (s *retryStep) do(r *run) error {
 type workflowStep struct {
 	As    string `json:"as"`
 	Name  string `json:"name"`
+	Error string `json:"error"`
 	Tasks []struct {
 		options
 		Ref     string          `json:"ref"`
@@ -230,8 +322,11 @@ func (s *workflowStep) do(r *run) error {
 		g.Add(t.Ref, args(t.Kind, t.Payload), opts...)
 	}
 	receipt, err := r.client.Workflows().Enqueue(r.ctx, g)
+	if !errors.Is(err, refusals[s.Error]) {
+		return fmt.Errorf("got the error %q, want %q", fmt.Sprint(err), s.Error)
+	}
 	if err != nil {
-		return err
+		return nil //nolint:nilerr // the scenario expects it
 	}
 	r.names[s.As] = receipt.WorkflowID
 	for ref, id := range receipt.TaskIDs {
@@ -335,11 +430,14 @@ func (s *scheduleStep) do(r *run) error {
 type triggerStep struct {
 	Schedule string `json:"schedule"`
 	As       string `json:"as"`
+	Error    string `json:"error"`
 }
 
 func (s *triggerStep) do(r *run) (err error) {
-	r.names[s.As], err = r.client.Schedules().Trigger(r.ctx, s.Schedule)
-	return err
+	if r.names[s.As], err = r.client.Schedules().Trigger(r.ctx, s.Schedule); !errors.Is(err, refusals[s.Error]) {
+		return fmt.Errorf("got the error %q, want %q", fmt.Sprint(err), s.Error)
+	}
+	return nil
 }
 
 type unscheduleStep struct {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import re
 import threading
@@ -9,9 +10,12 @@ import time
 import unittest
 from collections import Counter, defaultdict
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
+import rowlock.testing
 from rowlock import (
+    BatchClosedError,
     Client,
     ConflictError,
     Graph,
@@ -19,18 +23,27 @@ from rowlock import (
     NewBatch,
     NewTask,
     Permanent,
+    Receipt,
     RowlockError,
     Snooze,
+    StateError,
     Task,
+    TaskInfo,
     Watch,
     Worker,
     current_task,
 )
+from rowlock.records import TaskError
 from tests.server import ROOT, Server
 
 LONGEST = 60.0
 SCENARIOS = json.loads((ROOT / "sdk/conformance/scenarios.json").read_text())["scenarios"]
-ERRORS: dict[str, type[RowlockError]] = {"invalid": InvalidError, "conflict": ConflictError}
+ERRORS: dict[str, type[RowlockError]] = {
+    "invalid": InvalidError,
+    "conflict": ConflictError,
+    "state": StateError,
+    "batch_closed": BatchClosedError,
+}
 
 
 def eventually(what: str, condition: Callable[[], Any]) -> Any:
@@ -41,6 +54,11 @@ def eventually(what: str, condition: Callable[[], Any]) -> Any:
             return value
         time.sleep(0.02)
     raise AssertionError(f"not within {LONGEST:g} s: {what}")
+
+
+def expect(error: str) -> AbstractContextManager[Any]:
+    """Require the block to fail with an error, if one is named."""
+    return unittest.TestCase().assertRaises(ERRORS[error]) if error else nullcontext()
 
 
 def nothing() -> None:
@@ -54,11 +72,14 @@ class Fault(Exception):
 class Player:
     """One scenario: its worker, its handlers, and what they did."""
 
-    def __init__(self, scenario: dict[str, Any], server: Server) -> None:
-        self.scenario = scenario
-        self.server = server
+    server: Server
+
+    def __init__(self, scenario: dict[str, Any], client: Client) -> None:
+        self.scenario = copy.deepcopy(scenario)
         self.queue = "conformance-" + re.sub("[^a-z]+", "-", scenario["name"])
-        self.client = Client(server.address)
+        self.client = client
+        self.receipts: dict[str, Receipt[Any]] = {}
+        self.order: list[str] = []
         self.named: dict[str, str] = {}
         self.watches: dict[str, Watch] = {}
         self.runs: Counter[str] = Counter()
@@ -74,6 +95,7 @@ class Player:
                 ((word, arguments),) = step.items()
                 method = getattr(self, f"do_{word}")
                 method(**arguments) if isinstance(arguments, dict) else method(arguments)
+                self.work()
         finally:
             for gate in self.gates.values():
                 gate.set()
@@ -89,12 +111,15 @@ class Player:
     def start_worker(self) -> None:
         tasks: list[Task[..., Any, Any]] = [Task(self.handler(kind), kind) for kind in self.scenario["handlers"]]
         self.worker = Worker(
-            tasks or [Task(nothing)], self.client, queues=[self.queue], concurrency=4, grace_period=0,
-            heartbeat_process=False,
+            tasks or [Task(nothing)], self.client, queues=[self.queue], concurrency=self.scenario.get("concurrency", 4),
+            grace_period=0, heartbeat_process=False,
         )  # fmt: skip
         self.thread = threading.Thread(target=self.worker.run)
         self.thread.start()
         assert self.worker.ready.wait(LONGEST)
+
+    def work(self) -> None:
+        """Run the tasks that are due, if no worker does that in the background."""
 
     def stop_worker(self) -> None:
         self.worker.stop()
@@ -108,6 +133,7 @@ class Player:
             with self.lock:
                 entry = dict(entries[min(self.runs[kind], len(entries) - 1)])
                 self.runs[kind] += 1
+                self.order.append(kind)
             if "progress" in entry:
                 current_task().progress(*entry.pop("progress"))
             if entry.pop("hold", False):
@@ -153,30 +179,57 @@ class Player:
     def new(self, kind: str, payload: Any = None, **options: Any) -> NewTask:
         if "batch" in options:
             options["in_batch"] = self.named[options.pop("batch")]
-        if "depends_on" in options:
-            options["depends_on"] = [self.named[name] for name in options["depends_on"]]
+        for option in options.keys() & {"depends_on", "depends_on_failure", "depends_on_end"}:
+            options[option] = [self.named[name] for name in options[option]]
         return NewTask(kind, payload, {"queue": self.queue, **options})  # type: ignore[typeddict-item]
 
     def do_enqueue(self, kind: str, payload: Any = None, **step: Any) -> None:
         name, error, message = step.pop("as", ""), step.pop("error", ""), step.pop("message", "")
         existing, request_id = step.pop("existing", ""), step.pop("request_id", None)
+        mailbox = step.pop("send", "")
         task = self.new(kind, payload, **step)
         try:
-            receipt = self.client.enqueue(task, request_id=request_id)
+            if mailbox:
+                sent = self.client.send(None, mailbox, start=task)
+                receipt: Receipt[Any] = Receipt(sent.task_id, not sent.started)
+            else:
+                receipt = self.client.enqueue(task, request_id=request_id)
         except RowlockError as e:
             assert error, f"refused: {e}"
             assert isinstance(e, ERRORS[error]), repr(e)
             assert message in str(e), str(e)
-            assert e.existing_id == self.named.get(existing, ""), e.existing_id
+            assert e.existing_id == (existing and self.named[existing]), e.existing_id
             return
         assert not error, "it wasn't refused"
         assert receipt.existing == bool(existing)
         if existing:
             assert receipt.id == self.named[existing]
-        self.named[name] = receipt.id
+        self.named[name], self.receipts[name] = receipt.id, receipt
 
     def do_wait(self, task: str, **expected: Any) -> None:
-        info = self.client.wait(self.named[task], LONGEST)
+        self.check(self.client.wait(self.named[task], LONGEST), **expected)
+
+    def do_get(self, task: str, **expected: Any) -> None:
+        self.check(self.client.get(self.named[task]), **expected)
+
+    def do_result(self, task: str, value: Any = None, error: str = "") -> None:
+        with expect(error):
+            assert self.receipts[task].result(LONGEST) == value
+
+    def do_order(self, kinds: list[str]) -> None:
+        eventually(f"{len(kinds)} runs", lambda: len(self.order) >= len(kinds))
+        assert self.order == kinds, self.order
+
+    def do_elapse(self, seconds: float) -> None:
+        time.sleep(seconds)  # fixed wait: the scenario lets a window or a time to live pass
+
+    def do_members(self, batch: str, total: int, cancelled: int) -> None:
+        info = self.client.batches.get(self.named[batch])
+        assert (info.total, info.cancelled) == (total, cancelled), info
+
+    def check(self, info: TaskInfo, **expected: Any) -> None:
+        if "payload" in expected:
+            assert info.decode_payload() == expected.pop("payload"), info.payload
         if "error" in expected:
             text = expected.pop("error")
             assert text in info.errors[-1].message, info.errors
@@ -222,9 +275,10 @@ class Player:
         graph = Graph(name)
         for t in tasks:
             graph.add(t.pop("ref"), self.new(**t))
-        receipt = self.client.workflows.enqueue(graph)
-        self.named[step["as"]] = receipt.workflow_id
-        self.named |= {f"{step['as']}.{ref}": task for ref, task in receipt.task_ids.items()}
+        with expect(step.get("error", "")):
+            receipt = self.client.workflows.enqueue(graph)
+            self.named[step["as"]] = receipt.workflow_id
+            self.named |= {f"{step['as']}.{ref}": task for ref, task in receipt.task_ids.items()}
 
     def do_workflow_state(self, workflow: str, state: str) -> None:
         eventually(f"{workflow} is {state}", lambda: self.client.workflows.get(self.named[workflow]).state == state)
@@ -248,7 +302,8 @@ class Player:
         self.client.schedules.put(name, expression, self.new(kind))
 
     def do_trigger(self, schedule: str, **step: Any) -> None:
-        self.named[step["as"]] = self.client.schedules.trigger(schedule).task_id
+        with expect(step.get("error", "")):
+            self.named[step.get("as", "")] = self.client.schedules.trigger(schedule).task_id
 
     def do_unschedule(self, name: str) -> None:
         self.client.schedules.delete(name)
@@ -310,6 +365,58 @@ class Player:
         assert done["tasks"] == tasks
 
 
+class MemoryPlayer(Player):
+    """Plays a scenario in memory, where the tasks run between the steps."""
+
+    def __init__(self, scenario: dict[str, Any]) -> None:
+        self.memory = rowlock.testing.Memory()
+        super().__init__(scenario, self.memory.client)
+        self.memory._handlers |= {kind: Task(self.handler(kind), kind) for kind in scenario["handlers"]}
+
+    def start_worker(self) -> None:
+        self.working = bool(self.scenario["handlers"])
+
+    def stop_worker(self) -> None:
+        self.working = False
+
+    def work(self) -> None:
+        if self.working:
+            self.memory.run()
+
+    def do_elapse(self, seconds: float) -> None:
+        self.memory.advance(seconds)
+
+    def play_attempts(self) -> None:
+        """Play a scenario of one task with `rowlock.testing.run`, which makes one attempt, and retry as a server would."""
+        task, wanted = self.scenario["steps"][0]["enqueue"], self.scenario["steps"][1]["wait"]
+        del task["as"], wanted["task"]
+        new, errors = self.new(**task), []
+        ended: dict[str, Any] = {}
+        while not ended:
+            end = rowlock.testing.run(new, self.memory._handlers[new.kind], attempt=(attempt := len(errors) + 1))
+            if end.error:
+                errors.append(TaskError(message=end.error))
+            if end.state == "completed":
+                ended = {"state": "completed", "result": end.result}
+            elif end.state == "permanent" or len(errors) >= task.get("max_attempts", 25):
+                ended = {"state": "dead_letter", "reason": "failed" if end.state == "permanent" else "attempts_exhausted"}
+        self.check(TaskInfo(attempt=attempt, retry_count=len(errors), errors=errors, **ended), **wanted)
+
+
+class Doubles(unittest.TestCase):
+    def test_memory(self) -> None:
+        for s in SCENARIOS:
+            if not s.get("kills") and "python-double" not in s.get("not_on", {}):
+                with self.subTest(s["name"]):
+                    MemoryPlayer(s).play()
+
+    def test_run(self) -> None:
+        for s in SCENARIOS:
+            if s.get("attempts"):
+                with self.subTest(s["name"]):
+                    MemoryPlayer(s).play_attempts()
+
+
 class Conformance(unittest.TestCase):
     """The scenarios that don't kill the server share one, side by side; the others have it one after the other."""
 
@@ -328,7 +435,9 @@ class Conformance(unittest.TestCase):
 
         def play(scenario: dict[str, Any]) -> None:
             try:
-                Player(scenario, self.server).play()
+                player = Player(scenario, Client(self.server.address))
+                player.server = self.server
+                player.play()
             except BaseException as e:
                 failures[scenario["name"]] = e
 

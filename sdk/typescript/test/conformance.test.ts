@@ -14,11 +14,13 @@ import {
   type State,
   Stopped,
   type TaskEvent,
+  type TaskInfo,
   type TaskOptions,
   task,
   type Worker,
   type WorkflowInfo,
 } from "@rowlock/sdk";
+import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { Server } from "./server.js";
 
 type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
@@ -26,6 +28,9 @@ type Words = Record<string, Json>;
 interface Scenario {
   name: string;
   kills?: boolean;
+  attempts?: boolean;
+  concurrency?: number;
+  not_on?: Record<string, string>;
   handlers: Record<string, Words[]>;
   steps: Words[];
 }
@@ -55,6 +60,24 @@ describe("conformance", { timeout: 300_000 }, () => {
   });
 });
 
+describe("conformance of TestClient", { concurrency: 8 }, () => {
+  for (const [i, s] of scenarios.entries())
+    if (!s.kills && !s.not_on?.["typescript-double"])
+      it(s.name, { timeout: 60_000 }, () => new Player(s, i, new TestClient()).play());
+});
+
+describe("conformance of runTask", () => {
+  for (const [i, s] of scenarios.entries())
+    if (s.attempts) it(s.name, () => new Player(s, i, new TestClient()).playAttempts());
+});
+
+/** Makes a call that must fail if `error` is set. */
+async function expect<T>(error: string | undefined, call: Promise<T>): Promise<T | undefined> {
+  if (error === undefined) return call;
+  await assert.rejects(call, { code: error });
+  return undefined;
+}
+
 /** take removes the words of an object that are known, and leaves the rest to be refused by `nothing`. */
 function take<T>(words: Words, name: string): T | undefined {
   const value = words[name];
@@ -82,13 +105,15 @@ class Player {
   readonly open = new Map<string, { promise: Promise<void>; go: () => void }>();
   readonly ids = new Map<string, string>();
   readonly watches = new Map<string, { events: TaskEvent[]; stop: AbortController }>();
-  worker: { value: Worker; end: Promise<unknown> } | undefined;
+  readonly receipts = new Map<string, Receipt>();
+  readonly order: string[] = [];
+  worker: { value: Pick<Worker, "stop">; end: Promise<unknown> } | undefined;
 
   constructor(
     readonly scenario: Scenario,
     index: number,
     readonly client: Client,
-    readonly server: Server,
+    readonly server?: Server,
   ) {
     this.queue = `conformance-${index}`;
   }
@@ -114,12 +139,45 @@ class Player {
     }
   }
 
+  /** Plays a scenario of one task with `runTask`, which makes one attempt, and retries as a server would. */
+  async playAttempts(): Promise<void> {
+    const [{ enqueue }, { wait }] = structuredClone(this.scenario.steps) as [{ enqueue: Words }, { wait: Words }];
+    const kind = enqueue.kind as string;
+    const got = { state: "", reason: "", result: undefined as unknown, attempt: 0, retryCount: 0 };
+    const errors: { message: string }[] = [];
+    let maxAttempts = 0;
+    const type = task(kind, this.options(enqueue), (payload: unknown, t: RunningTask) => {
+      maxAttempts = t.maxAttempts;
+      return this.handle(kind, this.scenario.handlers[kind] ?? [], payload, t);
+    });
+    while (!got.state) {
+      const { outcome, result, error } = await runTask(type, enqueue.payload, { attempt: ++got.attempt });
+      if (error) got.retryCount = errors.push(error as Error);
+      if (outcome === "completed") Object.assign(got, { state: outcome, result });
+      else if (outcome === "permanent") Object.assign(got, { state: "dead_letter", reason: "failed" });
+      else if (outcome === "snoozed") got.attempt--;
+      else if (errors.length >= maxAttempts) Object.assign(got, { state: "dead_letter", reason: "attempts_exhausted" });
+    }
+    this.check(wait, { ...got, errors } as TaskInfo);
+  }
+
   async startWorker(): Promise<void> {
     const handlers = Object.entries(this.scenario.handlers).map(([kind, entries]) =>
       task(kind, (payload: unknown, t: RunningTask) => this.handle(kind, entries, payload, t)),
     );
     if (handlers.length === 0) return;
-    const value = this.client.worker(handlers, { queues: this.queue, concurrency: 4, gracePeriod: 0, stopOn: [] });
+    if (this.client instanceof TestClient) {
+      const [client, stop] = [this.client, new AbortController()];
+      const work = async (): Promise<void> => {
+        for (await pause(5); !stop.signal.aborted; await pause(5)) await client.run(handlers);
+      };
+      // Two loops, so that one can run tasks while the other's handler holds.
+      const end = Promise.all(this.scenario.concurrency === 1 ? [work()] : [work(), work()]);
+      this.worker = { value: { stop: async () => stop.abort() }, end };
+      return;
+    }
+    const concurrency = this.scenario.concurrency ?? 4;
+    const value = this.client.worker(handlers, { queues: this.queue, concurrency, gracePeriod: 0, stopOn: [] });
     this.worker = { value, end: value.run() };
     await value.ready;
   }
@@ -149,6 +207,7 @@ class Player {
   async handle(kind: string, entries: Words[], payload: unknown, t: RunningTask): Promise<unknown> {
     const run = this.runs.get(kind) ?? 0;
     this.runs.set(kind, run + 1);
+    this.order.push(kind);
     const entry = structuredClone(entries[Math.min(run, entries.length - 1)]) as Words;
     const progress = take<[number, string]>(entry, "progress");
     if (progress) t.progress(...progress);
@@ -201,7 +260,23 @@ class Player {
       const s = take<number>(w, name);
       return s === undefined ? undefined : s * 1000;
     };
+    const ids = (name: string): string[] | undefined => take<string[]>(w, name)?.map((task) => this.id(task));
+    const runAt = take<string>(w, "run_at");
+    const isDebounced = w.unique_mode === "debounce" && take(w, "unique_mode");
     const o: Record<string, unknown> = {
+      debounce: isDebounced
+        ? { key: take(w, "unique"), delay: inSeconds("delay"), limit: inSeconds("debounce_limit") }
+        : undefined,
+      runAt: runAt && new Date(runAt),
+      ttl: inSeconds("ttl"),
+      uniqueFor: inSeconds("unique_for"),
+      maxWorkerDeaths: take(w, "max_worker_deaths"),
+      singleton: take(w, "singleton"),
+      ordered: take(w, "ordered"),
+      sticky: take(w, "sticky"),
+      require: take(w, "require"),
+      dependsOnFailure: ids("depends_on_failure"),
+      dependsOnEnd: ids("depends_on_end"),
       queue: this.queue,
       priority: take(w, "priority"),
       delay: inSeconds("delay"),
@@ -213,7 +288,7 @@ class Player {
       fairKey: take(w, "fair_key"),
       labels: take(w, "labels"),
       traceContext: take(w, "trace_context"),
-      dependsOn: take<string[]>(w, "depends_on")?.map((name) => this.id(name)),
+      dependsOn: ids("depends_on"),
       after: take(w, "after"),
       afterFailure: take(w, "after_failure"),
       cancelOnParentFailure: take(w, "cancel_on_parent_failure"),
@@ -229,7 +304,9 @@ class Player {
     const payload = take<Json>(w, "payload");
     let receipt: Receipt;
     try {
-      receipt = await this.client.enqueue(kind, payload, this.options(w));
+      const [mailbox, options] = [take<string>(w, "send"), this.options(w)];
+      const sent = mailbox && (await this.client.send(task<unknown>(kind).of(payload, options), mailbox));
+      receipt = sent ? { id: sent.id, existing: !sent.started } : await this.client.enqueue(kind, payload, options);
     } catch (e) {
       assert.ok(RowlockError.is(e) && e.code === error, `${e}, want ${error}`);
       if (message) assert.match(e.message, new RegExp(message));
@@ -237,15 +314,45 @@ class Player {
       return;
     }
     assert.equal(error, undefined, "the call succeeded");
-    if (existing) assert.deepEqual([receipt.id, receipt.existing], [this.id(existing), true]);
+    assert.deepEqual(receipt.existing && receipt.id, existing !== undefined && this.id(existing));
     if (as) this.ids.set(as, receipt.id);
+    if (as) this.receipts.set(as, receipt);
   }
 
   async on_wait(w: Words): Promise<void> {
-    const t = await this.client.wait(this.id(take(w, "task") ?? ""));
+    this.check(w, await this.client.wait(this.id(take(w, "task") ?? "")));
+  }
+
+  async on_get(w: Words): Promise<void> {
+    this.check(w, await this.client.get(this.id(take(w, "task") ?? "")));
+  }
+
+  async on_result(w: Words): Promise<void> {
+    const receipt = this.receipts.get(take(w, "task") ?? "") as Receipt;
+    assert.deepEqual(await expect(take(w, "error"), this.client.result(receipt)), take(w, "value"));
+  }
+
+  async on_order(w: Words): Promise<void> {
+    const kinds = take<string[]>(w, "kinds") ?? [];
+    assert.deepEqual(await until(() => (this.order.length >= kinds.length ? this.order : undefined)), kinds);
+  }
+
+  async on_elapse(w: Words): Promise<void> {
+    const ms = (take<number>(w, "seconds") ?? 0) * 1000;
+    if (this.client instanceof TestClient) this.client.advance(ms);
+    await pause(this.server ? ms : 20); // fixed wait: a window passes, or a worker has the chance to run a task too early
+  }
+
+  async on_members(w: Words): Promise<void> {
+    const { total, cancelled } = await this.client.batches.get(this.id(take(w, "batch") ?? ""));
+    assert.deepEqual([total, cancelled], [take(w, "total"), take(w, "cancelled")]);
+  }
+
+  check(w: Words, t: TaskInfo): void {
     const want = (name: string, got: unknown): void => {
       if (name in w) assert.deepEqual(got ?? null, take<Json>(w, name), name);
     };
+    for (const name of ["kind", "payload", "labels"] as const) want(name, t[name]);
     want("state", t.state);
     want("result", t.result);
     want("attempt", t.attempt);
@@ -312,7 +419,9 @@ class Player {
       nothing(t, "a task of a workflow");
       return [ref, added] as const;
     });
-    const receipt = await this.client.workflows.enqueue(take<string>(w, "name") ?? "", Object.fromEntries(tasks));
+    const name = take<string>(w, "name") ?? "";
+    const receipt = await expect(take(w, "error"), this.client.workflows.enqueue(name, Object.fromEntries(tasks)));
+    if (!receipt) return;
     this.ids.set(as, receipt.workflowId);
     for (const [ref, id] of Object.entries(receipt.taskIds)) this.ids.set(`${as}.${ref}`, id);
   }
@@ -371,7 +480,7 @@ class Player {
   async on_trigger(w: Words): Promise<void> {
     this.ids.set(
       take<string>(w, "as") as string,
-      (await this.client.schedules.trigger(take(w, "schedule") ?? "")) ?? "",
+      (await expect(take(w, "error"), this.client.schedules.trigger(take(w, "schedule") ?? ""))) ?? "",
     );
   }
 
@@ -412,6 +521,7 @@ class Player {
 
   async on_server(what: string): Promise<void> {
     assert.ok(["kill", "start", "restart"].includes(what), `the runner doesn't know the server's ${what}`);
+    assert.ok(this.server);
     if (what !== "start") await this.server.kill();
     if (what !== "kill") await this.server.start();
   }
