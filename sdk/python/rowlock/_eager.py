@@ -45,6 +45,9 @@ class _Tasks(Memory):
     def _record(self, task: RunningTask, field: str) -> None:
         self._times[task.id][field] = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
+    def _time(self) -> float:
+        return time.time()  # the double adds what `advance` has skipped, which is also real time here
+
     def _catch_up(self) -> None:
         before, self._advanced_at = self._advanced_at, time.monotonic()
         self.advance(self._advanced_at - before)

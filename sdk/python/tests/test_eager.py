@@ -3,6 +3,7 @@
 import asyncio
 import os
 import threading
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -118,6 +119,15 @@ class Eager(unittest.TestCase):
         [waiting] = self.client.list(kind="again")
         self.assertEqual((ran, waiting.state), (["yes"], "scheduled"))
         self.client.cancel(waiting.id)
+
+    def test_a_unique_key_is_kept_for_its_window(self):
+        once = note.options(unique="window", unique_for="1h")
+        once.enqueue(1)
+        with (
+            mock.patch("time.time", return_value=time.time() + 2400),
+            mock.patch("time.monotonic", return_value=time.monotonic() + 2400),
+        ):
+            self.assertRaises(rowlock.ConflictError, once.enqueue, 2)
 
     def test_ctrl_c_is_not_retried(self):
         @task
