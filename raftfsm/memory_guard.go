@@ -63,6 +63,7 @@ type memoryGuard struct {
 	reserved atomic.Int64                  // estimated growth by proposals that are admitted but not applied
 	refusals atomic.Uint64
 	steps    stepTurns
+	sessions sessionShare
 }
 
 func newMemoryGuard(r *replica, c clusterMemory) *memoryGuard {
@@ -125,7 +126,7 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 				return cluster.refusal(used)
 			}
 		case *task.OpenSession:
-			if g.footprint().Sessions >= share {
+			if !g.admitsSession(c, share) {
 				refusal, remedy = ErrTooManySessions, "reuse or close sessions ('rowlock workers list')"
 			}
 		case *task.SetQueue:
@@ -138,6 +139,11 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 		}
 	}
 	return nil
+}
+
+func (g *memoryGuard) admitsSession(c *task.OpenSession, limit uint64) (ok bool) {
+	g.replica.read(func(m *task.Machine) { ok = g.sessions.admits(m, c.Team, limit) })
+	return ok
 }
 
 // awaited reports whether a task waits for the signal. Such a signal adds no entry, and the task cannot finish without it.

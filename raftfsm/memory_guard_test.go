@@ -237,6 +237,12 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 	exhaust(ErrTooManySessions, func(int) task.Command { return open })
 	g.mustApply(&task.CloseSession{Session: session + 1})
 	g.mustApply(open)
+	for team, want := range map[task.Team]error{"q*": ErrTooManySessions, "other": nil} {
+		c := &task.OpenSession{Queues: []task.QueueWeight{{Queue: string(team)}}, Team: team}
+		if err := g.proposalError(c); !errors.Is(err, want) {
+			t.Errorf("a session of team %s: %v, want %v", team, err, want)
+		}
+	}
 
 	weights := task.QueueSettings{FairWeights: make([]task.KeyWeight, 1000)}
 	for i := range weights.FairWeights {

@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/members"
+	"github.com/rowlock/rowlock/task"
 )
 
 // gRPC buffers up to members.Window bytes for a stream whose handler is not reading. These limits bound the streams that a client
@@ -84,7 +85,7 @@ func (i *interceptor) decode(ctx context.Context, method string, request *intake
 	if err != nil {
 		return err
 	}
-	return request.AdmitFilter(ctx, m)
+	return request.AdmitFilter(ctx, m, func() task.Team { return i.guard.Team(ctx, i.port) })
 }
 
 func fromGateway(ctx context.Context) bool {

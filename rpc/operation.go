@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -40,7 +41,13 @@ func (s *operationService) StartOperation(ctx context.Context, req *pb.StartOper
 			return nil, err
 		}
 	}
-	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), &task.StartOperation{Plan: plan}), false)
+	start := &task.StartOperation{Plan: plan}
+	s.node.Machine(func(m *task.Machine) {
+		if m.SupportsTeams() {
+			start.Team = access.From(ctx).TeamIn(plan.Queue)
+		}
+	})
+	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), start), false)
 	if err != nil {
 		return nil, err
 	}

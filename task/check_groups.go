@@ -253,7 +253,7 @@ func (c *checker) operations() {
 		c.canary(o)
 	}
 	c.expect("operations", 0, "the number of unfinished operations", int64(m.operations.unfinished), int64(unfinished))
-	if unfinished > MaxOperations || ended > maxEndedOperations {
+	if unfinished > MaxOperations+Reserve(MaxOperations) || ended > maxEndedOperations {
 		c.report("operations", 0, "%d are unfinished and %d have ended, which exceeds the limit", unfinished, ended)
 	}
 }

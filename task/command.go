@@ -137,6 +137,8 @@ type OpenSession struct {
 	Queues []QueueWeight
 	Kinds  []string // empty means all kinds
 	Labels []Label
+	// Team is the team that the leader charges when it admits the command; see Machine.AdmitsSession. It is not written to the log.
+	Team Team
 }
 
 // CloseSession ends a session gracefully. Its tasks are requeued without counting an attempt.

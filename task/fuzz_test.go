@@ -125,6 +125,7 @@ func sampleCommands() []task.Command {
 			Name: "n", Expected: 300, Rate: 7, CanaryWait: second, CanaryFailures: 100,
 		}},
 		&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationDelete, States: []task.State{task.Completed}}},
+		&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationDelete, States: []task.State{task.Completed}}, Team: "a.*,b"},
 		&task.StepOperation{
 			ID: 5, To: task.OperationCursor{A: 2}, Visited: 2, Tasks: []task.OperationTask{{ID: 2, State: task.Scheduled}}, Failed: []task.ID{1},
 		},

@@ -115,8 +115,10 @@ func LevelOf(c Command) uint32 {
 			return LevelScheduleRevision
 		}
 		return LevelFeatures
+	case *StartOperation:
+		return max(LevelFeatures, teamLevel(c.Team))
 	case *DeleteSchedule,
-		*StartOperation, *StepOperation, *AbortOperation, *CancelWorkflow, *CloseBatch, *CancelBatch, *NoteArchived, *ResumeCluster, *DrainSession, *ResetQuiet, *AdvanceCounters:
+		*StepOperation, *AbortOperation, *CancelWorkflow, *CloseBatch, *CancelBatch, *NoteArchived, *ResumeCluster, *DrainSession, *ResetQuiet, *AdvanceCounters:
 		return LevelFeatures
 	case *Enqueue:
 		return max(levelOf(c.Tasks), ownerLevel(c.Owner))

@@ -26,13 +26,16 @@ func (m *model) startOperation(c *task.StartOperation) task.Result {
 	if len(p.States) == 0 || p.CanaryFailures > 1000 || (p.CanaryWait != 0 && p.Action != task.OperationRetry) {
 		return task.Result{Code: task.Invalid}
 	}
-	unfinished := 0
+	unfinished, held := 0, 0
 	for _, o := range m.operations {
 		if !o.State.Ended() {
 			unfinished++
+			if c.Team.Covers(o.Queue) {
+				held++
+			}
 		}
 	}
-	if unfinished == maxOperations {
+	if reserve := c.Team != "" && m.level >= 6; unfinished >= maxOperations && (!reserve || held >= maxOperations*3/2-unfinished) {
 		return task.Result{Code: task.TooManyOperations}
 	}
 	m.lastID++

@@ -55,7 +55,7 @@ func (m *Machine) startOperation(c *StartOperation) Result {
 	if code := c.Plan.check(); code != OK {
 		return Result{Code: code}
 	}
-	if m.operations.unfinished >= MaxOperations {
+	if !m.admitsOperation(c.Team) {
 		return Result{Code: TooManyOperations}
 	}
 	o := &operation{Operation: Operation{ID: m.nextID, OperationPlan: c.Plan.clone(), Stage: stageAll}}

@@ -149,7 +149,11 @@ type OperationError struct {
 }
 
 // StartOperation starts a bulk operation. Items[0].ID is its ID. The code is Invalid if the plan is inconsistent.
-type StartOperation struct{ Plan OperationPlan }
+type StartOperation struct {
+	Plan OperationPlan
+	// Team, if not empty, may use the reserve beyond MaxOperations. It holds the unfinished operations on its queues.
+	Team Team
+}
 
 // OperationTask is a task to change, with the state in which it matched. Queue and Sequence locate a finished task in the history.
 type OperationTask struct {
@@ -183,7 +187,7 @@ type AbortOperation struct {
 const (
 	// MaxOperationStep is how many tasks one step may change.
 	MaxOperationStep = 512
-	// MaxOperations is how many unfinished operations there may be.
+	// MaxOperations is how many unfinished operations there may be, apart from the reserve.
 	MaxOperations = 100
 	// MaxCanary is the maximum number of tasks in the second canary stage.
 	MaxCanary = 1000
@@ -250,8 +254,14 @@ func (c OperationCursor) append(b []byte) []byte { return appendUint(appendUint(
 
 func (r *reader) operationCursor() OperationCursor { return OperationCursor{A: r.uint(), B: r.uint()} }
 
-func (c *StartOperation) encode(b []byte) []byte { return c.Plan.append(b) }
-func (c *StartOperation) decode(r *reader)       { c.Plan.read(r) }
+func (c *StartOperation) encode(b []byte) []byte {
+	return appendOwner(c.Plan.append(b), string(c.Team))
+}
+
+func (c *StartOperation) decode(r *reader) {
+	c.Plan.read(r)
+	c.Team = Team(r.owner())
+}
 
 func (c *StepOperation) encode(b []byte) []byte {
 	b = c.To.append(c.From.append(appendUint(b, uint64(c.ID))))

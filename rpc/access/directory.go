@@ -21,6 +21,7 @@ type directory struct {
 	groups   map[string][]*holder
 
 	principals map[*Principal]*holder
+	teams      *task.Teams
 }
 
 // holderKey identifies a holder across revisions. The hash is zero for the OIDC subject or group of a record.
@@ -143,6 +144,7 @@ func (g *Guard) rebuild() *directory {
 		}
 		next.add(&r, cmp.Or(known, next))
 	}
+	next.teams = teamsOf(next.holders)
 	g.cached.Store(next)
 	return next
 }

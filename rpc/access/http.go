@@ -6,6 +6,8 @@ import (
 	"net/http"
 
 	"google.golang.org/grpc/metadata"
+
+	"github.com/rowlock/rowlock/task"
 )
 
 // Pass returns the context for a gRPC request on behalf of an HTTP request. Its only outgoing metadata is the HTTP caller's token.
@@ -58,6 +60,9 @@ func (g *Guard) Visit(r *http.Request) (*Visit, error) {
 
 // Context returns a context that is cancelled when the request ends or the caller's rights change.
 func (v *Visit) Context() context.Context { return v.ctx }
+
+// Team returns the caller's team.
+func (v *Visit) Team() task.Team { return v.caller.Team() }
 
 // Close ends the visit.
 func (v *Visit) Close() { v.close() }

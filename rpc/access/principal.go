@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/rowlock/rowlock/task"
 )
 
 // Principal is an authenticated caller and its rights.
@@ -15,4 +17,5 @@ type Principal struct {
 	holders   []*holder             // the sources of its grants, if it has an OIDC token or a session that uses group grants
 	expiresAt time.Time             // expiry of its OIDC token; zero if it has none
 	allowed   [actionCount][]string // queue patterns, by action
+	team      task.Team
 }

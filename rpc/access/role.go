@@ -136,6 +136,7 @@ func newPrincipal(name, tokenID string, grants []Grant) *Principal {
 			p.allowed[a] = []string{Everything}
 		}
 	}
+	p.team = task.TeamOf(p.teamPatterns()...)
 	return p
 }
 

@@ -9,6 +9,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/rowlock/rowlock/rpc/internal/slots"
+	"github.com/rowlock/rowlock/task"
 )
 
 const (
@@ -36,6 +39,7 @@ type Call struct {
 // Caller is a client that follows calls.
 type Caller struct {
 	Shown http.Header // the headers that authenticate it
+	Team  task.Team   // the team that is charged for the calls that it is the first to follow
 }
 
 // Answer is the API's response to a call.
@@ -48,7 +52,7 @@ type Answer struct {
 // Hub refreshes the calls that have followers.
 type Hub struct {
 	call  func(context.Context, Call, *Caller) Answer
-	slots chan struct{}
+	slots *slots.Pool
 	group sync.WaitGroup
 
 	mu      sync.Mutex // guards the fields below, and every callState and Follower
@@ -68,7 +72,7 @@ type callState struct {
 
 // New returns a Hub that sends its API requests through call.
 func New(ask func(context.Context, Call, *Caller) Answer) *Hub {
-	return &Hub{call: ask, slots: make(chan struct{}, maxConcurrentCalls), calls: map[Call]*callState{}}
+	return &Hub{call: ask, slots: slots.New(maxConcurrentCalls), calls: map[Call]*callState{}}
 }
 
 // Stop ends all calls. Followers get no more updates.
@@ -116,7 +120,7 @@ func (h *Hub) Follow(caller *Caller, calls []Call) *Follower {
 			s = &callState{end: end}
 			h.calls[c] = s
 			if !h.stopped {
-				h.group.Go(func() { h.run(ctx, c, s) })
+				h.group.Go(func() { h.run(ctx, c, s, caller.Team) })
 			}
 		}
 		s.followers = append(s.followers, f)
@@ -161,16 +165,14 @@ func (f *Follower) Changed() map[int]Answer {
 }
 
 // run refreshes a call until ctx is done.
-func (h *Hub) run(ctx context.Context, c Call, s *callState) {
+func (h *Hub) run(ctx context.Context, c Call, s *callState, team task.Team) {
 	for {
 		begun := time.Now()
-		select {
-		case h.slots <- struct{}{}:
-		case <-ctx.Done():
+		if h.slots.Wait(ctx, team) != nil {
 			return
 		}
 		answer := h.fetch(ctx, c, s)
-		<-h.slots
+		h.slots.Release(team, 1)
 		if ctx.Err() != nil {
 			return
 		}

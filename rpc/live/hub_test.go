@@ -173,3 +173,24 @@ func TestSlowCallsAreRefreshedLessOften(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowCallsOfOneTeamDoNotDelayAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := New(func(ctx context.Context, c Call, _ *Caller) Answer {
+			if c.Path != "queues" {
+				<-ctx.Done()
+			}
+			return Answer{Status: http.StatusOK, Body: []byte(c.Path)}
+		})
+		defer h.Stop()
+		for i := range 2 * maxConcurrentCalls {
+			h.Follow(&Caller{Team: "billing.*"}, []Call{{Path: fmt.Sprint("slow", i)}})
+		}
+		synctest.Wait()
+		mail := h.Follow(&Caller{Team: "mail.*"}, []Call{{Path: "queues"}})
+		synctest.Wait()
+		if got := updates(mail); got != "200 queues;" {
+			t.Errorf("the other team got %q, want its response at once", got)
+		}
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -130,10 +131,11 @@ func (s *Service) await(ctx context.Context, t *leaseRequester, call *leaseCall,
 		s.dispatch.leaseOnce(t)
 	}
 	if wait > 0 {
-		defer s.waiting.Add(-1)
-		if s.waiting.Add(1) > s.maxWaiting {
+		team := access.From(ctx).Team()
+		if !s.waiting.Take(team, 1) {
 			return nil, fault.ErrLong
 		}
+		defer s.waiting.Release(team, 1)
 		if err := s.dispatch.add(t); err != nil {
 			return nil, s.withLeader(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/task"
 )
@@ -27,10 +28,11 @@ func (s *Service) claimRequest(ctx context.Context, session uint64, requestID st
 func (s *Service) awaitRelease(ctx context.Context, other *claim, deadline time.Time) (released bool, err error) {
 	var timeout <-chan time.Time
 	if other.polls {
-		defer s.waiting.Add(-1)
-		if s.waiting.Add(1) > s.maxWaiting {
+		team := access.From(ctx).Team()
+		if !s.waiting.Take(team, 1) {
 			return false, fault.ErrLong
 		}
+		defer s.waiting.Release(team, 1)
 		timeout = time.After(time.Until(deadline))
 	}
 	s.retries.Add(1)

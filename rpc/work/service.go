@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/slots"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -26,8 +27,7 @@ type Service struct {
 
 	receivers sync.WaitGroup // the streams' receiving goroutines
 
-	waiting    atomic.Int32 // number of unary requests that are waiting for tasks
-	maxWaiting int32
+	waiting *slots.Pool // the unary requests that are waiting for tasks
 
 	replays replayCache
 	retries atomic.Int32 // see Stats.Retries
@@ -40,7 +40,7 @@ type Service struct {
 // for payloads that are being sent.
 func New(n node.Lessor, limits message.Limits, waiting int, memory int64, now func() time.Time, log *slog.Logger) *Service {
 	s := &Service{
-		node: n, nodeID: n.Status().NodeID, limits: limits, now: now, maxWaiting: int32(waiting),
+		node: n, nodeID: n.Status().NodeID, limits: limits, now: now, waiting: slots.New(waiting),
 		metrics: newSessionMetrics(), turns: newTurns(memory), unlisted: map[uint64]*unlisted{},
 	}
 	s.dispatch = newDispatcher(n, log, newDispatchMetrics(), s.forget)

@@ -3,6 +3,7 @@ package work
 import (
 	"context"
 
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -12,7 +13,7 @@ import (
 )
 
 // openSession validates a worker's description and converts it to an OpenSession command.
-func openSession(info *pb.WorkerInfo) (*task.OpenSession, error) {
+func openSession(ctx context.Context, info *pb.WorkerInfo) (*task.OpenSession, error) {
 	if err := message.CheckLength("worker.", "worker_id", info.GetWorkerId(), message.MaxName); err != nil {
 		return nil, err
 	}
@@ -57,6 +58,7 @@ func openSession(info *pb.WorkerInfo) (*task.OpenSession, error) {
 			return nil, err
 		}
 	}
+	out.Team = access.From(ctx).TeamIn(out.Queues[0].Queue)
 	var err error
 	out.Labels, err = message.Labels("worker.labels", info.GetLabels())
 	return out, err
@@ -67,7 +69,7 @@ func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	open, err := openSession(req.GetWorker())
+	open, err := openSession(ctx, req.GetWorker())
 	if err != nil {
 		return nil, err
 	}

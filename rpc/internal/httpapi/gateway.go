@@ -14,14 +14,17 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/input/fields"
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/gateway"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // installQueryParser installs the query parameter parser. It does so only once, because the gateway library keeps the parser in a global
@@ -42,6 +45,10 @@ func (s *Server) newGateway() (http.Handler, error) {
 	if err != nil {
 		return nil, fmt.Errorf("api: gateway: %w", err)
 	}
+	conn.ShareBy(func(ctx context.Context) task.Team {
+		md, _ := metadata.FromOutgoingContext(ctx)
+		return s.cfg.Guard.Team(metadata.NewIncomingContext(ctx, md), access.Clients)
+	})
 	s.gateway = conn
 	installQueryParser()
 	mux := runtime.NewServeMux(

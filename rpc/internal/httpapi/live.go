@@ -106,22 +106,21 @@ func (s *Server) serveLive(w http.ResponseWriter, r *http.Request) {
 		refuse(w, r, err)
 		return
 	}
-	if s.followers.Add(1) > MaxLiveStreams {
-		s.followers.Add(-1)
+	if !s.followers.Take(visit.Team(), 1) {
 		refuse(w, r, fault.New(codes.ResourceExhausted, "too_many_watchers",
 			"this member has reached its limit of %d live streams: close some, poll instead, or use another member", MaxLiveStreams))
 		return
 	}
 	s.cfg.LiveStreams.Inc()
 	defer func() {
-		s.followers.Add(-1)
+		s.followers.Release(visit.Team(), 1)
 		s.cfg.LiveStreams.Dec()
 	}()
 	out := &sseWriter{w: w, control: http.NewResponseController(w)}
 	if out.begin() != nil {
 		return
 	}
-	caller := &live.Caller{Shown: credentialsOf(r)}
+	caller := &live.Caller{Shown: credentialsOf(r), Team: visit.Team()}
 	for i := range calls {
 		calls[i].Sight = visit.Sight(strings.HasPrefix(calls[i].Path, "whoami"))
 	}

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,6 +21,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/gateway"
 	"github.com/rowlock/rowlock/rpc/internal/intake"
+	"github.com/rowlock/rowlock/rpc/internal/slots"
 	"github.com/rowlock/rowlock/rpc/live"
 	"github.com/rowlock/rowlock/rpc/members"
 )
@@ -80,12 +80,12 @@ type Server struct {
 	gateway   *members.Lanes
 	api       http.Handler // serves /v1/
 	live      *live.Hub
-	followers atomic.Int32 // open live streams
+	followers *slots.Pool // open live streams
 }
 
 // New returns a server. Close must be called.
 func New(cfg Config) (*Server, error) {
-	s := &Server{cfg: cfg}
+	s := &Server{cfg: cfg, followers: slots.New(MaxLiveStreams)}
 	s.live = live.New(s.callAPI)
 	var err error
 	if s.http, err = s.newHTTP(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/slots"
 )
 
 const (
@@ -44,7 +45,8 @@ func DefaultSize(memoryLimit int64) int64 { return min(max(memoryLimit/8, 16<<20
 // Budget limits the memory of the requests in flight at one member.
 type Budget struct {
 	shares  [classes]share
-	filters *semaphore.Weighted
+	filters *slots.Pool // turns to evaluate a filter
+	waiting *slots.Pool // bytes of the requests that wait for such a turn
 	schemas schemas
 	buffers mem.BufferPool
 	used    atomic.Int64
@@ -57,13 +59,14 @@ func NewBudget(size int64) *Budget {
 	for n := minBuffer; n <= maxPooled; n *= 2 {
 		tiers = append(tiers, n)
 	}
-	b := &Budget{filters: semaphore.NewWeighted(max(4, size/(16<<20))), buffers: mem.NewTieredBufferPool(tiers...)}
-	for c, sixteenths := range [classes]int64{general: 10, reserved: 4, public: 1, filtered: 1} {
+	b := &Budget{
+		filters: slots.New(int(max(4, size/(16<<20)))), waiting: slots.New(int(max(size/16, 1))), buffers: mem.NewTieredBufferPool(tiers...),
+	}
+	for c, sixteenths := range [classes]int64{general: 10, reserved: 4, public: 1} {
 		s, part := &b.shares[c], size/16*sixteenths
 		s.capacity, s.small, s.large = int(part/2), newLane(part/8), newLane(part/8*3)
 		s.maxReceiving = max(4096, int(part/overhead))
 	}
-	b.shares[filtered].capacity *= 2 // this share holds only waiting requests
 	return b
 }
 

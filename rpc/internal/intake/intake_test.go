@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 type closeOnAbort struct{ *io.PipeReader }
@@ -113,16 +114,39 @@ func TestIdleRequestsAreLimited(t *testing.T) {
 	})
 }
 
+func team(name task.Team) func() task.Team { return func() task.Team { return name } }
+
+func TestWaitingFiltersLeaveRoomForOtherTeams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, search := NewBudget(16<<20), &pb.SearchTasksRequest{}
+		admit := func(r *Request, name task.Team) chan error {
+			done := make(chan error, 1)
+			go func() { done <- r.AdmitFilter(t.Context(), search, team(name)) }()
+			synctest.Wait()
+			return done
+		}
+		for range 200 {
+			admit(b.NewRequest(), "billing.*")
+		}
+		expect(t, "another search of the team that fills the queue", admit(b.NewRequest(), "billing.*"), ErrOverloaded)
+		first := b.NewRequest()
+		expect(t, "the other team's first search", admit(first, "mail.*"), nil)
+		second := admit(b.NewRequest(), "mail.*")
+		first.Release()
+		expect(t, "the other team's second search", second, nil)
+	})
+}
+
 func TestFiltersTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := NewBudget(16 << 20)
 		for i := range 5 {
-			err := b.NewRequest().AdmitFilter(t.Context(), &pb.ListTasksRequest{Where: "true"})
+			err := b.NewRequest().AdmitFilter(t.Context(), &pb.ListTasksRequest{Where: "true"}, team("billing.*"))
 			if errors.Is(err, ErrOverloaded) != (i == 4) {
 				t.Errorf("filter %d: %v", i, err)
 			}
 		}
-		if err := b.NewRequest().AdmitFilter(t.Context(), &pb.ListTasksRequest{}); err != nil {
+		if err := b.NewRequest().AdmitFilter(t.Context(), &pb.ListTasksRequest{}, nil); err != nil {
 			t.Errorf("without a filter: %v", err)
 		}
 	})

@@ -15,7 +15,6 @@ const (
 	general  class = iota
 	reserved       // outcomes, heartbeats and restores, which must continue while producers overload the member
 	public         // services that need no token in the headers
-	filtered       // requests that wait to evaluate a filter
 	classes
 )
 

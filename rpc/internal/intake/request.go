@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/task"
 )
 
 const (
@@ -38,6 +38,9 @@ type Request struct {
 	admittedBy *semaphore.Weighted
 	units      int64 // taken from admittedBy
 	cost       int64 // bytes
+
+	filtering bool      // it holds a turn to evaluate a filter
+	team      task.Team // the holder of that turn
 }
 
 // NewRequest returns a request that holds no memory yet.
@@ -49,6 +52,11 @@ func (r *Request) Release() {
 		r.admittedBy.Release(r.units)
 		r.budget.used.Add(-r.cost)
 		r.admittedBy = nil
+	}
+	if r.filtering {
+		r.budget.filters.Release(r.team, 1)
+		r.budget.used.Add(-r.cost)
+		r.filtering = false
 	}
 }
 
@@ -156,19 +164,4 @@ func (r *Request) acquire(ctx context.Context, s *share, from *semaphore.Weighte
 	r.admittedBy, r.units, r.cost = from, units, cost
 	r.budget.used.Add(cost)
 	return nil
-}
-
-// AdmitFilter waits for a turn to evaluate a filter, if the decoded message has one. The turn replaces the memory that the request
-// holds, so that a long scan delays only other scans.
-func (r *Request) AdmitFilter(ctx context.Context, m proto.Message) error {
-	if !usesFilter(m) {
-		return nil
-	}
-	r.Release()
-	s, size := &r.budget.shares[filtered], proto.Size(m)
-	defer s.refund(r)
-	if err := s.charge(r, size+1); err != nil {
-		return err
-	}
-	return r.acquire(ctx, s, r.budget.filters, 1, int64(size))
 }

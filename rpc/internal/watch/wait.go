@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/slots"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -48,10 +50,12 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 
 // wait implements WaitTask. It registers the waiter before it first reads the task, so that no change is missed in between.
 func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d time.Duration, omit bool) (*pb.WaitTaskResponse, error) {
-	x, err := s.waiters.add(id, leaves)
-	if err != nil {
-		return nil, err
+	team := access.From(ctx).Team()
+	if !s.waiters.slots.Take(team, 1) {
+		return nil, fault.ErrWaiters
 	}
+	defer s.waiters.slots.Release(team, 1)
+	x := s.waiters.add(id, leaves)
 	defer s.waiters.remove(x)
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -89,7 +93,7 @@ const leaderCheckInterval = 250 * time.Millisecond
 type waiters struct {
 	node    Node
 	metrics *Metrics
-	limit   int
+	slots   *slots.Pool
 	wake    chan struct{} // signalled when the first waiter is added
 
 	mu    sync.Mutex // guards the fields below; acquired before the state machine's lock
@@ -115,18 +119,15 @@ type notification struct {
 
 func newWaiters(n Node, m *Metrics, limit int) *waiters {
 	return &waiters{
-		node: n, metrics: m, limit: limit, wake: make(chan struct{}, 1),
+		node: n, metrics: m, slots: slots.New(limit), wake: make(chan struct{}, 1),
 		byID: map[task.ID]map[*waiter]struct{}{}, ids: map[task.ID]struct{}{},
 	}
 }
 
 // add registers a waiter, which is notified of later events.
-func (w *waiters) add(id task.ID, leaves task.State) (*waiter, error) {
+func (w *waiters) add(id task.ID, leaves task.State) *waiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.count >= w.limit {
-		return nil, fault.ErrWaiters
-	}
 	if w.count == 0 {
 		w.at = task.EndOf(w.node.Applied())
 		w.node.Machine(func(m *task.Machine) { w.since = m.EventsSince() })
@@ -143,7 +144,7 @@ func (w *waiters) add(id task.ID, leaves task.State) (*waiter, error) {
 	w.byID[id][x] = struct{}{}
 	w.count++
 	w.metrics.waiters.Inc()
-	return x, nil
+	return x
 }
 
 func (w *waiters) remove(x *waiter) {

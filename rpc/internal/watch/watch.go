@@ -5,15 +5,16 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/internal/sender"
+	"github.com/rowlock/rowlock/rpc/internal/slots"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -21,7 +22,7 @@ import (
 )
 
 const (
-	// MaxStreams bounds the Watch streams of a member.
+	// MaxStreams bounds the Watch streams of a member, apart from the reserve for other teams.
 	MaxStreams = 256
 	// watchBatch limits the events in one message, and watchScan limits the events that are scanned under the state machine's lock.
 	watchBatch = 256
@@ -54,14 +55,14 @@ type Service struct {
 	node    Node
 	waiters *waiters
 	metrics *Metrics
-	open    atomic.Int32
+	streams *slots.Pool
 	stopped context.Context // cancelled when the server stops
 	stop    context.CancelFunc
 }
 
 // New returns a service that allows at most waiting concurrent WaitTask requests. The caller must call Run.
 func New(n Node, m *Metrics, waiting int) *Service {
-	s := &Service{node: n, waiters: newWaiters(n, m, waiting), metrics: m}
+	s := &Service{node: n, waiters: newWaiters(n, m, waiting), metrics: m, streams: slots.New(MaxStreams)}
 	s.stopped, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -105,14 +106,14 @@ func (s *Service) Watch(req *pb.WatchRequest, stream pb.WatchService_WatchServer
 	if err := w.authorize(stream.Context()); err != nil {
 		return err
 	}
-	if s.open.Add(1) > MaxStreams {
-		s.open.Add(-1)
+	team := access.From(stream.Context()).Team()
+	if !s.streams.Take(team, 1) {
 		return fault.New(codes.ResourceExhausted, "too_many_watchers",
 			"too many watchers (limit %d per member): close some or use another member", MaxStreams)
 	}
 	s.metrics.streams.Inc()
 	defer func() {
-		s.open.Add(-1)
+		s.streams.Release(team, 1)
 		s.metrics.streams.Dec()
 	}()
 	ctx, end := s.Within(stream.Context())

@@ -1,0 +1,32 @@
+package raftfsm
+
+import (
+	"sync"
+	"time"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// refusalLife is how long a team stays refused while the memory for sessions is full.
+const refusalLife = 250 * time.Millisecond
+
+// sessionShare admits worker sessions. Deciding on the reserve reads all sessions under the state's lock, so refusals are remembered for a
+// moment. Otherwise a client that keeps trying would slow down Apply.
+type sessionShare struct {
+	mu      sync.Mutex
+	refused map[task.Team]bool
+	since   time.Time
+}
+
+func (s *sessionShare) admits(m *task.Machine, team task.Team, limit uint64) bool {
+	if m.MemoryFootprint().Sessions < limit {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refused == nil || time.Since(s.since) > refusalLife {
+		s.refused, s.since = map[task.Team]bool{}, time.Now()
+	}
+	s.refused[team] = s.refused[team] || !m.AdmitsSession(team, limit)
+	return !s.refused[team]
+}

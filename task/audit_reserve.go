@@ -1,0 +1,196 @@
+package task
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+)
+
+// The audit log is a chain without gaps, whose oldest records are dropped at its limits. So that a flood of one team's changes does not
+// evict the records of others, a record whose team has at most half of the log moves to the reserve instead. A full reserve drops the oldest
+// records of the team that has the most of it.
+//
+// The reserve has gaps, so the chain cannot vouch for it. Each change to it therefore adds a seal to the chain: an ordinary record that has
+// a digest of the reserve. A gap that the seal does not account for is tampering.
+//
+// Invariant: if the reserve is not empty, the newest seal describes it and names the first record of the chain.
+
+const (
+	// sealShare is the fraction of the log that is freed for each seal, which spreads the cost of a seal over many records.
+	sealShare = 64
+	sealBytes = 512 // exceeds the size of a seal
+	// sealDelay is how long expired records stay in the reserve, so that their expiry adds at most one seal a day.
+	sealDelay = 24 * 3600 * second
+
+	sealAction = "trim audit log"
+	sealFormat = "kept %d records before %d, sha256 %x"
+
+	// keptMark ends the stored value of a record in the reserve.
+	keptMark = 1
+)
+
+// AuditSeal vouches for the records that were kept before the first record of the chain.
+type AuditSeal struct {
+	Count  uint64
+	Before uint64            // sequence of the first record of the chain
+	Digest [sha256.Size]byte // SHA-256 of the hashes of the kept records, oldest first
+}
+
+// Seal returns the seal that a record contains, if it is one.
+func (r *AuditRecord) Seal() (s AuditSeal, ok bool) {
+	if r.Action != sealAction {
+		return s, false
+	}
+	var digest []byte
+	_, err := fmt.Sscanf(r.Target, sealFormat, &s.Count, &s.Before, &digest)
+	return s, err == nil && copy(s.Digest[:], digest) == len(digest)
+}
+
+// keptEntry is a record in the reserve.
+type keptEntry struct {
+	auditEntry
+	sequence uint64
+	hash     [sha256.Size]byte
+	unsaved  bool
+}
+
+// cost weighs a record against both limits of the log.
+func (e *auditEntry) cost() int { return max(len(e.value), maxAuditBytes/maxAudits) }
+
+// trimAudit enforces the count, size and age limits of the audit log.
+func (m *Machine) trimAudit() {
+	a := &m.audit
+	first := a.first
+	full := m.dropAudits(m.bounds.audits, m.bounds.auditBytes)
+	if len(a.kept) == 0 || a.first == first && a.keptUntil() > m.now {
+		return
+	}
+	if full {
+		m.dropAudits(m.bounds.audits-m.bounds.audits/sealShare-1, m.bounds.auditBytes-m.bounds.auditBytes/sealShare-sealBytes)
+	}
+	m.trimReserve()
+	digest := sha256.New()
+	for i := range a.kept {
+		digest.Write(a.kept[i].hash[:])
+	}
+	m.appendAudit(AuditRecord{
+		Sequence: a.end(), Position: EndOf(m.events.index), Time: m.now,
+		AuditNote: AuditNote{Who: "cluster", Action: sealAction, Target: fmt.Sprintf(sealFormat, len(a.kept), a.first, digest.Sum(nil)), Outcome: "done"},
+	})
+}
+
+// dropAudits removes the oldest records from the chain while they have expired or it exceeds a limit, and reports whether it did exceed one.
+func (m *Machine) dropAudits(count, bytes int) (full bool) {
+	a := &m.audit
+	for len(a.entries) > 1 {
+		e := a.entries[0]
+		expired := after(e.at, auditRetention) <= m.now
+		if !expired && len(a.entries) <= count && a.bytes <= bytes {
+			break
+		}
+		full = full || !expired
+		if !expired && !e.seal && m.level >= levelTeams && 2*a.held[e.team] <= a.cost {
+			kept := e
+			kept.value = append(slices.Clip(e.value), keptMark)
+			a.keep(kept, a.first, true)
+			m.dirty.bytes += len(kept.value)
+		} else if a.first < a.saved {
+			a.deleted = append(a.deleted, a.first)
+		}
+		a.count(&e, -1)
+		a.entries[0] = auditEntry{}
+		a.entries = a.entries[1:]
+		a.first++
+	}
+	return full
+}
+
+func (a *audit) keep(e auditEntry, sequence uint64, unsaved bool) {
+	a.kept = append(a.kept, keptEntry{e, sequence, sha256.Sum256(e.value[:e.hashed]), unsaved})
+	a.scopes += e.scopeHash
+}
+
+// keptUntil returns when the reserve must next be trimmed for age. It must not be empty.
+func (a *audit) keptUntil() Time { return after(a.kept[0].at, auditRetention+sealDelay) }
+
+// trimReserve drops the expired records of the reserve, and then the oldest ones of the largest holders until it is within its limits.
+func (m *Machine) trimReserve() {
+	a := &m.audit
+	type holder struct {
+		cost    int
+		entries []*keptEntry
+	}
+	var holders []*holder
+	byTeam, count, bytes := map[Team]*holder{}, 0, 0
+	drop := func(e *keptEntry) {
+		a.deleted, a.scopes, e.value = append(a.deleted, e.sequence), a.scopes-e.scopeHash, nil
+	}
+	for i := range a.kept {
+		e := &a.kept[i]
+		if after(e.at, auditRetention) <= m.now {
+			drop(e)
+			continue
+		}
+		h := byTeam[e.team]
+		if h == nil {
+			h = &holder{}
+			byTeam[e.team], holders = h, append(holders, h)
+		}
+		h.cost, h.entries, count, bytes = h.cost+e.cost(), append(h.entries, e), count+1, bytes+len(e.value)
+	}
+	for count > Reserve(m.bounds.audits) || bytes > Reserve(m.bounds.auditBytes) {
+		h := slices.MaxFunc(holders, func(x, y *holder) int { return cmp.Compare(x.cost, y.cost) })
+		e := h.entries[0]
+		h.cost, h.entries, count, bytes = h.cost-e.cost(), h.entries[1:], count-1, bytes-len(e.value)
+		drop(e)
+	}
+	a.kept = slices.DeleteFunc(a.kept, func(e keptEntry) bool { return e.value == nil })
+}
+
+// KeptAudit returns up to limit records of the reserve with sequences greater than after, oldest first. They precede those of Audit.
+func (m *Machine) KeptAudit(after uint64, limit int) []AuditRecord {
+	from, found := m.audit.findKept(after)
+	rest := m.audit.kept[from+int(b2i(found)):]
+	return readKept(rest[:min(max(limit, 0), len(rest))])
+}
+
+// KeptAuditBefore is like AuditBefore for the records of the reserve.
+func (m *Machine) KeptAuditBefore(before uint64, limit int) []AuditRecord {
+	to := len(m.audit.kept)
+	if before != 0 {
+		to, _ = m.audit.findKept(before)
+	}
+	found := readKept(m.audit.kept[to-min(max(limit, 0), to) : to])
+	slices.Reverse(found)
+	return found
+}
+
+func (a *audit) findKept(sequence uint64) (int, bool) {
+	return slices.BinarySearchFunc(a.kept, sequence, func(e keptEntry, s uint64) int { return cmp.Compare(e.sequence, s) })
+}
+
+func readKept(entries []keptEntry) (found []AuditRecord) {
+	for i := range entries {
+		r, before, err := readAudit(entries[i].value)
+		if err != nil {
+			panic("task: an audit record in memory doesn't decode")
+		}
+		r.Hash, r.PreviousHash = entries[i].hash, before
+		found = append(found, r)
+	}
+	return found
+}
+
+// appendKept appends the records of the reserve: all of them, or those that the state file lacks, which it then marks as saved.
+func (a *audit) appendKept(out []Record, all bool) []Record {
+	for i := range a.kept {
+		if e := &a.kept[i]; all || e.unsaved {
+			out = append(out, Record{Kind: KindAudit, Key: auditKey(e.sequence), Value: e.value})
+			if !all {
+				e.unsaved = false
+			}
+		}
+	}
+	return out
+}
