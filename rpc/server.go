@@ -80,7 +80,9 @@ func New(cfg Config) (*Server, error) {
 	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)
 	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.AgreedNow}
 	s.backups = newBackupService(cfg.Node, cfg.Version)
-	s.activity = activity.Open(activity.Config{Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Now: cfg.AgreedNow, Logger: cfg.Logger})
+	s.activity = activity.Open(activity.Config{
+		Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Teams: s.guard.Teams, Now: cfg.AgreedNow, Logger: cfg.Logger,
+	})
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	s.alerts.UseCredentials(cfg.AlertCredentials)

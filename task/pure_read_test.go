@@ -19,7 +19,7 @@ import (
 var writeMethods = []string{
 	"Apply", "BeginEntry", "KeepEvents", "PrepareRestore", "Hash", "Check", "Prepare", "Freeze", "Capture", "Frozen", "Shed", "Committed",
 	"ApplyIntercepted", "Skip",
-	"TakeTally", // the exception: it has a single caller and writes only what no other read touches, so the read lock is enough
+	"TakeTally", "ShareTally", // the exceptions: they have a single caller and write only what no other read touches, so the read lock is enough
 }
 
 // TestReadsChangeNothing calls every read method with random arguments on random states with tiny limits. Readers share a lock, so a

@@ -5,9 +5,9 @@ package task
 const TallyStep Duration = 10_000_000
 
 const (
-	// A step has separate counts for up to maxTallyKinds pairs of queue and kind. Further kinds share one count per queue. Once the step
-	// has maxTallyQueues counts, further queues share a single count.
-	maxTallyKinds, maxTallyQueues = 1024, 4096
+	// A step has separate counts for up to maxTallyKinds pairs of queue and kind. Further kinds share one count per queue. Beyond
+	// maxTallyQueues such counts, further queues share a single count. Both limits have a reserve for other teams.
+	maxTallyKinds, maxTallyQueues = 1024, 3072
 	// maxTallyCounts bounds the counts that wait for TakeTally. Once this number is reached, all waiting counts are discarded when the next
 	// step begins.
 	maxTallyCounts = 8192
@@ -41,10 +41,33 @@ type TallyCount struct {
 // tallier counts events until they are taken.
 type tallier struct {
 	Tally
-	stepEnd Time
-	byKey   map[tallyKey]*TallyCount // the counts of the current step
-	made    int                      // how many counts the current step has
-	cache   [128]tallySlot           // lets most events skip the lookup in byKey
+	stepEnd       Time
+	byKey         map[tallyKey]*TallyCount // the counts of the current step
+	kinds, queues tallyPool                // the counts of the current step that have a kind, and those that have only a queue
+	teams         *Teams
+	cache         [128]tallySlot // lets most events skip the lookup in byKey
+}
+
+// tallyPool is the number of counts, in total and by team.
+type tallyPool struct {
+	total int
+	held  map[Team]int
+}
+
+func (p *tallyPool) take(team Team, limit int) bool {
+	if !MayTake(p.held[team], p.total, limit) {
+		return false
+	}
+	p.held[team]++
+	p.total++
+	return true
+}
+
+// ShareTally sets the teams between which the counts of a step are shared. It may run whenever TakeTally may.
+func (m *Machine) ShareTally(teams *Teams) {
+	if t := m.events.tally; t != nil {
+		t.teams = teams
+	}
 }
 
 type tallySlot struct {
@@ -136,16 +159,15 @@ func (t *tallier) find(key tallyKey, queue, kind string) *TallyCount {
 		return c
 	}
 	if t.byKey == nil {
-		t.byKey, t.made = map[tallyKey]*TallyCount{}, 0
+		t.byKey, t.kinds, t.queues = map[tallyKey]*TallyCount{}, tallyPool{held: map[Team]int{}}, tallyPool{held: map[Team]int{}}
 	}
 	switch {
-	case t.made >= maxTallyKinds && key.kind != otherKind:
+	case key.kind != otherKind && !t.kinds.take(t.teams.Of(queue), maxTallyKinds):
 		return t.find(tallyKey{key.queue, otherKind}, queue, "")
-	case t.made >= maxTallyQueues && key.queue != 0:
+	case key.kind == otherKind && key.queue != 0 && !t.queues.take(t.teams.Of(queue), maxTallyQueues):
 		return t.find(tallyKey{0, otherKind}, "", "")
 	}
 	c := &TallyCount{Step: t.stepEnd - TallyStep, Queue: queue, Kind: kind, Other: key.kind == otherKind}
 	t.byKey[key], t.Counts = c, append(t.Counts, c)
-	t.made++
 	return c
 }

@@ -32,7 +32,7 @@ func BenchmarkGetActivity(b *testing.B) {
 				for n := range rows {
 					rows[n] = busyRow(random, n, tier.length)
 				}
-				m.history.offer(newStep(header{interval: interval{tier.length, start}, observed: uint64(tier.length)}, rows))
+				m.history.offer(newStep(header{interval: interval{tier.length, start}, observed: uint64(tier.length)}, rows, nil))
 			}
 		}
 		_, size := m.history.expire(epoch)

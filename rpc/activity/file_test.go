@@ -52,7 +52,7 @@ func TestRoundTrip(t *testing.T) {
 	for seed := range uint64(500) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		h, rows := randomStep(random)
-		written := newStep(h, slices.Clone(rows))
+		written := newStep(h, slices.Clone(rows), nil)
 		var read []*step
 		intact := readRecords(appendRecords([]byte(fileHeader), []*step{written}), func(s *step) { read = append(read, s) })
 		if !intact || len(read) != 1 || read[0].header != h || !slices.Equal(decodedRows(read[0]), rows) {
@@ -84,7 +84,11 @@ func TestFormat1(t *testing.T) {
 // TestDamageLosesOneRecord changes each byte of a file, and truncates it at each length.
 func TestDamageLosesOneRecord(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
-	steps := []*step{newStep(randomStep(random)), newStep(randomStep(random)), newStep(randomStep(random))}
+	var steps []*step
+	for range 3 {
+		h, rows := randomStep(random)
+		steps = append(steps, newStep(h, rows, nil))
+	}
 	data := appendRecords([]byte(fileHeader), steps)
 	for i := range data {
 		n := 0

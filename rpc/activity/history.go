@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/rowlock/rowlock/task"
 )
@@ -49,6 +50,8 @@ func retained(i interval, now int64) bool {
 
 // history has the best known version of each step. It is safe for concurrent use.
 type history struct {
+	teams atomic.Pointer[task.Teams] // share the rows of a step
+
 	mu      sync.Mutex
 	steps   map[interval]*step
 	stale   map[interval]bool // steps to recompute, because one of their shorter steps has changed
@@ -112,7 +115,7 @@ func (h *history) sumOf(i interval, length int64) *step {
 		}
 		total.observed, total.samples, total.index = total.observed+s.observed, total.samples+s.samples, max(total.index, s.index)
 	}
-	return newStep(total, rows)
+	return newStep(total, rows, h.teams.Load())
 }
 
 // list returns the steps that keep selects, the longest first and then the oldest first.

@@ -79,6 +79,24 @@ func TestScopeExcludesOtherTeams(t *testing.T) {
 	}
 }
 
+func TestFloodKeepsOtherTeamsFigures(t *testing.T) {
+	c := newCluster(t, 1)
+	m := c.members[0]
+	m.config.Teams = func() *task.Teams { return task.NewTeams([]string{"billing.*", "mail.*"}) }
+	c.pass(time.Second)
+	tasks := make([]task.NewTask, 10_000)
+	for i := range tasks {
+		tasks[i] = task.NewTask{Queue: fmt.Sprint("billing.", i%5000), Kind: fmt.Sprint("kind-", i%5000)}
+	}
+	c.do(&task.Enqueue{Tasks: tasks})
+	c.enqueue("mail.out", "send", 1)
+	c.pass(9 * time.Second)
+	for _, tier := range tiers {
+		a := m.get(&pb.GetActivityRequest{Queue: "mail.out", GroupBy: byKind, Seconds: float64(tier.span), IncludeCurrent: true})
+		wantText(t, "[send=1]", groupTotals(a))
+	}
+}
+
 // TestTooManySeriesKeepTotals checks that folding keeps the totals and the failing kind, and that the affected figures are marked.
 func TestTooManySeriesKeepTotals(t *testing.T) {
 	c := newCluster(t, 1)

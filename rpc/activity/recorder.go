@@ -39,13 +39,15 @@ type Member interface {
 	Status() raftfsm.Status
 }
 
-// Config configures a Recorder. Peers and Path are optional.
+// Config configures a Recorder. Peers, Path and Teams are optional.
 type Config struct {
 	Member Member
 	// Peers connects to the other members, from which gaps are filled.
 	Peers Peers
 	// Path is the history file.
-	Path   string
+	Path string
+	// Teams returns the teams that share the history's limited space.
+	Teams  func() *task.Teams
 	Now    func() time.Time
 	Logger *slog.Logger
 }
@@ -74,6 +76,9 @@ type draft struct {
 
 // Open returns a Recorder and loads its history file. Unreadable parts of the file are logged and become gaps.
 func Open(c Config) *Recorder {
+	if c.Teams == nil {
+		c.Teams = func() *task.Teams { return nil }
+	}
 	r := &Recorder{config: c, history: newHistory(), file: file{path: c.Path}, drafts: map[int64]*draft{}}
 	if c.Path == "" {
 		return r
@@ -144,7 +149,12 @@ func (r *Recorder) record() (now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var tally task.Tally
-	r.config.Member.Machine(func(m *task.Machine) { tally = m.TakeTally() })
+	teams := r.config.Teams()
+	r.history.teams.Store(teams)
+	r.config.Member.Machine(func(m *task.Machine) {
+		m.ShareTally(teams)
+		tally = m.TakeTally()
+	})
 	if tally.Since != r.tally.Since { // a new machine, after a start or a snapshot, does not continue the drafts of the old one
 		clear(r.drafts)
 		r.tally.Index = tally.Since
@@ -166,9 +176,9 @@ func (r *Recorder) record() (now int64) {
 		if d.changed || observed > d.observed {
 			d.rows, d.observed, d.changed = combine(d.rows), max(d.observed, observed), false
 			if len(d.rows) > maxDraftRows {
-				d.rows = fold(d.rows, maxDraftRows/2, maxDraftRows/4)
+				d.rows = fold(d.rows, maxDraftRows/2, maxDraftRows/4, teams)
 			}
-			r.history.offer(newStep(d.header, slices.Clone(d.rows)))
+			r.history.offer(newStep(d.header, slices.Clone(d.rows), teams))
 		}
 		if d.end() <= now && start != containing(shortStep, applied).start {
 			delete(r.drafts, start)

@@ -125,8 +125,23 @@ func heaviest(weights map[series]weight, n int) []series {
 	return names[:min(n, len(names))]
 }
 
+// fairest returns up to n series. The teams take turns to add their heaviest one, so those that have the most series lose theirs first.
+func fairest(weights map[series]weight, n int, teams *task.Teams) []series {
+	names := heaviest(weights, len(weights))
+	if teams != nil && len(names) > n {
+		turn, taken := make(map[series]int, len(names)), map[task.Team]int{}
+		for _, name := range names {
+			team := teams.Of(name.queue)
+			turn[name] = taken[team]
+			taken[team]++
+		}
+		slices.SortStableFunc(names, func(a, b series) int { return turn[a] - turn[b] })
+	}
+	return names[:min(n, len(names))]
+}
+
 // fold reduces rows to the given numbers of named queues and kinds. The rest is added to the rows for others, so totals do not change.
-func fold(rows []row, queues, kinds int) []row {
+func fold(rows []row, queues, kinds int, teams *task.Teams) []row {
 	byQueue, byKind := map[series]weight{}, map[series]weight{}
 	for i := range rows {
 		r := &rows[i]
@@ -138,7 +153,7 @@ func fold(rows []row, queues, kinds int) []row {
 		}
 	}
 	kept := map[series]bool{}
-	for _, name := range append(heaviest(byQueue, queues), heaviest(byKind, kinds)...) {
+	for _, name := range append(fairest(byQueue, queues, teams), fairest(byKind, kinds, teams)...) {
 		kept[name] = true
 	}
 	for i := range rows {

@@ -76,12 +76,12 @@ func (b *backlog) fields() [6]*uint64 {
 }
 
 // newStep encodes rows, which it may modify. It folds series until the step fits its tier's size limit.
-func newStep(h header, rows []row) *step {
+func newStep(h header, rows []row, teams *task.Teams) *step {
 	rows = combine(rows)
 	limit := tiers[tierOf(h.length)].stepBytes
 	data := encode(h, rows)
 	for n := min(len(rows), limit/8); len(data) > limit; n = n * 7 / 8 {
-		rows = fold(rows, n, n/2)
+		rows = fold(rows, n, n/2, teams)
 		data = encode(h, rows)
 	}
 	s, err := parseStep(data)
