@@ -31,13 +31,35 @@ func corrupt(bucket string, key []byte, what string) error {
 // guard calls fn, which accesses bbolt's pages, and converts a panic or memory fault into ErrCorrupt. Those occur when a page is damaged or
 // the mapped file has been truncated.
 //
-// fn should not run code from outside this package, because a bug in that code would be reported as corruption.
+// fn must run code from outside this package through callback, or a bug in that code would be reported as corruption.
 func guard(fn func() error) (err error) {
 	old := debug.SetPanicOnFault(true)
 	defer func() {
 		debug.SetPanicOnFault(old)
-		if r := recover(); r != nil {
+		r := recover()
+		if bug, ok := r.(callbackPanic); ok {
+			panic(bug.value)
+		}
+		if r != nil {
 			err = fmt.Errorf("%w: reading the file: %v", ErrCorrupt, r)
+		}
+	}()
+	return fn()
+}
+
+// callbackPanic carries the value of a panic in the caller's code through guard.
+type callbackPanic struct{ value any }
+
+// callback runs the caller's code within guard, which then passes its panics on. A memory fault is still corruption, because that code reads
+// the mapped file.
+func callback(fn func() bool) bool {
+	defer func() {
+		switch r := recover().(type) {
+		case nil:
+		case interface{ Addr() uintptr }:
+			panic(r)
+		default:
+			panic(callbackPanic{r})
 		}
 	}()
 	return fn()

@@ -63,7 +63,8 @@ func (v *View) passChunk(c chunk, from, before uint64, backwards bool, look func
 			key := historyKey(c.queue, s)
 			return false, corrupt(bucketHistory, key[:], "record of task "+c.id(i).String()+" has an invalid header")
 		}
-		if !look(s, task.EncodedTask{Headline: h, Record: c.record(i), Payload: c.unverifiedPayload(i)}) {
+		t := task.EncodedTask{Headline: h, Record: c.record(i), Payload: c.unverifiedPayload(i)}
+		if !callback(func() bool { return look(s, t) }) {
 			return false, nil
 		}
 	}
@@ -87,7 +88,8 @@ func (passes Sieve) rejects(c chunk, sequence uint64) bool {
 		return false
 	}
 	payload, err := c.payload(c.position(sequence))
-	return err == nil && !passes(c.record(c.position(sequence)), payload)
+	record := c.record(c.position(sequence))
+	return err == nil && !callback(func() bool { return passes(record, payload) })
 }
 
 // siftBytes is how many bytes a sieve rejects before the next task is returned regardless, which ends the read soon.

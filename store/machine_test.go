@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
@@ -141,6 +142,25 @@ func checkPayloads(t *testing.T, v *View, live []task.Task, payloads map[task.ID
 	}
 }
 
+// checkCallbackPanics checks that a bug in a filter is not reported as corruption.
+func checkCallbackPanics(t *testing.T, v *View, queue uint32) {
+	t.Helper()
+	for name, read := range map[string]func() error{
+		"PassEncoded": func() error {
+			return v.PassEncoded(queue, 0, math.MaxInt64, false, func(uint64, task.EncodedTask) bool { panic("bug") })
+		},
+		"SiftFinished": func() error {
+			_, err := v.SiftFinished(queue, 0, math.MaxInt64, func(_, _ []byte) bool { panic("bug") })
+			return err
+		},
+	} {
+		func() {
+			defer func() { _ = recover() }()
+			t.Errorf("%s returned %v, want its callback's panic", name, read())
+		}()
+	}
+}
+
 func checkFinished(t *testing.T, v *View, m *task.Machine, finished []task.ID, payloads map[task.ID][]byte) {
 	t.Helper()
 	if len(finished) == 0 {
@@ -154,6 +174,7 @@ func checkFinished(t *testing.T, v *View, m *task.Machine, finished []task.ID, p
 	if len(from) != len(finished) || len(back) != len(finished) || queue.History.Next-queue.History.First != uint64(len(finished)) {
 		t.Fatalf("history has %d and %d tasks, want %d", len(from), len(back), len(finished))
 	}
+	checkCallbackPanics(t, v, queue.Number)
 	for _, backwards := range []bool{false, true} {
 		var passed []task.ID
 		must(t, v.PassFinished(queue.Number, queue.History.First+1, queue.History.Next, backwards, func(_ uint64, h task.Headline) bool {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -151,8 +152,14 @@ func (o *Runner) advance(ctx context.Context, j *job) time.Duration {
 	return 0
 }
 
-// next builds an operation's next command.
-func (o *Runner) next(ctx context.Context, j *job) (task.Command, error) {
+// next builds an operation's next command. A panic in its filter stops the operation, which would otherwise crash one leader after another.
+func (o *Runner) next(ctx context.Context, j *job) (c task.Command, err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			o.logger.Error("a bulk operation's filter panicked", "operation", j.ID, "panic", r, "stack", string(debug.Stack()))
+			c, err = &task.AbortOperation{ID: j.ID, Why: fmt.Sprintf("cannot evaluate the filter: internal error: %v", r)}, nil
+		}
+	}()
 	if j.State == task.OperationWaiting {
 		return &task.StepOperation{ID: j.ID, From: j.Cursor, To: j.Cursor}, nil
 	}
