@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -19,17 +21,18 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.ListAuditResponse{}
+	out, visible := &pb.ListAuditResponse{}, auditScope(ctx)
+	if visible != nil {
+		out.Partial = new(true)
+	}
 	for at := max(req.GetAfter(), req.GetBefore()); ; {
 		var part []task.AuditRecord
 		err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
-			if req.After != nil {
-				part = v.Audit(at, auditBatchSize)
-			} else {
-				part = v.AuditBefore(at, auditBatchSize)
+			part = readAudit(v, req, at, req.GetIncludeKept() || out.GetPartial())
+			if !out.GetPartial() {
+				first, before := v.AuditChain()
+				out.First, out.HashBeforeFirst = first, before[:]
 			}
-			first, before := v.AuditChain()
-			out.First, out.HashBeforeFirst = first, before[:]
 			return nil
 		})
 		if err != nil {
@@ -38,10 +41,14 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 		for i := range part {
 			r := &part[i]
 			at = r.Sequence
-			if !auditMatches(req, r) {
+			if visible != nil && !visible(r) || !auditMatches(req, r) {
 				continue
 			}
-			if out.Records = append(out.Records, message.ViewAudit(r)); len(out.Records) == limit {
+			record := message.ViewAudit(r)
+			if out.GetPartial() {
+				record.Hash, record.PreviousHash = nil, nil
+			}
+			if out.Records = append(out.Records, record); len(out.Records) == limit {
 				out.Next = at
 				return out, nil
 			}
@@ -49,6 +56,30 @@ func (s *accessService) ListAudit(ctx context.Context, req *pb.ListAuditRequest)
 		if len(part) < auditBatchSize {
 			return out, nil
 		}
+	}
+}
+
+// readAudit returns the next auditBatchSize records after the position at, in the request's order.
+func readAudit(v *raftfsm.View, req *pb.ListAuditRequest, at uint64, kept bool) (part []task.AuditRecord) {
+	if req.After == nil {
+		part = v.AuditBefore(at, auditBatchSize)
+		return append(part, v.KeptAuditBefore(at, auditBatchSize-len(part))...)
+	}
+	if kept {
+		part = v.KeptAudit(at, auditBatchSize)
+	}
+	return append(part, v.Audit(at, auditBatchSize-len(part))...)
+}
+
+// auditScope returns the condition for the records that the caller may see, or nil if it may see all.
+func auditScope(ctx context.Context) func(*task.AuditRecord) bool {
+	if access.From(ctx).Everywhere(access.Administer) {
+		return nil
+	}
+	p := permit.From(ctx)
+	p.Scope() // the response is restricted to it
+	return func(r *task.AuditRecord) bool {
+		return r.Queues != "" && p.Covers(strings.Split(string(r.Queues), ",")...)
 	}
 }
 

@@ -19,6 +19,10 @@ type AuditNote struct {
 	Target  string
 	Reason  string
 	Outcome string // result of an action that has no command
+
+	// Team is charged for the record, and Queues lists the queues that a reader other than an administrator must have to see it. They
+	// require Machine.SupportsTeams. The record's hash omits them, so that earlier versions can verify it.
+	Team, Queues Team
 }
 
 // Audited applies a command and adds an audit record for it in the same step. The result is that of the wrapped command. Without a command,
@@ -42,6 +46,9 @@ type AuditRecord struct {
 	Changed uint32 // number of tasks or other records changed
 	// Hash is the SHA-256 of the previous record's hash and this record. Changing or omitting a record changes all later hashes.
 	Hash [sha256.Size]byte
+	// Kept marks a record in the reserve. Only such a record has PreviousHash, because its predecessor may be gone.
+	Kept         bool
+	PreviousHash [sha256.Size]byte
 }
 
 // Limits of the audit log. The newest record is always kept, because the next record's hash depends on it.
@@ -54,6 +61,9 @@ const (
 	maxAuditReason = 1 << 10
 )
 
+// MaxAuditQueues limits the bytes of AuditNote.Queues. A longer list is omitted.
+const MaxAuditQueues = 4 << 10
+
 // audit is the audit log, oldest record first, in the encoding of the state file.
 type audit struct {
 	entries []auditEntry
@@ -62,11 +72,33 @@ type audit struct {
 	bytes   int               // total size of the values
 	saved   uint64            // lower sequences are in the state file or in a pending checkpoint
 	deleted []uint64          // dropped sequences that must be deleted from the state file
+
+	held   map[Team]int // cost of the entries, by team
+	cost   int          // the sum of held
+	kept   []keptEntry  // the reserve, oldest first; see audit_reserve.go
+	scopes uint64       // the sum of scopeHash over entries and kept
 }
 
 type auditEntry struct {
-	at    Time
-	value []byte // immutable
+	at        Time
+	value     []byte // immutable
+	hashed    int    // length of the part of value that the record's hash covers
+	team      Team
+	scopeHash uint64 // covers the record's team and queues in the state hash; 0 if it has none
+	seal      bool
+}
+
+// newAuditEntry returns the entry for a record and its stored value.
+func newAuditEntry(r *AuditRecord, value []byte) auditEntry {
+	scope := r.appendScope(nil)
+	e := auditEntry{
+		at: r.Time, value: value, hashed: len(value) - len(scope) - int(b2i(r.Kept)), team: Team(strings.Clone(string(r.Team))),
+		seal: r.Action == sealAction,
+	}
+	if len(scope) > 0 {
+		e.scopeHash = hashOf(r.Sequence, scope)
+	}
+	return e
 }
 
 func newAudit() audit { return audit{first: 1, saved: 1} }
@@ -98,9 +130,20 @@ func (m *Machine) addAudit(r AuditRecord) {
 		*text = truncateText(*text, maxAuditText)
 	}
 	r.Target, r.Reason = truncateText(r.Target, m.auditTargetLimit()), truncateText(r.Reason, maxAuditReason)
-	m.audit.add(auditEntry{at: r.Time, value: r.append(nil, m.audit.last)})
-	m.dirty.bytes += len(m.audit.entries[len(m.audit.entries)-1].value)
+	if r.Team = Team(truncateText(string(r.Team), maxAuditText)); len(r.Queues) > MaxAuditQueues {
+		r.Queues = ""
+	}
+	if m.level < levelTeams {
+		r.Team, r.Queues = "", ""
+	}
+	m.appendAudit(r)
 	m.trimAudit()
+}
+
+func (m *Machine) appendAudit(r AuditRecord) {
+	e := newAuditEntry(&r, r.appendScope(r.append(nil, m.audit.last)))
+	m.audit.add(e)
+	m.dirty.bytes += len(e.value)
 }
 
 // isNoOp reports whether a command requests a setting that is already in effect.
@@ -148,30 +191,30 @@ func (r *Result) summary(c Command) (Code, uint32) {
 
 func (a *audit) add(e auditEntry) {
 	a.entries = append(a.entries, e)
-	a.bytes += len(e.value)
-	a.last = sha256.Sum256(e.value)
+	a.count(&e, 1)
+	a.last = sha256.Sum256(e.value[:e.hashed])
 }
 
-// trimAudit drops the oldest records while the log exceeds its count, size or age limit.
-func (m *Machine) trimAudit() {
-	a := &m.audit
-	for len(a.entries) > 1 && (len(a.entries) > m.bounds.audits || a.bytes > m.bounds.auditBytes || after(a.entries[0].at, auditRetention) <= m.now) {
-		a.bytes -= len(a.entries[0].value)
-		a.entries[0] = auditEntry{}
-		a.entries = a.entries[1:]
-		if a.first < a.saved {
-			a.deleted = append(a.deleted, a.first)
-		}
-		a.first++
+// count adds (sign +1) or subtracts (sign -1) an entry of the chain in the totals.
+func (a *audit) count(e *auditEntry, sign int) {
+	if a.held == nil {
+		a.held = map[Team]int{}
+	}
+	a.bytes, a.cost, a.scopes = a.bytes+sign*len(e.value), a.cost+sign*e.cost(), a.scopes+uint64(sign)*e.scopeHash
+	if a.held[e.team] += sign * e.cost(); a.held[e.team] == 0 {
+		delete(a.held, e.team)
 	}
 }
 
 // next returns when the oldest record expires, or false if no record can expire.
-func (a *audit) next() (Time, bool) {
-	if len(a.entries) < 2 {
-		return 0, false
+func (a *audit) next() (at Time, ok bool) {
+	if ok = len(a.entries) > 1; ok {
+		at = after(a.entries[0].at, auditRetention)
 	}
-	return after(a.entries[0].at, auditRetention), true
+	if len(a.kept) > 0 && (!ok || a.keptUntil() < at) {
+		return a.keptUntil(), true
+	}
+	return at, ok
 }
 
 // Audit returns up to limit records with sequences greater than after, oldest first.
@@ -255,6 +298,26 @@ func (n *AuditNote) read(r *reader) {
 	n.Who, n.From, n.Action, n.Target, n.Reason, n.Outcome = r.string(), r.string(), r.string(), r.string(), r.string(), r.string()
 }
 
+// appendScope appends the team and queues, if there are any. They start with a zero byte, which is not an opcode.
+func (n *AuditNote) appendScope(b []byte) []byte {
+	if n.level() == BaseLevel {
+		return b
+	}
+	return appendBytes(appendBytes(append(b, 0), n.Team), n.Queues)
+}
+
+func (n *AuditNote) readScope(r *reader) {
+	if len(r.b) == 0 || r.b[0] != 0 {
+		return
+	}
+	r.byte()
+	if n.Team, n.Queues = Team(r.string()), Team(r.string()); n.level() == BaseLevel {
+		r.fail()
+	}
+}
+
+func (n *AuditNote) level() uint32 { return max(teamLevel(n.Team), teamLevel(n.Queues)) }
+
 // readAudit decodes a record and its predecessor's hash. The record aliases b.
 func readAudit(b []byte) (a AuditRecord, before [sha256.Size]byte, err error) {
 	r := reader{b: b}
@@ -265,6 +328,10 @@ func readAudit(b []byte) (a AuditRecord, before [sha256.Size]byte, err error) {
 	a.Sequence, a.Position, a.Time = r.uint(), EndOf(r.uint()), r.int()
 	a.Code, a.Changed = Code(r.byte()), uint32(r.uintMax(1<<32-1))
 	a.AuditNote.read(&r)
+	a.readScope(&r)
+	if a.Kept = len(r.b) == 1 && r.b[0] == keptMark; a.Kept {
+		r.byte()
+	}
 	return a, before, r.done()
 }
 
@@ -273,7 +340,7 @@ func (a *audit) appendChanged(out []Record) []Record {
 	for _, sequence := range a.deleted {
 		out = append(out, Record{Kind: KindAudit, Key: auditKey(sequence)})
 	}
-	out = a.appendFrom(out, a.saved)
+	out = a.appendFrom(a.appendKept(out, false), a.saved)
 	a.deleted, a.saved = nil, a.end()
 	return out
 }
@@ -294,20 +361,27 @@ func (l *Loader) audit(sequence uint64, value []byte) error {
 	if err != nil || r.Sequence != sequence || sequence == 0 {
 		return errCorrupt
 	}
+	if r.Kept && len(a.entries) == 0 {
+		a.keep(newAuditEntry(&r, bytes.Clone(value)), sequence, false)
+		return nil
+	}
+	if r.Kept {
+		return errCorrupt
+	}
 	if len(a.entries) > 0 && sequence != a.end() {
 		if l.repair == nil {
 			return errCorrupt
 		}
 		l.repair.note("audit records before record %d are lost: the log now starts there", sequence)
-		for i := range a.entries {
-			l.repair.dropped = append(l.repair.dropped, Record{Kind: KindAudit, Key: auditKey(a.first + uint64(i))})
+		for _, lost := range a.appendFrom(a.appendKept(nil, true), 0) {
+			l.repair.dropped = append(l.repair.dropped, Record{Kind: KindAudit, Key: lost.Key})
 		}
 		*a = audit{}
 	}
 	if len(a.entries) == 0 {
 		a.first = sequence
 	}
-	a.add(auditEntry{at: r.Time, value: bytes.Clone(value)})
+	a.add(newAuditEntry(&r, bytes.Clone(value)))
 	a.saved = a.end()
 	return nil
 }
@@ -318,11 +392,11 @@ func (a *audit) hash(m *Machine) uint64 {
 		return 0
 	}
 	m.scratch = appendUint(append(m.scratch[:0], a.last[:]...), a.first)
-	return hashOf(uint64(KindAudit)<<56, m.scratch)
+	return hashOf(uint64(KindAudit)<<56, m.scratch) + a.scopes
 }
 
 func (c *Audited) encode(b []byte) []byte {
-	b = c.Note.append(b)
+	b = c.Note.appendScope(c.Note.append(b))
 	if c.Command != nil {
 		b = AppendCommand(b, c.Command)
 	}
@@ -331,6 +405,7 @@ func (c *Audited) encode(b []byte) []byte {
 
 func (c *Audited) decode(r *reader) {
 	c.Note.read(r)
+	c.Note.readScope(r)
 	if len(r.b) > 0 {
 		c.Command = r.command(opAudited)
 	}
@@ -347,11 +422,14 @@ type AuditGroup struct {
 	Commands uint32
 }
 
-func (c *AuditGroup) encode(b []byte) []byte { return appendUint(c.Note.append(b), uint64(c.Commands)) }
+func (c *AuditGroup) encode(b []byte) []byte {
+	return c.Note.appendScope(appendUint(c.Note.append(b), uint64(c.Commands)))
+}
 
 func (c *AuditGroup) decode(r *reader) {
 	c.Note.read(r)
 	c.Commands = uint32(r.uintMax(1<<32 - 1))
+	c.Note.readScope(r)
 }
 
 // auditGroup is the record of an AuditGroup whose commands are being applied.

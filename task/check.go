@@ -1,6 +1,7 @@
 package task
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 )
@@ -291,6 +292,11 @@ func (c *checker) audit() {
 	}
 	if len(records) > 0 && records[0].Sequence != first {
 		c.report("audit", 0, "the first record is %d, not %d", records[0].Sequence, first)
+	}
+	for i := range a.kept {
+		if e := &a.kept[i]; e.sequence >= first || sha256.Sum256(e.value[:e.hashed]) != e.hash {
+			c.report("audit", 0, "record %d of the reserve was modified, or does not precede record %d", e.sequence, first)
+		}
 	}
 	if a.saved > a.end() {
 		c.report("audit", 0, "the records below %d are marked as saved, but the next sequence is %d", a.saved, a.end())

@@ -87,8 +87,8 @@ func (m *Machine) Parts() []string {
 	for _, d := range m.documents.byKey {
 		add("document", d.Name, d.append(nil))
 	}
-	for _, r := range m.Audit(0, 1<<20) {
-		add("audit", r.Sequence, r.Hash[:])
+	for _, r := range append(m.KeptAudit(0, 1<<20), m.Audit(0, 1<<20)...) {
+		add("audit", r.Sequence, r.appendScope(r.Hash[:]))
 	}
 	add("imports", "", m.imports.append(nil))
 	add("archived", "", m.archived.append(nil))
@@ -160,7 +160,7 @@ func (m *Machine) Stored() []string {
 	for key := range m.documents.byKey {
 		record(recordKey{kind: KindDocument, key: key})
 	}
-	for _, r := range m.audit.appendFrom(nil, 0) {
+	for _, r := range m.audit.appendFrom(m.audit.appendKept(nil, true), 0) {
 		add(r.Kind, r.Key, r.Value)
 	}
 	m.index.after(0, func(s slot) bool {
@@ -175,3 +175,6 @@ func (m *Machine) Stored() []string {
 func (m *Machine) TightenJournals(entries, valueBytes int) {
 	m.bounds.journalEntries, m.bounds.journalValueBytes = entries, valueBytes
 }
+
+// TightenAudit limits the number of audit records.
+func (m *Machine) TightenAudit(records int) { m.bounds.audits = records }

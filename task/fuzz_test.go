@@ -140,6 +140,8 @@ func sampleCommands() []task.Command {
 		&task.Audited{Note: task.AuditNote{Who: "w", From: "f", Action: "a", Target: "t", Reason: "r", Outcome: "o"}},
 		&task.Request{ID: "y", Command: &task.Audited{Command: &task.Cancel{IDs: []task.ID{9}}}},
 		&task.AuditGroup{Note: task.AuditNote{Who: "w", Action: "a"}, Commands: 2},
+		&task.AuditGroup{Note: task.AuditNote{Team: "a.*"}, Commands: 2},
+		&task.Audited{Note: task.AuditNote{Team: "a.*", Queues: "a.b,a.c"}, Command: &task.PurgeQueue{Queue: "a.b"}},
 		&task.PutDocument{Space: task.SpaceToken, Name: "t", Body: []byte("body"), If: task.NoRevision},
 		&task.PutDocument{Space: 255, Name: "x"},
 		&task.DeleteDocument{Space: 255, Name: "x", If: 1 << 60},

@@ -58,9 +58,9 @@ func LevelOf(c Command) uint32 {
 	case *PutDocument, *DeleteDocument:
 		return levelDocuments
 	case *Audited:
-		return max(LevelAudit, LevelOf(c.Command))
+		return max(LevelAudit, c.Note.level(), LevelOf(c.Command))
 	case *AuditGroup:
-		return LevelAuditGroup
+		return max(LevelAuditGroup, c.Note.level())
 	case *Replace:
 		return LevelReplace
 	case *Correct:

@@ -141,6 +141,9 @@ func (m *model) audited(c *task.Audited) task.Result {
 		r.Sequence = m.audits[n-1].Sequence + 1
 	}
 	r.Who, r.Reason = r.Who[:min(len(r.Who), 256)], r.Reason[:min(len(r.Reason), 1024)]
+	if m.level < 6 {
+		r.Team, r.Queues = "", ""
+	}
 	var result task.Result
 	if c.Command != nil {
 		q, repeatable := c.Command.(*task.Request)
@@ -249,6 +252,9 @@ func (r random) note() task.AuditNote {
 // audited draws an Audited inside a Request, around a Request, or without a command.
 func (r random) audited() task.Command {
 	c := &task.Audited{Note: r.note()}
+	if r.m.level >= 6 && c.Note.Who == "ada" {
+		c.Note.Team, c.Note.Queues = "a.*", task.Team(c.Note.Target)
+	}
 	switch r.number("audited", 0, 4) {
 	case 0:
 		c.Note.Outcome = "done"

@@ -139,7 +139,7 @@ func (m *Machine) Kept() []Record {
 		}
 	}
 	slices.SortFunc(kept, compareRecords)
-	return m.audit.appendFrom(kept, 0)
+	return m.audit.appendFrom(m.audit.appendKept(kept, true), 0)
 }
 
 // IsKept reports whether a record is of a type that Kept returns. A restore replaces such records in the backup with the cluster's own.
@@ -317,7 +317,7 @@ func (m *Machine) KeptAfter(a Adoption) []Record {
 	for _, r := range m.Audit(0, len(m.audit.entries)) {
 		r.Sequence = a.Sequence + 1
 		value := r.append(nil, a.Hash)
-		kept = append(kept, Record{Kind: KindAudit, Key: auditKey(r.Sequence), Value: value})
+		kept = append(kept, Record{Kind: KindAudit, Key: auditKey(r.Sequence), Value: r.appendScope(value)})
 		a = Adoption{r.Sequence, sha256.Sum256(value)}
 	}
 	return kept

@@ -2,6 +2,7 @@ package auditlog
 
 import (
 	"bufio"
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -18,6 +19,9 @@ type Chain struct {
 	count int
 	known bool // whether Begin has supplied the hash that precedes the first record
 	hash  [32]byte
+
+	kept []byte         // the hashes of the kept records that precede the chain
+	seal task.AuditSeal // the newest one that names the first record of the chain
 }
 
 // Begin sets the hash that precedes the first record.
@@ -33,8 +37,18 @@ func (c *Chain) Add(list ...render.AuditRecord) error {
 		if err != nil {
 			return err
 		}
+		if c.count == 0 && r.Kept {
+			if err := task.VerifyAudit(r.PreviousHash, []task.AuditRecord{r}); err != nil {
+				return err
+			}
+			c.kept = append(c.kept, r.Hash[:]...)
+			continue
+		}
 		if c.count == 0 {
 			c.first = r.Sequence
+		}
+		if seal, ok := r.Seal(); ok && seal.Before == c.first {
+			c.seal = seal
 		}
 		if c.count > 0 || c.known {
 			if n := len(c.last); n > 0 && r.Sequence != c.last[0].Sequence+1 {
@@ -74,5 +88,23 @@ func (c *Chain) AddFile(name string) error {
 	return lines.Err()
 }
 
-// Verified returns the sequence number of the first verified record and the number of records.
+// End verifies the kept records against their seal. Without any, it requires a seal to agree only if Begin was called, because a server's
+// audit file has the seals but not the kept records.
+func (c *Chain) End() error {
+	switch {
+	case c.Kept() == 0 && (!c.known || c.seal.Count == 0):
+		return nil
+	case c.seal.Before == 0:
+		return fmt.Errorf("no record accounts for the gap before record %d: records are missing", c.first)
+	case c.seal.Digest != sha256.Sum256(c.kept):
+		return fmt.Errorf("the %d records before record %d are not the %d that the cluster kept: records were modified or removed",
+			c.Kept(), c.first, c.seal.Count)
+	}
+	return nil
+}
+
+// Kept returns the number of records that precede the chain.
+func (c *Chain) Kept() uint64 { return uint64(len(c.kept) / sha256.Size) }
+
+// Verified returns the sequence number of the first record of the chain and the number of its records.
 func (c *Chain) Verified() (first, count uint64) { return c.first, uint64(c.count) }

@@ -24,6 +24,8 @@ type AuditRecord struct {
 	Code     uint32    `json:"code,omitempty"`
 	Outcome  string    `json:"outcome,omitempty"`
 	Hash     string    `json:"hash"`
+	// PreviousHash is set only on a record that was kept when the records around it were evicted.
+	PreviousHash string `json:"previous_hash,omitempty"`
 }
 
 // NewAuditRecords converts a page of audit records.
@@ -33,7 +35,7 @@ func NewAuditRecords(list []*rowlockv1.AuditRecord) []AuditRecord {
 		out[i] = AuditRecord{
 			Sequence: r.GetSequence(), At: r.GetAt().AsTime(), Who: r.GetWho(), From: r.GetFrom(), Action: r.GetAction(), Target: r.GetTarget(),
 			Reason: r.GetReason(), Error: r.GetError(), Changed: r.GetChanged(), LogIndex: r.GetLogIndex(), Code: r.GetCode(), Outcome: r.GetOutcome(),
-			Hash: hex.EncodeToString(r.GetHash()),
+			Hash: hex.EncodeToString(r.GetHash()), PreviousHash: hex.EncodeToString(r.GetPreviousHash()),
 		}
 	}
 	return out
@@ -47,7 +49,11 @@ func (r *AuditRecord) Recorded() (task.AuditRecord, error) {
 	}
 	hash, err := hex.DecodeString(r.Hash)
 	if err != nil || copy(out.Hash[:], hash) != len(out.Hash) {
-		return out, fmt.Errorf("record %d has no hash", r.Sequence)
+		return out, fmt.Errorf("record %d has no hash: only an admin's export can be verified", r.Sequence)
+	}
+	previous, err := hex.DecodeString(r.PreviousHash)
+	if out.Kept = r.PreviousHash != ""; out.Kept && (err != nil || copy(out.PreviousHash[:], previous) != len(out.PreviousHash)) {
+		return out, fmt.Errorf("record %d has an invalid previous_hash", r.Sequence)
 	}
 	return out, nil
 }

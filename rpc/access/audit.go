@@ -61,7 +61,12 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 		return nil
 	}
 	note := task.AuditNote{Who: p.Name, From: g.callerAddress(ctx, port), Action: methodWords(method[strings.LastIndexByte(method, '/')+1:])}
-	note.Target = g.target(ctx, m)
+	t := &targets{seen: map[string]bool{}}
+	t.collect(m)
+	note.Target = g.target(ctx, t)
+	if g.On() && g.supportsTeams() {
+		note.Team, note.Queues = p.Team(), g.auditQueues(ctx, p, r, t)
+	}
 	if f := m.Descriptor().Fields().ByName("action"); f != nil && f.Enum() != nil { // the action of a bulk operation
 		if v := f.Enum().Values().ByNumber(m.Get(f).Enum()); v != nil {
 			note.Action += " " + string(v.Name())
@@ -78,6 +83,11 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 
 // supportsAudit reports whether all members understand the audit commands and the access control headers.
 func (g *Guard) supportsAudit() bool { return g.featureLevel() >= task.LevelAudit }
+
+func (g *Guard) supportsTeams() (ok bool) {
+	g.cfg.Node.Machine(func(m *task.Machine) { ok = m.SupportsTeams() })
+	return ok
+}
 
 func (g *Guard) featureLevel() (level uint32) {
 	g.cfg.Node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })

@@ -24,9 +24,7 @@ const (
 
 // target describes the resources of a request for the audit log. It plays no part in authorization, and never includes filters or
 // payloads.
-func (g *Guard) target(ctx context.Context, request protoreflect.Message) string {
-	t := targets{seen: map[string]bool{}}
-	t.collect(request)
+func (g *Guard) target(ctx context.Context, t *targets) string {
 	if g.featureLevel() < task.LevelAuditTargets {
 		return strings.Join(abridge(t.names), ", ")
 	}
@@ -91,8 +89,9 @@ func (g *Guard) queuesOf(ctx context.Context, ids []task.ID) []string {
 }
 
 type targets struct {
-	names []string
-	seen  map[string]bool
+	names     []string
+	seen      map[string]bool
+	resources []resource
 }
 
 // collect adds the names in a message, then those in its nested messages. An operation's name is a comment and comes last.
@@ -128,7 +127,23 @@ func (t *targets) add(f protoreflect.FieldDescriptor, v protoreflect.Value) {
 	if prefix, ok := targetPrefix(f); ok && !t.seen[prefix+v.String()] {
 		t.seen[prefix+v.String()] = true
 		t.names = append(t.names, prefix+v.String())
+		if kind := resourceKind(f, prefix); kind != "" {
+			t.resources = append(t.resources, resource{kind, v.String()})
+		}
 	}
+}
+
+// resourceKind returns the kind of resource that a field with a target prefix names, or "" if the name is only a comment.
+func resourceKind(f protoreflect.FieldDescriptor, prefix string) string {
+	switch parent := string(f.Parent().Name()); {
+	case prefix != "":
+		return strings.TrimSpace(prefix)
+	case strings.HasSuffix(string(f.Name()), "queue"), strings.HasSuffix(parent, "QueueRequest"):
+		return "queue"
+	case parent == "StartOperationRequest", parent == "RetryFromStepRequest":
+		return ""
+	}
+	return "other"
 }
 
 // targetPrefix reports whether a field names a resource, and returns the word that precedes the name.

@@ -137,7 +137,7 @@ var rules = map[string]rule{
 	pb.AccessService_RotateToken_FullMethodName: {Administer, everywhere},
 	pb.AccessService_SetGrants_FullMethodName:   {Administer, everywhere},
 	pb.AccessService_RevokeToken_FullMethodName: {Administer, everywhere},
-	pb.AccessService_ListAudit_FullMethodName:   {Administer, everywhere},
+	pb.AccessService_ListAudit_FullMethodName:   {Operate, listed},
 
 	pb.AlertService_PutAlert_FullMethodName:    {Administer, everywhere}, // an alert makes the leader send requests to a URL
 	pb.AlertService_ListAlerts_FullMethodName:  {Administer, everywhere},

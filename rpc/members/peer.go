@@ -301,6 +301,7 @@ func (p *Peers) RecordAction(ctx context.Context, address string, n task.AuditNo
 	}
 	_, err = pb.NewPeerServiceClient(c).RecordAction(ctx, &pb.RecordActionRequest{
 		Who: n.Who, From: n.From, Action: n.Action, Target: n.Target, Reason: n.Reason, Outcome: n.Outcome,
+		Team: string(n.Team), Queues: string(n.Queues),
 	})
 	return err
 }
@@ -309,6 +310,7 @@ func (p *Peers) RecordAction(ctx context.Context, address string, n task.AuditNo
 func (s *Service) RecordAction(ctx context.Context, r *pb.RecordActionRequest) (*pb.RecordActionResponse, error) {
 	_, err := node.Propose(ctx, s.node, &task.Audited{Note: task.AuditNote{
 		Who: r.GetWho(), From: r.GetFrom(), Action: r.GetAction(), Target: r.GetTarget(), Reason: r.GetReason(), Outcome: r.GetOutcome(),
+		Team: task.Team(r.GetTeam()), Queues: task.Team(r.GetQueues()),
 	}}, true)
 	return &pb.RecordActionResponse{}, err
 }

@@ -1174,7 +1174,7 @@ func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
 // AuditRecord describes one action. Records are in log order.
 type AuditRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Starts at 1 and has no gaps.
+	// Starts at 1. Gaps occur only before ListAuditResponse.first, and in a partial response.
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	At       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
 	// The name of the caller's token or certificate, if any.
@@ -1196,8 +1196,11 @@ type AuditRecord struct {
 	// SHA-256 of this record and the previous hash. 'rowlock audit verify' checks the chain.
 	Hash []byte `protobuf:"bytes,11,opt,name=hash,proto3" json:"hash,omitempty"`
 	// Additional fields covered by the hash: the outcome code, and its text if the action is not a log command.
-	Code          uint32 `protobuf:"varint,12,opt,name=code,proto3" json:"code,omitempty"`
-	Outcome       string `protobuf:"bytes,13,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Code    uint32 `protobuf:"varint,12,opt,name=code,proto3" json:"code,omitempty"`
+	Outcome string `protobuf:"bytes,13,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Set only on a record that was kept when the records around it were evicted: the hash of its predecessor. The newest "trim audit log"
+	// record has a digest of all kept records.
+	PreviousHash  []byte `protobuf:"bytes,14,opt,name=previous_hash,json=previousHash,proto3,oneof" json:"previous_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1323,6 +1326,13 @@ func (x *AuditRecord) GetOutcome() string {
 	return ""
 }
 
+func (x *AuditRecord) GetPreviousHash() []byte {
+	if x != nil {
+		return x.PreviousHash
+	}
+	return nil
+}
+
 type ListAuditRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 1,000. The default is 100.
@@ -1333,10 +1343,12 @@ type ListAuditRequest struct {
 	Before uint64 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`
 	// Each filter that is set must be a case-insensitive substring of the record's field. A task ID as the target also
 	// matches the packed IDs.
-	Who           string                 `protobuf:"bytes,4,opt,name=who,proto3" json:"who,omitempty"`
-	Action        string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
-	Target        string                 `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	Who    string                 `protobuf:"bytes,4,opt,name=who,proto3" json:"who,omitempty"`
+	Action string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
+	Target string                 `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
+	Since  *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
+	// With after, also return the kept records that precede first. Lists that are newest first or partial always include them.
+	IncludeKept   bool `protobuf:"varint,8,opt,name=include_kept,json=includeKept,proto3" json:"include_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1420,16 +1432,25 @@ func (x *ListAuditRequest) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ListAuditRequest) GetIncludeKept() bool {
+	if x != nil {
+		return x.IncludeKept
+	}
+	return false
+}
+
 type ListAuditResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*AuditRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// The value of after or before for the next page; 0 on the last page.
 	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
-	// The oldest retained record, and the hash of its predecessor.
+	// The record from which the log has no gaps, and the hash of its predecessor.
 	First           uint64 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`
 	HashBeforeFirst []byte `protobuf:"bytes,4,opt,name=hash_before_first,json=hashBeforeFirst,proto3" json:"hash_before_first,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set if the caller is not an admin. The response then has only the records of the caller's queues, and no hashes.
+	Partial       *bool `protobuf:"varint,5,opt,name=partial,proto3,oneof" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListAuditResponse) Reset() {
@@ -1488,6 +1509,13 @@ func (x *ListAuditResponse) GetHashBeforeFirst() []byte {
 		return x.HashBeforeFirst
 	}
 	return nil
+}
+
+func (x *ListAuditResponse) GetPartial() bool {
+	if x != nil && x.Partial != nil {
+		return *x.Partial
+	}
+	return false
 }
 
 var File_rpc_rowlockv1_access_proto protoreflect.FileDescriptor
@@ -1581,7 +1609,7 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x12RevokeTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x15\n" +
-	"\x13RevokeTokenResponse\"\xd2\x02\n" +
+	"\x13RevokeTokenResponse\"\x8e\x03\n" +
 	"\vAuditRecord\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1596,7 +1624,9 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	" \x01(\x04R\blogIndex\x12\x12\n" +
 	"\x04hash\x18\v \x01(\fR\x04hash\x12\x12\n" +
 	"\x04code\x18\f \x01(\rR\x04code\x12\x18\n" +
-	"\aoutcome\x18\r \x01(\tR\aoutcome\"\xd9\x01\n" +
+	"\aoutcome\x18\r \x01(\tR\aoutcome\x12(\n" +
+	"\rprevious_hash\x18\x0e \x01(\fH\x00R\fpreviousHash\x88\x01\x01B\x10\n" +
+	"\x0e_previous_hash\"\xfc\x01\n" +
 	"\x10ListAuditRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x19\n" +
 	"\x05after\x18\x02 \x01(\x04H\x00R\x05after\x88\x01\x01\x12\x16\n" +
@@ -1604,13 +1634,17 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x03who\x18\x04 \x01(\tR\x03who\x12\x16\n" +
 	"\x06action\x18\x05 \x01(\tR\x06action\x12\x16\n" +
 	"\x06target\x18\x06 \x01(\tR\x06target\x120\n" +
-	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05sinceB\b\n" +
-	"\x06_after\"\x9c\x01\n" +
+	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12!\n" +
+	"\finclude_kept\x18\b \x01(\bR\vincludeKeptB\b\n" +
+	"\x06_after\"\xc7\x01\n" +
 	"\x11ListAuditResponse\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.rowlock.v1.AuditRecordR\arecords\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x14\n" +
 	"\x05first\x18\x03 \x01(\x04R\x05first\x12*\n" +
-	"\x11hash_before_first\x18\x04 \x01(\fR\x0fhashBeforeFirst2\xa6\x05\n" +
+	"\x11hash_before_first\x18\x04 \x01(\fR\x0fhashBeforeFirst\x12\x1d\n" +
+	"\apartial\x18\x05 \x01(\bH\x00R\apartial\x88\x01\x01B\n" +
+	"\n" +
+	"\b_partial2\xa6\x05\n" +
 	"\rAccessService\x12?\n" +
 	"\x06WhoAmI\x12\x19.rowlock.v1.WhoAmIRequest\x1a\x1a.rowlock.v1.WhoAmIResponse\x12N\n" +
 	"\vCreateToken\x12\x1e.rowlock.v1.CreateTokenRequest\x1a\x1f.rowlock.v1.CreateTokenResponse\x12K\n" +
@@ -1714,7 +1748,9 @@ func file_rpc_rowlockv1_access_proto_init() {
 	}
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_access_proto_msgTypes[13].OneofWrappers = []any{}
+	file_rpc_rowlockv1_access_proto_msgTypes[19].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[20].OneofWrappers = []any{}
+	file_rpc_rowlockv1_access_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -53,6 +53,7 @@ type AccessServiceClient interface {
 	// SignOut revokes the caller's token if SignIn created it.
 	SignOut(ctx context.Context, in *SignOutRequest, opts ...grpc.CallOption) (*SignOutResponse, error)
 	// ListAudit returns audit records, which show who changed queues, schedules, other callers' tasks, members, backups and access.
+	// An operator gets only the records whose queues are all among its own.
 	ListAudit(ctx context.Context, in *ListAuditRequest, opts ...grpc.CallOption) (*ListAuditResponse, error)
 }
 
@@ -177,6 +178,7 @@ type AccessServiceServer interface {
 	// SignOut revokes the caller's token if SignIn created it.
 	SignOut(context.Context, *SignOutRequest) (*SignOutResponse, error)
 	// ListAudit returns audit records, which show who changed queues, schedules, other callers' tasks, members, backups and access.
+	// An operator gets only the records whose queues are all among its own.
 	ListAudit(context.Context, *ListAuditRequest) (*ListAuditResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }

@@ -181,6 +181,8 @@ type RecordActionRequest struct {
 	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	Outcome       string                 `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	Team          string                 `protobuf:"bytes,7,opt,name=team,proto3" json:"team,omitempty"`
+	Queues        string                 `protobuf:"bytes,8,opt,name=queues,proto3" json:"queues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +255,20 @@ func (x *RecordActionRequest) GetReason() string {
 func (x *RecordActionRequest) GetOutcome() string {
 	if x != nil {
 		return x.Outcome
+	}
+	return ""
+}
+
+func (x *RecordActionRequest) GetTeam() string {
+	if x != nil {
+		return x.Team
+	}
+	return ""
+}
+
+func (x *RecordActionRequest) GetQueues() string {
+	if x != nil {
+		return x.Queues
 	}
 	return ""
 }
@@ -2698,14 +2714,16 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x05since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"Y\n" +
 	"\x12ReadOutputResponse\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.rowlock.v1.OutputChunkR\x06chunks\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\x9d\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xc9\x01\n" +
 	"\x13RecordActionRequest\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x16\n" +
 	"\x06action\x18\x03 \x01(\tR\x06action\x12\x16\n" +
 	"\x06target\x18\x04 \x01(\tR\x06target\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x18\n" +
-	"\aoutcome\x18\x06 \x01(\tR\aoutcome\"\x16\n" +
+	"\aoutcome\x18\x06 \x01(\tR\aoutcome\x12\x12\n" +
+	"\x04team\x18\a \x01(\tR\x04team\x12\x16\n" +
+	"\x06queues\x18\b \x01(\tR\x06queues\"\x16\n" +
 	"\x14RecordActionResponse\"\x12\n" +
 	"\x10GetStatusRequest\"\x98\b\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +

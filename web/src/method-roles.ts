@@ -3,7 +3,6 @@
 /** The roles that may call each method. */
 export const methodRoles = {
   CreateToken: ["admin"],
-  ListAudit: ["admin"],
   ListTokens: ["admin"],
   RevokeToken: ["admin"],
   RotateToken: ["admin"],

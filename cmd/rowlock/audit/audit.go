@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,8 +26,10 @@ func Command(p *cli.Program) *cobra.Command {
 The audit log records who changed queues, schedules, tasks, members and tokens. Each record is committed
 atomically with its change. Enqueueing and finishing tasks are not audited.
 
-The cluster keeps up to 50,000 records for up to 400 days. Servers started with --audit-file also write them
-to a file.`,
+An admin sees all records, and an operator those of its own queues.
+
+The cluster keeps up to 50,000 records for up to 400 days, and up to 25,000 older ones of teams that make few
+changes. Servers started with --audit-file also write them to a file.`,
 		Example: `  rowlock audit list --target billing
   rowlock audit tail
   rowlock audit verify`,
@@ -93,7 +96,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 func follow(ctx context.Context, c *cli.Connection, after uint64, wait bool, fn func(*rowlockv1.ListAuditResponse) error) error {
 	const every = time.Second
 	for {
-		page, err := c.AccessAPI.ListAudit(ctx, &rowlockv1.ListAuditRequest{After: &after, Limit: cli.PageSize})
+		page, err := c.AccessAPI.ListAudit(ctx, &rowlockv1.ListAuditRequest{After: &after, Limit: cli.PageSize, IncludeKept: true})
 		if err != nil {
 			return err
 		}
@@ -131,13 +134,9 @@ func tailCommand(p *cli.Program) *cobra.Command {
 			return cli.Usagef("--lines %d: want 0 or more", *lines)
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			newest, err := c.AccessAPI.ListAudit(ctx, &rowlockv1.ListAuditRequest{Limit: 1})
+			after, err := tailStart(ctx, c, *lines)
 			if err != nil {
 				return err
-			}
-			after := uint64(0)
-			for _, r := range newest.GetRecords() {
-				after = r.GetSequence() - min(r.GetSequence(), uint64(*lines))
 			}
 			err = follow(ctx, c, after, true, func(page *rowlockv1.ListAuditResponse) error {
 				return auditlog.WriteLines(cli.Exact(p.Stdout), render.NewAuditRecords(page.GetRecords()))
@@ -149,6 +148,23 @@ func tailCommand(p *cli.Program) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// tailStart returns the sequence number that precedes the newest lines records. The caller's records need not be consecutive.
+func tailStart(ctx context.Context, c *cli.Connection, lines int) (uint64, error) {
+	for req := (&rowlockv1.ListAuditRequest{}); ; {
+		req.Limit = uint32(min(lines, cli.PageSize-1) + 1)
+		page, err := c.AccessAPI.ListAudit(ctx, req)
+		if err != nil {
+			return 0, err
+		}
+		if len(page.GetRecords()) > lines {
+			return page.GetRecords()[lines].GetSequence(), nil
+		}
+		if lines, req.Before = lines-len(page.GetRecords()), page.GetNext(); req.Before == 0 {
+			return 0, nil
+		}
+	}
 }
 
 func exportCommand(p *cli.Program) *cobra.Command {
@@ -182,30 +198,57 @@ Without arguments, the command checks the cluster's records. To check files from
 	}
 	connect := p.ClientFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, files []string) error {
-		var c auditlog.Chain
 		if len(files) > 0 {
-			for _, file := range files {
-				if err := c.AddFile(file); err != nil {
-					return cli.Exitf(cli.ExitFailed, "%s: %s", file, err)
-				}
-			}
-			return report(p, &c)
+			return verifyFiles(p, files)
 		}
 		return connect.Run(cmd, func(ctx context.Context, conn *cli.Connection) error {
-			err := follow(ctx, conn, 0, false, func(page *rowlockv1.ListAuditResponse) error {
-				list := render.NewAuditRecords(page.GetRecords())
-				if _, count := c.Verified(); count == 0 && len(list) > 0 && list[0].Sequence == page.GetFirst() {
-					c.Begin(page.GetHashBeforeFirst())
+			const attempts = 5
+			for attempt := 1; ; attempt++ {
+				c, trimmed, err := verifyCluster(ctx, conn)
+				if err == nil {
+					return report(p, c)
 				}
-				return c.Add(list...)
-			})
-			if err != nil {
-				return err
+				if !trimmed || attempt == attempts {
+					return err
+				}
 			}
-			return report(p, &c)
 		})
 	}
 	return cmd
+}
+
+func verifyFiles(p *cli.Program, files []string) error {
+	var c auditlog.Chain
+	for _, file := range files {
+		if err := c.AddFile(file); err != nil {
+			return cli.Exitf(cli.ExitFailed, "%s: %s", file, err)
+		}
+	}
+	if err := c.End(); err != nil {
+		return cli.Exitf(cli.ExitFailed, "%s", err)
+	}
+	return report(p, &c)
+}
+
+// verifyCluster verifies the cluster's records. trimmed reports that records were evicted meanwhile, which can be the cause of an error.
+func verifyCluster(ctx context.Context, conn *cli.Connection) (c *auditlog.Chain, trimmed bool, err error) {
+	c = &auditlog.Chain{}
+	first := uint64(0)
+	err = follow(ctx, conn, 0, false, func(page *rowlockv1.ListAuditResponse) error {
+		if page.GetPartial() {
+			return cli.Exitf(cli.ExitRefused, "verifying the audit log requires the admin role, because this token sees only some records")
+		}
+		trimmed, first = trimmed || first != 0 && first != page.GetFirst(), page.GetFirst()
+		list := render.NewAuditRecords(page.GetRecords())
+		if _, count := c.Verified(); count == 0 && slices.ContainsFunc(list, func(r render.AuditRecord) bool { return r.Sequence == first }) {
+			c.Begin(page.GetHashBeforeFirst())
+		}
+		return c.Add(list...)
+	})
+	if err == nil {
+		err = c.End()
+	}
+	return c, trimmed, err
 }
 
 func report(p *cli.Program, c *auditlog.Chain) error {
@@ -215,5 +258,8 @@ func report(p *cli.Program, c *auditlog.Chain) error {
 		return err
 	}
 	_, err := fmt.Fprintf(p.Stdout, "%s from %d to %d verified.\n", render.Count(count, "record"), first, first+count-1)
+	if err == nil && c.Kept() > 0 {
+		_, err = fmt.Fprintf(p.Stdout, "%s verified. The cluster evicted those in between.\n", render.Count(c.Kept(), "earlier record"))
+	}
 	return err
 }

@@ -1,6 +1,6 @@
 // A task's timeline. events.ts decides what it contains.
 
-import { isAdmin } from "../access";
+import { may } from "../access";
 import { get } from "../api";
 import { usePoll } from "../query";
 import type { JournalEntry, Task } from "../schema";
@@ -14,7 +14,8 @@ export function Timeline({ task, runs, entries }: { task: Task; runs: Run[] | un
   const query = { target: `task ${task.id}`, since: task.enqueued_at, limit: 50 };
   // The audit log adds detail but is not essential, and searching it is too expensive for the live stream.
   const load = (signal: AbortSignal) => get("audit", query, signal).then((page) => page.records);
-  const changes = usePoll(isAdmin() ? ["task changes", task.id] : null, load, { every: 60_000 }).data;
+  // Reading it requires the operator role, like a retry.
+  const changes = usePoll(may("RetryTasks", task.queue) ? ["task changes", task.id] : null, load, { every: 60_000 }).data;
   return (
     <ol class="timeline">
       {taskEvents({ task, runs, changes, entries }, now).map((e, i) => (
