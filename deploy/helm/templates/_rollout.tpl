@@ -25,8 +25,8 @@ that pod is down, as after a bad upgrade. If no pod is ready, there is no quorum
     {{- end -}}
     {{- $tolerated := div (sub (min $replicas 5) 1) 2 -}}
     {{- if and $ready $down (ge (len $down) $tolerated) -}}
-      {{- $advice := "Wait until it is ready or, if this upgrade repairs it, set rollout.repair=true: see 'Upgrade' in the chart's README" -}}
-      {{- fail (printf "this upgrade restarts the members, which would lose the quorum, because %s is not ready. %s" (join " and " $down) $advice) -}}
+      {{- $advice := "Wait for them or, if this upgrade repairs them, set rollout.repair=true: see 'Upgrade' in the chart's README" -}}
+      {{- fail (printf "this upgrade restarts the members, which would lose the quorum, because these are not ready: %s. %s" (join ", " $down) $advice) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}

@@ -74,13 +74,13 @@ func TestRollout(t *testing.T) {
 }
 
 // TestStuckRollout checks that a member that never becomes ready stops the rollout while the others keep serving, and that a rollback
-// recovers.
+// recovers, also under the admission policy.
 func TestStuckRollout(t *testing.T) {
 	long(t)
 	c := installed(t, 3)
 	l := c.startLoad()
 	before := c.members()
-	c.sh(`helm upgrade rowlock deploy/helm -n rowlock --set 'extraArgs={--no-such-flag}'
+	c.sh(`helm upgrade rowlock deploy/helm -n rowlock --set 'extraArgs={--no-such-flag}' --set rollout.admissionPolicy=true
 		await is 'pod rowlock-2' '.status.containerStatuses[0].restartCount > 1'`)
 	for _, name := range []string{"rowlock-0", "rowlock-1"} {
 		if p := c.members()[name]; p != before[name] || !p.offered() {
