@@ -137,7 +137,7 @@ func (m *Machine) addAudit(r AuditRecord) {
 		r.Team, r.Queues = "", ""
 	}
 	m.appendAudit(r)
-	m.trimAudit()
+	m.trimAudit(m.bounds.audits, m.bounds.auditBytes)
 }
 
 func (m *Machine) appendAudit(r AuditRecord) {

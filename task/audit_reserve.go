@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -58,16 +59,25 @@ type keptEntry struct {
 // cost weighs a record against both limits of the log.
 func (e *auditEntry) cost() int { return max(len(e.value), maxAuditBytes/maxAudits) }
 
-// trimAudit enforces the count, size and age limits of the audit log.
-func (m *Machine) trimAudit() {
+// expireAudit drops the expired records. A seal may exceed the other limits until the next record is added, because no timer is set for that.
+func (m *Machine) expireAudit() {
+	if m.level < levelTeams {
+		m.trimAudit(m.bounds.audits, m.bounds.auditBytes)
+		return
+	}
+	m.trimAudit(math.MaxInt, math.MaxInt)
+}
+
+// trimAudit enforces the age limit of the audit log, and the given limits on its count and size.
+func (m *Machine) trimAudit(count, bytes int) {
 	a := &m.audit
 	first := a.first
-	full := m.dropAudits(m.bounds.audits, m.bounds.auditBytes)
+	full := m.dropAudits(count, bytes)
 	if len(a.kept) == 0 || a.first == first && a.keptUntil() > m.now {
 		return
 	}
 	if full {
-		m.dropAudits(m.bounds.audits-m.bounds.audits/sealShare-1, m.bounds.auditBytes-m.bounds.auditBytes/sealShare-sealBytes)
+		m.dropAudits(count-count/sealShare-1, bytes-bytes/sealShare-sealBytes)
 	}
 	m.trimReserve()
 	digest := sha256.New()

@@ -22,7 +22,7 @@ func (m *Machine) tick() Result {
 	m.stepCallbacks(m.bounds.transitions) // before the alarms, which may drop batches
 	m.stepAlarms()
 	m.requests.expire(m.now, m.bounds.requests)
-	m.trimAudit()
+	m.expireAudit()
 	return Result{}
 }
 
