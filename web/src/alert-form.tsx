@@ -90,6 +90,8 @@ function AlertForm({ alert, close }: { alert?: Alert; close: () => void }) {
         <select {...bind("format")}>
           <option value="json">JSON</option>
           <option value="slack">Slack</option>
+          <option value="alertmanager">Alertmanager</option>
+          <option value="pagerduty">PagerDuty</option>
         </select>
       </Field>
     </Form>
