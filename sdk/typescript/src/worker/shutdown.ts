@@ -164,7 +164,7 @@ class Shutdown {
 /** Counts the listeners of the `signal-exit` package. Like this module's, they end the process only if there is no other listener. */
 function passiveListeners(signal: NodeJS.Signals): number {
   if (!TERMINATING.includes(signal)) return 0;
-  const current = Reflect.get(globalThis, Symbol.for("signal-exit: emitter"));
+  const current = Reflect.get(globalThis, Symbol.for("signal-exit emitter"));
   const legacy = Reflect.get(process, "__signal_exit_emitter__");
   return (current?.count ?? 0) + (legacy?.count ?? 0);
 }
