@@ -1,0 +1,12 @@
+// A web server without a shutdown hook. Like many, it has a dependency that listens to signals through signal-exit.
+const { createServer } = require("node:http");
+const { onExit } = require("signal-exit");
+const { placeOrder, startWorker } = require("./shop.cjs");
+
+onExit(() => {});
+void startWorker().then(() => {
+  createServer(async (request, response) => response.end(await placeOrder(request.url))).listen(
+    process.env.PORT,
+    "127.0.0.1",
+  );
+});

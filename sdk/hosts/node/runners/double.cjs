@@ -1,0 +1,1 @@
+module.exports = (n) => Uint8Array.of(2 * n);

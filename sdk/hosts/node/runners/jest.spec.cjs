@@ -1,0 +1,9 @@
+jest.useFakeTimers({ now: new Date("2001-01-01") });
+
+require("./suite.cjs")({
+  test,
+  expect,
+  advance: jest.advanceTimersByTime,
+  sdk: require("@rowlock/sdk"),
+  testing: require("@rowlock/sdk/testing"),
+});

@@ -1,0 +1,12 @@
+import { expect, test, vi } from "vitest";
+import suite from "./suite.cjs";
+
+vi.useFakeTimers({ now: new Date("2001-01-01") });
+
+suite({
+  test,
+  expect,
+  advance: vi.advanceTimersByTime,
+  sdk: await import("@rowlock/sdk"),
+  testing: await import("@rowlock/sdk/testing"),
+});

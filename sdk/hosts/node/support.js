@@ -1,0 +1,68 @@
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
+
+/** A directory that is removed when the tests end. */
+export const scratch = mkdtempSync(join(tmpdir(), "rowlock-hosts-"));
+
+const running = new Set();
+after(async () => {
+  for (const program of running) program.signal("SIGKILL");
+  await Promise.all([...running].map((program) => program.ended));
+  rmSync(scratch, { recursive: true, force: true });
+});
+
+/** Starts a program in its own process group. `ended` resolves with its exit code or signal when the whole group has ended. */
+export function start([command, ...args], env = {}) {
+  const child = spawn(command, args, {
+    env: { ...process.env, ...env },
+    stdio: ["ignore", "pipe", "pipe"],
+    detached: true,
+  });
+  const program = {
+    output: "",
+    isRunning: () => running.has(program),
+    signal(name) {
+      try {
+        process.kill(-child.pid, name);
+      } catch {} // it has just ended
+    },
+    ended: once(child, "close").then(([code, signal]) => {
+      running.delete(program);
+      return signal ?? code;
+    }),
+  };
+  for (const stream of [child.stdout, child.stderr]) stream.on("data", (data) => (program.output += data));
+  running.add(program);
+  return program;
+}
+
+/** Runs a program, which must succeed, and returns its output. */
+export async function run(command, env) {
+  const program = start(command, env);
+  assert.equal(await program.ended, 0, program.output);
+  return program.output;
+}
+
+/** Polls until a function returns a truthy value, and returns it. It fails if the program ends first. */
+export async function until(program, condition) {
+  for (;;) {
+    const value = await condition();
+    if (value) return value;
+    assert.ok(program.isRunning(), `the program has ended:\n${program.output}`);
+    await pause(50);
+  }
+}
+
+/** Starts a Rowlock server, and returns its URL. */
+export async function startRowlock() {
+  const addresses = ["api", "raft", "http"].flatMap((name) => [`--${name}-addr`, "127.0.0.1:0"]);
+  const server = start([process.env.ROWLOCK_BINARY, "dev", "--data-dir", join(scratch, "data"), ...addresses]);
+  const [, address] = await until(server, () => /"msg":"ready".*"http":"([^"]+)"/.exec(server.output));
+  return `http://${address}`;
+}
