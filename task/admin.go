@@ -223,7 +223,7 @@ func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
 			return resp.Code
 		}
 		if m.unique[old].until <= m.now || m.level < levelMoveKeepsWindow { // otherwise the window continues in the original queue
-			delete(m.unique, old)
+			m.dropKey(old)
 		}
 		m.dirty.unique(old)
 		m.takeKey(q, key, r.id, c.windowEnd(r.enqueued)-m.now)

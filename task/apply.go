@@ -27,6 +27,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	m.seed, m.term = h.Seed, term
 	m.effects = Effects{}
 	m.detail = DetailFull
+	clear(m.quotas.detail)
 	m.stepWakes()
 	var results []Result
 	if want {
@@ -54,6 +55,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	m.endTimeRewind()
 	m.endAnnounced()
 	m.hashAhead()
+	m.settleMeter()
 	return results, m.effects, nil
 }
 

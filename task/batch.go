@@ -120,6 +120,7 @@ func (m *Machine) touchBatch(b *batch) {
 		m.dirty.record(KindBatch, uint64(b.id))
 	}
 	m.batches.hashes.changed(b)
+	m.meter.noteItem(KindBatch, uint64(b.id))
 }
 
 func (m *Machine) createBatch(c *CreateBatch) Result {

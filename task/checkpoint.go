@@ -182,6 +182,7 @@ func (d *dirtySet) newChunk(n int) {
 // touch marks a task for saving and rehashing. It must be called before any change to the task.
 func (m *Machine) touch(s slot, r *record) {
 	m.lastChanged = r.id
+	m.meter.noteTask(s)
 	d := &m.dirty
 	if d.frozenGen != 0 && r.gen == d.frozenGen {
 		m.capture(r)

@@ -182,7 +182,7 @@ func (m *Machine) appendRecord(b []byte, k recordKey) []byte {
 		return m.appendLedger(b, k.key)
 	case KindUnique:
 		if e, ok := m.unique[k.key]; ok && !m.hasKey(e.holder, k.key) {
-			return e.append(b)
+			return appendOwner(e.append(b), m.meter.queueOfWindow(k.key))
 		}
 	case KindSticky:
 		if e, ok := m.sticky.byKey[k.key]; ok {

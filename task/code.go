@@ -104,6 +104,8 @@ const (
 	TimeRewinding
 	// TickRanEarly skips a tick that was already handled before the state time was set back.
 	TickRanEarly
+	// QuotaExceeded refuses a task or queue, or skips a tick, that would exceed a quota.
+	QuotaExceeded
 
 	codeCount
 )
@@ -156,6 +158,8 @@ var codeTexts = [codeCount]string{
 		"wait for one to finish, or stop one with 'rowlock operation abort'",
 	QueueFull: "the queue is full (limit max_tasks or max_bytes): " +
 		"wait for tasks to finish, or raise the limit with 'rowlock queue set'",
+	QuotaExceeded: "a quota is full (limit shown by 'rowlock quota list'): " +
+		"delete unused queues or tasks, or ask an administrator to raise it with 'rowlock quota set'",
 	TooManyWorkflows: "too many workflows (limit 100,000 below feature level 5, including those that finished in the last 24 h): " +
 		"upgrade all members",
 	TooManyBatches: "too many batches (limit 100,000 with 256 MiB of callbacks below feature level 5, " +

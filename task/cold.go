@@ -466,16 +466,36 @@ const (
 
 // LimitErrorDetail limits the error detail that the following commands in the same entry record. The leader adds it when memory is short:
 // outcomes cannot be refused, and a task with ten long errors needs over 200 times the memory that it was admitted with.
-type LimitErrorDetail struct{ Detail ErrorDetail }
+type LimitErrorDetail struct {
+	Detail ErrorDetail
+	// Quota, unless it is 0, restricts the limit to the tasks under the quota with this revision. It requires LevelQuotas.
+	Quota uint64
+}
 
-func (c *LimitErrorDetail) encode(b []byte) []byte { return append(b, byte(c.Detail)) }
-func (c *LimitErrorDetail) decode(r *reader)       { c.Detail = ErrorDetail(r.byteMax(byte(DetailNone))) }
+func (c *LimitErrorDetail) encode(b []byte) []byte {
+	if b = append(b, byte(c.Detail)); c.Quota != 0 {
+		b = appendUint(b, c.Quota)
+	}
+	return b
+}
+
+func (c *LimitErrorDetail) decode(r *reader) {
+	if c.Detail = ErrorDetail(r.byteMax(byte(DetailNone))); len(r.b) > 0 {
+		if c.Quota = r.uint(); c.Quota == 0 {
+			r.fail()
+		}
+	}
+}
 
 func (m *Machine) limitErrorDetail(c *LimitErrorDetail) Result {
 	if m.level < levelErrorDetail {
 		return Result{Code: Invalid}
 	}
-	m.detail = c.Detail
+	if c.Quota != 0 {
+		m.quotas.detail[c.Quota] = c.Detail
+	} else {
+		m.detail = c.Detail
+	}
 	return Result{}
 }
 

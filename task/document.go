@@ -23,6 +23,8 @@ const (
 	SpaceView
 	// SpaceSetting holds cluster settings.
 	SpaceSetting
+	// SpaceQuota holds quotas, whose bodies the machine reads; see Quota.
+	SpaceQuota
 )
 
 // LevelOIDCGrants is the feature level from which a token record may have an OIDC group or an expiry. Older versions would ignore both.
@@ -176,6 +178,7 @@ func (m *Machine) putDocument(c *PutDocument) Result {
 	d.Revision = m.touchDocument(key, c.Space)
 	m.documents.hashes.changed(d)
 	m.dirty.bytes += d.size()
+	m.documentChanged(c.Space, c.Name)
 	return Result{Items: []Item{{Other: d.Revision}}}
 }
 
@@ -193,6 +196,7 @@ func (m *Machine) deleteDocument(c *DeleteDocument) Result {
 		m.documents.bytes -= d.size()
 		m.documents.hashes.drop(d)
 		m.touchDocument(key, c.Space)
+		m.documentChanged(c.Space, c.Name)
 	}
 	return Result{Items: []Item{{}}}
 }

@@ -54,6 +54,9 @@ func (m *Machine) acceptFor(t *NewTask, by source) Item {
 	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) {
 		return Item{Code: Invalid}
 	}
+	if t.Queue == refusedQueue && m.level >= LevelQuotas {
+		return Item{Code: QuotaExceeded}
+	}
 	q, code := m.queueFor(t.Queue)
 	if code != OK {
 		return Item{Code: code}

@@ -83,7 +83,7 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 	m.leave(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})
-	m.detail.trim(&c)
+	m.detailOf(r).trim(&c)
 	x.failures = increment(x.failures, m.level)
 	delay := m.delayWithinGrace(r, max(m.backoff(r, &c, x.failures), minDelay))
 	m.setCold(r, c)
@@ -201,7 +201,7 @@ func (m *Machine) progress(c *Progress) Result {
 		m.touch(s, r)
 		cold := m.coldOf(r)
 		cold.progress = ProgressNote{At: m.now, Percent: p.Percent, Message: cut(p.Message, maxProgressText)}
-		m.detail.trim(&cold)
+		m.detailOf(r).trim(&cold)
 		m.setCold(r, cold)
 		m.emitProgress(r, p.Percent)
 	}

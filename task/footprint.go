@@ -56,7 +56,7 @@ func (m *Machine) MemoryFootprint() Footprint {
 	dispatch := m.fairKeys.live()*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
 	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.held.live())
 	kinds := min(m.kinds.held.live(), m.tasks.shapes.held.live()) // any further kinds are referenced only by events
-	tasks := int(m.tasks.live)*taskFootprint + m.tasks.cold.total +
+	tasks := int(m.tasks.live)*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
 		m.tasks.shapes.held.live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
 		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.live()*laneFootprint) + stages*stageFootprint + len(m.sticky.byKey)*stickyFootprint +
 		len(m.parents.byID)*parentFootprint + len(m.blockedOn)*blockedChildrenFootprint + m.parents.edges*edgeFootprint

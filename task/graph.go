@@ -73,6 +73,7 @@ func (m *Machine) checkGraph(g *graphCheck, tasks []NewTask) Result {
 // graphCheck accumulates the requirements of a graph's tasks during validation.
 type graphCheck struct {
 	queues  map[string]struct{} // queues to create
+	planned newQueues
 	keys    map[queueNameKey]struct{}
 	parents []ID // parents outside the graph
 	victims []Item
@@ -81,7 +82,7 @@ type graphCheck struct {
 }
 
 func newGraphCheck() graphCheck {
-	return graphCheck{queues: map[string]struct{}{}, keys: map[queueNameKey]struct{}{}, added: map[string]quotaUsage{}}
+	return graphCheck{queues: map[string]struct{}{}, planned: newQueues{}, keys: map[queueNameKey]struct{}{}, added: map[string]quotaUsage{}}
 }
 
 // quotaUsage is an amount of a queue's quota.
@@ -97,6 +98,9 @@ func (m *Machine) checkMember(g *graphCheck, tasks []NewTask, i int) Item {
 	}
 	q := m.queueNames[t.Queue]
 	if q == nil {
+		if _, planned := g.queues[t.Queue]; !planned && !m.admitsQueue(t.Queue, g.planned) {
+			return Item{Code: QuotaExceeded}
+		}
 		g.queues[t.Queue] = struct{}{}
 		spared := func(name string) bool {
 			return slices.ContainsFunc(tasks, func(t NewTask) bool { return t.Queue == name })

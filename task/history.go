@@ -64,6 +64,9 @@ func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 	m.holdResult(r, q)
 	m.enterBlock(q, size)
 	m.retain(q)
+	for _, quota := range q.quotas {
+		m.trimHistory(quota, q)
+	}
 }
 
 // enterBlock counts one more finished task of the given size.
@@ -71,6 +74,7 @@ func (m *Machine) enterBlock(q *queue, size uint64) {
 	h := &q.history
 	h.next++
 	h.bytes += size
+	addUse(q.quotas, QuotaUse{HistoryBytes: size})
 	if n := len(h.blocks); n == 0 || m.blockIsFull(q, &h.blocks[n-1]) {
 		h.blocks = append(h.blocks, historyBlock{start: m.now})
 	}
@@ -90,7 +94,7 @@ func (m *Machine) blockIsFull(q *queue, b *historyBlock) bool {
 	} else if n := q.settings.RetentionTasks; n > 0 {
 		limit = min(limit, max(n/blockParts, 1))
 	}
-	return b.count >= limit || b.bytes >= maxBlockBytes || m.now-b.start >= span
+	return b.count >= limit || b.bytes >= q.blockBytes() || m.now-b.start >= span
 }
 
 func (q *queue) retentionAge() Duration {
@@ -113,15 +117,22 @@ func (m *Machine) retain(q *queue) {
 		if !old && !many && !large {
 			break
 		}
-		h.first += b.count
-		h.bytes -= b.bytes
-		h.blocks = h.blocks[1:]
-		h.trimmed = true
-		m.touchQueue(q)
+		m.dropOldestBlock(q)
 	}
 	if len(h.blocks) > 0 && h.armed == 0 {
 		m.armRetention(q)
 	}
+}
+
+func (m *Machine) dropOldestBlock(q *queue) {
+	h := &q.history
+	b := &h.blocks[0]
+	h.first += b.count
+	h.bytes -= b.bytes
+	addUse(q.quotas, QuotaUse{HistoryBytes: b.bytes}.Negated())
+	h.blocks = h.blocks[1:]
+	h.trimmed = true
+	m.touchQueue(q)
 }
 
 // retentionDeadline returns when the oldest block expires.

@@ -59,9 +59,14 @@ func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
 		return Invalid
 	}
 	q := m.queueNames[t.Queue]
-	missing := b2i(q == nil)
+	missing, planned := b2i(q == nil), newQueues{}
+	allowed := q != nil || m.admitsQueue(t.Queue, planned)
 	if t.State == DeadLetter && t.Origin != "" && t.Origin != t.Queue && m.queueNames[t.Origin] == nil {
 		missing++
+		allowed = allowed && m.admitsQueue(t.Origin, planned)
+	}
+	if !allowed {
+		return QuotaExceeded
 	}
 	if missing > 0 && !admit(missing, func(name string) bool { return name == t.Queue || name == t.Origin }) {
 		return TooManyQueues

@@ -35,6 +35,9 @@ func LevelOf(c Command) uint32 {
 	case *MarkSilent:
 		return LevelMarkSilent
 	case *LimitErrorDetail:
+		if c.Quota != 0 {
+			return LevelQuotas
+		}
 		return levelErrorDetail
 	case *Checksum:
 		return LevelChecksum
@@ -184,6 +187,9 @@ func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
 	}
 	if was < LevelScheduleHealth && m.level >= LevelScheduleHealth {
 		m.endStaleRuns()
+	}
+	if was < LevelQuotas && m.level >= LevelQuotas {
+		m.resumeQuotas()
 	}
 	return Result{}
 }

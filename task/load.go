@@ -74,11 +74,14 @@ func (l *Loader) record(k Kind, key, value []byte) error {
 	case KindDocument:
 		return m.readDocument(key, value)
 	case KindUnique:
-		e, err := readUnique(value)
+		e, queue, err := readUnique(value)
 		if err != nil || len(key) != len(uniqueKey{}) {
 			return errCorrupt
 		}
 		m.unique[uniqueKey(key)] = e
+		if queue != "" {
+			m.meterWindow(uniqueKey(key), queue)
+		}
 		m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: uniqueKey(key)})
 		return nil
 	}
@@ -344,5 +347,7 @@ func (l *Loader) Machine() (*Machine, error) {
 	if l.repair != nil {
 		l.repair.finish(m)
 	}
+	m.resumeQuotas()
+	m.settleMeter()
 	return m, nil
 }

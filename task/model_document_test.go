@@ -11,9 +11,9 @@ import (
 )
 
 // documentSpaces are the spaces that the tests use, including one that this version does not know.
-var documentSpaces = []task.DocumentSpace{task.SpaceToken, task.SpaceSetting, 200}
+var documentSpaces = []task.DocumentSpace{task.SpaceToken, task.SpaceSetting, task.SpaceQuota, task.SpaceQuota, 200}
 
-var documentNames = []string{"a", "b", "ä", "c/1"}
+var documentNames = []string{"a", "b", "ä", "c/1", "*", "*a*"}
 
 func (m *model) document(space task.DocumentSpace, name string) *task.Document {
 	for _, d := range m.documents {
@@ -118,6 +118,9 @@ func (r random) expectation(d *task.Document) uint64 {
 func (r random) putDocument() task.Command {
 	c := &task.PutDocument{Body: []byte(some(r, "body", "", "x", "quite long a body"))}
 	c.Space, c.Name = r.documentName()
+	if c.Space == task.SpaceQuota { // only the leader enforces these limits, but Check recounts their use
+		c = task.PutQuota(c.Name, task.QuotaLimits{MemoryBytes: 1, PayloadBytes: 1, Schedules: 1}, 0)
+	}
 	c.If = r.expectation(r.m.document(c.Space, c.Name))
 	if r.number("good name", 0, 20) == 20 {
 		c.Name = some(r, "bad name", "", "a\nb", "\xff", strings.Repeat("x", 257))

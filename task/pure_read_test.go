@@ -106,6 +106,8 @@ func (a randomArgs) fill(v reflect.Value) {
 	case *string:
 		names := slices.Concat(queueNames, queueNames, scheduleNames, requestIDs, []string{"", "idle"})
 		*p = names[a.rand.IntN(len(names))]
+	case *func(*task.QuotaNeed):
+		*p = func(*task.QuotaNeed) {}
 	case *func(*task.Sight) bool:
 		*p = func(s *task.Sight) bool { s.Fill(); s.FillLastError(); s.FillPayload(); s.Copy(true); return true }
 	default:

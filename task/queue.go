@@ -12,6 +12,7 @@ type queue struct {
 	name     string
 	mode     QueueMode
 	settings QueueSettings
+	quotas   []*Quota // that match its name, by pattern
 
 	live         [stateCount]uint64 // tasks in memory by state; None and the finished states are meaningless
 	enqueued     uint64
@@ -54,6 +55,9 @@ func (m *Machine) queueFor(name string, spared ...string) (*queue, Code) {
 	if q, ok := m.queueNames[name]; ok {
 		return q, OK
 	}
+	if !m.admitsQueue(name, nil) {
+		return nil, QuotaExceeded
+	}
 	if !m.evictForQueues(1, func(name string) bool { return slices.Contains(spared, name) }) {
 		return nil, TooManyQueues
 	}
@@ -70,6 +74,9 @@ func (m *Machine) addQueue(q *queue) {
 	m.queueNames[q.name] = q
 	m.idle.add(q.number)
 	m.patterns.join(q)
+	q.quotas = m.quotas.matching(q.name)
+	addUse(q.quotas, q.exactUse())
+	m.meter.noteSettings(q)
 }
 
 func (m *Machine) touchQueue(q *queue) {
@@ -224,6 +231,7 @@ func (q *queue) hasTasks() bool {
 
 // countSettings adds (+1) or removes (-1) a queue's settings in the counters that span all queues.
 func (m *Machine) countSettings(q *queue, change int) {
+	m.meter.noteSettings(q)
 	m.weightBytes += change * weightsFootprint(q.settings.FairWeights)
 	if dead := q.settings.DeadLetterQueue; dead != "" && dead != q.name {
 		if m.deadLetterSources[dead] += change; m.deadLetterSources[dead] == 0 {
@@ -246,6 +254,7 @@ func (m *Machine) dropQueue(q *queue) {
 	delete(m.queueNames, q.name)
 	m.events.rememberDeleted(q)
 	m.patterns.leave(q)
+	addUse(q.quotas, q.exactUse().Negated())
 	m.setTombstone(q.number)
 	m.dirty.deletedQueues = append(m.dirty.deletedQueues, HistoryTrim{Queue: q.number, Before: tombstoneWatermark})
 }

@@ -35,6 +35,19 @@ func MatchQueue(pattern, queue string) bool {
 	return false
 }
 
+// PatternsOverlap reports whether some name matches both of two names or patterns.
+func PatternsOverlap(a, b string) bool {
+	if !IsPattern(a) || !IsPattern(b) {
+		return MatchQueue(a, b) || MatchQueue(b, a)
+	}
+	// The stars of each pattern can match everything between the other's first and last star.
+	headA, _, _ := strings.Cut(a, "*")
+	headB, _, _ := strings.Cut(b, "*")
+	tailA, tailB := a[strings.LastIndexByte(a, '*')+1:], b[strings.LastIndexByte(b, '*')+1:]
+	return (strings.HasPrefix(headA, headB) || strings.HasPrefix(headB, headA)) &&
+		(strings.HasSuffix(tailA, tailB) || strings.HasSuffix(tailB, tailA))
+}
+
 // pattern is a queue pattern that sessions serve, with the set of matching queues. New queues are added to the set as they are created.
 type pattern struct {
 	text     string

@@ -437,13 +437,15 @@ func (e *uniqueEntry) append(b []byte) []byte {
 	return appendInt(appendUint(append(b, recordVersion), uint64(e.holder)), e.until)
 }
 
-func readUnique(b []byte) (uniqueEntry, error) {
+// readUnique decodes the record of a unique window. Keys are hashed, so while quotas exist the record ends with the name of its queue.
+func readUnique(b []byte) (e uniqueEntry, queue string, err error) {
 	r := reader{b: b}
 	if r.byte() != recordVersion {
-		return uniqueEntry{}, errCorrupt
+		return uniqueEntry{}, "", errCorrupt
 	}
-	e := uniqueEntry{holder: ID(r.uint()), until: r.int()}
-	return e, r.done()
+	e = uniqueEntry{holder: ID(r.uint()), until: r.int()}
+	queue = r.owner()
+	return e, queue, r.done()
 }
 
 // DecodeTask decodes the record of a live task, for tools that read a state file without building a machine. The result does not alias b.

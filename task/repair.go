@@ -183,7 +183,7 @@ func (l *Loader) repairKeys() {
 	m := l.m
 	for key, e := range m.unique {
 		if e.until == 0 && !m.hasKey(e.holder, key) {
-			delete(m.unique, key)
+			m.dropKey(key)
 			l.repair.dropped = append(l.repair.dropped, Record{Kind: KindUnique, Key: slices.Clone(key[:])})
 		}
 	}

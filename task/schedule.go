@@ -110,6 +110,7 @@ func (s *schedule) size() int { return len(s.template) + len(s.name) + len(s.spe
 // touchSchedule marks a schedule's state for saving and rehashing.
 func (m *Machine) touchSchedule(s *schedule) {
 	m.schedules.hashes.changed(s)
+	m.meter.noteItem(KindSchedule, uint64(s.id))
 	if !s.dirty {
 		s.dirty = true
 		m.dirty.record(KindScheduleState, uint64(s.id))
@@ -122,6 +123,7 @@ func (m *Machine) touchDefinition(s *schedule) {
 	m.dirty.record(KindSchedule, uint64(s.id))
 	m.dirty.bytes += recordOverhead + s.size()
 	s.definitionHash = 0
+	m.meter.dropItem(itemKey{KindSchedule, uint64(s.id)}) // its queues may have changed
 	m.touchSchedule(s)
 }
 
@@ -232,6 +234,7 @@ func (m *Machine) deleteSchedule(c *DeleteSchedule) Result {
 		return Result{Code: NoSuchSchedule}
 	}
 	m.schedules.remove(s)
+	m.meter.noteItem(KindSchedule, uint64(s.id))
 	m.schedules.bytes -= s.size()
 	m.schedules.ledgerBlocks -= len(s.ledger.blocks)
 	m.schedules.runs -= len(s.runs.ended)

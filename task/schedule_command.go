@@ -133,6 +133,8 @@ type ScheduleTick struct {
 	Missed   uint32
 	Last     Time       // last nominal time of the run of Missed ticks that starts at Nominal
 	Offset   ZoneOffset // at Nominal
+	// OverQuota skips the tick with the code QuotaExceeded. It requires LevelQuotas.
+	OverQuota bool
 }
 
 // FireSchedules fires due ticks: Items[i] = {ID, Code, State}. Any tick other than a schedule's next is ignored with the code WrongState,
@@ -183,6 +185,9 @@ func levelOfTicks(c Command) uint32 {
 	case *BackfillSchedule:
 		offsets = len(c.Offsets) > 0
 	case *FireSchedules:
+		if c.hasRefusals() {
+			return LevelQuotas
+		}
 		offsets = slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.Offset != 0 })
 	}
 	if offsets {

@@ -1,5 +1,7 @@
 package task
 
+import "slices"
+
 func (s *ScheduleSpec) append(b []byte) []byte {
 	b = appendBytes(appendBytes(b, s.Expression), s.TimeZone)
 	return appendInt(appendInt(appendInt(b, s.Jitter), s.Start), s.End)
@@ -248,7 +250,16 @@ func (c *FireSchedules) encode(b []byte) []byte {
 			b = appendInt(b, t.Last)
 		}
 	}
+	if c.hasRefusals() {
+		for i := range c.Ticks {
+			b = appendBool(b, c.Ticks[i].OverQuota)
+		}
+	}
 	return b
+}
+
+func (c *FireSchedules) hasRefusals() bool {
+	return slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.OverQuota })
 }
 
 func (c *FireSchedules) decode(r *reader) {
@@ -261,5 +272,14 @@ func (c *FireSchedules) decode(r *reader) {
 		if t.Missed, t.Offset = uint32(missed), offset; t.Missed != 0 {
 			t.Last = r.int()
 		}
+	}
+	if len(r.b) == 0 {
+		return
+	}
+	for i := range c.Ticks {
+		c.Ticks[i].OverQuota = r.bool()
+	}
+	if !c.hasRefusals() {
+		r.fail()
 	}
 }

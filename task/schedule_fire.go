@@ -57,6 +57,9 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		m.skip(s, o, Item{Code: TickRanEarly})
 		return Item{}
 	}
+	if t.OverQuota {
+		return m.skip(s, o, Item{Code: QuotaExceeded})
+	}
 	if m.level >= levelCatchUpOverlaps && late > s.policy.Grace && s.policy.Misfire == MisfireCatchUp {
 		return m.makeTask(s, o) // ignore the overlap policy, or the first late tick would block the others
 	}

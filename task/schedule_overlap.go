@@ -73,7 +73,7 @@ func (m *Machine) wouldAccept(s *schedule, o occurrence) bool {
 	case len(t.Payload) > maxPayload || m.admitToBatch(&t) != OK || code != OK:
 		return false
 	case q == nil:
-		return true
+		return m.admitsQueue(t.Queue, nil)
 	case q.mode == QueueDraining:
 		return false
 	}

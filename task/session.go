@@ -152,6 +152,7 @@ func (m *Machine) openSession(c *OpenSession) Result {
 	}
 	m.patterns.acquire(s, m.queues)
 	m.sessions.add(s)
+	m.meter.noteItem(KindSession, s.id)
 	m.touchSession(s)
 	return Result{Items: []Item{{ID: ID(s.id)}}}
 }
@@ -232,6 +233,7 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 	m.rememberSession(s)
 	m.patterns.release(s)
 	m.sessions.remove(s)
+	m.meter.noteItem(KindSession, s.id)
 	m.dirty.record(KindSession, s.id)
 	m.effects.Closed = append(m.effects.Closed, s.id)
 }
@@ -257,7 +259,7 @@ func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 		x.deaths = 0
 	}
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
-	m.detail.trim(&c)
+	m.detailOf(r).trim(&c)
 	m.setCold(r, c)
 	x.deaths = increment(x.deaths, m.level)
 	if x.deaths >= m.tasks.shape(r).maxDeaths {

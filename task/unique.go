@@ -78,6 +78,9 @@ func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
 		m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: key})
 	}
 	m.unique[key] = e
+	if m.meter.mode == meterAll {
+		m.meterWindow(key, q.name)
+	}
 	if !m.loading {
 		m.dirty.unique(key)
 	}
@@ -112,7 +115,7 @@ func (m *Machine) releaseUnique(r *record) {
 	}
 	m.dirty.unique(key)
 	if e.until <= m.now {
-		delete(m.unique, key)
+		m.dropKey(key)
 	}
 }
 
@@ -155,7 +158,7 @@ func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
 	if !ok || m.firedEarly(firedAt, e.until) || m.hasKey(e.holder, key) {
 		return false
 	}
-	delete(m.unique, key)
+	m.dropKey(key)
 	m.dirty.unique(key)
 	return true
 }

@@ -74,6 +74,7 @@ func (m *Machine) workflowsFull() bool {
 func (m *Machine) touchWorkflow(w *workflow) {
 	m.dirty.record(KindWorkflow, uint64(w.id))
 	m.workflows.hashes.changed(w)
+	m.meter.noteItem(KindWorkflow, uint64(w.id))
 }
 
 // membership returns a task's workflow and its name there, or 0 if it is in no workflow. The name aliases the arena.

@@ -1,0 +1,131 @@
+package task
+
+import (
+	"fmt"
+	"math/bits"
+	"time"
+)
+
+// QuotaLimit identifies one limit of a quota by the name of its field in the API.
+type QuotaLimit string
+
+// The limits.
+const (
+	LimitMemory    QuotaLimit = "memory_bytes"
+	LimitPayloads  QuotaLimit = "payload_bytes"
+	LimitHistory   QuotaLimit = "history_bytes"
+	LimitQueues    QuotaLimit = "queues"
+	LimitSchedules QuotaLimit = "schedules"
+	LimitRate      QuotaLimit = "rate"
+	// LimitSessions is the share of LimitMemory that worker sessions may use.
+	LimitSessions QuotaLimit = "session_bytes"
+)
+
+// sessionShare is the inverse of LimitSessions' share.
+const sessionShare = 4
+
+// Of returns the amount that the limit applies to. It is 0 for LimitRate.
+func (u *QuotaUse) Of(limit QuotaLimit) uint64 {
+	switch limit {
+	case LimitMemory:
+		return u.MemoryBytes
+	case LimitPayloads:
+		return u.PayloadBytes
+	case LimitHistory:
+		return u.HistoryBytes
+	case LimitQueues:
+		return u.Queues
+	case LimitSchedules:
+		return u.Schedules
+	case LimitSessions:
+		return u.SessionBytes
+	default:
+		return 0
+	}
+}
+
+// Describe returns one limit of the quota and its use.
+func (q *Quota) Describe(limit QuotaLimit) QuotaError {
+	l := &q.Limits
+	bounds := QuotaUse{l.MemoryBytes, (l.MemoryBytes + sessionShare - 1) / sessionShare, l.PayloadBytes, l.HistoryBytes, l.Queues, l.Schedules}
+	return QuotaError{Pattern: q.Pattern, OfQueue: q.OfQueue, Limit: limit, Used: q.Use.Of(limit), Max: bounds.Of(limit), Rate: l.Rate}
+}
+
+// QuotaError refuses work that would exceed a limit of a quota.
+type QuotaError struct {
+	Pattern string
+	OfQueue bool // see Quota
+	Limit   QuotaLimit
+	// Used and Max are the use and the limit; Max is 0 if it is unlimited. For LimitRate, Used is how many tasks the quota is ahead of Rate.
+	Used, Max uint64
+	// Asked is what the request and others in progress would add.
+	Asked uint64
+	Rate  Rate
+	// RetryAfter is when the rate allows more tasks.
+	RetryAfter time.Duration
+}
+
+// Percent returns the use as a percentage of the limit, which must not be 0.
+func (e *QuotaError) Percent() uint64 {
+	high, low := bits.Mul64(e.Used, 100)
+	if high >= e.Max {
+		return 1<<64 - 1
+	}
+	percent, _ := bits.Div64(high, low, e.Max)
+	return percent
+}
+
+// Reached reports whether a limit leaves no room. Memory has none once an ordinary task may not fit.
+func (e *QuotaError) Reached() bool {
+	if e.Limit == LimitMemory {
+		return e.Max != 0 && e.Used+NewTaskFootprint > e.Max
+	}
+	return e.Max != 0 && e.Used >= e.Max
+}
+
+// Usage names the quota, the limit and its use.
+func (e *QuotaError) Usage() string {
+	if e.OfQueue {
+		return fmt.Sprintf("queue %q has %d of at most %d bytes of payloads and journals (max_bytes)", e.Pattern, e.Used, e.Max)
+	}
+	var unit string
+	switch e.Limit {
+	case LimitRate:
+		return fmt.Sprintf("quota %q allows %d tasks per %s (rate), and is %d tasks ahead",
+			e.Pattern, e.Rate.Tasks, time.Duration(e.Rate.Per)*time.Microsecond, e.Used)
+	case LimitSessions:
+		unit = "bytes for worker sessions (a quarter of memory_bytes)"
+	case LimitMemory:
+		unit = "bytes of memory (memory_bytes)"
+	case LimitPayloads:
+		unit = "bytes of payloads and step results (payload_bytes)"
+	default:
+		unit = string(e.Limit)
+	}
+	return fmt.Sprintf("quota %q has %d of at most %d %s", e.Pattern, e.Used, e.Max, unit)
+}
+
+// Remedy says how to get below the limit.
+func (e *QuotaError) Remedy() string {
+	const raise = ", or ask an administrator to raise it with 'rowlock quota set'"
+	switch {
+	case e.OfQueue:
+		return "wait for tasks to finish, or raise the limit with 'rowlock queue set'"
+	case e.Limit == LimitRate:
+		return "slow down" + raise
+	case e.Limit == LimitQueues:
+		return "delete unused queues" + raise
+	case e.Limit == LimitSchedules:
+		return "delete unused schedules" + raise
+	case e.Limit == LimitSessions:
+		return "reuse or close sessions" + raise
+	}
+	return "let tasks finish, delete tasks and dead letters" + raise
+}
+
+func (e *QuotaError) Error() string {
+	if e.Limit != LimitRate && e.Used < e.Max {
+		return fmt.Sprintf("%s, and no room for %d more: %s", e.Usage(), e.Asked, e.Remedy())
+	}
+	return e.Usage() + ": " + e.Remedy()
+}

@@ -1,0 +1,420 @@
+package task
+
+import "slices"
+
+// NeedKind distinguishes new work from what work in progress needs. The latter is admitted beyond a limit, so that the work can finish.
+type NeedKind uint8
+
+// The kinds.
+const (
+	// NeedNew is for new tasks and other new records.
+	NeedNew NeedKind = iota
+	// NeedTick is for a schedule's tick, which is lost if it is refused.
+	NeedTick
+	// NeedSignal is for a signal or message that its task does not wait for yet.
+	NeedSignal
+	// NeedChild is for the child of a task that is under the same quotas.
+	NeedChild
+	// NeedSession is for a worker session, without which a full quota cannot be drained.
+	NeedSession
+)
+
+// QuotaNeed is what one part of a command would add to some quotas. It is valid only during the call that yields it.
+type QuotaNeed struct {
+	Kind   NeedKind
+	Quotas []*Quota
+	Adds   QuotaUse // an estimate; Queues is not set
+	Tasks  uint64   // toward the rate
+	// NewQueue is the name of a queue that would be created, or "".
+	NewQueue string
+	// Parent is the task that spawns a child.
+	Parent ID
+
+	task     *NewTask
+	separate bool // task can be refused without the rest of the command
+	tick     *ScheduleTick
+}
+
+// refusedQueue is the queue of the placeholder that the leader proposes for a task that a quota refuses. Apply refuses the placeholder, so
+// the command has a result for each task, and a retry gets the same results. No real queue has this name.
+const refusedQueue = "*"
+
+// Refuse changes the command so that it refuses only this part. It returns false if the command can only be refused as a whole.
+func (d *QuotaNeed) Refuse(why *QuotaError) bool {
+	switch {
+	case d.tick != nil:
+		d.tick.OverQuota = true
+	case d.separate:
+		*d.task = NewTask{Queue: refusedQueue, refusal: why}
+	default:
+		return false
+	}
+	return true
+}
+
+// IsRefused reports whether t is the placeholder for a task that a quota has refused.
+func (t *NewTask) IsRefused() bool { return t.refusal != nil }
+
+// Refusal returns why a task's result has the code QuotaExceeded. It is only the code if the leader did not foresee the refusal.
+func (t *NewTask) Refusal() error {
+	if t.refusal == nil {
+		return QuotaExceeded
+	}
+	return t.refusal
+}
+
+// KeyDecides reports whether a need that exceeds a limit is admitted because the task's unique key is taken. No task is created then, or
+// Apply checks the difference in size against the queue's max_bytes.
+func (m *Machine) KeyDecides(d *QuotaNeed, why *QuotaError) bool {
+	t := d.task
+	if t == nil || t.UniqueKey == "" || t.RetryOf != 0 || !why.OfQueue && t.UniqueMode != UniqueReject && t.UniqueMode != UniqueReturn {
+		return false
+	}
+	return m.KeyHolder(t.Queue, t.UniqueKey) != 0
+}
+
+// AwaitsChild reports whether a live task has a child that has not ended.
+func (m *Machine) AwaitsChild(id ID) bool {
+	if s := m.index.get(id); s != 0 {
+		for _, e := range m.journalOf(m.tasks.at(s)).all() {
+			if e.kind() == EntryChild && e.state() == EntryPending {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// QuotaNeeds calls visit for each part of a command that adds to a quota. Commands that only run, finish or remove work have no needs.
+// Steps have none either, because tasks take turns to run them; see FullestQuota.
+func (m *Machine) QuotaNeeds(c Command, visit func(*QuotaNeed)) {
+	w := needWalk{m: m, visit: visit}
+	if c = Inner(c); !w.ofNewTasks(c) && !w.ofChanges(c) {
+		w.ofRecords(c)
+	}
+}
+
+type needWalk struct {
+	m     *Machine
+	visit func(*QuotaNeed)
+
+	// These describe the previous task, because the tasks of a command are usually alike.
+	queue    string
+	quotas   []*Quota
+	shape    [4]string
+	newQueue string
+	current  QuotaNeed
+}
+
+func (w *needWalk) yield(d QuotaNeed) {
+	if len(d.Quotas) > 0 {
+		w.current = d
+		w.visit(&w.current)
+	}
+}
+
+func (w *needWalk) ofNewTasks(c Command) bool {
+	switch c := c.(type) {
+	case *Enqueue:
+		for i := range c.Tasks {
+			d := w.newTask(&c.Tasks[i])
+			d.separate = true
+			w.yield(d)
+		}
+	case *EnqueueGraph:
+		for i := range c.Tasks {
+			w.yield(w.newTask(&c.Tasks[i]))
+		}
+	case *ImportTasks:
+		for i := range c.Tasks {
+			w.imported(&c.Tasks[i])
+		}
+	case *Replace:
+		w.yield(w.newTask(&c.Task))
+	case *WriteJournal:
+		for i := range c.Writes {
+			w.child(&c.Writes[i])
+		}
+	case *Signal:
+		w.signal(c)
+	case *TriggerSchedule:
+		w.yield(w.ticks(c.Name, 1))
+	case *BackfillSchedule:
+		w.yield(w.ticks(c.Name, uint64(len(c.Nominals))))
+	case *FireSchedules:
+		for i := range c.Ticks {
+			if t := &c.Ticks[i]; t.Missed == 0 {
+				d := w.ticks(t.Schedule, 1)
+				d.Kind, d.tick = NeedTick, t
+				w.yield(d)
+			}
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+func (w *needWalk) ofChanges(c Command) bool {
+	switch c := c.(type) {
+	case *Move:
+		for _, id := range c.IDs {
+			w.change(&Correct{ID: id, Queue: c.Queue})
+		}
+	case *Retry:
+		for _, id := range c.IDs {
+			w.change(&Correct{ID: id, Retry: true})
+		}
+	case *Rewind:
+		w.change(&Correct{ID: c.ID, Retry: true})
+	case *Correct:
+		w.change(c)
+	case *StepOperation:
+		if o := w.m.operations.all[c.ID]; o != nil && o.Action == OperationRetry {
+			for i := range c.Tasks {
+				w.change(&Correct{ID: c.Tasks[i].ID, Retry: true})
+			}
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+func (w *needWalk) ofRecords(c Command) {
+	switch c := c.(type) {
+	case *SetQueue:
+		w.settings(c)
+	case *SetQueueMode:
+		w.yield(w.ofQueue(c.Queue))
+	case *PutSchedule:
+		w.schedule(c)
+	case *CreateBatch:
+		var names []string
+		size := batchBaseSize + len(c.Name)
+		if c.Owner != nil {
+			names = slices.Clone(c.Owner.Queues)
+		}
+		for _, t := range c.Callbacks {
+			if t != nil {
+				names, size = append(names, t.Queue), size+len(t.Payload)
+			}
+		}
+		w.yield(QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}})
+	case *OpenSession:
+		d := QuotaNeed{Kind: NeedSession, Adds: QuotaUse{SessionBytes: uint64(sessionFootprint + len(c.Queues)*servedFootprint)}}
+		for _, q := range c.Queues {
+			d.Quotas = unionOfQuotas(d.Quotas, w.m.quotasOf(q.Queue))
+		}
+		w.yield(d)
+	}
+}
+
+// ofQueue returns the need of using a queue, which adds nothing unless the queue is new.
+func (w *needWalk) ofQueue(name string) QuotaNeed {
+	if q := w.m.queueNames[name]; q != nil {
+		return QuotaNeed{Quotas: q.quotas}
+	}
+	return QuotaNeed{Quotas: w.m.quotas.matching(name), NewQueue: name}
+}
+
+func (w *needWalk) newTask(t *NewTask) QuotaNeed {
+	if t.Queue == refusedQueue {
+		return QuotaNeed{}
+	}
+	if t.Queue != w.queue {
+		d := w.ofQueue(t.Queue)
+		w.queue, w.quotas, w.newQueue = t.Queue, w.m.withQueueLimit(d.Quotas, t.Queue), d.NewQueue
+	}
+	if len(w.quotas) == 0 {
+		return QuotaNeed{}
+	}
+	memory, payload := taskFootprint+chargeFootprint, len(t.Payload)
+	if shape := [...]string{t.Kind, t.FairKey, t.SingletonKey, t.StickyKey}; shape != w.shape {
+		w.shape, memory = shape, memory+shapeBytes
+		if keys := len(t.FairKey) + len(t.SingletonKey) + len(t.StickyKey); keys > 0 {
+			memory += dispatchKeysFootprint + laneFootprint + 2*keys
+		}
+	}
+	memory += len(t.UniqueKey) + len(t.FairKey) + len(t.SingletonKey) + len(t.StickyKey) + len(t.TraceContext) +
+		b2i(t.UniqueKey != "")*uniqueFootprint + b2i(t.UniqueWindow > 0)*int(windowUse.MemoryBytes) +
+		(len(t.DependsOn)+len(t.Edges))*edgeFootprint + labelsSize(t.Labels) + labelsSize(t.Require)
+	for i := range t.Steps {
+		memory, payload = memory+entryHeader+len(t.Steps[i].Name), payload+len(t.Steps[i].Value)
+	}
+	adds := QuotaUse{MemoryBytes: uint64(memory), PayloadBytes: uint64(payload)}
+	return QuotaNeed{Quotas: w.quotas, Adds: adds, Tasks: 1, NewQueue: w.newQueue, task: t}
+}
+
+func labelsSize(labels []Label) (n int) {
+	for _, l := range labels {
+		n += len(l.Key) + len(l.Value)
+	}
+	return n
+}
+
+func (w *needWalk) imported(t *ImportedTask) {
+	n := t.NewTask
+	if t.State == DeadLetter {
+		n.Queue = first(t.Origin, n.Queue)
+	}
+	d := w.newTask(&n)
+	for i := range t.Errors {
+		d.Adds.MemoryBytes += uint64(len(t.Errors[i].Message))
+	}
+	w.yield(d)
+}
+
+func (w *needWalk) child(write *JournalWrite) {
+	s := w.m.index.get(write.ID)
+	if write.Child == nil || s == 0 {
+		return
+	}
+	d, parent := w.newTask(write.Child), w.m.queueOf(w.m.tasks.at(s))
+	// The parent's own journal must not keep it from finishing.
+	if n := len(d.Quotas); n > 0 && d.Quotas[n-1].OfQueue && write.Child.Queue == parent.name {
+		d.Quotas = d.Quotas[:n-1]
+	}
+	if d.separate, d.Parent = true, write.ID; len(quotasExcept(d.Quotas, parent.quotas)) == 0 {
+		d.Kind = NeedChild
+	}
+	w.yield(d)
+}
+
+func (w *needWalk) signal(c *Signal) {
+	m := w.m
+	adds := QuotaUse{MemoryBytes: uint64(entryHeader + len(c.Name)), PayloadBytes: uint64(len(c.Payload))}
+	switch id := m.recipient(c); {
+	case id == 0 && c.Start != nil:
+		t := *c.Start
+		t.Queue, t.UniqueKey = c.Queue, c.UniqueKey
+		d := w.newTask(&t)
+		d.Adds.Add(adds)
+		w.yield(d)
+	case m.index.get(id) != 0:
+		queue, _ := m.measureTask(m.tasks.at(m.index.get(id)))
+		if quotas := m.withQueueLimit(m.quotasOf(queue), queue); len(quotas) > 0 && !m.AwaitsSignal(c) {
+			w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
+		}
+	}
+}
+
+// ticks returns the need of n ticks of a schedule.
+func (w *needWalk) ticks(name string, n uint64) QuotaNeed {
+	s := w.m.schedules.byName[name]
+	if s == nil {
+		return QuotaNeed{}
+	}
+	tasks := n * uint64(max(s.groupSize, 1))
+	adds := QuotaUse{MemoryBytes: tasks * uint64(taskFootprint+chargeFootprint+len(s.name)), PayloadBytes: n * uint64(len(s.template))}
+	return QuotaNeed{Quotas: w.m.quotasOfSchedule(s), Adds: adds, Tasks: tasks}
+}
+
+func (m *Machine) quotasOfSchedule(s *schedule) []*Quota {
+	if it := m.meter.items[itemKey{KindSchedule, uint64(s.id)}]; it != nil {
+		return m.meter.quotasOfItem(it)
+	}
+	return nil
+}
+
+// change yields the needs of moving, editing or retrying a live task. A task that enters a quota counts as a new one. Within a quota,
+// only a larger payload needs space, and only the retry of a dead letter counts toward the rate.
+func (w *needWalk) change(c *Correct) {
+	s := w.m.index.get(c.ID)
+	if s == 0 {
+		return
+	}
+	r := w.m.tasks.at(s)
+	queue, has := w.m.measureTask(r)
+	was, to := w.m.quotasOf(queue), QuotaNeed{}
+	if to.Quotas = was; c.Queue != "" {
+		to = w.ofQueue(c.Queue)
+	}
+	entered := quotasExcept(to.Quotas, was)
+	if c.SetPayload && len(c.Payload) > int(r.payloadLen) {
+		to.Adds.PayloadBytes = uint64(len(c.Payload)) - uint64(r.payloadLen)
+	}
+	enters := QuotaNeed{Quotas: entered, Adds: has.use(), Tasks: 1, NewQueue: to.NewQueue}
+	enters.Adds.Add(to.Adds)
+	w.yield(enters)
+	to.Quotas, to.Tasks = quotasExcept(to.Quotas, entered), uint64(b2i(c.Retry && r.state == DeadLetter))
+	w.yield(to)
+}
+
+func (w *needWalk) settings(c *SetQueue) {
+	d := w.ofQueue(c.Queue)
+	if c.Fields&FieldFairWeights != 0 {
+		grows := weightsFootprint(c.Settings.FairWeights)
+		if q := w.m.queueNames[c.Queue]; q != nil {
+			grows -= weightsFootprint(q.settings.FairWeights)
+		}
+		d.Adds.MemoryBytes = uint64(max(grows, 0))
+	}
+	w.yield(d)
+	if dead := c.Settings.DeadLetterQueue; c.Fields&FieldDeadLetterQueue != 0 && dead != "" {
+		w.yield(w.ofQueue(dead))
+	}
+}
+
+func (w *needWalk) schedule(c *PutSchedule) {
+	quotas := w.m.quotasOfAll((&Schedule{Template: c.Template, Group: c.Group}).Queues())
+	if len(quotas) == 0 {
+		return
+	}
+	size, entered := len(c.appendTemplate(nil))+len(c.Name)+len(c.Spec.Expression), quotas
+	if s := w.m.schedules.byName[c.Name]; s != nil {
+		entered = quotasExcept(quotas, w.m.quotasOfSchedule(s))
+		w.yield(QuotaNeed{Quotas: quotasExcept(quotas, entered), Adds: QuotaUse{MemoryBytes: uint64(max(size-s.size(), 0))}})
+	}
+	w.yield(QuotaNeed{Quotas: entered, Adds: QuotaUse{MemoryBytes: uint64(scheduleFootprint + size), Schedules: 1}})
+}
+
+func quotasExcept(list, except []*Quota) []*Quota {
+	for _, quota := range except {
+		list = withoutQuota(list, quota)
+	}
+	return list
+}
+
+// NewQueueFootprint is the memory of a queue without tasks.
+const NewQueueFootprint = queueFootprint
+
+// withQueueLimit appends a queue's max_bytes to a list of quotas, if the queue has journals. Apply enforces that limit for payloads alone.
+func (m *Machine) withQueueLimit(list []*Quota, name string) []*Quota {
+	journals := m.JournalBytes(name)
+	if journals == 0 {
+		return list
+	}
+	q := m.queueNames[name]
+	return append(slices.Clip(list), &Quota{
+		Pattern: q.name, OfQueue: true, Limits: QuotaLimits{PayloadBytes: q.settings.MaxBytes}, Use: QuotaUse{PayloadBytes: q.bytes + journals},
+	})
+}
+
+// JournalBytes returns the size of the journals that count toward a queue's max_bytes. It is 0 for a queue without that limit.
+func (m *Machine) JournalBytes(queue string) uint64 {
+	if q := m.queueNames[queue]; q == nil || q.settings.MaxBytes == 0 {
+		return 0
+	}
+	if n := m.meter.byName[queue]; n != 0 {
+		return m.meter.accounts[n].journals
+	}
+	return 0
+}
+
+// FullestQuota returns the limit on memory or payloads that a queue's tasks are closest to or furthest beyond, including the queue's own
+// max_bytes. It returns false if there is no such limit.
+func (m *Machine) FullestQuota(queue string) (fullest QuotaError, ok bool) {
+	q := m.queueNames[queue]
+	if q == nil {
+		return fullest, false
+	}
+	for _, quota := range m.withQueueLimit(q.quotas, queue) {
+		for _, limit := range [...]QuotaLimit{LimitMemory, LimitPayloads} {
+			if e := quota.Describe(limit); e.Max != 0 && (!ok || e.Percent() > fullest.Percent()) {
+				fullest, ok = e, true
+			}
+		}
+	}
+	return fullest, ok
+}

@@ -1,0 +1,197 @@
+package task_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+func newWithQuotas(t *testing.T) *direct {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: task.LevelQuotas})
+	return d
+}
+
+func (d *direct) setQuota(pattern string, limits task.QuotaLimits) {
+	d.do(task.PutQuota(pattern, limits, task.AnyRevision))
+}
+
+func (d *direct) quotaUse(pattern string) task.QuotaUse {
+	quota, _ := d.machine().Quota(pattern)
+	return quota.Use
+}
+
+func TestQuotaLimitsSurviveARestart(t *testing.T) {
+	d, random := newWithQuotas(t), rand.New(rand.NewPCG(1, 2))
+	amount := func() uint64 { return random.Uint64() >> random.IntN(65) }
+	for i := range 50 {
+		want := task.QuotaLimits{
+			MemoryBytes: amount(), PayloadBytes: amount(), HistoryBytes: amount(), Queues: amount(), Schedules: amount(),
+			Rate: task.Rate{Tasks: random.Uint32(), Per: random.Int64(), Burst: random.Uint32()},
+		}
+		pattern := fmt.Sprint(i%7, "*")
+		d.setQuota(pattern, want)
+		d.reload()
+		if got, _ := d.machine().Quota(pattern); got.Limits != want {
+			t.Fatalf("got %+v, want %+v", got.Limits, want)
+		}
+	}
+}
+
+func TestQuotaTrimsOnlyItsOwnOldestHistory(t *testing.T) {
+	d := newWithQuotas(t)
+	finish := func(queue string, n int) {
+		for range n {
+			d.clock += second
+			d.do(&task.Cancel{IDs: []task.ID{d.add(task.NewTask{Queue: queue, Payload: make([]byte, 1000)})}})
+		}
+	}
+	finish("b", 100)
+	finish("a.old", 100)
+	d.setQuota("a.*", task.QuotaLimits{HistoryBytes: 150_000})
+	finish("a.new", 200)
+	old, recent, other := d.queue("a.old").History, d.queue("a.new").History, d.queue("b").History
+	if old.Bytes != 0 || recent.Bytes > 150_000 || recent.Bytes < 130_000 || other.First != 1 {
+		t.Errorf("got the histories %+v, %+v and %+v, want none, nearly 150,000 bytes, and all", old, recent, other)
+	}
+	d.setQuota("a.*", task.QuotaLimits{HistoryBytes: 20_000})
+	if got := d.quotaUse("a.*").HistoryBytes; got > 20_000 || got == 0 {
+		t.Errorf("after lowering the limit: got %d bytes, want up to 20,000", got)
+	}
+	d.checkInvariants()
+	d.reload()
+}
+
+// TestQuotaLimitsQueuesInApply covers the commands that create queues without the leader's check, or concurrently.
+func TestQuotaLimitsQueuesInApply(t *testing.T) {
+	d := newWithQuotas(t)
+	d.setQuota("a.*", task.QuotaLimits{Queues: 2})
+	d.add(task.NewTask{Queue: "a.1"})
+	if got := d.do(&task.EnqueueGraph{Tasks: []task.NewTask{{Queue: "a.2"}, {Queue: "a.3"}}})[0].Code; got != task.QuotaExceeded {
+		t.Errorf("a workflow with two new queues: got %v, want QuotaExceeded", got)
+	}
+	next, imports := d.machine().ImportMark()
+	dead := task.ImportedTask{ID: 1000, NewTask: task.NewTask{Queue: "a.2"}, Origin: "a.3", State: task.DeadLetter, Reason: task.ReasonFailed}
+	if got := d.do(&task.ImportTasks{Tasks: []task.ImportedTask{dead}, Next: next, Imports: imports})[0].Items[0].Code; got != task.QuotaExceeded {
+		t.Errorf("an import with two new queues: got %v, want QuotaExceeded", got)
+	}
+	d.do(&task.EnqueueGraph{Tasks: []task.NewTask{{Queue: "a.2"}, {Queue: "a.2"}, {Queue: "b"}}})
+	d.reload()
+	batch := d.created(&task.CreateBatch{Callbacks: [3]*task.NewTask{task.CallbackComplete: {Queue: "a.3"}}})
+	d.do(&task.CloseBatch{ID: batch})
+	if got := d.quotaUse("a.*").Queues; got != 2 {
+		t.Errorf("got %d queues, want 2", got)
+	}
+	d.checkInvariants()
+}
+
+func TestDeletingAQueueFreesNoQuotaThatIsStillUsed(t *testing.T) {
+	d := newWithQuotas(t)
+	d.setQuota("a.*", task.QuotaLimits{MemoryBytes: 1 << 20})
+	d.do(&task.SetQueue{Queue: "a.q", Fields: task.FieldDeadLetterQueue, Settings: task.QueueSettings{DeadLetterQueue: "shared"}})
+	dead := d.add(task.NewTask{Queue: "a.q", TTL: second, Payload: []byte("abc"), UniqueKey: "k", UniqueWindow: 100 * second})
+	d.clock += 2 * second
+	d.do(&task.Tick{}, &task.DeleteQueue{Queue: "a.q"})
+	var memory []uint64
+	for _, free := range []func(){
+		func() {},
+		func() { d.do(&task.Delete{IDs: []task.ID{dead}}) },
+		func() { d.clock += 100 * second; d.do(&task.Tick{}) },
+	} {
+		free()
+		use := d.quotaUse("a.*")
+		if d.reload(); d.quotaUse("a.*") != use {
+			t.Fatalf("after a restart: got %+v, want %+v", d.quotaUse("a.*"), use)
+		}
+		d.checkInvariants()
+		memory = append(memory, use.MemoryBytes)
+	}
+	if memory[0] <= memory[1] || memory[1] == 0 || memory[2] != 0 {
+		t.Errorf("memory with a dead letter and a window, with the window, and with neither: got %d, want it to fall to 0", memory)
+	}
+}
+
+// TestQuotasApplyAlikeAfterRestarts compares a member that restarts after each entry with one that does not, under overlapping tiny limits.
+func TestQuotasApplyAlikeAfterRestarts(t *testing.T) {
+	steady, restarted, random := newWithQuotas(t), newWithQuotas(t), rand.New(rand.NewPCG(3, 4))
+	for i := range 600 {
+		queue, pattern := fmt.Sprintf("%c.%d", 'a'+random.IntN(2), random.IntN(4)), []string{"*", "a.*", "*.1"}[random.IntN(3)]
+		next, _ := steady.machine().ImportMark()
+		cs := []task.Command{
+			&task.Enqueue{Tasks: []task.NewTask{{Queue: queue, Payload: make([]byte, random.IntN(300))}}}, &task.Cancel{IDs: []task.ID{next}},
+		}
+		switch random.IntN(20) {
+		case 0:
+			cs = append(cs, task.PutQuota(pattern, task.QuotaLimits{HistoryBytes: random.Uint64N(3000), Queues: random.Uint64N(8)}, 0))
+		case 1:
+			cs = append(cs, &task.DeleteDocument{Space: task.SpaceQuota, Name: pattern})
+		case 2, 3:
+			cs = append(cs, &task.DeleteQueue{Queue: queue})
+		case 4:
+			cs = append(cs, &task.SetQueue{Queue: queue, Fields: task.FieldRetentionAge, Settings: task.QueueSettings{RetentionAge: 20 * second}})
+		}
+		for _, d := range []*direct{steady, restarted} {
+			d.clock += second
+			d.do(append(cs, &task.Tick{})...)
+			d.checkInvariants()
+		}
+		if restarted.reload(); steady.machine().Hash() != restarted.machine().Hash() {
+			t.Fatalf("the members differ after entry %d", i)
+		}
+	}
+}
+
+func TestPatternsOverlap(t *testing.T) {
+	names, patterns := []string{""}, []string{""}
+	for i := 0; len(names[i]) < 6; i++ {
+		names = append(names, names[i]+"a", names[i]+"b")
+	}
+	for i := 0; len(patterns[i]) < 3; i++ {
+		patterns = append(patterns, patterns[i]+"a", patterns[i]+"b", patterns[i]+"*")
+	}
+	for _, a := range patterns {
+		for _, b := range patterns {
+			want := slices.ContainsFunc(names, func(name string) bool { return task.MatchQueue(a, name) && task.MatchQueue(b, name) })
+			if got := task.PatternsOverlap(a, b); got != want {
+				t.Errorf("%q and %q: got %v, want %v", a, b, got, want)
+			}
+		}
+	}
+}
+
+// BenchmarkQuotas measures the time per task to find its needs, enqueue, lease and complete it. One of the quotas covers its queue.
+func BenchmarkQuotas(b *testing.B) {
+	for _, quotas := range []int{0, 1, task.MaxQuotas} {
+		b.Run(fmt.Sprintf("quotas=%d", quotas), func(b *testing.B) {
+			m, g := loaded(b, 10_000)
+			apply(b, m, g, &task.RaiseFeatureLevel{Level: task.LevelQuotas})
+			for i := range quotas {
+				pattern := "*"
+				if i > 0 {
+					pattern = fmt.Sprintf("team%d.*", i)
+				}
+				apply(b, m, g, task.PutQuota(pattern, task.QuotaLimits{MemoryBytes: 1 << 30, HistoryBytes: 64 << 20}, task.AnyRevision))
+			}
+			for n := 0; b.Loop(); n++ {
+				if n%perEntry != 0 {
+					continue
+				}
+				finish, enqueue := &task.Finish{}, enqueueMany()
+				for _, l := range apply(b, m, g, &task.Lease{Session: 1, Max: perEntry})[0].Leased {
+					finish.Outcomes = append(finish.Outcomes, task.Outcome{ID: l.ID, Token: l.Token, Session: 1})
+				}
+				if m.Metered() {
+					m.QuotaNeeds(enqueue, func(*task.QuotaNeed) {})
+				}
+				if apply(b, m, g, finish, enqueue); n%(500*perEntry) == 0 {
+					b.StopTimer()
+					save(m)
+					b.StartTimer()
+				}
+			}
+		})
+	}
+}
