@@ -113,7 +113,8 @@ func (m *metrics) gauge(name, help string, value func() float64) {
 // register adds the node's gauges and registers all collectors.
 func (m *metrics) register(n *Node) error {
 	m.raftGauges(n)
-	m.collectors = append(m.collectors, n.leaderHealth.handovers, newMemberCollector(n), newMemoryCollector(n.memory))
+	m.collectors = append(m.collectors, n.leaderHealth.handovers, newMemberCollector(n), newMemoryCollector(n.memory),
+		newQuotaCollector(n.quotas))
 	m.scheduleGauges(n)
 	m.archiveGauges(n)
 	m.diskGauges(n)

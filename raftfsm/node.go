@@ -44,6 +44,7 @@ type Node struct {
 	appliedLog   *appliedLog
 	space        *disk.Room
 	memory       *memoryGuard
+	quotas       *quotaGuard
 	output       *output.Store // nil if this member stores no task output
 	leaderHealth *leaderHealth
 	pacer        *disk.Pacer // throttles backups

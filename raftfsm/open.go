@@ -135,6 +135,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	}
 	room := disk.NewRoom(c.DataDir, c.MinFree, c.Now)
 	n.space = room
+	n.quotas = newQuotaGuard(n.replica)
 	n.memory = newMemoryGuard(n.replica, clusterMemory{budget: c.memoryBudget(), limitedBy: n.identity.NodeID})
 	n.proposer.memory = n.memory
 	n.openOutput()
@@ -158,7 +159,8 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run,
 		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers, clocks: n.clockMonitor,
 	}
-	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands))
+	dueTicks := n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands)
+	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.quotas.refuseTicks(dueTicks))
 	n.assembleLeaderDuties(clk, compactor)
 	n.proposer.dispatcher = n.leadership.activeDispatcher
 	n.payloads = &hydrator{
@@ -200,7 +202,7 @@ func (n *Node) assembleLeaderDuties(clk *clock.Clock, log *compactor) {
 		self: identity.ServerID(n.identity), supported: c.SupportedLevel, level: n.replica.level, servers: n.servers, peerMonitor: n.peerMonitor,
 		submit: n.proposer.submit, logger: c.Logger,
 	}
-	n.leadership.operations = query.NewRunner(n.view, n.checkpoints.throttled(n.proposer.submit), clk, c.Logger)
+	n.leadership.operations = query.NewRunner(n.view, n.quotas.admitting(n.checkpoints.throttled(n.proposer.submit)), clk, c.Logger)
 	n.leadership.consistencyChecker = &consistencyChecker{
 		level: n.replica.level, interval: c.ChecksumInterval, fetch: n.peerMonitor.checksums, self: identity.ServerID(n.identity), servers: n.servers,
 		position: func() uint64 { return n.replica.at().Index }, submit: n.proposer.submit, own: n.replica.checksums,

@@ -32,6 +32,7 @@ type replica struct {
 	featureLevel atomic.Uint32 // copy of the machine's feature level, so that heartbeats never wait for mu
 
 	footprint atomic.Uint64 // copy of the machine's total memory footprint, for admission
+	metered   atomic.Bool   // copy of the machine's Metered, so that clusters without quotas skip their checks
 }
 
 func newReplica(m *task.Machine, p store.Position, c *checksums, events int) *replica {
@@ -41,6 +42,7 @@ func newReplica(m *task.Machine, p store.Position, c *checksums, events int) *re
 	r.featureLevel.Store(m.FeatureLevel())
 	r.stateTime.Store(m.Now())
 	r.footprint.Store(m.MemoryFootprint().Total())
+	r.metered.Store(m.Metered())
 	r.applied.advance(p.Index)
 	return r
 }
@@ -85,6 +87,7 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	out.nextSchedule, out.schedule = r.machine.NextSchedule()
 	out.dirty = r.machine.DirtyBytes()
 	r.footprint.Store(r.machine.MemoryFootprint().Total())
+	r.metered.Store(r.machine.Metered())
 	out.rewinding = r.machine.RewindingTime()
 	out.newest = r.machine.NewestOperation()
 	if len(out.effects.Checksums) > 0 { // hash before the next entry, so that all members hash the same state
@@ -130,6 +133,7 @@ func (r *replica) replace(m *task.Machine, p store.Position) {
 	r.featureLevel.Store(m.FeatureLevel())
 	r.stateTime.Store(m.Now())
 	r.footprint.Store(m.MemoryFootprint().Total())
+	r.metered.Store(m.Metered())
 	r.checksums.clear()
 	r.mu.Unlock()
 	r.applied.advance(p.Index)

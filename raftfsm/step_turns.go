@@ -20,6 +20,9 @@ const (
 
 // stepTurns decides which tasks may start steps while memory is nearly full. If all tasks ran, their journals would grow together and none
 // would finish. A few at a time finish, which frees memory for the others. The turns are the leader's own state, and are not replicated.
+//
+// The cluster, each quota and each queue with max_bytes have their own turns, at the same percentages of their limits. A task competes for
+// those of its fullest quota, and only with such a turn for those of the cluster, so no two tasks wait for each other's turns.
 type stepTurns struct {
 	guard *memoryGuard
 	now   func() time.Time
@@ -30,7 +33,8 @@ type stepTurns struct {
 
 // stepTurn is a task's permission to start steps.
 type stepTurn struct {
-	id task.ID
+	id    task.ID
+	scope quotaKey // zero for the cluster
 	// resumed separates tasks that had a journal when they got the turn from those that had none, so that neither group starves the other.
 	resumed bool
 	usedAt  time.Time
@@ -42,12 +46,40 @@ func (n *Node) AdmitStep(id task.ID) (pause time.Duration, err error) {
 	return n.memory.steps.admit(id)
 }
 
+// StepsTakeTurnsIn reports whether a quota is so full that only a few of its tasks at a time may start steps.
+func StepsTakeTurnsIn(full *task.QuotaError) bool { return full.Percent() >= journalPercent }
+
 func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
+	if full, ok := s.fullQuota(id); ok {
+		had, has := s.take(quotaKey{full.Pattern, full.OfQueue}, id, true, full.Percent() >= singleTurnPercent)
+		switch {
+		case has:
+		case !had && full.Percent() >= stepRefusalPercent:
+			return 0, new(full)
+		default:
+			return jitteredPause(), nil
+		}
+	}
+	return s.admitInCluster(id)
+}
+
+// fullQuota returns the quota in which a task needs a turn, if any.
+func (s *stepTurns) fullQuota(id task.ID) (task.QuotaError, bool) {
+	if !s.guard.replica.metered.Load() {
+		return task.QuotaError{}, false
+	}
+	var full task.QuotaError
+	var ok bool
+	s.guard.replica.read(func(m *task.Machine) { full, ok = m.FullestQuota(m.LiveQueue(id)) })
+	return full, ok && StepsTakeTurnsIn(&full)
+}
+
+func (s *stepTurns) admitInCluster(id task.ID) (time.Duration, error) {
 	c, used := s.guard.cluster.Load(), s.guard.replica.footprint.Load()
 	if c.budget == 0 || used < c.percent(journalPercent) {
 		return 0, nil
 	}
-	had, has := s.take(id, true, used >= c.percent(singleTurnPercent))
+	had, has := s.take(quotaKey{}, id, true, used >= c.percent(singleTurnPercent))
 	switch {
 	case has:
 		return 0, nil
@@ -61,13 +93,20 @@ func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 // pauseLeases tells the leased tasks that get no turn not to start steps. Tasks that use no steps are not affected.
 func (s *stepTurns) pauseLeases(results []task.Result) {
 	c, used := s.guard.cluster.Load(), s.guard.replica.footprint.Load()
-	if c.budget == 0 || used < c.percent(journalPercent) {
+	clusterFull := c.budget != 0 && used >= c.percent(journalPercent)
+	if !clusterFull && !s.guard.replica.metered.Load() {
 		return
 	}
 	for i := range results {
 		for k := range results[i].Leased {
-			l := &results[i].Leased[k]
-			if _, has := s.take(l.ID, l.Journal != nil, used >= c.percent(singleTurnPercent)); !has {
+			l, has := &results[i].Leased[k], true
+			if full, ok := s.fullQuota(l.ID); ok {
+				_, has = s.take(quotaKey{full.Pattern, full.OfQueue}, l.ID, l.Journal != nil, full.Percent() >= singleTurnPercent)
+			}
+			if has && clusterFull {
+				_, has = s.take(quotaKey{}, l.ID, l.Journal != nil, used >= c.percent(singleTurnPercent))
+			}
+			if !has {
 				l.StepPause = jitteredPause().Microseconds()
 			}
 		}
@@ -80,13 +119,16 @@ func jitteredPause() time.Duration { return stepPause + rand.N(stepPause) }
 //
 // If memory is scarce, each group has one turn, and a task keeps it for a while when it suspends. A suspension frees no memory, so passing
 // the turn on at once would let the journals grow at full speed.
-func (s *stepTurns) take(id task.ID, resumed, scarce bool) (had, has bool) {
+func (s *stepTurns) take(scope quotaKey, id task.ID, resumed, scarce bool) (had, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, running := s.now(), false
 	s.guard.replica.read(func(m *task.Machine) {
 		running = m.LiveState(id) == task.Running
 		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool {
+			if t.scope != scope {
+				return m.LiveState(t.id) == task.None
+			}
 			if t.id == id {
 				had, resumed = true, t.resumed
 				return true
@@ -99,12 +141,12 @@ func (s *stepTurns) take(id task.ID, resumed, scarce bool) (had, has bool) {
 		free = 1
 	}
 	for _, t := range s.turns {
-		if t.resumed == resumed {
+		if t.scope == scope && t.resumed == resumed {
 			free--
 		}
 	}
 	if has = running && free > 0; has {
-		s.turns = append(s.turns, stepTurn{id: id, resumed: resumed, usedAt: now})
+		s.turns = append(s.turns, stepTurn{id: id, scope: scope, resumed: resumed, usedAt: now})
 	}
 	return had, has
 }

@@ -143,6 +143,9 @@ func (o *Runner) advance(ctx context.Context, j *job) time.Duration {
 	if err == nil {
 		_, err = o.propose(ctx, c)
 	}
+	if quota, ok := errors.AsType[*task.QuotaError](err); ok { // the operation continues at the quota's rate
+		return min(max(quota.RetryAfter, runnerRetry), runnerWait)
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			o.logger.Warn("cannot advance a bulk operation", "operation", j.ID, "error", err)

@@ -1,0 +1,351 @@
+package raftfsm
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+const (
+	// rateGrace is how far children and schedules' ticks may run ahead of a quota's rate. Producers that use up the rate therefore do not
+	// keep tasks from finishing.
+	rateGrace = 10 * time.Second
+	// maxRateDebt keeps the time arithmetic of a very large request under a very low rate from overflowing.
+	maxRateDebt = 365 * 24 * time.Hour
+	// maxQuotaPrefixes bounds the commands that limit error details in one entry, so that they fit in companionReserve.
+	maxQuotaPrefixes = 200
+)
+
+// quotaGuard refuses commands that would exceed a quota. Like memoryGuard, it runs on the leader before a command is proposed, and its
+// state is not replicated. A new leader therefore allows one more burst of each rate.
+type quotaGuard struct {
+	replica *replica
+	now     func() time.Time
+
+	mu       sync.Mutex // guards the fields below; taken before the replica's lock
+	reserved map[quotaKey]task.QuotaUse
+	rates    map[quotaKey]rateBucket
+	refusals map[refusalKey]uint64
+}
+
+// quotaKey identifies a quota or a queue's max_bytes.
+type quotaKey struct {
+	pattern string
+	ofQueue bool
+}
+
+type refusalKey struct {
+	pattern string
+	limit   task.QuotaLimit
+}
+
+// rateBucket implements the generic cell rate algorithm. A request is admitted whole while the bucket allows one task, so that requests
+// may be larger than the burst. Later requests wait until the average is restored.
+type rateBucket struct {
+	rate task.Rate
+	full time.Time // when the whole burst is available again
+}
+
+func (b rateBucket) interval() time.Duration {
+	return max(time.Duration(b.rate.Per)*time.Microsecond/time.Duration(b.rate.Tasks), 1)
+}
+
+func (b rateBucket) span(tasks uint64) time.Duration {
+	return time.Duration(math.Min(float64(tasks)*float64(b.interval()), float64(maxRateDebt)))
+}
+
+// wait returns how long the next task must wait, or a duration that is not positive.
+func (b rateBucket) wait(now time.Time) time.Duration {
+	burst := b.rate.Burst
+	if burst == 0 {
+		burst = b.rate.Tasks
+	}
+	return max(b.full.Sub(now), 0) - b.span(uint64(burst-1))
+}
+
+func newQuotaGuard(r *replica) *quotaGuard {
+	return &quotaGuard{
+		replica: r, now: time.Now,
+		reserved: map[quotaKey]task.QuotaUse{}, rates: map[quotaKey]rateBucket{}, refusals: map[refusalKey]uint64{},
+	}
+}
+
+// QuotaAdmission is the share of quotas that a request holds while its commands are replicated. The nil value holds nothing.
+type QuotaAdmission struct {
+	guard  *quotaGuard
+	shares []*quotaShare
+}
+
+// quotaShare is what one request takes from one quota.
+type quotaShare struct {
+	key    quotaKey
+	use    task.QuotaUse
+	others task.QuotaUse // reserved by other requests
+	queues map[string]bool
+	tasks  uint64
+	bucket rateBucket
+}
+
+// AdmitQuotas checks the commands of one request against the quotas, and returns a *task.QuotaError if none of them may be proposed. A
+// task of an Enqueue or a child is refused on its own instead: it is replaced in its command, and gets the code task.QuotaExceeded.
+//
+// The caller must call Release when the commands have been applied or have failed.
+func (n *Node) AdmitQuotas(cs []task.Command) (*QuotaAdmission, error) {
+	if !n.replica.metered.Load() || !n.leadership.serving() {
+		return nil, nil
+	}
+	return n.quotas.admit(cs)
+}
+
+func (g *quotaGuard) admit(cs []task.Command) (*QuotaAdmission, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	r := quotaRequest{QuotaAdmission: QuotaAdmission{guard: g}, now: g.now()}
+	g.replica.read(func(m *task.Machine) {
+		r.machine = m
+		// Refusing a retry would wrongly tell the client that nothing was applied.
+		r.retried = slices.ContainsFunc(cs, func(c task.Command) bool {
+			_, group := c.(*task.AuditGroup)
+			return !group && m.RequestBegun(c)
+		})
+		for _, c := range cs {
+			m.QuotaNeeds(c, r.visit)
+		}
+	})
+	if r.refusal != nil {
+		return nil, r.refusal
+	}
+	if len(r.shares) == 0 {
+		return nil, nil
+	}
+	for _, s := range r.shares {
+		g.reserve(s.key, s.use)
+		if s.tasks > 0 {
+			if s.bucket.full.Before(r.now) {
+				s.bucket.full = r.now
+			}
+			s.bucket.full = s.bucket.full.Add(s.bucket.span(s.tasks))
+			g.rates[s.key] = s.bucket
+		}
+	}
+	return &r.QuotaAdmission, nil
+}
+
+func (g *quotaGuard) reserve(key quotaKey, use task.QuotaUse) {
+	use.Queues = 0 // concurrent requests may create the same queue, and Apply enforces that limit exactly
+	if use.Add(g.reserved[key]); use == (task.QuotaUse{}) {
+		delete(g.reserved, key)
+	} else {
+		g.reserved[key] = use
+	}
+}
+
+// Release ends the admission. If the commands certainly had no effect, unused must be true: their tasks then do not count toward a rate.
+func (a *QuotaAdmission) Release(unused bool) {
+	if a == nil {
+		return
+	}
+	g := a.guard
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, s := range a.shares {
+		g.reserve(s.key, s.use.Negated())
+		if b := g.rates[s.key]; unused && s.tasks > 0 && b.rate == s.bucket.rate {
+			b.full = b.full.Add(-b.span(s.tasks))
+			g.rates[s.key] = b
+		}
+	}
+}
+
+// quotaRequest is an admission in progress.
+type quotaRequest struct {
+	QuotaAdmission
+	machine *task.Machine
+	now     time.Time
+	retried bool
+	parents []task.ID // that have a child in this request
+	refusal *task.QuotaError
+	last    *task.QuotaError // of the previous task that was refused
+}
+
+func (r *quotaRequest) visit(d *task.QuotaNeed) {
+	if r.refusal != nil {
+		return
+	}
+	for _, quota := range d.Quotas {
+		why, refused := r.check(d, quota)
+		if !refused || r.exempt(d, &why) {
+			continue
+		}
+		if r.last == nil || r.last.Pattern != why.Pattern || r.last.Limit != why.Limit {
+			r.last = new(why)
+		}
+		// A client retries a whole request after Retry-After, but not single tasks.
+		whole := why.Limit == task.LimitRate && d.Kind == task.NeedNew && d.Parent == 0
+		if whole || !d.Refuse(r.last) {
+			if r.retried {
+				continue
+			}
+			r.refusal = r.last
+		}
+		if !why.OfQueue {
+			r.guard.refusals[refusalKey{why.Pattern, why.Limit}]++
+		}
+		return
+	}
+	r.take(d)
+}
+
+// exempt reports whether a need is admitted although it exceeds a limit. A task can always have one child, so that it can finish.
+func (r *quotaRequest) exempt(d *task.QuotaNeed, why *task.QuotaError) bool {
+	if why.Limit != task.LimitMemory && why.Limit != task.LimitPayloads {
+		return false
+	}
+	if d.Kind == task.NeedChild && !slices.Contains(r.parents, d.Parent) {
+		r.parents = append(r.parents, d.Parent)
+		if !r.machine.AwaitsChild(d.Parent) {
+			return true
+		}
+	}
+	return r.machine.KeyDecides(d, why)
+}
+
+func (r *quotaRequest) share(quota *task.Quota) *quotaShare {
+	key := quotaKey{quota.Pattern, quota.OfQueue}
+	for _, s := range r.shares {
+		if s.key == key {
+			return s
+		}
+	}
+	s := &quotaShare{key: key, others: r.guard.reserved[key], bucket: r.guard.rates[key]}
+	if s.bucket.rate != quota.Limits.Rate {
+		s.bucket = rateBucket{rate: quota.Limits.Rate}
+	}
+	r.shares = append(r.shares, s)
+	return s
+}
+
+// adds returns what a need adds to a share.
+func (s *quotaShare) adds(d *task.QuotaNeed) task.QuotaUse {
+	adds := d.Adds
+	if d.NewQueue != "" && !s.queues[d.NewQueue] {
+		adds.Add(task.QuotaUse{Queues: 1, MemoryBytes: task.NewQueueFootprint})
+	}
+	return adds
+}
+
+func (r *quotaRequest) take(d *task.QuotaNeed) {
+	for _, quota := range d.Quotas {
+		s := r.share(quota)
+		adds := s.adds(d)
+		if s.use.Add(adds); adds.Queues > 0 {
+			if s.queues == nil {
+				s.queues = map[string]bool{}
+			}
+			s.queues[d.NewQueue] = true
+		}
+		if !s.bucket.rate.IsZero() {
+			s.tasks += d.Tasks
+		}
+	}
+	if d.Kind == task.NeedChild && !slices.Contains(r.parents, d.Parent) {
+		r.parents = append(r.parents, d.Parent)
+	}
+}
+
+// check returns the limit of a quota that a need exceeds, if any.
+func (r *quotaRequest) check(d *task.QuotaNeed, quota *task.Quota) (task.QuotaError, bool) {
+	s := r.share(quota)
+	adds := s.adds(d)
+	for _, limit := range [...]task.QuotaLimit{task.LimitQueues, task.LimitSchedules, task.LimitSessions, task.LimitMemory, task.LimitPayloads} {
+		// A task without a payload could add step results.
+		if adds.Of(limit) == 0 && (limit != task.LimitPayloads || d.Tasks == 0 || adds.MemoryBytes == 0) {
+			continue
+		}
+		e := quota.Describe(limit)
+		e.Asked = s.others.Of(limit) + s.use.Of(limit) + adds.Of(limit)
+		if e.Max != 0 && e.Used+e.Asked > allowance(d.Kind, &e) {
+			return e, true
+		}
+	}
+	if d.Tasks == 0 || s.bucket.rate.IsZero() {
+		return task.QuotaError{}, false
+	}
+	wait := s.bucket.wait(r.now)
+	if d.Kind != task.NeedNew {
+		wait -= rateGrace
+	}
+	if wait <= 0 {
+		return task.QuotaError{}, false
+	}
+	e := quota.Describe(task.LimitRate)
+	e.Used, e.RetryAfter = uint64((s.bucket.full.Sub(r.now)-1)/s.bucket.interval())+1, max(wait, time.Millisecond)
+	return e, true
+}
+
+// allowance returns the use up to which a kind of need is admitted. The thresholds are those of the memory budget.
+func allowance(kind task.NeedKind, e *task.QuotaError) uint64 {
+	beyond := func(percent uint64) uint64 { return max(e.Max+e.Max/100*(percent-100), e.Max) } // max handles an overflow
+	switch {
+	case e.Limit == task.LimitSessions && e.Used == 0: // however small the quota is, one worker can drain it
+		return math.MaxUint64
+	case e.Limit != task.LimitMemory && e.Limit != task.LimitPayloads:
+	case kind == task.NeedSignal:
+		return beyond(journalPercent)
+	case kind == task.NeedChild:
+		return beyond(stepRefusalPercent)
+	}
+	return e.Max
+}
+
+// refuseTicks wraps the source of due schedule ticks, and marks the ticks that a quota refuses. They are skipped rather than left due, so
+// that they do not delay the ticks of other schedules. One entry of ticks is in flight at a time, so nothing stays reserved.
+func (g *quotaGuard) refuseTicks(due func() []task.Command) func() []task.Command {
+	return func() []task.Command {
+		cs := due()
+		if g.replica.metered.Load() {
+			admission, _ := g.admit(cs) // ticks are refused one by one
+			admission.Release(false)
+		}
+		return cs
+	}
+}
+
+// admitting wraps the function through which the leader proposes the steps of bulk operations.
+func (g *quotaGuard) admitting(submit submitFunc) submitFunc {
+	return func(cs []task.Command, urgent bool, done func([]task.Result, error)) {
+		if g.replica.metered.Load() {
+			admission, err := g.admit(cs)
+			if err != nil {
+				done(nil, err)
+				return
+			}
+			admission.Release(false) // a step needs only a share of the rate
+		}
+		submit(cs, urgent, done)
+	}
+}
+
+type submitFunc = func(cs []task.Command, urgent bool, done func([]task.Result, error))
+
+// quotaPrefixes returns the commands that must precede cs in their entry to keep task errors from filling the memory of a quota.
+func quotaPrefixes(r *replica, cs []task.Command) (prefixes []task.Command) {
+	if !r.metered.Load() || !slices.ContainsFunc(cs, recordsErrors) {
+		return nil
+	}
+	r.read(func(m *task.Machine) {
+		for quota := range m.QuotasBeyond(briefPercent) {
+			limit := &task.LimitErrorDetail{Detail: task.DetailBrief, Quota: quota.Revision}
+			if e := quota.Describe(task.LimitMemory); e.Percent() >= noDetailPercent {
+				limit.Detail = task.DetailNone
+			}
+			if prefixes = append(prefixes, limit); len(prefixes) == maxQuotaPrefixes {
+				return
+			}
+		}
+	})
+	return prefixes
+}
