@@ -14,6 +14,7 @@ plugins:
     opt:
       - module=github.com/rowlock/rowlock/rpc/rowlockv1
       - Mrpc/rowlockv1/alert.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
+      - Mrpc/rowlockv1/quota.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/activity.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/output.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway
       - Mrpc/rowlockv1/health.proto=github.com/rowlock/rowlock/rpc/rowlockv1;gateway

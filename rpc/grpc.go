@@ -137,6 +137,7 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	pb.RegisterRestoreServiceServer(g, &restoreService{node: s.cfg.Node})
 	pb.RegisterAccessServiceServer(g, &accessService{node: s.cfg.Node, guard: s.guard, now: s.cfg.AgreedNow, sessionTTL: s.cfg.Issuers.Life()})
 	pb.RegisterAlertServiceServer(g, &alertService{node: s.cfg.Node, keeper: s.alerts, now: s.cfg.AgreedNow})
+	pb.RegisterQuotaServiceServer(g, &quotaService{node: s.cfg.Node})
 	pb.RegisterActivityServiceServer(g, s.activity)
 	externalscaler.RegisterExternalScalerServer(g, scaler.New(s.cfg.Node, s.guard, s.watch.Within))
 	pb.RegisterOutputServiceServer(g, s.output)
@@ -155,7 +156,7 @@ func (s *Server) setHealth(serving bool) {
 		pb.ScheduleService_ServiceDesc.ServiceName, pb.OperationService_ServiceDesc.ServiceName, pb.WatchService_ServiceDesc.ServiceName, pb.ActivityService_ServiceDesc.ServiceName, pb.OutputService_ServiceDesc.ServiceName,
 		pb.WorkflowService_ServiceDesc.ServiceName, pb.BatchService_ServiceDesc.ServiceName, pb.BackupService_ServiceDesc.ServiceName,
 		pb.MaintenanceService_ServiceDesc.ServiceName, pb.RestoreService_ServiceDesc.ServiceName, pb.ArchiveService_ServiceDesc.ServiceName,
-		pb.StepService_ServiceDesc.ServiceName,
+		pb.StepService_ServiceDesc.ServiceName, pb.QuotaService_ServiceDesc.ServiceName,
 		pb.AccessService_ServiceDesc.ServiceName, pb.AlertService_ServiceDesc.ServiceName, externalscaler.ExternalScaler_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, status)
 	}

@@ -42,6 +42,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		fmt.Sprintf("| [schedules](guides/schedules.md) | %s, with %d MiB of task templates in total; each fires at most once a second and has up to %s live tasks |",
 			thousands(task.MaxSchedules), task.MaxScheduleBytes>>20, thousands(task.MaxScheduleLive)),
 		fmt.Sprintf("| unfinished [bulk operations](guides/operations.md) | %d |", task.MaxOperations),
+		fmt.Sprintf("| quotas | %s |", thousands(task.MaxQuotas)),
 		fmt.Sprintf("| leases per worker | %s |", thousands(l.Held)),
 		fmt.Sprintf("| queues and kinds per worker | %d each |", min(message.MaxSessionQueues, message.MaxSessionKinds)),
 		fmt.Sprintf("| Watch streams per member | %d |", watch.MaxStreams),

@@ -162,7 +162,7 @@ func newQueueDescs() queueDescs {
 		size:  desc("task_queue_size", "Pending tasks. Leader only."),
 		tasks: desc("rowlock_queue_tasks", "Live tasks by state. Leader only.", "state"),
 		bytes: desc("rowlock_queue_live_bytes", "Payload bytes of live tasks, excluding dead letters. "+
-			"`max_bytes` limits this value. Leader only."),
+			"They count toward `max_bytes`. Leader only."),
 		oldest: desc("rowlock_queue_oldest_pending_seconds", "Time since the oldest pending task was enqueued, "+
 			"or 0 if none is pending. Leader only."),
 		workers:   desc("rowlock_queue_workers", "Workers that serve the queue, by name or pattern. Leader only."),

@@ -35,6 +35,7 @@ const (
 	listOperations byte = 40
 	listTokens     byte = 42
 	listAlerts     byte = 44
+	listQuotas     byte = 50
 	listLiveNewest byte = 43 // live tasks; a is the last ID
 	listNewest     byte = 41 // finished tasks; a, b and name are the last task's finish time, queue number and sequence
 )

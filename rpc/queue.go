@@ -72,6 +72,9 @@ func (s *queueService) read(ctx context.Context, name string, stale bool) (out *
 			return fault.NotFound("no queue %q", name)
 		}
 		out = viewQueue(&q, countWorkers(v.Sessions()).of(name))
+		if n := v.JournalBytes(name); n > 0 {
+			out.JournalBytes = &n
+		}
 		out.Health = newExaminer(v, s.now(), permit.From(ctx).Reads).withPauses(s.node.Sessions()).queue(&q)
 		return nil
 	})

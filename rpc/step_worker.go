@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -98,8 +99,15 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 		return nil, err
 	}
 	// Children are new tasks, which a full member refuses. That must not fail the steps of tasks that are about to free memory.
-	err := s.apply(ctx, children, false, &budget)
-	if errors.Is(err, raftfsm.ErrNoMemory) || errors.Is(err, raftfsm.ErrNoSpace) {
+	var limited error
+	if len(children.writes) > 0 {
+		limited = access.From(ctx).TakeRate()
+	}
+	err := limited
+	if err == nil {
+		err = s.apply(ctx, children, false, &budget)
+	}
+	if limited != nil || errors.Is(err, raftfsm.ErrNoMemory) || errors.Is(err, raftfsm.ErrNoSpace) {
 		for _, r := range children.results {
 			r.Error = fault.Part(err)
 		}
@@ -176,6 +184,8 @@ func writeRefusal(w *task.JournalWrite, item task.Item) error {
 		return nil
 	case task.NoSuchBatch, task.BatchClosed:
 		return &fault.Batch{ID: w.Child.Batch, Code: item.Code}
+	case task.QuotaExceeded:
+		return w.Child.Refusal()
 	case task.NotLive, task.StaleToken, task.JournalFull, task.JournalChanged:
 		return &fault.Task{ID: item.ID, Code: item.Code}
 	case task.Invalid:

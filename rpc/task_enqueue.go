@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -177,6 +178,8 @@ func fillResults(n node.Inspector, tasks []task.NewTask, res task.Result, reply 
 		switch item.Code {
 		case task.QueueFull:
 			r.TaskId, r.Error = "", full.refusal(tasks[i].Queue)
+		case task.QuotaExceeded:
+			r.Error = full.overQuota(tasks[i].Refusal())
 		case task.Draining:
 			r.Error = fault.Part(fault.New(codes.FailedPrecondition, "draining",
 				"queue %q is being drained: it accepts no new tasks until it is resumed", tasks[i].Queue))
@@ -228,6 +231,16 @@ func (s *taskService) resolve(ctx context.Context, tasks []task.NewTask) (open [
 type fullQueues struct {
 	node     node.Inspector
 	statuses map[string]*pb.Status
+
+	quota       error // the latest refusal by a quota, which consecutive tasks share
+	quotaStatus *pb.Status
+}
+
+func (f *fullQueues) overQuota(why error) *pb.Status {
+	if !errors.Is(why, f.quota) {
+		f.quota, f.quotaStatus = why, fault.Part(why)
+	}
+	return f.quotaStatus
 }
 
 // refusal returns the queue_full status for a queue, including its current usage.

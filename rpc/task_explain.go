@@ -53,6 +53,7 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 			found.Errors = nil // explanations would quote the last error
 		}
 		out.Reasons = explainer{View: v, lastBeat: s.node.Sessions().LastBeat, keeper: s.node.Sessions()}.explain(&found)
+		out.Reasons = append(out.Reasons, explainQuota(v, &t)...)
 		ahead = operationsAhead(v, &t)
 		return nil
 	})

@@ -237,7 +237,7 @@ func TestAnonymousCallersAreAdmitted(t *testing.T) {
 	}
 }
 
-// TestTokenRateLimit checks that a token's rate limit is enforced, except for worker methods.
+// TestTokenRateLimit checks that a token's rate limit is enforced, except for heartbeats.
 func TestTokenRateLimit(t *testing.T) {
 	group, root := startGuarded(t, 1)
 	m := group[0]
@@ -256,8 +256,9 @@ func TestTokenRateLimit(t *testing.T) {
 			t.Errorf("the error has no retry delay: %v", status.Convert(err).Details())
 		}
 	}
+	session, _ := m.workers.OpenSession(withToken(m.ctx(), root), &pb.OpenSessionRequest{Worker: hello("q").GetWorker()})
 	for range 3 {
-		if _, err := m.workers.OpenSession(withToken(m.ctx(), made.GetSecret()), &pb.OpenSessionRequest{Worker: hello("q").GetWorker()}); err != nil {
+		if _, err := m.workers.Heartbeat(withToken(m.ctx(), made.GetSecret()), &pb.HeartbeatRequest{SessionId: session.GetSessionId()}); err != nil {
 			t.Error(err)
 		}
 	}

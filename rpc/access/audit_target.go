@@ -154,6 +154,8 @@ func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
 		return "", true
 	case "ids", "task_id":
 		return taskPrefix, true
+	case "pattern":
+		return "quota ", true
 	case "worker":
 		return "worker ", true
 	case "id", "name":

@@ -35,7 +35,7 @@ func (g *Guard) Unary(port Port, method string, handler grpc.UnaryHandler) grpc.
 		if audit != nil {
 			ctx = node.BeginAudit(ctx, audit)
 		}
-		if err := p.checkRate(method); err != nil {
+		if err := p.checkRate(method, req); err != nil {
 			return nil, err
 		}
 		granted := g.permit(p, method)
@@ -108,6 +108,9 @@ func (s *guardedStream) RecvMsg(m any) error {
 		return denied("%s has a message of an unknown kind", s.method)
 	}
 	s.received = true
+	if err := s.principal.checkRate(s.method, m); err != nil {
+		return err
+	}
 	s.audit = s.guard.auditOf(s.ctx, s.port, s.principal, s.method, message.ProtoReflect())
 	return nil
 }
@@ -148,10 +151,28 @@ func (g *Guard) admit(ctx context.Context, port Port, method string) (*Principal
 	return p, nil
 }
 
-// checkRate rejects a request that exceeds the caller's rate limit. Worker methods are exempt, so that heartbeats and outcomes are never
-// delayed.
-func (p *Principal) checkRate(method string) error {
-	if p.rate == nil || rules[method].action == Work {
+// checkRate rejects a request that exceeds the caller's rate limit. A stream counts once, with its first message. Worker methods are
+// exempt unless they open a session, so that heartbeats and outcomes are never delayed.
+func (p *Principal) checkRate(method string, req any) error {
+	if p.rate == nil || rules[method].action == Work && !opensSession(req) {
+		return nil
+	}
+	return p.TakeRate()
+}
+
+func opensSession(req any) bool {
+	switch req := req.(type) {
+	case *pb.OpenSessionRequest:
+		return true
+	case *pb.WorkRequest:
+		return req.GetHello() != nil && req.GetHello().GetSessionId() == 0
+	}
+	return false
+}
+
+// TakeRate counts one request toward the caller's rate limit, or returns the error that rejects it. p may be nil.
+func (p *Principal) TakeRate() error {
+	if p == nil || p.rate == nil {
 		return nil
 	}
 	wait := p.rate.Reserve()

@@ -71,6 +71,11 @@ var rules = map[string]rule{
 	pb.QueueService_PurgeQueue_FullMethodName:  {Operate, named},
 	pb.QueueService_DeleteQueue_FullMethodName: {Operate, named},
 
+	pb.QuotaService_SetQuota_FullMethodName:    {Administer, everywhere},
+	pb.QuotaService_GetQuota_FullMethodName:    {Observe, listed},
+	pb.QuotaService_ListQuotas_FullMethodName:  {Observe, listed},
+	pb.QuotaService_DeleteQuota_FullMethodName: {Administer, everywhere},
+
 	pb.ScheduleService_PutSchedule_FullMethodName:         {Operate, named},
 	pb.ScheduleService_GetSchedule_FullMethodName:         {Observe, named},
 	pb.ScheduleService_ListSchedules_FullMethodName:       {Observe, listed},

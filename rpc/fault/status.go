@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 	"strings"
 	"time"
 
@@ -70,6 +71,7 @@ var codeStatus = map[task.Code]codeReason{
 	task.TooManyOperations: {codes.FailedPrecondition, "too_many_operations"},
 	task.NoSuchOperation:   {codes.NotFound, "no_such_operation"},
 	task.QueueFull:         {codes.ResourceExhausted, "queue_full"},
+	task.QuotaExceeded:     {codes.ResourceExhausted, reasonQuota},
 	task.NoSuchBatch:       {codes.NotFound, "no_such_batch"},
 	task.BatchClosed:       {codes.FailedPrecondition, "batch_closed"},
 	task.TooManyBatches:    {codes.ResourceExhausted, "too_many_batches"},
@@ -109,6 +111,7 @@ func Status(err error) *status.Status {
 		onBatch *Batch
 
 		onImport *Import
+		onQuota  *task.QuotaError
 	)
 	switch {
 	case errors.As(err, &member):
@@ -119,6 +122,8 @@ func Status(err error) *status.Status {
 			s = withRetry(s, own.after)
 		}
 		return s
+	case errors.As(err, &onQuota):
+		return quotaStatus(onQuota)
 	case errors.As(err, &onImport):
 		c := onImport.status()
 		return withInfo(c.code, c.reason, onImport.Error(), nil)
@@ -193,6 +198,25 @@ func taskStatus(e *Task) *status.Status {
 		meta["state"] = e.State.String()
 	}
 	return withInfo(c.code, c.reason, e.Error(), meta)
+}
+
+const reasonQuota = "quota_exceeded"
+
+// quotaStatus converts the refusal by a quota. Only the limits that a client can wait for have a retry delay, because clients retry those
+// automatically. They share their reasons with the corresponding limits of tokens and of the cluster.
+func quotaStatus(e *task.QuotaError) *status.Status {
+	if e.OfQueue {
+		return withInfo(codes.ResourceExhausted, codeStatus[task.QueueFull].reason, e.Error(), nil)
+	}
+	meta := map[string]string{"quota": e.Pattern, "limit": string(e.Limit)}
+	if e.Limit == task.LimitRate {
+		return withRetry(withInfo(codes.ResourceExhausted, "rate_limited", e.Error(), meta), e.RetryAfter)
+	}
+	meta["used"], meta["max"] = strconv.FormatUint(e.Used, 10), strconv.FormatUint(e.Max, 10)
+	if e.Limit == task.LimitSessions {
+		return withRetry(withInfo(codes.ResourceExhausted, "too_many_sessions", e.Error(), meta), retryNoMemory)
+	}
+	return withInfo(codes.ResourceExhausted, reasonQuota, e.Error(), meta)
 }
 
 // scheduleStatus converts a schedule error to a status.

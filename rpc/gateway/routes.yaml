@@ -285,6 +285,17 @@ http:
         - post: /v1/tokens/{name}:revoke
           body: "*"
 
+    # Quotas
+    - selector: rowlock.v1.QuotaService.ListQuotas
+      get: /v1/quotas
+    - selector: rowlock.v1.QuotaService.GetQuota
+      get: /v1/quotas/{pattern}
+    - selector: rowlock.v1.QuotaService.SetQuota
+      put: /v1/quotas/{pattern}
+      body: "*"
+    - selector: rowlock.v1.QuotaService.DeleteQuota
+      delete: /v1/quotas/{pattern}
+
     # Alerts
     - selector: rowlock.v1.AlertService.ListAlerts
       get: /v1/alerts

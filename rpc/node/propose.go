@@ -10,7 +10,6 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
-	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -45,13 +44,20 @@ func Whole(ctx context.Context, err error) error {
 // isRejection reports whether err means that the member did not accept a proposal.
 func isRejection(err error) bool {
 	_, moved := errors.AsType[*raftfsm.NotLeaderError](err)
-	return moved || errors.Is(err, raftfsm.ErrStopped) || errors.Is(err, raftfsm.ErrOverloaded) ||
+	_, overQuota := errors.AsType[*task.QuotaError](err)
+	return moved || overQuota || errors.Is(err, raftfsm.ErrStopped) || errors.Is(err, raftfsm.ErrOverloaded) ||
 		errors.Is(err, raftfsm.ErrNoSpace) || errors.Is(err, raftfsm.ErrNoMemory)
 }
 
 // hadEffect reports whether a command succeeded, at least for one of its items.
 func hadEffect(r task.Result) bool {
 	return r.Code.Err() == nil && (len(r.Items) == 0 || slices.ContainsFunc(r.Items, func(i task.Item) bool { return i.Code.Err() == nil }))
+}
+
+// isAuditNote reports whether a command only records a request, as it does after a rejection.
+func isAuditNote(c task.Command) bool {
+	a, ok := c.(*task.Audited)
+	return ok && a.Command == nil
 }
 
 func errPartlyApplied(err error) error {
@@ -61,14 +67,10 @@ func errPartlyApplied(err error) error {
 // submitSeen replicates commands in the timeline of their unary request. A stream can outlive a restore, so its commands use the current
 // timeline.
 func submitSeen(ctx context.Context, n Writer, cs []task.Command, urgent bool, done func([]task.Result, error)) {
-	if err := Scope(ctx, n, cs...); err != nil {
-		done(nil, err)
-		return
-	}
 	cs, done = audited(ctx, cs, done)
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
 		n.SubmitSeen(c.timeline, cs, urgent, func(rs []task.Result, err error) {
-			if slices.ContainsFunc(rs, hadEffect) {
+			if slices.ContainsFunc(rs, hadEffect) && !isAuditNote(cs[0]) {
 				c.applied.Store(true)
 			}
 			if slices.ContainsFunc(rs, func(r task.Result) bool { return r.Replayed }) {
@@ -87,9 +89,10 @@ func Submit(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]ta
 	if len(cs) == 1 {
 		return submitTogether(ctx, n, cs, urgent)
 	}
-	if err := permit.From(ctx).Commands(ctx, cs...); err != nil {
-		return nil, err
-	}
+	return admitted(ctx, n, cs, func() ([]task.Result, error) { return submitEach(ctx, n, cs, urgent) })
+}
+
+func submitEach(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]task.Result, error) {
 	type outcome struct {
 		at      int
 		results []task.Result
@@ -129,9 +132,10 @@ func Submit(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]ta
 
 // submitTogether replicates commands in one entry and waits for their results.
 func submitTogether(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]task.Result, error) {
-	if err := permit.From(ctx).Commands(ctx, cs...); err != nil {
-		return nil, err
-	}
+	return admitted(ctx, n, cs, func() ([]task.Result, error) { return submitAdjacent(ctx, n, cs, urgent) })
+}
+
+func submitAdjacent(ctx context.Context, n Writer, cs []task.Command, urgent bool) ([]task.Result, error) {
 	type outcome struct {
 		results []task.Result
 		err     error

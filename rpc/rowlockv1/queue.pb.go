@@ -59,7 +59,7 @@ type QueueSettings struct {
 	// The maximum number of live tasks, excluding dead letters. Further tasks are refused with RESOURCE_EXHAUSTED (queue_full). The default
 	// is no limit.
 	MaxTasks uint64 `protobuf:"varint,16,opt,name=max_tasks,json=maxTasks,proto3" json:"max_tasks,omitempty"`
-	// The maximum total payload size of those tasks. The default is no limit.
+	// The maximum total size of the payloads and journals of those tasks. The default is no limit.
 	MaxBytes uint64 `protobuf:"varint,17,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// The queue that receives this queue's dead letters. By default, they stay in this queue.
 	DeadLetterQueue string `protobuf:"bytes,18,opt,name=dead_letter_queue,json=deadLetterQueue,proto3" json:"dead_letter_queue,omitempty"`
@@ -312,7 +312,9 @@ type Queue struct {
 	// The number of connected workers that serve the queue.
 	Workers uint32 `protobuf:"varint,17,opt,name=workers,proto3" json:"workers,omitempty"`
 	// The payload size of live tasks, excluding dead letters.
-	LiveBytes     uint64       `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	LiveBytes uint64 `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	// The size of their journals, which also counts toward max_bytes. GetQueue sets it if the queue has that limit and journals.
+	JournalBytes  *uint64      `protobuf:"varint,19,opt,name=journal_bytes,json=journalBytes,proto3,oneof" json:"journal_bytes,omitempty"`
 	Health        *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -470,6 +472,13 @@ func (x *Queue) GetWorkers() uint32 {
 func (x *Queue) GetLiveBytes() uint64 {
 	if x != nil {
 		return x.LiveBytes
+	}
+	return 0
+}
+
+func (x *Queue) GetJournalBytes() uint64 {
+	if x != nil && x.JournalBytes != nil {
+		return *x.JournalBytes
 	}
 	return 0
 }
@@ -1360,7 +1369,7 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x1f\n" +
 	"\vper_seconds\x18\x02 \x01(\x01R\n" +
 	"perSeconds\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xbc\x05\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xf8\x05\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1a\n" +
@@ -1382,8 +1391,10 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\rhistory_bytes\x18\x10 \x01(\x04R\fhistoryBytes\x12\x18\n" +
 	"\aworkers\x18\x11 \x01(\rR\aworkers\x12\x1d\n" +
 	"\n" +
-	"live_bytes\x18\x12 \x01(\x04R\tliveBytes\x12/\n" +
-	"\x06health\x18\x1e \x01(\v2\x17.rowlock.v1.QueueHealthR\x06health\"W\n" +
+	"live_bytes\x18\x12 \x01(\x04R\tliveBytes\x12(\n" +
+	"\rjournal_bytes\x18\x13 \x01(\x04H\x00R\fjournalBytes\x88\x01\x01\x12/\n" +
+	"\x06health\x18\x1e \x01(\v2\x17.rowlock.v1.QueueHealthR\x06healthB\x10\n" +
+	"\x0e_journal_bytes\"W\n" +
 	"\x11ListQueuesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
@@ -1542,6 +1553,7 @@ func file_rpc_rowlockv1_queue_proto_init() {
 	}
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_queue_proto_msgTypes[2].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[8].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[10].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[12].OneofWrappers = []any{}

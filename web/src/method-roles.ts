@@ -34,6 +34,8 @@ export const methodRoles = {
   PurgeQueue: ["operator", "admin"],
   ResumeQueue: ["operator", "admin"],
   SetQueue: ["operator", "admin"],
+  DeleteQuota: ["admin"],
+  SetQuota: ["admin"],
   RestoreCluster: ["admin"],
   BackfillSchedule: ["operator", "admin"],
   DeleteSchedule: ["operator", "admin"],

@@ -75,6 +75,7 @@ func (s *Server) newGateway() (http.Handler, error) {
 		gateway.RegisterBatchServiceHandlerClient(ctx, mux, pb.NewBatchServiceClient(conn)),
 		gateway.RegisterStepServiceHandlerClient(ctx, mux, pb.NewStepServiceClient(conn)),
 		gateway.RegisterAccessServiceHandlerClient(ctx, mux, pb.NewAccessServiceClient(conn)),
+		gateway.RegisterQuotaServiceHandlerClient(ctx, mux, pb.NewQuotaServiceClient(conn)),
 		gateway.RegisterAlertServiceHandlerClient(ctx, mux, pb.NewAlertServiceClient(conn)),
 	); err != nil {
 		return nil, fmt.Errorf("api: gateway: %w", err)

@@ -158,6 +158,9 @@ func (p *Permit) callbacks(refs *references, callbacks []*task.NewTask) error {
 }
 
 func (p *Permit) newTask(refs *references, t *task.NewTask) error {
+	if t.IsRefused() { // the command is being proposed again
+		return nil
+	}
 	refs.parents = append(refs.parents, t.DependsOn...)
 	for _, e := range t.Edges {
 		if e.Member == 0 {

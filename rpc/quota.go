@@ -1,0 +1,233 @@
+package rpc
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/permit"
+	"github.com/rowlock/rowlock/rpc/message"
+	"github.com/rowlock/rowlock/rpc/node"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// quotaService implements rowlock.v1.QuotaService.
+type quotaService struct {
+	pb.UnimplementedQuotaServiceServer
+	node node.State
+}
+
+func checkQuotaPattern(pattern string) error {
+	if !queuePattern.MatchString(pattern) {
+		return fault.Invalid("pattern %q is not a queue name or a pattern such as billing.*", message.Clip(pattern))
+	}
+	return nil
+}
+
+func (s *quotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
+	if err := checkQuotaPattern(req.GetPattern()); err != nil {
+		return nil, err
+	}
+	var put *task.PutDocument
+	err := s.node.Read(ctx, false, func(v *raftfsm.View) (err error) {
+		put, err = quotaChange(v.Machine, req)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	res, err := node.Propose(ctx, s.node, put, true)
+	if err == nil {
+		err = res.Items[0].Code.Err()
+	}
+	if errors.Is(err, task.DocumentChanged) {
+		return nil, fault.New(codes.Aborted, "changed_meanwhile", "the quota was changed concurrently: retry the request")
+	}
+	if err != nil {
+		return nil, err
+	}
+	quota, err := s.read(ctx, req.GetPattern(), true)
+	return &pb.SetQuotaResponse{Quota: quota}, err
+}
+
+// quotaChange returns the command that applies a request to the current limits.
+func quotaChange(m *task.Machine, req *pb.SetQuotaRequest) (*task.PutDocument, error) {
+	if m.FeatureLevel() < task.LevelQuotas {
+		return nil, raftfsm.ErrLevel
+	}
+	old, exists := m.Quota(req.GetPattern())
+	if !exists {
+		if len(m.Documents(task.SpaceQuota, "", task.MaxQuotas)) == task.MaxQuotas {
+			return nil, fault.New(codes.ResourceExhausted, "too_many_quotas",
+				"too many quotas (limit 1,000): delete unused ones, or let one quota cover more queues")
+		}
+		old.Revision = task.NoRevision
+	}
+	limits, err := changeLimits(old.Limits, req.GetLimits(), req.GetFields())
+	return task.PutQuota(req.GetPattern(), limits, old.Revision), err
+}
+
+// changeLimits copies the named limits or, without names, those that are set.
+func changeLimits(l task.QuotaLimits, in *pb.QuotaLimits, fields []string) (task.QuotaLimits, error) {
+	newRate, err := rate("limits.rate", in.GetRate())
+	if err != nil {
+		return l, err
+	}
+	var known []string
+	changes := func(limit task.QuotaLimit, set bool) bool {
+		known = append(known, string(limit))
+		return slices.Contains(fields, string(limit)) || len(fields) == 0 && set
+	}
+	copyAmount := func(limit task.QuotaLimit, to *uint64, value uint64) {
+		if changes(limit, value != 0) {
+			*to = value
+		}
+	}
+	copyAmount(task.LimitMemory, &l.MemoryBytes, in.GetMemoryBytes())
+	copyAmount(task.LimitPayloads, &l.PayloadBytes, in.GetPayloadBytes())
+	copyAmount(task.LimitHistory, &l.HistoryBytes, in.GetHistoryBytes())
+	copyAmount(task.LimitQueues, &l.Queues, in.GetQueues())
+	copyAmount(task.LimitSchedules, &l.Schedules, in.GetSchedules())
+	if changes(task.LimitRate, !newRate.IsZero()) {
+		l.Rate = newRate
+	}
+	for _, name := range fields {
+		if !slices.Contains(known, name) {
+			return l, fault.Invalid("fields: %q is not one of %s", message.Clip(name), strings.Join(known, ", "))
+		}
+	}
+	return l, nil
+}
+
+func (s *quotaService) GetQuota(ctx context.Context, req *pb.GetQuotaRequest) (*pb.GetQuotaResponse, error) {
+	if err := checkQuotaPattern(req.GetPattern()); err != nil {
+		return nil, err
+	}
+	if p := permit.From(ctx); !overlapsScope(p.Scope(), req.GetPattern()) {
+		return nil, p.Queue(req.GetPattern())
+	}
+	lag := node.Lag(s.node, req)
+	quota, err := s.read(ctx, req.GetPattern(), req.GetStale())
+	if err != nil {
+		return nil, err
+	}
+	return &pb.GetQuotaResponse{Quota: quota, Lag: lag}, nil
+}
+
+func (s *quotaService) read(ctx context.Context, pattern string, stale bool) (out *pb.Quota, err error) {
+	err = s.node.Read(ctx, stale, func(v *raftfsm.View) error {
+		quota, ok := v.Quota(pattern)
+		if !ok {
+			return errNoQuota(pattern)
+		}
+		out = viewQuota(&quota)
+		return nil
+	})
+	return out, err
+}
+
+func errNoQuota(pattern string) error { return fault.NotFound("no quota has the pattern %q", pattern) }
+
+// overlapsScope reports whether some queue name could match both a pattern and a caller's scope, where nil is all queues.
+func overlapsScope(scope []string, pattern string) bool {
+	return scope == nil || slices.ContainsFunc(scope, func(own string) bool { return task.PatternsOverlap(own, pattern) })
+}
+
+func (s *quotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest) (*pb.ListQuotasResponse, error) {
+	scope, queue := permit.From(ctx).Scope(), req.GetQueue()
+	if queue != "" {
+		if err := message.CheckQueue("", "queue", queue); err != nil {
+			return nil, err
+		}
+		if err := permit.From(ctx).Queue(queue); err != nil {
+			return nil, err
+		}
+		scope = []string{queue}
+	}
+	out := &pb.ListQuotasResponse{Lag: node.Lag(s.node, req)}
+	page := func(v *raftfsm.View, at *cursor, limit int) (more bool, _ error) {
+		quotas := v.Quotas()
+		for i := range quotas {
+			if quota := &quotas[i]; quota.Pattern > at.name && overlapsScope(scope, quota.Pattern) {
+				if len(out.GetQuotas()) == limit {
+					return true, nil
+				}
+				out.Quotas, at.name = append(out.Quotas, viewQuota(quota)), quota.Pattern
+			}
+		}
+		return false, nil
+	}
+	var err error
+	if out.NextCursor, err = readPage(ctx, s.node, req, listQuotas, 0, req.GetStale(), page); err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (s *quotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaRequest) (*pb.DeleteQuotaResponse, error) {
+	if err := checkQuotaPattern(req.GetPattern()); err != nil {
+		return nil, err
+	}
+	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
+		return nil, err
+	}
+	// The condition fails for a missing quota, but a retry of a successful deletion gets its recorded result.
+	remove := &task.DeleteDocument{Space: task.SpaceQuota, Name: req.GetPattern(), If: task.NoRevision - 1}
+	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		if _, ok := v.Quota(req.GetPattern()); ok {
+			remove.If = task.AnyRevision
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), remove), true)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(res.Items) != 1:
+		return nil, fault.ErrMixedUp
+	case res.Items[0].Code != task.OK:
+		return nil, errNoQuota(req.GetPattern())
+	}
+	return &pb.DeleteQuotaResponse{}, nil
+}
+
+func viewQuota(q *task.Quota) *pb.Quota {
+	l, u := &q.Limits, &q.Use
+	out := &pb.Quota{
+		Pattern: q.Pattern, ChangedAt: message.TimestampOf(time.UnixMicro(q.ChangedAt)),
+		Limits: &pb.QuotaLimits{
+			MemoryBytes: l.MemoryBytes, PayloadBytes: l.PayloadBytes, HistoryBytes: l.HistoryBytes, Queues: l.Queues, Schedules: l.Schedules,
+			Rate: viewRate(l.Rate),
+		},
+		Use: &pb.QuotaUse{
+			MemoryBytes: u.MemoryBytes, PayloadBytes: u.PayloadBytes, HistoryBytes: u.HistoryBytes, Queues: u.Queues, Schedules: u.Schedules,
+		},
+	}
+	for _, limit := range []task.QuotaLimit{task.LimitMemory, task.LimitPayloads, task.LimitQueues, task.LimitSchedules} {
+		if e := q.Describe(limit); e.Reached() {
+			out.Reached = append(out.Reached, string(limit))
+		}
+	}
+	return out
+}
+
+// explainQuota returns the reason why a quota delays the steps and children of a task, if it does.
+func explainQuota(v *raftfsm.View, t *task.Task) []*pb.Reason {
+	full, limited := v.FullestQuota(t.Queue)
+	if t.State != task.Scheduled || t.Reason.Suspended() || t.Attempt == 0 && t.Token == 0 || !limited || !raftfsm.StepsTakeTurnsIn(&full) {
+		return nil
+	}
+	return []*pb.Reason{{
+		Code: "quota_full", Message: "is snoozed at each new step until it gets a turn, because " + full.Usage() + ": " + full.Remedy(),
+	}}
+}
