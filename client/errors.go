@@ -43,6 +43,9 @@ var (
 	// ErrQueueFull means that the queue has reached its limit of tasks or payload bytes; see QueueSettings.MaxTasks. The message includes
 	// the numbers.
 	ErrQueueFull = errors.New("the queue is full")
+	// ErrQuotaExceeded means that a quota that covers the queue is full; see Quota. The message names the quota, the limit and its use.
+	// Such an error also matches ErrQueueFull. The client doesn't retry the request.
+	ErrQuotaExceeded = errors.New("a quota is full")
 	// ErrPositionLost means that the events after a position are no longer retained.
 	ErrPositionLost = errors.New("the events after this position are no longer retained")
 	// ErrDenied means that the credentials are missing or do not allow the request.
@@ -72,6 +75,7 @@ const (
 	reasonNoSpace           = "no_space"
 	reasonNoMemory          = "no_memory"
 	reasonQueueFull         = "queue_full"
+	reasonQuotaExceeded     = "quota_exceeded"
 	reasonPositionLost      = "position_lost"
 	reasonTooManyWaiters    = "too_many_waiters"
 	reasonTooManyWatchers   = "too_many_watchers"
@@ -116,7 +120,9 @@ func (e *Error) Is(target error) bool {
 	case ErrPositionLost:
 		return e.Reason == reasonPositionLost
 	case ErrQueueFull:
-		return e.Reason == reasonQueueFull
+		return e.Reason == reasonQueueFull || e.Reason == reasonQuotaExceeded
+	case ErrQuotaExceeded:
+		return e.Reason == reasonQuotaExceeded
 	case ErrNotFound:
 		return e.Code == codes.NotFound
 	case ErrConflict:
@@ -139,7 +145,7 @@ func (e *Error) Is(target error) bool {
 		return e.Reason == reasonNoMemory
 	case ErrOverloaded:
 		return e.Code == codes.ResourceExhausted && e.Reason != reasonNoSpace && e.Reason != reasonNoMemory && e.Reason != reasonQueueFull &&
-			e.Reason != reasonMailboxFull
+			e.Reason != reasonMailboxFull && e.Reason != reasonQuotaExceeded
 	case ErrDenied:
 		return e.Code == codes.PermissionDenied || e.Code == codes.Unauthenticated
 	case ErrUnavailable:

@@ -169,7 +169,7 @@ func TestOnlyWritesHaveUnknownOutcomes(t *testing.T) {
 	read := strings.Fields(`GetTask ListTasks SearchTasks ExplainTask WaitTask ListQueues GetQueue ListWorkers GetWorker GetStatus ListMembers
 		GetBackupHealth
 		Describe Judge ReadIndex ReadLog ListSchedules GetSchedule ListScheduleHistory CountOperation GetOperation ListOperations
-		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity ListAlerts GetOutput ReadOutput
+		ListDeadLetterGroups GetWorkflow ListWorkflows GetBatch ListBatches ListTokens ListAudit GetActivity GetSecurity GetQuota ListQuotas ListAlerts GetOutput ReadOutput
 		ReadActivity ReadJournal ListSteps`)
 	f := startForgetful(t)
 	c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: -1})

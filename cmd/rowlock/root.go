@@ -24,6 +24,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/operation"
 	"github.com/rowlock/rowlock/cmd/rowlock/outbox"
 	"github.com/rowlock/rowlock/cmd/rowlock/queue"
+	"github.com/rowlock/rowlock/cmd/rowlock/quota"
 	"github.com/rowlock/rowlock/cmd/rowlock/schedule"
 	"github.com/rowlock/rowlock/cmd/rowlock/serve"
 	"github.com/rowlock/rowlock/cmd/rowlock/step"
@@ -77,7 +78,7 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 serve
 		}},
 		{"operate", "Operate:", []*cobra.Command{
 			top.Command(p), workers.Command(p), cluster.Command(p), maintenance.VacuumCommand(p), maintenance.CheckCommand(p), backup.Command(p), certs.Command(p), keys.Command(p), tokens.Command(p), audit.Command(p),
-			doctorCommand(p), alert.Command(p), kubernetes.Command(p),
+			doctorCommand(p), alert.Command(p), quota.Command(p), kubernetes.Command(p),
 			benchCommand(p), manpage.Command(p, version().CommitTime), versionCommand(p),
 		}},
 	} {

@@ -29,8 +29,10 @@ type Queue struct {
 	HistoryTasks        uint64        `json:"history_tasks"`
 	HistoryBytes        uint64        `json:"history_bytes"`
 	LiveBytes           uint64        `json:"live_bytes"`
+	JournalBytes        uint64        `json:"journal_bytes,omitempty"`
 	Settings            QueueSettings `json:"settings"`
 	Health              QueueHealth   `json:"health"`
+	Quotas              []Quota       `json:"quotas,omitempty"` // set only by 'queue get'
 }
 
 // QueueSettings holds a queue's limits and task defaults. An omitted field has its built-in default.
@@ -92,7 +94,8 @@ func NewQueue(q *rowlockv1.Queue) Queue {
 		EnqueuedTotal: q.GetEnqueuedTotal(), CompletedTotal: q.GetCompletedTotal(), CancelledTotal: q.GetCancelledTotal(),
 		FailedAttemptsTotal: q.GetFailedAttemptsTotal(), OldestPendingAt: stamp(q.GetOldestPendingAt()), Workers: q.GetWorkers(),
 		HistoryTasks: q.GetHistoryTasks(), HistoryBytes: q.GetHistoryBytes(),
-		LiveBytes: q.GetLiveBytes(), Health: QueueHealth{Health: newHealth(q.GetHealth()), Code: q.GetHealth().GetCode()},
+		LiveBytes: q.GetLiveBytes(), JournalBytes: q.GetJournalBytes(),
+		Health: QueueHealth{Health: newHealth(q.GetHealth()), Code: q.GetHealth().GetCode()},
 		Settings: QueueSettings{
 			MaxAttempts: s.GetMaxAttempts(), MaxWorkerDeaths: s.GetMaxWorkerDeaths(), TimeoutSeconds: s.GetTimeoutSeconds(),
 			TTLSeconds: s.GetTtlSeconds(), Backoff: backoff(s.GetBackoff()), RetentionSeconds: s.GetRetentionSeconds(),
@@ -165,6 +168,12 @@ func (q Queue) Table(t *Table, now time.Time) {
 	t.Pair("history", fmt.Sprintf("%s, %s", Count(q.HistoryTasks, "task"), Size(q.HistoryBytes)))
 	t.Pair("live tasks", usage(q.live(), q.Settings.MaxTasks, func(n uint64) string { return fmt.Sprint(n) }))
 	t.Pair("live payloads", usage(q.LiveBytes, q.Settings.MaxBytes, Size))
+	if q.JournalBytes > 0 {
+		t.Pair("with journals", usage(q.LiveBytes+q.JournalBytes, q.Settings.MaxBytes, Size))
+	}
+	for i := range q.Quotas {
+		t.Pair("quota", q.Quotas[i].summary())
+	}
 	q.Settings.table(t)
 }
 

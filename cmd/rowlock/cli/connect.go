@@ -69,6 +69,7 @@ type Connection struct {
 	AccessAPI   rowlockv1.AccessServiceClient
 	AlertAPI    rowlockv1.AlertServiceClient
 	StepAPI     rowlockv1.StepServiceClient
+	QuotaAPI    rowlockv1.QuotaServiceClient
 }
 
 // Run connects to the servers, calls body, and closes the connection.
@@ -103,6 +104,7 @@ func (f *ClientFlags) Run(cmd *cobra.Command, body func(ctx context.Context, c *
 		AccessAPI:   rowlockv1.NewAccessServiceClient(conn),
 		AlertAPI:    rowlockv1.NewAlertServiceClient(conn),
 		StepAPI:     rowlockv1.NewStepServiceClient(conn),
+		QuotaAPI:    rowlockv1.NewQuotaServiceClient(conn),
 	})
 }
 

@@ -70,6 +70,7 @@ func (d *Doctor) limits(ctx context.Context) {
 	for _, m := range d.members {
 		if m.values["rowlock_limit_used"] != nil {
 			d.clusterLimits(m.values)
+			d.quotas(m)
 			if err := d.queueLimits(ctx, m.addr); err != nil {
 				d.add(Unknown, "limit", "queues", "", "cannot list the queues: %s", lastCause(err))
 			}
@@ -98,7 +99,7 @@ func (d *Doctor) clusterLimits(values metrics) {
 	}
 }
 
-// queueLimits reports the queues that are close to their own quotas.
+// queueLimits reports the queues that are close to their own limits.
 func (d *Doctor) queueLimits(ctx context.Context, addr string) error {
 	conn, err := d.dial(addr)
 	if err != nil {

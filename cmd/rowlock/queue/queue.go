@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
@@ -27,8 +29,9 @@ func Command(p *cli.Program) *cobra.Command {
 	return cmd
 }
 
-func printQueue(p *cli.Program, out *cli.Output, q *rowlockv1.Queue) error {
+func printQueue(p *cli.Program, out *cli.Output, q *rowlockv1.Queue, quotas ...*rowlockv1.Quota) error {
 	queue := render.NewQueue(q)
+	queue.Quotas = render.NewQuotas(quotas)
 	return out.Print(queue, func(table *render.Table) { queue.Table(table, p.Now()) })
 }
 
@@ -106,7 +109,11 @@ func getCommand(p *cli.Program) *cobra.Command {
 				return err
 			}
 			p.Lag(resp.GetLag())
-			return printQueue(p, out, resp.GetQueue())
+			quotas, err := c.QuotaAPI.ListQuotas(ctx, &rowlockv1.ListQuotasRequest{Queue: args[0], Stale: *stale})
+			if err != nil && status.Code(err) != codes.Unimplemented { // older servers have no quotas
+				return err
+			}
+			return printQueue(p, out, resp.GetQueue(), quotas.GetQuotas()...)
 		})
 	}
 	return cmd

@@ -83,7 +83,7 @@ class OverloadedError(RowlockError):
 
 
 class QueueFullError(RowlockError):
-    """The queue has reached its limit of tasks or payload bytes."""
+    """The queue has reached its limit of tasks or bytes, or a quota that covers it is full (`reason` is then "quota_exceeded")."""
 
 
 class NoSpaceError(RowlockError):
@@ -162,6 +162,7 @@ _BY_REASON: dict[str, type[RowlockError]] = {
     "signal_too_late": SignalTooLateError,
     "mailbox_full": MailboxFullError,
     "queue_full": QueueFullError,
+    "quota_exceeded": QueueFullError,
     "no_space": NoSpaceError,
     "no_memory": NoMemoryError,
     "position_lost": PositionLostError,

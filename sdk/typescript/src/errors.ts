@@ -17,7 +17,7 @@ import type { Receipt } from "./producer.js";
  * | `overloaded` | the servers are overloaded |
  * | `no_space` | the servers take no new tasks because their disks are full |
  * | `no_memory` | the servers refuse new tasks because the backlog fills their memory; see `retryAfter` |
- * | `queue_full` | the queue has reached its limit of tasks or bytes |
+ * | `queue_full` | the queue has reached its limit of tasks or bytes, or a quota is full (`reason` is `quota_exceeded`) |
  * | `mailbox_full` | the task has reached its limit of unreceived messages |
  * | `position_lost` | the events after a position are no longer kept |
  * | `denied` | the credentials are missing or don't allow the call |
@@ -146,6 +146,7 @@ const REASONS: Record<string, ErrorCode> = {
   no_space: "no_space",
   no_memory: "no_memory",
   queue_full: "queue_full",
+  quota_exceeded: "queue_full",
   mailbox_full: "mailbox_full",
   position_lost: "position_lost",
 };

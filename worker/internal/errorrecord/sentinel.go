@@ -21,7 +21,7 @@ var (
 		fs.ErrNotExist, fs.ErrExist, fs.ErrPermission, fs.ErrClosed, fs.ErrInvalid,
 		client.ErrInvalid, client.ErrNotFound, client.ErrConflict, client.ErrState, client.ErrStaleLease, client.ErrDraining,
 		client.ErrBatchClosed, client.ErrSignalTooLate, client.ErrMailboxFull, client.ErrOverloaded, client.ErrNoSpace, client.ErrNoMemory,
-		client.ErrQueueFull, client.ErrPositionLost, client.ErrDenied, client.ErrUnavailable,
+		client.ErrQueueFull, client.ErrPositionLost, client.ErrDenied, client.ErrUnavailable, client.ErrQuotaExceeded,
 	}
 )
 
