@@ -22,7 +22,7 @@ import (
 // for the rest of the page. <!-- not executed: reason --> skips the next block.
 var guides = []string{
 	"backup", "batches", "command-line", "data-recovery", "filters", "maintenance", "operations", "payload-encryption", "producers",
-	"queues", "restore", "schedules", "servers", "sharing", "tls", "watch", "workers", "workflows", "../api/README",
+	"queues", "quotas", "restore", "schedules", "servers", "sharing", "tls", "watch", "workers", "workflows", "../api/README",
 	"single-sign-on", "steps", "tokens", "../reference/export-format", "../reference/steps",
 }
 
