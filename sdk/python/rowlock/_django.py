@@ -15,9 +15,9 @@ _idle_caches: list[dict[str, Any]] = []  # the cache backends of finished tasks,
 
 
 def in_use() -> bool:
-    """Report whether the application has set up Django's database layer."""
+    """Report whether the application has set up Django's databases or caches."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
-    return settings is not None and settings.configured and "django.db" in sys.modules
+    return settings is not None and settings.configured and ("django.db" in sys.modules or "django.core.cache" in sys.modules)
 
 
 def _lend_caches() -> dict[str, Any]:

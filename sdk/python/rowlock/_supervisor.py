@@ -59,8 +59,10 @@ def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> 
                 dispatcher.run()
             drained = dispatcher.drained
         except StartupError as e:
-            if e.in_launcher and e.status >= 0:  # for example, manage.py binds a port that this process already has
-                raise UnsupervisableError(f"{sys.argv[0]} fails when it is started a second time") from None
+            # What the program did before it called the command may not be repeatable, such as binding a port.
+            imported = not options.own_command and any(target.partition(":")[0] in sys.modules for target in options.targets)
+            if (e.in_launcher or imported) and e.status >= 0:
+                raise UnsupervisableError(f"what {sys.argv[0]} sets up fails in a second process") from None
             raise
         finally:
             pool.close(drained)

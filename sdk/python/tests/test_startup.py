@@ -72,7 +72,19 @@ class Startup(CommandTest):
         self.write("launch.py", PORT + LAUNCHER)
         command = self.python("launch.py", "worker", "__main__", "--queues", self.queue)
         self.assertEqual(self.enqueue(app.pid).result(LONGEST), command.pid)
-        self.assertIn("launch.py fails when it is started a second time", "".join(self.lines("log")))
+        self.assertIn("what launch.py sets up fails in a second process", "".join(self.lines("log")))
+
+    def test_a_program_that_has_imported_the_application_runs_the_handlers_itself_if_necessary(self):
+        self.write("metrics.py", PORT)
+        command = self.python(
+            "-c", f"import metrics, rowlock.__main__ as m; m.main(['worker', 'metrics', '--queues', {self.queue!r}])"
+        )
+        self.assertEqual(self.enqueue(app.pid).result(LONGEST), command.pid)
+
+    def test_one_process_is_enough_if_the_others_cannot_bind_the_port(self):
+        self.write("metrics.py", PORT)
+        self.worker("--processes", "2", target="metrics")
+        self.enqueue(app.pid).result(LONGEST)
 
     def test_a_process_whose_port_blocks_its_replacement_keeps_serving(self):
         self.write("metrics.py", PORT)
