@@ -231,7 +231,7 @@ class Dispatcher:
             self._started += 1
             lease.session.mark_started(lease)
             return True
-        elif earlier is not None and time > earlier.stuck_at + self._settings.grace_period + STOP_WAIT:
+        elif earlier and not self._executor.supervised and time > earlier.stuck_at + self._settings.grace_period + STOP_WAIT:
             error = RuntimeError(f"an earlier attempt is still running on {self._settings.info['worker_id']} and cannot be stopped")
             self._executor.report(lease, error, serious=False)
             self._finish(lease, failed={"message": str(error)})

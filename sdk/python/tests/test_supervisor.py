@@ -72,9 +72,10 @@ class Timeouts(CommandTest):
         neighbour = self.enqueue(app.gated, "neighbour", max_attempts=1)
         for starts in (1, 2):
             self.wait_for("neighbour", starts)
-            self.enqueue(app.hang, "sleep", timeout=1, max_attempts=1)
+            hung = self.enqueue(app.hang, "sleep", timeout=1, backoff=[0.01], max_attempts=starts)
             self.wait_for("errors", starts)
-        time.sleep(1)  # fixed wait: the process must not be killed
+        time.sleep(7)  # fixed wait: the process must not be killed, and the retry that waits for it must not fail
+        self.assertEqual(len(self.client.get(hung.id).errors), 1)
         self.open_gate()
         self.assertEqual(str(neighbour.result(LONGEST)), self.lines("neighbour")[1])
 
