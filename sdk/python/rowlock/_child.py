@@ -55,6 +55,8 @@ def main(channel_fd: int, lifeline: int) -> int:
         worker.run()  # a subclass may override it
     except (_app.UsageError, errors.RowlockError) as e:
         return _app.print_error(e)
+    finally:
+        channel.socket.detach()  # only the end of the process closes it, because that starts the time limit for the exit
     return 0
 
 

@@ -1,6 +1,7 @@
 """A template is a process that has imported the application and runs no task. Forking it costs far less than another import.
 
-The supervisor sends one byte with the descriptors for a copy. The template sends ("forked", pid) and later ("exited", pid, status).
+The supervisor sends one byte with the descriptors for a copy. The template sends ("forked", pid) and later ("exited", pid, status),
+or ("failed", error).
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ class Template:
     def __init__(self, process: subprocess.Popen[bytes], channel: Channel, lifeline: int) -> None:
         self.process, self._channel, self._lifeline = process, channel, lifeline
         self._copies: dict[int, Copy] = {}
-        self._newest: Copy | None = None
+        self._newest: Copy | OSError | None = None
         self._connected = True
 
     def fork(self, fds: Sequence[int]) -> Copy:
@@ -46,17 +47,21 @@ class Template:
         if copy is None:
             self.process.kill()
             raise ChildProcessError(f"the template process {self.process.pid} did not fork")
+        if isinstance(copy, OSError):
+            raise copy
         return copy
 
     def receive(self, timeout: float = 0.0) -> bool:
         """Process the template's messages, and report whether it is still running."""
         messages = self._channel.receive(timeout) if self._connected else None
         self._connected = messages is not None
-        for kind, pid, *status in messages or ():
+        for kind, *values in messages or ():
             if kind == "forked":
-                self._newest = self._copies[pid] = Copy(self, pid)
+                self._newest = self._copies[values[0]] = Copy(self, values[0])
+            elif kind == "failed":
+                self._newest = values[0]
             else:
-                self._copies.pop(pid).returncode = status[0]
+                self._copies.pop(values[0]).returncode = values[1]
         return self._connected
 
     def close(self, timeout: float) -> None:
@@ -134,15 +139,25 @@ def serve(channel: Channel) -> list[int]:
                 return []
             if not fds:
                 return []
-            pid = os.fork()
-            with suppress(OSError):
-                os.setpgid(pid, pid)  # in both processes, so that the group exists before either relies on it
-            if pid == 0:
-                # What the import has created, such as a temporary directory, must outlive this copy.
-                for finalizer in list(getattr(weakref.finalize, "_registry", ())):
-                    finalizer.atexit = False
-                return fds
-            copies.add(pid)
-            channel.send(("forked", pid))
+            try:
+                if (pid := _fork()) == 0:
+                    return fds
+                copies.add(pid)
+                channel.send(("forked", pid))
+            except OSError as e:  # too little memory, or too many processes
+                channel.send(("failed", e))
             for fd in fds:
                 os.close(fd)
+
+
+def _fork() -> int:
+    pid = os.fork()
+    with suppress(OSError):
+        os.setpgid(pid, pid)  # in both processes, so that the group exists before either relies on it
+    if pid == 0:
+        # What the import has created, such as a temporary directory, must outlive this copy.
+        for finalizer in list(getattr(weakref.finalize, "_registry", ())):
+            finalizer.atexit = False
+        if (generator := sys.modules.get("numpy.random")) is not None:
+            generator.seed()  # as Python does for `random`, or every copy would draw the same numbers
+    return pid

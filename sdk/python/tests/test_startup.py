@@ -37,6 +37,7 @@ port.bind("\\0" + __file__)
 
 FORKED_APP = """
 import os, tempfile, threading
+import numpy.random
 from tests.supervised import *
 record("imports")
 scratch = tempfile.TemporaryDirectory(dir=".")
@@ -49,9 +50,17 @@ start_thread()
 if not os.environ.get("UNPREPARED"):
     os.register_at_fork(after_in_child=start_thread)
 
+def fork(real=os.fork):
+    if os.path.exists("no-memory"):
+        os.rename("no-memory", "fork-failed")
+        raise OSError("cannot allocate memory")
+    return real()
+
+os.fork = fork
+
 @task
-def scratch_exists():
-    return os.path.isdir(scratch.name)
+def draw():
+    return os.path.isdir(scratch.name) and numpy.random.random()
 """
 
 
@@ -104,7 +113,9 @@ class Startup(CommandTest):
         supervisor = self.worker("--max-tasks-per-child", "1", "--on-stop", "tests.supervised:stopped", target="forked")
         pids = {str(self.enqueue(app.pid).result(LONGEST)) for _ in range(3)}
         self.assertEqual(set(self.wait_for("stopped", 3)), pids)
-        self.assertTrue(self.client.enqueue("scratch_exists", queue=self.queue).result(LONGEST))
+        self.write("no-memory", "")
+        self.assertEqual(len({self.client.enqueue("draw", queue=self.queue).result(LONGEST) for _ in range(3)}), 3)
+        self.assertTrue((self.directory / "fork-failed").exists())
         self.assertIn("killed by SIGKILL", self.enqueue(app.crash, max_worker_deaths=1).wait(LONGEST).errors[-1].message)
         (template,) = self.lines("imports")
 
