@@ -99,5 +99,7 @@ class Hosts(CommandTest):
     def test_a_timeout_interrupts_a_greenlet_under_gevents_launcher(self):
         self.variables = {}
         self.client.enqueue("call_silent_peer", queue=self.queue, timeout=1, max_attempts=1)
-        self.assert_exits(self.start("python -m gevent.monkey --module rowlock worker tests.hosted --until-empty"))
+        self.assert_exits(
+            self.start("python -m gevent.monkey --module rowlock worker tests.hosted --until-empty --stop-timeout 2s")
+        )
         self.assertEqual(len(self.lines("cleaned-up")), 1, "\n".join(self.lines("log")))

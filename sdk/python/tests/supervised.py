@@ -108,7 +108,7 @@ def clean_up_slowly():
     try:
         time.sleep(600)
     except Stopped as e:
-        time.sleep(1.5)  # fixed wait: longer than the worker waits for a handler that has got no exception
+        time.sleep(3)  # fixed wait: longer than the worker waits for a handler that has got no exception
         record("cleaned", e.cause)
         raise
 

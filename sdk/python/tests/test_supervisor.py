@@ -88,7 +88,7 @@ class Timeouts(CommandTest):
 
     def test_at_concurrency_1_a_blocking_call_is_interrupted_and_the_cleanup_finishes(self):
         self.enqueue(app.clean_up_slowly, timeout=1, max_attempts=1)
-        self.assert_exits(self.worker("--concurrency", "1", "--stop-timeout", "0s", "--until-empty"))
+        self.assert_exits(self.worker("--concurrency", "1", "--stop-timeout", "2s", "--until-empty"))
         self.assertEqual(self.lines("cleaned"), ["timeout"])
 
     def test_a_cancelled_handler_is_killed_after_the_grace_period(self):
