@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import rowlock
-from rowlock import Client, Graph, InvalidError, NewBatch, TaskFailedError, Worker, current_task, steps, task
+from rowlock import Client, Graph, InvalidError, NewBatch, TaskFailedError, Worker, _eager, current_task, steps, task
 from tests.conformance import eventually
 
 ran = []
@@ -34,6 +34,13 @@ class Eager(unittest.TestCase):
         self.addCleanup(rowlock.use_client, rowlock.use_client(None))
         self.client = rowlock.default_client()
         ran.clear()
+
+    def test_a_unique_window_lasts_for_its_real_duration(self):
+        throttled = note.options(unique="eager-window", unique_for=100, unique_mode="return")
+        throttled.enqueue(1)
+        with mock.patch("time.time", return_value=time.time() + 60):
+            _eager._tasks.get()._advanced_at -= 60
+            self.assertTrue(throttled.enqueue(2).existing)
 
     def test_tasks_run_before_enqueue_returns(self):
         receipt = note.enqueue((1, 2))
