@@ -37,16 +37,6 @@ type event struct {
 	apply func()
 }
 
-// spawn is a child. It runs with its own Journal, and its outcome is then reported for a task that stands in for it.
-type spawn struct {
-	standIn task.ID
-	id      string
-	task    *pb.NewTask
-	journal Journal
-	started bool
-	failed  bool
-}
-
 // lock locks mu, and returns the machine.
 func (j *Journal) lock() *machine {
 	j.mu.Lock()
@@ -210,27 +200,31 @@ func (j *Journal) schedule(d time.Duration, apply func()) {
 	j.events = append(j.events, event{m.elapsed + d, apply})
 }
 
-// skip advances the clock until the suspended task can continue, and reports whether it can.
-func (j *Journal) skip() bool {
+// poll applies the events that are due, and reports whether the suspended task can continue. If it cannot, next is the time of its next
+// event or deadline.
+func (j *Journal) poll() (ready bool, next time.Duration, live bool) {
 	m := j.lock()
 	defer j.mu.Unlock()
-	for {
-		slices.SortStableFunc(j.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
-		for len(j.events) > 0 && j.events[0].at <= m.elapsed {
-			next := j.events[0]
-			j.events = j.events[1:]
-			next.apply()
-		}
-		ready := m.readyAt(j.suspension)
-		switch {
-		case ready <= m.now(), m.interrupts(j.suspension), !m.live():
-			return m.live()
-		case len(j.events) > 0 && j.events[0].at.Microseconds() <= ready-m.start.UnixMicro():
-			m.elapsed = j.events[0].at
-		case ready == math.MaxInt64:
-			return false
-		default:
-			m.elapsed = time.Duration(ready-m.start.UnixMicro()) * time.Microsecond
-		}
+	slices.SortStableFunc(j.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
+	for len(j.events) > 0 && j.events[0].at <= m.elapsed {
+		first := j.events[0]
+		j.events = j.events[1:]
+		first.apply()
 	}
+	next = never
+	for _, e := range j.events { // applying an event may have added one
+		next = min(next, e.at)
+	}
+	at := m.readyAt(j.suspension)
+	if at != math.MaxInt64 {
+		next = min(next, time.Duration(at-m.start.UnixMicro())*time.Microsecond)
+	}
+	return at <= m.now() || m.interrupts(j.suspension), next, m.live()
+}
+
+// skipTo advances the clock.
+func (j *Journal) skipTo(elapsed time.Duration) {
+	m := j.lock()
+	defer j.mu.Unlock()
+	m.elapsed = max(m.elapsed, elapsed)
 }

@@ -3,6 +3,7 @@ package workertest
 import (
 	"context"
 	"crypto/rand"
+	"math"
 	"slices"
 	"time"
 
@@ -18,6 +19,8 @@ const (
 	maxResumes = 20_000
 	// patience is the real time for which a call waits for other goroutines, whose clock cannot be simulated.
 	patience = time.Second
+	// never is the time of something that does not happen.
+	never = time.Duration(math.MaxInt64)
 )
 
 type signal struct {
@@ -56,8 +59,8 @@ func CancelAfter(d, grace time.Duration) Option {
 // StopAtSuspension ends the run at the first suspension, without skipping time or running children.
 func StopAtSuspension() Option { return func(a *attempt) { a.once = true } }
 
-// Child runs the children of A's kind, and their descendants, with a handler. A child gets one attempt. Children without a handler never
-// finish.
+// Child runs the children of A's kind, and their descendants, with a handler. A child gets one attempt, and its sleeps pass on its parent's
+// clock. Children without a handler never finish.
 func Child[A client.Args](handler func(context.Context, *worker.Task[A]) error) Option {
 	var args A
 	return ChildFunc(args.Kind(), worker.Typed(handler))
@@ -98,84 +101,68 @@ func (a *attempt) prepare(tb TB) {
 	}
 }
 
-// run runs a task, and resumes it after each suspension for as long as it can continue.
-func (a *attempt) run(tb TB, handler worker.HandlerFunc, raw *worker.RawTask, j *Journal, progress func(int, string)) worker.Outcome {
+// execution is a task that runs over several calls of run.
+type execution struct {
+	task     *worker.RawTask
+	journal  *Journal
+	progress func(int, string)
+	resumes  int
+	waiting  bool // its last attempt was suspended
+}
+
+// run runs a task, and resumes it after each suspension for as long as it can continue without its clock passing limit. If the limit stops
+// it, wake is when it next has something to do.
+func (a *attempt) run(tb TB, handler worker.HandlerFunc, e *execution, limit time.Duration) (_ worker.Outcome, wake time.Duration) {
 	tb.Helper()
 	for _, m := range slices.Backward(a.middleware) {
 		handler = m(handler)
 	}
 	goroutine := journal.CurrentGoroutine()
-	for range maxResumes {
-		t, view := *raw, &journal.Journal{}
+	for j := e.journal; e.resumes < maxResumes; e.resumes++ {
+		if e.waiting {
+			if ready, wake := a.wait(tb, j, limit); !ready {
+				return worker.Outcome{Kind: worker.Suspended}, wake
+			}
+			e.task.Token++
+		}
+		t, view := *e.task, &journal.Journal{}
 		lease := j.lease(&t)
 		if lease == nil {
-			return worker.Outcome{Kind: worker.Suspended}
+			return worker.Outcome{Kind: worker.Suspended}, never
 		}
 		ctx := view.Start(a.ctx, journal.Attempt{
 			Task: lease, Store: store{j}, Codec: &keyring.Keyring{}, TraceContext: &t.TraceContext, Cancel: func(error) {},
 			Goroutine: goroutine, Patience: patience,
 		})
-		outcome := worker.Try(ctx, handler, &t, progress)
+		outcome := worker.Try(ctx, handler, &t, e.progress)
 		if j.finish(outcome, view.Suspension); view.Restarted() {
-			raw.Attempt = 1
+			e.task.Attempt = 1
 		}
-		if outcome.Kind != worker.Suspended || a.once {
-			return outcome
+		if a.once {
+			return outcome, never
 		}
-		if a.runChildren(tb, j); !j.skip() {
-			return outcome
+		if e.waiting = outcome.Kind == worker.Suspended; !e.waiting {
+			a.runChildren(tb, j, true)
+			return outcome, never
 		}
-		raw.Token++
 	}
-	tb.Fatalf("workertest: task %s is still suspending after %d resumes: test an endless loop with StopAtSuspension", raw.ID, maxResumes)
-	return worker.Outcome{Kind: worker.Suspended}
+	tb.Fatalf("workertest: task %s is still suspending after %d resumes: test an endless loop with StopAtSuspension", e.task.ID, maxResumes)
+	return worker.Outcome{Kind: worker.Suspended}, never
 }
 
-// replacedChild returns the ID of the child whose stand-in has the ID prefix, or "". The caller holds mu.
-func (j *Journal) replacedChild(prefix string) string {
-	if prefix == "" {
-		return ""
-	}
-	if i := slices.IndexFunc(j.children, func(s *spawn) bool { return s.standIn.String() == prefix }); i >= 0 {
-		return j.children[i].id
-	}
-	return ""
-}
-
-// runChildren runs new children. Each finishes on the parent's clock after the time that it skipped.
-func (a *attempt) runChildren(tb TB, j *Journal) {
+// wait advances the clock of a suspended task and its children until the task can continue, but not beyond limit. If it cannot, wake is
+// when something happens next.
+func (a *attempt) wait(tb TB, j *Journal, limit time.Duration) (ready bool, wake time.Duration) {
 	tb.Helper()
-	m := j.lock()
-	m.leaseAll()
-	// The machine gets no Tick, which would also end its leases, so it never cancels the stand-ins of abandoned children.
-	abandoned := slices.Sorted(slices.Values(m.Abandoned()))
-	var ready []*spawn
-	for _, s := range j.children {
-		_, cancelled := slices.BinarySearch(abandoned, s.standIn)
-		if !s.started && !cancelled && m.LiveState(s.standIn) == task.Running && a.children[s.task.GetKind()] != nil {
-			s.started, ready = true, append(ready, s)
-			s.journal.keyPrefix = j.replacedChild(m.childLeases[s.standIn].KeyPrefix)
+	for {
+		children := a.runChildren(tb, j, false)
+		ready, wake, live := j.poll()
+		if !live || ready {
+			return live, never
 		}
-	}
-	j.mu.Unlock()
-	for _, s := range ready {
-		raw, before := newTask(s.task.GetKind(), s.task.GetPayload()), s.journal.Elapsed()
-		raw.ID = s.id
-		applyOptions(&raw, s.task)
-		outcome := a.run(tb, a.children[raw.Kind], &raw, &s.journal, nil)
-		took := s.journal.Elapsed() - before + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
-		o := task.Outcome{ID: s.standIn, Kind: task.OutcomeComplete, Data: outcome.Result}
-		switch outcome.Kind {
-		case worker.Completed:
-			s.journal.machine = nil // only a child that failed can run again
-		case worker.Failed, worker.FailedForGood:
-			o.Kind, o.Data = task.OutcomeFailPermanent, []byte(outcome.Err.Error())
-		default:
-			continue
+		if wake = min(wake, children); wake == never || wake > limit {
+			return false, wake
 		}
-		j.schedule(took, func() {
-			o.Token, s.failed = m.childLeases[s.standIn].Token, o.Kind != task.OutcomeComplete
-			m.apply(&task.Finish{Outcomes: []task.Outcome{o}})
-		})
+		j.skipTo(wake)
 	}
 }

@@ -102,7 +102,7 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 		o(&a)
 	}
 	a.prepare(tb)
-	outcome := a.run(tb, handler, &a.task, a.journal, record.take)
+	outcome, _ := a.run(tb, handler, &execution{task: &a.task, journal: a.journal, progress: record.take}, never)
 	steps, cancelled := a.journal.result(outcome)
 	return Result{
 		Outcome: outcome, Progress: record.taken(), Steps: steps, Cancelled: cancelled, Elapsed: a.journal.Elapsed(),
