@@ -77,6 +77,9 @@ func (j *Journal) start(s *spawn) {
 	s.journal.keyPrefix = j.replacedChild(j.machine.childLeases[s.standIn].KeyPrefix)
 	s.started, s.run = true, &execution{task: &raw, journal: &s.journal}
 	s.wake = j.machine.elapsed + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
+	if at := s.task.GetRunAt(); at != nil {
+		s.wake = max(s.wake, at.AsTime().Sub(j.machine.start))
+	}
 	s.offset = s.wake - s.journal.Elapsed()
 }
 

@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/rowlock/rowlock/client"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -57,5 +61,51 @@ func TestChildrenFollowTheParentsClock(t *testing.T) {
 				t.Errorf("the steps were %v, want %v", got, c.want)
 			}
 		})
+	}
+}
+
+func TestChildrenRespectTheirKeys(t *testing.T) {
+	child := workertest.ChildFunc("child", func(ctx context.Context, _ *worker.RawTask) error { return steps.Sleep(ctx, "sleep", time.Hour) })
+	run := func(option client.Option) workertest.Result {
+		return workertest.RunRaw(t, func(ctx context.Context, _ *worker.RawTask) error {
+			var children []*steps.Future[struct{}]
+			for _, name := range []string{"first", "second"} {
+				spawned, err := steps.Spawn[struct{}](ctx, name, client.Raw("child", nil), option)
+				if err != nil {
+					return err
+				}
+				children = append(children, spawned)
+			}
+			_, err := steps.All(ctx, children...)
+			return err
+		}, "parent", nil, child)
+	}
+	if r := run(client.Ordered("k")); r.Kind != worker.Completed || r.Elapsed != 2*time.Hour {
+		t.Errorf("ordered children: got %v after %v, want them to complete one after the other", r.Kind, r.Elapsed)
+	}
+	for name, option := range map[string]client.Option{"the same unique key": client.Unique("k"), "a dependency": client.DependsOn("0000000000002")} {
+		if r := run(option); r.Kind != worker.FailedForGood {
+			t.Errorf("children with %s: got %v (%v), want a permanent failure", name, r.Kind, r.Err)
+		}
+	}
+}
+
+// TestEveryFieldIsKnown fails when a journal write or a child gains a field. Convert it in convert.go, or add it to those without an effect.
+func TestEveryFieldIsKnown(t *testing.T) {
+	const (
+		converted = `kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
+			confirms_failures forget forget_prefix interrupt queue payload priority delay_seconds max_attempts timeout_seconds unique_key
+			unique_mode unique_window_seconds fair_key labels trace_context singleton_key ordered depends_on dependencies run_at`
+		neverSent = "value_json payload_json ref added_by"
+		// A child gets one attempt as soon as it is ready, on a worker that has every label and never dies.
+		noEffect = "task_id token backoff max_worker_deaths ttl_seconds require sticky_key batch_id on_parent_failure debounce_max_seconds"
+	)
+	known := strings.Fields(converted + " " + neverSent + " " + noEffect)
+	for _, message := range []proto.Message{&pb.JournalWrite{}, &pb.NewTask{}} {
+		for fields, i := message.ProtoReflect().Descriptor().Fields(), 0; i < fields.Len(); i++ {
+			if !slices.Contains(known, string(fields.Get(i).Name())) {
+				t.Errorf("workertest ignores %s", fields.Get(i).FullName())
+			}
+		}
 	}
 }

@@ -24,6 +24,10 @@ var (
 		task.EntryPending: pb.JournalEntry_pending, task.EntryDone: pb.JournalEntry_done, task.EntryFailed: pb.JournalEntry_failed,
 		task.EntryTimedOut: pb.JournalEntry_timed_out, task.EntryCancelled: pb.JournalEntry_cancelled,
 	}
+	uniqueModes = map[pb.UniqueMode]task.UniqueMode{
+		pb.UniqueMode_unique_default: task.UniqueReject, pb.UniqueMode_reject: task.UniqueReject, pb.UniqueMode_return: task.UniqueReturn,
+		pb.UniqueMode_replace: task.UniqueReplace, pb.UniqueMode_debounce: task.UniqueDebounce,
+	}
 	reopens = []task.Reopen{
 		pb.JournalWrite_never: task.ReopenNever, pb.JournalWrite_by_retry: task.ReopenByRetry, pb.JournalWrite_by_operator: task.ReopenByOperator,
 	}
@@ -44,9 +48,26 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		w.Until = in.GetUntil().AsTime().UnixMicro()
 	}
 	if in.GetChild() != nil {
-		w.Child = &task.NewTask{Queue: childQueue, Kind: "test"}
+		w.Child = standIn(in.GetChild())
 	}
 	return w
+}
+
+// standIn returns the task that represents a child in the state machine. It has the options that decide whether the child is accepted, and
+// whether it waits for others. All stand-ins share a queue, so their keys include the child's.
+func standIn(child *pb.NewTask) *task.NewTask {
+	t := &task.NewTask{Queue: childQueue, Kind: "test"}
+	if key := child.GetUniqueKey(); key != "" {
+		t.UniqueKey, t.UniqueMode = child.GetQueue()+"/"+key, uniqueModes[child.GetUniqueMode()]
+		t.UniqueWindow = task.Duration(math.Round(child.GetUniqueWindowSeconds() * 1e6))
+	}
+	if child.GetOrdered() {
+		t.SingletonKey, t.Ordered = child.GetQueue()+"/"+child.GetSingletonKey(), true
+	}
+	if len(child.GetDependsOn())+len(child.GetDependencies()) > 0 {
+		t.DependsOn = []task.ID{1} // the state machine refuses a child with any dependency
+	}
+	return t
 }
 
 // viewPage converts a page. The caller holds mu.

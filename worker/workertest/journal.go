@@ -206,14 +206,13 @@ func (j *Journal) poll() (ready bool, next time.Duration, live bool) {
 	m := j.lock()
 	defer j.mu.Unlock()
 	slices.SortStableFunc(j.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
-	for len(j.events) > 0 && j.events[0].at <= m.elapsed {
+	for next = never; len(j.events) > 0 && j.events[0].at <= m.elapsed; {
 		first := j.events[0]
-		j.events = j.events[1:]
+		j.events, next = j.events[1:], m.elapsed // an event may let a child continue
 		first.apply()
 	}
-	next = never
-	for _, e := range j.events { // applying an event may have added one
-		next = min(next, e.at)
+	if len(j.events) > 0 {
+		next = min(next, j.events[0].at)
 	}
 	at := m.readyAt(j.suspension)
 	if at != math.MaxInt64 {

@@ -132,6 +132,8 @@ export class Memory implements Caller {
     now: () => this.now,
     task: (id) => this.#task(id),
     spawn: (child) => {
+      if (parentsOf(child).length > 0 || ["return", "debounce"].includes(child.unique_mode ?? ""))
+        throw refuse(3, "a child cannot have dependencies, or the unique_mode return or debounce", "invalid");
       const holder = this.#admit(child, true);
       return holder && this.#keepsKey(holder, child) ? undefined : this.#add(child);
     },
