@@ -5,8 +5,10 @@ import { run, scratch, startRowlock } from "./support.js";
 
 const url = await startRowlock();
 const jestConfig = { rootDir: "runners", testRegex: "jest.spec.cjs", transform: {}, cacheDirectory: scratch };
+const jest = ["node_modules/jest/bin/jest.js", "--runInBand", "--no-watchman", "--config", JSON.stringify(jestConfig)];
 const runners = {
-  Jest: ["node_modules/jest/bin/jest.js", "--runInBand", "--no-watchman", "--config", JSON.stringify(jestConfig)],
+  Jest: jest,
+  "Jest-jsdom": [...jest, "--env", "jsdom"],
   Vitest: ["node_modules/vitest/vitest.mjs", "run", "vitest.spec.js"],
 };
 

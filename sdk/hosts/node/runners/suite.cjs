@@ -1,6 +1,10 @@
 // An application's tests, for Jest and Vitest. Timers and the date are fake, from before the SDK is loaded.
 const { readFile } = require("node:fs/promises");
 const { join } = require("node:path");
+const { deserialize, serialize } = require("node:v8");
+
+/** Returns a copy in the realm of Node.js itself, which under Jest is not the test's. */
+const foreign = (value) => deserialize(serialize(value));
 
 module.exports = function suite({ test, expect, advance, sdk, testing }) {
   const { Client, Permanent, sandboxed, steps, task } = sdk;
@@ -50,9 +54,12 @@ module.exports = function suite({ test, expect, advance, sdk, testing }) {
 
   test("values and errors of Node.js itself are recognized", async () => {
     const client = new testing.TestClient();
-    const runAt = structuredClone(new Date(4e12));
+    const runAt = foreign(new Date(4e12));
     expect(Number((await client.get(await client.enqueue("t", null, { runAt }))).runAt)).toBe(4e12);
-    await expect(client.enqueue("t", structuredClone(new Map([[1, 2]])))).rejects.toThrow(/Map/);
+    await expect(client.enqueue("t", foreign(new Map([[1, 2]])))).rejects.toThrow(/Map/);
+    await client.enqueue("dated", { at: new Date(1) });
+    await client.assertEnqueued("dated", { at: foreign(new Date(1)) });
+    await expect(client.assertEnqueued("dated", { at: foreign(new Date(2)) })).rejects.toThrow();
     const missing = await readFile(join(__dirname, "missing")).catch((e) => e);
     expect(new Permanent(missing).message).toMatch(/^ENOENT: no such file/);
   });

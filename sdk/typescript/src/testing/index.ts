@@ -1,7 +1,7 @@
 /** Testing without a server: an in-memory client, and a function that runs one handler. */
 
 import { AssertionError } from "node:assert";
-import { isDeepStrictEqual } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
 import { Client, type ClientConfig, loggerOf } from "../client.js";
 import { PLAIN } from "../codec.js";
 import { type Duration, milliseconds } from "../duration.js";
@@ -227,14 +227,10 @@ function kindOf(type: AnyTaskType | string): string {
 /** Reports whether a value includes the fields of another. */
 function matches(value: unknown, wanted: unknown): boolean {
   if (wanted === undefined) return true;
-  if (
-    typeof wanted !== "object" ||
-    wanted === null ||
-    Array.isArray(wanted) ||
-    wanted instanceof Date ||
-    wanted instanceof Uint8Array
-  )
-    return isDeepStrictEqual(value, wanted);
+  // Under Jest, these may have the prototypes of another realm.
+  if (types.isDate(wanted)) return types.isDate(value) && value.getTime() === wanted.getTime();
+  if (types.isUint8Array(wanted)) return types.isUint8Array(value) && Buffer.compare(value, wanted) === 0;
+  if (typeof wanted !== "object" || wanted === null || Array.isArray(wanted)) return isDeepStrictEqual(value, wanted);
   if (typeof value !== "object" || value === null) return false;
   return Object.entries(wanted).every(([key, v]) => matches((value as Record<string, unknown>)[key], v));
 }

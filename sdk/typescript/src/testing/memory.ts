@@ -1,3 +1,4 @@
+import { deserialize, serialize } from "node:v8";
 import { clearTimeout, performance, setTimeout } from "../clock.js";
 import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
@@ -164,7 +165,7 @@ export class Memory implements Caller {
         wait,
       });
       if (id !== undefined) this.#answers.set(id, value);
-      return structuredClone(value) as T;
+      return deserialize(serialize(value)) as T; // jsdom has no structuredClone
     }
     throw unsupported(`${method} ${url.pathname}`);
   }
