@@ -16,6 +16,8 @@ const (
 	turnIdleTime = 10 * time.Second
 	// stepPause is the shortest time for which a task without a turn is snoozed. The longest is twice that.
 	stepPause = time.Second
+	// minHourlyGrowth is the least number of bytes by which the journals of a full quota may grow in an hour; see stepTurn.idleTime.
+	minHourlyGrowth = 4 << 20
 )
 
 // stepTurns decides which tasks may start steps while memory is nearly full. If all tasks ran, their journals would grow together and none
@@ -38,6 +40,23 @@ type stepTurn struct {
 	// resumed separates tasks that had a journal when they got the turn from those that had none, so that neither group starves the other.
 	resumed bool
 	usedAt  time.Time
+	// In a quota, journal is the task's journal footprint when it got the turn.
+	journal int
+}
+
+// turnPool describes the turns of the cluster or of a quota.
+type turnPool struct {
+	scope  quotaKey
+	limit  uint64 // of the quota
+	scarce bool
+}
+
+func clusterPool(c *clusterMemory, used uint64) turnPool {
+	return turnPool{scarce: used >= c.percent(singleTurnPercent)}
+}
+
+func quotaPool(full *task.QuotaError) turnPool {
+	return turnPool{scope: quotaKey{full.Pattern, full.OfQueue}, limit: full.Max, scarce: full.Percent() >= singleTurnPercent}
 }
 
 // AdmitStep is called before a running task adds to its journal. If pause is not 0, the worker must start no further step of the task for
@@ -51,7 +70,7 @@ func StepsTakeTurnsIn(full *task.QuotaError) bool { return full.Percent() >= jou
 
 func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 	if full, ok := s.fullQuota(id); ok {
-		had, has := s.take(quotaKey{full.Pattern, full.OfQueue}, id, true, full.Percent() >= singleTurnPercent)
+		had, has := s.take(quotaPool(&full), id, true)
 		switch {
 		case has:
 		case !had && full.Percent() >= stepRefusalPercent:
@@ -79,7 +98,7 @@ func (s *stepTurns) admitInCluster(id task.ID) (time.Duration, error) {
 	if c.budget == 0 || used < c.percent(journalPercent) {
 		return 0, nil
 	}
-	had, has := s.take(quotaKey{}, id, true, used >= c.percent(singleTurnPercent))
+	had, has := s.take(clusterPool(c, used), id, true)
 	switch {
 	case has:
 		return 0, nil
@@ -101,10 +120,10 @@ func (s *stepTurns) pauseLeases(results []task.Result) {
 		for k := range results[i].Leased {
 			l, has := &results[i].Leased[k], true
 			if full, ok := s.fullQuota(l.ID); ok {
-				_, has = s.take(quotaKey{full.Pattern, full.OfQueue}, l.ID, l.Journal != nil, full.Percent() >= singleTurnPercent)
+				_, has = s.take(quotaPool(&full), l.ID, l.Journal != nil)
 			}
 			if has && clusterFull {
-				_, has = s.take(quotaKey{}, l.ID, l.Journal != nil, used >= c.percent(singleTurnPercent))
+				_, has = s.take(clusterPool(c, used), l.ID, l.Journal != nil)
 			}
 			if !has {
 				l.StepPause = jitteredPause().Microseconds()
@@ -119,21 +138,21 @@ func jitteredPause() time.Duration { return stepPause + rand.N(stepPause) }
 //
 // If memory is scarce, each group has one turn, and a task keeps it for a while when it suspends. A suspension frees no memory, so passing
 // the turn on at once would let the journals grow at full speed.
-func (s *stepTurns) take(scope quotaKey, id task.ID, resumed, scarce bool) (had, has bool) {
+func (s *stepTurns) take(pool turnPool, id task.ID, resumed bool) (had, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, running := s.now(), false
+	now, running, journal, scope, scarce := s.now(), false, 0, pool.scope, pool.scarce
 	s.guard.replica.read(func(m *task.Machine) {
-		running = m.LiveState(id) == task.Running
+		running, journal = m.LiveState(id) == task.Running, m.JournalFootprint(id)
 		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool {
 			if t.scope != scope {
 				return m.LiveState(t.id) == task.None
 			}
 			if t.id == id {
-				had, resumed = true, t.resumed
+				had, resumed, journal = true, t.resumed, t.journal
 				return true
 			}
-			return t.ended(m, now, scarce)
+			return t.ended(m, now, pool)
 		})
 	})
 	free := maxTurns
@@ -146,13 +165,23 @@ func (s *stepTurns) take(scope quotaKey, id task.ID, resumed, scarce bool) (had,
 		}
 	}
 	if has = running && free > 0; has {
-		s.turns = append(s.turns, stepTurn{id: id, scope: scope, resumed: resumed, usedAt: now})
+		s.turns = append(s.turns, stepTurn{id: id, scope: scope, resumed: resumed, usedAt: now, journal: journal})
 	}
 	return had, has
 }
 
-func (t stepTurn) ended(m *task.Machine, now time.Time, scarce bool) bool {
-	idle := now.Sub(t.usedAt) >= turnIdleTime
+// idleTime returns how long a task that is not running steps keeps its turn. In a quota, it is longer the more memory the task leaves
+// behind, so that tasks that grow and never finish add about the quota's limit per hour, rather than a whole journal per turnIdleTime.
+func (t stepTurn) idleTime(m *task.Machine, pool turnPool) time.Duration {
+	if pool.limit == 0 {
+		return turnIdleTime
+	}
+	grown := max(m.JournalFootprint(t.id)-t.journal, 0)
+	return max(turnIdleTime, time.Hour/time.Duration(min(max(pool.limit, minHourlyGrowth), 1<<40))*time.Duration(grown))
+}
+
+func (t stepTurn) ended(m *task.Machine, now time.Time, pool turnPool) bool {
+	idle := now.Sub(t.usedAt) >= t.idleTime(m, pool)
 	switch m.LiveState(t.id) {
 	case task.None:
 		return true
@@ -160,6 +189,6 @@ func (t stepTurn) ended(m *task.Machine, now time.Time, scarce bool) bool {
 		journal, _ := m.Journal(t.id, 0, 0)
 		return idle && journal.Total == 0
 	default:
-		return idle || !scarce
+		return idle || !pool.scarce
 	}
 }

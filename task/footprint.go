@@ -86,6 +86,14 @@ func (m *Machine) LargestQueue() (name string, bytes uint64) {
 	return name, bytes
 }
 
+// JournalFootprint returns the memory of a live task's journal.
+func (m *Machine) JournalFootprint(id ID) int {
+	if s := m.index.get(id); s != 0 {
+		return len(m.journalOf(m.tasks.at(s)))
+	}
+	return 0
+}
+
 // NewTaskFootprint is reserved for a new task in addition to its encoded size. It covers a task with a fair key of its own.
 const NewTaskFootprint = 1024
 

@@ -1,0 +1,108 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// withQuota puts the queue of a turnsFixture under a quota, and returns a guard that uses the fixture's clock.
+func (f *turnsFixture) withQuota(limits task.QuotaLimits) *quotaGuard {
+	f.apply(task.PutQuota("q*", limits, task.AnyRevision))
+	f.guard.replica.metered.Store(true)
+	g := newQuotaGuard(f.guard.replica)
+	g.now = f.guard.steps.now
+	return g
+}
+
+func refusedLimit(err error) task.QuotaLimit {
+	if e, ok := errors.AsType[*task.QuotaError](err); ok {
+		return e.Limit
+	}
+	return ""
+}
+
+func TestRequestsInFlightCountTowardAQuota(t *testing.T) {
+	g := newTurnsFixture(t, 0).withQuota(task.QuotaLimits{PayloadBytes: 1500})
+	large := func() []task.Command {
+		return []task.Command{&task.EnqueueGraph{Tasks: []task.NewTask{{Queue: "q", Payload: make([]byte, 1000)}}}}
+	}
+	first, err := g.admit(large())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := g.admit(large()); refusedLimit(err) != task.LimitPayloads {
+		t.Errorf("a concurrent request: got %v, want the limit on payloads", err)
+	}
+	first.Release(true)
+	if _, err := g.admit(large()); err != nil {
+		t.Errorf("after the first request has failed: got %v, want success", err)
+	}
+}
+
+func TestRetriesAndImportsCountTowardTheRate(t *testing.T) {
+	f := newTurnsFixture(t, 0)
+	f.end(1, task.OutcomeFailPermanent)
+	operation := f.apply(&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationRetry, States: []task.State{task.DeadLetter}}})
+	g := f.withQuota(task.QuotaLimits{Rate: task.Rate{Tasks: 1, Per: 1e6}})
+	for _, c := range []task.Command{
+		&task.Retry{IDs: []task.ID{1}},
+		&task.Rewind{ID: 1},
+		&task.Correct{ID: 1, Retry: true},
+		&task.StepOperation{ID: operation[0].Items[0].ID, Tasks: []task.OperationTask{{ID: 1, State: task.DeadLetter}}},
+		&task.ImportTasks{Tasks: []task.ImportedTask{{NewTask: task.NewTask{Queue: "q2"}}}},
+	} {
+		f.now = f.now.Add(time.Second)
+		_, first := g.admit([]task.Command{c})
+		if _, second := g.admit([]task.Command{c}); first != nil || refusedLimit(second) != task.LimitRate {
+			t.Errorf("%T twice in a second: got %v and %v, want success and the rate", c, first, second)
+		}
+	}
+}
+
+func TestProducersCannotUseUpTheRateOfChildren(t *testing.T) {
+	f := newTurnsFixture(t, 0)
+	g := f.withQuota(task.QuotaLimits{Rate: task.Rate{Tasks: 1, Per: 1e6}})
+	if _, err := g.admit([]task.Command{enqueue("q", 5)}); err != nil {
+		t.Fatal(err)
+	}
+	admitted := 0
+	for range 20 {
+		child := &task.NewTask{Queue: "q"}
+		if _, err := g.admit([]task.Command{&task.WriteJournal{Writes: []task.JournalWrite{{ID: 1, Child: child}}}}); err != nil {
+			t.Fatal(err)
+		}
+		if !child.IsRefused() {
+			admitted++
+		}
+	}
+	if admitted != 6 {
+		t.Errorf("got %d children, want the 6 that take the quota 10 s ahead of its rate", admitted)
+	}
+}
+
+func TestTaskThatLeavesALargeJournalDelaysTheNextTurn(t *testing.T) {
+	f := newTurnsFixture(t, 0)
+	f.withQuota(task.QuotaLimits{MemoryBytes: 1})
+	f.expect(1, "continue")
+	grow := &task.WriteJournal{}
+	for i := range 1000 { // about 300 KB, or 4 minutes at minHourlyGrowth
+		name := fmt.Sprint(i, strings.Repeat("x", 250))
+		grow.Writes = append(grow.Writes, task.JournalWrite{ID: 1, Token: f.leases[0].Leased[0].Token, Kind: task.EntryStep, Name: name})
+	}
+	f.apply(grow)
+	f.end(1, task.OutcomeSnooze)
+	for _, after := range []struct {
+		wait time.Duration
+		want task.QuotaLimit
+	}{{3 * time.Minute, task.LimitMemory}, {2 * time.Minute, ""}} {
+		f.now = f.now.Add(after.wait)
+		if _, err := f.guard.steps.admit(2); refusedLimit(err) != after.want {
+			t.Errorf("another %v later: got %v, want the refusal %q", after.wait, err, after.want)
+		}
+	}
+}
