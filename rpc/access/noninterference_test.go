@@ -65,6 +65,9 @@ type interference struct {
 func TestNonInterference(t *testing.T) {
 	c := start(t, withMetrics, func(config *rpc.Config) { config.Pprof = true })
 	mail := c.grant("mail", "operator:mail.*", "worker:mail.*")
+	for _, pattern := range []string{"billing.*", "mail." + metadataMarker + "*"} {
+		c.do(c.root, "SetQuota", `{"pattern":%q, "limits":{"queues":10000}}`, pattern)
+	}
 	foreign := c.plant(mail, "mail.out", metadataMarker, contentMarker)
 	unnamed := c.plant(mail, "mail."+metadataMarker, metadataMarker, contentMarker) // not even its names may appear
 	for _, kind := range []string{"task", "batch", "workflow", "operation", "session"} {
