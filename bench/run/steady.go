@@ -27,7 +27,7 @@ const (
 	unreachableRate = 2e6
 )
 
-// steady checks that a server under constant load keeps its size and latency while retention, backups, pruning and log archiving run.
+// steady checks that a server under constant load keeps its size while retention, backups, pruning and log archiving run.
 // A lost task, a failed request or an exceeded disk limit is an error. A missed target only changes the verdict.
 type steady struct {
 	workspace

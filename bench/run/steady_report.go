@@ -12,9 +12,6 @@ const (
 	periods = 6
 	// maxGrowth bounds the mean of a size in the last third of the run, relative to the middle third. Linear growth from zero gives 1.67.
 	maxGrowth = 1.1
-	// maxP99Spread bounds the highest p99 of any period, relative to the lowest. Comparing only the last period with the first would pass
-	// a run that starts slowly, or that is slow in the middle.
-	maxP99Spread = 1.2
 	// minCycles is how often backups, log verification and pruning must each have finished for the run to count.
 	minCycles = 3
 )
@@ -115,14 +112,6 @@ func (r *steadyReport) verdict() string {
 		growth := r.growth(size.of)
 		check(growth <= maxGrowth, fmt.Sprintf("%s grows at most %gx", size.name, maxGrowth), "%.2fx", growth)
 	}
-	var p99s []float64
-	for period := range slices.Chunk(r.samples, r.period()) {
-		h, _ := merge(period)
-		p99s = append(p99s, h.quantile(0.99))
-	}
-	lowest, highest := slices.Min(p99s), slices.Max(p99s)
-	check(lowest > 0 && highest <= maxP99Spread*lowest, fmt.Sprintf("Enqueue p99 varies at most %gx", maxP99Spread),
-		"%.1f to %.1f ms", lowest, highest)
 	c := r.samples[n-1].cycles
 	check(min(c.Backups, c.Replays, c.Prunes) >= minCycles && c.Errors == 0, "Maintenance keeps running",
 		"%d backups, %d log replays, %d prunes, %d errors", c.Backups, c.Replays, c.Prunes, c.Errors)

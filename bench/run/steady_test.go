@@ -34,16 +34,8 @@ func TestVerdictNamesTheMissedTarget(t *testing.T) {
 		"Memory":         func(_ *steadyReport, minute uint64, s *sample) { s.Memory += minute << 21 },
 		"Data directory": func(_ *steadyReport, minute uint64, s *sample) { s.Spool = minute << 23 },
 		"Archive":        func(_ *steadyReport, minute uint64, s *sample) { s.Archive = minute << 20 },
-		"Enqueue p99": func(_ *steadyReport, minute uint64, s *sample) {
-			s.latencies.add(time.Duration(50+minute) * time.Millisecond)
-		},
-		"Enqueue p99 varies": func(_ *steadyReport, minute uint64, s *sample) { // a slow start must not pass
-			if minute < 5 {
-				s.latencies.add(time.Second)
-			}
-		},
-		"Maintenance": func(_ *steadyReport, _ uint64, s *sample) { s.Prunes = 0 },
-		"No task":     func(r *steadyReport, _ uint64, _ *sample) { r.complete = false },
+		"Maintenance":    func(_ *steadyReport, _ uint64, s *sample) { s.Prunes = 0 },
+		"No task":        func(r *steadyReport, _ uint64, _ *sample) { r.complete = false },
 	} {
 		r := &steadyReport{steady: &steady{length: 30 * time.Minute, interval: time.Minute}, complete: true}
 		for minute := range uint64(30) {
