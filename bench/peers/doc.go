@@ -8,6 +8,8 @@
 // sdk.go compares the Python and TypeScript SDKs with Celery and BullMQ, using the scripts in the sdks directory. steps.go compares
 // durable steps with Restate and DBOS, using those in the steps directory.
 //
+// latency.go measures enqueue latency at a fixed rate, also while Rowlock searches, backs up and purges.
+//
 // `make bench-peers` writes [the results] to bench/README.md, and the versions and settings to bench/METHOD.md.
 //
 // [the results]: https://github.com/rowlock/rowlock/blob/main/bench/README.md#rowlock-and-others

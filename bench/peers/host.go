@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/loadgen"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/faultproxy"
 )
@@ -40,6 +41,10 @@ type host struct {
 	credentials *credentials  // if not nil, the servers require TLS and the secret
 	rtt         time.Duration // the round-trip time between members; see memberAddress
 	proxies     []*faultproxy.Proxy
+
+	tuning tuning
+	cgroup cgroup // limits the CPU time of all servers
+	pprof  bool   // Rowlock serves execution traces
 }
 
 // server is a running server process.
@@ -59,6 +64,9 @@ func (e *missingError) Error() string { return e.program + " is not installed: "
 // program returns the path of a program. It searches h.programs, then the directories that match patterns, and then PATH. install tells the
 // user how to get a missing program.
 func (h *host) program(name, install string, patterns ...string) (string, error) {
+	if name == "rowlock" && h.tuning.binary != "" {
+		return filepath.Abs(h.tuning.binary)
+	}
 	for _, dir := range h.programs {
 		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
 			return filepath.Abs(path)
@@ -126,6 +134,10 @@ func (h *host) run(cmd *exec.Cmd, stop syscall.Signal) error {
 	}
 	defer log.Close() // the child has its own descriptor
 	cmd.Stdout, cmd.Stderr = log, log
+	if h.cgroup != "" {
+		program, args := h.cgroup.wrap(cmd.Path, cmd.Args[1:])
+		cmd.Path, cmd.Args = program, append([]string{program}, args...)
+	}
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
@@ -236,6 +248,31 @@ func (h *host) await(ctx context.Context, serves func(ctx context.Context) error
 	}
 }
 
+// awaitIdle waits until the servers have been nearly idle for a second, but not longer than stopTime.
+func (h *host) awaitIdle(ctx context.Context) error {
+	const idleCPU = 150 * time.Millisecond
+	var before time.Duration
+	for start := time.Now(); time.Since(start) < stopTime; {
+		processes, err := h.processes()
+		if err != nil {
+			return err
+		}
+		var used time.Duration
+		for _, process := range processes {
+			own, _ := loadgen.ProcessCPU(process) // a child may have exited
+			used += own
+		}
+		if before > 0 && (used-before).Abs() < idleCPU {
+			break
+		}
+		before = max(used, 1)
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // tail returns the end of the server's log.
 func (s *server) tail() string {
 	const maxBytes = 1000
@@ -279,7 +316,7 @@ func (h *host) close() error {
 	for _, s := range h.servers {
 		<-s.exited
 	}
-	return os.RemoveAll(h.dir)
+	return errors.Join(h.cgroup.remove(), os.RemoveAll(h.dir))
 }
 
 // output runs a program that prints its version, and returns the output.

@@ -2,8 +2,11 @@ package main
 
 import (
 	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -24,7 +27,7 @@ var (
 
 // ledger numbers the tasks of one queue and records which have run.
 type ledger struct {
-	padding    string // the text that follows the number in each payload
+	padding    string // the text that follows the number in each payload; if empty, each payload has its own
 	next       atomic.Uint64
 	acked      atomic.Uint64 // acknowledged as durable
 	ran        atomic.Uint64 // distinct tasks that ran
@@ -50,16 +53,35 @@ func newLargeLedger() *ledger {
 	return l
 }
 
+// newRandomLedger returns a ledger whose payloads all differ, so that compressing them in a backup takes realistic work.
+func newRandomLedger() *ledger {
+	l := newLedger()
+	l.padding = ""
+	return l
+}
+
+// paddingOf returns the text that follows the number in a task's payload.
+func (l *ledger) paddingOf(number uint64) string {
+	if l.padding != "" {
+		return l.padding
+	}
+	random, raw := mathrand.NewPCG(number, 0), make([]byte, 0, payloadBytes)
+	for len(raw) < payloadBytes*3/4 {
+		raw = binary.LittleEndian.AppendUint64(raw, random.Uint64())
+	}
+	return base64.StdEncoding.EncodeToString(raw)[:payloadBytes-numberBytes]
+}
+
 // payload returns the payload and the number of the next task.
 func (l *ledger) payload() (text string, number uint64) {
 	number = l.next.Add(1) - 1
-	return fmt.Sprintf("%0*d", numberBytes, number) + l.padding, number
+	return fmt.Sprintf("%0*d", numberBytes, number) + l.paddingOf(number), number
 }
 
 // handle records that a task ran. It is the handler of every worker.
 func (l *ledger) handle(payload string) {
 	number, err := strconv.ParseUint(payload[:min(len(payload), numberBytes)], 10, 64)
-	if err != nil || payload[min(len(payload), numberBytes):] != l.padding || number >= maxTasks {
+	if err != nil || payload[min(len(payload), numberBytes):] != l.paddingOf(number) || number >= maxTasks {
 		l.unexpected.Add(1)
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -25,6 +26,8 @@ type config struct {
 	out      string
 	scripts  string
 	python   string
+	latency  latencyConfig
+	tuning   tuning
 }
 
 const (
@@ -37,15 +40,18 @@ const (
 func main() {
 	var c config
 	flag.StringVar(&c.only, "only", "", "measure only these, separated by commas: words in the names of systems, and the parts "+
-		"base, connections, payloads, http, tls and rtt; or, alone, sdks or steps")
+		"base, connections, payloads, http, tls and rtt, and single to omit clusters; "+
+		"or, alone, sdks or steps; or latency, which names of systems may follow")
 	flag.IntVar(&c.rounds, "rounds", 3, "number of interleaved rounds")
-	flag.DurationVar(&c.each, "time", 0, "duration of each measurement (default 1s, and 2s for sdks and steps)")
+	flag.DurationVar(&c.each, "time", 0, "duration of each measurement (default 1s, 2s for sdks and steps, and 10s for latency)")
 	flag.StringVar(&c.dir, "dir", "", "parent directory for server data, on a disk (default: the temporary directory)")
 	flag.StringVar(&c.programs, "programs", "", "colon-separated directories to search for programs before PATH")
 	flag.IntVar(&c.port, "port", 27000, "first loopback port to try for the other systems' servers")
 	flag.StringVar(&c.out, "out", "", "update README.md, METHOD.md and the charts in this directory, unless -only selects part of a comparison")
 	flag.StringVar(&c.scripts, "scripts", "bench/peers/sdks", "directory of the scripts of the SDK comparison")
 	flag.StringVar(&c.python, "python", ".bin/peers-python/bin/python", "Python interpreter that has Celery and the SDK's dependencies")
+	c.latency.defineFlags()
+	c.tuning.defineFlags()
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C exits without waiting for the servers
@@ -59,11 +65,18 @@ func main() {
 
 // run runs the selected comparisons and prints the results.
 func run(ctx context.Context, c config) error {
-	if flag.NArg() > 0 || c.rounds < 1 || c.each < 0 || c.port < 1024 {
-		return errors.New("-rounds and -time must be positive, -port must be at least 1024, and only flags are accepted")
+	if flag.NArg() > 0 || c.rounds < 1 || c.each < 0 || c.tuning.cpus < 0 || c.port < 1024 {
+		return errors.New("-rounds, -time and -cpus must be positive, -port must be at least 1024, and only flags are accepted")
 	}
 	if err := onDisk(c.dir); err != nil {
 		return err
+	}
+	if c.tuning.changed() {
+		c.out = ""
+	}
+	if first, _, _ := strings.Cut(c.only, ","); first == latencyComparison {
+		c.each = cmp.Or(c.each, defaultLatencyTime)
+		return timed(ctx, c, latencyComparison, compareLatency)
 	}
 	servers := c
 	servers.each, c.each = cmp.Or(c.each, defaultServerTime), cmp.Or(c.each, defaultTime)
@@ -182,7 +195,14 @@ func newHost(c config) (*host, error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, err
 	}
-	return &host{dir: dir, programs: slices.DeleteFunc(filepath.SplitList(c.programs), func(dir string) bool { return dir == "" }), port: c.port}, nil
+	programs := slices.DeleteFunc(filepath.SplitList(c.programs), func(dir string) bool { return dir == "" })
+	h := &host{dir: dir, programs: programs, port: c.port, tuning: c.tuning}
+	if c.tuning.cpus > 0 {
+		if h.cgroup, err = newCgroup(c.tuning.cpus); err != nil {
+			return nil, errors.Join(fmt.Errorf("-cpus: %w", err), os.Remove(dir))
+		}
+	}
+	return h, nil
 }
 
 // onDisk returns an error if dir is on a memory file system, where fsync costs nothing.

@@ -144,6 +144,14 @@ func (s *natsStream) declare(ctx context.Context, queue string) error {
 	})
 }
 
+// declareUnsynced creates a queue that is not synced for each task, so that a large backlog does not take minutes to create.
+func (s *natsStream) declareUnsynced(ctx context.Context, queue string) error {
+	_, err := s.stream.CreateStream(ctx, jetstream.StreamConfig{
+		Name: queue, Subjects: []string{queue}, Retention: jetstream.WorkQueuePolicy, PersistMode: jetstream.AsyncPersistMode,
+	})
+	return err
+}
+
 // moveLeader makes the clients' server the leader of a stream or consumer. Rowlock's clients connect to the leader, and NATS would
 // otherwise pay for forwarding between members. Requests can time out during the election, so it retries until ctx is done.
 func (s *natsStream) moveLeader(ctx context.Context, stepDown string, cluster func(context.Context) *jetstream.ClusterInfo) error {

@@ -17,6 +17,7 @@ import (
 
 // rowlock is a Rowlock cluster of one or more members.
 type rowlock struct {
+	program     string
 	release     string
 	httpAddr    string // the HTTP address of the first member
 	client      *client.Client
@@ -48,6 +49,14 @@ func startRowlock(ctx context.Context, h *host, members int) (system, error) {
 		return nil, err
 	}
 	h.cluster.Timeout = readyTime
+	h.cluster.Flags = append(h.cluster.Flags, h.tuning.args...)
+	if h.pprof {
+		h.cluster.Flags = append(h.cluster.Flags, "--pprof")
+	}
+	h.cluster.Customize = func(_ int, cmd *cluster.Command) {
+		cmd.Env = append(cmd.Env, h.tuning.env...)
+		cmd.Path, cmd.Args = h.cgroup.wrap(cmd.Path, cmd.Args)
+	}
 	if c := h.credentials; c != nil {
 		h.cluster.Flags = append(h.cluster.Flags,
 			"--tls-cert", c.certFile, "--tls-key", c.keyFile, "--tls-ca", c.caFile, "--bootstrap-token-file", c.secretFile)
@@ -60,7 +69,7 @@ func startRowlock(ctx context.Context, h *host, members int) (system, error) {
 	if err := h.cluster.Start(ctx); err != nil {
 		return nil, err
 	}
-	s := &rowlock{addrs: h.cluster.Addrs(), httpAddr: h.cluster.Members[0].HTTP, credentials: h.credentials}
+	s := &rowlock{program: program, addrs: h.cluster.Addrs(), httpAddr: h.cluster.Members[0].HTTP, credentials: h.credentials}
 	c, err := s.newClient()
 	if err != nil {
 		return nil, err
