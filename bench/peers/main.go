@@ -38,6 +38,10 @@ const (
 )
 
 func main() {
+	if isEmptyServer() {
+		fmt.Fprintln(os.Stderr, runEmptyServer(os.Args[2], os.Args[3]))
+		os.Exit(1)
+	}
 	var c config
 	flag.StringVar(&c.only, "only", "", "measure only these, separated by commas: words in the names of systems, and the parts "+
 		"base, connections, payloads, http, tls and rtt, and single to omit clusters; "+

@@ -38,8 +38,8 @@ type part struct {
 func parts() []part {
 	runsTasks := func(p peer) bool { return p.members > 0 }
 	all := []part{
-		{"base", setup{}, func(peer) bool { return true }, measureBase},
-		{"connections", setup{}, runsTasks, measureConnections},
+		{"base", setup{}, func(p peer) bool { return !p.connectionsOnly }, measureBase},
+		{"connections", setup{}, func(p peer) bool { return runsTasks(p) || p.connectionsOnly }, measureConnections},
 		{"http", setup{}, func(p peer) bool { return p.http }, measureHTTP},
 		{"payloads", setup{}, runsTasks, measureLarge},
 		{"tls", setup{secure: true}, func(p peer) bool { return p.tls }, measureTLS},
@@ -80,12 +80,15 @@ func (j job) measure(ctx context.Context, s system, each time.Duration) (figures
 }
 
 // plan returns the jobs of a round. Each word of only names a part or matches the names of peers. If no word names a part, all parts are
-// selected, and likewise for peers.
+// selected, and likewise for peers. The word "single" omits clusters.
 func plan(only string) ([]job, error) {
 	var partNames, peerWords []string
+	candidates := peers()
 	for word := range strings.SplitSeq(strings.ToLower(only), ",") {
 		switch word = strings.TrimSpace(word); {
 		case word == "":
+		case word == "single":
+			candidates = slices.DeleteFunc(candidates, func(p peer) bool { return p.matches("members") })
 		case slices.ContainsFunc(parts(), func(p part) bool { return p.name == word }):
 			partNames = append(partNames, word)
 		case slices.ContainsFunc(peers(), func(p peer) bool { return p.matches(word) }):
@@ -95,7 +98,7 @@ func plan(only string) ([]job, error) {
 		}
 	}
 	var jobs []job
-	for _, p := range peers() {
+	for _, p := range candidates {
 		if peerWords != nil && !slices.ContainsFunc(peerWords, p.matches) {
 			continue
 		}

@@ -91,11 +91,12 @@ func checkReplicatesThroughProxies(t *testing.T, h *host, s system) {
 
 func TestPlanSelectsPeersAndParts(t *testing.T) {
 	for only, want := range map[string]string{
-		"http":             "[Rowlock (plain): http]",
-		"Redis":            "[asynq + Redis (plain): base connections payloads asynq + Redis (TLS): tls]",
-		"nats, rtt":        "[NATS, 3 members (2 ms between members): rtt NATS, 3 members (10 ms between members): rtt]",
-		"beanstalkd,tls":   "selects nothing",
-		"rowlock,payloadz": `"payloadz" is neither`,
+		"http":                             "[Rowlock (plain): http]",
+		"Redis":                            "[asynq + Redis (plain): base connections payloads asynq + Redis (TLS): tls]",
+		"nats, rtt":                        "[NATS, 3 members (2 ms between members): rtt NATS, 3 members (10 ms between members): rtt]",
+		"rowlock,empty,single,connections": "[Rowlock (plain): connections empty hashicorp/raft server (plain): connections]",
+		"beanstalkd,tls":                   "selects nothing",
+		"rowlock,payloadz":                 `"payloadz" is neither`,
 	} {
 		jobs, err := plan(only)
 		var words []string

@@ -14,7 +14,9 @@ type peer struct {
 	settings string
 	tls      bool // the peer can be measured with TLS and authentication
 	http     bool // the system is an httpConnector
-	start    func(ctx context.Context, h *host) (system, error)
+	// connectionsOnly marks a baseline that has no shared client, and is measured only with a connection for each caller.
+	connectionsOnly bool
+	start           func(ctx context.Context, h *host) (system, error)
 }
 
 // matches reports whether the peer's name contains word, which must be in lower case.
@@ -25,7 +27,7 @@ func peers() []peer {
 	return []peer{
 		rowlockPeer(1), natsPeer(1), rabbitPeer(), asynqPeer(), riverPeer(), beanstalkdPeer(),
 		rowlockPeer(3), natsPeer(3),
-		raftPeer(1), raftPeer(3), diskPeer(),
+		raftPeer(1), raftPeer(3), diskPeer(), emptyServerPeer(),
 	}
 }
 

@@ -16,6 +16,13 @@ import (
 // programs corresponds to the command's -programs flag.
 var programs = flag.String("programs", "../../bin:../../bin/peers", "directories of the servers' programs, separated by colons")
 
+func TestMain(m *testing.M) {
+	if isEmptyServer() {
+		main()
+	}
+	m.Run()
+}
+
 // TestPeersSyncAndRunTasksOnce starts each peer, and checks that acknowledged tasks are synced to disk and run exactly once. It needs the
 // peers' programs.
 func TestPeersSyncAndRunTasksOnce(t *testing.T) {
@@ -53,6 +60,9 @@ func TestPeersSyncAndRunTasksOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Logf("%s: %.1f sync calls per acknowledged task", s.version(), syncs)
+			if p.connectionsOnly {
+				measureBriefly(t, job{parts: []part{{measure: measureConnections}}}, s)
+			}
 			if p.members == 0 {
 				return
 			}
@@ -211,6 +221,11 @@ func TestResultsFormatTablesAndChart(t *testing.T) {
 		{roundTrip.at(rtt): 10.1, pickupP50.at(rtt): 13.1, pickupTrips.at(rtt): 1.3},
 	}}
 	gone := row{peer: peer{name: "Gone", members: 1}, absent: &missingError{"gone", "install it"}}
+	empty := row{peer: emptyServerPeer(), rounds: []figures{{ownConnections: 40_000}}}
+	pair := &results{rows: []row{{peer: ours.peer, rounds: []figures{{ownConnections: 30_000}}}, empty}}
+	if got, want := pair.markdown(), "30k/s and an empty hashicorp/raft server 40k/s: a ratio of 0.75."; !strings.Contains(got, want) {
+		t.Errorf("the results lack %q:\n%s", want, got)
+	}
 	r := &results{rows: []row{ours, other, far, gone}}
 	text := r.markdown() + r.setup()
 	for _, want := range []string{

@@ -83,6 +83,7 @@ func (r *results) markdown() string {
 	var b strings.Builder
 	b.WriteString(table("one server", r.withMembers(1), baseColumns))
 	b.WriteString(table("one server, enqueue only", r.withMembers(1), clientColumns))
+	b.WriteString(r.toEmptyServer())
 	b.WriteString(table("three members", r.withMembers(3), baseColumns))
 	b.WriteString(table("three members, enqueue only", r.withMembers(3), clientColumns))
 	for _, rtt := range roundTrips {
@@ -157,7 +158,21 @@ func (r *results) setup() string {
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", row.peer.name, row.version, syncs, row.peer.settings)
 	}
-	return b.String() + table("components alone", r.withMembers(0), baseColumns)
+	return b.String() + table("components alone", r.withMembers(0), append(slices.Clone(baseColumns), ownConnections))
+}
+
+// toEmptyServer compares one Rowlock server with the empty server. It returns "" unless both were measured.
+func (r *results) toEmptyServer() string {
+	rows := slices.DeleteFunc(measured(r.rows, ownConnections), func(row row) bool {
+		return row.peer.name != rowlockPeer(1).name && row.peer.name != emptyServerName
+	})
+	if len(rows) < 2 {
+		return ""
+	}
+	ours, _ := rows[0].median(ownConnections)
+	empty, _ := rows[1].median(ownConnections)
+	return fmt.Sprintf("\nWith %s, Rowlock enqueues %s and an %s %s: a ratio of %.2f.\n",
+		ownConnections.name, ownConnections.format(ours), emptyServerName, ownConnections.format(empty), ours/empty)
 }
 
 // format formats a value with two or three significant digits.
