@@ -37,6 +37,7 @@ func main() {
 		{"failover", "downtime after the leader is killed or frozen", &failover{}},
 		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md", &figures{}},
 		{"recovery", "cost of backups and duration of restores", &recovery{}},
+		{"scaling", "cost of a task when workers, queues, schedules, watchers or quotas grow tenfold", &scaling{}},
 		{"sleeping", "memory used by sleeping tasks", &sleeping{}},
 		{"steady", "size and latency of a server under constant load", &steady{}},
 	}

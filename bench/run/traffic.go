@@ -42,10 +42,16 @@ func taskNumber(payload []byte) uint64 { return binary.BigEndian.Uint64(payload)
 type generator struct {
 	client *client.Client
 	acked  atomic.Int64
+	// options, if not nil, returns the options of a task, including its queue.
+	options func(number int64) []client.Option
 }
 
 func (g *generator) enqueue(ctx context.Context, number int64) error {
-	if _, err := g.client.Enqueue(ctx, numberedTask(number), client.Queue(queue)); err != nil {
+	options := []client.Option{client.Queue(queue)}
+	if g.options != nil {
+		options = g.options(number)
+	}
+	if _, err := g.client.Enqueue(ctx, numberedTask(number), options...); err != nil {
 		return err
 	}
 	g.acked.Add(1)
