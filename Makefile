@@ -69,6 +69,10 @@ CHAOS_FLAGS ?= -for 5m
 PROVE_FLAGS ?= -for 1h
 # Flags of bench/peers under `make bench-peers`.
 PEERS_FLAGS ?=
+# Flags of the latency comparison under `make bench-latency`.
+LATENCY_FLAGS ?=
+# Flags of `bench/run scaling` under `make bench-scaling`.
+SCALING_FLAGS ?=
 # Flags of `bench/run steady` under `make bench-steady`.
 STEADY_FLAGS ?=
 # Flags of `bench/run recovery` under `make bench-recovery`.
@@ -270,8 +274,20 @@ bench-steps: build ## Compare only durable steps, with Restate and DBOS, and upd
 	cd bench/peers && go build -o ../../bin/peers/ .
 	bin/peers/peers -programs 'bin:.bin/peers/bin:.bin/peers-node/bin' -out bench -only steps $(PEERS_FLAGS)
 
+.PHONY: bench-latency
+bench-latency: peers ## Measure enqueue latency at a fixed rate and update bench/README.md (LATENCY_FLAGS='-only latency,rowlock -rounds 1')
+	bin/peers/peers -programs 'bin:bin/peers:.bin/peers/bin' -out bench -only latency $(LATENCY_FLAGS)
+
+.PHONY: bench-connections
+bench-connections: peers ## Compare 64 connections to Rowlock and to an empty hashicorp/raft server (PEERS_FLAGS='-rounds 5')
+	bin/peers/peers -programs bin -only rowlock,empty,single,connections -time 3s $(PEERS_FLAGS)
+
+.PHONY: bench-scaling
+bench-scaling: build ## Measure the cost of a task after tenfold growth and update bench/README.md (SCALING_FLAGS='-only workers,delayed')
+	go run ./bench/run scaling -rowlock bin/rowlock -page bench/README.md $(SCALING_FLAGS)
+
 .PHONY: figures
-figures: bench-peers ## Regenerate all performance tables of bench/README.md; needs an idle machine
+figures: bench-peers bench-latency bench-scaling ## Regenerate all performance tables of bench/README.md; needs an idle machine
 	go run ./bench/run figures -version $(VERSION)
 
 .PHONY: build-faultinject
