@@ -3,7 +3,7 @@ package alert
 import (
 	"context"
 	"encoding/json"
-	"fmt"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -74,14 +73,15 @@ func TestAlertmanager(t *testing.T) {
 		status, text string
 		active       int
 	}{{firing, "mail: 3 dead letters", 1}, {firing, "mail", 1}, {resolved, "", 0}, {test, "this is a test", 1}} {
-		if err := cluster.Until(t.Context(), cluster.DefaultTimeout, func(ctx context.Context) (bool, error) {
-			if err := r.send(ctx, newSender(Credentials{}), r.message(step.status, "c", time.Now())); err != nil {
-				return false, err
+		for end := time.Now().Add(time.Minute); ; <-time.After(100 * time.Millisecond) {
+			sendErr := r.send(t.Context(), newSender(Credentials{}), r.message(step.status, "c", time.Now()))
+			text, err := fetch(t.Context(), r.URL)
+			if err = errors.Join(sendErr, err); err == nil && strings.Count(text, "fingerprint") == step.active && strings.Contains(text, step.text) {
+				break
 			}
-			text, err := fetch(ctx, r.URL)
-			return err == nil && strings.Count(text, "fingerprint") == step.active && strings.Contains(text, step.text), fmt.Errorf("got %s and %w", text, err)
-		}); err != nil {
-			t.Fatalf("%+v: %v", step, err)
+			if time.Now().After(end) {
+				t.Fatalf("got %s and %v, want %+v", text, err, step)
+			}
 		}
 	}
 }

@@ -13,10 +13,10 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -46,10 +46,12 @@ func startMinIO(t *testing.T) *minioServer {
 	})
 	must(t, err)
 	t.Cleanup(func() { must(t, server.Kill()) })
-	must(t, cluster.Until(t.Context(), cluster.DefaultTimeout, func(context.Context) (bool, error) {
-		err := m.mc("mb", "--with-versioning", "own/backups")
-		return err == nil, err
-	}))
+	for end := time.Now().Add(time.Minute); ; <-time.After(100 * time.Millisecond) {
+		if err = m.mc("mb", "--with-versioning", "own/backups"); err == nil || time.Now().After(end) {
+			break
+		}
+	}
+	must(t, err)
 	return m
 }
 
