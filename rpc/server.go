@@ -84,6 +84,7 @@ func New(cfg Config) (*Server, error) {
 		Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Teams: s.guard.Teams, Now: cfg.AgreedNow, Logger: cfg.Logger,
 	})
 	s.output = output.New(cfg.Node, s.peers, cfg.Now)
+	s.output.ShareBy(s.guard.Teams)
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.WatchSchedules(scheduleWatch{node: cfg.Node, output: s.output, now: cfg.AgreedNow})

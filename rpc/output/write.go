@@ -54,6 +54,7 @@ type Service struct {
 	node    Member
 	members Members
 	now     func() time.Time
+	teams   func() *task.Teams
 
 	mu      sync.Mutex // guards writers
 	writers map[uint64]*writer
@@ -61,13 +62,17 @@ type Service struct {
 
 // New returns a member's output service.
 func New(n Member, m Members, now func() time.Time) *Service {
-	return &Service{node: n, members: m, now: now, writers: map[uint64]*writer{}}
+	return &Service{node: n, members: m, now: now, teams: func() *task.Teams { return nil }, writers: map[uint64]*writer{}}
 }
+
+// ShareBy sets the source of the teams between which the stored output is shared. It must precede the first request.
+func (s *Service) ShareBy(teams func() *task.Teams) { s.teams = teams }
 
 // writer is a lease that writes to this member.
 type writer struct {
 	id      task.ID
 	queue   string
+	team    task.Team
 	checked time.Time
 	limiter *rate.Limiter // limits the bytes that it writes
 }
@@ -160,6 +165,7 @@ func (s *Service) writer(ctx context.Context, id task.ID, c *pb.OutputChunk) (*w
 	case t.ID == 0, c.GetQueue() != t.Queue && c.GetQueue() != t.OriginQueue, c.GetToken() != t.Token && !replaced, c.GetAttempt() > uint32(t.Attempt)+1:
 		return nil, errUnknownLease
 	}
+	team := s.teams().Of(c.GetQueue())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !of {
@@ -167,7 +173,7 @@ func (s *Service) writer(ctx context.Context, id task.ID, c *pb.OutputChunk) (*w
 		s.evictWriters(now)
 	}
 	// Replace the entry instead of updating it, because other goroutines may be reading it.
-	s.writers[c.GetToken()] = &writer{id: id, queue: c.GetQueue(), checked: now, limiter: w.limiter}
+	s.writers[c.GetToken()] = &writer{id: id, queue: c.GetQueue(), team: team, checked: now, limiter: w.limiter}
 	return s.writers[c.GetToken()], nil
 }
 
@@ -202,7 +208,9 @@ func (s *Service) storeChunk(id task.ID, w *writer, c *pb.OutputChunk) error {
 	if err != nil {
 		return err
 	}
-	err = s.node.WriteOutput(&raftfsm.OutputRecord{Task: uint64(id), Token: c.GetToken(), Attempt: c.GetAttempt(), Sequence: c.GetSequence(), Data: data})
+	err = s.node.WriteOutput(&raftfsm.OutputRecord{
+		Task: uint64(id), Token: c.GetToken(), Attempt: c.GetAttempt(), Sequence: c.GetSequence(), Data: data, Team: string(w.team),
+	})
 	switch {
 	case errors.Is(err, raftfsm.ErrNoOutput):
 		return fault.New(codes.FailedPrecondition, "no_output", "%v", err)

@@ -5,6 +5,6 @@
 // records.
 //
 // A segment (segment.go) is a list of checksummed records. A full segment ends with an index sorted by task, so neither memory use nor read
-// cost grows with the stored output. The active segment keeps its index in memory. Store (store.go) manages the segments, read.go finds a
-// task's records, and erase.go overwrites the records of deleted tasks.
+// cost grows with the stored output. The active segment keeps its index in memory. Store (store.go) manages the segments, share.go divides
+// them between teams, read.go finds a task's records, and erase.go overwrites the records of deleted tasks.
 package output

@@ -69,6 +69,7 @@ type entry struct {
 // segment is an open segment file.
 type segment struct {
 	file  *os.File
+	team  uint32    // see teamNumber
 	end   int64     // offset after the last record
 	size  int64     // file size
 	until time.Time // when the last record was written

@@ -6,8 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,7 +41,7 @@ type Store struct {
 	config Config
 
 	mu        sync.RWMutex // guards the fields below and the contents of the segments
-	segments  []*segment   // oldest first; records are appended to the last
+	segments  []*segment   // oldest first; records are appended to the last of their team
 	next      uint64       // number of the next segment
 	checkedAt time.Time    // when the free space was last measured
 	full      bool         // whether the disk was too full at checkedAt
@@ -59,20 +58,22 @@ func Open(c Config) (*Store, error) {
 	}
 	s := &Store{config: c}
 	for _, f := range files {
-		number, err := strconv.ParseUint(strings.TrimSuffix(f.Name(), suffix), 16, 64)
-		if err != nil || !strings.HasSuffix(f.Name(), suffix) {
+		number, team, ok := parseSegmentName(f.Name())
+		if !ok {
 			continue
 		}
 		segment, err := openSegment(filepath.Join(c.Dir, f.Name()))
 		if err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
-		s.segments, s.next = append(s.segments, segment), number+1
+		segment.team, s.segments, s.next = team, append(s.segments, segment), number+1
 	}
-	for i, segment := range s.segments {
-		if i < len(s.segments)-1 && !segment.sealed {
+	newer := map[uint32]bool{}
+	for _, segment := range slices.Backward(s.segments) {
+		if newer[segment.team] && !segment.sealed {
 			s.seal(segment)
 		}
+		newer[segment.team] = true
 	}
 	return s, nil
 }
@@ -95,6 +96,8 @@ type Record struct {
 	Task, Token       uint64
 	Attempt, Sequence uint32
 	Data              []byte
+	// Team is charged for the record. Read does not return it.
+	Team string
 }
 
 func (r *Record) key() key { return key{r.Task, r.Token, r.Attempt, r.Sequence} }
@@ -108,31 +111,30 @@ func (s *Store) Append(r *Record) error {
 		return disk.ErrNoSpace
 	}
 	for s.size()+headerSize+int64(len(r.Data)) > s.config.Bytes && len(s.segments) > 1 {
-		s.dropOldest()
+		s.drop(s.victim())
 	}
-	last, err := s.last()
+	last, err := s.last(teamNumber(r.Team))
 	if err != nil {
 		return disk.NoSpace(err)
 	}
 	if err := last.append(r.key(), r.Data, now); err != nil {
 		return disk.NoSpace(err)
 	}
-	if last.end >= min(max(s.config.Bytes/segments, minSegment), largeSegment) {
-		s.seal(last)
-	}
+	s.sealIfFull()
 	return nil
 }
 
-// last returns the segment to append to, creating it if necessary. The caller must hold s.mu.
-func (s *Store) last() (*segment, error) {
-	if n := len(s.segments); n > 0 && !s.segments[n-1].sealed && s.segments[n-1].end < largeSegment {
-		return s.segments[n-1], nil
+// last returns the segment to which a team appends, creating it if necessary. The caller must hold s.mu.
+func (s *Store) last(team uint32) (*segment, error) {
+	segment, team := s.activeOf(team)
+	if segment != nil {
+		return segment, nil
 	}
-	segment, err := createSegment(filepath.Join(s.config.Dir, fmt.Sprintf("%016x%s", s.next, suffix)))
+	segment, err := createSegment(filepath.Join(s.config.Dir, segmentName(s.next, team)))
 	if err != nil {
 		return nil, err
 	}
-	s.segments = append(s.segments, segment)
+	segment.team, s.segments = team, append(s.segments, segment)
 	s.next++
 	return segment, nil
 }
@@ -158,10 +160,10 @@ func (s *Store) Bytes() int64 {
 	return s.size()
 }
 
-// dropOldest removes the oldest segment. The caller holds mu.
-func (s *Store) dropOldest() {
-	oldest := s.segments[0]
-	s.segments = s.segments[1:]
+// drop removes a segment. The caller holds mu.
+func (s *Store) drop(i int) {
+	oldest := s.segments[i]
+	s.segments = slices.Delete(s.segments, i, i+1)
 	if err := errors.Join(os.Remove(oldest.file.Name()), oldest.file.Close()); err != nil {
 		s.config.Logger.Warn("cannot remove old output", "error", err)
 	}
@@ -172,13 +174,15 @@ func (s *Store) Tend() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.config.Now()
-	for len(s.segments) > 0 && now.Sub(s.segments[0].until) > s.config.Age {
-		s.dropOldest()
+	for i := len(s.segments) - 1; i >= 0; i-- {
+		if now.Sub(s.segments[i].until) > s.config.Age {
+			s.drop(i)
+		}
 	}
 	s.freeSpace(now)
 }
 
-// freeSpace removes segments, oldest first, while the free space is less than twice the reserve for the log and the state. Output is
+// freeSpace removes segments while the free space is less than twice the reserve for the log and the state. Output is
 // therefore given up before the member rejects tasks or transfers leadership. If that is not enough, freeSpace sets s.full, and Append
 // rejects records. The caller must hold s.mu.
 func (s *Store) freeSpace(now time.Time) {
@@ -191,8 +195,9 @@ func (s *Store) freeSpace(now time.Time) {
 		return
 	}
 	for free < 2*reserve && len(s.segments) > 0 {
-		free += uint64(s.segments[0].size)
-		s.dropOldest()
+		i := s.victim()
+		free += uint64(s.segments[i].size)
+		s.drop(i)
 	}
 	s.full = free < 2*reserve
 }
