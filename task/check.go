@@ -324,6 +324,9 @@ func (c *checker) producers() {
 			}
 		}
 		c.expect("producers", 0, "the size of a producer's responses", int64(p.bytes), int64(bytes))
+		if q, at := m.producerOwners[p.owner], p.ofOwner.place-1; q == nil || at < 0 || at >= len(q.heap) || q.heap[at] != &p.ofOwner {
+			c.report("producers", 0, "producer %d is not listed for its owner", id)
+		}
 		if p.id != id || id > m.lastProducer {
 			c.report("producers", 0, "producer %d isn't found, or wasn't opened yet", id)
 		}

@@ -12,7 +12,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (m *Machine) enqueue(c *Enqueue) Result {
 	var p *producer
 	if c.Producer != 0 {
-		if p = m.producers[c.Producer]; p == nil || !p.claim(c.Owner) {
+		if p = m.producers[c.Producer]; p == nil || !m.claimProducer(p, c.Owner) {
 			return Result{Code: UnknownProducer}
 		}
 		defer m.touchProducer(p)

@@ -109,6 +109,7 @@ func (l *Loader) record(k Kind, key, value []byte) error {
 		if err == nil {
 			m.producers[id] = p
 			m.producersByUse.put(&p.eviction, id, p.lastUsed, p.size())
+			m.producerOwners.put(p)
 			m.alarms.push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: id})
 		}
 		return err

@@ -28,6 +28,7 @@ type producer struct {
 	bytes     int
 	dirty     bool
 	eviction  evictable
+	ofOwner   evictable // its entry in Machine.producerOwners
 }
 
 // response is the recorded response to one part of a request.
@@ -41,13 +42,14 @@ func (m *Machine) openProducer(c *OpenProducer) Result {
 	case m.level < LevelEviction && len(m.producers) >= maxProducers:
 		return Result{Code: TooManyProducers}
 	case m.level >= LevelEviction && len(m.producers) >= m.bounds.producers:
-		m.evictProducer() // the evicted producer's later requests are refused with UnknownProducer, never applied twice
+		m.dropProducer(m.surplusProducer()) // its later requests are refused with UnknownProducer, never applied twice
 	}
 	m.lastProducer++
 	p := &producer{id: m.lastProducer, name: strings.Clone(c.Name), floor: 1, responses: map[uint64][]response{}}
 	p.claim(c.Owner)
 	m.producers[p.id] = p
 	m.touchProducer(p)
+	m.producerOwners.put(p)
 	m.alarms.push(alarm{at: after(m.now, ProducerTTL), kind: alarmProducer, id: p.id})
 	return Result{Items: []Item{{ID: ID(p.id)}}}
 }
@@ -56,6 +58,9 @@ func (m *Machine) openProducer(c *OpenProducer) Result {
 func (m *Machine) touchProducer(p *producer) {
 	p.lastUsed = m.now
 	m.producersByUse.put(&p.eviction, p.id, p.lastUsed, p.size())
+	if p.lastUsed < p.ofOwner.since { // the time was rewound
+		m.producerOwners.put(p)
+	}
 	if !p.dirty {
 		p.dirty = true
 		m.dirty.record(KindProducer, p.id)
@@ -122,6 +127,7 @@ func (m *Machine) producerAlarm(id uint64, firedAt Time) bool {
 func (m *Machine) dropProducer(p *producer) {
 	delete(m.producers, p.id)
 	m.producersByUse.remove(&p.eviction)
+	m.producerOwners.remove(p)
 	m.dirty.record(KindProducer, p.id)
 }
 

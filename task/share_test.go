@@ -57,3 +57,28 @@ func TestOperationsHaveAReserve(t *testing.T) {
 		t.Error(found)
 	}
 }
+
+func TestFloodEvictsOnlyItsOwnProducers(t *testing.T) {
+	d := newSharing(t)
+	open := func(owner string) uint64 {
+		d.machine().TightenEviction(5)
+		d.clock += second
+		return uint64(d.created(&task.OpenProducer{Owner: owner}))
+	}
+	sequence := uint64(0)
+	use := func(producer uint64, owner string) task.Code {
+		d.clock, sequence = d.clock+second, sequence+1
+		return d.do(&task.Enqueue{Producer: producer, Sequence: sequence, Owner: owner, Tasks: []task.NewTask{{Queue: "q"}}})[0].Code
+	}
+	mail, busy, idle := open(""), open("billing"), open("billing")
+	same(t, "claiming a producer", use(mail, "mail"), task.OK)
+	for i := range 20 {
+		open("billing")
+		same(t, "the flooding owner's busy producer", use(busy, "billing"), task.OK)
+		if i%7 == 6 {
+			d.reload()
+		}
+	}
+	same(t, "the flooding owner's idle producer", use(idle, "billing"), task.UnknownProducer)
+	same(t, "the other owner's producer", use(mail, "mail"), task.OK)
+}

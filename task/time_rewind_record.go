@@ -91,6 +91,7 @@ func (m *Machine) rewindSession(index uint32) {
 func (m *Machine) rewindProducer(p *producer) {
 	p.lastUsed = m.timeRewind.past(p.lastUsed)
 	m.producersByUse.put(&p.eviction, p.id, p.lastUsed, p.size())
+	m.producerOwners.put(p)
 	m.dirty.record(KindProducer, p.id)
 	m.dirty.bytes += p.size()
 	m.budget -= p.size() / rewindBytes
