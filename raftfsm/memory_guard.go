@@ -130,7 +130,7 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 				refusal, remedy = ErrTooManySessions, "reuse or close sessions ('rowlock workers list')"
 			}
 		case *task.SetQueue:
-			if len(c.Settings.FairWeights) > 0 && g.footprint().Weights >= share {
+			if len(c.Settings.FairWeights) > 0 && !g.admitsWeights(c, share) {
 				refusal, remedy = ErrTooManyWeights, "clear the weights of some queues"
 			}
 		}
@@ -146,15 +146,15 @@ func (g *memoryGuard) admitsSession(c *task.OpenSession, limit uint64) (ok bool)
 	return ok
 }
 
+func (g *memoryGuard) admitsWeights(c *task.SetQueue, limit uint64) (ok bool) {
+	g.replica.read(func(m *task.Machine) { ok = m.AdmitsWeights(c.Team, limit) })
+	return ok
+}
+
 // awaited reports whether a task waits for the signal. Such a signal adds no entry, and the task cannot finish without it.
 func (g *memoryGuard) awaited(c *task.Signal) (ok bool) {
 	g.replica.read(func(m *task.Machine) { ok = m.AwaitsSignal(c) })
 	return ok
-}
-
-func (g *memoryGuard) footprint() (f task.Footprint) {
-	g.replica.read(func(m *task.Machine) { f = m.MemoryFootprint() })
-	return f
 }
 
 // mebibytes formats a size in MiB. It rounds like 'rowlock doctor', so that error messages and that command show the same budget.

@@ -254,6 +254,13 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 	exhaust(ErrTooManyWeights, set)
 	g.mustApply(&task.SetQueue{Queue: "q0", Fields: task.FieldFairWeights})
 	g.mustApply(set(0))
+	for team, want := range map[task.Team]error{"*": ErrTooManyWeights, "other": nil} {
+		c := set(0).(*task.SetQueue)
+		c.Queue, c.Team = "other", team
+		if err := g.proposalError(c); !errors.Is(err, want) {
+			t.Errorf("weights of team %s: %v, want %v", team, err, want)
+		}
+	}
 }
 
 // TestRecentRequestIDsDoNotOutgrowMemory checks that the memory of recent request IDs stays bounded. It uses requests that are accepted

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -134,7 +135,7 @@ func (s *queueService) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	cmd := &task.SetQueue{Queue: req.GetName()}
+	cmd := &task.SetQueue{Queue: req.GetName(), Team: access.From(ctx).TeamIn(req.GetName())}
 	var err error
 	if cmd.Settings, err = queueSettings(req.GetSettings()); err != nil {
 		return nil, err

@@ -306,6 +306,8 @@ type SetQueue struct {
 	Queue    string
 	Fields   SettingsField
 	Settings QueueSettings
+	// Team is the team that the leader charges for fair weights; see Machine.AdmitsWeights. It is not written to the log.
+	Team Team
 }
 
 // QueueMode determines whether a queue accepts and dispatches tasks.

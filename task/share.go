@@ -131,3 +131,17 @@ func (m *Machine) AdmitsSession(team Team, limit uint64) bool {
 	}
 	return MayTake(held, int(total), int(limit))
 }
+
+// AdmitsWeights reports whether a team may set fair weights, given a limit on Footprint.Weights.
+func (m *Machine) AdmitsWeights(team Team, limit uint64) bool {
+	if uint64(m.weightBytes) < limit || team == "" {
+		return uint64(m.weightBytes) < limit
+	}
+	held := 0
+	for q := range m.allQueues() {
+		if len(q.settings.FairWeights) > 0 && team.Covers(q.name) {
+			held += weightsFootprint(q.settings.FairWeights)
+		}
+	}
+	return MayTake(held, m.weightBytes, int(limit))
+}
