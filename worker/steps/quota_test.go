@@ -1,0 +1,43 @@
+package steps_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
+)
+
+// TestTasksFinishInAFullQuota sets a quota far below its use. Each task has one attempt, which no refusal may use up.
+func TestTasksFinishInAFullQuota(t *testing.T) {
+	r := newRig(t, client.Config{})
+	_, err := r.Quotas().Set(t.Context(), r.queue, client.QuotaLimits{Rate: client.RateLimit{Tasks: 20, Burst: 1}})
+	r.check(err)
+	parents := []string{r.add("parent"), r.add("parent")} // the client waits for the rate
+	_, err = r.Quotas().Set(t.Context(), r.queue, client.QuotaLimits{MemoryBytes: 1})
+	r.check(err)
+	_, err = r.Enqueue(t.Context(), client.Raw("late", nil), client.Queue(r.queue))
+	if !errors.Is(err, client.ErrQuotaExceeded) || !errors.Is(err, client.ErrQueueFull) || errors.Is(err, client.ErrOverloaded) {
+		t.Errorf("a new task: got %v, want only ErrQuotaExceeded and ErrQueueFull", err)
+	}
+	r.work(4, func(ctx context.Context, task *worker.RawTask) error {
+		if task.Kind == "child" {
+			return nil
+		}
+		if err := steps.Do(ctx, "step", func(context.Context) error { return nil }); err != nil {
+			return err
+		}
+		child, err := steps.Spawn[any](ctx, "child", client.Raw("child", nil), client.Queue(r.queue), client.MaxAttempts(1))
+		if err == nil {
+			_, err = steps.All(ctx, child)
+		}
+		return err
+	})
+	for _, id := range parents {
+		r.until(id, "completed")
+	}
+	r.check(r.Quotas().Delete(t.Context(), r.queue))
+	r.add("child")
+}
