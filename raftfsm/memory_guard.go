@@ -68,7 +68,7 @@ type memoryGuard struct {
 
 func newMemoryGuard(r *replica, c clusterMemory) *memoryGuard {
 	g := &memoryGuard{replica: r}
-	g.steps.guard, g.steps.now = g, time.Now
+	g.steps.guard, g.steps.now, g.steps.paused = g, time.Now, map[task.ID]uint64{}
 	g.cluster.Store(&c)
 	return g
 }

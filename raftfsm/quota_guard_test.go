@@ -96,6 +96,7 @@ func TestTaskThatLeavesALargeJournalDelaysTheNextTurn(t *testing.T) {
 	}
 	f.apply(grow)
 	f.end(1, task.OutcomeSnooze)
+	f.expect(2, "pause")
 	for _, after := range []struct {
 		wait time.Duration
 		want task.QuotaLimit

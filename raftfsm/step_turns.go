@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -31,6 +32,9 @@ type stepTurns struct {
 
 	mu    sync.Mutex
 	turns []stepTurn
+	// paused holds the tokens of the leases that were told to pause for a quota. Ended leases are removed when it outgrows pausedLimit.
+	paused      map[task.ID]uint64
+	pausedLimit int
 }
 
 // stepTurn is a task's permission to start steps.
@@ -71,15 +75,31 @@ func StepsTakeTurnsIn(full *task.QuotaError) bool { return full.Percent() >= jou
 func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 	if full, ok := s.fullQuota(id); ok {
 		had, has := s.take(quotaPool(&full), id, true)
+		// One write can take a small quota past all thresholds. A step that had started by then is still recorded.
 		switch {
 		case has:
-		case !had && full.Percent() >= stepRefusalPercent:
+		case s.notePause(id) && !had && full.Percent() >= stepRefusalPercent:
 			return 0, new(full)
 		default:
 			return jitteredPause(), nil
 		}
 	}
 	return s.admitInCluster(id)
+}
+
+// notePause records that a task's lease is told to pause for a quota, and reports whether it was told before.
+func (s *stepTurns) notePause(id task.ID) (again bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.guard.replica.read(func(m *task.Machine) {
+		if len(s.paused) >= s.pausedLimit {
+			maps.DeleteFunc(s.paused, func(id task.ID, _ uint64) bool { return m.LiveState(id) != task.Running })
+			s.pausedLimit = 2*len(s.paused) + maxTurns
+		}
+		_, token, _ := m.LeaseOf(id)
+		again, s.paused[id] = s.paused[id] == token, token
+	})
+	return again
 }
 
 // fullQuota returns the quota in which a task needs a turn, if any.
@@ -120,7 +140,9 @@ func (s *stepTurns) pauseLeases(results []task.Result) {
 		for k := range results[i].Leased {
 			l, has := &results[i].Leased[k], true
 			if full, ok := s.fullQuota(l.ID); ok {
-				_, has = s.take(quotaPool(&full), l.ID, l.Journal != nil)
+				if _, has = s.take(quotaPool(&full), l.ID, l.Journal != nil); !has {
+					s.notePause(l.ID)
+				}
 			}
 			if has && clusterFull {
 				_, has = s.take(clusterPool(c, used), l.ID, l.Journal != nil)

@@ -251,8 +251,11 @@ func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 		m.record(holder, steps...)
 		m.record(holder, stepOf("takes the turn", nil), childIn("a.q", "first"))
 		m.record(other, stepOf("unaffected", nil))
+		if r := m.writeOne(waiting, stepOf("had started", nil)); r.GetError() != nil || r.GetPauseSeconds() == 0 {
+			t.Errorf("a step that had started: got %v, want it to be recorded with a pause", r)
+		}
 		if r := m.writeOne(waiting, stepOf("s", nil)); r.GetError().GetReason() != reason {
-			t.Errorf("a step without a turn: got %v, want %s", r, reason)
+			t.Errorf("a step that ignores the pause: got %v, want %s", r, reason)
 		}
 		if _, refusal := m.offer(1, in("a.q")); refusal.GetReason() != reason {
 			t.Errorf("a new task: got %v, want %s", refusal, reason)
