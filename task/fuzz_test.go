@@ -39,6 +39,8 @@ func sampleCommands() []task.Command {
 		&task.Lease{Session: 1, Max: 2},
 		&task.Progress{Items: []task.ProgressItem{{ID: 1, Token: 1, Percent: 50, Message: "half"}}},
 		&task.LimitErrorDetail{Detail: task.DetailBrief},
+		&task.LimitErrorDetail{Detail: task.DetailNone, Quota: 7},
+		&task.FireSchedules{Ticks: []task.ScheduleTick{{Schedule: "s"}, {Schedule: "t", OverQuota: true}}},
 		&task.Finish{Outcomes: outcomes},
 		&task.Request{ID: "x", Command: &task.Lease{Session: 1, Max: 1}},
 		&task.ExpireSessions{Term: 1, Sessions: []task.Expiry{{Session: 9, Started: []uint64{1, 2}}}},

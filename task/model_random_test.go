@@ -571,5 +571,6 @@ func (r random) scheduleTick() task.ScheduleTick {
 	if r.number("last tick", 0, 9) == 0 {
 		t.Next, t.Due = 0, 0
 	}
+	t.OverQuota = r.m.level >= task.LevelQuotas && r.number("over quota", 0, 9) == 9
 	return t
 }

@@ -222,6 +222,10 @@ func (m *model) fireOne(t task.ScheduleTick) task.Item {
 		m.note(s, tick, task.LedgerEntry{Outcome: task.TickMissed, Missed: max(t.Missed, 1), Last: last})
 		return task.Item{}
 	}
+	if t.OverQuota {
+		m.note(s, tick, task.LedgerEntry{Outcome: task.TickSkipped, Code: task.QuotaExceeded})
+		return task.Item{Code: task.QuotaExceeded}
+	}
 	if m.level >= task.LevelCorrected && s.Policy.Misfire == task.MisfireCatchUp && m.now-tick.due > s.Policy.Grace {
 		return m.makeTask(s, tick)
 	}

@@ -3,6 +3,7 @@ package task_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -37,6 +38,21 @@ func TestQuotaLimitsSurviveARestart(t *testing.T) {
 		d.reload()
 		if got, _ := d.machine().Quota(pattern); got.Limits != want {
 			t.Fatalf("got %+v, want %+v", got.Limits, want)
+		}
+	}
+}
+
+func TestRefusalsByQuotasRoundTrip(t *testing.T) {
+	random := rand.New(rand.NewPCG(5, 6))
+	for range 200 {
+		fire := &task.FireSchedules{Ticks: make([]task.ScheduleTick, 1+random.IntN(4))}
+		for i := range fire.Ticks {
+			fire.Ticks[i] = task.ScheduleTick{Schedule: "s", Nominal: random.Int64(), OverQuota: random.IntN(3) == 0}
+		}
+		limit := &task.LimitErrorDetail{Detail: task.ErrorDetail(random.IntN(3)), Quota: random.Uint64() >> random.IntN(65)}
+		_, got, err := task.ReadEntry(task.AppendCommand(task.AppendCommand(task.AppendHeader(nil, task.Header{Time: 1}), fire), limit))
+		if want := []task.Command{fire, limit}; err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("got %+v and %v, want %+v and %+v", got, err, fire, limit)
 		}
 	}
 }
