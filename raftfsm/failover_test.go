@@ -181,3 +181,22 @@ func TestWronglySuspectedLeaderServesNoReads(t *testing.T) {
 		t.Error("the old leader served a read")
 	}
 }
+
+// TestEarlyElectionAfterSilence checks that a silent leader whose connections stay open is replaced, but only if a quorum reports the silence.
+func TestEarlyElectionAfterSilence(t *testing.T) {
+	t.Parallel()
+	g, _ := untimedCluster(t, 3, task.SupportedLevel)
+	old, term := g.members[0], g.members[0].raft.CurrentTerm()
+	old.mute()
+	suspects := func(m *member) bool { // repeated, because a message that was in flight dispels the suspicion
+		m.leaderWatch.report(m.leaderWatch.contact(), 0, m.leaderWatch.lostAfter)
+		return m.failover.suspicion.Load() != nil
+	}
+	eventually(t, "one follower suspects the leader", func() bool { return suspects(g.members[1]) })
+	g.expectNoElection(term)
+	eventually(t, "an election", func() bool {
+		suspects(g.members[1])
+		suspects(g.members[2])
+		return g.members[1].raft.CurrentTerm() > term
+	})
+}

@@ -39,6 +39,7 @@ type Node struct {
 	payloads     *hydrator
 	leadership   *leadership
 	failover     *failover
+	leaderWatch  *leaderWatch
 	peerMonitor  *peerMonitor
 	clockMonitor *clockMonitor
 	appliedLog   *appliedLog

@@ -154,9 +154,10 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.peerMonitor = newPeerMonitor(identity.ServerID(n.identity))
 	n.peerMonitor.progress, n.peerMonitor.passed = n.progress, n.passed
 	ownWork := n.checkpoints.throttled(n.proposer.submit)
+	n.leaderWatch = newLeaderWatch(c.Raft)
 	n.leadership = &leadership{
 		replica: n.replica, proposer: n.proposer, clock: clk, ticker: clock.NewTicker(clk, ownWork, nil), sessions: sessions,
-		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run,
+		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run, announce: n.leaderWatch.announce,
 		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers, clocks: n.clockMonitor,
 	}
 	dueTicks := n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands)
@@ -181,6 +182,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		return err
 	}
 	r.Store(n.raft)
+	n.leaderWatch.observe(n.raft)
 	n.failover = &failover{node: n}
 	n.transport.receiver.failover.Store(n.failover)
 	n.peerMonitor.raft = n.raft

@@ -35,6 +35,7 @@ func (n *Node) Run(ctx context.Context) error {
 	p.working.Go(func() { n.peerMonitor.run(p.work) })
 	p.working.Go(func() { n.clockMonitor.run(p.work) })
 	p.working.Go(func() { n.failover.run(p.work) })
+	p.working.Go(func() { n.leaderWatch.run(p.work) })
 	p.working.Go(func() { n.runVacuums(p.work) })
 	p.working.Go(func() { n.leaderHealth.run(p.work) })
 	p.working.Go(func() { n.runReclaims(p.work) })
