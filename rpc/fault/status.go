@@ -292,6 +292,11 @@ func Reason(s *status.Status) string {
 	return ""
 }
 
+// ErrLeaderReplaced ends a request that was forwarded to a leader that went silent and has a successor. Its detail tells clients to retry
+// at the same member, because the next address in their list may be the former leader's.
+var ErrLeaderReplaced = withInfo(codes.Unavailable, "unknown_outcome", "the leader was replaced, and the outcome of the request is unknown",
+	map[string]string{"retry": "here"}).Err()
+
 // hintedError adds the leader's API address to a NotLeaderError, which has only the Raft address.
 type hintedError struct {
 	error

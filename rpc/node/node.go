@@ -99,6 +99,13 @@ type Locator interface {
 	LeaderAPI() string
 }
 
+// Tracker follows changes of the leader; see raftfsm.Node.
+type Tracker interface {
+	Locator
+	LeaderChanged() <-chan struct{}
+	LeaderSilent() bool
+}
+
 // Follower catches up with the leader.
 type Follower interface {
 	Locator
@@ -155,7 +162,7 @@ type Copier interface {
 
 // Group is the member's view of its cluster, and its connections to the other members.
 type Group interface {
-	Locator
+	Tracker
 	Lagger
 	Roster
 	Membership
