@@ -67,7 +67,7 @@ func (c *enqueueConn) open(ctx context.Context, authorization func() (string, er
 		return err
 	}
 	context.AfterFunc(c.wait.ctx, func() { _ = raw.Close() })
-	if c.network, _, err = c.pool.transport.ClientHandshake(ctx, c.route.authority, &countingConn{raw, &c.endpoint.liveness.reads}); err != nil {
+	if c.network, _, err = c.pool.transport.ClientHandshake(ctx, c.route.authority, &observedConn{raw, &c.endpoint.liveness.heard}); err != nil {
 		return err
 	}
 	c.in = bufio.NewReader(c.network)
@@ -94,6 +94,7 @@ func (c *enqueueConn) close() { c.wait.end() }
 // Health checks use the gRPC connection, so they do not notice if only this one is dead. It therefore counts as broken when a response
 // takes longer than frozenAfter.
 func (c *enqueueConn) roundTrip(req *rowlockv1.EnqueueRequest, deadline time.Time) (*rowlockv1.EnqueueResponse, *Error) {
+	c.wait.urgent = c.pool.hasAlternative(c.endpoint)
 	c.wait.begin()
 	timeout := time.Now().Add(frozenAfter)
 	if deadline.Before(timeout) {

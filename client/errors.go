@@ -83,6 +83,7 @@ const (
 	reasonSignalTooLate     = "signal_too_late"
 	reasonMailboxFull       = "mailbox_full"
 	metadataLeader          = "leader"
+	metadataRetry           = "retry"
 	metadataExisting        = "task_id"
 )
 
@@ -98,6 +99,7 @@ type Error struct {
 	ExistingID string
 
 	leader string // the leader's API address, if the server provided it
+	stay   bool   // the server asked for a retry at the same address
 	proxy  bool   // a proxy rejected the request without forwarding it
 }
 
@@ -187,7 +189,7 @@ func fromError(err error) *Error {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
 			e.Reason = d.GetReason()
-			e.leader = d.GetMetadata()[metadataLeader]
+			e.leader, e.stay = d.GetMetadata()[metadataLeader], d.GetMetadata()[metadataRetry] == "here"
 			if e.Code == codes.AlreadyExists {
 				e.ExistingID = d.GetMetadata()[metadataExisting]
 			}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync"
@@ -28,6 +29,8 @@ const (
 	minProbeTimeout = time.Second
 	maxProbeTimeout = 8 * time.Second
 	slowFactor      = 4
+	// A write that can be retried at another address has shorter limits, so that it arrives there when a new leader has been elected.
+	urgentSuspectAfter, urgentProbeTimeout = 200 * time.Millisecond, 450 * time.Millisecond
 	// frozenAfter is the response time beyond which a server counts as frozen instead of slow.
 	frozenAfter = 3 * time.Second
 )
@@ -35,15 +38,16 @@ const (
 // livenessMonitor detects a server that has stopped responding while calls are waiting for it.
 type livenessMonitor struct {
 	check func(ctx context.Context) error // probes the server
-	reads atomic.Uint64                   // counts reads from the server
+	heard lastRead
 
-	mu      sync.Mutex // guards the fields below
-	waiting map[*pendingCall]struct{}
-	last    time.Time // the time of the last measurement
-	seen    uint64    // the value of reads at that time
-	silence time.Duration
-	slowest time.Duration // the slowest recent response to a probe
-	probing bool
+	mu        sync.Mutex // guards the fields below
+	waiting   map[*pendingCall]struct{}
+	last      time.Time // the time of the last measurement
+	seen      int64     // the value of heard at that time
+	silence   time.Duration
+	suspected time.Duration // the value of silence when a probe became due, or 0
+	slowest   time.Duration // the slowest recent response to a probe
+	probing   bool
 
 	measuring bool // measure is scheduled
 }
@@ -53,6 +57,7 @@ type pendingCall struct {
 	ctx     context.Context // the context of the waiting call
 	cancel  context.CancelCauseFunc
 	monitor *livenessMonitor
+	urgent  bool // a write that can be retried elsewhere; must not change while the call waits
 }
 
 func (l *livenessMonitor) wait(ctx context.Context) *pendingCall {
@@ -78,7 +83,7 @@ func (p *pendingCall) begin() {
 	}
 	l.waiting[p] = struct{}{}
 	if len(l.waiting) == 1 {
-		l.last, l.seen, l.silence = time.Now(), l.reads.Load(), 0
+		l.last, l.seen, l.silence, l.suspected = time.Now(), l.heard.Load(), 0, 0
 	}
 	if !l.measuring { // calls share one timer, because starting one per call would wake another thread
 		l.measuring = true
@@ -112,27 +117,54 @@ func (l *livenessMonitor) measure() {
 	if l.measuring = len(l.waiting) > 0; !l.measuring {
 		return
 	}
-	now, heard := time.Now(), l.reads.Load()
 	// A late measurement means that this program did not run, so it could not have received anything.
-	passed := min(now.Sub(l.last), measureInterval+measureInterval/4)
-	l.last = now
-	if l.silence += passed; heard != l.seen {
-		l.seen, l.silence = heard, 0
-	}
-	l.slowest -= l.slowest / 64 // halves in about ten seconds
-	switch {
-	case l.silence >= suspectAfter+min(max(minProbeTimeout, slowFactor*l.slowest), maxProbeTimeout):
-		for p := range l.waiting {
-			p.cancel(ErrUnavailable)
+	now := time.Now()
+	l.silence += min(now.Sub(l.last), measureInterval+measureInterval/4)
+	if heard := l.heard.Load(); heard != l.seen {
+		l.seen, l.silence, l.suspected = heard, min(l.silence, clockReading()-time.Duration(heard)), 0
+		if !l.hasUrgentCall() { // other calls count from here, which spaces the probes of an idle stream
+			l.silence = 0
 		}
-		clear(l.waiting)
-		l.measuring = false
-		return
-	case l.silence >= suspectAfter && !l.probing:
-		l.probing = true
-		go l.probe()
+	}
+	l.last = now
+	l.slowest -= l.slowest / 64 // halves in about ten seconds
+	suspect := false
+	for p := range l.waiting {
+		switch limit, timeout := p.patience(l.slowest); {
+		case l.suspected > 0 && l.silence >= max(l.suspected, limit)+timeout:
+			p.cancel(ErrUnavailable)
+			delete(l.waiting, p)
+		case l.silence >= limit:
+			suspect = true
+		}
+	}
+	if suspect {
+		l.suspected = cmp.Or(l.suspected, l.silence)
+		if !l.probing {
+			l.probing = true
+			go l.probe()
+		}
 	}
 	time.AfterFunc(measureInterval-l.silence%measureInterval, l.measure)
+}
+
+// hasUrgentCall reports whether an urgent call is waiting. The caller holds mu.
+func (l *livenessMonitor) hasUrgentCall() bool {
+	for p := range l.waiting {
+		if p.urgent {
+			return true
+		}
+	}
+	return false
+}
+
+// patience returns the silence after which the call wants a probe, and how long it waits for the response.
+func (p *pendingCall) patience(slowest time.Duration) (silence, timeout time.Duration) {
+	silence, timeout = suspectAfter, minProbeTimeout
+	if p.urgent {
+		silence, timeout = urgentSuspectAfter, urgentProbeTimeout
+	}
+	return silence, min(max(timeout, slowFactor*slowest), maxProbeTimeout)
 }
 
 // probe sends a health check and records the response time. An error response counts too.
@@ -150,7 +182,7 @@ func (l *livenessMonitor) probe() {
 	switch status.Code(l.check(ctx)) {
 	case codes.DeadlineExceeded, codes.Unavailable, codes.Canceled:
 	default:
-		l.reads.Add(1)
+		l.heard.record()
 		took = time.Since(begin)
 	}
 }
@@ -169,10 +201,10 @@ type observingCredentials struct {
 	endpoint *endpoint
 }
 
-// ClientHandshake records the route, and wraps the connection to count its reads.
+// ClientHandshake records the route, and wraps the connection to record its reads.
 func (c observingCredentials) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c.endpoint.route.Store(&route{conn.RemoteAddr(), authority})
-	return c.TransportCredentials.ClientHandshake(ctx, authority, &countingConn{conn, &c.endpoint.liveness.reads})
+	return c.TransportCredentials.ClientHandshake(ctx, authority, &observedConn{conn, &c.endpoint.liveness.heard})
 }
 
 // Clone copies the credentials.
@@ -180,16 +212,30 @@ func (c observingCredentials) Clone() credentials.TransportCredentials {
 	return observingCredentials{c.TransportCredentials.Clone(), c.endpoint}
 }
 
-type countingConn struct {
+// clockStart is the origin of clockReading.
+var clockStart = time.Now()
+
+// clockReading returns the time on the monotonic clock.
+func clockReading() time.Duration { return time.Since(clockStart) }
+
+// lastRead holds the clockReading at which data last arrived from a server.
+type lastRead struct{ atomic.Int64 }
+
+func (r *lastRead) record() { r.Store(int64(clockReading())) }
+
+// any reports whether data has ever arrived.
+func (r *lastRead) any() bool { return r.Load() != 0 }
+
+type observedConn struct {
 	net.Conn
-	reads *atomic.Uint64
+	heard *lastRead
 }
 
-// Read counts reads that return data.
-func (c *countingConn) Read(b []byte) (int, error) {
+// Read records reads that return data.
+func (c *observedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.reads.Add(1)
+		c.heard.record()
 	}
 	return n, err
 }

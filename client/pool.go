@@ -182,7 +182,9 @@ func (e *endpoint) connect(ctx context.Context) bool {
 
 // once makes one attempt of a unary call, and chooses the endpoint for the next. It reports whether the request may have been sent.
 func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, reply any, opts ...grpc.CallOption) (sent bool, _ *Error) {
-	w := ep.liveness.wait(ctx)
+	w := ep.liveness.newCall(ctx)
+	w.urgent = isShortWrite(args) && p.hasAlternative(ep)
+	w.begin()
 	defer w.end()
 	var to peer.Peer
 	var header metadata.MD
@@ -206,6 +208,24 @@ func (p *pool) once(ctx context.Context, ep *endpoint, method string, args, repl
 	}
 	p.failOverIfAtFault(w.ctx, ep, e)
 	return to.Addr != nil, e
+}
+
+// isShortWrite reports whether a request changes something, is applied once however often it is sent, and does not wait at the server.
+func isShortWrite(request any) bool {
+	switch r := request.(type) {
+	case *rowlockv1.EnqueueRequest:
+		return true
+	case *rowlockv1.ExchangeRequest, interface{ GetWaitSeconds() float64 }:
+		return false
+	case interface{ GetRequestId() string }:
+		return r.GetRequestId() != ""
+	}
+	return false
+}
+
+// hasAlternative reports whether a call can leave an endpoint that has worked, and be retried at another.
+func (p *pool) hasAlternative(ep *endpoint) bool {
+	return p.config.RetryFor >= 0 && (len(p.config.Addrs) > 1 || ep.addr != p.config.Addrs[0]) && ep.liveness.heard.any()
 }
 
 // guarded converts panics to errors, because the program's interceptors and credentials run on the client's goroutines.
@@ -253,7 +273,7 @@ func (p *pool) failOverIfAtFault(ctx context.Context, ep *endpoint, e *Error) {
 // failed fails over from an unavailable endpoint.
 func (p *pool) failed(ep *endpoint, e *Error) {
 	unavailable := e.Code == codes.Unavailable
-	if !unavailable && e.leader == "" {
+	if e.stay || !unavailable && e.leader == "" {
 		return
 	}
 	if next := p.leave(ep, e.leader); next != nil {

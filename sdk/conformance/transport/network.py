@@ -24,6 +24,7 @@ FAULTS = {
     408: None,
     429: "Too Many Requests",
     500: '{"status": 500, "message": "An unexpected error occurred"}',
+    501: '{"code": 14, "status": "UNAVAILABLE", "reason": "unknown_outcome", "details": {"retry": "here"}}',  # as from a server
     502: None,
     503: '{"code": 503, "status": "SERVICE_UNAVAILABLE", "message": "no healthy upstream"}',
     504: "",

@@ -51,6 +51,40 @@ def calls_fail_over(run):
     run.check_stored()
 
 
+def a_write_leaves_a_silent_server_early(run):
+    def succeeds():  # the ordinary limits for silent servers exceed this retry_for
+        relay, second = run.own(Relay(run.nginx().address)), run.nginx()
+        run.connect(relay.address, second.address, retry_for=1.3)
+        connected = errors(run.enqueue([10])) == [None] and second.count(200) == 0
+        relay.muted = True
+        return connected and errors(run.enqueue([10])) == [None]
+
+    eventually("a write fails over in time", succeeds)  # a busy machine may need several tries
+
+
+def a_slow_write_stays_at_a_server_that_responds(run):
+    def stays():
+        relay, other = run.own(Relay(run.upstream)), run.nginx()
+        run.connect(run.nginx(enqueue_to=relay.address).address, other.address, retry_for=1.3)
+        connected = errors(run.enqueue([10])) == [None]
+        relay.muted = True
+        return connected and errors(run.enqueue([10])) == ["unknown_outcome"] and other.count(200) == 0
+
+    eventually("a slow write stays", stays)  # on a busy machine, a probe may be late
+
+
+def a_call_stays_at_a_member_that_knows_the_new_leader(run):
+    if run.sdk == "go":  # nginx cannot produce gRPC error details; package client tests this
+        return
+    first, second = run.nginx(), run.nginx()
+    run.connect(first.address, second.address)
+    with first.failing(501):
+        run.send_enqueue([10])
+        eventually("the call is retried at the same address", lambda: first.count(501) > 2)
+    assert errors(result := run.receive()) == [None], result
+    run.check_stored()
+
+
 def a_broken_tls_handshake_is_retried(run):
     relay = run.own(Relay(run.nginx(certificate=run.certificate).address, resets=4))
     run.connect(relay.address, tls=True)
@@ -160,6 +194,9 @@ CLIENT = [
     permanent_responses_are_not_retried,
     errors_say_whether_the_request_may_have_been_applied,
     calls_fail_over,
+    a_write_leaves_a_silent_server_early,
+    a_slow_write_stays_at_a_server_that_responds,
+    a_call_stays_at_a_member_that_knows_the_new_leader,
     a_broken_tls_handshake_is_retried,
     a_request_whose_response_is_lost_is_applied_once,
     a_413_splits_a_bulk_request,

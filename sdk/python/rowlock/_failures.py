@@ -21,13 +21,15 @@ _REJECTED = (*_FINAL, "RESOURCE_EXHAUSTED", "PERMISSION_DENIED", "UNAUTHENTICATE
 class Failure(Exception):
     """A failed attempt."""
 
-    def __init__(self, error: errors.RowlockError, *, uncertain: bool = False, setup: bool = False) -> None:
+    def __init__(self, error: errors.RowlockError, *, uncertain: bool = False, setup: bool = False, stay: bool = False) -> None:
         super().__init__(error)
         self.error = error
         self.uncertain = uncertain
         """The request may have been applied."""
         self.setup = setup
         """The address or the TLS settings look wrong. That is permanent unless the client has reached a server before."""
+        self.stay = stay
+        """The server asked for a retry at the same address."""
 
 
 def is_retryable(e: errors.RowlockError) -> bool:
@@ -55,7 +57,8 @@ def decode(member: Member, response: Response) -> Any:
     if isinstance(message, dict) and message.get("code") in range(1, 17) and isinstance(message.get("status"), str):
         e = errors.from_status(message, retry_after=retry_after)
         rejected = e.status in _REJECTED or e.reason in ("not_leader", "stopping", "feature_level", *FORGOTTEN)
-        raise Failure(e, uncertain=not rejected)
+        details = message.get("details")
+        raise Failure(e, uncertain=not rejected, stay=isinstance(details, dict) and details.get("retry") == "here")
     raise of_proxy(member, response.status, response.body, retry_after)
 
 

@@ -15,7 +15,7 @@ from rowlock._config import Config
 from rowlock._failures import Failure, decode, of_network, of_proxy
 from rowlock._member import Member
 from rowlock._retry import Call, Route
-from rowlock._wire import CONNECT_TIMEOUT, TICK, Connection, NotHTTPError, Response
+from rowlock._wire import TICK, Connection, NotHTTPError, Response
 
 MAX_BODY = 8 << 20  # the servers' limit
 STREAM_SILENCE = 20.0  # servers write to an event stream at least every 5 s
@@ -191,8 +191,10 @@ class Transport:
 def _connect(call: Call, sent: bool) -> Connection:
     """Open a connection. `sent` means that the request was already written to a connection that broke."""
     try:
-        return call.member.connect(min(CONNECT_TIMEOUT, max(call.expires_at - time.monotonic(), TICK)))
+        return call.member.connect(call.connect_timeout())
     except _NETWORK_ERRORS as e:
+        if isinstance(e, TimeoutError):
+            call.member.start_probe()  # if the server is only distant, later attempts wait longer
         failure = of_network(call.member, e, connected=False)
         failure.uncertain = sent
         raise failure from None

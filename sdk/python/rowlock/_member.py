@@ -16,6 +16,9 @@ from rowlock._wire import Connection, NotHTTPError
 IDLE = 60.0  # servers close idle connections after two minutes
 SUSPECT_AFTER = 1.0  # seconds of silence before a probe
 PROBE_TIMEOUT, LONGEST_PROBE_TIMEOUT = 2.0, 8.0
+# A write that can be retried at another address has shorter limits, so that it arrives there when a new leader has been elected.
+URGENT_SUSPECT_AFTER, URGENT_PROBE_TIMEOUT = 0.2, 0.45
+SLOW_FACTOR, SLOW_HALF_LIFE = 4, 10.0  # it waits that many times as long as the slowest recent probe took
 
 
 class Member:
@@ -30,6 +33,7 @@ class Member:
         self.silent_at = -math.inf
         """When a probe last got no response."""
         self._probe_timeout = PROBE_TIMEOUT
+        self._slowest = (0.0, 0.0)  # the duration of the slowest recent probe, and when it ended
         self._probing = _fork.PerProcess(threading.Lock)
         self._idle: list[Connection] = []  # append and pop are atomic
         self._closed = False
@@ -73,12 +77,25 @@ class Member:
         """
         if self.silent_at > since:
             return True
-        if time.monotonic() - max(since, self.heard_at) >= SUSPECT_AFTER and self._probing.get().acquire(blocking=False):
+        if time.monotonic() - max(since, self.heard_at) >= SUSPECT_AFTER:
+            self.start_probe()
+        return False
+
+    def start_probe(self) -> None:
+        """Probe the server in the background, unless a probe is in progress."""
+        if self._probing.get().acquire(blocking=False):
             try:
                 threading.Thread(target=self._probe, name="rowlock-probe", daemon=True).start()
             except RuntimeError:  # the interpreter is exiting; the request's own timeout still applies
                 self._probing.get().release()
-        return False
+
+    def urgent_timeout(self) -> float:
+        """Return how long an urgent write waits for the response to a probe."""
+        return min(max(URGENT_PROBE_TIMEOUT, SLOW_FACTOR * self._slowest_probe()), LONGEST_PROBE_TIMEOUT)
+
+    def _slowest_probe(self) -> float:
+        took, at = self._slowest
+        return took * math.pow(0.5, max(time.monotonic() - at, 0) / SLOW_HALF_LIFE)
 
     def speaks_another_protocol(self) -> bool:
         """Report whether the peer responds to a request with something other than HTTP."""
@@ -99,7 +116,8 @@ class Member:
         try:
             idle = self.take()
             if (idle is not None and self._responds(idle, start)) or self._responds(None, start):
-                self.heard_at = time.monotonic()
+                now = self.heard_at = time.monotonic()
+                self._slowest = (max(now - start, self._slowest_probe()), now)
                 self._probe_timeout = max(PROBE_TIMEOUT, self._probe_timeout * 0.9)
             elif self.heard_at < start:
                 self.silent_at = time.monotonic()

@@ -9,7 +9,8 @@ import time
 
 from rowlock import errors
 from rowlock._failures import Failure, is_final, is_retryable
-from rowlock._member import Member
+from rowlock._member import URGENT_SUSPECT_AFTER, Member
+from rowlock._wire import CONNECT_TIMEOUT, TICK
 
 log = logging.getLogger("rowlock")
 
@@ -79,12 +80,18 @@ class Call:
         self._misconfigured: set[Member] = set()
         self.member = route.current
         """Where the current attempt goes."""
-        self.sent_at = self.expires_at = self._start
+        self.sent_at = self.expires_at = self._checked_at = self._start
+        self._may_leave = self._writes and not wait and retry_for > 0 and len(route.members) > 1
+        self._urgent = False
+        self._silence = 0.0  # of the current attempt's server, while this program ran
+        self._suspected = math.inf  # the silence at which a probe was started
 
     def begin(self) -> Member:
         """Start an attempt."""
         self.member = self._route.current
-        now = self.sent_at = time.monotonic()
+        now = self.sent_at = self._checked_at = time.monotonic()
+        self._urgent = self._may_leave and self.member.heard_at > -math.inf
+        self._silence, self._suspected = 0.0, math.inf
         timeout = self._attempt_timeout
         if self._retry_for > 0:
             timeout = min(timeout, max(self._start + max(self._retry_for, SHORTEST_CALL) - now, SHORTEST_ATTEMPT))
@@ -95,8 +102,26 @@ class Call:
         """Raise if the attempt has timed out or its server is silent."""
         if time.monotonic() >= self.expires_at:
             raise TimeoutError
-        if self.member.is_silent(self.sent_at):
+        if self.member.is_silent(self.sent_at) or (self._urgent and self._is_overdue()):
             raise ConnectionAbortedError("it does not respond to health checks")
+
+    def _is_overdue(self) -> bool:
+        """Report whether an urgent write should leave its server. Starts a probe when one is due."""
+        now, member = time.monotonic(), self.member
+        if now - self._checked_at < 2 * TICK:  # after a longer gap, this program may not have been able to read a response
+            self._silence += min(now - self._checked_at, 1.25 * TICK)
+        if member.heard_at > self._checked_at:
+            self._silence, self._suspected = min(self._silence, now - member.heard_at), math.inf
+        self._checked_at = now
+        if self._silence >= URGENT_SUSPECT_AFTER:
+            self._suspected = min(self._suspected, self._silence)
+            member.start_probe()
+        return self._silence >= self._suspected + member.urgent_timeout()
+
+    def connect_timeout(self) -> float:
+        """Return the timeout of a blocking connect, during which `check` is not called."""
+        limit = URGENT_SUSPECT_AFTER + self.member.urgent_timeout() if self._urgent else CONNECT_TIMEOUT
+        return min(limit, CONNECT_TIMEOUT, max(self.expires_at - time.monotonic(), TICK))
 
     def doubt(self) -> None:
         """Record that the current attempt may have been applied."""
@@ -117,7 +142,7 @@ class Call:
             error = errors.UnavailableError(str(error))  # the settings have worked, so a proxy is being reconfigured
         elif failure.setup:
             self._misconfigured.add(member)
-        if failure.setup or isinstance(error, errors.UnavailableError):
+        if failure.setup or (isinstance(error, errors.UnavailableError) and not failure.stay):
             route.leave(member)
         elif error.status:
             route.reached(member)

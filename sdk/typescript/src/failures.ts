@@ -15,6 +15,8 @@ export class Failure {
     readonly source: "api" | "path" | "setup",
     /** Whether the request may have been applied. */
     readonly uncertain = false,
+    /** Whether the server asked for a retry at the same address. */
+    readonly stay = false,
   ) {}
 }
 
@@ -61,7 +63,8 @@ export function decode(member: Member, response: Response): object | Failure {
   if (!Number.isInteger(code) || code < 1 || code > 16 || typeof status !== "string") return ofProxy(member, response);
   const error = errorOf(message, { retryAfter: response.retryAfter });
   const rejected = ["not_leader", "stopping", "feature_level"].includes(reason);
-  return new Failure(error, "api", error.code === "internal" || (error.code === "unavailable" && !rejected));
+  const uncertain = error.code === "internal" || (error.code === "unavailable" && !rejected);
+  return new Failure(error, "api", uncertain, message.details?.retry === "here");
 }
 
 /** Classifies a response that is not from the API, by its status. */

@@ -16,6 +16,8 @@ export interface Request {
   timeout: number;
   signal: AbortSignal | undefined;
   stream?: boolean;
+  /** A write that can be retried at another address. */
+  urgent?: boolean;
 }
 
 interface Busy {
@@ -24,6 +26,9 @@ interface Busy {
   age: number;
   timeout: number;
   isProbe: boolean;
+  urgent: boolean;
+  /** For an urgent request, its age when a probe became due, if the server has been silent since. */
+  suspectedAt: number | undefined;
   forget: () => void;
 }
 
@@ -36,6 +41,12 @@ const IDLE = 60_000;
 const SUSPECT_AFTER = 1_000;
 const PROBE_TIMEOUT = 2_000;
 const LONGEST_PROBE_TIMEOUT = 8_000;
+/** An urgent request has shorter limits, so that it arrives at another address when a new leader has been elected. */
+const URGENT_SUSPECT_AFTER = 200;
+const URGENT_PROBE_TIMEOUT = 450;
+/** It waits that many times as long as the slowest recent probe took. */
+const SLOW_FACTOR = 4;
+const SLOW_HALF_LIFE = 10_000;
 /** How often TLS files are checked for a renewal. */
 const FRESH = 10_000;
 
@@ -58,6 +69,7 @@ export class Member implements Pool {
   #tickedAt = 0;
   #probing = false;
   #probeTimeout = PROBE_TIMEOUT;
+  #slowest = { took: 0, at: 0 };
   #certificates: Certificates | undefined;
   #checkedAt = Number.NEGATIVE_INFINITY;
   #version = "";
@@ -91,7 +103,8 @@ export class Member implements Pool {
       const headers = `${token ? `Authorization: Bearer ${token}\r\n` : ""}${stream ? "Accept: text/event-stream\r\n" : ""}`;
       const head = `${request.method} ${this.#base}${request.path} HTTP/1.1\r\n${this.#headers}${headers}`;
       const forget = onAbort(signal, () => wire.close(new Error("the call was aborted")));
-      this.#busy.set(wire, { startedAt: now, age: 0, timeout, isProbe, forget });
+      const urgent = !!request.urgent && this.heardAt > Number.NEGATIVE_INFINITY;
+      this.#busy.set(wire, { startedAt: now, age: 0, timeout, isProbe, urgent, suspectedAt: undefined, forget });
       wire.send(
         { text: `${head}Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`, stream, resolve, reject },
         !isProbe,
@@ -156,17 +169,32 @@ export class Member implements Pool {
     const now = performance.now();
     // While the event loop was blocked, no response could be read. That time does not count against the server.
     const passed = Math.min(now - this.#tickedAt, 2 * TICK);
+    const heard = this.heardAt > this.#tickedAt;
+    const silence = now - this.heardAt;
     this.#tickedAt = now;
     let suspect = false;
     for (const [wire, busy] of this.#busy) {
       busy.age = Math.min(busy.age + passed, now - busy.startedAt);
+      if (heard) busy.suspectedAt = undefined;
       if (busy.age >= (wire.connected ? busy.timeout : Math.min(busy.timeout, CONNECT_TIMEOUT)) && !wire.streaming) {
         wire.close(Object.assign(new Error("timed out"), { code: "ETIMEDOUT" }));
-      } else if (busy.age >= SUSPECT_AFTER && !busy.isProbe) {
+      } else if (busy.suspectedAt !== undefined && busy.age >= busy.suspectedAt + this.#urgentTimeout(now)) {
+        wire.close(new Error("it does not respond to health checks"));
+      } else if (!busy.isProbe && Math.min(busy.age, silence) >= (busy.urgent ? URGENT_SUSPECT_AFTER : SUSPECT_AFTER)) {
+        if (busy.urgent) busy.suspectedAt ??= busy.age;
         suspect = true;
       }
     }
-    if (suspect && !this.#probing && now - this.heardAt >= SUSPECT_AFTER) void this.#probe(now);
+    if (suspect && !this.#probing) void this.#probe(now);
+  }
+
+  /** Returns how long an urgent request waits for the response to a probe. */
+  #urgentTimeout(now: number): number {
+    return Math.min(Math.max(URGENT_PROBE_TIMEOUT, SLOW_FACTOR * this.#slowestProbe(now)), LONGEST_PROBE_TIMEOUT);
+  }
+
+  #slowestProbe(now: number): number {
+    return this.#slowest.took * 0.5 ** ((now - this.#slowest.at) / SLOW_HALF_LIFE);
   }
 
   /** Requests /healthz. Any response counts, because a proxy may not route that path. */
@@ -181,6 +209,8 @@ export class Member implements Pool {
       );
       const timedOut = failure?.cause.code === "ETIMEDOUT";
       if (!failure) {
+        const at = performance.now();
+        this.#slowest = { took: Math.max(at - start, this.#slowestProbe(at)), at };
         this.#probeTimeout = Math.max(PROBE_TIMEOUT, this.#probeTimeout * 0.9);
       } else if (this.heardAt < start && (timedOut || --attempts === 0)) {
         // The server may only be slow: wait longer next time.
