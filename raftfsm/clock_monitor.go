@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/raftfsm/clock"
 )
 
@@ -15,6 +16,8 @@ const (
 	// ClockAlarm is how far the cluster's time may be ahead of the agreed time before that is reported. A smaller lead is slewed away
 	// within minutes.
 	ClockAlarm = time.Minute
+	// clockPollInterval is how often the voters' clocks are read. A reading counts for three such intervals.
+	clockPollInterval = time.Second
 	// agreementTimeout is how long a new leader waits for the clocks of a majority. It then continues from the state time.
 	agreementTimeout = 2 * peerTimeout
 )
@@ -41,7 +44,7 @@ func (c *clockMonitor) run(ctx context.Context) {
 				wg.Go(func() { c.poll(ctx, v) })
 			}
 		}
-		if pause = peerPollInterval; !c.agreement.Known() {
+		if pause = aligned.Next(clockPollInterval); !c.agreement.Known() {
 			pause = peerPollInterval / 5
 		}
 		if verdict, offset := c.agreement.Judge(); verdict != logged && verdict != clock.Unknown {

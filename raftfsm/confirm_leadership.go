@@ -54,6 +54,12 @@ func (t *transport) confirmLeadership(node raftState) error {
 	}
 }
 
+// ackedWithin reports whether this member leads, and a quorum has accepted requests of its term that were sent at most d ago.
+func (t *transport) ackedWithin(node raftState, d time.Duration) bool {
+	term, voters := node.CurrentTerm(), votersOf(node.GetConfiguration().Configuration().Servers)
+	return node.State() == raft.Leader && t.quorumAcked(voters, term, time.Now().Add(-d))
+}
+
 // quorumAcked reports whether a majority of voters has accepted a request of the given term that was sent at or after from. This member
 // counts as having accepted.
 func (t *transport) quorumAcked(voters []raft.Server, term uint64, from time.Time) bool {

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store/disk"
 )
@@ -84,7 +85,7 @@ const (
 
 // run checks this member's health periodically until ctx is done.
 func (d *leaderHealth) run(ctx context.Context) {
-	tick := time.NewTicker(leaderHealthInterval)
+	tick := aligned.NewTicker(leaderHealthInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/internal/base/aligned"
 )
 
 // leaderLease bounds how long a deposed leader can keep renewing worker sessions. The field length is the lease's duration, counted from
-// the start of the last round that a quorum acknowledged. The lease therefore expires at most that long after a successor is elected.
+// the last round or heartbeats that a quorum acknowledged. The lease therefore expires at most that long after a successor is elected.
 //
 // A valid lease does not rule out a successor, which an early election or a leadership transfer can produce at any time. Reads must
 // therefore call confirm, never valid.
@@ -20,6 +22,8 @@ type leaderLease struct {
 	alone  func() bool  // reports whether this member is the only voter
 	leads  func() bool  // reports whether raft is in the leader state
 	length time.Duration
+	// ackedWithin reports whether a quorum has accepted requests of this leader's term that were sent at most that long ago.
+	ackedWithin func(time.Duration) bool
 
 	mu      sync.Mutex // guards the fields below
 	next    *round
@@ -40,8 +44,9 @@ func (l *leaderLease) valid() bool {
 		return l.leads()
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	return time.Now().Before(l.until)
+	confirmed := time.Now().Before(l.until)
+	l.mu.Unlock()
+	return confirmed || l.ackedWithin(l.length)
 }
 
 // confirm blocks until a quorum has confirmed this member's leadership in a round that started after the call.
@@ -93,17 +98,20 @@ func (l *leaderLease) runRounds() {
 	}
 }
 
-// keep renews the lease four times per lease period, until ctx is done.
-func (l *leaderLease) keep(ctx context.Context) {
-	tick := time.NewTicker(l.length / 4)
-	defer tick.Stop()
-	for {
-		_ = l.confirm(ctx) // the lease expires if renewals keep failing
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
+// keep renews the lease four times per lease period, until ctx is done. An idle leader leaves that to raft's heartbeats while they arrive
+// in time. A busy one runs its own rounds, because they also measure the round trip. lastIndex returns the end of the log.
+func (l *leaderLease) keep(ctx context.Context, lastIndex func() uint64) {
+	var seen uint64
+	for pause := time.Duration(0); sleep(ctx, pause); {
+		last := lastIndex()
+		if l.alone() || last == seen && l.ackedWithin(l.length/2) {
+			pause = aligned.Next(l.length / 2)
+			continue
 		}
+		seen = last
+		start := time.Now()
+		_ = l.confirm(ctx) // the lease expires if renewals keep failing
+		pause = l.length/4 - time.Since(start)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 func TestLeaseBatchesConfirmations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
-		l := &leaderLease{length: time.Second, alone: func() bool { return false }, verify: func() error {
+		l := &leaderLease{length: time.Second, alone: func() bool { return false }, ackedWithin: neverAcked, verify: func() error {
 			asked.Add(1)
 			time.Sleep(10 * time.Millisecond)
 			return nil
@@ -42,7 +42,7 @@ func TestLeaseBatchesConfirmations(t *testing.T) {
 func TestLeaseExpiresFromStartOfRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fail error
-		l := &leaderLease{length: time.Second, alone: func() bool { return false }, verify: func() error {
+		l := &leaderLease{length: time.Second, alone: func() bool { return false }, ackedWithin: neverAcked, verify: func() error {
 			time.Sleep(900 * time.Millisecond)
 			return fail
 		}}
@@ -116,5 +116,34 @@ func TestIndexMark(t *testing.T) {
 		if len(done) != 3 {
 			t.Fatal("the last didn't wake")
 		}
+	})
+}
+
+func neverAcked(time.Duration) bool { return false }
+
+// TestIdleLeaseRestsOnHeartbeats checks that the lease needs rounds only while the log grows or heartbeats are late, and expires with them.
+func TestIdleLeaseRestsOnHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var rounds, age atomic.Int64 // age is that of the last acknowledged heartbeats
+		var last atomic.Uint64
+		l := &leaderLease{
+			length: time.Second, alone: func() bool { return false },
+			ackedWithin: func(d time.Duration) bool { return time.Duration(age.Load()) <= d },
+			verify:      func() error { rounds.Add(1); return raft.ErrLeadershipLost },
+		}
+		go l.keep(t.Context(), last.Load)
+		expect := func(what string, wantRounds, wantValid bool) {
+			time.Sleep(10 * time.Second)
+			if n := rounds.Swap(0); n > 0 != wantRounds || l.valid() != wantValid {
+				t.Errorf("%s: got %d rounds and valid %t, want rounds %t and valid %t", what, n, l.valid(), wantRounds, wantValid)
+			}
+		}
+		expect("idle", false, true)
+		last.Add(1)
+		expect("a new entry", true, true)
+		age.Store(int64(l.length * 3 / 4))
+		expect("late heartbeats", true, true)
+		age.Store(int64(l.length + 1))
+		expect("no heartbeats", true, false)
 	})
 }

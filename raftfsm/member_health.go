@@ -74,6 +74,8 @@ func (n *Node) awaitReplicated(ctx context.Context, servers []raft.Server, enoug
 	began, term, last := time.Now(), n.raft.CurrentTerm(), n.raft.LastIndex()
 	ctx, cancel := context.WithTimeout(ctx, preconditionTimeout)
 	defer cancel()
+	n.transport.awaitingAcks.Add(1)
+	defer n.transport.awaitingAcks.Add(-1)
 	lags := func(s raft.Server) bool {
 		at, index, _ := n.transport.lastAccepted(s.ID)
 		return s.ID != identity.ServerID(n.identity) && (at.Before(began) || index < last)

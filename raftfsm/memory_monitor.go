@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
 )
@@ -47,7 +48,7 @@ type memoryMonitor struct {
 }
 
 func (m *memoryMonitor) run(ctx context.Context) {
-	tick := time.NewTicker(memoryInterval)
+	tick := aligned.NewTicker(memoryInterval)
 	defer tick.Stop()
 	for {
 		m.node.memory.cluster.Store(m.survey())

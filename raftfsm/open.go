@@ -190,6 +190,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.heldStandby.Store(n.identity.Standby)
 	n.proposer.log, n.leadership.raft = n.raft, n.raft
 	lease.verify = n.confirmQuorum
+	lease.ackedWithin = func(d time.Duration) bool { return n.transport.ackedWithin(n.raft, d) }
 	lease.leads = func() bool { return n.raft.State() == raft.Leader }
 	if alone() {
 		n.electAtOnce()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/output"
 	"github.com/rowlock/rowlock/task"
@@ -84,7 +85,7 @@ func (n *Node) maintainOutput(ctx context.Context) {
 	if n.output == nil {
 		return
 	}
-	tick := time.NewTicker(outputTick)
+	tick := aligned.NewTicker(outputTick)
 	defer tick.Stop()
 	next := time.Now().Add(outputSweep)
 	for {

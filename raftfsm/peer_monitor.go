@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/internal/base/aligned"
 )
 
 const (
@@ -115,8 +117,6 @@ func (l *peerMonitor) readIndex(ctx context.Context, address string) (uint64, er
 
 // run polls members until ctx is done.
 func (l *peerMonitor) run(ctx context.Context) {
-	tick := time.NewTicker(peerPollInterval)
-	defer tick.Stop()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for {
@@ -131,7 +131,7 @@ func (l *peerMonitor) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-time.After(aligned.Next(peerPollInterval)):
 		}
 	}
 }

@@ -18,6 +18,8 @@ const (
 	// maxPipelined and maxPipelinedBytes bound the unacknowledged requests to one follower. The one request beyond maxInFlight is for a
 	// commit index update.
 	maxPipelined, maxPipelinedBytes = maxInFlight + 1, 2 * maxRequestBytes
+	// repeatInterval is how often an idle leader repeats a request that tells a follower nothing new.
+	repeatInterval = 500 * time.Millisecond
 	// drainTimeout is how long a closing pipeline waits for outstanding responses.
 	drainTimeout = 250 * time.Millisecond
 )
@@ -41,11 +43,17 @@ type pipeline struct {
 	last    raft.AppendFuture // future of the last request that was sent
 	skipped bool              // whether skip dropped raft's most recent request
 
+	update    commitUpdate // the last request without entries that was sent
+	updatedAt time.Time
+
 	closing   chan struct{} // closed when raft reads no more responses
 	aborted   chan struct{} // closed when outstanding responses are no longer awaited
 	ended     chan struct{} // closed when relay has returned
 	closeOnce sync.Once
 }
+
+// commitUpdate is the content of a request without entries.
+type commitUpdate struct{ previous, commit uint64 }
 
 // AppendEntriesPipeline implements raft.Transport. It refuses a pipeline to a follower that lags.
 //
@@ -84,7 +92,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, _ *raft.Append
 	if len(args.Entries) >= maxAppendEntries {
 		return nil, errLagging
 	}
-	if p.skip(args) {
+	if p.skip(args) || p.redundant(args) {
 		return p.last, nil
 	}
 	for part := range split(args) {
@@ -104,6 +112,20 @@ func (p *pipeline) skip(args *raft.AppendEntriesRequest) bool {
 		time.Sleep(time.Millisecond) // during a leadership transfer, raft sends such updates in a loop until the follower has caught up
 	}
 	return p.skipped
+}
+
+// redundant reports whether to drop a request that only repeats the last commit index update. raft sends one every commit timeout, which
+// would keep an idle follower awake. A new commit index is never delayed.
+func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
+	if len(args.Entries) > 0 {
+		return false
+	}
+	now, update := time.Now(), commitUpdate{previous: args.PrevLogEntry, commit: p.transport.commitIndex(args)}
+	if update == p.update && now.Sub(p.updatedAt) < repeatInterval && p.transport.awaitingAcks.Load() == 0 {
+		return true
+	}
+	p.update, p.updatedAt = update, now
+	return false
 }
 
 func (p *pipeline) send(args *raft.AppendEntriesRequest) (raft.AppendFuture, error) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -246,4 +247,23 @@ func TestEntriesInFlight(t *testing.T) {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
+}
+
+// TestPipelineDropsOnlyRepeatedUpdates checks that an idle follower is left alone, but learns of each new commit index at once.
+func TestPipelineDropsOnlyRepeatedUpdates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pipeline{transport: &transport{receiver: &receiver{}}}
+		expect := func(what string, commit uint64, want bool) {
+			if got := p.redundant(&raft.AppendEntriesRequest{PrevLogEntry: 7, LeaderCommitIndex: commit}); got != want {
+				t.Errorf("%s: got dropped %t, want %t", what, got, want)
+			}
+		}
+		expect("the first update", 6, false)
+		expect("its repetition", 6, true)
+		expect("a new commit index", 7, false)
+		time.Sleep(repeatInterval)
+		expect("a repetition after the interval", 7, false)
+		p.transport.awaitingAcks.Add(1)
+		expect("an awaited repetition", 7, false)
+	})
 }

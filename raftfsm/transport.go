@@ -41,6 +41,7 @@ type transport struct {
 	receiver      *receiver
 	appendSeconds prometheus.Observer // seconds until a follower acknowledges entries
 	inFlight      atomic.Int64        // number of entries that the proposer replicates at a time
+	awaitingAcks  atomic.Int32        // number of callers that wait for lastAccepted to advance
 
 	requests chan raft.RPC // incoming requests for raft
 	closed   chan struct{}
@@ -170,10 +171,16 @@ func (t *transport) outgoing(id raft.ServerID, args *raft.AppendEntriesRequest) 
 	}
 	request := *args
 	*targetField(&request) = encodeTarget(id)
-	if l := t.receiver.log; l != nil {
-		request.LeaderCommitIndex = l.tail.clampToWritten(args.LeaderCommitIndex)
-	}
+	request.LeaderCommitIndex = t.commitIndex(args)
 	return &request, nil
+}
+
+// commitIndex returns the commit index that may be sent with a request.
+func (t *transport) commitIndex(args *raft.AppendEntriesRequest) uint64 {
+	if l := t.receiver.log; l != nil {
+		return l.tail.clampToWritten(args.LeaderCommitIndex)
+	}
+	return args.LeaderCommitIndex
 }
 
 // incoming checks and records the response to an AppendEntries request, pipelined or not.
@@ -300,8 +307,8 @@ func (t *transport) peer(id raft.ServerID) *peer {
 // lastAccepted returns when a server last accepted a replication request or a snapshot from this member, and the last log index that it is
 // known to have. ok is false if it has accepted neither since this process started.
 //
-// raft sends a replication request, with or without entries, every commit timeout, so the time for a healthy follower is at most a few
-// commit timeouts old. Heartbeats do not count, because a member that cannot write still responds to them.
+// A healthy follower accepts a replication request about every repeatInterval, or every commit timeout while awaitingAcks is positive.
+// Heartbeats do not count, because a member that cannot write still responds to them.
 func (t *transport) lastAccepted(id raft.ServerID) (at time.Time, index uint64, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/activity"
 	"github.com/rowlock/rowlock/rpc/alert"
@@ -240,8 +241,7 @@ func (s *Server) stop() error {
 
 // watchHealth updates the health service, which reports SERVING while a leader is known and the server is not retired.
 func (s *Server) watchHealth(ctx context.Context) {
-	const every = 250 * time.Millisecond
-	tick := time.NewTicker(every)
+	tick := aligned.NewTicker(250 * time.Millisecond)
 	defer tick.Stop()
 	ready := s.cfg.Node.Ready()
 	for {

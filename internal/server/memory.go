@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
@@ -76,7 +77,7 @@ func (t *memoryTuner) run(ctx context.Context) {
 		debug.SetGCPercent(c.GCPercent)
 	}
 	var h heap
-	ticker := time.NewTicker(sampleInterval)
+	ticker := aligned.NewTicker(sampleInterval)
 	defer ticker.Stop()
 	for {
 		t.measure(&h)

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/aligned"
 )
 
 // A Raft connection has no deadline for a whole message, because a message can have any size and a link any speed. Instead, the layer
@@ -130,7 +132,7 @@ func (c *raftConn) extension(responds bool) time.Duration {
 // watchProgress closes stalled connections until the layer is closed.
 func (s *Layer) watchProgress() {
 	defer s.wg.Done()
-	tick := time.NewTicker(s.stallTimeout / stallChecks)
+	tick := aligned.NewTicker(s.stallTimeout / stallChecks)
 	defer tick.Stop()
 	silences := map[string]time.Duration{}
 	for {

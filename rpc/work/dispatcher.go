@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
@@ -54,7 +55,7 @@ type dispatcher struct {
 
 // run serves requesters until ctx is done.
 func (d *dispatcher) run(ctx context.Context) {
-	sweep := time.NewTicker(sweepInterval)
+	sweep := aligned.NewTicker(sweepInterval)
 	defer sweep.Stop()
 	for {
 		select {

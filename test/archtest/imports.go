@@ -17,13 +17,14 @@ var allowedImports = map[string][]string{
 	"rowlockv1": {},
 	"input":     {},
 	"outbound":  {},
+	"aligned":   {},
 	"store":     {"task", "outbound"},
-	"raftfsm":   {"store", "task", "cert"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound"},
+	"raftfsm":   {"store", "task", "cert", "aligned"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "aligned"},
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input"},
 	"worker":    {"client", "rowlockv1", "input", "outbound"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "aligned"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound"},
 	"examples":  {"client", "worker"},
 	"test":      {everything},
@@ -53,6 +54,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/outbound" { // a leaf that store, rpc and worker share
 		return "outbound"
+	}
+	if rel == "internal/base/aligned" {
+		return "aligned"
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line
 		return "worker"
