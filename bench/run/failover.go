@@ -28,6 +28,7 @@ const maxTrialDelay = time.Second
 type failover struct {
 	Trials        int     `json:"trials"`
 	Signal        string  `json:"signal"`
+	SDK           string  `json:"sdk"`
 	Profile       string  `json:"profile"`
 	Producers     int     `json:"producers"`
 	Rate          float64 `json:"rate"`
@@ -47,6 +48,7 @@ func (f *failover) defineFlags(flags *flag.FlagSet) {
 	f.workspace.defineFlags(flags)
 	flags.IntVar(&f.Trials, "trials", 50, "number of leader failures")
 	flags.StringVar(&f.Signal, "signal", "kill", "kill to kill the leader, or stop to freeze it")
+	flags.StringVar(&f.SDK, "sdk", "go", "the producers' SDK: go, python or typescript")
 	flags.StringVar(&f.Profile, "profile", "default", "the members' --raft-profile")
 	flags.IntVar(&f.Producers, "producers", 4, "number of producers, each with its own client")
 	flags.Float64Var(&f.Rate, "rate", 200, "tasks per second, in total")
@@ -63,6 +65,8 @@ func (f *failover) run(ctx context.Context) error {
 		return fmt.Errorf("-trials %d: want 1 to 10000", f.Trials)
 	case f.Signal != "kill" && f.Signal != "stop":
 		return fmt.Errorf("-signal %q: want kill or stop", f.Signal)
+	case f.SDK != "go" && drivers[f.SDK] == nil:
+		return fmt.Errorf("-sdk %q: want go, python or typescript", f.SDK)
 	case f.Producers < 1 || f.Producers > 1_000:
 		return fmt.Errorf("-producers %d: want 1 to 1000", f.Producers)
 	case f.Rate <= 0 || f.Rate > 10_000:
@@ -110,6 +114,23 @@ func (f *failover) measure(ctx context.Context) (err error) {
 		return err
 	}
 	r := &failoverReport{Settings: f, Machine: loadgen.ThisMachine(), Trials: make([]trial, f.Trials)}
+	if err := f.runTrials(ctx, traffic, r); err != nil {
+		return err
+	}
+	traffic.stopProducers()
+	if r.Audit, err = audit(ctx, f.client, traffic.ledger); err != nil {
+		return err
+	}
+	r.summarize()
+	return errors.Join(r.Audit.verdict(), r.print(os.Stdout, f.format))
+}
+
+// runTrials fills in the report's trials, and counts the elections.
+func (f *failover) runTrials(ctx context.Context, traffic *failoverTraffic, r *failoverReport) error {
+	before, err := f.client.Status(ctx)
+	if err != nil {
+		return err
+	}
 	for i := range r.Trials {
 		t := &r.Trials[i]
 		if *t, err = f.runTrial(ctx, traffic); err != nil {
@@ -118,12 +139,12 @@ func (f *failover) measure(ctx context.Context) (err error) {
 		fmt.Fprintf(os.Stderr, "trial %d: %s, writes %.0f ms, slowest producer %.0f ms, pick-ups %.0f ms\n",
 			i+1, t.Leader, t.WriteGapMs, t.ProducerGapMs, t.PickupGapMs)
 	}
-	traffic.stopProducers()
-	if r.Audit, err = audit(ctx, f.client, traffic.ledger); err != nil {
+	after, err := f.client.Status(ctx)
+	if err != nil {
 		return err
 	}
-	r.summarize()
-	return errors.Join(r.Audit.verdict(), r.print(os.Stdout, f.format))
+	r.Elections = after.Term - before.Term
+	return nil
 }
 
 func (f *failover) awaitHealthy(ctx context.Context) error {
@@ -214,6 +235,7 @@ type failoverReport struct {
 	WriteGapMs    *loadgen.Percentiles `json:"write_gap_ms"`
 	ProducerGapMs *loadgen.Percentiles `json:"producer_gap_ms"`
 	PickupGapMs   *loadgen.Percentiles `json:"pickup_gap_ms"`
+	Elections     uint64               `json:"elections"` // terms that began during the trials; each trial needs one
 
 	Audit    *findings       `json:"audit"`
 	Settings *failover       `json:"settings"`
@@ -244,13 +266,14 @@ func (r *failoverReport) print(w io.Writer, format render.Format) error {
 	t.Pair("longest gap in writes", percentiles(r.WriteGapMs))
 	t.Pair("longest gap of a producer", percentiles(r.ProducerGapMs))
 	t.Pair("longest gap in pick-ups", percentiles(r.PickupGapMs))
+	t.Pair("elections", fmt.Sprint(r.Elections))
 	t.Pair("acknowledged", fmt.Sprintf("%d, lost: %d", a.Acked, a.Lost))
 	t.Pair("completed", fmt.Sprintf("%d, twice: %d, never enqueued: %d", a.Completed, a.CompletedTwice, a.Unexpected))
 	t.Pair("enqueued twice", fmt.Sprint(a.EnqueuedTwice+a.Shared))
 	t.Pair("failed calls", fmt.Sprint(a.FailedCalls))
 	t.Pair("repeated attempts", fmt.Sprint(a.Reruns))
-	t.Pair("settings", fmt.Sprintf("%d trials, signal %s, profile %s, %d producers, %g tasks per second",
-		s.Trials, s.Signal, s.Profile, s.Producers, s.Rate))
+	t.Pair("settings", fmt.Sprintf("%d trials, signal %s, profile %s, %d %s producers, %g tasks per second",
+		s.Trials, s.Signal, s.Profile, s.Producers, s.SDK, s.Rate))
 	t.Pair("machine", describe(r.Machine))
 	return t.Write(w)
 }

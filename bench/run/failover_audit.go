@@ -57,7 +57,7 @@ type findings struct {
 // completion is an entry in the queue's history.
 type completion struct {
 	id   string
-	call uint64 // the number of the Enqueue call that created the task
+	call uint64 // the number of the Enqueue call that created the task; 0 if unknown, and a duplicate then counts as unexpected
 }
 
 // audit waits until the queue is empty, and compares its history with the ledger.
@@ -85,9 +85,13 @@ func audit(ctx context.Context, c *client.Client, l *ledger) (*findings, error) 
 
 // compare counts the differences between the ledger and the history. counted is the queue's own count of completions.
 func (l *ledger) compare(history []completion, counted int) *findings {
-	ids, calls := map[string]bool{}, map[uint64]bool{}
+	ids, calls := map[string]bool{}, map[completion]bool{}
 	for _, c := range history {
-		ids[c.id], calls[c.call] = true, true
+		ids[c.id] = true
+		if c.call != 0 {
+			c.id = ""
+		}
+		calls[c] = true
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -23,6 +23,7 @@ func TestAuditFindsLostAndDuplicatedTasks(t *testing.T) {
 		{"counted twice", []string{"a", "b"}, 0, ab, 3, findings{CompletedTwice: 1}},
 		{"one call, two tasks", []string{"a", "b"}, 1, append(ab[:2:2], completion{"c", 2}), 3, findings{EnqueuedTwice: 1}},
 		{"two calls, one task", []string{"a", "b", "b"}, 0, ab, 2, findings{Shared: 1}},
+		{"a duplicate without a number", []string{"a"}, 0, []completion{{"a", 0}, {"b", 0}}, 2, findings{Unexpected: 1}},
 		{"never enqueued", []string{"a"}, 0, ab, 2, findings{Unexpected: 1}},
 	} {
 		l := newLedger()

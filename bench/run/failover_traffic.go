@@ -47,7 +47,13 @@ func (f *failover) startTraffic(ctx context.Context, logger *slog.Logger) (*fail
 		t.producers.Add(1)
 		t.group.Go(func() error {
 			defer t.producers.Done()
-			return t.produce(producing, config(fmt.Sprint("producer ", i+1), i), interval, acks)
+			settings := config(fmt.Sprint("producer ", i+1), i)
+			c, err := f.connect(settings, i)
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			return t.produce(producing, c, settings.Logger, interval, acks)
 		})
 	}
 	return t, ctx
@@ -55,30 +61,25 @@ func (f *failover) startTraffic(ctx context.Context, logger *slog.Logger) (*fail
 
 // produce enqueues at most one task per interval until ctx is done. It records a failed call and continues. It never cancels a call,
 // because the audit needs the outcome.
-func (t *failoverTraffic) produce(ctx context.Context, config client.Config, interval time.Duration, acks *gapMeter) error {
-	c, err := client.New(config)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+func (t *failoverTraffic) produce(ctx context.Context, c enqueuer, logger *slog.Logger, interval time.Duration, acks *gapMeter) error {
 	for tick := time.Tick(interval); ; {
 		select {
 		case <-tick:
 		case <-ctx.Done():
 			return nil
 		}
-		receipt, err := c.Enqueue(context.WithoutCancel(ctx), numberedTask(t.ledger.calls.Add(1)), client.Queue(queue))
+		id, err := c.enqueue(context.WithoutCancel(ctx), t.ledger.calls.Add(1))
 		switch {
-		case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrDenied):
-			return err
-		case err != nil:
-			config.Logger.Warn("enqueue failed", "error", err)
+		case errors.Is(err, errEnqueueFailed):
+			logger.Warn("enqueue failed", "error", err)
 			t.ledger.failed.Add(1)
+		case err != nil:
+			return err
 		default:
 			now := time.Now()
 			acks.record(now)
 			t.writes.record(now)
-			t.ledger.recordAck(receipt.ID)
+			t.ledger.recordAck(id)
 		}
 	}
 }

@@ -45,6 +45,7 @@ var (
 	millisAsSeconds = unit{1000, "%.2f s"}
 	mebibytes       = unit{1 << 20, "%.0f MiB"}
 	percent         = unit{0.01, "%.0f%%"}
+	finePercent     = unit{0.01, "%.2f%%"}
 )
 
 // sections lists the published figures that bench/peers does not measure. bench/METHOD.md lists the same commands.
@@ -77,8 +78,23 @@ var sections = []section{
 			{"Leader killed, fast profile, longest", "write_gap_ms.max", millisAsSeconds},
 		}},
 		{"failover -trials 10 -signal stop -stop 4s", 1, []figure{
-			{"Leader frozen, median", "write_gap_ms.p50", millisAsSeconds},
-			{"Leader frozen, longest", "write_gap_ms.max", millisAsSeconds},
+			{"Leader frozen, median", "producer_gap_ms.p50", millisAsSeconds},
+			{"Leader frozen, longest", "producer_gap_ms.max", millisAsSeconds},
+		}},
+		{"failover -trials 10 -signal stop -stop 4s -sdk python", 1, []figure{
+			{"Leader frozen, Python, median", "producer_gap_ms.p50", millisAsSeconds},
+			{"Leader frozen, Python, longest", "producer_gap_ms.max", millisAsSeconds},
+		}},
+		{"failover -trials 10 -signal stop -stop 4s -sdk typescript", 1, []figure{
+			{"Leader frozen, TypeScript, median", "producer_gap_ms.p50", millisAsSeconds},
+			{"Leader frozen, TypeScript, longest", "producer_gap_ms.max", millisAsSeconds},
+		}},
+	}},
+	{"Idle servers", []measurement{
+		{"idle -for 20s", 1, []figure{
+			{"CPU of a single server", "single.cores", finePercent},
+			{"CPU of a leader of three", "leader.cores", finePercent},
+			{"CPU of a follower", "follower.cores", finePercent},
 		}},
 	}},
 	{"Backup and restore", []measurement{

@@ -36,6 +36,7 @@ func main() {
 		{"dashboards", "server CPU time used by open dashboards", &dashboards{}},
 		{"failover", "downtime after the leader is killed or frozen", &failover{}},
 		{"figures", "regenerate the \"Rowlock alone\" tables of bench/README.md", &figures{}},
+		{"idle", "CPU time and wake-ups of servers without clients", &idle{}},
 		{"recovery", "cost of backups and duration of restores", &recovery{}},
 		{"scaling", "cost of a task when workers, queues, schedules, watchers or quotas grow tenfold", &scaling{}},
 		{"sleeping", "memory used by sleeping tasks", &sleeping{}},
