@@ -92,7 +92,7 @@ type auditEntry struct {
 func newAuditEntry(r *AuditRecord, value []byte) auditEntry {
 	scope := r.appendScope(nil)
 	e := auditEntry{
-		at: r.Time, value: value, hashed: len(value) - len(scope) - int(b2i(r.Kept)), team: Team(strings.Clone(string(r.Team))),
+		at: r.Time, value: value, hashed: len(value) - len(scope) - b2i(r.Kept), team: Team(strings.Clone(string(r.Team))),
 		seal: r.Action == sealAction,
 	}
 	if len(scope) > 0 {

@@ -84,9 +84,10 @@ func (m *Machine) trimAudit(count, bytes int) {
 	for i := range a.kept {
 		digest.Write(a.kept[i].hash[:])
 	}
+	target := fmt.Sprintf(sealFormat, len(a.kept), a.first, digest.Sum(nil))
 	m.appendAudit(AuditRecord{
 		Sequence: a.end(), Position: EndOf(m.events.index), Time: m.now,
-		AuditNote: AuditNote{Who: "cluster", Action: sealAction, Target: fmt.Sprintf(sealFormat, len(a.kept), a.first, digest.Sum(nil)), Outcome: "done"},
+		AuditNote: AuditNote{Who: "cluster", Action: sealAction, Target: target, Outcome: "done"},
 	})
 }
 
@@ -161,7 +162,7 @@ func (m *Machine) trimReserve() {
 // KeptAudit returns up to limit records of the reserve with sequences greater than after, oldest first. They precede those of Audit.
 func (m *Machine) KeptAudit(after uint64, limit int) []AuditRecord {
 	from, found := m.audit.findKept(after)
-	rest := m.audit.kept[from+int(b2i(found)):]
+	rest := m.audit.kept[from+b2i(found):]
 	return readKept(rest[:min(max(limit, 0), len(rest))])
 }
 

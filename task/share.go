@@ -102,7 +102,7 @@ func (m *Machine) admitsOperation(team Team) bool {
 	}
 	held := 0
 	for _, o := range m.operations.all {
-		held += int(b2i(!o.State.Ended() && team.Covers(o.Queue)))
+		held += b2i(!o.State.Ended() && team.Covers(o.Queue))
 	}
 	return MayTake(held, total, MaxOperations)
 }

@@ -48,7 +48,7 @@ func (c *cluster) inputOf(text string) (input string, state task.State) {
 		t, _ := v.Machine.Task(id)
 		if state = v.LiveState(id); state != task.None && task.MatchQueue("mail.*", cmp.Or(t.OriginQueue, t.Queue)) {
 			page, _ := v.Journal(id, 0, math.MaxInt)
-			input = fmt.Sprint(t.Payload, t.Priority, page.Entries)
+			input = fmt.Sprint(string(t.Payload), t.Priority, page.Entries)
 		}
 		return nil
 	})
