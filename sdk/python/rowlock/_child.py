@@ -122,6 +122,8 @@ def _obey(worker: Worker, runner: Runner, channel: Channel, signals: StopSignals
                     runner.accept(*values)
                 elif kind == "stop":
                     runner.stop(*values)
+                elif kind == "force":
+                    runner.force(*values)
                 elif kind == "abandon":
                     channel.send(("abandoned", values[0], runner.abandon(values[0])))
                 elif kind == "report":

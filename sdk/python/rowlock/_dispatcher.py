@@ -22,6 +22,7 @@ log = logging.getLogger("rowlock.worker")
 # Times are in seconds.
 TICK = 0.05
 STOP_WAIT = 5.0  # for handlers that were told to stop after the grace period
+CLEANUP_WAIT = 2.0  # the end of that wait, for the `finally` blocks of handlers that had to be interrupted
 MIN_PATIENCE = 0.5  # for an exception to reach a stuck handler, however short the stop timeout is
 STALL = 3.0  # a loop that was blocked this long may have lost the leases it had not started
 MAX_QUEUED = 1.0  # a prefetched task that has waited this long goes back to its queue
@@ -66,6 +67,9 @@ class Executor(Protocol):
 
     def stop(self, lease: Lease) -> None:
         """Ask the handler to stop, for `lease.cause`."""
+
+    def force(self, lease: Lease) -> None:
+        """Raise an exception in a handler that ignored the request to stop."""
 
     def abandon(self, lease: Lease, problem: str) -> None:
         """Log a handler that ignored the request to stop, and raise an exception in it. Its slot becomes free."""
@@ -149,12 +153,18 @@ class Dispatcher:
             self._step()
         for lease in self._active():
             self._request_stop(lease, "shutdown")
-        self._executor.flush()
-        deadline = now() + STOP_WAIT
-        while self._busy() and now() < deadline:
-            self._step()
+        self._wait_while_busy(STOP_WAIT - CLEANUP_WAIT)
+        for lease in self._active():
+            self._executor.force(lease)
+        self._wait_while_busy(CLEANUP_WAIT)
         if active := self._active():
             log.warning("handlers did not stop, so other workers will run %s", ", ".join(map(str, active[:16])))
+
+    def _wait_while_busy(self, limit: float) -> None:
+        self._executor.flush()
+        deadline = now() + limit
+        while self._busy() and now() < deadline:
+            self._step()
 
     def _active(self) -> list[Lease]:
         return [lease for lease in self._running.values() if not lease.stuck]

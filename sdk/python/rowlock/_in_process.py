@@ -46,6 +46,9 @@ class InProcessExecutor:
     def stop(self, lease: Lease) -> None:
         self.runner.stop(lease.token, lease.cause)
 
+    def force(self, lease: Lease) -> None:
+        self.runner.force(lease.token)
+
     def abandon(self, lease: Lease, problem: str) -> None:
         self.stuck.add(lease)
         stack = self.runner.abandon(lease.token)

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import sys
 import threading
+from dataclasses import dataclass
 from types import FrameType
 from typing import Any
 
-from rowlock import _threads
+from rowlock import _threads, errors
+from rowlock.running import RunningTask, now
+
+INTERVAL = 1.0  # seconds between exceptions in a handler that continues
 
 _wakeable: list[int] = []  # the main thread, once a signal may interrupt its system calls
+
+
+class Interrupted(BaseException):
+    """Raised in a handler that has caught `Stopped` and continues, or at a shutdown, which it must not treat as a failure."""
 
 
 def allow_signal() -> None:
@@ -52,6 +61,37 @@ class Target:
             self._open = False
             if self._raised:
                 _schedule(self._thread, None)
+
+
+@dataclass(slots=True)
+class Handler:
+    """A running handler, and where it runs."""
+
+    running: RunningTask
+    target: Target | None = None
+    coroutine: asyncio.Task[Any] | None = None
+    interrupt_at: float = 0.0
+
+    def occupied(self) -> Target | None:
+        """Return the thread that the handler occupies: that of a sync handler, or the event loop's if an async one blocks it."""
+        if self.coroutine is not None and not getattr(self.coroutine.get_coro(), "cr_running", False):
+            return None
+        return self.target
+
+    def interrupt(self) -> None:
+        """Raise `Stopped` or `Interrupted` in the handler. Leave it alone while it handles either."""
+        running, told = self.running, self.running._told
+        if now() < self.interrupt_at or (told and told()) or (target := self.occupied()) is None:
+            return
+        self.interrupt_at = now() + INTERVAL
+        base = Interrupted if told or not running._abandoned else errors.Stopped
+
+        def initialize(error: BaseException) -> None:  # another thread accepts only a class, which it calls without arguments
+            running._tell(error)
+            running._interrupted = True
+            base.__init__(error, running.stopped)  # type: ignore[arg-type]
+
+        target.throw(type(base.__name__, (base,), {"__init__": initialize, "__module__": base.__module__}))
 
 
 def _schedule(thread: int, exception: type[BaseException] | None) -> None:

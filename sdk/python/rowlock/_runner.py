@@ -16,7 +16,7 @@ from typing import Any
 
 from rowlock import _django, _text, errors, outcome, records
 from rowlock._exchange import Message
-from rowlock._interrupt import Target
+from rowlock._interrupt import Handler, Interrupted, Target
 from rowlock._output import Capture, Output
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, ThreadPool
@@ -24,7 +24,7 @@ from rowlock.client import Client
 from rowlock.keyring import Keyring, UnreadableError
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware, Outcome
-from rowlock.running import RunningTask, now
+from rowlock.running import RunningTask
 from rowlock.tasks import Task
 
 log = logging.getLogger("rowlock.worker")
@@ -34,11 +34,6 @@ Hook = Callable[[], object]
 
 MAX_PROGRESS = 1000  # bytes of a progress message
 STOP_HOOK_TIMEOUT = 10.0  # seconds for an async stop hook, whose event loop a stuck handler may block
-INTERRUPT_INTERVAL = 1.0  # seconds between exceptions in a handler that continues
-
-
-class Interrupted(BaseException):
-    """Raised in a handler that has caught `Stopped` and continues."""
 
 
 @dataclass(frozen=True)
@@ -55,33 +50,8 @@ class Application:
 
 
 @dataclass(slots=True)
-class _Attempt:
-    running: RunningTask
-    token: str
-    target: Target | None = None
-    coroutine: asyncio.Task[Outcome] | None = None
-    abandoned: bool = False
-    interrupt_at: float = 0.0
-
-    def occupied(self) -> Target | None:
-        """Return the thread that the handler occupies: that of a sync handler, or the event loop's if an async one blocks it."""
-        if self.coroutine is not None and not getattr(self.coroutine.get_coro(), "cr_running", False):
-            return None
-        return self.target
-
-    def interrupt(self) -> None:
-        """Raise `Stopped` in the handler, or `Interrupted` if it has discarded that. Leave it alone while it handles either."""
-        running, told = self.running, self.running._told
-        if now() < self.interrupt_at or (told and told()) or (target := self.occupied()) is None:
-            return
-        self.interrupt_at = now() + INTERRUPT_INTERVAL
-        base = Interrupted if told else errors.Stopped
-
-        def initialize(error: BaseException) -> None:  # another thread accepts only a class, which it calls without arguments
-            running._tell(error)
-            base.__init__(error, running.stopped)  # type: ignore[arg-type]
-
-        target.throw(type(base.__name__, (base,), {"__init__": initialize, "__module__": base.__module__}))
+class _Attempt(Handler):
+    token: str = ""
 
 
 def read_task(message: Message) -> RunningTask:
@@ -117,7 +87,7 @@ class Runner:
         self._async = AsyncThread()
         self._attempts: dict[str, _Attempt] = {}
         self._new: list[_Attempt] = []
-        self._abandoned: list[_Attempt] = []
+        self._overdue: list[_Attempt] = []
         self._output: Output | None = None
         self._capture = Capture()
         self._codec_may_block = type(app.client.codec) is not Keyring
@@ -163,7 +133,7 @@ class Runner:
         running._store, running._lease, running._deadline = self._store, message, message.get("timeout_at", math.inf)
         if self._output is not None:
             running._out = partial(self._output.write, running)
-        self._attempts[token] = attempt = _Attempt(running, token)
+        self._attempts[token] = attempt = _Attempt(running, token=token)
         self._new.append(attempt)
 
     def flush(self) -> None:
@@ -181,13 +151,18 @@ class Runner:
         if attempt := self._attempts.get(token):
             attempt.running._end(cause)
 
+    def force(self, token: str) -> None:
+        """Have `interrupt` stop a handler that has ignored `stop`."""
+        if attempt := self._attempts.get(token):
+            self._overdue.append(attempt)
+
     def abandon(self, token: str) -> str:
         """Give up on a handler, which `interrupt` then stops, and return its stack."""
         attempt = self._attempts.get(token)
         if attempt is None:
             return ""
-        attempt.abandoned = True
-        self._abandoned.append(attempt)
+        attempt.running._abandoned = True
+        self._overdue.append(attempt)
         frames = []
         if (target := attempt.occupied()) is not None and (frame := target.frame()):
             frames = [f for f, _ in traceback.walk_stack(frame)][::-1]
@@ -201,11 +176,11 @@ class Runner:
         return "".join(traceback.StackSummary.extract((f, f.f_lineno) for f in frames[-outcome.FRAMES :]).format()).rstrip()
 
     def interrupt(self) -> list[str]:
-        """Raise exceptions in abandoned handlers, and return the tokens of those that have got one. Call it periodically."""
-        self._abandoned = [a for a in self._abandoned if a.token in self._attempts]
-        for attempt in self._abandoned:
+        """Raise exceptions in overdue handlers, and return the tokens of those that have got one. Call it periodically."""
+        self._overdue = [a for a in self._overdue if a.token in self._attempts]
+        for attempt in self._overdue:
             attempt.interrupt()
-        return [a.token for a in self._abandoned if a.running._told or (a.coroutine is not None and a.occupied() is None)]
+        return [a.token for a in self._overdue if a.running._told or (a.coroutine is not None and a.occupied() is None)]
 
     def has_suspended(self, token: str) -> bool:
         """Report whether the task was suspended in the place of its handler, which can then record nothing more."""
@@ -284,6 +259,8 @@ class Runner:
 
     def _conclude(self, attempt: _Attempt, end: Outcome) -> Message:
         running = attempt.running
+        if running._interrupted and not running._abandoned and end.state != "suspended":
+            end = Outcome("released")  # at a shutdown; even if it has caught the exception, its work is incomplete
         try:
             result = self._encode(running, end)
         except Exception as e:
@@ -291,7 +268,7 @@ class Runner:
             end = Outcome("failed", error=_text.truncate(cause + outcome.describe(e), outcome.MAX_ERROR), exception=e)
             result = self._encode(running, end)
         try:
-            if end.state in ("failed", "permanent") and not attempt.abandoned:
+            if end.state in ("failed", "permanent") and not running._abandoned:
                 if end.exception is not None:
                     running.write("".join(traceback.format_exception(end.exception)))
                 log_failure(running, end.exception or RuntimeError(end.error), serious=end.state == "permanent")

@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import Any, Literal, TypeVar
 
 from rowlock import _fork, _text, _trace
+from rowlock._interrupt import Interrupted
 from rowlock._steps import branches, drivers
 from rowlock._steps.failures import FinalFailure, JournalChanged
 from rowlock._steps.stacks import members
@@ -245,7 +246,7 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
     if isinstance(e, Snooze):
         return Outcome("snoozed", delay=e.delay)
     cause = running.stopped
-    if cause and isinstance(e, (Stopped, asyncio.CancelledError)):
+    if cause and isinstance(e, (Stopped, Interrupted, asyncio.CancelledError)):
         if cause == "timeout":
             return Outcome("failed", error=f"the attempt timed out after {running.timeout_seconds:g} s", exception=e)
         return Outcome("released", exception=e)

@@ -75,6 +75,8 @@ class RunningTask:
         self._stop: threading.Event | None = None  # created by `sleep`, because most handlers never need it
         self._cause = ""
         self._told: Callable[[], BaseException | None] | None = None  # a weak reference to the latest `Stopped` that it got
+        self._interrupted = False  # an exception was raised in the handler at an arbitrary point
+        self._abandoned = False  # the worker has reported the attempt as stuck, and ignores its outcome
         self._tell_stop: Callable[[], object] | None = None
         self._note: Callable[[int, str], None] | None = None
         self._out: Callable[[str], object] | None = None

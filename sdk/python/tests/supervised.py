@@ -13,7 +13,7 @@ import time
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from rowlock import Stopped, Worker, current_task, task
+from rowlock import Stopped, Worker, current_task, steps, task
 
 retained = []
 
@@ -111,6 +111,32 @@ def clean_up_slowly():
         time.sleep(3)  # fixed wait: longer than the worker waits for a handler that has got no exception
         record("cleaned", e.cause)
         raise
+
+
+def poll_forever(name):
+    try:
+        record("polling")
+        wait_for("gate")
+    except Exception:
+        record("failures")
+    except BaseException:
+        if name != "swallow":
+            raise
+    finally:
+        record("cleaned", name)
+
+
+@task
+def poll(name: str):
+    poll_forever(name)
+
+
+@task
+def poll_in_step(name: str):
+    try:
+        steps.step("poll", poll_forever, name)
+    finally:
+        steps.step("release", record, "released")
 
 
 @task

@@ -107,6 +107,24 @@ class Timeouts(CommandTest):
         eventually("the handler and its subprocess are gone", lambda: not any(map(alive, pids)))
 
 
+class Shutdown(CommandTest):
+    def test_busy_handlers_clean_up_and_keep_their_attempt(self):
+        tasks = [(t, name) for t in (app.poll, app.poll_in_step) for name in ("raise", "swallow")]
+        receipts = [self.enqueue(*t, max_attempts=1) for t in tasks]
+        workers = []
+        for processes in ("0", "1"):
+            workers.append(self.worker("--grace-period", "0s", "--processes", processes, "--concurrency", "2", *TRACK_ERRORS))
+            self.wait_for("polling", 2 * len(workers))
+        for worker in workers:
+            worker.terminate()
+        for worker in workers:
+            self.assert_exits(worker)
+        self.assertCountEqual(self.lines("cleaned"), [name for _, name in tasks])
+        self.assertEqual([self.lines(name) for name in ("failures", "errors", "released")], [[], [], []])
+        for task in (self.client.get(r.id) for r in receipts):
+            self.assertEqual((task.state, task.attempt, list(self.client.steps(task.id))), ("pending", 0, []))
+
+
 class Crashes(CommandTest):
     server_flags = ("--session-ttl", "5s")
 

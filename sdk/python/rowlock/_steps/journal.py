@@ -404,7 +404,7 @@ class Journal:
     # Requests
 
     def _holds_lease(self) -> bool:
-        return self.running.stopped in _LEASE_KEPT
+        return self.running.stopped in _LEASE_KEPT and not self.running._interrupted  # an interrupted step may be incomplete
 
     def request(self) -> Future[Any]:
         """Return a future for `resolve`, which fails if the lease is lost."""
