@@ -6,6 +6,8 @@ import asyncio
 import signal
 import sys
 import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from types import FrameType
 from typing import Any
@@ -26,6 +28,18 @@ def allow_signal() -> None:
     """Let exceptions end blocking calls in the calling thread, which must be the main thread of a process that the worker owns."""
     signal.signal(signal.SIGURG, lambda *_: None)  # a scheduled exception is raised in this function, and leaves the call with it
     _wakeable.append(threading.get_ident())
+
+
+@contextmanager
+def signal_allowed() -> Iterator[None]:
+    """Like `allow_signal`, for a block of any program. It does nothing in other threads, or if the program uses the signal."""
+    with ExitStack() as stack:
+        with suppress(ValueError, AttributeError):  # another thread, or Windows
+            if signal.getsignal(signal.SIGURG) is signal.SIG_DFL:
+                allow_signal()
+                stack.callback(signal.signal, signal.SIGURG, signal.SIG_DFL)
+                stack.callback(_wakeable.pop)
+        yield
 
 
 class Target:

@@ -11,12 +11,10 @@ A call or field that is not modelled raises `NotImplementedError`.
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import json
 import math
 import re
-import threading
 import time
 from base64 import b64decode, b64encode
 from collections import Counter
@@ -29,7 +27,7 @@ from typing import Any
 from urllib.parse import unquote
 from zoneinfo import ZoneInfo
 
-from rowlock import errors, outcome, records, tasks
+from rowlock import _memory_attempts, errors, records, tasks
 from rowlock._http import Line, Query
 from rowlock._memory_requests import SCHEDULE, check_fields, unsupported, validate
 from rowlock._steps.memory import Journals
@@ -76,34 +74,6 @@ def run(
             pass
         if end.state != "suspended" or t.state != "pending":
             return end
-
-
-def _attempt(handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
-    timer = threading.Timer(running.timeout_seconds, running._end, ["timeout"])
-    if running.timeout_seconds:
-        timer.start()
-    try:
-        return _run_async(handler, running) if handler.is_async else outcome.run(handler, running)
-    finally:
-        timer.cancel()
-
-
-def _run_async(handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
-    """Run an async handler in a separate thread, because the test may be running an event loop."""
-    ended: list[Outcome] = []
-
-    async def main() -> None:
-        try:
-            ended.append(await outcome.cancellable(running, outcome.run_async(handler, running)))
-        except asyncio.CancelledError as e:  # it was stopped before it started
-            ended.append(outcome.failed(running, e))
-        finally:
-            running._tell_stop = None
-
-    thread = threading.Thread(target=lambda: asyncio.run(main()))
-    thread.start()
-    thread.join()
-    return ended[0]
 
 
 def _handler(kind: str) -> Task[..., Any, Any]:
@@ -346,7 +316,7 @@ class Memory:
         t.state, t.reason = "running", ""
         running._store, running._lease = self._store, self._journals.lease(t.id)
         running._deadline = now() + (running.timeout_seconds or math.inf)
-        end = _attempt(handler, running)
+        end = _memory_attempts.run(handler, running)
         if end.suspension is not None and t.state == "running":
             self._suspend(t.id, {"suspension": end.suspension})
         return end

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import json
+import pdb
 import re
+import signal
+import time
 import unittest
 from collections import defaultdict
 from contextlib import suppress
@@ -246,6 +250,44 @@ class Attempts(unittest.TestCase):
         self.assertEqual(rowlock.testing.run(wrong.new()).error.splitlines()[0], "never")
         self.assertIn("at wrong (test_testing.py:", rowlock.testing.run(wrong.new()).error)
         self.assertEqual(rowlock.testing.run(total.new(), parents=[]).result, b"0")
+
+
+class Timeouts(unittest.TestCase):
+    def test_a_handler_that_never_checks_is_interrupted(self) -> None:
+        cleaned = []
+
+        @task(timeout=0.01)
+        def blocked() -> None:
+            try:
+                time.sleep(60)
+            except rowlock.Stopped as e:  # returning does not complete the task
+                cleaned.append(e.cause)
+
+        @task(timeout=0.01)
+        async def blocks_its_loop() -> None:
+            try:
+                for _ in range(6000):
+                    time.sleep(0.01)  # noqa: ASYNC251
+            except rowlock.Stopped as e:
+                cleaned.append(e.cause)
+                raise
+
+        for handler in (blocked, blocks_its_loop):
+            end = rowlock.testing.run(handler.new())
+            self.assertEqual((end.state, end.error), ("failed", "the attempt timed out after 0.01 s"))
+        self.assertEqual((cleaned, signal.getsignal(signal.SIGURG)), (["timeout"] * 2, signal.SIG_DFL))
+
+    def test_a_debugger_is_not_interrupted(self) -> None:
+        class Developer(io.StringIO):
+            def readline(self, *_: object) -> str:
+                time.sleep(1.5)  # fixed wait: longer than the handler may continue after its timeout
+                return "continue\n"
+
+        @task(timeout=0.01)
+        def debugged() -> None:
+            pdb.Pdb(stdin=Developer(), stdout=io.StringIO(), nosigint=True, readrc=False).set_trace()
+
+        self.assertEqual(rowlock.testing.run(debugged.new()).state, "completed")
 
 
 if __name__ == "__main__":
