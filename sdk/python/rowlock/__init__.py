@@ -52,7 +52,7 @@ from rowlock.errors import (
     UnavailableError,
     UnknownOutcomeError,
 )
-from rowlock.hooks import after_enqueue, before_enqueue
+from rowlock.hooks import after_enqueue, around_task, before_enqueue
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.periodic import apply_schedules, schedule
 from rowlock.records import Event, SignalReceipt, StepInfo, TaskInfo
@@ -126,6 +126,7 @@ __all__ = [
     "__version__",
     "after_enqueue",
     "apply_schedules",
+    "around_task",
     "before_enqueue",
     "current_task",
     "default_client",

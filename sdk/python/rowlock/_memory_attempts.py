@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from rowlock import errors, outcome
+from rowlock import errors, hooks, outcome
 from rowlock._interrupt import Handler, Target, signal_allowed
 from rowlock.outcome import Middleware, Outcome
 from rowlock.running import RunningTask
@@ -24,7 +24,7 @@ def run(task: Task[..., Any, Any], running: RunningTask) -> Outcome:
     """Run an attempt."""
     call = _run_async if task.is_async else outcome.run
     if not running.timeout_seconds:
-        return call(task, running, ())
+        return call(task, running, hooks._around)
     handler, ended = Handler(running), threading.Event()
 
     @contextmanager
@@ -39,7 +39,7 @@ def run(task: Task[..., Any, Any], running: RunningTask) -> Outcome:
     threading.Thread(target=_enforce_timeout, args=[handler, ended], name="rowlock-timeout", daemon=True).start()
     try:
         with signal_allowed():
-            end = call(task, running, [interruptible])
+            end = call(task, running, [*hooks._around, interruptible])
     finally:
         ended.set()
     if running._interrupted and end.state != "suspended":  # a worker ignores what a stuck handler returns or raises

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from rowlock import _django, _text, errors, outcome, records
+from rowlock import _django, _text, errors, hooks, outcome, records
 from rowlock._exchange import Message
 from rowlock._interrupt import Handler, Interrupted, Target
 from rowlock._output import Capture, Output
@@ -194,7 +194,7 @@ class Runner:
         running = attempt.running
         if task is None:
             return self._conclude(attempt, _leave_to_others(running, f"with a handler for the kind {running.kind!r}"))
-        middleware, around_await = self._app.middleware, list[Middleware]()
+        middleware, around_await = (*hooks._around, *self._app.middleware), list[Middleware]()
         if _django.in_use():
             middleware, around_await = (_django.connections, *middleware), [_django.async_connections]
         target = Target()
@@ -221,7 +221,9 @@ class Runner:
 
         end = await asyncio.to_thread(self._prepare, running) if self._codec_may_block else self._prepare(running)
         if end is None:
-            middleware = (_django.async_connections, *self._app.middleware) if _django.in_use() else self._app.middleware
+            middleware = (*hooks._around, *self._app.middleware)
+            if _django.in_use():
+                middleware = (_django.async_connections, *middleware)
             attempt.coroutine = outcome.cancellable(running, handle(middleware))
             attempt.target = target = Target()
             try:

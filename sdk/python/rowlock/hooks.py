@@ -1,4 +1,4 @@
-"""Functions that are called for every task that this process enqueues, through any client or the outbox.
+"""Functions that are called for every task that this process enqueues, through any client or the outbox, or runs.
 
 @rowlock.before_enqueue
 def add_tenant(task: rowlock.NewTask) -> rowlock.NewTask:
@@ -10,20 +10,25 @@ from __future__ import annotations
 import inspect
 import logging
 from collections.abc import Callable
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from rowlock import _trace
 from rowlock.errors import InvalidError
 from rowlock.options import NewTask
 
+if TYPE_CHECKING:
+    from rowlock.outcome import Middleware
+
 log = logging.getLogger("rowlock")
 
 Before = TypeVar("Before", bound=Callable[[NewTask], NewTask | None])
 After = TypeVar("After", bound=Callable[[NewTask, str], object])
+Around = TypeVar("Around", bound="Middleware")
 
 # They are replaced, not changed, because other threads iterate over them.
 _before: tuple[Callable[[NewTask], NewTask | None], ...] = ()
 _after: tuple[Callable[[NewTask, str], object], ...] = ()
+_around: tuple[Middleware, ...] = ()
 
 
 def before_enqueue(hook: Before) -> Before:
@@ -45,9 +50,25 @@ def after_enqueue(hook: After) -> After:
     return hook
 
 
+def around_task(middleware: Around) -> Around:
+    """Register a middleware for every handler of this process: in workers, in eager mode and in `rowlock.testing`.
+
+    It takes the running task and returns a context manager, sync or async. It is entered before a worker's own middleware.
+    """
+    global _around
+    unfinished = (inspect.isgeneratorfunction, inspect.isasyncgenfunction, inspect.iscoroutinefunction)
+    if not callable(middleware) or any(test(middleware) for test in unfinished):
+        raise InvalidError(
+            f"{middleware!r} does not return a context manager: put @contextmanager or @asynccontextmanager below @around_task"
+        )
+    _around = _around if middleware in _around else (*_around, middleware)
+    return middleware
+
+
 def remove(hook: Callable[..., object]) -> None:
     """Unregister a function."""
-    global _before, _after
+    global _before, _after, _around
+    _around = tuple(m for m in _around if m != hook)
     _before, _after = tuple(h for h in _before if h != hook), tuple(h for h in _after if h != hook)
 
 

@@ -2,6 +2,7 @@
 
 import ast
 import asyncio
+import contextlib
 import contextvars
 import dataclasses
 import functools
@@ -42,6 +43,7 @@ class Guide(Case):
     def module(self, name, **values):
         """Return the namespace of an application's module. The hooks that a guide registers in it are removed after the test."""
         namespace = vars(types.ModuleType(name))
+        namespace["contextlib"] = contextlib
         namespace |= {"rowlock": rowlock, "current_tenant": contextvars.ContextVar("tenant", default="acme"), **values}
         self.addCleanup(lambda: [hooks.remove(value) for value in namespace.values()])
         return namespace
@@ -158,7 +160,9 @@ class FromCelery(Guide):
         self.assertEqual(names["send_mail"].name, "shop.tasks.send_mail")
 
     def test_rowlock(self):
-        names = self.load("Rowlock", lambda: rowlock.current_task().labels["tenant"], report=rowlock.task(self.report()))
+        tenant = contextvars.ContextVar("tenant", default="none")
+        tenant.set("acme")
+        names = self.load("Rowlock", tenant.get, current_tenant=tenant, report=rowlock.task(self.report()))
         self.start(names["send_mail"], names["report"])
         self.check(names)
         self.assertEqual(names["send_mail"].kind, "shop.tasks.send_mail")

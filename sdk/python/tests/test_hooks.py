@@ -1,7 +1,9 @@
 """Enqueue hooks see the tasks of every path."""
 
 import asyncio
+import contextlib
 import contextvars
+import itertools
 import json
 import logging
 
@@ -64,6 +66,29 @@ class Hooks(Case):
         self.start(parent, child)
         child_id, seen = receipt.result(60)
         self.assertEqual((calls, seen), (["labels", child_id], {"parent": receipt.id}))
+
+    def test_registered_middleware_wraps_handlers_wherever_they_run(self):
+        tenant = contextvars.ContextVar("tenant", default="none")
+
+        def use_tenant(running):
+            token = tenant.set(running.labels["tenant"])
+            yield
+            tenant.reset(token)
+
+        def in_thread() -> str:
+            return tenant.get()
+
+        async def on_loop() -> str:
+            return tenant.get()
+
+        self.assertRaisesRegex(InvalidError, "@contextmanager", rowlock.around_task, use_tenant)
+        self.hook(rowlock.around_task, contextlib.contextmanager(use_tenant))
+        tasks = [self.task(fn, labels={"tenant": "ada"}) for fn in (in_thread, on_loop)]
+        self.start(*tasks)
+        clients = {"worker": self.client, "eager": rowlock.Client(eager=True), "double": rowlock.testing.Memory().client}
+        for (name, client), t, timeout in itertools.product(clients.items(), tasks, (None, 60)):
+            with self.subTest(name, kind=t.kind, timeout=timeout):
+                self.assertEqual(client.enqueue(t.options(timeout=timeout).new()).result(60), "ada")
 
     def test_errors_and_replacements(self):
         t = self.task(labels)
