@@ -18,7 +18,7 @@ from rowlock._channel import Channel
 from rowlock._exchange import Message
 from rowlock._http import Transport
 from rowlock._pool import Hello
-from rowlock._runner import Runner, log_failure, read_task
+from rowlock._runner import Runner, report_failure
 from rowlock._signals import StopSignals
 from rowlock.worker import Worker
 
@@ -127,7 +127,7 @@ def _obey(worker: Worker, runner: Runner, channel: Channel, signals: StopSignals
                 elif kind == "abandon":
                     channel.send(("abandoned", values[0], runner.abandon(values[0])))
                 elif kind == "report":
-                    log_failure(read_task(values[0]), *values[1:])
+                    report_failure(*values)
                 elif kind == "announce":
                     worker._announce(f" (process {os.getpid()})")
                 elif kind == "exit":

@@ -89,7 +89,7 @@ class _Tasks(Memory):
                 self._record(task, "finished_at")
             # Retries are immediate, so those between the first attempt and the last would only repeat the traceback.
             if end.state == "permanent" or (end.state == "failed" and (task.attempt == 1 or task._is_last_attempt())):
-                log_failure(task, end.exception, serious=end.state == "permanent")
+                log_failure(task, end.exception, end.state == "permanent", end.no_retry)
 
         self._times.pop(task.id, None)
         self._record(task, "started_at")

@@ -9,7 +9,7 @@ from rowlock import errors
 from rowlock._dispatcher import Dispatcher
 from rowlock._exchange import Message
 from rowlock._loop import Loop
-from rowlock._runner import Application, Runner, log_failure, read_task
+from rowlock._runner import Application, Runner, report_failure
 from rowlock._session import Lease
 
 log = logging.getLogger("rowlock.worker")
@@ -63,7 +63,7 @@ class InProcessExecutor:
             self._dispatcher.on_error(errors.RowlockError(text, reason="stuck_handlers"))
 
     def report(self, lease: Lease, error: Exception, serious: bool) -> None:
-        log_failure(read_task(lease.message), error, serious)
+        report_failure(lease.message, lease.cause, error, serious)
 
     def tick(self, stopping: bool) -> None:
         for token in self.runner.interrupt():

@@ -24,7 +24,7 @@ from rowlock import _channel, _launch
 from rowlock._dispatcher import TICK, Dispatcher, Settings
 from rowlock._http import Transport
 from rowlock._loop import Loop
-from rowlock._runner import log_failure, read_task
+from rowlock._runner import report_failure
 from rowlock._session import Lease
 from rowlock._template import Copy, Template
 from rowlock.client import Client
@@ -176,7 +176,7 @@ class ProcessPool:
         if self._template is not None:
             self._template.close(EXIT_TIMEOUT)
         for lease, error, serious in self._reports:
-            log_failure(read_task(lease.message), error, serious)
+            report_failure(lease.message, lease.cause, error, serious)
 
     # Executor
 
@@ -257,7 +257,7 @@ class ProcessPool:
         if self._reports and (shared := self._shared()):
             # A child logs them because it has the application's log handlers and error tracker.
             child = min(shared, key=lambda c: len(c.leases))
-            child.messages += [("report", lease.message, error, serious) for lease, error, serious in self._reports]
+            child.messages += [("report", lease.message, lease.cause, error, serious) for lease, error, serious in self._reports]
             self._reports.clear()
         if self._want_isolated:
             starting = sum(c.isolated and c.state == "starting" for c in self._children)

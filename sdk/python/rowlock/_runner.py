@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from rowlock import _django, _text, errors, hooks, outcome, records
+from rowlock import _django, _text, _trace, errors, hooks, outcome, records
 from rowlock._exchange import Message
 from rowlock._interrupt import Handler, Interrupted, Target
 from rowlock._output import Capture, Output
@@ -67,13 +67,25 @@ def read_task(message: Message) -> RunningTask:
     )  # fmt: skip
 
 
-def log_failure(running: RunningTask, error: BaseException | None, serious: bool) -> None:
+def log_failure(running: RunningTask, error: BaseException | None, serious: bool, no_retry: str = "") -> None:
     """Log a failed attempt: at ERROR if it is serious or the last one, otherwise at WARNING."""
+    text, values = "task %s (%s) failed, attempt %d of %d", [running.id, running.kind, running.attempt, running.max_attempts]
+    if running.stopped == "cancelled":
+        text, values = "task %s (%s) was cancelled, but its handler did not stop cleanly", values[:2]
+    elif no_retry:
+        text, values = f"{text}: %s", [*values, no_retry]
     log.log(
-        logging.ERROR if serious or running._is_last_attempt() else logging.WARNING,
-        "task %s (%s) failed, attempt %d of %d", running.id, running.kind, running.attempt, running.max_attempts,
+        logging.ERROR if serious or running._is_last_attempt() else logging.WARNING, text, *values,
         exc_info=error and (type(error), error, error.__traceback__), extra=context_of(running),
     )  # fmt: skip
+
+
+def report_failure(message: Message, cause: str, error: BaseException, serious: bool) -> None:
+    """Log a failure that the handler did not raise, possibly in another process. `cause` is why it was told to stop."""
+    running = read_task(message)
+    running._end(cause)
+    with _trace.reporting(running):
+        log_failure(running, error, serious)
 
 
 class Runner:
@@ -273,7 +285,7 @@ class Runner:
             if end.state in ("failed", "permanent") and not running._abandoned:
                 if end.exception is not None:
                     running.write("".join(traceback.format_exception(end.exception)))
-                log_failure(running, end.exception or RuntimeError(end.error), serious=end.state == "permanent")
+                log_failure(running, end.exception or RuntimeError(end.error), end.state == "permanent", end.no_retry)
         except Exception:  # a broken log filter must not lose the outcome
             traceback.print_exc()
         if running._journal is not None and (end.state in ("completed", "permanent") or running.stopped == "cancelled"):

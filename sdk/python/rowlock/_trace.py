@@ -30,6 +30,8 @@ Observer = Callable[[RunningTask], AbstractContextManager[Callable[["Outcome"], 
 """Returns a context manager for one attempt. Its value is called with the outcome just before it is exited."""
 
 observers: list[Observer] = []
+report_scopes: list[Callable[[RunningTask], AbstractContextManager[object]]] = []
+"""Functions that attribute a failure that is logged outside its handler to the task."""
 header_sources: list[Callable[[], Mapping[str, str]]] = []
 """Functions that return headers to store with each new task."""
 
@@ -120,6 +122,18 @@ def begin(task: RunningTask) -> Attempt | None:
     """Start to observe an attempt, or return None if nothing does."""
     active = [_span, *observers] if "opentelemetry.trace" in sys.modules else observers
     return Attempt(task, active) if active else None
+
+
+@contextmanager
+def reporting(task: RunningTask) -> Iterator[None]:
+    """Enter the report scopes. Their errors are logged, and do not prevent the report."""
+    with ExitStack() as stack:
+        for scope in report_scopes:
+            try:
+                stack.enter_context(scope(task))
+            except Exception:
+                log.exception("tracing failed")
+        yield
 
 
 @contextmanager

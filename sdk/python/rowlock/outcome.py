@@ -61,6 +61,8 @@ class Outcome:
     exception: BaseException | None = field(default=None, repr=False, compare=False)
     suspension: dict[str, Any] | None = field(default=None, repr=False, compare=False)
     """The journal entries that a suspended task waits for."""
+    no_retry: str = field(default="", repr=False, compare=False)
+    """Why a permanent failure is not retried."""
 
 
 _NO_RESULT = Outcome("completed")
@@ -252,7 +254,9 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
         return Outcome("released", exception=e)
     text = describe(e, no_retry)
     if no_retry or isinstance(e, Permanent):
-        return Outcome("permanent", error=text, exception=e)
+        return Outcome(
+            "permanent", error=text, exception=e, no_retry=no_retry or "it is not retried, because the error is permanent"
+        )
     return Outcome("failed", error=text, delay=e.delay if isinstance(e, RetryAfter) else 0.0, exception=e)
 
 

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 import sentry_sdk
 from sentry_sdk.integrations import Integration
+from sentry_sdk.tracing import Transaction
 from sentry_sdk.utils import event_from_exception
 
 from rowlock import _trace
@@ -33,6 +34,7 @@ class RowlockIntegration(Integration):
         """Start to observe enqueues and attempts. Sentry calls this."""
         _trace.header_sources.append(_headers)
         _trace.observers.append(_transaction)
+        _trace.report_scopes.append(_report_scope)
 
 
 def _headers() -> dict[str, str]:
@@ -40,6 +42,26 @@ def _headers() -> dict[str, str]:
     if integration is None or not integration.propagate_traces:
         return {}
     return {_TRACE: sentry_sdk.get_traceparent() or "", _BAGGAGE: sentry_sdk.get_baggage() or ""}
+
+
+@contextmanager
+def _task_scope(task: RunningTask) -> Iterator[Transaction]:
+    """Attribute events to a task and its producer's trace. The transaction is not started."""
+    with sentry_sdk.isolation_scope() as scope:
+        scope.clear_breadcrumbs()
+        scope.set_context("rowlock", {"id": task.id, "kind": task.kind, "queue": task.queue, "attempt": task.attempt})
+        scope.set_tag("rowlock.task_id", task.id)  # unlike a context, a tag can be searched
+        headers = {"sentry-trace": _trace.header(task.labels, _TRACE), "baggage": _trace.header(task.labels, _BAGGAGE)}
+        yield sentry_sdk.continue_trace(
+            {name: value for name, value in headers.items() if value}, op="queue.process", name=task.kind, source="task"
+        )
+
+
+@contextmanager
+def _report_scope(task: RunningTask) -> Iterator[None]:
+    with _task_scope(task):
+        sentry_sdk.get_current_scope().set_transaction_name(task.kind, source="task")
+        yield
 
 
 @contextmanager
@@ -55,18 +77,14 @@ def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
             transaction.set_status("aborted" if outcome.state == "released" else "ok")
             return
         transaction.set_status("deadline_exceeded" if task.stopped == "timeout" else "internal_error")
+        if task._abandoned:  # the worker has reported it as stuck
+            return
         if outcome.exception is not None and (outcome.state == "permanent" or task._is_last_attempt()):
             # The worker logs the same exception later, outside the trace. Sentry drops that event as a duplicate.
             event, hint = event_from_exception(outcome.exception, client.options, {"type": "rowlock", "handled": False})
             sentry_sdk.capture_event(event, hint=hint)
 
-    with sentry_sdk.isolation_scope() as scope:
-        scope.clear_breadcrumbs()
-        scope.set_context("rowlock", {"id": task.id, "kind": task.kind, "queue": task.queue, "attempt": task.attempt})
-        headers = {"sentry-trace": _trace.header(task.labels, _TRACE), "baggage": _trace.header(task.labels, _BAGGAGE)}
-        transaction = sentry_sdk.continue_trace(
-            {name: value for name, value in headers.items() if value}, op="queue.process", name=task.kind, source="task"
-        )
+    with _task_scope(task) as transaction:
         transaction.set_data("messaging.system", "rowlock")
         transaction.set_data("messaging.destination.name", task.queue)
         transaction.set_data("messaging.message.id", task.id)

@@ -30,6 +30,13 @@ class Outcomes(Case):
                 self.assertEqual("retry_on does not include it" in info.errors[-1].message, attempts == 1)
         self.assertRaisesRegex(InvalidError, "retry_on is", task(retry_on=["KeyError"]), throw)
 
+    def test_the_log_says_why_a_task_is_not_retried(self):
+        listed = self.task(throw, retry_on=ConnectionError)
+        self.start(listed)
+        with self.assertLogs("rowlock.worker", "ERROR") as logs:
+            listed.enqueue("other").wait(60)
+        self.assertIn("attempt 1 of 2: it is not retried, because retry_on does not include it", logs.records[0].getMessage())
+
     def test_a_result_that_cannot_be_stored_says_that_the_work_is_done(self):
         class Broken(dict):
             def items(self):

@@ -97,6 +97,7 @@ class Timeouts(CommandTest):
         (pid,) = self.wait_for("hanging")
         self.client.cancel(receipt.id)
         eventually("the process is gone", lambda: not alive(pid))
+        eventually("the log names the cancellation", lambda: any("(hang) was cancelled" in line for line in self.lines("log")))
 
     @unittest.skipUnless(sys.platform == "linux", "elsewhere a process that holds the interpreter lock cannot notice")
     def test_no_process_outlives_a_killed_supervisor(self):

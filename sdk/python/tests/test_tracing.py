@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import uuid
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -135,6 +136,23 @@ class Sentry(Case):
             self.assertEqual((error["tags"]["kind"], error["contexts"]["rowlock"]["id"]), (t.kind, receipt.id))
         self.assertEqual([kind for kind, _, _ in self.items].count("event"), 2)
         self.assertEqual({sampling["transaction"] for _, _, sampling in self.items}, {"checkout"})
+
+    def test_a_stuck_handler_is_one_event_of_its_task(self):
+        @self.task(timeout=1, max_attempts=1)
+        def spin():
+            for _ in range(6000):
+                time.sleep(0.01)
+
+        with sentry_sdk.start_transaction(name="checkout") as producer:
+            receipt = spin.enqueue()
+        self.start(spin, stop_timeout=0.01)
+        eventually("the attempt has ended", lambda: self.events("transaction", "spin"))
+        [event] = [event for kind, event, _ in self.items if kind == "event"]
+        self.assertEqual(
+            (event["transaction"], event["contexts"]["trace"]["trace_id"], event["tags"]["rowlock.task_id"]),
+            ("spin", producer.trace_id, receipt.id),
+        )
+        self.assertIn("did not stop", event["exception"]["values"][0]["value"])
 
     def test_a_snooze_is_no_error_and_sampling_is_inherited(self):
         @self.task
