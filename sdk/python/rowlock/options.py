@@ -12,7 +12,7 @@ from dataclasses import InitVar, dataclass, field
 from datetime import datetime
 from typing import Any, Literal, TypedDict, cast
 
-from rowlock import _values
+from rowlock import _celery, _values
 from rowlock._values.compare import Difference, Effect
 from rowlock._values.policy import Policy
 from rowlock.errors import Duration, InvalidError, seconds
@@ -173,7 +173,8 @@ def check(options: Mapping[str, Any]) -> None:
     for name in options:
         if name not in _NAMES:
             near = difflib.get_close_matches(name, _NAMES, 1)
-            raise InvalidError(f"a task has no option {name!r}" + (f": did you mean {near[0]!r}?" if near else ""))
+            advice = _celery.advice(name) or (f": did you mean {near[0]!r}?" if near else "")
+            raise InvalidError(f"a task has no option {name!r}{advice}")
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
-from rowlock import _kinds, _switches, _trace, _values
+from rowlock import _celery, _kinds, _switches, _trace, _values
 from rowlock.client import Client, Receipt, default_client
 from rowlock.errors import InvalidError
 from rowlock.options import NewTask, TaskOptions, merge
@@ -65,6 +65,11 @@ class Task(Generic[P, C, R]):
 
     def __repr__(self) -> str:
         return f"<task {self.kind}>"
+
+    if not TYPE_CHECKING:  # type checkers must keep reporting unknown attributes
+
+        def __getattr__(self, name: str) -> Any:
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}{_celery.advice(name)}")
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> C:
         """Run the function in the current process."""

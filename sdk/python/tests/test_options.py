@@ -177,6 +177,14 @@ class Spellings(unittest.TestCase):
                     self.assertEqual((type(clone), str(clone), repr(vars(clone))), (cls, str(e), repr(vars(e))))
 
 
+class FromCelery(unittest.TestCase):
+    def test_errors_name_the_equivalent(self):
+        t = task(kind="from_celery")(lambda: None)
+        self.assertRaisesRegex(AttributeError, "instead of Celery's delay, use enqueue", lambda: t.delay())
+        self.assertRaisesRegex(InvalidError, "instead of Celery's countdown, use delay", t.options, countdown=1)
+        self.assertRaisesRegex(InvalidError, "use max_attempts", task(max_retries=1), lambda: None)
+
+
 class WithServer(Case):
     def setUp(self):
         super().setUp()
