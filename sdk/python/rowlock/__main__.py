@@ -174,7 +174,11 @@ def parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     worker.add_argument("targets", nargs="+", metavar="TARGET", help="MODULE or MODULE:NAME")
+    _add_worker_options(worker)
+    return top
 
+
+def _add_worker_options(worker: argparse._ActionsContainer) -> None:
     def add(option: Option, default: str | None) -> None:
         name, parse, metavar, text = option
         flag = "--" + name.replace("_", "-")
@@ -196,7 +200,6 @@ def parser() -> argparse.ArgumentParser:
     )
     worker.add_argument("--until-empty", action="store_true", help="exit when no task that it could run is pending")
     worker.add_argument("--reload", action="store_true", help="restart when a Python file below this directory changes")
-    return top
 
 
 def _resolve(options: argparse.Namespace) -> None:

@@ -57,6 +57,10 @@ class Commands(unittest.TestCase):
             rowlock.default_client().enqueue("confirm", {"order": new_order("ada")}, queue="orders").result(60), "confirmed to ada"
         )
 
+    def test_the_help_lists_the_options_of_the_worker_and_of_django(self):
+        text = subprocess.check_output([*MANAGE, "rowlock_worker", "--help"], text=True)
+        self.assertRegex(text, r"(?s)--settings SETTINGS  .*--max-tasks-per-child N")
+
     def test_schedules(self):
         self.assertEqual(subprocess.check_output([*MANAGE, "rowlock_schedules"], text=True), "shop-digest: applied\n")
         client = rowlock.default_client()

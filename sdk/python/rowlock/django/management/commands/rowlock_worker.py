@@ -1,18 +1,18 @@
 """`manage.py rowlock_worker`."""
 
 import sys
-from argparse import Namespace
+from argparse import ArgumentParser, Namespace
 from typing import Any
 
 from django.core.management.base import BaseCommand
 
-from rowlock.__main__ import _main
+from rowlock.__main__ import _add_worker_options, _main
 
 
 class Command(BaseCommand):
     """Runs a worker for the project."""
 
-    help = "Run the tasks of all installed apps. Also accepts every option of 'python -m rowlock worker --help'."
+    help = "Run the tasks of all installed apps."
 
     def create_parser(self, *args: Any, **kwargs: Any) -> Any:
         """Return a parser that passes the options that Django does not know to `handle`."""
@@ -22,7 +22,12 @@ class Command(BaseCommand):
             options, unknown = parser.parse_known_args(args)
             return Namespace(**vars(options), args=unknown)
 
-        parser.parse_args = parse_args
+        def format_help() -> str:
+            shown = ArgumentParser(parser.prog, description=self.help, parents=[parser], add_help=False)
+            _add_worker_options(shown.add_argument_group("worker options"))
+            return shown.format_help()
+
+        parser.parse_args, parser.format_help = parse_args, format_help
         return parser
 
     def handle(self, *args: str, **options: Any) -> None:
