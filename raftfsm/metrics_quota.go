@@ -35,7 +35,7 @@ func (c *quotaCollector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 func (c *quotaCollector) Collect(ch chan<- prometheus.Metric) {
-	quotas, refusals := c.guard.snapshot()
+	quotas, refused := c.guard.snapshot()
 	for i := range quotas {
 		quota := &quotas[i]
 		emit := func(d *prometheus.Desc, kind prometheus.ValueType, limit task.QuotaLimit, value float64) {
@@ -56,14 +56,14 @@ func (c *quotaCollector) Collect(ch chan<- prometheus.Metric) {
 				emit(c.max, prometheus.GaugeValue, limit, bound)
 			}
 			if bound != 0 && limit != task.LimitHistory {
-				emit(c.refusals, prometheus.CounterValue, limit, float64(refusals[refusalKey{quota.Pattern, limit}]))
+				emit(c.refusals, prometheus.CounterValue, limit, float64(refused[refusalKey{quota.Pattern, limit}].count))
 			}
 		}
 	}
 }
 
 // snapshot returns the quotas and their refusals. It also forgets deleted quotas.
-func (g *quotaGuard) snapshot() (quotas []task.Quota, refusals map[refusalKey]uint64) {
+func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[refusalKey]refusals) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.replica.read(func(m *task.Machine) {
@@ -72,7 +72,7 @@ func (g *quotaGuard) snapshot() (quotas []task.Quota, refusals map[refusalKey]ui
 			_, ok := m.Quota(pattern)
 			return !ok
 		}
-		maps.DeleteFunc(g.refusals, func(k refusalKey, _ uint64) bool { return deleted(k.pattern) })
+		maps.DeleteFunc(g.refusals, func(k refusalKey, _ refusals) bool { return deleted(k.pattern) })
 		maps.DeleteFunc(g.rates, func(k quotaKey, _ rateBucket) bool { return deleted(k.pattern) })
 	})
 	return quotas, maps.Clone(g.refusals)

@@ -17,6 +17,8 @@ const (
 	maxRateDebt = 365 * 24 * time.Hour
 	// maxQuotaPrefixes bounds the commands that limit error details in one entry, so that they fit in companionReserve.
 	maxQuotaPrefixes = 200
+	// refusingTime is how long after its last refusal a limit is reported as refusing work.
+	refusingTime = time.Minute
 )
 
 // quotaGuard refuses commands that would exceed a quota. Like memoryGuard, it runs on the leader before a command is proposed, and its
@@ -28,7 +30,7 @@ type quotaGuard struct {
 	mu       sync.Mutex // guards the fields below; taken before the replica's lock
 	reserved map[quotaKey]task.QuotaUse
 	rates    map[quotaKey]rateBucket
-	refusals map[refusalKey]uint64
+	refusals map[refusalKey]refusals
 }
 
 // quotaKey identifies a quota or a queue's max_bytes.
@@ -40,6 +42,12 @@ type quotaKey struct {
 type refusalKey struct {
 	pattern string
 	limit   task.QuotaLimit
+}
+
+type refusals struct {
+	count    uint64
+	last     time.Time
+	revision uint64 // of the quota at that time
 }
 
 // rateBucket implements the generic cell rate algorithm. A request is admitted whole while the bucket allows one task, so that requests
@@ -69,7 +77,7 @@ func (b rateBucket) wait(now time.Time) time.Duration {
 func newQuotaGuard(r *replica) *quotaGuard {
 	return &quotaGuard{
 		replica: r, now: time.Now,
-		reserved: map[quotaKey]task.QuotaUse{}, rates: map[quotaKey]rateBucket{}, refusals: map[refusalKey]uint64{},
+		reserved: map[quotaKey]task.QuotaUse{}, rates: map[quotaKey]rateBucket{}, refusals: map[refusalKey]refusals{},
 	}
 }
 
@@ -160,6 +168,22 @@ func (a *QuotaAdmission) Release(unused bool) {
 	}
 }
 
+// RefusingLimits returns the limits that have recently refused work on this member, under one revision of a quota. It must not be called
+// during a Read.
+func (n *Node) RefusingLimits(pattern string, revision uint64) (limits []task.QuotaLimit) {
+	g := n.quotas
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, limit := range [...]task.QuotaLimit{
+		task.LimitMemory, task.LimitSessions, task.LimitPayloads, task.LimitQueues, task.LimitSchedules, task.LimitRate,
+	} {
+		if r := g.refusals[refusalKey{pattern, limit}]; r.revision == revision && g.now().Sub(r.last) < refusingTime {
+			limits = append(limits, limit)
+		}
+	}
+	return limits
+}
+
 // quotaRequest is an admission in progress.
 type quotaRequest struct {
 	QuotaAdmission
@@ -192,7 +216,8 @@ func (r *quotaRequest) visit(d *task.QuotaNeed) {
 			r.refusal = r.last
 		}
 		if !why.OfQueue {
-			r.guard.refusals[refusalKey{why.Pattern, why.Limit}]++
+			key := refusalKey{why.Pattern, why.Limit}
+			r.guard.refusals[key] = refusals{r.guard.refusals[key].count + 1, r.now, quota.Revision}
 		}
 		return
 	}

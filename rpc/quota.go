@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,8 @@ type quotaService struct {
 	node node.State
 }
 
+var managerName = regexp.MustCompile(`^[A-Za-z0-9._:/-]{0,200}$`)
+
 func checkQuotaPattern(pattern string) error {
 	if !queuePattern.MatchString(pattern) {
 		return fault.Invalid("pattern %q is not a queue name or a pattern such as billing.*", message.Clip(pattern))
@@ -34,6 +37,9 @@ func checkQuotaPattern(pattern string) error {
 func (s *quotaService) SetQuota(ctx context.Context, req *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {
 	if err := checkQuotaPattern(req.GetPattern()); err != nil {
 		return nil, err
+	}
+	if !managerName.MatchString(req.GetManagedBy()) {
+		return nil, fault.Invalid("managed_by %q must have at most 200 letters, digits and the characters ._:/-", message.Clip(req.GetManagedBy()))
 	}
 	var put *task.PutDocument
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) (err error) {
@@ -71,7 +77,10 @@ func quotaChange(m *task.Machine, req *pb.SetQuotaRequest) (*task.PutDocument, e
 		old.Revision = task.NoRevision
 	}
 	limits, err := changeLimits(old.Limits, req.GetLimits(), req.GetFields())
-	return task.PutQuota(req.GetPattern(), limits, old.Revision), err
+	if req.ManagedBy != nil {
+		old.ManagedBy = req.GetManagedBy()
+	}
+	return task.PutManagedQuota(req.GetPattern(), limits, old.ManagedBy, old.Revision), err
 }
 
 // changeLimits copies the named limits or, without names, those that are set.
@@ -121,16 +130,19 @@ func (s *quotaService) GetQuota(ctx context.Context, req *pb.GetQuotaRequest) (*
 	return &pb.GetQuotaResponse{Quota: quota, Lag: lag}, nil
 }
 
-func (s *quotaService) read(ctx context.Context, pattern string, stale bool) (out *pb.Quota, err error) {
-	err = s.node.Read(ctx, stale, func(v *raftfsm.View) error {
-		quota, ok := v.Quota(pattern)
-		if !ok {
+func (s *quotaService) read(ctx context.Context, pattern string, stale bool) (*pb.Quota, error) {
+	var quota task.Quota
+	err := s.node.Read(ctx, stale, func(v *raftfsm.View) error {
+		var ok bool
+		if quota, ok = v.Quota(pattern); !ok {
 			return errNoQuota(pattern)
 		}
-		out = viewQuota(&quota)
 		return nil
 	})
-	return out, err
+	if err != nil {
+		return nil, err
+	}
+	return s.view(&quota), nil
 }
 
 func errNoQuota(pattern string) error { return fault.NotFound("no quota has the pattern %q", pattern) }
@@ -152,14 +164,15 @@ func (s *quotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest
 		scope = []string{queue}
 	}
 	out := &pb.ListQuotasResponse{Lag: node.Lag(s.node, req)}
+	var found []*task.Quota
 	page := func(v *raftfsm.View, at *cursor, limit int) (more bool, _ error) {
 		quotas := v.Quotas()
 		for i := range quotas {
 			if quota := &quotas[i]; quota.Pattern > at.name && overlapsScope(scope, quota.Pattern) {
-				if len(out.GetQuotas()) == limit {
+				if len(found) == limit {
 					return true, nil
 				}
-				out.Quotas, at.name = append(out.Quotas, viewQuota(quota)), quota.Pattern
+				found, at.name = append(found, quota), quota.Pattern
 			}
 		}
 		return false, nil
@@ -167,6 +180,9 @@ func (s *quotaService) ListQuotas(ctx context.Context, req *pb.ListQuotasRequest
 	var err error
 	if out.NextCursor, err = readPage(ctx, s.node, req, listQuotas, 0, req.GetStale(), page); err != nil {
 		return nil, err
+	}
+	for _, quota := range found {
+		out.Quotas = append(out.Quotas, s.view(quota))
 	}
 	return out, nil
 }
@@ -201,10 +217,10 @@ func (s *quotaService) DeleteQuota(ctx context.Context, req *pb.DeleteQuotaReque
 	return &pb.DeleteQuotaResponse{}, nil
 }
 
-func viewQuota(q *task.Quota) *pb.Quota {
+func (s *quotaService) view(q *task.Quota) *pb.Quota {
 	l, u := &q.Limits, &q.Use
 	out := &pb.Quota{
-		Pattern: q.Pattern, ChangedAt: message.TimestampOf(time.UnixMicro(q.ChangedAt)),
+		Pattern: q.Pattern, ChangedAt: message.TimestampOf(time.UnixMicro(q.ChangedAt)), ManagedBy: q.ManagedBy,
 		Limits: &pb.QuotaLimits{
 			MemoryBytes: l.MemoryBytes, PayloadBytes: l.PayloadBytes, HistoryBytes: l.HistoryBytes, Queues: l.Queues, Schedules: l.Schedules,
 			Rate: viewRate(l.Rate),
@@ -214,10 +230,21 @@ func viewQuota(q *task.Quota) *pb.Quota {
 		},
 	}
 	for _, limit := range []task.QuotaLimit{task.LimitMemory, task.LimitPayloads, task.LimitQueues, task.LimitSchedules} {
-		if e := q.Describe(limit); e.Reached() {
+		e := q.Describe(limit)
+		if e.Reached() {
 			out.Reached = append(out.Reached, string(limit))
 		}
+		if (limit == task.LimitMemory || limit == task.LimitPayloads) && e.Max != 0 && raftfsm.StepsTakeTurnsIn(&e) {
+			out.StepsTakeTurns = true
+		}
 	}
+	for _, limit := range node.RefusingLimits(s.node, q) {
+		if limit == task.LimitSessions {
+			limit = task.LimitMemory
+		}
+		out.Refusing = append(out.Refusing, string(limit))
+	}
+	out.Refusing = slices.Compact(out.GetRefusing())
 	return out
 }
 

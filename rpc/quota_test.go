@@ -376,3 +376,36 @@ func TestTokenRateCountsChildrenSessionsAndWatches(t *testing.T) {
 		}
 	}
 }
+
+// TestQuotaReportsRefusals checks that a limit that is not reached is reported after it has refused a large task, until the quota changes.
+func TestQuotaReportsRefusals(t *testing.T) {
+	t.Parallel()
+	m := start(t)
+	set := func(req *pb.SetQuotaRequest) *pb.Quota {
+		req.Pattern = "a*"
+		out, err := m.quotas().SetQuota(m.ctx(), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return out.GetQuota()
+	}
+	set(&pb.SetQuotaRequest{Limits: &pb.QuotaLimits{PayloadBytes: 100}, ManagedBy: new("helm/a/b")})
+	large := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "a", Payload: make([]byte, 101)}}}
+	if _, err := pb.NewTaskServiceClient(m.conn).Enqueue(m.ctx(), large); err != nil {
+		t.Fatal(err)
+	}
+	out, err := m.quotas().GetQuota(m.ctx(), &pb.GetQuotaRequest{Pattern: "a*"})
+	if q := out.GetQuota(); err != nil || len(q.GetReached()) != 0 || !slices.Equal(q.GetRefusing(), []string{"payload_bytes"}) {
+		t.Errorf("got %v and error %v, want payload_bytes refusing but not reached", q, err)
+	}
+	if q := set(&pb.SetQuotaRequest{Limits: &pb.QuotaLimits{PayloadBytes: 200}}); len(q.GetRefusing()) != 0 || q.GetManagedBy() != "helm/a/b" {
+		t.Errorf("after raising the limit, got %v, want nothing refusing and the same managed_by", q)
+	}
+	if q := set(&pb.SetQuotaRequest{ManagedBy: new("")}); q.GetManagedBy() != "" || q.GetLimits().GetPayloadBytes() != 200 {
+		t.Errorf("got %v, want no managed_by and the same limit", q)
+	}
+	_, err = m.quotas().SetQuota(m.ctx(), &pb.SetQuotaRequest{Pattern: "a*", ManagedBy: new("a\x1b")})
+	if status.Code(err) != codes.InvalidArgument {
+		t.Errorf("for a control character in managed_by, got %v, want InvalidArgument", err)
+	}
+}

@@ -63,6 +63,8 @@ type Quota struct {
 	Use       QuotaUse
 	Revision  uint64
 	ChangedAt Time
+	// ManagedBy names the tool that maintains the quota, if any. It has no effect on the state machine.
+	ManagedBy string
 	// OfQueue marks the max_bytes setting of the queue named Pattern, presented as a limit on PayloadBytes.
 	OfQueue bool
 }
@@ -76,7 +78,12 @@ type quotas struct {
 
 // PutQuota returns the command that creates or replaces a quota; see PutDocument.
 func PutQuota(pattern string, limits QuotaLimits, revision uint64) *PutDocument {
-	return &PutDocument{Space: SpaceQuota, Name: pattern, Body: limits.append(nil), If: revision}
+	return PutManagedQuota(pattern, limits, "", revision)
+}
+
+// PutManagedQuota is like PutQuota, and also sets ManagedBy.
+func PutManagedQuota(pattern string, limits QuotaLimits, managedBy string, revision uint64) *PutDocument {
+	return &PutDocument{Space: SpaceQuota, Name: pattern, Body: append(limits.append(nil), managedBy...), If: revision}
 }
 
 func (l *QuotaLimits) amounts() []*uint64 {
@@ -91,14 +98,16 @@ func (l *QuotaLimits) append(b []byte) []byte {
 	return l.Rate.append(b)
 }
 
-func readQuotaLimits(b []byte) (l QuotaLimits, ok bool) {
+// readQuotaBody decodes the limits. The rest of the body is ManagedBy.
+func readQuotaBody(b []byte) (l QuotaLimits, managedBy string, ok bool) {
 	r := reader{b: b}
 	version := r.byte()
 	for _, n := range l.amounts() {
 		*n = r.uint()
 	}
 	l.Rate = r.rate()
-	return l, version == recordVersion && r.done() == nil
+	managedBy, r.b = string(r.b), nil
+	return l, managedBy, version == recordVersion && r.done() == nil
 }
 
 func (x *quotas) find(pattern string) (int, bool) {
@@ -178,7 +187,7 @@ func (m *Machine) resumeQuotas() {
 // readQuota makes a quota match its document. It returns nil if the document defines no quota.
 func (m *Machine) readQuota(pattern string) *Quota {
 	d, _ := m.Document(SpaceQuota, pattern)
-	limits, valid := readQuotaLimits(d.Body)
+	limits, managedBy, valid := readQuotaBody(d.Body)
 	i, exists := m.quotas.find(pattern)
 	switch {
 	case valid && m.level >= LevelQuotas:
@@ -186,7 +195,7 @@ func (m *Machine) readQuota(pattern string) *Quota {
 			m.addQuota(i, &Quota{Pattern: d.Name})
 		}
 		quota := m.quotas.sorted[i]
-		quota.Limits, quota.Revision, quota.ChangedAt = limits, d.Revision, d.ChangedAt
+		quota.Limits, quota.ManagedBy, quota.Revision, quota.ChangedAt = limits, managedBy, d.Revision, d.ChangedAt
 		return quota
 	case exists:
 		m.removeQuota(i)

@@ -14,6 +14,8 @@ type Quota struct {
 	Limits    QuotaLimits `json:"limits"`
 	Use       QuotaUse    `json:"use"`
 	Reached   []string    `json:"reached"`
+	Refusing  []string    `json:"refusing,omitempty"`
+	ManagedBy string      `json:"managed_by,omitempty"`
 	ChangedAt *time.Time  `json:"changed_at,omitempty"`
 }
 
@@ -41,6 +43,7 @@ func NewQuota(q *rowlockv1.Quota) Quota {
 	l, u := q.GetLimits(), q.GetUse()
 	return Quota{
 		Pattern: q.GetPattern(), Reached: append([]string{}, q.GetReached()...), ChangedAt: stamp(q.GetChangedAt()),
+		Refusing: q.GetRefusing(), ManagedBy: q.GetManagedBy(),
 		Limits: QuotaLimits{l.GetMemoryBytes(), l.GetPayloadBytes(), l.GetHistoryBytes(), l.GetQueues(), l.GetSchedules(), newRate(l.GetRate())},
 		Use:    QuotaUse{u.GetMemoryBytes(), u.GetPayloadBytes(), u.GetHistoryBytes(), u.GetQueues(), u.GetSchedules()},
 	}

@@ -12,6 +12,7 @@ import (
 // quotaKeeper is a Writer that enforces quotas.
 type quotaKeeper interface {
 	AdmitQuotas(cs []task.Command) (*raftfsm.QuotaAdmission, error)
+	RefusingLimits(pattern string, revision uint64) []task.QuotaLimit
 }
 
 var _ quotaKeeper = (*raftfsm.Node)(nil)
@@ -39,4 +40,12 @@ func admitted(ctx context.Context, n Writer, cs []task.Command, submit func() ([
 		admission.Release(err == nil && !applied || isRejection(err))
 	}
 	return results, err
+}
+
+// RefusingLimits returns the limits of a quota that have recently refused work. It must not be called during a Read.
+func RefusingLimits(n State, quota *task.Quota) []task.QuotaLimit {
+	if keeper, ok := n.(quotaKeeper); ok {
+		return keeper.RefusingLimits(quota.Pattern, quota.Revision)
+	}
+	return nil
 }

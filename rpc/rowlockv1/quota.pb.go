@@ -31,7 +31,14 @@ type Quota struct {
 	Use       *QuotaUse              `protobuf:"bytes,3,opt,name=use,proto3" json:"use,omitempty"`
 	ChangedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=changed_at,json=changedAt,proto3" json:"changed_at,omitempty"`
 	// The limits that are reached, by their field names. history_bytes and rate are never listed.
-	Reached       []string `protobuf:"bytes,5,rep,name=reached,proto3" json:"reached,omitempty"`
+	Reached []string `protobuf:"bytes,5,rep,name=reached,proto3" json:"reached,omitempty"`
+	// The limits that have refused work within the last minute, by their field names. A limit refuses a request that does not fit even if it
+	// is not reached. Only the current leader knows them, so a stale read may list none.
+	Refusing []string `protobuf:"bytes,6,rep,name=refusing,proto3" json:"refusing,omitempty"`
+	// The quota is so far exceeded that its tasks take turns to run steps.
+	StepsTakeTurns bool `protobuf:"varint,7,opt,name=steps_take_turns,json=stepsTakeTurns,proto3" json:"steps_take_turns,omitempty"`
+	// The tool that maintains the quota, such as a Helm release. It may undo other changes.
+	ManagedBy     string `protobuf:"bytes,8,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -99,6 +106,27 @@ func (x *Quota) GetReached() []string {
 		return x.Reached
 	}
 	return nil
+}
+
+func (x *Quota) GetRefusing() []string {
+	if x != nil {
+		return x.Refusing
+	}
+	return nil
+}
+
+func (x *Quota) GetStepsTakeTurns() bool {
+	if x != nil {
+		return x.StepsTakeTurns
+	}
+	return false
+}
+
+func (x *Quota) GetManagedBy() string {
+	if x != nil {
+		return x.ManagedBy
+	}
+	return ""
 }
 
 // QuotaLimits are the limits of a quota. An unset limit is unlimited. Work beyond a limit is refused with RESOURCE_EXHAUSTED
@@ -274,7 +302,9 @@ type SetQuotaRequest struct {
 	Pattern string                 `protobuf:"bytes,1,opt,name=pattern,proto3" json:"pattern,omitempty"`
 	Limits  *QuotaLimits           `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
 	// The names of the limits to change. If empty, all non-zero limits are changed. A named limit that is unset becomes unlimited.
-	Fields        []string `protobuf:"bytes,3,rep,name=fields,proto3" json:"fields,omitempty"`
+	Fields []string `protobuf:"bytes,3,rep,name=fields,proto3" json:"fields,omitempty"`
+	// Changes Quota.managed_by if it is present. Up to 200 letters, digits and the characters ._:/-
+	ManagedBy     *string `protobuf:"bytes,4,opt,name=managed_by,json=managedBy,proto3,oneof" json:"managed_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -328,6 +358,13 @@ func (x *SetQuotaRequest) GetFields() []string {
 		return x.Fields
 	}
 	return nil
+}
+
+func (x *SetQuotaRequest) GetManagedBy() string {
+	if x != nil && x.ManagedBy != nil {
+		return *x.ManagedBy
+	}
+	return ""
 }
 
 type SetQuotaResponse struct {
@@ -712,14 +749,18 @@ var File_rpc_rowlockv1_quota_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/quota.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rpc/rowlockv1/queue.proto\x1a\x18rpc/rowlockv1/task.proto\"\xcf\x01\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rpc/rowlockv1/queue.proto\x1a\x18rpc/rowlockv1/task.proto\"\xb4\x02\n" +
 	"\x05Quota\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.rowlock.v1.QuotaLimitsR\x06limits\x12&\n" +
 	"\x03use\x18\x03 \x01(\v2\x14.rowlock.v1.QuotaUseR\x03use\x129\n" +
 	"\n" +
 	"changed_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tchangedAt\x12\x18\n" +
-	"\areached\x18\x05 \x03(\tR\areached\"\xd6\x01\n" +
+	"\areached\x18\x05 \x03(\tR\areached\x12\x1a\n" +
+	"\brefusing\x18\x06 \x03(\tR\brefusing\x12(\n" +
+	"\x10steps_take_turns\x18\a \x01(\bR\x0estepsTakeTurns\x12\x1d\n" +
+	"\n" +
+	"managed_by\x18\b \x01(\tR\tmanagedBy\"\xd6\x01\n" +
 	"\vQuotaLimits\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\x12#\n" +
 	"\rpayload_bytes\x18\x02 \x01(\x04R\fpayloadBytes\x12#\n" +
@@ -732,11 +773,14 @@ const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"\rpayload_bytes\x18\x02 \x01(\x04R\fpayloadBytes\x12#\n" +
 	"\rhistory_bytes\x18\x03 \x01(\x04R\fhistoryBytes\x12\x16\n" +
 	"\x06queues\x18\x04 \x01(\x04R\x06queues\x12\x1c\n" +
-	"\tschedules\x18\x05 \x01(\x04R\tschedules\"t\n" +
+	"\tschedules\x18\x05 \x01(\x04R\tschedules\"\xa7\x01\n" +
 	"\x0fSetQuotaRequest\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.rowlock.v1.QuotaLimitsR\x06limits\x12\x16\n" +
-	"\x06fields\x18\x03 \x03(\tR\x06fields\";\n" +
+	"\x06fields\x18\x03 \x03(\tR\x06fields\x12\"\n" +
+	"\n" +
+	"managed_by\x18\x04 \x01(\tH\x00R\tmanagedBy\x88\x01\x01B\r\n" +
+	"\v_managed_by\";\n" +
 	"\x10SetQuotaResponse\x12'\n" +
 	"\x05quota\x18\x01 \x01(\v2\x11.rowlock.v1.QuotaR\x05quota\"A\n" +
 	"\x0fGetQuotaRequest\x12\x18\n" +
@@ -831,6 +875,7 @@ func file_rpc_rowlockv1_quota_proto_init() {
 	}
 	file_rpc_rowlockv1_queue_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_quota_proto_msgTypes[3].OneofWrappers = []any{}
 	file_rpc_rowlockv1_quota_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
