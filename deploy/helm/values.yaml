@@ -123,6 +123,9 @@ extraVolumeMounts: []
 # -- Additional objects, as YAML or template strings
 extraObjects: []
 
+# -- (list) [Quotas](#quotas) that a Job applies
+quotas:
+
 backup:
   # -- Backup destination: s3://bucket/prefix or a directory shared by all members
   to: ""

@@ -3,24 +3,14 @@ package kubernetes
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-)
-
-const (
-	// tokenAttempts and tokenPause let the members start. If they take longer, Kubernetes restarts the command.
-	tokenAttempts = 120
-	tokenPause    = time.Second
 )
 
 func tokensCommand(p *cli.Program, open func(p *cli.Program, namespace string) (*generator, error)) *cobra.Command {
@@ -48,35 +38,15 @@ instead if that name has any role other than ROLE.`,
 		if err != nil {
 			return err
 		}
-		if _, err := connect.Config(); err != nil {
-			return err
-		}
-		for attempt := 1; ; attempt++ {
-			var started bool
-			err := connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-				known, err := listTokens(ctx, c.AccessAPI)
-				started = err == nil
-				for i := 0; err == nil && i < len(args); i++ {
-					name, role, _ := strings.Cut(args[i], "=")
-					err = g.token(ctx, c.AccessAPI, known, name, role)
-				}
-				return err
-			})
-			// A member that cannot verify a token yet responds with Unavailable. If the credentials are being replaced, the Job's restart
-			// tries again.
-			if !started && errors.Is(err, client.ErrDenied) {
-				return fmt.Errorf("the cluster rejected this command's credentials, which must be the bootstrap token or an admin's: %w", err)
+		return whenReady(p, cmd, connect, func(ctx context.Context, c *cli.Connection) (ready bool, err error) {
+			known, err := listTokens(ctx, c.AccessAPI)
+			ready = err == nil
+			for i := 0; err == nil && i < len(args); i++ {
+				name, role, _ := strings.Cut(args[i], "=")
+				err = g.token(ctx, c.AccessAPI, known, name, role)
 			}
-			if started || attempt == tokenAttempts {
-				return err
-			}
-			fmt.Fprintf(p.Stderr, "Waiting for the cluster: %s\n", err)
-			select {
-			case <-cmd.Context().Done():
-				return err
-			case <-time.After(tokenPause):
-			}
-		}
+			return ready, err
+		})
 	}
 	return cmd
 }

@@ -1,4 +1,4 @@
-{{/* The labels of the Jobs that generate credentials. No worker pool can have this name. */}}
+{{/* The labels of the Jobs that generate credentials and apply quotas. No worker pool can have this name. */}}
 {{- define "rowlock.jobLabels" -}}
 app.kubernetes.io/name: {{ include "rowlock.name" . }}
 app.kubernetes.io/component: credentials.job
@@ -7,7 +7,8 @@ app.kubernetes.io/component: credentials.job
 {{/* The spec of a Job that runs 'rowlock kubernetes', from a list of the chart's context and the command's arguments. */}}
 {{- define "rowlock.jobSpec" -}}
 {{- $args := last . -}}
-{{- $connects := eq (first $args) "tokens" -}}
+{{- $quotas := eq (first $args) "quotas" -}}
+{{- $connects := ne (first $args) "secrets" -}}
 {{- with first . -}}
 backoffLimit: 20
 template:
@@ -20,7 +21,7 @@ template:
     {{- end }}
   spec:
     restartPolicy: OnFailure
-    serviceAccountName: {{ include "rowlock.name" . }}-credentials
+    serviceAccountName: {{ include "rowlock.name" . }}-{{ ternary "quotas" "credentials" $quotas }}
     enableServiceLinks: false
     {{- include "rowlock.pullSecrets" . | nindent 4 | trimSuffix "\n    " }}
     {{- include "rowlock.placement" .Values | nindent 4 | trimSuffix "\n    " }}
@@ -31,7 +32,7 @@ template:
         image: {{ include "rowlock.image" . }}
         imagePullPolicy: {{ .Values.image.pullPolicy }}
         args:
-          {{- concat (list "kubernetes") $args (list (printf "--namespace=%s" .Release.Namespace)) | toYaml | nindent 10 }}
+          {{- concat (list "kubernetes") $args (ternary list (list (printf "--namespace=%s" .Release.Namespace)) $quotas) | toYaml | nindent 10 }}
         resources:
           requests:
             cpu: 50m
@@ -39,7 +40,7 @@ template:
           limits:
             memory: 256Mi
         {{- include "rowlock.containerSecurity" (list .) | nindent 8 }}
-    {{- if $connects }}
+    {{- if and $connects (not .Values.insecure) }}
         env:
           - name: ROWLOCK_CREDENTIALS_DIR
             value: /etc/rowlock/credentials
