@@ -122,3 +122,12 @@ func TestEveryAlertHasExample(t *testing.T) {
 		t.Errorf("the file has the alerts %q, the examples are of %q", there, have)
 	}
 }
+
+// TestRareQuotaRefusals checks that a limit other than the rate fires its alert even if it refuses only one request every few minutes.
+func TestRareQuotaRefusals(t *testing.T) {
+	e := example{
+		alert: "RowlockQuotaRefusing", after: 7 * time.Minute, says: "Quota billing.* refuses work at its limit on queues",
+		fires: `rowlock_quota_refusals_total{instance="n1", quota="billing.*", limit="queues"} 0x3 1x15 2x15 3x15 4x15`,
+	}.complete()
+	evaluate(t, e.fires, e.every, e.length, e.onTime(t))
+}

@@ -242,6 +242,25 @@ var resourceExamples = []example{{
 		rowlock_memory_refusals_total{instance="n1"} 7x84
 		rowlock_memory_largest_queue_bytes{instance="n1", queue="mail"} 400x84`},
 }, {
+	alert: "RowlockQuotaNearlyUsed", after: 7 * time.Minute, says: "Quota billing.* uses 85% of its limit on memory_bytes",
+	fires: `
+		rowlock_quota_used{instance="n1", quota="billing.*", limit="memory_bytes"} 500x3 850x80
+		rowlock_quota_max{instance="n1", quota="billing.*", limit="memory_bytes"} 1000x84
+		rowlock_quota_used{instance="n2", quota="billing.*", limit="memory_bytes"} 500x3 840x80
+		rowlock_quota_max{instance="n2", quota="billing.*", limit="memory_bytes"} 1000x84`,
+	quiet: []string{`
+		rowlock_quota_used{instance="n1", quota="billing.*", limit="memory_bytes"} 750x84
+		rowlock_quota_max{instance="n1", quota="billing.*", limit="memory_bytes"} 1000x84
+		rowlock_quota_used{instance="n1", quota="billing.*", limit="queues"} 5000x84
+		rowlock_quota_used{instance="n1", quota="billing.*", limit="history_bytes"} 1000x84
+		rowlock_quota_max{instance="n1", quota="billing.*", limit="history_bytes"} 1000x84`},
+}, {
+	alert: "RowlockQuotaRefusing", after: 7 * time.Minute, says: "Quota billing.* refuses work at its limit on rate",
+	fires: `rowlock_quota_refusals_total{instance="n1", quota="billing.*", limit="rate"} 0x3 5+5x80`,
+	quiet: []string{`
+		rowlock_quota_refusals_total{instance="n1", quota="billing.*", limit="rate"} 0x3 500x80
+		rowlock_quota_refusals_total{instance="n1", quota="billing.*", limit="queues"} 7x84`},
+}, {
 	alert: "RowlockHighMemory", after: 7 * time.Minute, says: "n1 uses 85% of its memory limit",
 	fires: `
 		rowlock_memory_bytes{job="rowlock", instance="n1"} 500x3 850x80

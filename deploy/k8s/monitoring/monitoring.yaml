@@ -236,6 +236,24 @@ spec:
           annotations:
             summary: "New tasks are refused for lack of memory; the largest queue is {{ $labels.queue }}"
             runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/memory-full.md
+        # History is omitted: at its limit, the oldest tasks are removed and nothing is refused.
+        - alert: RowlockQuotaNearlyUsed
+          expr: max by (cluster, namespace, quota, limit) (rowlock_quota_used{limit!="history_bytes"} / rowlock_quota_max) > 0.8
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "Quota {{ $labels.quota }} uses {{ $value | humanizePercentage }} of its limit on {{ $labels.limit }}"
+            runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/quota-full.md
+        # Clients retry what the rate refuses, so that limit has to refuse work for longer.
+        - alert: RowlockQuotaRefusing
+          expr: >-
+            sum by (cluster, namespace, quota, limit) (increase(rowlock_quota_refusals_total{limit!="rate"}[10m])) > 0
+            or sum by (cluster, namespace, quota, limit) (increase(rowlock_quota_refusals_total{limit="rate"}[2m])) > 0
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "Quota {{ $labels.quota }} refuses work at its limit on {{ $labels.limit }}"
+            runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/quota-full.md
         - alert: RowlockHighMemory
           expr: rowlock_memory_bytes{job="rowlock"} / (rowlock_memory_limit_bytes{job="rowlock"} > 0) > 0.8
           for: 5m
