@@ -17,7 +17,7 @@ import (
 // overviewCalls is the request with which the dashboard's first page subscribes to updates.
 const overviewCalls = `{"calls": [{"path": "whoami"}, {"path": "status"},
 {"path": "operations:count", "body": {"action": "retry", "selection": {"states": ["dead_letter"]}, "within_seconds": 0.05}},
-{"path": "activity?seconds=3600"}, {"path": "queues?limit=1000"}]}`
+{"path": "activity?seconds=3600"}, {"path": "queues?limit=1000"}, {"path": "quotas?limit=1000"}]}`
 
 // dashboards compares the CPU use of a running server in alternating periods with and without open dashboards.
 type dashboards struct {

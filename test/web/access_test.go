@@ -81,6 +81,13 @@ func call(t *testing.T, method, address, token, body, field string) string {
 // secured starts a server that requires tokens, behind a proxy. It returns the dashboard's URL and the bootstrap token.
 func secured(t *testing.T) (address, root string) {
 	t.Helper()
+	addr, root := serveSecured(t)
+	return proxy(t, addr), root
+}
+
+// serveSecured is like secured, but returns the server's own HTTP address.
+func serveSecured(t *testing.T) (addr, root string) {
+	t.Helper()
 	file := filepath.Join(t.TempDir(), "root")
 	if out, err := exec.Command(binary, "token", "new", "--out", file).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -88,7 +95,7 @@ func secured(t *testing.T) (address, root string) {
 	text, err := os.ReadFile(file)
 	must(t, err)
 	server := serve(t, "--bootstrap-token-file", file)
-	return proxy(t, server.HTTPAddr), strings.TrimSpace(string(text))
+	return server.HTTPAddr, strings.TrimSpace(string(text))
 }
 
 // TestScopedViewer checks that a team sees its charts and tasks without choosing a queue, and that a viewer sees no payload.

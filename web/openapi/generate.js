@@ -9,7 +9,7 @@ const { schemas } = description.components;
 /** Messages that the dashboard builds for requests. Their fields stay optional. */
 const inputs = new Set(["Selection", "NewTask", "Misfire"]);
 /** Message fields that no response omits. */
-const alwaysSet = new Set(["Queue.settings", "Operation.selection", "Schedule.spec", "MemberState.member"]);
+const alwaysSet = new Set(["Queue.settings", "Operation.selection", "Schedule.spec", "MemberState.member", "Quota.limits", "Quota.use"]);
 
 /** Scalars that have explicit presence in the .proto files. */
 const optional = new Set(["redacted", "max_failed_percent", "failure_rate", "age_seconds", "dead_letters", "summary"]);

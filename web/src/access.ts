@@ -49,7 +49,7 @@ export function anyQueue(method: Method): string {
 }
 
 /** In a pattern, * matches any characters. */
-function matches(pattern: string, queue: string): boolean {
+export function matches(pattern: string, queue: string): boolean {
   const text = pattern.split("*").map((part) => part.replace(/[.\\+^$()[\]{}|?]/g, "\\$&"));
   return new RegExp(`^${text.join(".*")}$`).test(queue);
 }

@@ -6,6 +6,7 @@ import {
   CalendarClock,
   Compass,
   Cpu,
+  Gauge,
   Inbox,
   KeyRound,
   Layers,
@@ -35,6 +36,7 @@ import { Kinds } from "./pages/kinds";
 import { Operations } from "./pages/operations";
 import { Overview } from "./pages/overview";
 import { Queues } from "./pages/queues";
+import { Quotas } from "./pages/quotas";
 import { Schedules } from "./pages/schedules";
 import { SignIn } from "./pages/sign-in";
 import { TaskPage } from "./pages/task";
@@ -67,6 +69,7 @@ const places: Place[] = [
   { path: "batches", name: "Batches", icon: Boxes, page: Batches },
   { path: "operations", name: "Operations", icon: SquareStack, page: Operations },
   { path: "workers", name: "Workers", icon: Cpu, page: Workers },
+  { path: "quotas", name: "Quotas", icon: Gauge, page: Quotas },
   { path: "alerts", name: "Alerts", icon: Bell, page: Alerts, open: isAdmin },
   { path: "cluster", name: "Cluster", icon: Server, page: Cluster },
   { path: "access", name: "Access", icon: KeyRound, page: Access, open: isAdmin },

@@ -1,7 +1,8 @@
-// The overview's summary of schedules, queues and backups, with those that need attention.
+// The overview's summary of schedules, queues, quotas and backups, with those that need attention.
 
 import type { ComponentChildren } from "preact";
 import { count, plural } from "../format";
+import { healthOf, isKnown, useQuotas } from "../quota/limits";
 import { href } from "../route";
 import { TriggerButton } from "../schedule/trigger";
 import { useUnhealthySchedules } from "../schedule/unhealthy";
@@ -14,6 +15,7 @@ import "./panel.css";
 
 const maxSchedules = 5;
 const maxQueues = 3;
+const maxQuotas = 3;
 
 /** queues is incomplete if there are more than one request returns. */
 export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: boolean }) {
@@ -21,10 +23,12 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
   const backups = useBackupHealth();
   const schedules = found.data?.schedules ?? [];
   const stuck = queues.filter((q) => q.health?.unhealthy);
+  const quotas = useQuotas();
+  const limiting = (quotas.data?.quotas ?? []).map((q) => ({ pattern: q.pattern, ...healthOf(q) })).filter((q) => q.unhealthy);
   const unhealthySchedules = href("schedules", { health: "unhealthy" });
   const lastBackup = backups.health?.backups?.last_success_at;
   return (
-    <section class="panel flush health" aria-label="Health" aria-busy={found.loading || backups.loading}>
+    <section class="panel flush health" aria-label="Health" aria-busy={found.loading || backups.loading || quotas.loading}>
       <div class="subjects">
         <a href={schedules.length ? unhealthySchedules : href("schedules")}>
           Schedules {!found.loading && <Amount of={schedules.length} known={Boolean(found.data?.complete) && !found.error} />}
@@ -32,6 +36,11 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
         <a href={href("queues")}>
           Queues <Amount of={stuck.length} known={complete && queues.every((q) => q.health)} />
         </a>
+        {!quotas.loading && (quotas.error || quotas.data?.quotas.length !== 0) && (
+          <a href={href("quotas")}>
+            Quotas <Amount of={limiting.length} known={isKnown(quotas)} word="limiting work" />
+          </a>
+        )}
         <a href={href("cluster")}>
           Backups {!backups.loading && <Verdict of={backups.health} />}
           {lastBackup && (
@@ -41,7 +50,7 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
           )}
         </a>
       </div>
-      {schedules.length + stuck.length > 0 && (
+      {schedules.length + stuck.length + limiting.length > 0 && (
         <ul>
           {schedules.slice(0, maxSchedules).map((s) => (
             <Item key={`schedule ${s.name}`} what="Schedule" name={s.name} health={s.health} zone={zoneOf(s)}>
@@ -61,19 +70,27 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
               <a href={href("queues")}>{plural(stuck.length - maxQueues, "more unhealthy queue")}</a>
             </li>
           )}
+          {limiting.slice(0, maxQuotas).map((q) => (
+            <Item key={`quota ${q.pattern}`} what="Quota" name={q.pattern} health={q} />
+          ))}
+          {limiting.length > maxQuotas && (
+            <li>
+              <a href={href("quotas")}>{plural(limiting.length - maxQuotas, "more quota")}</a>
+            </li>
+          )}
         </ul>
       )}
     </section>
   );
 }
 
-function Amount({ of: n, known }: { of: number; known: boolean }) {
-  if (n > 0) return <Tag tone="bad">{`${count(n)}${known ? "" : "+"} unhealthy`}</Tag>;
-  return known ? <Tag>None unhealthy</Tag> : <Verdict of={undefined} />;
+function Amount({ of: n, known, word = "unhealthy" }: { of: number; known: boolean; word?: string }) {
+  if (n > 0) return <Tag tone="bad">{`${count(n)}${known ? "" : "+"} ${word}`}</Tag>;
+  return known ? <Tag>None {word}</Tag> : <Verdict of={undefined} />;
 }
 
 interface ItemProps {
-  what: "Schedule" | "Queue";
+  what: "Schedule" | "Queue" | "Quota";
   name: string;
   health: Health | undefined;
   zone?: string;
@@ -85,7 +102,7 @@ function Item({ what, name, health, zone, children }: ItemProps) {
     <li>
       <div class="grow">
         <span class="faint">{what}</span>{" "}
-        <a class="name" href={href([`${what.toLowerCase()}s`, name])}>
+        <a class="name" href={what === "Quota" ? href("quotas", { q: name }) : href([`${what.toLowerCase()}s`, name])}>
           {name}
         </a>{" "}
         <Verdict of={health} />

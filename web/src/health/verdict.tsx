@@ -1,4 +1,4 @@
-// The server's verdicts on schedules, queues and backups. The dashboard computes none, and shows a missing one as unknown.
+// The server's verdicts on schedules, queues, quotas and backups. A missing one is shown as unknown.
 
 import { CircleQuestionMark, TriangleAlert } from "lucide";
 import type { ComponentChildren } from "preact";
@@ -21,6 +21,9 @@ const verdicts: Record<string, [name: string, tone: Tone]> = {
   limited: ["Limited", "warn"],
   busy: ["Workers busy", "warn"],
   not_configured: ["Not configured", "warn"],
+  nearly_used: ["Nearly used", "warn"],
+  throttling: ["Throttling", "bad"],
+  refusing: ["Refusing work", "bad"],
   failing: ["Failing", "bad"],
   overdue: ["Overdue", "bad"],
   blocked: ["Blocked", "bad"],

@@ -10,6 +10,8 @@ import { brief, count, duration, formatRates, num } from "../format";
 import { HealthPanel } from "../health/panel";
 import { useGet } from "../query";
 import { byHealth, QueueMarks } from "../queue-marks";
+import { useQuotas } from "../quota/limits";
+import { QuotaMark } from "../quota/marks";
 import { href } from "../route";
 import type { GetActivityResponse, Queue } from "../schema";
 import { unix, useNow } from "../time";
@@ -125,6 +127,7 @@ function Tiles({ activity, range, queues }: { activity: GetActivityResponse | un
 
 function BusiestQueues({ queues }: { queues: Queue[] }) {
   const now = useNow();
+  const quotas = useQuotas().data?.quotas;
   const load = (q: Queue) => num(q.pending) * 1e3 + num(q.running) + num(q.dead_letter) / 1e3;
   const shown = queues.toSorted((a, b) => byHealth(a, b) || load(b) - load(a)).slice(0, 8);
   return (
@@ -145,7 +148,7 @@ function BusiestQueues({ queues }: { queues: Queue[] }) {
           {shown.map((q) => (
             <tr key={q.name}>
               <th scope="row">
-                <a href={href(["queues", q.name])}>{q.name}</a> <QueueMarks of={q} />
+                <a href={href(["queues", q.name])}>{q.name}</a> <QueueMarks of={q} /> <QuotaMark queue={q.name} quotas={quotas} />
               </th>
               <td class="n">{count(q.pending)}</td>
               <td class="n">{q.oldest_pending_at ? brief(Math.max(0, Math.floor(now - unix(q.oldest_pending_at)))) : "–"}</td>

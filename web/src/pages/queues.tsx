@@ -7,6 +7,8 @@ import { Explanation, Finding, notReported } from "../health/verdict";
 import { useGet } from "../query";
 import { editQueue } from "../queue-form";
 import { byHealth, QueueMarks, rateText } from "../queue-marks";
+import { useQuotas } from "../quota/limits";
+import { QueueQuotas, QuotaFindings, QuotaMark } from "../quota/marks";
 import { go, href, type Route } from "../route";
 import type { Queue, Rate } from "../schema";
 import { newTask } from "../task-form";
@@ -29,6 +31,7 @@ function All({ route }: { route: Route }) {
   const now = useNow();
   const find = route.query.get("q") ?? "";
   const { data, error } = useGet("queues", { limit: 1000 }, { every: 3000 });
+  const quotas = useQuotas().data?.quotas;
   const shown = (data?.queues ?? []).filter((q) => q.name.toLowerCase().includes(find.toLowerCase())).sort(byHealth);
   return (
     <Page title="Queues" actions={<SearchField route={route} label="Find a queue" />}>
@@ -62,7 +65,7 @@ function All({ route }: { route: Route }) {
                 {shown.map((q) => (
                   <tr key={q.name}>
                     <th scope="row">
-                      <a href={href(["queues", q.name])}>{q.name}</a> <QueueMarks of={q} />
+                      <a href={href(["queues", q.name])}>{q.name}</a> <QueueMarks of={q} /> <QuotaMark queue={q.name} quotas={quotas} />
                     </th>
                     <td class="n">
                       <a href={showTasks({ queue: q.name, state: "pending" })}>{count(q.pending)}</a>
@@ -119,6 +122,7 @@ const describeRate = (r: Rate | undefined) => r && r.tasks > 0 && `${rateText(r)
 function One({ name }: { name: string }) {
   const now = useNow();
   const { data, error } = useGet("queues/{name}", { name }, { every: 2000 });
+  const quotas = useQuotas().data?.quotas;
   if (!data)
     return (
       <Unavailable error={error} what="queue" list="queues">
@@ -161,7 +165,7 @@ function One({ name }: { name: string }) {
       above={<a href={href("queues")}>Queues</a>}
       title={
         <>
-          {q.name} <QueueMarks of={q} />
+          {q.name} <QueueMarks of={q} /> <QuotaMark queue={q.name} quotas={quotas} />
         </>
       }
       actions={
@@ -194,6 +198,7 @@ function One({ name }: { name: string }) {
           <Explanation text={q.health?.reason ?? notReported} />
         </Finding>
       )}
+      <QuotaFindings queue={name} quotas={quotas} />
       <div class="tiles">
         {tile(
           "Pending",
@@ -212,6 +217,7 @@ function One({ name }: { name: string }) {
           plural(q.failed_attempts_total, "failed attempt"),
         )}
       </div>
+      <QueueQuotas queue={name} />
       <ActivitySection subject={{ queue: name }} />
       <div class="split">
         <div>
