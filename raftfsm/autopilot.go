@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
 
+	"github.com/rowlock/rowlock/internal/base/aligned"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
@@ -34,6 +35,9 @@ var _ autopilot.ApplicationIntegration = pilot{}
 
 // run runs autopilot until ctx is done.
 func (p pilot) run(ctx context.Context) {
+	if !sleep(ctx, aligned.Next(leaderHealthInterval)) { // so that autopilot's tickers share the wake-ups of the health check
+		return
+	}
 	a := autopilot.New(p.raft(), p,
 		autopilot.WithPromoter(&promoter{max: p.node.config.MaxVoters, held: p.held}),
 		autopilot.WithUpdateInterval(pilotEvery), autopilot.WithReconcileInterval(pilotEvery),

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/internal/base/aligned"
 )
 
 // silenceSteps is the number of measurements per heartbeat timeout while the leader is silent.
@@ -76,7 +78,8 @@ func (w *leaderWatch) announce() {
 	w.changed = make(chan struct{})
 }
 
-// run measures the silence until ctx is done. It sleeps while this member follows no leader.
+// run measures the silence until ctx is done. It shares the wake-ups of the health check while the leader is heard, and sleeps while this
+// member follows no leader.
 func (w *leaderWatch) run(ctx context.Context) {
 	var last contact
 	var silence, planned time.Duration
@@ -92,7 +95,7 @@ func (w *leaderWatch) run(ctx context.Context) {
 		default:
 			silence += passed
 		}
-		last, measured, planned = current, now, max(w.silentAfter-silence, w.step)
+		last, measured, planned = current, now, max(min(w.silentAfter-silence, aligned.Next(leaderHealthInterval)), w.step)
 		w.report(current, before, silence)
 		var due <-chan time.Time
 		if current.leader != "" {

@@ -19,7 +19,7 @@ const (
 	// commit index update.
 	maxPipelined, maxPipelinedBytes = maxInFlight + 1, 2 * maxRequestBytes
 	// repeatInterval is how often an idle leader repeats a request that tells a follower nothing new.
-	repeatInterval = 500 * time.Millisecond
+	repeatInterval = time.Second
 	// drainTimeout is how long a closing pipeline waits for outstanding responses.
 	drainTimeout = 250 * time.Millisecond
 )
@@ -52,8 +52,9 @@ type pipeline struct {
 	closeOnce sync.Once
 }
 
-// commitUpdate is the content of a request without entries.
-type commitUpdate struct{ previous, commit uint64 }
+// commitUpdate is the content of a request without entries, and the value of transport.failures. After a failure, a follower may have
+// restarted and lost its commit index.
+type commitUpdate struct{ previous, commit, failures uint64 }
 
 // AppendEntriesPipeline implements raft.Transport. It refuses a pipeline to a follower that lags.
 //
@@ -120,7 +121,7 @@ func (p *pipeline) redundant(args *raft.AppendEntriesRequest) bool {
 	if len(args.Entries) > 0 {
 		return false
 	}
-	now, update := time.Now(), commitUpdate{previous: args.PrevLogEntry, commit: p.transport.commitIndex(args)}
+	now, update := time.Now(), commitUpdate{previous: args.PrevLogEntry, commit: p.transport.commitIndex(args), failures: p.transport.failures.Load()}
 	if update == p.update && now.Sub(p.updatedAt) < repeatInterval && p.transport.awaitingAcks.Load() == 0 {
 		return true
 	}

@@ -263,6 +263,8 @@ func TestPipelineDropsOnlyRepeatedUpdates(t *testing.T) {
 		expect("a new commit index", 7, false)
 		time.Sleep(repeatInterval)
 		expect("a repetition after the interval", 7, false)
+		p.transport.failures.Add(1)
+		expect("a repetition after a failed heartbeat", 7, false)
 		p.transport.awaitingAcks.Add(1)
 		expect("an awaited repetition", 7, false)
 	})

@@ -42,6 +42,7 @@ type transport struct {
 	appendSeconds prometheus.Observer // seconds until a follower acknowledges entries
 	inFlight      atomic.Int64        // number of entries that the proposer replicates at a time
 	awaitingAcks  atomic.Int32        // number of callers that wait for lastAccepted to advance
+	failures      atomic.Uint64       // number of failed heartbeats and other requests outside pipelines
 
 	requests chan raft.RPC // incoming requests for raft
 	closed   chan struct{}
@@ -147,6 +148,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		var response raft.AppendEntriesResponse
 		sent := time.Now()
 		if err := t.NetworkTransport.AppendEntries(id, target, request, &response); err != nil {
+			t.failures.Add(1)
 			t.awaitFollower(raft.Server{ID: id, Address: target}, request)
 			return err
 		}
