@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, it } from "node:test";
-import { handle, Permanent, RetryAfter, RowlockError, Snooze, task } from "@rowlock/sdk";
+import { handle, Permanent, RetryAfter, RowlockError, Snooze, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 
 const sendEmail = task<{ to: string; name?: string }, string>("send_email", { queue: "mail" });
@@ -107,6 +107,17 @@ describe("a client without a server", () => {
     assert.equal((await client.get(receipt)).state, "pending");
     client.advance("6m");
     assert.equal((await client.get(receipt)).reason, "expired");
+  });
+
+  it("gives a child the options that follow its task", async () => {
+    const client = new TestClient();
+    const parent = task("parent", async () => {
+      const child = sendEmail.of({ to: "ada" }, { priority: 1, maxAttempts: 2 });
+      await steps.spawn("mail", child, { priority: 9, queue: "urgent", maxAttempts: undefined });
+    });
+    await client.enqueue(parent);
+    await client.run(parent);
+    await client.assertEnqueued(sendEmail, { to: "ada" }, { priority: 9, queue: "urgent", maxAttempts: 2 });
   });
 
   it("names what it can't do", async () => {

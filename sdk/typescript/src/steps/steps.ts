@@ -1,10 +1,10 @@
 import { types } from "node:util";
 import { type Duration, milliseconds } from "../duration.js";
 import { RowlockError } from "../errors.js";
-import type { TaskOptions } from "../options.js";
+import { mergeOptions, type TaskOptions } from "../options.js";
 import { type AnyTaskType, type NewTask, type PayloadArgs, type TaskType, task } from "../task.js";
 import { currentTrace } from "../trace.js";
-import { optionCheck } from "../unknown-options.js";
+import { checkShape, checkUnused, optionCheck } from "../unknown-options.js";
 import { contentOf } from "../values/json.js";
 import { decodeRecorded } from "../values/recorded.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "../values/schema.js";
@@ -82,7 +82,7 @@ export interface Steps {
     timeout?: Duration | SignalOptions<Payload>,
   ): Promise<Handle<Payload, "signal">>;
   /** Enqueues a child exactly once, by default in its parent's queue. Concurrent calls share requests. */
-  spawn<Result>(name: string, task: NewTask<Result>): Promise<Child<Result>>;
+  spawn<Result>(name: string, task: NewTask<Result>, options?: TaskOptions): Promise<Child<Result>>;
   spawn<Input, Payload, Result>(
     name: string,
     type: TaskType<Input, Payload, Result>,
@@ -214,16 +214,24 @@ function wait(flow: Flow, name: string, timeout: Timeout, from?: { mailbox: stri
   return flow.replayed(types.isUint8Array(value) ? new Uint8Array(value) : value);
 }
 
+/** Returns the task that the arguments of `spawn` describe. Options follow either a task, or a type and a payload. */
+function childOf(name: string, what: NewTask | AnyTaskType | string, args: unknown[]): NewTask {
+  const given = typeof what === "string" ? task<unknown>(what) : what;
+  if (typeof given !== "object" || given === null) throw new Permanent(`child "${name}" needs a task type or a kind`);
+  const isNew = "type" in given;
+  if (isNew) checkUnused(args[1], "spawn(name, type.of(…), payload, options)", "pass the options third", console);
+  const child = isNew ? given : { type: given, payload: args[0], options: {} };
+  const options = args[isNew ? 0 : 1];
+  return checkShape(options, "a task", console) ? { ...child, options: mergeOptions(child.options, options) } : child;
+}
+
 function spawn(
   flow: Flow,
   name: string,
   what: NewTask | AnyTaskType | string,
-  payload?: unknown,
-  options: TaskOptions = {},
+  ...args: unknown[]
 ): Promise<EntryHandle> {
-  const given = typeof what === "string" ? task<unknown>(what) : what;
-  if (typeof given !== "object" || given === null) throw new Permanent(`child "${name}" needs a task type or a kind`);
-  const child = "type" in given ? given : { type: given, payload, options };
+  const child = childOf(name, what, args);
   const { task: parent } = flow.owner;
   const encode = async (): Promise<Write> => {
     const own = (option: "queue" | "traceContext") => child.options[option] ?? child.type.options[option];
