@@ -17,6 +17,7 @@ import { type LeasedTask, runningTask } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
 import { type ApiWrite, Journals } from "./journals.js";
 import { checkFields, SCHEDULE, unsupported, validate } from "./requests.js";
+import { type ApiSchedule, taskOfTick, validateSchedule } from "./schedules.js";
 import { UniqueKeys } from "./unique-keys.js";
 
 /** A new task in the API's form. */
@@ -627,6 +628,7 @@ export class Memory implements Caller {
 
   #putSchedule(name: string, body: Record<string, unknown>): object {
     const { request_id: _, dry_run, ...rest } = body;
+    validateSchedule({ ...rest, name });
     const schedule = {
       ...rest,
       name,
@@ -666,7 +668,7 @@ export class Memory implements Caller {
         throw unsupported(`a tick that is held by the overlap policy ${overlap}`);
       this.#end(t, "cancelled", "superseded");
     }
-    const { task: t, existing } = this.#accept({ ...task, schedule: name, nominal_at: timeOf(this.now) });
+    const { task: t, existing } = this.#accept(taskOfTick(s as unknown as ApiSchedule, task, this.now));
     if (existing) throw taken(t);
     return { task_id: t.id };
   }

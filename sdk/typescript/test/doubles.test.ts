@@ -1,0 +1,73 @@
+// Makes the same calls on a server and on the test client, and expects the same answers.
+import assert from "node:assert/strict";
+import { after, before, describe, it } from "node:test";
+import { type Client, RowlockError, type TaskOptions, task } from "@rowlock/sdk";
+import { TestClient } from "@rowlock/sdk/testing";
+import { Server } from "./server.js";
+
+let server: Server;
+before(async () => {
+  server = await Server.start();
+});
+after(() => server?.stop());
+
+const clients: Record<string, () => Client> = {
+  "a server": () => server.client(),
+  "the test client": () => new TestClient(),
+};
+const report = task<unknown>("report", { queue: "reports" });
+const isInvalid = (e: unknown): boolean => RowlockError.is(e, "invalid");
+
+for (const [name, connect] of Object.entries(clients)) {
+  describe(name, { timeout: 60_000 }, () => {
+    let client: Client;
+    before(() => {
+      client = connect();
+    });
+    after(() => client.close());
+
+    it("accepts a task at each limit, and refuses one beyond it", async () => {
+      const text = (bytes: number): string => `é${"x".repeat(bytes - 2)}`;
+      const limits: [number, (n: number) => TaskOptions][] = [
+        [128, (n) => ({ queue: "q".repeat(n) })],
+        [256, (n) => ({ unique: text(n) })],
+        [128, (n) => ({ fairKey: text(n) })],
+        [256, (n) => ({ singleton: text(n) })],
+        [256, (n) => ({ sticky: text(n) })],
+        [10_000, (maxAttempts) => ({ maxAttempts })],
+        [100, (maxWorkerDeaths) => ({ maxWorkerDeaths })],
+      ];
+      for (const [limit, options] of limits) {
+        await client.enqueue(report, 1, options(limit));
+        await assert.rejects(client.enqueue(report, 1, options(limit + 1)), isInvalid, String(options));
+      }
+      await client.enqueue(text(128));
+      await assert.rejects(client.enqueue(text(129)), isInvalid);
+      for (const queue of ["{mail}", "a:b", "_a"])
+        await assert.rejects(client.enqueue(report, 1, { queue }), isInvalid);
+    });
+
+    it("refuses a schedule with an invalid name, zone, deadline or task", async () => {
+      await assert.rejects(client.schedules.put("a b", "@daily", report.of(1)), isInvalid);
+      await assert.rejects(client.schedules.put("a", "@daily", report.of(1), { zone: "Mars/Gale" }), isInvalid);
+      await assert.rejects(client.schedules.put("a", "@daily", report.of(1), { deadline: 1 }), isInvalid);
+      await assert.rejects(client.schedules.put("a", "@daily", report.of(1, { queue: "a b" })), isInvalid);
+    });
+
+    it("replaces the placeholders of a tick", async () => {
+      // At any time, the date in one of these zones differs from the date in UTC.
+      for (const hours of [14, -12]) {
+        const zone = hours > 0 ? "Etc/GMT-14" : "Etc/GMT+12";
+        const template = report.of("é {{nominal_time}} {{nominal_unix}} {{nominal_date}} {{other}}", {
+          unique: "{{schedule}}",
+        });
+        await client.schedules.put(`daily${hours}`, "0 0 1 1 *", template, { zone });
+        const t = await client.get((await client.schedules.trigger(`daily${hours}`)) as string);
+        const at = Number(t.nominalAt);
+        const date = new Date(at + hours * 3_600_000).toISOString().slice(0, 10);
+        assert.equal(t.payload, `é ${new Date(at).toISOString().slice(0, 19)}Z ${at / 1000} ${date} {{other}}`);
+        assert.equal(t.uniqueKey, `daily${hours}`);
+      }
+    });
+  });
+}
