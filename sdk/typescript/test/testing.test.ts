@@ -22,6 +22,26 @@ describe("a client without a server", () => {
     assert.deepEqual(await client.enqueued(), []);
   });
 
+  it("accepts asymmetric matchers", async () => {
+    const any = (type: string) => ({ $$typeof: Symbol("matcher"), asymmetricMatch: (v: unknown) => typeof v === type });
+    const client = new TestClient();
+    await client.enqueue("order", { id: "a1", at: new Date(5), lines: [{ sku: 7, count: 1 }] });
+    await client.assertEnqueued("order", {
+      id: any("string"),
+      at: new Date(5),
+      lines: [{ sku: any("number"), count: 1 }],
+    });
+    await client.assertEnqueued("order", any("object"), { id: any("string") as never });
+    for (const other of [
+      { id: any("number") },
+      { id: any("string"), at: new Date(6) },
+      { lines: [{ sku: any("number") }] },
+    ] as object[]) {
+      await assert.rejects(client.assertEnqueued("order", other), /no task of kind order/);
+      await client.assertNotEnqueued("order", other);
+    }
+  });
+
   it("runs what was enqueued, with what that enqueues", async () => {
     const client = new TestClient();
     const welcome = handle(sendEmail, ({ to }) => `sent to ${to}`);

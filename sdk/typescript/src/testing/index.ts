@@ -1,7 +1,7 @@
 /** Testing without a server: an in-memory client, and a function that runs one handler. */
 
 import { AssertionError } from "node:assert";
-import { isDeepStrictEqual, types } from "node:util";
+import { inspect } from "node:util";
 import { Client, type ClientConfig, loggerOf } from "../client.js";
 import { PLAIN } from "../codec.js";
 import { type Duration, milliseconds } from "../duration.js";
@@ -17,6 +17,7 @@ import { decodeResult } from "../values/schema.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
 import { type RunningTask, runningTask } from "../worker/running.js";
+import { aroundMatchers, hasMatcher, matches } from "./matching.js";
 import { Memory, type Stored } from "./memory.js";
 
 const MAX_RESUMES = 10_000;
@@ -52,7 +53,7 @@ export class TestClient extends Client {
 
   /**
    * Asserts that a task was enqueued whose payload includes these fields and which has these properties, such as
-   * `{ queue: "mail" }`. Returns the first match.
+   * `{ queue: "mail" }`. Both may contain matchers, such as `expect.any(Date)`. Returns the first match.
    */
   async assertEnqueued<Input, Payload, Result>(
     type: TaskType<Input, Payload, Result> | string,
@@ -63,7 +64,8 @@ export class TestClient extends Client {
     const found = list.find((t) => matches(t.payload, this.#asDelivered(payload)) && matches(t, properties));
     if (found) return found as Enqueued<Input>;
     const all = (await this.#find()).map((t) => `  ${t.kind} ${stringify(t.payload)} in ${t.queue}`);
-    const wanted = stringify({ payload, ...properties });
+    const expected = { payload, ...properties };
+    const wanted = hasMatcher(expected) ? inspect(expected, { depth: 5 }) : stringify(expected);
     throw new AssertionError({
       message: `no task of kind ${kindOf(type)} was enqueued with ${wanted}. Enqueued tasks:\n${all.join("\n") || "  none"}`,
       actual: list.map((t) => t.payload),
@@ -98,7 +100,7 @@ export class TestClient extends Client {
   }
 
   #asDelivered(payload: unknown): unknown {
-    return decodePayload(snapshot(this.encoding, payload, "the payload"));
+    return aroundMatchers(payload, (part) => decodePayload(snapshot(this.encoding, part, "the payload")));
   }
 
   /** Advances the clock. */
@@ -222,15 +224,4 @@ export async function runTask<Input, Payload, Result>(
 
 function kindOf(type: AnyTaskType | string): string {
   return typeof type === "string" ? type : type.kind;
-}
-
-/** Reports whether a value includes the fields of another. */
-function matches(value: unknown, wanted: unknown): boolean {
-  if (wanted === undefined) return true;
-  // Under Jest, these may have the prototypes of another realm.
-  if (types.isDate(wanted)) return types.isDate(value) && value.getTime() === wanted.getTime();
-  if (types.isUint8Array(wanted)) return types.isUint8Array(value) && Buffer.compare(value, wanted) === 0;
-  if (typeof wanted !== "object" || wanted === null || Array.isArray(wanted)) return isDeepStrictEqual(value, wanted);
-  if (typeof value !== "object" || value === null) return false;
-  return Object.entries(wanted).every(([key, v]) => matches((value as Record<string, unknown>)[key], v));
 }
