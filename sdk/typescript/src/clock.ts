@@ -14,6 +14,29 @@ export const setInterval = real(timers.setInterval, "setInterval");
 export const clearInterval = real(timers.clearInterval, "clearInterval");
 export const setImmediate = real(timers.setImmediate, "setImmediate");
 
+/**
+ * Calls back once after a delay by the real timers or by a test's fake ones, whichever is first. It is for a limit on a handler's own
+ * work, which fake timers speed up. It returns a function that cancels it.
+ */
+export function afterHandlerTime(delay: number, callback: () => void): () => void {
+  const { setTimeout: setFake, clearTimeout: clearFake } = globalThis;
+  let isOver = false;
+  const cancel = (): void => {
+    isOver = true;
+    clearTimeout(timer);
+    if (fake !== undefined) clearFake(fake);
+  };
+  const fire = (): void => {
+    if (isOver) return;
+    cancel();
+    callback();
+  };
+  const timer = setTimeout(fire, delay);
+  // A test can run all fake timers at once. Work that was due earlier must settle first.
+  const fake = setFake === setTimeout ? undefined : setFake(() => setImmediate(fire), delay);
+  return cancel;
+}
+
 /** The monotonic clock, in milliseconds. */
 export const performance: { now(): number } = { now: hooks.performance.now.bind(hooks.performance) };
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, it } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
 import { handle, Permanent, RetryAfter, RowlockError, Snooze, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 
@@ -238,6 +239,24 @@ describe("a handler by itself", () => {
     assert.deepEqual(await outcome(new Error("x", { cause: new Permanent("y") })), ["permanent", undefined]);
     assert.deepEqual(await outcome(new Snooze("90 s")), ["snoozed", 90_000]);
     assert.deepEqual(await outcome(new RetryAfter("x", "1m")), ["failed", 60_000]);
+  });
+
+  it("times out a step by fake timers, unless its work was due first", { timeout: 60_000 }, async (t) => {
+    t.mock.timers.enable({ apis: ["setTimeout"] });
+    const run = async (minutes: number, tick: number): Promise<unknown> => {
+      let hasStarted = false;
+      const work = (): Promise<string> =>
+        new Promise((resolve) => {
+          hasStarted = true;
+          setTimeout(() => resolve("done"), minutes * 60_000);
+        });
+      const running = runTask(task("slow", () => steps.step("work", work, { timeout: "30m" })));
+      while (!hasStarted) await turn();
+      t.mock.timers.tick(tick * 60_000);
+      const { result, error } = await running;
+      return result ?? (error as Error).name;
+    };
+    assert.deepEqual([await run(60, 31), await run(10, 60)], ["StepTimeout", "done"]);
   });
 
   it("can be told to stop", async () => {

@@ -1,4 +1,4 @@
-import { clearTimeout, performance, setTimeout } from "../clock.js";
+import { afterHandlerTime, performance } from "../clock.js";
 import { decodeRecorded } from "../values/recorded.js";
 import { chainOf, type Failure, failed, Permanent } from "../worker/outcome.js";
 import { decodeError } from "./error-detail.js";
@@ -177,14 +177,14 @@ class StepCall {
     );
     if (limit > LONGEST_TIMER) return call;
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => {
+      const cancel = afterHandlerTime(limit, () => {
         const error = new StepTimeout(name, limit);
         this.#isOutOfTime = limit >= left;
         reject(error);
         this.#timeout ??= new AbortController();
         this.#timeout.abort(error);
-      }, limit);
-      void call.then(resolve, reject).finally(() => clearTimeout(timer));
+      });
+      void call.then(resolve, reject).finally(cancel);
     });
   }
 

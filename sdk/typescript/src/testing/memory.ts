@@ -1,5 +1,5 @@
 import { deserialize, serialize } from "node:v8";
-import { clearTimeout, performance, setTimeout } from "../clock.js";
+import { afterHandlerTime, performance } from "../clock.js";
 import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
 import type { Encoding } from "../encode.js";
@@ -755,10 +755,10 @@ export class Memory implements Caller {
         },
       );
       const timeout = Math.min(task.timeout, MAX_TIMER);
-      const timer = timeout > 0 ? setTimeout(() => stop.abort(new Stopped("timeout")), timeout) : undefined;
+      const cancel = timeout > 0 ? afterHandlerTime(timeout, () => stop.abort(new Stopped("timeout"))) : undefined;
       this.#running.set(t, stop);
       const outcome = await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware);
-      clearTimeout(timer);
+      cancel?.();
       this.#running.delete(t);
       this.settle(t, outcome);
     }
