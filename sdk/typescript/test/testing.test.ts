@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { describe, it } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
-import { handle, Permanent, RetryAfter, RowlockError, Snooze, steps, task } from "@rowlock/sdk";
+import { handle, Permanent, RetryAfter, RowlockError, Snooze, sandboxed, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 
 const sendEmail = task<{ to: string; name?: string }, string>("send_email", { queue: "mail" });
@@ -257,6 +259,13 @@ describe("a handler by itself", () => {
       return result ?? (error as Error).name;
     };
     assert.deepEqual([await run(60, 31), await run(10, 60)], ["StepTimeout", "done"]);
+  });
+
+  it("finds the source of a sandboxed module that is not compiled", async (t) => {
+    const dir = mkdtempSync(join(tmpdir(), "rowlock-source-"));
+    t.after(() => rmSync(dir, { recursive: true }));
+    writeFileSync(join(dir, "double.cts"), "module.exports = (n) => 2 * n;");
+    assert.equal((await runTask(sandboxed(task<number, number>("double"), join(dir, "double.cjs")), 4)).result, 8);
   });
 
   it("can be told to stop", async () => {

@@ -1,6 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { existsSync } from "node:fs";
 import { isAbsolute } from "node:path";
-import { pathToFileURL } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { clearTimeout, setImmediate, setTimeout } from "../clock.js";
 import { isError, RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
@@ -81,8 +82,14 @@ export function sandboxed<Input, Payload, Result>(
   };
   // Workers use a SandboxPool instead. This runs in `runTask` and `TestClient.run`, in the test's own process.
   const handler = async (payload: Payload, t: RunningTask): Promise<Result> =>
-    findHandler(await loadModule(url), spec).handler(payload, t);
+    findHandler(await loadModule(compiledOrSource(url)), spec).handler(payload, t);
   return { ...type, handler: Object.assign(handler, { [SANDBOX]: spec }) };
+}
+
+/** Returns the URL of a module, or of its TypeScript source if only that exists, as under a test runner that compiles in memory. */
+function compiledOrSource(url: string): string {
+  const source = url.replace(/\.([cm]?)js$/, ".$1ts");
+  return [url, source].find((u) => existsSync(fileURLToPath(u))) ?? url;
 }
 
 /** @internal Returns what `sandboxed` was given for a task, if anything. */
