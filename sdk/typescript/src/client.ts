@@ -31,6 +31,8 @@ import { splitLabels } from "./values/hints.js";
 import { snapshot, valuePolicy } from "./values/policy.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "./values/schema.js";
 import { type TaskEvent, type WatchQuery, watch } from "./watch.js";
+import { type HeartbeatListener, Heartbeats, type SessionHeartbeats } from "./worker/heartbeats.js";
+import type { ThreadData } from "./worker/messages.js";
 import { currentTask } from "./worker/running.js";
 import { Worker, type WorkerConfig, type WorkerEnd } from "./worker/worker.js";
 import { Workflows } from "./workflows.js";
@@ -563,6 +565,11 @@ export class Client {
   /** Creates a worker for task types that have handlers. */
   worker(tasks: AnyHandledTask | readonly AnyHandledTask[], config: WorkerConfig = {}): Worker {
     return new Worker(this, tasks, config);
+  }
+
+  /** @internal Keeps a worker's session alive. */
+  startHeartbeats(data: ThreadData, listener: HeartbeatListener): Promise<SessionHeartbeats> {
+    return Heartbeats.start(data, listener);
   }
 
   /** Runs tasks until the process receives SIGTERM or SIGINT, the signal is aborted, or an operator drains the worker. */

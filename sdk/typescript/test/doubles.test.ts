@@ -1,8 +1,10 @@
 // Makes the same calls on a server and on the test client, and expects the same answers.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { after, before, describe, it } from "node:test";
-import { type Client, RowlockError, type TaskOptions, task } from "@rowlock/sdk";
+import { type Client, RowlockError, schedule, type TaskOptions, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
+import { progressOf } from "./programs.js";
 import { Server } from "./server.js";
 
 let server: Server;
@@ -52,6 +54,45 @@ for (const [name, connect] of Object.entries(clients)) {
       await assert.rejects(client.schedules.put("a", "@daily", report.of(1), { zone: "Mars/Gale" }), isInvalid);
       await assert.rejects(client.schedules.put("a", "@daily", report.of(1), { deadline: 1 }), isInvalid);
       await assert.rejects(client.schedules.put("a", "@daily", report.of(1, { queue: "a b" })), isInvalid);
+    });
+
+    it("runs a worker with its queues, schedules, retries and events", async () => {
+      const flaky = task("flaky", { queue: "shop-1", backoff: { delays: [1] } }, (_: undefined, t) => {
+        if (t.attempt < 2) throw new Error("not yet");
+        return t.attempt;
+      });
+      const schedules = [schedule("yearly", "0 0 1 1 *", flaky.of())];
+      const worker = client.worker(flaky, { queues: "shop-*", schedules });
+      const running = worker.run();
+      await worker.ready;
+      const elsewhere = await client.enqueue(flaky, undefined, { queue: "other" });
+      const events = Promise.all([once(worker, "failed"), once(worker, "completed")]);
+      assert.equal(await client.result((await client.schedules.trigger("yearly")) as string), 2);
+      await events;
+      await worker.stop();
+      assert.deepEqual([await running, (await client.get(elsewhere)).state], ["stopped", "pending"]);
+      assert.equal(await client.work(flaky, { queues: "other", untilEmpty: true }), "empty");
+      assert.notEqual((await client.get(elsewhere)).attempt, 0);
+    });
+
+    it("stops a worker's handlers on cancellation and shutdown", async () => {
+      const causes: string[] = [];
+      let onStop = (): void => {};
+      const hold = task("hold", { queue: "held" }, async (_: undefined, t) => {
+        t.progress(1);
+        await once(t.signal, "abort");
+        causes.push(t.signal.reason.why);
+        onStop();
+        throw t.signal.reason;
+      });
+      const [first, second] = [await client.enqueue(hold), await client.enqueue(hold)];
+      const worker = client.worker(hold, { gracePeriod: 0 });
+      void worker.run();
+      await Promise.all([progressOf(client, first.id), progressOf(client, second.id)]);
+      await Promise.all([new Promise<void>((resolve) => (onStop = resolve)), client.cancel(first)]);
+      await worker.stop();
+      const { state, attempt } = await client.get(second);
+      assert.deepEqual([causes, state, attempt], [["cancelled", "shutdown"], "pending", 0]);
     });
 
     it("replaces the placeholders of a tick", async () => {

@@ -60,7 +60,7 @@ describe("steps in the test client", () => {
   }
 });
 
-describe("steps on a server", { timeout: 240_000 }, () => {
+describe("steps in a worker", { timeout: 240_000 }, () => {
   let server: Server;
   before(async () => {
     server = await Server.start();
@@ -91,6 +91,8 @@ describe("steps on a server", { timeout: 240_000 }, () => {
   }
 
   it("in the worker's process", (t) => runAll(t, server.client(), "process"));
+
+  it("in a worker of the test client", (t) => runAll(t, new TestClient(), "memory"));
 
   it("in a sandbox, with encryption", (t) =>
     runAll(t, server.client({ codec }), "sandbox", sandboxed(type, new URL("./step-scenarios.js", import.meta.url))));

@@ -265,7 +265,12 @@ describe("a handler by itself", () => {
     const dir = mkdtempSync(join(tmpdir(), "rowlock-source-"));
     t.after(() => rmSync(dir, { recursive: true }));
     writeFileSync(join(dir, "double.cts"), "module.exports = (n) => 2 * n;");
-    assert.equal((await runTask(sandboxed(task<number, number>("double"), join(dir, "double.cjs")), 4)).result, 8);
+    const double = sandboxed(task<number, number>("double"), join(dir, "double.cjs"));
+    assert.equal((await runTask(double, 4)).result, 8);
+    const client = new TestClient();
+    const receipt = await client.enqueue(double, 5);
+    await client.work(double, { maxTasks: 1 });
+    assert.equal(await client.result(receipt), 10);
   });
 
   it("can be told to stop", async () => {

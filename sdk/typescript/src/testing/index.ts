@@ -15,8 +15,12 @@ import { decodePayload, encodePayload } from "../values/payload.js";
 import { snapshot } from "../values/policy.js";
 import { decodeResult } from "../values/schema.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
+import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
+import type { ThreadData } from "../worker/messages.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
 import { type RunningTask, runningTask } from "../worker/running.js";
+import { inProcess } from "../worker/sandbox.js";
+import type { Worker, WorkerConfig } from "../worker/worker.js";
 import { aroundMatchers, hasMatcher, matches } from "./matching.js";
 import { Memory, type Stored } from "./memory.js";
 
@@ -27,7 +31,7 @@ export type Enqueued<Payload = unknown> = TaskInfo & { payload: Payload };
 
 /**
  * An in-memory `Client` for testing producers. It validates payloads and options, and supports unique keys, dependencies,
- * workflows, batches, schedules and request IDs. `run` runs the enqueued tasks. A call or field that it does not model is an error.
+ * workflows, batches, schedules and request IDs. `run` or a worker runs the enqueued tasks. A call or field that it does not model is an error.
  */
 export class TestClient extends Client {
   readonly #memory: Memory;
@@ -97,6 +101,16 @@ export class TestClient extends Client {
     const list = (Array.isArray(tasks) ? tasks : [tasks]) as AnyHandledTask[];
     const ran = await this.#memory.run(this.encoding, list, scheduled, middleware);
     return Promise.all([...new Set(ran)].map((id) => this.get(id)));
+  }
+
+  /** Creates a worker for this client's tasks. It runs sandboxed handlers in the test's own process. */
+  override worker(tasks: AnyHandledTask | readonly AnyHandledTask[], config: WorkerConfig = {}): Worker {
+    return super.worker([tasks].flat().map(inProcess), config);
+  }
+
+  /** @internal */
+  override async startHeartbeats({ session }: ThreadData, listener: HeartbeatListener): Promise<SessionHeartbeats> {
+    return this.#memory.sessions.heartbeats(session, listener);
   }
 
   #asDelivered(payload: unknown): unknown {

@@ -13,11 +13,12 @@ import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
-import { type LeasedTask, runningTask } from "../worker/running.js";
+import { runningTask } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
 import { type ApiWrite, Journals } from "./journals.js";
 import { checkFields, SCHEDULE, unsupported, validate } from "./requests.js";
 import { type ApiSchedule, taskOfTick, validateSchedule } from "./schedules.js";
+import { type ApiWorker, Sessions, type Started } from "./sessions.js";
 import { UniqueKeys } from "./unique-keys.js";
 
 /** A new task in the API's form. */
@@ -117,7 +118,7 @@ const statusOf = (e: RowlockError): object => ({
 const timeOf = (ms: number): string => new Date(ms).toISOString();
 const MAX_TIMER = 2 ** 31 - 1;
 
-/** An in-memory implementation of the API requests that producers use. */
+/** An in-memory implementation of the API requests that producers and workers use. */
 export class Memory implements Caller {
   readonly connection: Connection = { urls: ["memory:"], token: undefined, tokenFile: undefined, tls: undefined };
   readonly patience = { retryFor: 0, attemptTimeout: 0 };
@@ -142,7 +143,13 @@ export class Memory implements Caller {
     cancel: (t, reason) => this.#end(t, "cancelled", reason),
     retry: (t) => this.#retry(t),
   });
+  readonly sessions = new Sessions({
+    next: (accepts) => this.#due(accepts, false),
+    lease: (t) => this.#lease(t),
+    settle: (t, outcome) => this.settle(t, outcome),
+  });
   #waiting: (() => void)[] = [];
+  #lastToken = 0;
   #last = 0;
   #ahead = 0; // the clock's offset, in milliseconds
 
@@ -250,6 +257,14 @@ export class Memory implements Caller {
       "writes",
       (_, { writes }) => ({ results: (writes as ApiWrite[]).map((w) => this.#journals.write(w)) }),
     ],
+    ["POST /sessions", "worker", (_, { worker }) => this.sessions.open(worker as ApiWorker)],
+    ["DELETE /sessions/([^/:]+)", "", ([id = ""]) => this.sessions.close(id)],
+    [
+      "POST /sessions/([^/:]+):exchange",
+      "started outcomes max_tasks wait_seconds",
+      ([id = ""], body, _, { signal }) => this.sessions.exchange(id, body, signal),
+    ],
+    ["GET /workers/([^/:]+)", "", ([id = ""]) => this.sessions.describe(id)],
     ["POST /workflows", "name tasks", (_, { name, tasks }) => this.#graph(name as string, tasks as ApiNewTask[])],
     ["GET /workflows/([^/:]+)", "with_tasks", ([id]) => this.#workflow(id)],
     [
@@ -674,29 +689,46 @@ export class Memory implements Caller {
   }
 
   /** Returns the next task to run. With `later`, it advances the clock to that task. */
-  #due(kinds: (kind: string) => boolean, later: boolean): Stored | undefined {
+  #due(accepts: (t: Stored) => boolean, later: boolean): Stored | undefined {
     this.#journals.expire();
     this.refresh();
-    const admitted = this.#dispatch.admitted([...this.tasks.values()]).filter((t) => kinds(t.kind));
+    const admitted = this.#dispatch.admitted([...this.tasks.values()]).filter(accepts);
     const next = this.#dispatch.next(admitted.filter((t) => t.state === "pending"));
     if (next || !later) return next;
     const at = admitted
       .filter((t) => t.state === "scheduled" && !this.#journals.isSuspended(t.id))
-      .reduce(
-        (first, t) => Math.min(first, Date.parse(t.run_at)),
-        this.#journals.nextDeadline((t) => kinds(t.kind)),
-      );
+      .reduce((first, t) => Math.min(first, Date.parse(t.run_at)), this.#journals.nextDeadline(accepts));
     if (at === Number.POSITIVE_INFINITY) return undefined;
     this.advance(Math.max(at - this.now, 0));
-    return this.#due(kinds, later);
+    return this.#due(accepts, later);
   }
 
-  /** Starts an attempt of a task, and returns its journal and its limit of attempts. */
-  start(t: Stored, encoding: Encoding, stopped?: StopCause): { journal: JournalStore; max_attempts: number } {
+  /** Starts an attempt of a task. */
+  #lease(t: Stored): Started {
     Object.assign(t, { state: "running", attempt: t.attempt + 1, expires_at: undefined });
     this.#dispatch.started(t);
-    const terms = this.#journals.lease(t);
-    const given = { id: t.id, kind: t.kind, token: "1", ...terms } as LeasedTask;
+    const parents = t.dependencies.map(({ task_id }) => {
+      const { ref = "", state, result } = this.#task(task_id);
+      return { task_id, ref, state, result, result_omitted: false };
+    });
+    const { schedule, nominal_at, batch_id, callback_of, callback } = t;
+    const { dependencies: _, given: __, ...fields } = t;
+    const given = {
+      timeout_seconds: 0,
+      ...fields,
+      ...this.#journals.lease(t),
+      token: String(++this.#lastToken),
+      related: { schedule, nominal_at, batch_id, callback_of, callback, parents } as object,
+    };
+    const stop = new AbortController();
+    this.#running.set(t, stop);
+    return { given, stop };
+  }
+
+  /** Starts an attempt that runs without a worker, and so needs its own access to the journal. */
+  start(t: Stored, encoding: Encoding, stopped?: StopCause): Started & { journal: JournalStore } {
+    const started = this.#lease(t);
+    const { given } = started;
     const access = {
       link: this,
       writer: new JournalWriter(this),
@@ -706,7 +738,7 @@ export class Memory implements Caller {
     };
     const deadline = performance.now() + ((t.timeout_seconds ?? 0) * 1000 || Number.POSITIVE_INFINITY);
     const lease = { given, stopped, deadline, isHeld: false, hasProgressed: false, revoke: async () => {} };
-    return { journal: new LeaseStore(access, lease), max_attempts: terms.max_attempts };
+    return { ...started, journal: new LeaseStore(access, lease) };
   }
 
   /** Runs the due tasks and any that they enqueue, one at a time. It stops when it is the turn of the task `until`. */
@@ -721,45 +753,23 @@ export class Memory implements Caller {
     const type = (kind: string): AnyHandledTask | undefined =>
       types.find((t) => t.kind === kind) ?? types.find((t) => t.kind === "");
     const ran: string[] = [];
-    for (
-      let t = this.#due((k) => type(k) !== undefined, later);
-      t && t !== until;
-      t = this.#due((k) => type(k) !== undefined, later)
-    ) {
+    const hasHandler = (t: Stored): boolean => type(t.kind) !== undefined;
+    for (let t = this.#due(hasHandler, later); t && t !== until; t = this.#due(hasHandler, later)) {
       if (ran.length >= 10_000)
         throw new Error(`stopped after 10,000 attempts: is ${t.kind} enqueued or snoozed endlessly?`);
       ran.push(t.id);
-      const { journal, max_attempts } = this.start(t, encoding);
-      const parents = t.dependencies.map(({ task_id }) => {
-        const { ref = "", state, result } = this.#task(task_id);
-        return { task_id, ref, state, result, result_omitted: false };
+      const { journal, given, stop } = this.start(t, encoding);
+      const task = await runningTask(codec, given, {
+        signal: stop.signal,
+        log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),
+        output: () => {},
+        journal: () => journal,
+        progress: (percent, message) => Object.assign(t, { progress: { percent, message } }),
       });
-      const { schedule, nominal_at, batch_id, callback_of, callback } = t;
-      const { dependencies: _, given: __, ...leased } = t;
-      const stop = new AbortController();
-      const task = await runningTask(
-        codec,
-        {
-          timeout_seconds: 0,
-          ...leased,
-          max_attempts,
-          token: String(ran.length),
-          related: { schedule, nominal_at, batch_id, callback_of, callback, parents } as object,
-        },
-        {
-          signal: stop.signal,
-          log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),
-          output: () => {},
-          journal: () => journal,
-          progress: (percent, message) => Object.assign(t, { progress: { percent, message } }),
-        },
-      );
       const timeout = Math.min(task.timeout, MAX_TIMER);
       const cancel = timeout > 0 ? afterHandlerTime(timeout, () => stop.abort(new Stopped("timeout"))) : undefined;
-      this.#running.set(t, stop);
       const outcome = await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware);
       cancel?.();
-      this.#running.delete(t);
       this.settle(t, outcome);
     }
     return ran;
@@ -767,6 +777,7 @@ export class Memory implements Caller {
 
   /** Records the outcome of an attempt. */
   settle(t: Stored, o: Settled): void {
+    this.#running.delete(t);
     if (hasEnded(t.state)) return; // it was cancelled while it ran
     const later = (ms: number): void =>
       void Object.assign(t, { run_at: new Date(this.now + ms).toISOString(), state: ms > 0 ? "scheduled" : "pending" });

@@ -14,6 +14,9 @@ export interface HeartbeatListener {
   broken(error: Error): void;
 }
 
+/** What a session needs of its heartbeats. */
+export type SessionHeartbeats = Pick<Heartbeats, "post" | "confirm" | "closeSession" | "stop">;
+
 /** How long the thread may take to send its remaining output, or to close the session. */
 const STOP_TIMEOUT = 2_000;
 /** How often a token function is called for the thread. */

@@ -97,6 +97,13 @@ export function sandboxOf(type: AnyHandledTask): SandboxSpec | undefined {
   return (type.handler as { [SANDBOX]?: SandboxSpec })[SANDBOX];
 }
 
+/** @internal Returns a task whose handler a worker runs in its own process, even if it is sandboxed. */
+export function inProcess(type: AnyHandledTask): AnyHandledTask {
+  return typeof type?.handler === "function" && sandboxOf(type)
+    ? { ...type, handler: (payload, t) => type.handler(payload, t) }
+    : type;
+}
+
 /** @internal The processes of one sandboxed kind. There is one for each running task, and they are reused. */
 export class SandboxPool {
   readonly #all = new Set<Sandbox>();

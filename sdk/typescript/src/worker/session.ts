@@ -7,7 +7,7 @@ import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Settled } from "./attempt.js";
 import type { Settings } from "./config.js";
 import { type ApiOutcome, Exchange, type ExchangeRequest, type ExchangeResponse } from "./exchange.js";
-import { Heartbeats } from "./heartbeats.js";
+import type { SessionHeartbeats } from "./heartbeats.js";
 import { Lease } from "./lease.js";
 import { FINISHED, type LeaseBoard } from "./lease-board.js";
 import { failed, Permanent, type StopCause } from "./outcome.js";
@@ -42,7 +42,7 @@ export class Session {
   readonly leases = new Map<string, Lease>();
   /** Resolves when the session is gone, with the error if the worker cannot continue with a new one. */
   readonly ended: Promise<Error | undefined>;
-  heartbeats!: Heartbeats;
+  heartbeats!: SessionHeartbeats;
   readonly #gone = new AbortController();
   readonly #polling = new AbortController();
   readonly #exchange: Exchange;
@@ -89,7 +89,7 @@ export class Session {
       // A breakpoint looks like a blocked event loop.
       blockLimit: inspectorUrl() ? Number.POSITIVE_INFINITY : settings.blockLimit,
     };
-    session.heartbeats = await Heartbeats.start(data, {
+    session.heartbeats = await client.startHeartbeats(data, {
       revoked: (leases) => {
         for (const { token, reason } of leases) void session.revoke(token, reason);
       },
