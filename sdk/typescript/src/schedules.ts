@@ -259,7 +259,11 @@ export class Schedules {
     if (prune !== undefined && (typeof prune !== "string" || prune === "")) {
       throw new RowlockError("invalid", 'prune must be a name prefix that only this application uses, such as "shop-"');
     }
-    for (const s of declared) await this.put(s.name, s.expression, s.task, { ...s.options, signal });
+    for (const s of declared) {
+      await this.put(s.name, s.expression, s.task, { ...s.options, signal }).catch((e) => {
+        throw declarationError(s.name, e);
+      });
+    }
     const deleted: string[] = [];
     if (prune === undefined) return { deleted };
     for await (const { name } of this.list(prune))
@@ -385,6 +389,14 @@ export class Schedules {
   async delete(name: string, options: CallOptions = {}): Promise<void> {
     await this.client.change("DELETE", `/schedules/${part(name)}`, {}, options);
   }
+}
+
+/** Names the schedule in a refusal. A worker declares its schedules at startup, where nothing else shows which request failed. */
+function declarationError(name: string, e: unknown): unknown {
+  if (!RowlockError.is(e) || (e.code !== "invalid" && e.reason !== "denied")) return e;
+  const advice = e.code === "denied" ? " (it needs the operator role on its task's queue)" : "";
+  const message = `schedule ${JSON.stringify(name)} cannot be declared${advice}: ${e.message}`;
+  return new RowlockError(e.code, message, { reason: e.reason, cause: e.cause });
 }
 
 function expressionText(expression: string | readonly string[]): string {

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { type Client, type ClientConfig, RowlockError, task } from "@rowlock/sdk";
+import { type Client, type ClientConfig, RowlockError, schedule, task } from "@rowlock/sdk";
 import { binary, Server } from "./server.js";
 
 describe("a server with TLS and tokens", { timeout: 60_000 }, () => {
@@ -42,6 +42,17 @@ describe("a server with TLS and tokens", { timeout: 60_000 }, () => {
     for (const client of clients) client.close();
     await server?.stop();
     rmSync(dir, { recursive: true });
+  });
+
+  it("names the schedule that a worker's token may not declare", async () => {
+    const admin = connect({ tls, tokenFile: file("token") });
+    const grants = [{ role: "worker", queues: ["*"] }];
+    const { secret } = await admin.call<{ secret: string }>("POST", "/tokens", { name: "app", grants });
+    const report = task("report", () => {});
+    await assert.rejects(
+      connect({ tls, token: secret }).work(report, { schedules: [schedule("nightly", "@daily", report.of())] }),
+      (e) => RowlockError.is(e, "denied") && /^schedule "nightly" cannot be declared .*operator role/.test(e.message),
+    );
   });
 
   it("takes clients with a certificate and a token, and their workers", async () => {
