@@ -74,6 +74,7 @@ describe("the guide", { timeout: 240_000 }, () => {
     await queue.add("delayed", {}, { delay: DAY });
     await queue.add("waiting", { to: "ada" }, { attempts: 5, backoff: { type: "exponential", delay: 1000 } });
     await queue.add("prioritized", {}, { priority: 2 });
+    await queue.add("endless", {}, { attempts: Number.MAX_SAFE_INTEGER });
     await queue.add("oversized", "x".repeat(2 << 20));
     await queue.upsertJobScheduler("nightly", { pattern: "0 0 1 1 *" }, { name: "scheduled" });
     const children = [{ name: "child", queueName: "states" }];
@@ -89,6 +90,7 @@ describe("the guide", { timeout: 240_000 }, () => {
       delayed: [1, 1, 5],
       waiting: [0, 5, 5],
       prioritized: [0, 1, 3],
+      endless: [0, 10_000, 5],
     });
     assert.deepEqual(tasks.find((m) => m.kind === "waiting").payload, { to: "ada" });
     const left = ["active", "child", "failed", "oversized", "parent", "scheduled"];
