@@ -72,7 +72,7 @@ var required = map[string]string{
 	"action": "3", "expression": "0 0 29 2 *", "WorkerInfo.worker_id": "w", "Correction.priority": "1", "Outcome.released": "1",
 	"OutputChunk.attempt": "1", "OutputChunk.sequence": "2", "OutputChunk.data": "x", "WatchRequest.after": "oldest",
 	"pattern": "billing.*",
-	"writes": "", "JournalWrite.kind": "1", "JournalWrite.name": "n", "SignalTaskRequest.name": "n", "RetryFromStepRequest.name": "s",
+	"writes":  "", "JournalWrite.kind": "1", "JournalWrite.name": "n", "SignalTaskRequest.name": "n", "RetryFromStepRequest.name": "s",
 }
 
 // valid fills a message so that it refers to the caller's own resources.
