@@ -119,7 +119,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.alertInterval = alert.LookEvery
 	}
 	if c.concurrency == (concurrencyLimits{}) {
-		c.concurrency = defaultConcurrencyLimits()
+		c.concurrency = defaultConcurrencyLimits().within(debug.SetMemoryLimit(-1))
 	}
 	c.Limits = c.Limits.WithDefaults()
 	return c, c.validate()
@@ -157,9 +157,24 @@ type concurrencyLimits struct {
 	streams int // all requests, per connection
 	long    int // long requests, per connection
 	waiting int // waiting WaitTask requests per member, and separately waiting Lease requests
+	short   int // other unary requests of teams per member; 0 means no limit
 	conns   int // client connections per port; 0 means no limit
 	http    int // long HTTP requests, each of which uses a connection and thus a file descriptor
 	perLane int // forwarded long requests that share a connection
+}
+
+// memoryPerCall is the part of the memory limit that allows one concurrent request of each kind. A request needs about 16 KiB for its
+// goroutine and stream, which no budget counts.
+const memoryPerCall = 96 << 10
+
+// within lowers the limits so that concurrent requests cannot exhaust a small memory limit.
+func (r concurrencyLimits) within(memoryLimit int64) concurrencyLimits {
+	r.short = int(min(max(memoryLimit/memoryPerCall, 1), 1<<20))
+	r.waiting = min(r.waiting, r.short)
+	// Even a request that is refused has a goroutine for a moment. Clients queue the requests beyond this limit.
+	r.streams = min(r.streams, 2*max(r.short, members.LongLane))
+	r.long = min(r.long, r.streams*5/8)
+	return r
 }
 
 func defaultConcurrencyLimits() concurrencyLimits {

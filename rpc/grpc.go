@@ -96,6 +96,7 @@ func (s *Server) newInterceptor(port access.Port) *interceptor {
 	return &interceptor{
 		metrics: s.metrics.calls, log: s.cfg.Logger, now: s.cfg.Now, leaderAPI: s.cfg.Node.LeaderAPI, forward: s.forward,
 		timeline: s.cfg.Node.Timeline, long: members.NewLongCalls(s.cfg.concurrency.long), guard: s.guard, port: port, budget: s.budget,
+		short: s.shortCalls,
 	}
 }
 
@@ -173,6 +174,7 @@ type interceptor struct {
 	forward   *members.Forwarder
 	timeline  func() uint64 // returns this member's current timeline
 	long      *members.LongCalls
+	short     *teamCalls
 	guard     *access.Guard
 	port      access.Port
 	budget    *intake.Budget
@@ -192,6 +194,8 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 				return
 			}
 			defer end()
+		} else {
+			handler = i.short.limited(info.FullMethod, handler)
 		}
 		reply, err = i.forward.Unary(ctx, req, info, i.guard.Unary(i.port, info.FullMethod, deduplicated(handler)))
 	}()

@@ -32,24 +32,25 @@ import (
 
 // Server is the API of one member: gRPC on one port, HTTP on another.
 type Server struct {
-	cfg      Config
-	metrics  *metrics
-	workers  *work.Service
-	watch    *watch.Service
-	backups  *backupService
-	activity *activity.Recorder
-	output   *output.Service
-	alerts   *alert.Keeper
-	health   *health.Server
-	grpc     *grpc.Server
-	direct   directMethods // the unary methods of grpc
-	enqueues *enqueueconn.Server
-	members  *grpc.Server // for the other members
-	peers    *members.Peers
-	forward  *members.Forwarder
-	guard    *access.Guard
-	budget   *intake.Budget
-	http     *httpapi.Server
+	cfg        Config
+	metrics    *metrics
+	workers    *work.Service
+	watch      *watch.Service
+	backups    *backupService
+	activity   *activity.Recorder
+	output     *output.Service
+	alerts     *alert.Keeper
+	health     *health.Server
+	grpc       *grpc.Server
+	direct     directMethods // the unary methods of grpc
+	enqueues   *enqueueconn.Server
+	members    *grpc.Server // for the other members
+	peers      *members.Peers
+	forward    *members.Forwarder
+	guard      *access.Guard
+	budget     *intake.Budget
+	shortCalls *teamCalls
+	http       *httpapi.Server
 
 	schedules *scheduleService // shared by both gRPC servers
 
@@ -67,6 +68,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, peers: members.NewPeers(cfg.Node, cfg.concurrency.perLane), budget: intake.NewBudget(cfg.RequestMemory)}
+	s.shortCalls = newTeamCalls(cfg.concurrency.short)
 	s.guard = access.New(access.Config{
 		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.AgreedNow, Logger: cfg.Logger,
 		Record:  s.record,

@@ -84,10 +84,10 @@ var (
 	// ErrWaiters rejects a WaitTask request. It has no RetryInfo, because clients would keep retrying and learn late that the task has
 	// finished. Without RetryInfo, they poll the task instead.
 	ErrWaiters = New(codes.ResourceExhausted, ReasonWaiters,
-		"too many waiting requests (limit 10,000 per member and per connection): use Watch, or poll the task once a second")
+		"too many waiting requests (limit 10,000, or fewer with little memory): use Watch, or poll the task once a second")
 	// ErrLong rejects any other long request. It has RetryInfo.
 	ErrLong = Again(New(codes.ResourceExhausted, ReasonWaiters,
-		"too many waiting requests (limit 10,000 per member and per connection): retry later or use another member"), RetryWaiting)
+		"too many waiting requests (limit 10,000, or fewer with little memory): retry later or use another member"), RetryWaiting)
 )
 
 // Task is a state machine error about a task.
