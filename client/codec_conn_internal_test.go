@@ -40,7 +40,8 @@ var secretFields = map[protoreflect.Name]bool{"payload": true, "result": true, "
 // otherBytes are the remaining bytes fields, such as files and hashes. A new bytes field must be added to one of the two lists, and
 // codecConn must handle it if it is secret.
 var otherBytes = map[protoreflect.Name]bool{
-	"data": true, "sha256": true, "hash": true, "hash_before_first": true, "steps": true, "version": true, "since": true,
+	"data": true, "sha256": true, "hash": true, "hash_before_first": true, "previous_hash": true, "steps": true, "version": true,
+	"since": true,
 }
 
 // plant sets all secret fields of a message and its nested messages to text, and returns their number.
