@@ -76,6 +76,16 @@ var (
 	ErrTimelineEnds = fmt.Errorf("%w: a restore ends the timeline at this point: choose an earlier target", ErrReplay)
 )
 
+// FullBackupError means that a replay could not unpack its full backup, and so applied no entry.
+type FullBackupError struct {
+	Name string // the object name of the backup
+	Err  error
+}
+
+func (e *FullBackupError) Error() string { return e.Name + ": " + e.Err.Error() }
+
+func (e *FullBackupError) Unwrap() error { return e.Err }
+
 // Replay reconstructs the state at a point in time. It unpacks a full backup and applies the archived log entries after it, as a member
 // would. It verifies the state against the hashes that the members recorded in the log. It needs as much memory as a member with that
 // state.
@@ -113,7 +123,7 @@ func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 // it sets aside to file.
 func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, file io.Writer) (r Replayed, err error) {
 	if err := unpackFull(ctx, c); err != nil {
-		return r, fmt.Errorf("%s: %w", c.Plan.Full.Name, err)
+		return r, &FullBackupError{Name: c.Plan.Full.Name, Err: err}
 	}
 	s, err := store.Open(store.Options{Dir: c.Dir, Logger: c.Logger, Now: time.Now, SupportedLevel: c.SupportedLevel})
 	if err != nil {

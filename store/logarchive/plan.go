@@ -90,6 +90,28 @@ func makePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys
 	return Plan{}, errors.Join(fmt.Errorf("%w: %s is before the first full backup at %s, which covers %s", ErrNotCovered, r.Target, b, describe(spans)), unread)
 }
 
+// Earlier returns a plan that reaches the same state from an earlier full backup, for use if p's backup turns out to be damaged. It returns
+// ErrNotCovered if there is no such backup, or if the log after it has a gap.
+func (p *Plan) Earlier(ctx context.Context, b bucket.Bucket, keys archive.Keys) (earlier Plan, err error) {
+	err = retryIfMissing(func() error {
+		lines, err := Request{ClusterID: p.Full.ClusterID, Timeline: p.Full.Timeline}.Lines(ctx, b)
+		if err != nil {
+			return err
+		}
+		l, found := &lines[0], false
+		l.Fulls = slices.DeleteFunc(l.Fulls, func(f Full) bool { return f.Index >= p.Full.Index })
+		if earlier, found, err = l.plan(ctx, b, p.Target, keys); found && err != nil {
+			return err
+		}
+		if !found || earlier.Covers.To.Index < p.Full.Index {
+			return errors.Join(fmt.Errorf("%w: no earlier backup and its log lead to the same state", ErrNotCovered), err)
+		}
+		earlier.Skipped = errors.Join(p.Skipped, earlier.Skipped)
+		return nil
+	})
+	return earlier, err
+}
+
 // Lines returns the timelines that match r and have a full backup, oldest first. It returns ErrNotCovered if there are none, and an error
 // if they belong to more than one cluster.
 func (r Request) Lines(ctx context.Context, b bucket.Bucket) ([]Line, error) {

@@ -164,7 +164,7 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 		}
 		return err
 	}
-	made, err := f.replay(ctx, raftfsm.ReplayConfig{
+	plan, made, err := f.replayPastDamage(ctx, raftfsm.ReplayConfig{
 		Plan: plan, Bucket: b, Keys: keys, Dir: filepath.Join(s.dir, "replay"), Logger: logger, Unpacking: s.unpacking,
 	})
 	if err != nil {
@@ -186,6 +186,26 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 		s.name = fmt.Sprintf("%s and %s of the log after it", s.name, render.Count(made.Entries, "entry"))
 	}
 	return nil
+}
+
+// replayPastDamage replays c.Plan and returns the plan that succeeded. A plan checks only manifests, so its full backup may still be
+// damaged. The replay then starts from an earlier backup, provided that it reaches the same state.
+func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.ReplayConfig) (logarchive.Plan, raftfsm.Replayed, error) {
+	var damage error
+	for {
+		made, err := f.replay(ctx, c)
+		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || !logarchive.Unusable(err) {
+			c.Plan.Skipped = errors.Join(c.Plan.Skipped, damage)
+			return c.Plan, made, err
+		}
+		damage = errors.Join(damage, err)
+		if c.Plan, err = c.Plan.Earlier(ctx, c.Bucket, c.Keys); errors.Is(err, logarchive.ErrNotCovered) {
+			return c.Plan, made, fmt.Errorf("%w; no earlier backup and its log lead to the same state: "+
+				"choose another backup from 'rowlock backup list', and pass its entry as --to-index", damage)
+		} else if err != nil {
+			return c.Plan, made, errors.Join(damage, err)
+		}
+	}
 }
 
 // replay calls raftfsm.Replay with the file of --set-aside. The file is kept only if the replay succeeds and sets a command aside.
