@@ -212,6 +212,15 @@ func markOf(name string) (string, bool) {
 	return path.Join(cluster, archive.Full, strings.TrimSuffix(base, markSuffix)+archive.Suffix), true
 }
 
+// Unmark deletes the record of a backup's last successful test restore if err, the result of a later one, shows that the backup is unusable.
+// Pruning then does not rely on the backup, and the leader tests it again if it is the newest.
+func Unmark(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, err error) error {
+	if m.Name().String() != name || !errors.Is(err, archive.ErrDamaged) && !errors.Is(err, ErrUnsound) {
+		return nil
+	}
+	return b.Remove(ctx, markName(name))
+}
+
 // Mark records a successful test restore at the destination, where List and later leaders find it.
 func Mark(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, now time.Time) error {
 	if m.Name().String() != name { // a standalone file, outside the layout of a destination

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -72,6 +73,8 @@ func planCluster(list []Entry, p Policy) []Decision {
 		out[i].Entry = &list[i]
 		switch {
 		case list[i].Kind != archive.Full:
+		case errors.Is(list[i].Err, archive.ErrDamaged):
+			out[i].Why = "it is damaged: remove it manually"
 		case list[i].Err != nil:
 			out[i].Why = "it cannot be opened: inspect it and remove it manually"
 		default:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
+	"github.com/rowlock/rowlock/store/disk"
 )
 
 // planCautiously plans one cluster's archives. An unreadable backup may be lost, or may return from cold storage, so an archive is removed
@@ -31,9 +32,17 @@ func planCautiously(list []Entry, p Policy) []Decision {
 // maxProbes limits the log archives that PlanAt reads.
 const maxProbes = 4096
 
-// PlanAt is like Plan, but first checks that the log archives that would replace a removed full backup are readable. It sets Err on those
-// that are not, and then keeps the backup after them.
-func PlanAt(ctx context.Context, b bucket.Bucket, list []Entry, p Policy) ([]Decision, error) {
+// PlanAt is like Plan, but first checks the archives that would replace the removed ones: that the full backups are intact, and that the log
+// archives are readable. It sets Err on those that are not, and plans without them. pace throttles the reads, and may be nil.
+func PlanAt(ctx context.Context, b bucket.Bucket, list []Entry, p Policy, pace *disk.Pacer) ([]Decision, error) {
+	if err := checkReplacingFulls(ctx, b, list, p, pace); err != nil {
+		return nil, err
+	}
+	return planWithReadableLogs(ctx, b, list, p)
+}
+
+// planWithReadableLogs sets Err on the unreadable log archives that would replace a removed full backup, and then keeps that backup.
+func planWithReadableLogs(ctx context.Context, b bucket.Bucket, list []Entry, p Policy) ([]Decision, error) {
 	logs := replacingLogs(Plan(list, p))
 	var readers errgroup.Group
 	readers.SetLimit(manifestReaders)
@@ -55,6 +64,49 @@ func PlanAt(ctx context.Context, b bucket.Bucket, list []Entry, p Policy) ([]Dec
 		return nil, err
 	}
 	return Plan(list, p), nil
+}
+
+// checkReplacingFulls reads the backups that replacingFulls selects, and sets Err on those that are damaged. A past test restore does not
+// show that a backup is still intact. Damage changes the plan, and with it the backups to check.
+func checkReplacingFulls(ctx context.Context, b bucket.Bucket, list []Entry, p Policy, pace *disk.Pacer) error {
+	checked := map[*Entry]bool{}
+	for {
+		fulls := slices.DeleteFunc(replacingFulls(Plan(list, p)), func(e *Entry) bool { return checked[e] })
+		if len(fulls) == 0 {
+			return nil
+		}
+		e := fulls[0]
+		checked[e] = true
+		err := VerifyStored(ctx, b, e.Name, e.Manifest, pace)
+		if err != nil && !Refused(err) && !errors.Is(err, ErrUnsound) && !errors.Is(err, ErrNone) {
+			return err
+		}
+		e.Err = err
+	}
+}
+
+// replacingFulls returns the retained full backups that take the place of removed archives: the first one at or after a removed archive,
+// and the last one before a removed backup. The result may have duplicates.
+func replacingFulls(plan []Decision) (fulls []*Entry) {
+	retained := map[string][]*Entry{}
+	for _, d := range plan { // sorted by log position
+		if d.Kind == archive.Full && d.Err == nil && !d.Remove {
+			retained[d.ClusterID] = append(retained[d.ClusterID], d.Entry)
+		}
+	}
+	for _, d := range plan {
+		if !d.Remove {
+			continue
+		}
+		kept := retained[d.ClusterID]
+		next, _ := slices.BinarySearchFunc(kept, d.Entry, inOrder)
+		first := next
+		if d.Kind == archive.Full {
+			first = max(next-1, 0)
+		}
+		fulls = append(fulls, kept[first:min(next+1, len(kept))]...)
+	}
+	return fulls
 }
 
 // replacingLogs returns the retained log archives that lie between a removed full backup and the retained one before it.

@@ -251,11 +251,11 @@ func (s *Schedule) refresh(ctx context.Context) error {
 	return nil
 }
 
-// warnOfUnreadable logs the newest unreadable archives. There can be thousands in cold storage.
+// warnOfUnreadable logs the newest unreadable or damaged archives. There can be thousands in cold storage.
 func (s *Schedule) warnOfUnreadable(list []Entry) {
 	left := 10
 	for i := len(list) - 1; i >= 0 && left > 0; i-- {
-		if e := &list[i]; errors.Is(e.Err, bucket.ErrUnreadable) {
+		if e := &list[i]; logarchive.Unusable(e.Err) {
 			s.Logger.Warn("skipping an unreadable backup", "at", s.To.String(), "name", e.Name, "error", e.Err)
 			left--
 		}
@@ -373,7 +373,7 @@ func (s *Schedule) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	plan, err := PlanAt(ctx, s.To, list, s.Policy)
+	plan, err := PlanAt(ctx, s.To, list, s.Policy, s.Pace)
 	if err != nil {
 		return err
 	}

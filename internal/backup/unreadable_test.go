@@ -102,8 +102,25 @@ func TestPruningKeepsBackupAfterColdLog(t *testing.T) {
 	must(t, err)
 	_, err = b.Put(t.Context(), list[3].Name, strings.NewReader("cold"))
 	must(t, err)
-	plan, err := PlanAt(t.Context(), b, list, policy)
+	plan, err := planWithReadableLogs(t.Context(), b, list, policy)
 	if got := kept(plan); err != nil || got != "10 20 30 log 11-20 log 21-30" {
 		t.Errorf("kept %q with %v, want all", got, err)
+	}
+}
+
+// TestReplacingFulls checks which backups are read before pruning: the neighbors of what is removed, and no others.
+func TestReplacingFulls(t *testing.T) {
+	list := []Entry{full(10, 4), full(20, 3), full(30, 2), full(40, 1), full(50, 0), logs(archive.Timeline0, 11, 20)}
+	for removed, want := range map[int]string{-1: "", 0: "20", 2: "20 40", 4: "40", 5: "20"} {
+		var plan, read []Decision
+		for i := range list {
+			plan = append(plan, Decision{Entry: &list[i], Remove: i == removed})
+		}
+		for _, e := range replacingFulls(plan) {
+			read = append(read, Decision{Entry: e})
+		}
+		if got := kept(read); got != want {
+			t.Errorf("removing archive %d: reads %q, want %q", removed, got, want)
+		}
 	}
 }

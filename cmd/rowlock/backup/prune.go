@@ -27,6 +27,7 @@ timestamp. Pruning also keeps:
   - log archives after the oldest retained full backup, and the backups they start from
   - all files of a cluster that has no valid backup
   - files that cannot be opened
+  - archives that a damaged backup would replace; the command reads the replacing backups to find out
 
 Any point in the last 7 days remains restorable. --archive-keep changes this window and deletes older log
 archives, even if older full backups are kept.`,
@@ -58,7 +59,7 @@ archives, even if older full backups are kept.`,
 		if err != nil {
 			return err
 		}
-		plan, err := backup.PlanAt(cmd.Context(), b, found, policy)
+		plan, err := backup.PlanAt(cmd.Context(), b, found, policy, nil)
 		if err != nil {
 			return err
 		}

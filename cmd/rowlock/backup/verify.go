@@ -20,8 +20,8 @@ func verifyCommand(p *cli.Program) *cobra.Command {
 
 The command restores the backup under --temp-dir, which needs space for the whole state, and removes it
 afterward. It checks digests, checksums, invariants, the state hash and, with --verify-key, the signature.
-Success is recorded at the destination unless you pass --no-mark. A backup that is not marked as agreed
-requires --allow-unagreed.
+The result is recorded at the destination unless you pass --no-mark. A backup that is not marked as
+agreed requires --allow-unagreed.
 
 See 'rowlock backup inspect --help' for the forms of BACKUP. For a log archive, every entry is read and must
 continue the preceding archive.
@@ -66,6 +66,11 @@ The exit code is 1 if the backup is unusable or log entries are missing.`,
 				"pass --allow-unagreed to verify it anyway", o.Name)
 		}
 		view, err := verify(p, cmd, o, temp)
+		if err != nil && !*noMark {
+			if err := backup.Unmark(cmd.Context(), o.Bucket, o.Name, o.Manifest(), err); err != nil {
+				fmt.Fprintf(p.Stderr, "rowlock: the backup may still be listed as verified: %s\n", cli.OneLine(err.Error()))
+			}
+		}
 		if err != nil {
 			return err
 		}
