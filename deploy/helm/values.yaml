@@ -70,7 +70,7 @@ acceptUnsecured: false
 insecure: false
 
 persistence:
-  # -- Volume size. Kubernetes does not allow changing it for an existing StatefulSet
+  # -- Volume size. To change it later, [grow the volumes](../../docs/runbook/disk-full.md#grow-the-volume)
   size: 20Gi
   # -- Use SSDs, never a network file system (default: the cluster's default class)
   storageClass: ""

@@ -4,6 +4,7 @@
 {{- $pod := include "rowlock.memberPod" (list . $expect) -}}
 {{- /* The checksum omits the image, so that it does not depend on the chart's version. */ -}}
 {{- $checksum := $pod | replace (printf "image: %s\n" (include "rowlock.image" .)) "\n" | fromYaml | toJson | sha256sum | trunc 16 -}}
+{{- include "rowlock.checkVolume" . -}}
 {{- include "rowlock.checkRollout" (list . $checksum) -}}
 # The members. Each has the stable name {{ $name }}-N and its own volume. Up to five are voters; the rest are standbys.
 apiVersion: apps/v1
