@@ -72,7 +72,7 @@ func (r *Record) encode(m *message) (to string, body []byte, err error) {
 
 // summary returns the start of the text as one line.
 func (m *message) summary() string {
-	text := strings.Join(strings.Fields(m.Text), " ")
+	text := strings.Join(strings.Fields(strings.ReplaceAll(m.Text, "\n- ", " ")), " ")
 	return strings.ToValidUTF8(text[:min(len(text), maxSummary)], "")
 }
 

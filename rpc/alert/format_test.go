@@ -99,3 +99,10 @@ func fetch(ctx context.Context, url string) (string, error) {
 	body, err := io.ReadAll(response.Body)
 	return string(body), err
 }
+
+func TestSummaryHasNoListMarkers(t *testing.T) {
+	m := message{Text: "Rowlock alert a fires:\n- One - two.\n- Three."}
+	if got, want := m.summary(), "Rowlock alert a fires: One - two. Three."; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -238,7 +238,7 @@ func TestS3ErrorsAreTranslated(t *testing.T) {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "application/xml")
 				w.WriteHeader(status)
-				fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", code)
+				fmt.Fprintf(w, "<Error><Code>%s</Code><Message>No.</Message></Error>", code)
 			})
 		}
 	}
@@ -248,7 +248,7 @@ func TestS3ErrorsAreTranslated(t *testing.T) {
 		want   error
 		text   string
 	}{
-		{http.StatusForbidden, "AccessDenied", ErrRefused, "check the credentials"},
+		{http.StatusForbidden, "AccessDenied", ErrRefused, "No: check the credentials"},
 		{http.StatusForbidden, "InvalidAccessKeyId", ErrRefused, "check the credentials"},
 		{http.StatusNotFound, "NoSuchBucket", ErrMissing, "there is no bucket backups"},
 		{http.StatusInsufficientStorage, "XMinioStorageFull", ErrNoSpace, "no space"},

@@ -5,13 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/minio/minio-go/v7"
 )
 
+// clauseError omits the final period of a store's message, so that more text can follow it.
+type clauseError struct{ error }
+
+func (e clauseError) Error() string { return strings.TrimSuffix(e.error.Error(), ".") }
+
+func (e clauseError) Unwrap() error { return e.error }
+
 // translateError converts an S3 error into this package's errors, and adds the operation and the object's name.
 func (s *s3) translateError(action, name string, err error) error {
-	what := fmt.Errorf("%s %s/%s: %w", action, s.text, name, err)
+	what := fmt.Errorf("%s %s/%s: %w", action, s.text, name, clauseError{err})
 	r := minio.ToErrorResponse(err)
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
