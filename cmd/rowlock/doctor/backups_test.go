@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+
 	dto "github.com/prometheus/client_model/go"
 	"google.golang.org/protobuf/proto"
 )
@@ -82,6 +84,17 @@ func TestMissingBackupAdvice(t *testing.T) {
 		d.backups()
 		if f := d.only(t); f.Grade != Warning || !strings.Contains(f.Mend, c.fix) {
 			t.Errorf("%s: %+v", name, f)
+		}
+	}
+}
+
+// TestFailingBackupAdvice checks that the doctor does not blame the destination's space or credentials for a damaged archive.
+func TestFailingBackupAdvice(t *testing.T) {
+	for reason, fix := range map[string]string{"a.rowlock: archive is damaged: the body": "verify --log", "denied": "credentials"} {
+		d := newDoctor()
+		d.backupVerdict("backup", "group", &rowlockv1.BackupHealth{Unhealthy: true, Reason: reason})
+		if f := d.only(t); f.Grade != Bad || !strings.Contains(f.Mend, fix) {
+			t.Errorf("%s: got %+v, want a fix with %q", reason, f, fix)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/manual"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/store/archive"
 )
 
 // maxNamed is how many unhealthy schedules, and how many stuck queues, get a finding of their own.
@@ -64,6 +65,9 @@ func (d *Doctor) reportBackupHealth() {
 
 func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth) {
 	switch {
+	case h.GetUnhealthy() && strings.Contains(h.GetReason(), archive.ErrDamaged.Error()): // The API reports the cause only as text.
+		d.add(Bad, check, subject, "find out what damaged the file, and check what can be restored: "+
+			"rowlock backup verify --log --from DESTINATION", "%s", phrase(h.GetReason()))
 	case h.GetUnhealthy():
 		d.add(Bad, check, subject, "check the destination, which may be full, missing or rejecting the credentials, and the leader's log",
 			"%s", phrase(h.GetReason()))
