@@ -98,7 +98,8 @@ func (p *Plan) Earlier(ctx context.Context, b bucket.Bucket, keys archive.Keys) 
 		if err != nil {
 			return err
 		}
-		l, found := &lines[0], false
+		var found bool
+		l := &lines[0]
 		l.Fulls = slices.DeleteFunc(l.Fulls, func(f Full) bool { return f.Index >= p.Full.Index })
 		if earlier, found, err = l.plan(ctx, b, p.Target, keys); found && err != nil {
 			return err
