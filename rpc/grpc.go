@@ -185,7 +185,7 @@ type interceptor struct {
 func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (reply any, err error) {
 	begin := i.now()
 	i.metrics.countStarted(info.FullMethod)
-	ctx = node.BeginCall(ctx, i.timeline())
+	ctx = node.BeginCall(access.ArrivedOn(ctx, i.port), i.timeline())
 	func() {
 		defer i.recover(&err)
 		if members.IsLong(info.FullMethod, req) {

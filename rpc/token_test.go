@@ -292,3 +292,20 @@ func TestConnectionsAreLimited(t *testing.T) {
 		t.Errorf("%g connections were refused, want 1", n)
 	}
 }
+
+// TestFollowerForwardsMemberIdentity checks that a member's request to a follower's Raft port is not denied by the leader. A member that
+// starts sends its first request before it knows the leader.
+func TestFollowerForwardsMemberIdentity(t *testing.T) {
+	t.Parallel()
+	group, _ := startGuarded(t, 2)
+	lead, follower := group[0], group[1]
+	peers := members.NewPeers(lead.node, members.LongLane)
+	defer peers.Close()
+	conn, err := peers.Conn(follower.node.Status().Address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := pb.NewClusterServiceClient(conn).JoinCluster(lead.ctx(), &pb.JoinClusterRequest{}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("got %v, want the handler's InvalidArgument", err)
+	}
+}

@@ -96,17 +96,28 @@ func bearer(ctx context.Context) (string, error) {
 	return token, nil
 }
 
-// IdentityHeader is set on a forwarded request whose caller presented a member certificate. A client could forge it, so it is trusted only
-// on the member port, and only at a feature level at which every member removes it from client requests.
+// IdentityHeader is set on a forwarded request whose caller is a member. A client could forge it, so it is trusted only on the
+// member port, and only at a feature level at which every member removes it from client requests.
 const IdentityHeader = "rowlock-identity"
 
 const identityMember = "member"
+
+type memberPortKey struct{}
+
+// ArrivedOn records the port of a request for Forwarding. The member port verifies certificates below gRPC, so a request has no other sign
+// that it came from a member.
+func ArrivedOn(ctx context.Context, port Port) context.Context {
+	if port != Members {
+		return ctx
+	}
+	return context.WithValue(ctx, memberPortKey{}, true)
+}
 
 // Forwarding sets the caller's address and identity in the metadata of a request that is forwarded to the leader.
 func (g *Guard) Forwarding(ctx context.Context, out metadata.MD) {
 	out.Delete(IdentityHeader)
 	out.Set(FromHeader, g.callerAddress(ctx, Clients))
-	if token, err := bearer(ctx); token == "" && err == nil && hasMemberCertificate(ctx) {
+	if token, err := bearer(ctx); token == "" && err == nil && (hasMemberCertificate(ctx) || ctx.Value(memberPortKey{}) != nil) {
 		out.Set(IdentityHeader, identityMember)
 	}
 }
