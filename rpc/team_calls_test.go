@@ -2,9 +2,15 @@ package rpc
 
 import (
 	"math"
+	"sync"
+	"sync/atomic"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/rowlock/rowlock/rpc/members"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // TestConcurrencyFollowsMemoryLimit checks the limits themselves. TestRunawayTeam in test/e2e checks that they protect a server.
@@ -24,4 +30,40 @@ func TestConcurrencyFollowsMemoryLimit(t *testing.T) {
 			t.Errorf("with %d bytes, got %+v, want lower limits with room for a forwarding lane and for short requests", limit, got)
 		}
 	}
+}
+
+// TestShortCallsOfOneTeamAreLimited has one team send more concurrent requests than it may, while others send theirs.
+func TestShortCallsOfOneTeamAreLimited(t *testing.T) {
+	t.Parallel()
+	limits := defaultConcurrencyLimits()
+	limits.short = 4
+	group, root := startGuarded(t, 1, withConcurrency(limits))
+	m, tokens := group[0], map[string]string{"root": root}
+	for _, team := range []string{"billing", "mail"} {
+		req := &pb.CreateTokenRequest{Name: team, Grants: []*pb.Grant{{Role: "producer", Queues: []string{team}}}}
+		token, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		tokens[team] = token.GetSecret()
+	}
+	var refused atomic.Bool
+	m.until("billing is refused", func() bool {
+		var calls sync.WaitGroup
+		for team, n := range map[string]int{"billing": 50, "mail": 1, "root": 50} {
+			ctx := withToken(m.ctx(), tokens[team])
+			for range n {
+				calls.Go(func() {
+					_, err := m.tasks.Enqueue(ctx, &pb.EnqueueRequest{Tasks: some(1, team)})
+					if team == "billing" && status.Code(err) == codes.ResourceExhausted {
+						refused.Store(true)
+					} else if err != nil {
+						t.Errorf("%s: got %v, want success", team, err)
+					}
+				})
+			}
+		}
+		calls.Wait()
+		return refused.Load()
+	})
 }

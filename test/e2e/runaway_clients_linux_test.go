@@ -112,10 +112,7 @@ var runaways = []runaway{
 		return err
 	}},
 	{name: "watches", calls: 500, targets: 1, refusal: "watch", call: leaveWatch},
-	{name: "waiting requests", calls: 1, callers: 1100, crowd: true, targets: 1, refusal: "wait", call: func(ctx context.Context, c call) error {
-		_, err := c.client.Wait(ctx, c.targets[0])
-		return err
-	}},
+	{name: "waiting requests", calls: 1, callers: 1100, crowd: true, targets: 1, refusal: "wait", call: awaitTarget},
 	{name: "slow searches", calls: 8, callers: 16, targets: 20, call: searchSlowly},
 	{name: "bulk operations", calls: 1, targets: 200, refusal: "operations", call: func(ctx context.Context, c call) error {
 		all := client.Selection{Queue: c.queue(), States: []client.State{client.Pending}}
@@ -208,6 +205,11 @@ func leaveWatch(ctx context.Context, c call) error {
 	if err == nil {
 		_, err = stream.Recv()
 	}
+	return err
+}
+
+func awaitTarget(ctx context.Context, c call) error {
+	_, err := c.client.Wait(ctx, c.targets[0])
 	return err
 }
 

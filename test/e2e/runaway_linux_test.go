@@ -64,8 +64,8 @@ func TestRunawayTeam(t *testing.T) {
 			t.Parallel()
 			var all []runaway
 			for _, kind := range runaways {
-				kind.refusal, kind.calls = "", kind.calls/8 // another kind may fill the quota first
-				kind.crowd = false                          // together, they need a larger container
+				kind.refusal, kind.calls = "", kind.calls/40 // another kind may fill the quota first
+				kind.callers, kind.crowd = 0, false          // their crowds together need more memory and CPUs
 				all = append(all, kind)
 			}
 			testRunaways(t, all...)
@@ -329,7 +329,10 @@ func (b *bystander) round(t *testing.T) {
 	receipt, err := c.Enqueue(ctx, client.Raw("", []byte(text)), client.Queue(queue), client.Unique(text))
 	check("enqueue", err)
 	for _, err := range c.Watch(ctx, client.WatchQuery{IDs: []string{receipt.ID}, States: []client.State{client.Completed}, After: position}) {
-		check("watch", err)
+		if err != nil {
+			why, _ := c.Explain(t.Context(), receipt.ID)
+			check("watch", fmt.Errorf("%w; the task: %+v", err, why))
+		}
 		break
 	}
 	search := &pb.SearchTasksRequest{Queue: queue, Text: text, Where: "payload_bytes > 0", States: []pb.Task_State{pb.Task_completed}}
@@ -346,7 +349,8 @@ func (b *bystander) round(t *testing.T) {
 	check("create a schedule", err)
 	check("delete a schedule", c.Schedules().Delete(ctx, "other.daily"))
 	workers := pb.NewWorkerServiceClient(c.Conn())
-	session, err := workers.OpenSession(ctx, &pb.OpenSessionRequest{Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: queue}}}})
+	info := &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: queue}}}
+	session, err := workers.OpenSession(ctx, &pb.OpenSessionRequest{Worker: info})
 	check("open a session", err)
 	_, err = workers.CloseSession(ctx, &pb.CloseSessionRequest{SessionId: session.GetSessionId()})
 	check("close a session", err)

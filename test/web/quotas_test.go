@@ -93,7 +93,8 @@ func TestQuotasOfTeam(t *testing.T) {
 	var g gate
 	addr, root := serveSecured(t)
 	address := g.before(t, addr)
-	token := call(t, http.MethodPost, address+"v1/tokens", root, `{"name": "a", "grants": [{"role": "operator", "queues": ["mail.*"]}]}`, "secret")
+	grant := `{"name": "a", "grants": [{"role": "operator", "queues": ["mail.*"]}]}`
+	token := call(t, http.MethodPost, address+"v1/tokens", root, grant, "secret")
 	for _, pattern := range []string{"mail.*", "billing.*"} {
 		call(t, http.MethodPut, address+"v1/quotas/"+pattern, root, `{"limits": {"queues": 1}}`, "")
 	}
