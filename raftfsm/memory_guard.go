@@ -13,6 +13,8 @@ import (
 const (
 	// At evictPercent, records of finished work are evicted until each kind of record takes at most keepPercent of the budget.
 	evictPercent, keepPercent = 75, 6
+	// At crowdedPercent, eviction has not freed enough, because the records are recent. See CrowdedByRecords.
+	crowdedPercent = 80
 	// At briefPercent, failing tasks record shortened errors, and at noDetailPercent they record no error details.
 	briefPercent, noDetailPercent = 90, 115
 	// At journalPercent, tasks take turns to run steps, and signals that no task waits for are refused. At singleTurnPercent, there are
@@ -109,6 +111,14 @@ func (g *memoryGuard) admit(cs []task.Command, size int) (reserved int64, err er
 		g.refusals.Add(1)
 	}
 	return 0, err
+}
+
+// CrowdedByRecords reports whether memory is short and much of it holds records of finished work. It is false without quotas.
+func (n *Node) CrowdedByRecords() (crowded bool) {
+	if c := n.memory.cluster.Load(); c.budget != 0 && n.replica.footprint.Load() >= c.percent(crowdedPercent) {
+		n.replica.read(func(m *task.Machine) { crowded = m.HasQuotas() && m.MemoryFootprint().Finished >= c.percent(sharePercent) })
+	}
+	return crowded
 }
 
 func (g *memoryGuard) release(reserved int64) { g.reserved.Add(-reserved) }

@@ -68,7 +68,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, peers: members.NewPeers(cfg.Node, cfg.concurrency.perLane), budget: intake.NewBudget(cfg.RequestMemory)}
-	s.shortCalls = newTeamCalls(cfg.concurrency.short)
+	s.shortCalls = newTeamCalls(cfg.concurrency.short, func() bool { return node.CrowdedByRecords(cfg.Node) })
 	s.guard = access.New(access.Config{
 		Node: cfg.Node, Bootstrap: cfg.Bootstrap, Anonymous: cfg.Anonymous, Issuers: cfg.Issuers, Now: cfg.AgreedNow, Logger: cfg.Logger,
 		Record:  s.record,

@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/internal/slots"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // teamCalls limits the short requests in progress of callers that are restricted to some queues. The budget for requests does not charge
@@ -17,14 +18,17 @@ import (
 type teamCalls struct {
 	// Workers have their own slots, so that a team's producers cannot keep it from finishing tasks.
 	workers, others *slots.Pool
+	records         teamRecords
 }
 
 // newTeamCalls returns nil, which limits nothing, if limit is 0.
-func newTeamCalls(limit int) *teamCalls {
+func newTeamCalls(limit int, crowded func() bool) *teamCalls {
 	if limit == 0 {
 		return nil
 	}
-	return &teamCalls{workers: slots.New(limit), others: slots.New(limit)}
+	return &teamCalls{
+		workers: slots.New(limit), others: slots.New(limit), records: teamRecords{crowded: crowded, counts: map[task.Team]int{}},
+	}
 }
 
 // limited wraps a handler that runs after authorization.
@@ -39,6 +43,9 @@ func (c *teamCalls) limited(method string, handler grpc.UnaryHandler) grpc.Unary
 		}
 		if strings.HasPrefix(method[1:], pb.WorkerService_ServiceDesc.ServiceName) || method == pb.StepService_WriteJournal_FullMethodName {
 			pool = c.workers
+		}
+		if err := c.records.admit(team, req); err != nil {
+			return nil, err
 		}
 		if !pool.Take(team, 1) {
 			return nil, intake.ErrOverloaded

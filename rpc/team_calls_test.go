@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/members"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // TestConcurrencyFollowsMemoryLimit checks the limits themselves. TestRunawayTeam in test/e2e checks that they protect a server.
@@ -66,4 +67,37 @@ func TestShortCallsOfOneTeamAreLimited(t *testing.T) {
 		calls.Wait()
 		return refused.Load()
 	})
+}
+
+func TestOnlyFloodsOfRecordsAreRefused(t *testing.T) {
+	t.Parallel()
+	crowded := false
+	r := teamRecords{crowded: func() bool { return crowded }, counts: map[task.Team]int{}}
+	withID, producer := &pb.EnqueueRequest{RequestId: "a"}, &pb.OpenProducerRequest{}
+	for i := range 3 * recentRecords {
+		team := task.Team("billing")
+		if i%10 == 0 {
+			team = "mail"
+		}
+		if err := r.admit(team, withID); err != nil {
+			t.Fatalf("with enough memory, got %v, want no error", err)
+		}
+	}
+	crowded = true
+	for _, c := range []struct {
+		team    task.Team
+		req     any
+		refused bool
+	}{
+		{"billing", withID, true},
+		{"billing", producer, true},
+		{"billing", &pb.EnqueueRequest{ProducerId: 1}, false},
+		{"billing", &pb.ExchangeRequest{RequestId: "a"}, false},
+		{"mail", withID, false},
+		{"new", producer, false},
+	} {
+		if err := r.admit(c.team, c.req); (err != nil) != c.refused {
+			t.Errorf("%s, %T: got %v, want refused = %t", c.team, c.req, err, c.refused)
+		}
+	}
 }

@@ -132,6 +132,9 @@ func (m *Machine) quotasOf(name string) []*Quota {
 	return m.quotas.matching(name)
 }
 
+// HasQuotas reports whether any quota exists.
+func (m *Machine) HasQuotas() bool { return len(m.quotas.sorted) > 0 }
+
 // Quotas returns copies of all quotas, ordered by pattern.
 func (m *Machine) Quotas() []Quota { return copyQuotas(m.quotas.sorted) }
 

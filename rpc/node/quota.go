@@ -13,6 +13,7 @@ import (
 type quotaKeeper interface {
 	AdmitQuotas(cs []task.Command) (*raftfsm.QuotaAdmission, error)
 	RefusingLimits(pattern string, revision uint64) []task.QuotaLimit
+	CrowdedByRecords() bool
 }
 
 var _ quotaKeeper = (*raftfsm.Node)(nil)
@@ -48,4 +49,10 @@ func RefusingLimits(n State, quota *task.Quota) []task.QuotaLimit {
 		return keeper.RefusingLimits(quota.Pattern, quota.Revision)
 	}
 	return nil
+}
+
+// CrowdedByRecords reports whether request IDs and producers are about to fill the memory of a cluster that has quotas.
+func CrowdedByRecords(n State) bool {
+	keeper, ok := n.(quotaKeeper)
+	return ok && keeper.CrowdedByRecords()
 }

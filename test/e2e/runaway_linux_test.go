@@ -32,21 +32,21 @@ import (
 
 var (
 	runawaySeed    = flag.Uint64("runaway-seed", 1, "seed of the runaway clients in TestRunawayTeam")
+	runawayRepeat  = flag.Int64("runaway-repeat", 1, "multiplies the calls of each client in TestRunawayTeam -short")
 	runawayNoQuota = flag.Bool("runaway-no-quota", false, "run TestRunawayTeam without a quota, to see it fail")
 )
 
-// runawayScale sizes TestRunawayTeam. The short variant has a small memory budget, so that a flood that escapes is noticed quickly.
+// runawayScale sizes TestRunawayTeam. The short variant has a small quota, so that a flood that escapes is noticed quickly.
 type runawayScale struct {
-	memoryLimit uint64 // of the server
 	memoryQuota uint64
 	persistence int64 // multiplies the calls of each runaway
 }
 
 func scaleOfRunaways() runawayScale {
 	if testing.Short() {
-		return runawayScale{memoryLimit: 56 << 20, memoryQuota: 512 << 10, persistence: 1}
+		return runawayScale{memoryQuota: 512 << 10, persistence: *runawayRepeat}
 	}
-	return runawayScale{memoryLimit: containerMemory / 4 * 3, memoryQuota: 4 << 20, persistence: 40}
+	return runawayScale{memoryQuota: 4 << 20, persistence: 40}
 }
 
 // TestRunawayTeam runs each kind of runaway client as a team with a quota, against a server under a hard memory cap. Meanwhile, every
@@ -121,8 +121,7 @@ func startTeams(t *testing.T) *teams {
 	s := &teams{runawayScale: scaleOfRunaways(), tokens: map[string]string{}}
 	file := filepath.Join(t.TempDir(), "root")
 	mustContained(t, "", "token", "new", "--out", file)
-	servers := cluster.ForTest(t, binary, 1, "--bootstrap-token-file", file, "--memory-limit", fmt.Sprint(s.memoryLimit),
-		"--task-output-size", "8MiB")
+	servers := cluster.ForTest(t, binary, 1, "--bootstrap-token-file", file, "--task-output-size", "8MiB")
 	servers.Customize = func(_ int, cmd *cluster.Command) { contain(t, cmd) }
 	noError(t, servers.Start(t.Context()))
 	watchMemory(t, servers.Node(0).Process)
