@@ -89,12 +89,7 @@ func TestTaskThatLeavesALargeJournalDelaysTheNextTurn(t *testing.T) {
 	f := newTurnsFixture(t, 0)
 	f.withQuota(task.QuotaLimits{MemoryBytes: 1})
 	f.expect(1, "continue")
-	grow := &task.WriteJournal{}
-	for i := range 1000 { // about 300 KB, or 4 minutes at minHourlyGrowth
-		name := fmt.Sprint(i, strings.Repeat("x", 250))
-		grow.Writes = append(grow.Writes, task.JournalWrite{ID: 1, Token: f.leases[0].Leased[0].Token, Kind: task.EntryStep, Name: name})
-	}
-	f.apply(grow)
+	f.grow(1, 1000) // about 300 KB, or 4 minutes at minHourlyGrowth
 	f.end(1, task.OutcomeSnooze)
 	f.expect(2, "pause")
 	for _, after := range []struct {
@@ -106,4 +101,47 @@ func TestTaskThatLeavesALargeJournalDelaysTheNextTurn(t *testing.T) {
 			t.Errorf("another %v later: got %v, want the refusal %q", after.wait, err, after.want)
 		}
 	}
+}
+
+// grow adds about 300 bytes per step to the journal of a task's first lease.
+func (f *turnsFixture) grow(id task.ID, steps int) {
+	write := &task.WriteJournal{}
+	for i := range steps {
+		name := fmt.Sprint(i, strings.Repeat("x", 250))
+		write.Writes = append(write.Writes, task.JournalWrite{ID: id, Token: f.leases[0].Leased[id-1].Token, Kind: task.EntryStep, Name: name})
+	}
+	f.apply(write)
+}
+
+func TestGrowingLoopsLeaveATurnForOtherTasks(t *testing.T) {
+	f := newTurnsFixture(t, 0)
+	f.withQuota(task.QuotaLimits{MemoryBytes: 1})
+	f.expect(1, "continue")
+	f.grow(1, 1000)
+	f.expect(1, "continue")
+	f.expect(2, "continue")
+	f.grow(2, 100) // about 30 KB, or 26 s at minHourlyGrowth
+	f.expect(2, "pause")
+	if _, err := f.guard.steps.admit(2); refusedLimit(err) != task.LimitMemory {
+		t.Errorf("a second loop that ignores its pause: got %v, want the limit on memory", err)
+	}
+	f.now = f.now.Add(20 * time.Second)
+	f.expect(3, "pause")
+	f.now = f.now.Add(10 * time.Second)
+	f.expect(3, "continue")
+	f.expect(1, "continue")
+}
+
+func TestLoopThatDoesNotGrowYieldsItsTurn(t *testing.T) {
+	f := newTurnsFixture(t, 0)
+	f.withQuota(task.QuotaLimits{MemoryBytes: 1})
+	f.grow(1, 1)
+	f.expect(1, "continue")
+	f.now = f.now.Add(minTenure)
+	f.expect(1, "continue") // no task waits
+	f.expect(2, "pause")
+	f.expect(1, "pause")
+	f.expect(2, "continue")
+	f.expect(3, "pause")
+	f.expect(2, "continue") // its tenure has just begun
 }

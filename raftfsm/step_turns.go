@@ -19,6 +19,10 @@ const (
 	stepPause = time.Second
 	// minHourlyGrowth is the least number of bytes by which the journals of a full quota may grow in an hour; see stepTurn.idleTime.
 	minHourlyGrowth = 4 << 20
+	// largeJournal is the journal footprint from which a task belongs to groupLarge.
+	largeJournal = 16 << 10
+	// minTenure is the shortest time after which a task that still runs steps gives its turn in a quota to a task that waits.
+	minTenure = time.Minute
 )
 
 // stepTurns decides which tasks may start steps while memory is nearly full. If all tasks ran, their journals would grow together and none
@@ -41,12 +45,25 @@ type stepTurns struct {
 type stepTurn struct {
 	id    task.ID
 	scope quotaKey // zero for the cluster
-	// resumed separates tasks that had a journal when they got the turn from those that had none, so that neither group starves the other.
-	resumed bool
-	usedAt  time.Time
+	group turnGroup
+	// since is when the task got the turn, and usedAt when it last renewed it.
+	since, usedAt time.Time
+	// wanted is set once another task was denied this turn.
+	wanted bool
+	// outgrown is set while the task waits for the turn of groupLarge. It cannot use this one, which stays taken for its idleTime.
+	outgrown bool
 	// In a quota, journal is the task's journal footprint when it got the turn.
 	journal int
 }
+
+// turnGroup separates tasks that would otherwise starve each other. Each group has its own turns.
+type turnGroup uint8
+
+const (
+	groupFresh   turnGroup = iota // had no journal when they got the turn
+	groupResumed                  // had a journal
+	groupLarge                    // have a large journal in a paced pool, such as tasks in an endless loop
+)
 
 // turnPool describes the turns of the cluster or of a quota.
 type turnPool struct {
@@ -54,6 +71,10 @@ type turnPool struct {
 	limit  uint64 // of the quota
 	scarce bool
 }
+
+// paced reports whether the pool limits how fast its journals grow; see stepTurn.idleTime. A quota can stay in this state indefinitely
+// because of one task, so that task must not keep the others from finishing.
+func (p turnPool) paced() bool { return p.scarce && p.limit != 0 }
 
 func clusterPool(c *clusterMemory, used uint64) turnPool {
 	return turnPool{scarce: used >= c.percent(singleTurnPercent)}
@@ -163,33 +184,71 @@ func jitteredPause() time.Duration { return stepPause + rand.N(stepPause) }
 func (s *stepTurns) take(pool turnPool, id task.ID, resumed bool) (had, has bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, running, journal, scope, scarce := s.now(), false, 0, pool.scope, pool.scarce
+	now := s.now()
+	turn := stepTurn{id: id, scope: pool.scope, group: groupFresh, since: now}
+	if resumed {
+		turn.group = groupResumed
+	}
+	var held, running, large, expired bool
 	s.guard.replica.read(func(m *task.Machine) {
-		running, journal = m.LiveState(id) == task.Running, m.JournalFootprint(id)
+		running, turn.journal = m.LiveState(id) == task.Running, m.JournalFootprint(id)
+		large = pool.paced() && turn.journal >= largeJournal
 		s.turns = slices.DeleteFunc(s.turns, func(t stepTurn) bool {
-			if t.scope != scope {
+			if t.scope != pool.scope {
 				return m.LiveState(t.id) == task.None
 			}
 			if t.id == id {
-				had, resumed, journal = true, t.resumed, t.journal
+				held, turn = true, t
 				return true
 			}
 			return t.ended(m, now, pool)
 		})
+		expired = pool.paced() && turn.wanted && now.Sub(turn.since) >= max(minTenure, turn.idleTime(m, pool))
 	})
+	had, group := held && !turn.outgrown, turn.group
+	if large {
+		group = groupLarge
+	}
+	switch {
+	case !running || expired:
+	case s.claim(pool, group):
+		turn.group, turn.outgrown, turn.usedAt = group, false, now
+		s.turns = append(s.turns, turn)
+		return had, true
+	case held && group != turn.group:
+		turn.outgrown = true
+		s.turns = append(s.turns, turn)
+	}
+	return had, false
+}
+
+// claim reports whether a group has a free turn. If it has none, its holders learn that a task waits.
+func (s *stepTurns) claim(pool turnPool, group turnGroup) bool {
 	free := maxTurns
-	if scarce {
+	if pool.scarce {
 		free = 1
 	}
-	for _, t := range s.turns {
-		if t.scope == scope && t.resumed == resumed {
+	for i := range s.turns {
+		if t := &s.turns[i]; t.scope == pool.scope && t.group == group {
 			free--
+			t.wanted = t.wanted || pool.scarce
 		}
 	}
-	if has = running && free > 0; has {
-		s.turns = append(s.turns, stepTurn{id: id, scope: scope, resumed: resumed, usedAt: now, journal: journal})
+	return free > 0
+}
+
+// StepTurnHolders returns the tasks that have or last had the turns of a full quota. It must not be called during a Read.
+func (n *Node) StepTurnHolders(full *task.QuotaError) (holders []task.ID) {
+	s := &n.memory.steps
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	scope := quotaPool(full).scope
+	for _, t := range s.turns {
+		if t.scope == scope {
+			holders = append(holders, t.id)
+		}
 	}
-	return had, has
+	return holders
 }
 
 // idleTime returns how long a task that is not running steps keeps its turn. In a quota, it is longer the more memory the task leaves
@@ -209,7 +268,7 @@ func (t stepTurn) ended(m *task.Machine, now time.Time, pool turnPool) bool {
 		return true
 	case task.Running: // without a journal, it may be a long task that has no steps
 		journal, _ := m.Journal(t.id, 0, 0)
-		return idle && journal.Total == 0
+		return idle && (journal.Total == 0 || t.outgrown)
 	default:
 		return idle || !pool.scarce
 	}

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -249,12 +250,32 @@ func (s *quotaService) view(q *task.Quota) *pb.Quota {
 }
 
 // explainQuota returns the reason why a quota delays the steps and children of a task, if it does.
-func explainQuota(v *raftfsm.View, t *task.Task) []*pb.Reason {
-	full, limited := v.FullestQuota(t.Queue)
-	if t.State != task.Scheduled || t.Reason.Suspended() || t.Attempt == 0 && t.Token == 0 || !limited || !raftfsm.StepsTakeTurnsIn(&full) {
+func explainQuota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason {
+	if t.State != task.Scheduled || t.Reason.Suspended() || t.Attempt == 0 && t.Token == 0 {
 		return nil
 	}
-	return []*pb.Reason{{
-		Code: "quota_full", Message: "is snoozed at each new step until it gets a turn, because " + full.Usage() + ": " + full.Remedy(),
-	}}
+	var full task.QuotaError
+	var limited bool
+	n.Machine(func(m *task.Machine) { full, limited = m.FullestQuota(t.Queue) })
+	if !limited || !raftfsm.StepsTakeTurnsIn(&full) {
+		return nil
+	}
+	text := "is snoozed at each new step until it gets a turn, because " + full.Usage() + ": " + full.Remedy()
+	if id, bytes := largestTurnHolder(ctx, n, &full, t.ID); bytes > 0 {
+		text += fmt.Sprintf("; of the tasks that have a turn, %s has the largest journal (%d bytes)", id, bytes)
+	}
+	return []*pb.Reason{{Code: "quota_full", Message: text}}
+}
+
+// largestTurnHolder returns the other task that is most likely to keep a quota full, among those that the caller may see.
+func largestTurnHolder(ctx context.Context, n node.State, full *task.QuotaError, except task.ID) (largest task.ID, bytes int) {
+	holders := node.StepTurnHolders(n, full)
+	n.Machine(func(m *task.Machine) {
+		for _, id := range holders {
+			if size := m.JournalFootprint(id); id != except && size > bytes && permit.From(ctx).Views(m.LiveQueue(id)) {
+				largest, bytes = id, size
+			}
+		}
+	})
+	return largest, bytes
 }

@@ -240,16 +240,17 @@ func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 	} {
 		m := start(t)
 		limit(m)
-		m.offer(3, in("a.q"))
+		m.offer(4, in("a.q"))
 		m.offer(1, in("b"))
 		session := m.session("a.q")
-		holder, waiting, other := m.leaseNext(session), m.leaseNext(session), m.leaseNext(m.session("b"))
+		holder, small, waiting, other := m.leaseNext(session), m.leaseNext(session), m.leaseNext(session), m.leaseNext(m.session("b"))
 		var steps []*pb.JournalWrite
 		for i := range 200 {
 			steps = append(steps, stepOf(fmt.Sprint(i, strings.Repeat("x", 200)), nil))
 		}
 		m.record(holder, steps...)
 		m.record(holder, stepOf("takes the turn", nil), childIn("a.q", "first"))
+		m.record(small, stepOf("takes the turn of small journals", nil))
 		m.record(other, stepOf("unaffected", nil))
 		if r := m.writeOne(waiting, stepOf("had started", nil)); r.GetError() != nil || r.GetPauseSeconds() == 0 {
 			t.Errorf("a step that had started: got %v, want it to be recorded with a pause", r)
@@ -269,8 +270,9 @@ func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 		if _, err := m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{TaskId: waiting.GetId(), Token: waiting.GetToken(), DelaySeconds: 3600}); err != nil {
 			t.Fatal(err)
 		}
-		if why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: waiting.GetId()}); !strings.Contains(why.String(), "quota_full") {
-			t.Errorf("explanation: got %v and %v, want the reason quota_full", why, err)
+		why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: waiting.GetId()})
+		if text := why.String(); !strings.Contains(text, "quota_full") || !strings.Contains(text, holder.GetId()+" has the largest journal") {
+			t.Errorf("explanation: got %v and %v, want the reason quota_full with task %s", why, err, holder.GetId())
 		}
 		m.completeWith(holder, nil)
 		m.enqueue(&pb.NewTask{Queue: "a.q"})
@@ -336,6 +338,14 @@ func TestQuotaAccess(t *testing.T) {
 	audit, err := access.ListAudit(admin, &pb.ListAuditRequest{})
 	if text := audit.String(); !strings.Contains(text, "set quota") || !strings.Contains(text, "delete quota") || !strings.Contains(text, "quota b.*") {
 		t.Errorf("audit log: got %v and %v, want the changes of quota b.*", audit, err)
+	}
+	audit, err = access.ListAudit(team, &pb.ListAuditRequest{})
+	var targets []string
+	for _, r := range audit.GetRecords() {
+		targets = append(targets, r.GetTarget())
+	}
+	if want := []string{"quota a.*", "quota a.x"}; !slices.Equal(slices.Sorted(slices.Values(targets)), want) {
+		t.Errorf("the team's audit log: got %q and %v, want %q", targets, err, want)
 	}
 }
 

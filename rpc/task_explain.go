@@ -53,13 +53,13 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 			found.Errors = nil // explanations would quote the last error
 		}
 		out.Reasons = explainer{View: v, lastBeat: s.node.Sessions().LastBeat, keeper: s.node.Sessions()}.explain(&found)
-		out.Reasons = append(out.Reasons, explainQuota(v, &t)...)
 		ahead = operationsAhead(v, &t)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
+	out.Reasons = append(out.Reasons, explainQuota(ctx, s.node, &t)...)
 	out.Reasons = append(out.Reasons, explainOperations(ctx, ahead, &t, s.now())...)
 	if t.State == task.Scheduled && !t.Reason.Suspended() && s.node.Status().Memory.StepsTakeTurns() {
 		out.Reasons = append(out.Reasons, &pb.Reason{

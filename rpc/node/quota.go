@@ -14,6 +14,7 @@ type quotaKeeper interface {
 	AdmitQuotas(cs []task.Command) (*raftfsm.QuotaAdmission, error)
 	RefusingLimits(pattern string, revision uint64) []task.QuotaLimit
 	CrowdedByRecords() bool
+	StepTurnHolders(full *task.QuotaError) []task.ID
 }
 
 var _ quotaKeeper = (*raftfsm.Node)(nil)
@@ -55,4 +56,12 @@ func RefusingLimits(n State, quota *task.Quota) []task.QuotaLimit {
 func CrowdedByRecords(n State) bool {
 	keeper, ok := n.(quotaKeeper)
 	return ok && keeper.CrowdedByRecords()
+}
+
+// StepTurnHolders returns the tasks that have or last had the turns of a full quota. It must not be called during a Read.
+func StepTurnHolders(n State, full *task.QuotaError) []task.ID {
+	if keeper, ok := n.(quotaKeeper); ok {
+		return keeper.StepTurnHolders(full)
+	}
+	return nil
 }
