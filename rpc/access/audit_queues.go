@@ -14,7 +14,8 @@ import (
 // If the queues of a resource are unknown, it returns those on which the caller may use the method, because the request cannot have
 // reached others. For a caller with all queues, it then returns nothing.
 func (g *Guard) auditQueues(ctx context.Context, p *Principal, r rule, t *targets) task.Team {
-	if r.scope != named {
+	// Changing a quota requires all queues, but affects only those of its pattern.
+	if r.scope != named && (len(t.resources) != 1 || t.resources[0].kind != "quota") {
 		return ""
 	}
 	var queues []string
@@ -42,7 +43,7 @@ type resource struct{ kind, name string }
 func (r resource) queues(v *raftfsm.View) (queues []string, known bool) {
 	id, _ := task.ParseID(r.name)
 	switch r.kind {
-	case "queue":
+	case "queue", "quota":
 		return []string{r.name}, r.name != "" && !strings.Contains(r.name, ",")
 	case "task":
 		t, _ := v.PeekTask(id)
