@@ -66,6 +66,7 @@ func (d *Doctor) Examine(ctx context.Context) {
 		for _, m := range d.members {
 			d.checkMetrics(ctx, m)
 			d.memory(m)
+			d.streams(m)
 		}
 		d.backups()
 		d.limits(ctx)

@@ -16,7 +16,7 @@ import (
 // maxNamed is how many unhealthy schedules, and how many stuck queues, get a finding of their own.
 const maxNamed = 20
 
-// work reports the leader's verdicts on backups, schedules and queues. It needs only the API port.
+// work reports the leader's verdicts on backups, schedules and queues, and the use of quotas. It needs only the API port.
 func (d *Doctor) work(ctx context.Context) {
 	var conn *grpc.ClientConn
 	for _, m := range d.members {
@@ -31,7 +31,7 @@ func (d *Doctor) work(ctx context.Context) {
 	for _, check := range []struct {
 		name string
 		run  func(context.Context, *grpc.ClientConn) error
-	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}} {
+	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}} {
 		ctx, cancel := context.WithTimeout(ctx, 5*dialTimeout)
 		err := check.run(ctx, conn)
 		cancel()

@@ -70,7 +70,6 @@ func (d *Doctor) limits(ctx context.Context) {
 	for _, m := range d.members {
 		if m.values["rowlock_limit_used"] != nil {
 			d.clusterLimits(m.values)
-			d.quotas(m)
 			if err := d.queueLimits(ctx, m.addr); err != nil {
 				d.add(Unknown, "limit", "queues", "", "cannot list the queues: %s", lastCause(err))
 			}

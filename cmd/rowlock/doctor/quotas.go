@@ -1,49 +1,54 @@
 package doctor
 
 import (
-	"cmp"
+	"context"
 	"fmt"
-	"maps"
-	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// quotaLimit identifies a series of the quota metrics.
-type quotaLimit struct{ pattern, limit string }
-
-// quotaFlags are the flags of 'quota set' for the limits that refuse work when they are reached.
-var quotaFlags = map[string]string{
-	"memory_bytes": "--max-memory", "payload_bytes": "--max-payloads", "queues": "--max-queues", "schedules": "--max-schedules",
-}
-
-func (m metrics) byQuota(name string) map[quotaLimit]float64 {
-	values := map[quotaLimit]float64{}
-	for _, series := range m[name].GetMetric() {
-		labels := map[string]string{}
-		for _, label := range series.GetLabel() {
-			labels[label.GetName()] = label.GetValue()
+// quotas checks the quotas that the caller can see. It uses the API, because a team's token cannot read the metrics.
+func (d *Doctor) quotas(ctx context.Context, conn *grpc.ClientConn) error {
+	var budget uint64
+	for _, m := range d.members {
+		budget = max(budget, m.status.GetCondition().GetMemory().GetClusterBudgetBytes())
+	}
+	for request := (&rowlockv1.ListQuotasRequest{Limit: 1000}); ; {
+		page, err := rowlockv1.NewQuotaServiceClient(conn).ListQuotas(ctx, request)
+		if err != nil {
+			return err
 		}
-		values[quotaLimit{labels["quota"], labels["limit"]}] = series.GetGauge().GetValue()
+		for _, q := range page.GetQuotas() {
+			d.quota(q, budget)
+		}
+		if request.Cursor = page.GetNextCursor(); request.Cursor == "" {
+			return nil
+		}
 	}
-	return values
 }
 
-// quotas reports the quotas that are nearly full, and those that are too large to protect the other queues.
-func (d *Doctor) quotas(leader *member) {
-	used, limits := leader.values.byQuota("rowlock_quota_used"), leader.values.byQuota("rowlock_quota_max")
-	budget := leader.status.GetCondition().GetMemory().GetClusterBudgetBytes()
-	byName := func(a, b quotaLimit) int {
-		return cmp.Or(cmp.Compare(a.pattern, b.pattern), cmp.Compare(a.limit, b.limit))
-	}
-	for _, k := range slices.SortedFunc(maps.Keys(limits), byName) {
-		flag, refuses := quotaFlags[k.limit]
-		set := fmt.Sprintf("rowlock quota set '%s' %s N", k.pattern, flag)
+// quota reports the limits of a quota that are nearly reached, and a memory limit that is too large to protect the other queues.
+func (d *Doctor) quota(q *rowlockv1.Quota, budget uint64) {
+	use, limits := q.GetUse(), q.GetLimits()
+	for _, l := range []struct {
+		name, flag string
+		used, max  uint64
+	}{
+		{"memory_bytes", "--max-memory", use.GetMemoryBytes(), limits.GetMemoryBytes()},
+		{"payload_bytes", "--max-payloads", use.GetPayloadBytes(), limits.GetPayloadBytes()},
+		{"queues", "--max-queues", use.GetQueues(), limits.GetQueues()},
+		{"schedules", "--max-schedules", use.GetSchedules(), limits.GetSchedules()},
+	} {
+		set := fmt.Sprintf("rowlock quota set '%s' %s N", q.GetPattern(), l.flag)
 		switch {
-		case refuses && used[k] >= nearLimit*limits[k]:
-			d.add(Warning, "quota", k.pattern, "have its team finish or delete work, or raise the limit: "+set,
-				"%s is %.0f of at most %.0f; new work is refused at the limit", k.limit, used[k], limits[k])
-		case k.limit == "memory_bytes" && budget != 0 && limits[k] >= float64(budget):
-			d.add(Warning, "quota", k.pattern, "give the members more memory, or lower the limit: "+set,
-				"it allows %s, so its queues can fill the cluster's memory budget of %s", mebibytes(uint64(limits[k])), mebibytes(budget))
+		case l.max != 0 && float64(l.used) >= nearLimit*float64(l.max):
+			d.add(Warning, "quota", q.GetPattern(), "finish or delete work, or have an administrator raise the limit: "+set,
+				"%s is %d of at most %d; new work is refused at the limit", l.name, l.used, l.max)
+		case l.name == "memory_bytes" && budget != 0 && l.max >= budget:
+			d.add(Warning, "quota", q.GetPattern(), "give the members more memory, or lower the limit: "+set,
+				"it allows %s, so its queues can fill the cluster's memory budget of %s", mebibytes(l.max), mebibytes(budget))
 		}
 	}
 }
