@@ -121,3 +121,15 @@ func TestSpansAndSizes(t *testing.T) {
 		}
 	}
 }
+
+func TestPlainLeavesNoRemainsOfColorCodes(t *testing.T) {
+	for text, want := range map[string]string{
+		"\x1b[1;31mFAILED\x1b[0m\x1b[2J\x1b[?25l: 日本": "FAILED: 日本",
+		"a\u202eb\u2067c\x00d\u009be":                 "a b c d e",
+		"\x1b\x1b[0m[2J cut\x1b[3":                    " [2J cut [3",
+	} {
+		if got := Plain(text); got != want {
+			t.Errorf("Plain(%q) = %q, want %q", text, got, want)
+		}
+	}
+}

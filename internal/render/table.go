@@ -3,7 +3,9 @@ package render
 import (
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
+	"unicode"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
@@ -93,10 +95,17 @@ func (t *Table) text(line int) string {
 	return t.writer.Render()
 }
 
-// Plain replaces control characters with spaces, so that untrusted text, such as an error message, cannot control the terminal.
+// controlSequence matches the escape sequences that set colors, move the cursor and clear the screen.
+var controlSequence = regexp.MustCompile(`\x1b\[[0-?]*[@-~]`)
+
+// Plain removes color codes and similar sequences. It replaces the other control characters with spaces, including those that change the
+// direction of text, so that untrusted text, such as an error message, cannot control the terminal.
 func Plain(s string) string {
+	if strings.Contains(s, "\x1b[") {
+		s = controlSequence.ReplaceAllString(s, "")
+	}
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0) {
+		if unicode.IsControl(r) || r >= '\u202a' && r <= '\u202e' || r >= '\u2066' && r <= '\u2069' {
 			return ' '
 		}
 		return r
