@@ -31,7 +31,7 @@ var metricSections = []struct {
 	title string
 	names *regexp.Regexp
 }{
-	{"Queues", regexp.MustCompile(`^(task_queue_size|rowlock_queue_.*)$`)},
+	{"Queues", regexp.MustCompile(`^(task_queue_size|rowlock_(queue|quota)_.*)$`)},
 	{"Tasks, workers and schedules", regexp.MustCompile(`^rowlock_(leases|worker|operations|batch|schedule|session|watch|task_waiters|dispatch)`)},
 	{"API", regexp.MustCompile(`^(rowlock_)?(api|tls)_`)},
 	{"Backups", regexp.MustCompile(`^rowlock_(backup|archive)_`)},
@@ -54,6 +54,9 @@ func TestMetricsPage(t *testing.T) {
 	server := started(t, "server", "--data-dir", filepath.Join(places, "data"), "--bootstrap-expect", "1",
 		"--backup-to", filepath.Join(places, "backups"), "--archive-to", filepath.Join(places, "backups"))
 	defer server.stop()
+	if code, _, stderr := run(t, server.API, "quota", "set", "mail", "--max-queues", "1"); code != cli.ExitDone {
+		t.Fatal(stderr)
+	}
 	if code, _, stderr := run(t, server.API, "enqueue", "mail"); code != cli.ExitDone {
 		t.Fatal(stderr)
 	}
