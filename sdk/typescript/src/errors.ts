@@ -14,7 +14,7 @@ import type { Receipt } from "./producer.js";
  * | `draining` (`state`) | the queue takes no new tasks |
  * | `batch_closed` (`state`) | the batch takes no more tasks |
  * | `signal_too_late` (`state`) | the task no longer waits for the signal |
- * | `overloaded` | the servers are overloaded |
+ * | `overloaded` | the servers are overloaded, or the rate of a quota or token allowed no retry in time (`reason` is `rate_limited`) |
  * | `no_space` | the servers take no new tasks because their disks are full |
  * | `no_memory` | the servers refuse new tasks because the backlog fills their memory; see `retryAfter` |
  * | `queue_full` | the queue has reached its limit of tasks or bytes, or a quota is full (`reason` is `quota_exceeded`) |
