@@ -38,7 +38,8 @@ before=$(kubectl get secret -n rowlock -l rowlock/generated -o yaml)
 doc deploy/helm/README.md#quotas >quotas.yaml
 helm upgrade rowlock deploy/helm -n rowlock --reuse-values -f quotas.yaml >/dev/null
 await prints '.[0].limits.queues == 100' member quota list -o json
-helm upgrade rowlock deploy/helm -n rowlock --reuse-values --set quotas=null >/dev/null
+helm get values rowlock -n rowlock -o json | jq 'del(.quotas)' >no-quotas.json
+helm upgrade rowlock deploy/helm -n rowlock --reset-values -f no-quotas.json >/dev/null
 await prints 'length == 0' member quota list -o json
 doc deploy/helm/README.md#upgrade
 fails grep enqueue <(helm get notes rowlock -n rowlock) # the queues are in use by now
