@@ -116,7 +116,9 @@ func (g *memoryGuard) admit(cs []task.Command, size int) (reserved int64, err er
 // CrowdedByRecords reports whether memory is short and much of it holds records of finished work. It is false without quotas.
 func (n *Node) CrowdedByRecords() (crowded bool) {
 	if c := n.memory.cluster.Load(); c.budget != 0 && n.replica.footprint.Load() >= c.percent(crowdedPercent) {
-		n.replica.read(func(m *task.Machine) { crowded = m.HasQuotas() && m.MemoryFootprint().Finished >= c.percent(sharePercent) })
+		n.replica.read(func(m *task.Machine) {
+			crowded = m.HasQuotas() && m.MemoryFootprint().Finished >= c.percent(sharePercent)
+		})
 	}
 	return crowded
 }
