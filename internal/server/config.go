@@ -34,6 +34,8 @@ type Config struct {
 	Audit   AuditConfig
 	// Memory sets the memory limit, overwriting Node.Memory, and tunes the garbage collector. Nil leaves both unchanged.
 	Memory *MemoryConfig
+	// AddProcessors raises GOMAXPROCS for the whole process if the machine has few cores.
+	AddProcessors bool
 
 	// ShutdownDelay is how long a stopping member keeps serving while it reports that it is not ready.
 	ShutdownDelay time.Duration

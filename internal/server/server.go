@@ -61,6 +61,9 @@ func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (e
 		APIAddr: c.API.APIAddr, HTTPAddr: c.API.HTTPAddr, Version: c.Version, Logger: c.Logger, Security: c.Security,
 	}
 	node := c.Node
+	if c.AddProcessors {
+		addProcessors()
+	}
 	if c.Memory != nil {
 		s.memory = newMemoryTuner(*c.Memory, availableMemory(os.DirFS("/")), c.Logger)
 		node.Memory = s.memory.nodeConfig()

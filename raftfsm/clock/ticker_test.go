@@ -12,7 +12,7 @@ import (
 )
 
 // TestTicker checks that a Tick is proposed exactly when a timer is due, with one in flight at a time. The next Tick must follow
-// immediately if more timers are due, and after a delay if the last one failed.
+// after a short rest if more timers are due, and after a longer one if the last one failed.
 func TestTicker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := New(time.Now)
@@ -57,6 +57,8 @@ func TestTicker(t *testing.T) {
 		expect(1)
 		x.Due(in(time.Minute), true) // more timers are due
 		got[0].done([]task.Result{{}}, nil)
+		expect(1)
+		time.Sleep(tickRest)
 		expect(2)
 		got[1].done(nil, errors.New("overloaded"))
 		time.Sleep(tickRetry)

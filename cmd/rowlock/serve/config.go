@@ -63,7 +63,7 @@ func (s *serveFlags) config(
 			Revision: member.revision, Exposed: s.access.exposed(s.listeners(), security, s.credentials.Path),
 		},
 		Audit:  server.AuditConfig{Path: s.access.auditFile, Size: int64(s.access.auditSize), Keep: s.access.auditFiles},
-		Memory: s.memory.config(), Backups: schedule, ShutdownDelay: member.shutdownDelay,
+		Memory: s.memory.config(), Backups: schedule, ShutdownDelay: member.shutdownDelay, AddProcessors: p.Getenv("GOMAXPROCS") == "",
 		Version: p.Version, Security: security, Logger: logger, Now: p.Now,
 	}, nil
 }
