@@ -9,7 +9,7 @@ import time
 
 from rowlock import errors
 from rowlock._failures import Failure, is_final, is_retryable
-from rowlock._member import URGENT_SUSPECT_AFTER, Member
+from rowlock._member import SUSPECT_AFTER, URGENT_SUSPECT_AFTER, Member
 from rowlock._wire import CONNECT_TIMEOUT, TICK
 
 log = logging.getLogger("rowlock")
@@ -81,7 +81,8 @@ class Call:
         self.member = route.current
         """Where the current attempt goes."""
         self.sent_at = self.expires_at = self._checked_at = self._start
-        self._may_leave = self._writes and not wait and retry_for > 0 and len(route.members) > 1
+        self._may_leave = self._writes and retry_for > 0 and len(route.members) > 1
+        self._suspect_after = SUSPECT_AFTER if wait else URGENT_SUSPECT_AFTER  # silence is normal during a long poll
         self._urgent = False
         self._silence = 0.0  # of the current attempt's server, while this program ran
         self._suspected = math.inf  # the silence at which a probe was started
@@ -113,14 +114,14 @@ class Call:
         if member.heard_at > self._checked_at:
             self._silence, self._suspected = min(self._silence, now - member.heard_at), math.inf
         self._checked_at = now
-        if self._silence >= URGENT_SUSPECT_AFTER:
+        if self._silence >= self._suspect_after:
             self._suspected = min(self._suspected, self._silence)
             member.start_probe()
         return self._silence >= self._suspected + member.urgent_timeout()
 
     def connect_timeout(self) -> float:
         """Return the timeout of a blocking connect, during which `check` is not called."""
-        limit = URGENT_SUSPECT_AFTER + self.member.urgent_timeout() if self._urgent else CONNECT_TIMEOUT
+        limit = self._suspect_after + self.member.urgent_timeout() if self._urgent else CONNECT_TIMEOUT
         return min(limit, CONNECT_TIMEOUT, max(self.expires_at - time.monotonic(), TICK))
 
     def doubt(self) -> None:

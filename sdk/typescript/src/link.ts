@@ -101,7 +101,7 @@ export class Link implements Caller {
     const { method, signal, wait = 0, retryFor = this.patience.retryFor } = call;
     const path = target(call.path);
     const body = encode(call);
-    const urgent = method !== "GET" && !!call.once && wait === 0 && retryFor > 0 && this.#members.length > 1;
+    const urgent = method !== "GET" && !!call.once && retryFor > 0 && this.#members.length > 1;
     let start = call.since ?? performance.now();
     let doubts: Set<Member> | undefined; // where an attempt may have been applied
     let misconfigured: Set<Member> | undefined;
@@ -115,7 +115,8 @@ export class Link implements Caller {
         this.#checkOpen(signal);
         const left = retryFor > 0 ? start + Math.max(retryFor, SHORTEST_CALL) - sentAt : Number.POSITIVE_INFINITY;
         const timeout = Math.min(this.patience.attemptTimeout, Math.max(left, SHORTEST_ATTEMPT)) + wait;
-        result = decode(member, await member.send({ method, path, token, body, timeout, signal, urgent }));
+        const request = { method, path, token, body, timeout, signal, urgent, longPoll: wait > 0 };
+        result = decode(member, await member.send(request));
       } catch (e) {
         if (!(e instanceof NoResponse)) throw ended(e as RowlockError, doubts);
         result = ofNetwork(member, e);

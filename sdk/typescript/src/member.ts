@@ -18,6 +18,8 @@ export interface Request {
   stream?: boolean;
   /** A write that can be retried at another address. */
   urgent?: boolean;
+  /** The server may hold the request, so silence is normal. */
+  longPoll?: boolean;
 }
 
 interface Busy {
@@ -27,6 +29,8 @@ interface Busy {
   timeout: number;
   isProbe: boolean;
   urgent: boolean;
+  /** The silence after which this request starts a probe. */
+  suspectAfter: number;
   /** For an urgent request, its age when a probe became due, if the server has been silent since. */
   suspectedAt: number | undefined;
   forget: () => void;
@@ -104,7 +108,9 @@ export class Member implements Pool {
       const head = `${request.method} ${this.#base}${request.path} HTTP/1.1\r\n${this.#headers}${headers}`;
       const forget = onAbort(signal, () => wire.close(new Error("the call was aborted")));
       const urgent = !!request.urgent && this.heardAt > Number.NEGATIVE_INFINITY;
-      this.#busy.set(wire, { startedAt: now, age: 0, timeout, isProbe, urgent, suspectedAt: undefined, forget });
+      const suspectAfter = urgent && !request.longPoll ? URGENT_SUSPECT_AFTER : SUSPECT_AFTER;
+      const busy = { startedAt: now, age: 0, timeout, isProbe, urgent, suspectAfter, suspectedAt: undefined, forget };
+      this.#busy.set(wire, busy);
       wire.send(
         { text: `${head}Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`, stream, resolve, reject },
         !isProbe,
@@ -180,7 +186,7 @@ export class Member implements Pool {
         wire.close(Object.assign(new Error("timed out"), { code: "ETIMEDOUT" }));
       } else if (busy.suspectedAt !== undefined && busy.age >= busy.suspectedAt + this.#urgentTimeout(now)) {
         wire.close(new Error("it does not respond to health checks"));
-      } else if (!busy.isProbe && Math.min(busy.age, silence) >= (busy.urgent ? URGENT_SUSPECT_AFTER : SUSPECT_AFTER)) {
+      } else if (!busy.isProbe && Math.min(busy.age, silence) >= busy.suspectAfter) {
         if (busy.urgent) busy.suspectedAt ??= busy.age;
         suspect = true;
       }

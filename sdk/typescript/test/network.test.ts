@@ -62,6 +62,22 @@ describe("a call", { timeout: 60_000 }, () => {
     assert.deepEqual([first.seen.length, second.seen.length], [1, 2]);
   });
 
+  it("that is a long poll leaves a silent server early", async () => {
+    const { Link } = await import(new URL("../../dist/esm/link.js", import.meta.url).href); // not exported
+    const failsOver = async (): Promise<boolean> => {
+      const [first, second] = [await serve(accept, () => {}), await serve(accept)];
+      // The ordinary limits for silent servers exceed this retryFor.
+      const link = new Link({ urls: [first.url, second.url] }, { retryFor: 2_800, attemptTimeout: 10_000 }, console);
+      const call = { method: "POST", path: "/poll", once: true };
+      await link.call(call);
+      await link.call({ ...call, wait: 20_000 }).catch(is("unknown_outcome"));
+      link.close();
+      return second.seen.length > 0;
+    };
+    // On a busy machine, a probe may be late.
+    for (let tries = 1; !(await failsOver()); tries++) assert.ok(tries < 5, "no poll failed over in time");
+  });
+
   it("that may have been executed says so, and any other that it wasn't", async () => {
     const outcome = async (answer: (res: ServerResponse) => void): Promise<Client> =>
       new Client({ addrs: (await serve(answer)).url, logger: null, retryFor: "50ms" });
