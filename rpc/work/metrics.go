@@ -29,9 +29,10 @@ func newDispatchMetrics() *dispatchMetrics {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "rowlock_dispatch_" + name + "_total", Help: help})
 	}
 	return &dispatchMetrics{
-		leases:     counter("leases", "Lease commands completed."),
-		granted:    counter("granted_tasks", "Tasks granted by lease commands."),
-		short:      counter("short_leases", "Lease commands that granted fewer tasks than requested."),
+		leases:  counter("leases", "Lease commands completed."),
+		granted: counter("granted_tasks", "Tasks granted by lease commands."),
+		short: counter("short_leases", "Lease commands that granted fewer tasks than requested. One per task is normal for idle "+
+			"Python and TypeScript workers, which ask for more tasks in the log entry of each outcome."),
 		failed:     counter("failed_leases", "Lease commands that failed."),
 		companions: counter("companions", "Lease commands proposed in the same log entry as the tasks that they leased."),
 		released:   counter("given_back_tasks", "Leases released because they could not be delivered to their worker."),
