@@ -85,6 +85,7 @@ func (m *batchMetrics) applied(eff *task.Effects) {
 func (s *Service) Collectors() []prometheus.Collector {
 	d := s.dispatch.metrics
 	return []prometheus.Collector{
-		d.leases, d.granted, d.short, d.failed, d.companions, d.released, d.late, s.metrics.streams, s.metrics.delivery, d.batches.refusals, d.batches.expired,
+		d.leases, d.granted, d.short, d.failed, d.companions, d.released, d.late,
+		s.metrics.streams, s.metrics.delivery, d.batches.refusals, d.batches.expired,
 	}
 }
