@@ -348,7 +348,7 @@ dashboards-test: ## Test the Grafana dashboards against a Prometheus that scrape
 .PHONY: services-test
 services-test: ## Test buckets against MinIO (from conda-forge) and alerts against Alertmanager (Debian's prometheus-alertmanager)
 	@command -v prometheus-alertmanager >/dev/null || { echo 'install the package prometheus-alertmanager' >&2; exit 1; }
-	@[ -x $(TOOLS)/conda-minio/bin/minio ] || micromamba create -y -q -p $(TOOLS)/conda-minio -c conda-forge minio-server minio-client
+	@[ -x $(TOOLS)/conda-minio/bin/minio ] || micromamba create -y -q -p $(TOOLS)/conda-minio -c conda-forge --override-channels minio-server minio-client
 	PATH="$(TOOLS)/conda-minio/bin:$$PATH" go test -count=1 -run '^Test(MinIO|Alertmanager)$$' ./store/bucket ./rpc/alert
 
 .PHONY: mutation faults
