@@ -65,7 +65,7 @@ func TestRunawayTeam(t *testing.T) {
 			var all []runaway
 			for _, kind := range runaways {
 				kind.refusal, kind.calls = "", kind.calls/400 // another kind may fill the quota first
-				kind.callers, kind.crowd = 0, false          // their crowds together need more memory and CPUs
+				kind.callers, kind.crowd = 0, false           // their crowds together need more memory and CPUs
 				all = append(all, kind)
 			}
 			testRunaways(t, all...)
