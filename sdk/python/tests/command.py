@@ -2,6 +2,7 @@
 
 import http.client
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -15,6 +16,11 @@ from tests.conformance import LONGEST, eventually
 from tests.server import Server
 
 PACKAGE = Path(__file__).parents[1]
+
+# Under nohup, a command would inherit ignored signals. It gets the default action for one that has a handler here.
+for _number in (signal.SIGHUP, signal.SIGINT):
+    if signal.getsignal(_number) == signal.SIG_IGN:
+        signal.signal(_number, lambda *_: None)
 
 
 def alive(pid):
