@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+import stat
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 
 _VARIABLE = "_ROWLOCK_SUPERVISOR"  # its process ID, followed by the descriptors that it has passed
 
@@ -57,4 +59,11 @@ def start(command: Sequence[str], fds: Sequence[int]) -> subprocess.Popen[bytes]
 def passed_descriptors() -> list[int]:
     """Return the descriptors if `start` started this process, and otherwise none. Only the first call finds them."""
     parent, *fds = map(int, os.environ.pop(_VARIABLE, "0").split())
-    return fds if parent == os.getppid() else []  # a launcher's own subprocesses inherit the variable
+    if parent == os.getppid():
+        return fds
+    # A launcher's own subprocesses inherit the variable, but do not lead its session. A leader with the descriptors has lost its
+    # supervisor while starting. It must find the channel closed, instead of becoming a worker that nobody stops.
+    with suppress(OSError):
+        if fds and os.getsid(0) == os.getpid() and stat.S_ISSOCK(os.fstat(fds[0]).st_mode):
+            return fds
+    return []

@@ -28,6 +28,15 @@ def describe():
 sys.exit(main())
 """
 
+SLOW_CHILD = """
+import os, time
+if os.getsid(0) == os.getpid():
+    with open("children", "a") as children:
+        print(os.getpid(), file=children)
+    while not os.path.exists("gate"):
+        time.sleep(0.01)
+"""
+
 PORT = """
 import socket
 from tests.supervised import *
@@ -76,6 +85,16 @@ class Startup(CommandTest):
         path = os.pathsep.join([str(self.directory / "site"), str(PACKAGE)])
         self.python("-u", "-X", "mine=1", "launch.py", "worker", "__main__", "--queues", self.queue, PYTHONPATH=path)
         self.assertEqual(self.client.enqueue("describe", queue=self.queue).result(LONGEST), [True, {"mine": "1"}, True])
+
+    def test_a_process_whose_supervisor_is_killed_while_it_starts_exits(self):
+        self.write("launch.py", SLOW_CHILD + LAUNCHER)
+        command = self.python("launch.py", "worker", "__main__", "--queues", self.queue)
+        [child] = self.wait_for("children")
+        self.addCleanup(lambda: alive(child) and os.kill(int(child), signal.SIGKILL))
+        command.kill()
+        command.wait()
+        self.open_gate()
+        eventually("the process has exited", lambda: not alive(child))
 
     def test_a_launcher_that_cannot_run_twice_runs_the_handlers_itself(self):
         self.write("launch.py", PORT + LAUNCHER)
