@@ -148,6 +148,17 @@ class Startup(CommandTest):
         supervisor.kill()
         eventually("nothing outlives the supervisor", lambda: not any(map(alive, [second, *self.lines("imports")])))
 
+    def test_fork_true_needs_no_limit_and_overrides_the_safety_check(self):
+        self.write("forked.py", FORKED_APP)
+        self.worker("--fork", "true", target="forked", UNPREPARED="1")
+        self.assertNotIn(str(self.enqueue(app.pid).result(LONGEST)), self.lines("imports"))
+        self.assertEqual(len(self.lines("imports")), 1)
+
+    def test_fork_false_imports_in_each_process_despite_a_limit(self):
+        self.write("forked.py", FORKED_APP)
+        self.worker("--fork", "false", "--max-memory-per-child", "1GiB", target="forked")
+        self.assertEqual([str(self.enqueue(app.pid).result(LONGEST))], self.lines("imports"))
+
     def test_an_application_that_would_lose_a_thread_is_not_forked(self):
         self.write("forked.py", FORKED_APP)
         self.worker("--max-memory-per-child", "1GiB", target="forked", UNPREPARED="1")
