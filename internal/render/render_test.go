@@ -127,6 +127,8 @@ func TestPlainLeavesNoRemainsOfColorCodes(t *testing.T) {
 		"\x1b[1;31mFAILED\x1b[0m\x1b[2J\x1b[?25l: 日本": "FAILED: 日本",
 		"a\u202eb\u2067c\x00d\u009be":                 "a b c d e",
 		"\x1b\x1b[0m[2J cut\x1b[3":                    " [2J cut [3",
+		"\x1b[3 日本 failed\x1b[\x1b[0m":                " [3 日本 failed [",
+		"\x1b]0;title\x07 \x1bcut":                    " ]0;title   cut",
 	} {
 		if got := Plain(text); got != want {
 			t.Errorf("Plain(%q) = %q, want %q", text, got, want)

@@ -3,7 +3,6 @@ package render
 import (
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"unicode"
 
@@ -95,14 +94,11 @@ func (t *Table) text(line int) string {
 	return t.writer.Render()
 }
 
-// controlSequence matches the escape sequences that set colors, move the cursor and clear the screen.
-var controlSequence = regexp.MustCompile(`\x1b\[[0-?]*[@-~]`)
-
 // Plain removes color codes and similar sequences. It replaces the other control characters with spaces, including those that change the
 // direction of text, so that untrusted text, such as an error message, cannot control the terminal.
 func Plain(s string) string {
-	if strings.Contains(s, "\x1b[") {
-		s = controlSequence.ReplaceAllString(s, "")
+	if strings.Contains(s, controlIntroducer) {
+		s = string(dropControlSequences([]byte(s)))
 	}
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) || r >= '\u202a' && r <= '\u202e' || r >= '\u2066' && r <= '\u2069' {

@@ -22,11 +22,6 @@ const maxSequence = 64
 // colour matches the sequences that select colors and styles. Others that end in m, such as one with a private parameter, change modes.
 var colour = regexp.MustCompile(`^\x1b\[[0-9;:]*m$`)
 
-const (
-	escape = 0x1b
-	bell   = 0x07
-)
-
 // Write filters and writes p. The output may be split into writes at any byte.
 func (t *Terminal) Write(p []byte) (int, error) {
 	text := append(t.left, p...)
@@ -75,31 +70,4 @@ func (t *Terminal) Close() error {
 	t.coloured = false
 	_, err := io.WriteString(t.W, "\x1b[0m")
 	return err
-}
-
-// sequence returns the length of the escape sequence at the start of text, or 0 if it is incomplete.
-func sequence(text []byte) int {
-	if len(text) < 2 {
-		return 0
-	}
-	switch text[1] {
-	case '[':
-		for i := 2; i < len(text); i++ {
-			if text[i] >= 0x40 && text[i] <= 0x7e {
-				return i + 1
-			}
-		}
-		return 0
-	case ']', 'P', '^', '_', 'X': // a control string, which extends to its terminator
-		for i := 2; i < len(text); i++ {
-			if text[i] == bell {
-				return i + 1
-			}
-			if text[i] == escape && i+1 < len(text) && text[i+1] == '\\' {
-				return i + 2
-			}
-		}
-		return 0
-	}
-	return 2
 }
