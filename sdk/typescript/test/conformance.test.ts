@@ -1,7 +1,7 @@
 // Plays sdk/conformance/scenarios.json; its README says what the words mean.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { after, before, describe, it } from "node:test";
+import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import {
   type Backoff,
@@ -21,7 +21,9 @@ import {
   type WorkflowInfo,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { Server } from "./server.js";
+import { type Server, serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile();
 
 type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
 type Words = Record<string, Json>;
@@ -40,16 +42,6 @@ const file = new URL("../../../conformance/scenarios.json", import.meta.url);
 const { scenarios } = JSON.parse(readFileSync(file, "utf8")) as { scenarios: Scenario[] };
 
 describe("conformance", { timeout: 300_000 }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start();
-    client = server.client();
-  });
-  after(async () => {
-    client.close();
-    await server.stop();
-  });
   describe("side by side", { concurrency: 8 }, () => {
     for (const [i, s] of scenarios.entries())
       if (!s.kills) it(s.name, { timeout: 60_000 }, () => new Player(s, i, client, server).play());

@@ -2,25 +2,16 @@
 import assert from "node:assert/strict";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
-import { after, before, describe, it, type TestContext } from "node:test";
+import { describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Client, Permanent, Snooze, task } from "@rowlock/sdk";
+import { Permanent, Snooze, task } from "@rowlock/sdk";
 import { startProgram, until } from "./programs.js";
 import { type Rule, throughProxy } from "./proxy.js";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile();
 
 describe("a worker's requests", { timeout: 600_000 }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start();
-    client = server.client();
-  });
-  after(async () => {
-    client?.close();
-    await server?.stop();
-  });
-
   const proxied = (t: TestContext, rule: Rule) => throughProxy(t, server, rule);
 
   it("carry many quick tasks each, without exceeding the concurrency or maxTasks", async (t) => {

@@ -1,25 +1,16 @@
 // Middleware, events, stopping, declared schedules and unknown options.
 import assert from "node:assert/strict";
 import { type EventEmitter, once } from "node:events";
-import { after, before, describe, it } from "node:test";
+import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { Client, handle, Outbox, Permanent, Snooze, schedule, task, type WorkerMiddleware } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { z } from "zod";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile();
 
 describe("a worker", { timeout: 120_000 }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start();
-    client = server.client();
-  });
-  after(async () => {
-    client?.close();
-    await server?.stop();
-  });
-
   it("runs middleware around enqueueing and handling", async () => {
     const own = server.client({
       middleware: [(t) => ({ ...t, options: { ...t.options, labels: { tenant: "acme" } } })],

@@ -3,22 +3,13 @@ import assert from "node:assert/strict";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
-import { after, before, describe, it } from "node:test";
+import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Client, RowlockError, task } from "@rowlock/sdk";
+import { RowlockError, task } from "@rowlock/sdk";
 import { progressOf, startProgram, until } from "./programs.js";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
 
-let server: Server;
-let client: Client;
-before(async () => {
-  server = await Server.start();
-  client = server.client();
-});
-after(async () => {
-  client?.close();
-  await server?.stop();
-});
+const { server, client } = await serverForFile();
 
 describe("a signal in the middle of a task", { timeout: 240_000, concurrency: true }, () => {
   async function start(queue: string) {

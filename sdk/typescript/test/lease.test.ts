@@ -3,11 +3,13 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
-import { after, before, describe, it } from "node:test";
+import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Client, handle, task } from "@rowlock/sdk";
+import { handle, task } from "@rowlock/sdk";
 import { progressOf, startProgram } from "./programs.js";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile({ flags: ["--session-ttl", "8s"] });
 
 /** busy keeps the thread. */
 function busy(ms: number): void {
@@ -16,17 +18,6 @@ function busy(ms: number): void {
 }
 
 describe("a worker whose session is short", { timeout: 240_000 }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start("--session-ttl", "8s");
-    client = server.client();
-  });
-  after(async () => {
-    client?.close();
-    await server?.stop();
-  });
-
   it("keeps its lease while a handler keeps the thread busy for longer than the session lives", async () => {
     const compute = task("compute", { queue: "busy" }, (_: undefined, t) => {
       busy(11_000);

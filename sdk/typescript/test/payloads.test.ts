@@ -1,13 +1,15 @@
 // Values arrive as they were when they were enqueued, or they are logged or refused.
 import assert from "node:assert/strict";
-import { after, before, describe, it } from "node:test";
+import { describe, it } from "node:test";
 import { runInNewContext } from "node:vm";
-import { type Client, keyringOf, Outbox, RowlockError, steps, task } from "@rowlock/sdk";
+import { keyringOf, Outbox, RowlockError, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import fc from "fast-check";
 import * as v from "valibot";
 import { z } from "zod";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile({ config: { strictValues: true } });
 
 const text = fc.oneof(
   fc.string({ unit: "binary", maxLength: 6 }),
@@ -203,17 +205,6 @@ it("a result keeps every JSON value", async () => {
 });
 
 describe("through a server", { timeout: 120_000 }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start();
-    client = server.client({ strictValues: true });
-  });
-  after(async () => {
-    client?.close();
-    await server?.stop();
-  });
-
   it("payloads arrive unchanged, with the user's labels only", async () => {
     const payloads = [...examples, ...fc.sample(value, { seed: 3, numRuns: 300 })];
     const received: unknown[] = [];

@@ -4,6 +4,7 @@ import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { after } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Client, type ClientConfig } from "@rowlock/sdk";
@@ -110,6 +111,17 @@ export class Server {
     await this.kill();
     rmSync(this.dir, { recursive: true, force: true });
   }
+}
+
+/** Starts a server and a client that last until the file's tests have ended. Await it before the file declares its first test. */
+export async function serverForFile(options: { flags?: string[]; config?: ClientConfig } = {}) {
+  const server = await Server.start(...(options.flags ?? []));
+  const client = server.client(options.config);
+  after(async () => {
+    client.close();
+    await server.stop();
+  });
+  return { server, client };
 }
 
 /**

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { after, before, describe, it, type TestContext } from "node:test";
+import { describe, it, type TestContext } from "node:test";
 import {
   type Client,
   handle,
@@ -23,7 +23,9 @@ import { runTask, TestClient } from "@rowlock/sdk/testing";
 import fc from "fast-check";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile();
 
 function start(
   t: TestContext,
@@ -43,16 +45,6 @@ const refusal = (status: number, code: number, reason: string, message = reason)
 });
 
 describe("durable steps", { timeout: 240_000 }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start();
-    client = server.client();
-  });
-  after(async () => {
-    client?.close();
-    await server?.stop();
-  });
   const waiting = (id: string) => until(async () => (await client.get(id)).reason === "waiting_for_signal");
 
   it("share requests between tasks, and make none for a task without steps", async (t) => {

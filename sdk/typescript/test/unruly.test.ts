@@ -1,23 +1,14 @@
 // Handlers in the worker's own process that hang, block or crash it.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { after, before, describe, it } from "node:test";
-import { type Client, RowlockError, task } from "@rowlock/sdk";
+import { describe, it } from "node:test";
+import { RowlockError, task } from "@rowlock/sdk";
 import { progressOf, startProgram, until } from "./programs.js";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile({ flags: ["--session-ttl", "6s"] });
 
 describe("an in-process handler", { timeout: 240_000, concurrency: true }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start("--session-ttl", "6s");
-    client = server.client();
-  });
-  after(async () => {
-    client?.close();
-    await server?.stop();
-  });
-
   it("that outlives its timeout is reported, frees its slot, and is not run twice at once", async () => {
     const warnings: string[] = [];
     const own = server.client({ logger: { info() {}, warn: (m) => warnings.push(m) } });

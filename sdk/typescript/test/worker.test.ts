@@ -1,25 +1,16 @@
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
-import { after, before, describe, it } from "node:test";
+import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { type Client, currentTask, keyringOf, PartialError, RowlockError, Snooze, task } from "@rowlock/sdk";
+import { currentTask, keyringOf, PartialError, RowlockError, Snooze, task } from "@rowlock/sdk";
 import { progressOf, startProgram } from "./programs.js";
-import { Server } from "./server.js";
+import { serverForFile } from "./server.js";
+
+const { server, client } = await serverForFile();
 
 const keys = "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c";
 
 describe("a worker", { timeout: 240_000 }, () => {
-  let server: Server;
-  let client: Client;
-  before(async () => {
-    server = await Server.start();
-    client = server.client();
-  });
-  after(async () => {
-    client?.close();
-    await server?.stop();
-  });
-
   it("finishes on SIGTERM, and its process ends by itself", async () => {
     const wait = task<undefined, string>("wait", { queue: "terminated" });
     const receipt = await client.enqueue(wait);
