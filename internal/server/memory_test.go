@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"math"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -123,6 +124,7 @@ func TestReleaseMemoryEmptiesPools(t *testing.T) {
 }
 
 func TestUnknownMemoryLimitIsLogged(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64)) // GOMEMLIMIT may have set a limit for the process
 	for available, want := range map[int64]bool{0: true, 1 << 30: false} {
 		var log strings.Builder
 		newMemoryTuner(MemoryConfig{KeepLimit: true}, available, slog.New(slog.NewTextHandler(&log, nil)))
