@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -100,6 +101,16 @@ func TestFaultyHandlersFailClosed(t *testing.T) {
 	}
 }
 
+// leastAllocs returns the allocations of fn, averaged over the best of several short samples. The count covers the whole process, so a
+// running member adds to a sample, and adds more the longer the sample takes.
+func leastAllocs(fn func()) float64 {
+	least := math.Inf(1)
+	for i := 0; i < 100 && least > 0; i++ {
+		least = min(least, testing.AllocsPerRun(10, fn))
+	}
+	return least
+}
+
 func TestReferencesAreResolvedInOneRead(t *testing.T) {
 	c := start(t)
 	n := &countingNode{Node: c.node}
@@ -107,7 +118,7 @@ func TestReferencesAreResolvedInOneRead(t *testing.T) {
 	_, err := g.Unary(access.Clients, pb.TaskService_Enqueue_FullMethodName, func(ctx context.Context, _ any) (any, error) {
 		plain := &task.Enqueue{Tasks: slices.Repeat([]task.NewTask{{Queue: "billing.in"}}, 500)}
 		res := must[task.Result](t)(node.Propose(ctx, n, plain, false))
-		if allocs := testing.AllocsPerRun(1000, func() { _ = permit.From(ctx).Commands(ctx, plain) }); n.reads != 0 || allocs != 0 {
+		if allocs := leastAllocs(func() { _ = permit.From(ctx).Commands(ctx, plain) }); n.reads != 0 || allocs != 0 {
 			t.Errorf("an enqueue without references took %d reads and %g allocations", n.reads, allocs)
 		}
 		children, cancel := &task.Enqueue{}, &task.Cancel{}
