@@ -127,12 +127,15 @@ func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
 // and old segments are removed only after it, by openLog.
 func (l *LogStore) convert() (*LogStore, error) {
 	o := l.options
-	from, to := l.Kind(), o.LogKind
-	o.Logger.Info("converted the raft log", "from", from, "to", to, "entries", l.Entries())
+	from, to, entries := l.Kind(), o.LogKind, l.Entries()
+	o.Logger.Info("converting the raft log", "from", from, "to", to, "entries", entries)
 	err := errors.Join(l.copyTo(to), l.closeFiles())
-	if errors.Is(err, ErrNoSpace) {
+	switch {
+	case err == nil:
+		o.Logger.Info("converted the raft log", "from", from, "to", to, "entries", entries)
+	case errors.Is(err, ErrNoSpace):
 		o.Logger.Warn("cannot convert the raft log: the disk is full", "from", from, "to", to, "error", err)
-	} else if err != nil {
+	default:
 		return nil, fmt.Errorf("convert the raft log from %s to %s: %w", from, to, err)
 	}
 	o.LogKind = ""

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -161,6 +162,30 @@ func convertForever(dir string) error {
 		if _, err := os.Stdout.WriteString("converted\n"); err != nil {
 			return err
 		}
+	}
+}
+
+// TestConversionIsLoggedAfterItSucceeds makes a conversion fail by removing the directory for its temporary files, and then retries it.
+func TestConversionIsLoggedAfterItSucceeds(t *testing.T) {
+	dir := t.TempDir()
+	openTest(t, dir)
+	sampleLog(t, dir, LogWAL)
+	var log strings.Builder
+	o := converted(dir, LogBolt)
+	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	must(t, os.RemoveAll(Dir(dir).Incoming()))
+	if _, err := OpenLog(o); !errors.Is(err, fs.ErrNotExist) {
+		t.Fatalf("got %v, want fs.ErrNotExist", err)
+	}
+	if got := log.String(); !strings.Contains(got, "converting the raft log") || strings.Contains(got, "converted") {
+		t.Errorf("a failed conversion logged %q, want only its start", got)
+	}
+	must(t, os.Mkdir(Dir(dir).Incoming(), 0o700))
+	l, err := OpenLog(o)
+	must(t, err)
+	must(t, l.Close())
+	if got := log.String(); !strings.Contains(got, "converted the raft log") {
+		t.Errorf("a successful conversion logged %q, want its end", got)
 	}
 }
 
