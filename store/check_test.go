@@ -206,6 +206,21 @@ func testFlippedBitsOfADirectory(t *testing.T, kind LogKind) {
 	}
 }
 
+func TestCheckNamesDamagedSegments(t *testing.T) {
+	for name, damage := range map[string]func(dir string) error{
+		"missing":   func(dir string) error { return os.RemoveAll(Dir(dir).Segments()) },
+		"truncated": func(dir string) error { return os.Truncate(filepath.Join(dir, firstSegment), 10) },
+	} {
+		dir := memberDir(t, LogWAL)
+		must(t, damage(dir))
+		r, err := CheckDir(t.Context(), dir, CheckOptions{})
+		must(t, err)
+		if r.Total != 1 || r.Findings[0].File != "raft-log" {
+			t.Errorf("%s: found %+v, want one finding in raft-log", name, r.Findings)
+		}
+	}
+}
+
 func TestCheckDir(t *testing.T) { eachKind(t, testCheckDir) }
 
 func testCheckDir(t *testing.T, kind LogKind) {
