@@ -55,6 +55,11 @@ func runToEnd(t *testing.T, c *client.Client, kind, mode string, n int) (ids []s
 	return ids
 }
 
+// untilNextStep returns the time until the charts' next 10-second step begins.
+func untilNextStep() time.Duration {
+	return time.Until(time.Now().Truncate(10 * time.Second).Add(10 * time.Second))
+}
+
 // taskListQuery waits for the task list and returns the parameters of its URL.
 func taskListQuery(t *testing.T, b *browser) url.Values {
 	t.Helper()
@@ -76,11 +81,15 @@ func TestActivity(t *testing.T) {
 		`!document.querySelector(".chart") && document.querySelector("main .empty").getBoundingClientRect().bottom < innerHeight`)
 
 	runKinds(t, s.client)
+	// The quick tasks must end in one step. Otherwise the variation between their steps can hide the slowdown.
+	if left := untilNextStep(); left < slowRun {
+		<-time.After(left)
+	}
 	runToEnd(t, s.client, "invoice.render", "quick", 8)
 	runToEnd(t, s.client, "invoice.book", "quick", 8)
 	failed := runToEnd(t, s.client, "invoice.post", "fail", 3)
 	// The slow tasks must end in a later 10-second step than the quick ones.
-	<-time.After(time.Until(time.Now().Truncate(10 * time.Second).Add(10*time.Second - slowRun + 500*time.Millisecond)))
+	<-time.After(untilNextStep() - slowRun + 500*time.Millisecond)
 	slow := runToEnd(t, s.client, "invoice.render", "slow", 6)
 	runToEnd(t, s.client, "invoice.book", "quick", 1)
 	s.do(t, chromedp.Reload())

@@ -45,14 +45,21 @@ func findChromium(t *testing.T) string {
 	return ""
 }
 
+// trackNavigation sets window.navigating from a change of the URL's fragment until the page is told of it. On a busy machine, Chromium
+// shows the old page under the new URL for several frames.
+const trackNavigation = `navigation.addEventListener("navigate", (e) => { window.navigating ||= e.hashChange });
+	addEventListener("hashchange", () => { window.navigating = false })`
+
 func open(t *testing.T, flags ...chromedp.ExecAllocatorOption) *browser {
 	t.Helper()
 	source, err := os.ReadFile(filepath.Join("..", "..", "web", "node_modules", "axe-core", "axe.min.js"))
 	if err != nil {
 		t.Fatalf("%v (make web-test installs it)", err)
 	}
+	// The profile is in chromedp's own directory. Chromium's children outlive it and write there, which would fail t.TempDir's cleanup.
+	// The first start on a machine reads Chromium from disk and builds the font cache, so it can take long.
 	options := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
-		chromedp.ExecPath(findChromium(t)), chromedp.UserDataDir(t.TempDir()), chromedp.WindowSize(1440, 900),
+		chromedp.ExecPath(findChromium(t)), chromedp.StartTimeout(3*waitTimeout), chromedp.WindowSize(1440, 900),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("force-color-profile", "srgb"))
 	options = append(options, flags...)
 	if os.Geteuid() == 0 { // Chromium's sandbox refuses root
@@ -64,6 +71,8 @@ func open(t *testing.T, flags ...chromedp.ExecAllocatorOption) *browser {
 	t.Cleanup(closeTab)
 	b := &browser{ctx: tab, axe: string(source)}
 	must(t, chromedp.Do(tab)) // starts the browser, which ends with the test
+	_, err = chromedp.Call(tab, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: trackNavigation})
+	must(t, err)
 	messages, dialogs := chromedp.Console(tab), chromedp.Events(tab, page.JavascriptDialogOpening)
 	var listeners sync.WaitGroup
 	t.Cleanup(listeners.Wait)
@@ -142,10 +151,10 @@ func (b *browser) text() string {
 	return text
 }
 
-// until waits for a JavaScript expression to be true.
+// until waits for a JavaScript expression to be true on the page that the URL names.
 func (b *browser) until(t *testing.T, what, expression string) {
 	t.Helper()
-	holds := func(context.Context) (bool, error) { return ask[bool](t, b, "Boolean("+expression+")"), nil }
+	holds := func(context.Context) (bool, error) { return ask[bool](t, b, "!window.navigating && Boolean("+expression+")"), nil }
 	if err := cluster.Until(t.Context(), waitTimeout, holds); err != nil {
 		t.Fatalf("waiting for %q: %v\n%s", what, err, b.text())
 	}
