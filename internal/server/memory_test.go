@@ -93,9 +93,7 @@ func TestEffectiveLimit(t *testing.T) {
 func TestHeapFull(t *testing.T) {
 	const size = 256 << 20 // never touched, so it costs no real memory
 	var h heap
-	runtime.GC()
-	h.sample()
-	tuner := &memoryTuner{limit: int64(h.live) + size}
+	tuner := &memoryTuner{limit: size} // the ballast alone fills it, whatever earlier tests have left on the heap
 	ballast := make([]byte, size)
 	runtime.GC()
 	if tuner.measure(&h); !tuner.nodeConfig().HeapFull() {
