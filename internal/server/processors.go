@@ -17,7 +17,8 @@ func processorsFor(cores, current int) int {
 
 func addProcessors() {
 	// Setting the same value would stop the runtime from following changes of the quota.
-	if current := runtime.GOMAXPROCS(0); processorsFor(runtime.NumCPU(), current) != current {
-		runtime.GOMAXPROCS(processorsFor(runtime.NumCPU(), current))
+	current := runtime.GOMAXPROCS(0)
+	if wanted := processorsFor(runtime.NumCPU(), current); wanted != current {
+		runtime.GOMAXPROCS(wanted)
 	}
 }
