@@ -189,6 +189,90 @@ func TestInvalidWatchesAreRejected(t *testing.T) {
 	}
 }
 
+// serveWatches serves later watches of the member from n.
+func (m *member) serveWatches(n watch.Node) {
+	t := m.t
+	t.Helper()
+	server := grpc.NewServer(grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+		return fault.Status(h(srv, s)).Err()
+	}))
+	service := watch.New(n, m.server.metrics.watch, 1)
+	go service.Run(t.Context())
+	pb.RegisterWatchServiceServer(server, service)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	if m.conn, err = grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.conn.Close() })
+}
+
+// countingNode counts the reads of the state machine.
+type countingNode struct {
+	node.Node
+	reads atomic.Int64
+}
+
+func (n *countingNode) Machine(fn func(*task.Machine)) {
+	n.reads.Add(1)
+	n.Node.Machine(fn)
+}
+
+// TestOtherEventsDoNotWakeWatches checks that a watch costs nothing for events that it doesn't select, and keeps its position although
+// those events overwrite the ring.
+func TestOtherEventsDoNotWakeWatches(t *testing.T) {
+	t.Parallel()
+	m := start(t, func(n *raftfsm.Config, _ *Config) { n.Events = 32 })
+	n := &countingNode{Node: m.node}
+	m.serveWatches(n)
+	id := m.enqueue(&pb.NewTask{Queue: "rare", Kind: "rare"})[0]
+	cancelled := []pb.Task_State{pb.Task_cancelled}
+	var idle []*watcher
+	for range 5 {
+		for _, req := range []*pb.WatchRequest{{Ids: []string{id}}, {Queue: "rare"}, {Kind: "rare"}, {States: cancelled}} {
+			req.HeartbeatSeconds = 60
+			idle = append(idle, m.watch(req))
+		}
+	}
+	nearMiss := m.watch(&pb.WatchRequest{Queue: "busy", States: cancelled, HeartbeatSeconds: 60})
+	busy := m.watch(&pb.WatchRequest{Queue: "busy", HeartbeatSeconds: 60})
+
+	const rounds = 20
+	before := n.reads.Load()
+	var last []string
+	for range rounds {
+		last = m.enqueue(some(4, "busy")...)
+		busy.take(4)
+	}
+	// The dispatcher and the busy watch read in each round. An idle watch may still have its first read to do.
+	if got, want := n.reads.Load()-before, int64(6*rounds+len(idle)); got > want {
+		t.Errorf("%d reads of the state machine, want at most %d", got, want)
+	}
+
+	for _, id := range []string{id, last[0]} {
+		if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}}); err != nil {
+			t.Fatal(err)
+		}
+		for i, w := range idle {
+			if got := w.take(1)[0]; got.GetTaskId() != id || got.GetToState() != pb.Task_cancelled {
+				t.Errorf("watch %d: got %v, want the cancellation of %s", i, got, id)
+			}
+		}
+		idle = []*watcher{nearMiss}
+	}
+	busy.take(1)
+	if _, err := m.tasks.MoveTasks(m.ctx(), &pb.MoveTasksRequest{Ids: last[1:2], Queue: "elsewhere"}); err != nil {
+		t.Fatal(err)
+	}
+	if got := busy.take(1)[0]; got.GetFromQueue() != "busy" {
+		t.Errorf("got %v, want the move out of the watched queue", got)
+	}
+}
+
 // replacedNode is a node whose state is replaced by an installed snapshot.
 type replacedNode struct {
 	node.Node
@@ -210,20 +294,7 @@ func TestWatchEndsOnSnapshotInstall(t *testing.T) {
 	m := start(t)
 	n := &replacedNode{Node: m.node, now: make(chan struct{}), fresh: task.NewMachine()}
 	n.fresh.KeepEvents(16, 1000)
-	server := grpc.NewServer(grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
-		return fault.Status(h(srv, s)).Err()
-	}))
-	pb.RegisterWatchServiceServer(server, watch.New(n, m.server.metrics.watch, 1))
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go server.Serve(listener)
-	defer server.Stop()
-	if m.conn, err = grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
-		t.Fatal(err)
-	}
-	defer m.conn.Close()
+	m.serveWatches(n)
 	w := m.watch(&pb.WatchRequest{HeartbeatSeconds: 1})
 	m.enqueue(some(1, "q")...)
 	w.take(1)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"math/bits"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -211,80 +212,61 @@ type EventFilter struct {
 	Progress bool    // include progress reports
 }
 
+// Matches reports whether the filter selects an event.
+func (f *EventFilter) Matches(e *Event) bool {
+	if f.Queue != "" && f.Queue != e.Queue && f.Queue != e.FromQueue || f.TaskKind != "" && f.TaskKind != e.TaskKind {
+		return false
+	}
+	if e.Kind == EventProgress && !f.Progress || len(f.States) > 0 && !slices.Contains(f.States, e.To) {
+		return false
+	}
+	_, listed := f.IDs[e.ID]
+	return listed || f.IDs == nil
+}
+
 // ErrPositionLost means that this member no longer has, or never had, some of the events after a position.
 var ErrPositionLost = errors.New("the events after this position are no longer available")
 
 // Events returns up to limit events after a position that match the filter, examining at most scan events. It also returns the position
 // from which to continue, which is the end of the last entry if there are no more events. It returns ErrPositionLost if events are missing.
 func (m *Machine) Events(f *EventFilter, after Position, limit, scan int) ([]Event, Position, error) {
+	var out []Event
+	next, err := m.ScanEvents(after, func(e *Event) bool {
+		if len(out) == limit || scan == 0 {
+			return false
+		}
+		if scan--; f.Matches(e) {
+			out = append(out, *e)
+		}
+		return true
+	})
+	return out, next, err
+}
+
+// ScanEvents passes the events after a position to accept, until accept returns false. The event is valid only during that call. The
+// results are those of Events; the position precedes the event that was not accepted.
+func (m *Machine) ScanEvents(after Position, accept func(*Event) bool) (Position, error) {
 	l := &m.events
 	end := EndOf(l.index)
 	if len(l.ring) == 0 || after.Before(l.oldestPosition()) {
-		return nil, end, ErrPositionLost
+		return end, ErrPositionLost
 	}
 	if !after.Before(end) {
-		return nil, after, nil
+		return after, nil
 	}
 	n := min(l.total, uint64(len(l.ring)))
 	mask := uint64(len(l.ring) - 1)
 	first := l.total - n + uint64(sort.Search(int(n), func(i int) bool {
 		return after.Before(l.ring[(l.total-n+uint64(i))&mask].position())
 	}))
-	match := m.compile(f)
-	var out []Event
+	var e Event
 	for i := first; i < l.total; i++ {
-		if len(out) == limit || scan == 0 {
-			return out, after, nil
+		if e = m.event(&l.ring[i&mask]); !accept(&e) {
+			return after, nil
 		}
-		scan--
-		e := &l.ring[i&mask]
-		after = e.position()
-		if match.selects(e) {
-			out = append(out, m.event(e))
-		}
+		after = e.Position
 	}
-	return out, end, nil
-}
-
-// eventMatch is an EventFilter with its names resolved to this machine's numbers.
-type eventMatch struct {
-	*EventFilter
-	of          *Machine
-	queue, kind uint32
-	nothing     bool // the kind is unknown, so no event matches
-	states      uint16
-}
-
-func (m *Machine) compile(f *EventFilter) eventMatch {
-	c := eventMatch{EventFilter: f, of: m, states: states(f.States...)}
-	if q := m.queueNames[f.Queue]; q != nil {
-		c.queue = q.number
-	}
-	if f.TaskKind != "" {
-		kind, ok := m.kinds.numbers[f.TaskKind]
-		c.kind, c.nothing = kind, !ok
-	}
-	return c
-}
-
-func (c *eventMatch) selects(e *eventRecord) bool {
-	if c.nothing || (c.Queue != "" && !c.named(e.queue) && !c.named(e.fromQueue)) || (c.kind != 0 && e.taskKind != c.kind) {
-		return false
-	}
-	if (e.kind == EventProgress && !c.Progress) || (c.states != 0 && c.states&(1<<e.to) == 0) {
-		return false
-	}
-	if c.IDs == nil {
-		return true
-	}
-	_, ok := c.IDs[e.id]
-	return ok
-}
-
-// named reports whether a queue has the filter's queue name, or had it when it was deleted.
-func (c *eventMatch) named(queue uint32) bool {
-	m := c.of
-	return queue != 0 && (queue == c.queue || m.queues[queue] == m.tombstone && m.events.deletedQueues[queue] == c.Queue)
+	return end, nil
 }
 
 // rememberDeleted keeps the name of a deleted queue for as long as events refer to it.

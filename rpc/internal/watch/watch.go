@@ -52,23 +52,23 @@ type Node interface {
 // Service implements rowlock.v1.WatchService.
 type Service struct {
 	pb.UnimplementedWatchServiceServer
-	node    Node
-	waiters *waiters
-	metrics *Metrics
-	streams *slots.Pool
-	stopped context.Context // cancelled when the server stops
-	stop    context.CancelFunc
+	node             Node
+	dispatcher       *dispatcher
+	metrics          *Metrics
+	streams, waiters *slots.Pool
+	stopped          context.Context // cancelled when the server stops
+	stop             context.CancelFunc
 }
 
 // New returns a service that allows at most waiting concurrent WaitTask requests. The caller must call Run.
 func New(n Node, m *Metrics, waiting int) *Service {
-	s := &Service{node: n, waiters: newWaiters(n, m, waiting), metrics: m, streams: slots.New(MaxStreams)}
+	s := &Service{node: n, dispatcher: newDispatcher(n), metrics: m, streams: slots.New(MaxStreams), waiters: slots.New(waiting)}
 	s.stopped, s.stop = context.WithCancel(context.Background())
 	return s
 }
 
-// Run wakes waiting requests until ctx is done.
-func (s *Service) Run(ctx context.Context) { s.waiters.run(ctx) }
+// Run wakes streams and waiting requests until ctx is done.
+func (s *Service) Run(ctx context.Context) { s.dispatcher.run(ctx) }
 
 // Stop cancels all streams and waiting requests.
 func (s *Service) Stop() { s.stop() }
@@ -121,6 +121,8 @@ func (s *Service) Watch(req *pb.WatchRequest, stream pb.WatchService_WatchServer
 	w.service = s
 	w.sender = sender.New(stream.Send, SendTimeout, errSlow)
 	defer w.sender.Close()
+	w.subscription = s.dispatcher.subscribe(&w.filter, func(e *task.Event) bool { return !w.hidden(*e) })
+	defer s.dispatcher.unsubscribe(w.subscription)
 	if err = w.begin(ctx); err == nil {
 		err = w.run(ctx)
 	}
@@ -133,14 +135,15 @@ func (s *Service) Watch(req *pb.WatchRequest, stream pb.WatchService_WatchServer
 
 // watch is one stream.
 type watch struct {
-	service   *Service
-	sender    *sender.Sender[*pb.WatchResponse]
-	filter    task.EventFilter
-	within    []string // the caller's queues; nil means all
-	heartbeat time.Duration
-	at        task.Position // events have been sent up to this position; zero means start now
-	oldest    bool          // start at the oldest retained event
-	since     uint64        // the state machine's EventsSince when the stream began
+	service      *Service
+	sender       *sender.Sender[*pb.WatchResponse]
+	subscription *subscription
+	filter       task.EventFilter
+	within       []string // the caller's queues; nil means all
+	heartbeat    time.Duration
+	at           task.Position // events have been sent up to this position; zero means start now
+	oldest       bool          // start at the oldest retained event
+	since        uint64        // the state machine's EventsSince when the stream began
 }
 
 func newWatch(req *pb.WatchRequest) (*watch, error) {
@@ -232,6 +235,7 @@ func (w *watch) run(ctx context.Context) error {
 	lastSent := time.Now()
 	for {
 		begun := time.Now()
+		w.at = w.service.dispatcher.collect(w.subscription).skip(w.at)
 		events, next, err := w.readEvents()
 		if err != nil {
 			return err
@@ -273,7 +277,7 @@ func (w *watch) readEvents() (events []task.Event, next task.Position, err error
 	return slices.DeleteFunc(events, w.hidden), next, nil
 }
 
-// waitForEvents waits until another entry has been applied or a heartbeat is due.
+// waitForEvents waits until there may be an event for this stream, or a heartbeat is due.
 func (w *watch) waitForEvents(ctx context.Context, begun, lastSent time.Time) error {
 	if d := minReadInterval - time.Since(begun); d > 0 {
 		select {
@@ -282,9 +286,11 @@ func (w *watch) waitForEvents(ctx context.Context, begun, lastSent time.Time) er
 			return ctx.Err()
 		}
 	}
-	idle, cancel := context.WithDeadline(ctx, lastSent.Add(w.heartbeat))
-	defer cancel()
-	_ = w.service.node.AwaitApplied(idle, w.at.Index+1) // a timeout means that a heartbeat is due
+	select {
+	case <-w.subscription.woken:
+	case <-time.After(time.Until(lastSent.Add(w.heartbeat))):
+	case <-ctx.Done():
+	}
 	return ctx.Err()
 }
 
