@@ -158,6 +158,10 @@ func stepNotes(t *task.Task) (out []*pb.Reason) {
 		}
 		out = append(out, &pb.Reason{Code: "cancelling", Message: text, Until: message.Timestamp(c.At)})
 	}
+	if t.CompensationUnfinished() {
+		out = append(out, &pb.Reason{Code: "compensation_unfinished", Message: fmt.Sprintf(
+			"has an unfinished compensation: 'rowlock task retry %s' continues it", t.ID)})
+	}
 	if t.Unreceived > 0 {
 		out = append(out, &pb.Reason{Code: "unreceived", Message: fmt.Sprintf(
 			"has %s that its handler has not received: see 'rowlock task steps %s'", countOf(t.Unreceived, "message"), t.ID)})

@@ -178,6 +178,32 @@ func TestRetryOfACancelledTask(t *testing.T) {
 	}
 }
 
+func TestRetryFinishesACompensation(t *testing.T) {
+	t.Parallel()
+	m := start(t)
+	session := m.session("q")
+	id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+	l := m.leaseNext(session)
+	m.expectCall("POST", "/v1/tasks:cancel", `{"ids":["`+id+`"],"grace_seconds":3600}`)
+	m.expectWrite(l, `"kind":"step","name":"ship","interrupt":true`, `"interrupted":true`)
+	m.following(l, stepOf("refund", nil))
+	m.cancelAll(id)
+	m.expectCall("GET", "/v1/tasks/"+id+":explain", "", "compensation_unfinished")
+
+	if err := m.retryOne(id).GetError(); err != nil {
+		t.Fatalf("got %v, want a retry", err)
+	}
+	l = m.leaseNext(session)
+	if entries := l.GetJournal().GetEntries(); len(entries) != 2 || !entries[0].GetInterrupted() {
+		t.Fatalf("got the journal %v, want the interruption and the refund", entries)
+	}
+	m.completeWith(l, nil)
+	state, got := m.get(l.GetId()).GetState(), m.retryOne(l.GetId()).GetError().GetReason()
+	if state != pb.Task_cancelled || got != "compensated" {
+		t.Errorf("got %v and %q, want cancelled and compensated", state, got)
+	}
+}
+
 // TestExportAndImportKeepTheStepRules imports a task with every new kind of data, through the export format, where its ID is taken.
 func TestExportAndImportKeepTheStepRules(t *testing.T) {
 	t.Parallel()

@@ -38,6 +38,9 @@ func (m *Machine) cancelTasks(c *Cancel) Result {
 		return m.each(c.IDs, Cancelled, m.cancel)
 	}
 	return m.each(c.IDs, Cancelled, func(s slot, r *record) Code {
+		if r.state == DeadLetter && m.stepStateOf(r).cancel.Delivered != 0 {
+			return OK // a repeated request must not remove a failed compensation from the dead letters
+		}
 		m.requestCancellation(s, r, ReasonCancelled, after(m.now, c.Grace))
 		m.offerCancellation(s, r)
 		return OK
@@ -203,7 +206,17 @@ func (m *Machine) endCompensated(s slot, r *record, c Cancellation) {
 			m.abandonGracefully(r, e, c.At)
 		}
 	}
+	m.touch(s, r)
+	st := m.stepStateOf(r)
+	st.compensated = true
+	m.setStepState(r, &st)
 	m.retire(s, r, Cancelled, c.Reason, nil)
+}
+
+// CompensationUnfinished reports whether a task from DecodeFinished ended after its graceful cancellation was delivered, but before its
+// handler completed. The journal does not show how far the compensation got, because a running step may have had its effect.
+func (t *Task) CompensationUnfinished() bool {
+	return t.State == Cancelled && t.Cancellation.Delivered != 0 && !decodeStepState(t.steps).compensated
 }
 
 // nothingToCompensate returns the reason of a requested cancellation if the task has recorded no work, and otherwise NoReason.

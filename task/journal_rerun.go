@@ -16,7 +16,7 @@ type Rerun struct {
 
 // Rerun plans the repetition of a task from DecodeFinished. With a name in c, the journal is as that Rewind would leave it, and Rerun
 // returns false if there is no such entry. Without one, a completed task starts from the beginning, and a cancelled task continues where it
-// was cancelled.
+// was cancelled. The new task is being cancelled too, without a deadline, if it is to finish or repeat a compensation.
 func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 	j, st := t.journal, decodeStepState(t.steps)
 	removed, from := []uint32(nil), uint32(math.MaxUint32)
@@ -29,14 +29,18 @@ func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 	case t.State == Completed:
 		removed = j.numbers(func(entry) bool { return true })
 	}
+	cancel := t.continuedCancellation(c.Name, plan.Removed)
 	if t.State == Cancelled {
-		removed = union(removed, j.undoneWithCancellation())
+		removed = union(removed, j.undoneWithCancellation(cancel.Delivered))
 	}
 	st.replace(j.views(removed))
 	plan.Inherits = &Inheritance{KeyPrefix: first(t.KeyPrefix, t.ID.String()), Iterations: st.iterations.list(), Replaced: st.replaced.list()}
 	for _, e := range t.ReadJournal(0, maxJournalPage).Entries {
 		if e.Position >= from {
 			e.Position = 0
+		}
+		if e.IsPendingChild() && e.Number < cancel.Delivered { // it is part of the cancelled work
+			e.end(EntryCancelled, t.FinishedAt, nil)
 		}
 		if !contains(removed, e.Number) && (e.Kind != EntryMessage || !e.Omitted) {
 			if plan.Steps = append(plan.Steps, e); e.Digest != 0 {
@@ -45,13 +49,27 @@ func (t *Task) Rerun(c *Rewind) (plan Rerun, found bool) {
 		}
 	}
 	plan.Inherits.Digests = plan.Inherits.Digests[max(0, len(plan.Inherits.Digests)-MaxMessages):]
+	plan.Inherits.Cancel = cancel
 	return plan, true
 }
 
+// continuedCancellation returns the cancellation that a rerun takes over, if any. Without it, the handler would continue the work that
+// its compensation has undone. name is the entry to repeat, or "", and removed includes that entry.
+func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancellation {
+	c := Cancellation{Reason: t.Cancellation.Reason, Delivered: t.Cancellation.Delivered}
+	precedes := func(e JournalEntry) bool { return e.Name == name && e.Position < c.Delivered }
+	if c.Delivered == 0 || name == "" && !t.CompensationUnfinished() || slices.ContainsFunc(removed, precedes) {
+		return Cancellation{}
+	}
+	return c
+}
+
 // undoneWithCancellation returns the sorted numbers of the entries that the cancellation of a task ended, or whose children it cancelled.
-func (j journal) undoneWithCancellation() []uint32 {
+// It ignores those with a number below from.
+func (j journal) undoneWithCancellation(from uint32) []uint32 {
 	ended := j.numbers(func(e entry) bool {
-		return e.mark() == markInterrupted || e.kind() == EntryChild && (e.state() == EntryPending || j.provisional(e) && e.mark() == unmarked)
+		cancelledChild := e.kind() == EntryChild && (e.state() == EntryPending || j.provisional(e) && e.mark() == unmarked)
+		return e.number() >= from && (e.mark() == markInterrupted || cancelledChild)
 	})
 	return union(ended, j.numbers(func(e entry) bool {
 		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return contains(ended, n) })

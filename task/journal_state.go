@@ -14,15 +14,16 @@ const LevelStepRules = level6
 // stepState is what a task remembers about its steps besides the journal. It is a cold field that is decoded only when it is needed.
 // Its strings and slices alias the encoding.
 type stepState struct {
-	keyPrefix  string // the start of its idempotency keys, if that is not its ID
-	iterations iterationTable
-	replaced   replacedChildren
-	digests    digestList
-	cancel     Cancellation
-	baseline   uint16 // the attempts before the last progress, which do not count towards the limit
-	undone     bool   // a child failure that the current lease saw has been undone; see Machine.undoChildFailure
-	repeats    bool   // a checkpoint has forgotten entries without changing its value, so new entries may repeat them
-	shielded   bool   // a graceful cancellation does not interrupt the last suspension
+	keyPrefix   string // the start of its idempotency keys, if that is not its ID
+	iterations  iterationTable
+	replaced    replacedChildren
+	digests     digestList
+	cancel      Cancellation
+	baseline    uint16 // the attempts before the last progress, which do not count towards the limit
+	undone      bool   // a child failure that the current lease saw has been undone; see Machine.undoChildFailure
+	repeats     bool   // a checkpoint has forgotten entries without changing its value, so new entries may repeat them
+	shielded    bool   // a graceful cancellation does not interrupt the last suspension
+	compensated bool   // the handler has completed after the cancellation was delivered
 	// If the current run was started for messages, held is their number and heldUpTo is their highest origin.
 	held, heldUpTo uint32
 }
@@ -33,14 +34,14 @@ var emptyStepState = new(stepState).append(nil)
 func (st *stepState) append(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
 	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
-	return appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded)
+	return appendBool(appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded), st.compensated)
 }
 
 func (r *reader) stepState() stepState {
 	return stepState{
 		keyPrefix: r.string(), iterations: r.bytes(), replaced: r.bytes(), digests: r.bytes(), cancel: r.cancellation(),
 		baseline: uint16(r.uintMax(math.MaxUint16)), undone: r.bool(), repeats: r.bool(), held: r.number(), heldUpTo: r.number(),
-		shielded: r.bool(),
+		shielded: r.bool(), compensated: r.bool(),
 	}
 }
 
@@ -135,7 +136,7 @@ type Inheritance struct {
 	Iterations []Iteration // least recently used first
 	Digests    []uint64    // of the IDs of recent messages, oldest first
 	Replaced   []ReplacedChild
-	Cancel     Cancellation
+	Cancel     Cancellation // Delivered is lowered to the end of the journal if it is beyond that
 }
 
 func (in *Inheritance) append(b []byte) []byte {
@@ -187,7 +188,7 @@ func (m *Machine) inherit(r *record, in *Inheritance) {
 		replaced: newReplacedChildren(in.Replaced), cancel: in.Cancel,
 	}
 	if st.cancel.Delivered != 0 {
-		st.cancel.Delivered = m.openJournal(r).deliveryPoint()
+		st.cancel.Delivered = min(st.cancel.Delivered, m.openJournal(r).deliveryPoint())
 	}
 	m.setStepState(r, &st)
 	m.armCancellation(r.id, st.cancel)

@@ -2,6 +2,7 @@ package message
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -71,7 +72,7 @@ func importedInheritance(out *ImportItem, t *pb.Task) (err error) {
 			return err
 		}
 		if t.GetCancelDelivered() {
-			in.Cancel.Delivered = 1
+			in.Cancel.Delivered = math.MaxUint32 // an export does not say where
 		}
 	}
 	if in.Cancel != (task.Cancellation{}) {

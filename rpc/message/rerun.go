@@ -8,7 +8,7 @@ import (
 )
 
 // Rerun returns the new task that repeats the finished task t, and the entries that c names for repetition. c has no name for a plain
-// retry. Rerun refuses a repetition that would run a recorded step again, or continue after a compensation.
+// retry. Rerun refuses a repetition that would run a recorded step again, or continue after a finished compensation.
 func Rerun(t *task.Task, c *task.Rewind, now task.Time, level uint32) (task.NewTask, []task.JournalEntry, error) {
 	n := RetryOf(t, now)
 	if c.Name == "" && level < task.LevelStepRules {
@@ -18,7 +18,7 @@ func Rerun(t *task.Task, c *task.Rewind, now task.Time, level uint32) (task.NewT
 	if !found {
 		return n, nil, &fault.Task{ID: t.ID, Code: task.NoSuchStep}
 	}
-	if name := t.Compensation(); name != "" && c.Name == "" {
+	if name := t.Compensation(); name != "" && c.Name == "" && !t.CompensationUnfinished() {
 		return n, nil, fault.New(codes.FailedPrecondition, "compensated",
 			"task %s compensated for its cancellation, starting with %q: enqueue a new task to start over; "+
 				"'rowlock task retry %s --from-step NAME' keeps the idempotency keys, so a service that deduplicates does not "+
