@@ -109,7 +109,9 @@ Specify task IDs, or select tasks with flags. A selection starts a bulk operatio
 command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
 
 With --grace, a task that is running or has recorded steps gets that long to compensate: its handler receives
-the cancellation as an error from its current wait or its next step. Other tasks are cancelled at once.`,
+the cancellation as an error from its current wait or its next step. Other tasks are cancelled at once.
+A second --grace can only shorten the period. Without --grace, a compensation is stopped too, and
+'rowlock task retry' continues it.`,
 		Example: `  rowlock task cancel 000000000001A
   rowlock task cancel 000000000001A --grace 10m
   rowlock task cancel --queue mail --where 'labels.campaign == "spring"'
@@ -123,10 +125,14 @@ the cancellation as an error from its current wait or its next step. Other tasks
 	change.add(cmd)
 	grace := cmd.Flags().Duration("grace", 0, "with IDs, give handlers this long to compensate")
 	run := change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
-		if *grace > 0 {
-			return cancelGracefully(c, *grace).run(ctx, out, ids)
+		if *grace == 0 {
+			return cancelTasks(c).run(ctx, out, ids)
 		}
-		return cancelTasks(c).run(ctx, out, ids)
+		err := cancelGracefully(c, *grace).run(ctx, out, ids)
+		if err == nil && out.People() {
+			reportCancellations(ctx, c, p.Stderr, ids)
+		}
+		return err
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -143,7 +149,7 @@ the cancellation as an error from its current wait or its next step. Other tasks
 
 // cancelGracefully returns a bulk change that cancels tasks, and gives their handlers time to compensate.
 func cancelGracefully(c *cli.Connection, grace time.Duration) bulk {
-	return bulk{done: "cancelling", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
+	return bulk{done: "cancellation requested", call: func(ctx context.Context, ids []string, requestID string) ([]*rowlockv1.TaskResult, error) {
 		if err := c.RequireFeatureLevel(ctx, stepRules, "--grace"); err != nil {
 			return nil, err
 		}
@@ -178,8 +184,8 @@ finished is changed in place: it keeps its ID, dependencies, workflow, batch, ke
 without running it now, use 'rowlock task edit'. To correct many dead letters, use 'rowlock dlq retry --edit'.
 
 A dead letter keeps its recorded steps, and repeats the failed steps, children and waits that no later work
-depends on. A cancelled task keeps its steps too, and a completed task runs all of them again. Idempotency keys
-stay the same. 'rowlock task steps' shows which failures stand.
+depends on. A cancelled task keeps its steps too, and continues an unfinished compensation. A completed task runs
+all steps again. Idempotency keys stay the same. 'rowlock task steps' shows which failures stand.
 
 --only-step repeats the named entry, even if its failure stands, and keeps all others. --from-step also repeats
 all that the handler reached after it, and cancels their children, even dead letters. Received signals are kept,

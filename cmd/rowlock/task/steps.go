@@ -166,3 +166,16 @@ func noteReasons(c *cli.Connection, retry bulk, notes io.Writer, codes ...string
 		return results, err
 	}}
 }
+
+// reportCancellations says what became of the first 10 tasks of a graceful cancellation: each may have ended, or have an earlier deadline
+// than the request had. It ignores errors, because the request has succeeded.
+func reportCancellations(ctx context.Context, c *cli.Connection, w io.Writer, ids []string) {
+	for _, id := range ids[:min(len(ids), 10)] {
+		resp, _ := c.TaskAPI.ExplainTask(ctx, &rowlockv1.ExplainTaskRequest{Id: id})
+		for _, reason := range resp.GetReasons() {
+			if slices.Contains([]string{"finished", "dead_letter", "cancelling", "compensation_unfinished"}, reason.GetCode()) {
+				fmt.Fprintf(w, "Task %s %s.\n", id, reason.GetMessage())
+			}
+		}
+	}
+}
