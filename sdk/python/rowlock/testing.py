@@ -386,6 +386,8 @@ class Memory:
     def _cancel(self, t: _Stored, reason: str, deadline: float) -> None:
         """Cancel a task. If it has started and there is time until the deadline, let it compensate."""
         j = self._journals.of(t.id)
+        if deadline > self._journals.clock.now and t.state == "dead_letter" and j.delivered and reason == "cancelled":
+            return  # its compensation has failed
         if deadline <= self._journals.clock.now or not self._has_work(t) or t.state == "dead_letter":
             j.delivered = 0
             self._end(t, "cancelled", reason)
@@ -626,6 +628,8 @@ class Memory:
             raise errors.from_status(_taken(holder), existing_id=holder.id)
         new = self._add(t.message, retry_of=t.id)
         self._journals.inherit(new.id, t.id, keep_entries)
+        if keep_entries and "cancel_reason" in t.more and self._journals.inherit_interruption(new.id, t.id):
+            new.more["cancel_reason"] = t.more["cancel_reason"]  # a finished compensation has removed it
         return new.id
 
     def _spawn(self, parent: str, message: dict[str, Any]) -> dict[str, Any]:

@@ -422,6 +422,32 @@ class Rules:
             effect.clear()
             self.assertEqual((self.client.wait(self.begin(order, rethrow), LONGEST).state, effect), (state, ["refund"] * 2))
 
+    def test_a_retry_finishes_a_compensation_that_was_stopped(self):
+        effect = Effects()
+
+        def release():
+            effect("release")
+            if effect.count("release") == 1:
+                raise Permanent("the airline is down")
+
+        @task
+        def book():
+            steps.step("charge", lambda: bool(self.client.cancel(current_task().id, grace="1h")))
+            try:
+                steps.step("mail", effect, "mail")
+            except TaskCancelled:
+                steps.step("refund", effect, "refund")
+                steps.step("release", release)
+                raise
+
+        ident = self.begin(book)
+        self.assertEqual(self.client.wait(ident, LONGEST).state, "dead_letter")
+        self.client.cancel(ident, grace="1h")
+        self.assertEqual(self.client.get(ident).state, "dead_letter")
+        self.client.cancel(ident)
+        again = self.client.wait(self.client.retry(ident)[0].new_id, LONGEST)
+        self.assertEqual((again.state, effect), ("cancelled", ["refund", "release", "release"]))
+
     def test_an_interrupted_cleanup_runs_under_a_second_name(self):
         effect = Effects()
 

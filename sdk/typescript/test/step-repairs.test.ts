@@ -175,6 +175,31 @@ for (const [place, connect] of Object.entries({
       });
     }
 
+    test("a retry finishes a compensation that was stopped", async (t, client, queue) => {
+      const effects: string[] = [];
+      const type = task("booking", { queue }, async (_, { id }) => {
+        await steps.step("charge", () => client.cancel(id, { grace: "1h" }));
+        try {
+          await steps.step("mail", () => effects.push("mail"));
+        } catch (e) {
+          await steps.step("refund", () => effects.push("refund"));
+          await steps.step("release", () => {
+            if (effects.push("release") === 2) throw new Permanent("the airline is down");
+          });
+          throw e;
+        }
+      });
+      const run = work(t, client, type, queue);
+      const { id } = await client.enqueue(type);
+      await run(id, "dead_letter");
+      await client.cancel(id, { grace: "1h" });
+      assert.equal((await client.get(id)).state, "dead_letter");
+      await client.cancel(id);
+      const [again] = await client.retry(id);
+      await run(again?.newId ?? "", "cancelled");
+      assert.deepEqual(effects, ["refund", "release", "release"]);
+    });
+
     test("a graceful cancellation does not replace a compensation", async (t, client, queue) => {
       const effects: string[] = [];
       const type = task("order", { queue }, async (_, { id }) => {

@@ -264,6 +264,15 @@ class Journals:
             done = (item for item in j.entries.items() if item[1]["number"] < (j.delivered or math.inf))
             new.replace({key: dict(e) for key, e in done if e["state"] not in undone}, j.last)
 
+    def inherit_interruption(self, task_id: str, original: str) -> bool:
+        """Let a rerun continue the compensation of its task. Return False if that task was not interrupted."""
+        j, new = self._journals[original], self._journals[task_id]
+        last = max((e["number"] for e in j.entries.values() if e.get("interrupted")), default=0)
+        if last:
+            new.replace({key: dict(e) for key, e in j.entries.items() if key in new.entries or e["number"] <= last}, j.last)
+            new.delivered = j.last + 1
+        return last > 0
+
 
 def _await_child(entry: Message) -> None:
     entry |= {"state": "pending", "provisional": False, "error": "", "finished_at": None}

@@ -45,7 +45,7 @@ interface State {
   repeats?: boolean;
   suspension?: { entries: Item[]; first: boolean; shielded: boolean } | undefined;
   /** A graceful cancellation. */
-  cancellation?: { reason: string; isDelivered: boolean };
+  cancellation?: { reason: string; isDelivered: boolean; isCompensated?: boolean };
   /** The unreceived messages for which the task was started again. */
   held?: Message[];
 }
@@ -149,7 +149,10 @@ export class Journals {
   /** Returns what becomes of a task whose handler has returned. With `pending`, it runs again for the messages that are left. */
   completed(t: Stored): { state: "completed" | "cancelled" | "pending" | "dead_letter"; reason: string } {
     const state = this.#states.get(t.id);
-    if (state?.cancellation?.isDelivered) return { state: "cancelled", reason: state.cancellation.reason };
+    if (state?.cancellation?.isDelivered) {
+      state.cancellation.isCompensated = true;
+      return { state: "cancelled", reason: state.cancellation.reason };
+    }
     const left = state?.journal.items.filter(isUnreceived) ?? [];
     if (!state || !left.some((e) => e.message?.starts)) return { state: "completed", reason: "" };
     const held = left.flatMap((e) => e.message ?? []);
@@ -161,6 +164,8 @@ export class Journals {
 
   /** Cancels a task, after a grace period in milliseconds if it may have something to compensate. */
   cancel(t: Stored, reason: string, grace: number): void {
+    const hasFailedToCompensate = t.state === "dead_letter" && this.#states.get(t.id)?.cancellation?.isDelivered;
+    if (grace > 0 && reason === "cancelled" && hasFailedToCompensate) return;
     if (grace <= 0 || !this.hasWork(t) || isFinished(t) || t.state === "dead_letter") {
       this.host.cancel(t, reason);
       return;
@@ -224,9 +229,12 @@ export class Journals {
 
   /** Gives the rerun of a finished task its keys and, unless that task completed, its recorded work. */
   rerun(t: Stored, next: Stored): void {
-    const { journal, keyPrefix, childPrefixes } = this.#state(t);
+    const { journal, keyPrefix, childPrefixes, cancellation } = this.#state(t);
     Object.assign(this.#state(next), { keyPrefix: keyPrefix ?? t.id, childPrefixes });
-    this.#state(next).journal.inherit(journal, t.state === "cancelled" ? withoutCancellation(journal) : []);
+    const isCompensating = cancellation?.isDelivered && !cancellation.isCompensated;
+    if (isCompensating) this.#state(next).cancellation = { ...cancellation };
+    const kept = t.state === "cancelled" ? withoutCancellation(journal, isCompensating) : [];
+    this.#state(next).journal.inherit(journal, kept);
   }
 
   /** Repeats an entry and, unless `only` is set, all later ones. `rerun` enqueues a finished task again. Returns the task that will run. */
@@ -239,6 +247,7 @@ export class Journals {
     const isChildRetry = only && named.state === "failed" && named.child_id && !isFinished(t);
     if (isChildRetry) this.#retryChild(journal, named);
     const next = isFinished(t) ? rerun() : t;
+    if (next !== t) delete this.#state(next).cancellation;
     const kept = isChildRetry ? journal.items : rewound(journal, name, only);
     const undone = new Set(t.state === "cancelled" ? withoutCancellation(journal).map((e) => e.number) : undefined);
     this.#state(next).journal.inherit(

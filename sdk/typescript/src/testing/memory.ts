@@ -408,8 +408,8 @@ export class Memory implements Caller {
   }
 
   #end(t: Stored, state: State, reason: string): void {
-    const abandoned = t.state === "dead_letter" && reason === "parent_cancelled";
-    if (hasEnded(t.state) && !abandoned) throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
+    const isDiscarded = t.state === "dead_letter" && (reason === "cancelled" || reason === "parent_cancelled");
+    if (hasEnded(t.state) && !isDiscarded) throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
     Object.assign(t, { state, reason, finished_at: new Date(this.now).toISOString() });
     this.#running.get(t)?.abort(new Stopped("cancelled"));
     this.#dispatch.ended(t);

@@ -38,10 +38,11 @@ export function rewound(journal: TaskJournal, name: string, only: boolean): Item
   return kept;
 }
 
-/** Returns the entries with which a cancelled task is retried. */
-export function withoutCancellation(journal: TaskJournal): Item[] {
+/** Returns the entries with which a cancelled task is retried. One that still compensates keeps its interruption. */
+export function withoutCancellation(journal: TaskJournal, isCompensating = false): Item[] {
+  const interruption = isCompensating ? journal.items.findLastIndex((e) => e.interrupted) : -1;
   const isUndone = (e: Item): boolean => e.state === "pending" || (e.state === "cancelled" && !e.lostTo);
-  return journal.items.filter((e) => isUnreceived(e) || !isUndone(e));
+  return journal.items.filter((e, i) => i <= interruption || isUnreceived(e) || !isUndone(e));
 }
 
 /** Turns a received signal into one that the handler has yet to reach. */
