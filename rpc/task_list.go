@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/cpuquota"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
@@ -195,6 +196,7 @@ type page struct {
 	from      uint64                            // the log index at which a filtered page began; its tasks may be newer
 	prefilter func(record, payload []byte) bool // rejects finished tasks before they are decoded; may be nil
 	until     time.Time                         // the deadline of a page that is read in pieces, or zero
+	pacer     cpuquota.Pacer                    // of readNewest
 
 	// The remaining fields are set for a search.
 	yield                        time.Time // when the page ends; replaces maxScan

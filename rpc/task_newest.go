@@ -216,6 +216,7 @@ const maxSkip = 4096
 // exhausted.
 func (p *page) readMore(ctx context.Context, n node.Reader, h *historyCursor, count int) error {
 	for len(h.tasks) == 0 && h.before > h.first {
+		p.pacer.Rest()
 		err := n.Read(ctx, true, func(v *raftfsm.View) (err error) {
 			if wanted, err := p.skipUnmatched(v, h); err != nil || !wanted {
 				return err

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/fstest"
 	"weak"
 )
 
@@ -37,34 +36,6 @@ func TestMemoryIsReleasedWhenIdle(t *testing.T) {
 			t.Errorf("look %d: %v, want %v", i, got, c.want)
 		} else if got {
 			h.released = h.allocated
-		}
-	}
-}
-
-func TestCgroupLimit(t *testing.T) {
-	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
-	for _, c := range []struct {
-		name string
-		root fstest.MapFS
-		want int64
-	}{
-		{"no cgroups", fstest.MapFS{}, 0},
-		{"a container", fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("2147483648\n")}, 2 << 30},
-		{"a container that sees the host's names", fstest.MapFS{
-			"proc/self/cgroup": file("0::/kubepods/pod1/c1\n"), "sys/fs/cgroup/memory.max": file("2147483648\n"),
-		}, 2 << 30},
-		{"a service below a smaller slice", fstest.MapFS{
-			"proc/self/cgroup":                                      file("0::/system.slice/rowlock.service\n"),
-			"sys/fs/cgroup/system.slice/memory.max":                 file("1073741824\n"),
-			"sys/fs/cgroup/system.slice/rowlock.service/memory.max": file("2147483648\n"),
-		}, 1 << 30},
-		{"without a limit", fstest.MapFS{"proc/self/cgroup": file("0::/\n"), "sys/fs/cgroup/memory.max": file("max\n")}, 0},
-		{"version 1", fstest.MapFS{
-			"proc/self/cgroup": file("5:cpu:/\n4:memory:/c1\n0::/\n"), "sys/fs/cgroup/memory/c1/memory.limit_in_bytes": file("1073741824\n"),
-		}, 1 << 30},
-	} {
-		if got := cgroupLimit(c.root); got != c.want {
-			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rowlock/rowlock/internal/base/cpuquota"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/founding"
@@ -64,6 +65,7 @@ func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (e
 	if c.AddProcessors {
 		addProcessors()
 	}
+	cpuquota.Set(cgroupCores(os.DirFS("/")))
 	if c.Memory != nil {
 		s.memory = newMemoryTuner(*c.Memory, availableMemory(os.DirFS("/")), c.Logger)
 		node.Memory = s.memory.nodeConfig()

@@ -17,14 +17,14 @@ var allowedImports = map[string][]string{
 	"rowlockv1": {},
 	"input":     {},
 	"outbound":  {},
-	"aligned":   {},
+	"timing":    {},
 	"store":     {"task", "outbound"},
-	"raftfsm":   {"store", "task", "cert", "aligned"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "aligned"},
+	"raftfsm":   {"store", "task", "cert", "timing"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing"},
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input"},
 	"worker":    {"client", "rowlockv1", "input", "outbound"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "aligned"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound"},
 	"examples":  {"client", "worker"},
 	"test":      {everything},
@@ -55,8 +55,8 @@ func component(rel string) string {
 	if rel == "internal/base/outbound" { // a leaf that store, rpc and worker share
 		return "outbound"
 	}
-	if rel == "internal/base/aligned" {
-		return "aligned"
+	if rel == "internal/base/aligned" || rel == "internal/base/cpuquota" { // leaves that the server's packages share
+		return "timing"
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line
 		return "worker"

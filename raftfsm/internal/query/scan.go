@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/cpuquota"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
 )
@@ -53,6 +54,7 @@ type Scan struct {
 	Examples int         // maximum number of matching tasks that Count adds to Found
 	Found    []task.Task // examples collected by Count, without payloads
 
+	pacer    cpuquota.Pacer
 	surveyed bool
 	poll     *task.Poll // the filter's result for each group of live tasks, or nil if unknown
 	portion  portion    // reused for each portion
@@ -72,6 +74,7 @@ type Reader func(fn func(*View) error) error
 // Next returns up to limit matching tasks, and fewer once their weight reaches task.WorkBytes. It may return none before the scan is
 // complete, so callers must check End. A task whose payload cannot be read is returned with PayloadOnDisk set.
 func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.Task, err error) {
+	s.pacer.Rest()
 	if limit = min(limit, scanTasks); s.Payload {
 		limit = min(limit, scanPayloads)
 	}
@@ -96,6 +99,7 @@ func weight(t *task.Task) int { return t.Size() + t.Journal.Bytes }
 // lack its rarely used fields, except for the last error. visit should take less than a microsecond, because without a filter it runs under
 // the state lock.
 func (s *Scan) Each(ctx context.Context, read Reader, visit func(t *task.Task)) error {
+	s.pacer.Rest()
 	if s.Live() && s.Filter.All() {
 		return read(func(v *View) error {
 			s.visitLive(v, visit)
@@ -116,6 +120,7 @@ func (s *Scan) Each(ctx context.Context, read Reader, visit func(t *task.Task)) 
 // Count advances the scan like Next, but only counts the matching tasks. If the summary index determines the count, the scan completes in
 // one call.
 func (s *Scan) Count(ctx context.Context, read Reader) (n uint64, err error) {
+	s.pacer.Rest()
 	if !s.Live() {
 		if err := read(func(v *View) error {
 			n, err = s.countEncoded(ctx, v)
