@@ -108,6 +108,8 @@ func (a randomArgs) fill(v reflect.Value) {
 		*p = names[a.rand.IntN(len(names))]
 	case *func(*task.QuotaNeed):
 		*p = func(*task.QuotaNeed) {}
+	case *func(*task.Event) bool:
+		*p = func(*task.Event) bool { return a.rand.IntN(8) > 0 }
 	case *func(*task.Sight) bool:
 		*p = func(s *task.Sight) bool { s.Fill(); s.FillLastError(); s.FillPayload(); s.Copy(true); return true }
 	default:
