@@ -154,7 +154,9 @@ func (b *browser) text() string {
 // until waits for a JavaScript expression to be true on the page that the URL names.
 func (b *browser) until(t *testing.T, what, expression string) {
 	t.Helper()
-	holds := func(context.Context) (bool, error) { return ask[bool](t, b, "!window.navigating && Boolean("+expression+")"), nil }
+	holds := func(context.Context) (bool, error) {
+		return ask[bool](t, b, "!window.navigating && Boolean("+expression+")"), nil
+	}
 	if err := cluster.Until(t.Context(), waitTimeout, holds); err != nil {
 		t.Fatalf("waiting for %q: %v\n%s", what, err, b.text())
 	}
