@@ -66,7 +66,10 @@ func write(t *testing.T, name string, content []byte) {
 
 func listenSecure(t *testing.T, security *cert.Security) *Layer {
 	t.Helper()
-	s, err := Listen(Config{Addr: "127.0.0.1:0", ClusterID: "c1", Logger: slog.New(slog.DiscardHandler), Security: security})
+	s, err := Listen(Config{
+		Addr: "127.0.0.1:0", ClusterID: "c1", Logger: slog.New(slog.DiscardHandler), Security: security,
+		StallTimeout: time.Hour, // so that only a loss of trust closes a quiet connection
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
