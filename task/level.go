@@ -8,7 +8,7 @@ import (
 
 // SupportedLevel is the highest feature level that this version supports. Every change to the behavior of Apply, the record formats or the
 // state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
-const SupportedLevel uint32 = 6
+const SupportedLevel uint32 = 7
 
 // BaseLevel is the first feature level. A state that records no level is at this level.
 const BaseLevel uint32 = 1
@@ -24,8 +24,10 @@ const (
 	LevelCorrected uint32 = 4
 	// level5 was released in 0.3.0 and is frozen. Each of its gates is declared beside the code that it guards.
 	level5 uint32 = 5
-	// level6 is unreleased. Its gates are declared in the same way.
+	// level6 was released in 0.4.0 and is frozen.
 	level6 uint32 = 6
+	// level7 is unreleased.
+	level7 uint32 = 7
 )
 
 // LevelOf returns the lowest feature level at which a command may be proposed. Older versions would reject the command or ignore some of
