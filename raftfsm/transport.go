@@ -71,6 +71,7 @@ type peer struct {
 	ackedSentAt time.Time // send time of the latest request that the peer accepted in that term
 
 	responded time.Time // when the peer last responded to AppendEntries, in any term
+	reached   time.Time // send time of the latest AppendEntries request that the peer responded to, in any term
 	advanced  time.Time // when index last rose
 	restoring bool      // the peer has installed a snapshot, and has not caught up with the log since
 
@@ -193,7 +194,10 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 	now, accepted := time.Now(), resp.Success && resp.Term == args.Term
 	t.mu.Lock()
 	p := t.peer(id)
-	p.responded = now // Record rejections too, because raft learns of a follower's later term only from a replication request.
+	p.responded = now
+	if sent.After(p.reached) { // Record rejections too, because raft learns of a follower's later term only from a replication request.
+		p.reached = sent
+	}
 	if accepted {
 		p.acknowledge(args, sent, now)
 	}

@@ -29,16 +29,18 @@ func (t *transport) awaitFollower(follower raft.Server, failed *raft.AppendEntri
 		case <-t.closed:
 			return
 		}
-		if t.respondedAfter(follower.ID, since) {
+		if t.reachedAfter(follower.ID, since) {
 			return
 		}
 	}
 }
 
-func (t *transport) respondedAfter(id raft.ServerID, since time.Time) bool {
+// reachedAfter reports whether a server has responded to a request that was sent after the given time. The time of a response proves
+// nothing, because this member may read it after the server has stopped.
+func (t *transport) reachedAfter(id raft.ServerID, since time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.peer(id).responded.After(since)
+	return t.peer(id).reached.After(since)
 }
 
 // replicatesTo reports whether this member is the leader of the given term and the server id is in its configuration.

@@ -37,8 +37,8 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 			l, f, _ := g.roles()
 			leader, follower := g.members[l], g.members[f]
 			id, addr := identity.ServerID(follower.identity), raft.ServerAddress(follower.network.Addr().String())
+			running := time.Now()
 			follower.close(t)
-			follower.awaitUnlocked(t)
 			send := func(previous uint64) error {
 				q := &raft.AppendEntriesRequest{Term: leader.raft.CurrentTerm(), PrevLogEntry: previous}
 				return leader.transport.AppendEntries(id, addr, q, &raft.AppendEntriesResponse{})
@@ -52,12 +52,20 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 					close(failed)
 				}
 			}()
-			time.Sleep(10 * readyPoll) // fixed wait: the request must not fail in this time
-			select {
-			case <-failed:
-				t.Fatal("the request failed while the follower was unreachable")
-			default:
-			}
+			// The leader may read the follower's last responses at any time after the follower has stopped.
+			late := &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ID: []byte(id)}}
+			enough := leader.transport.failures.Load() + 12
+			eventually(t, "several probes fail", func() bool {
+				if err := leader.transport.incoming(id, &raft.AppendEntriesRequest{}, late, running); err != nil {
+					t.Fatal(err)
+				}
+				select {
+				case <-failed:
+					t.Fatal("the request failed while the follower was unreachable")
+				default:
+				}
+				return leader.transport.failures.Load() >= enough
+			})
 			end(t, g, leader, f)
 			wait(t, failed)
 		})
