@@ -67,7 +67,7 @@ func (s *testBucket) Put(ctx context.Context, name string, r io.Reader) (int64, 
 // config configures frequent archiving to the bucket.
 func (s *testBucket) config(c *Config) {
 	c.Archive = &ArchiveConfig{
-		Bucket: s, Every: 100 * time.Millisecond, NoteEvery: 200 * time.Millisecond, Timeout: 20 * time.Second,
+		Bucket: s, Every: 100 * time.Millisecond, NoteEvery: 200 * time.Millisecond, Timeout: testTimeout,
 	}
 	c.ChecksumInterval = 200 * time.Millisecond
 }

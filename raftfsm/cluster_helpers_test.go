@@ -1,9 +1,11 @@
 package raftfsm
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,52 +16,93 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// On a busy machine, a cluster can lose its leader at any time, and tests of other behavior must tolerate that. The helpers in this file
-// make such changes rare, and retry after them.
+// In a test cluster, no timer ends a term. Leadership moves if the test transfers it or stops the leader, and testCluster.leader starts
+// any election that is needed. Tests of the timers use electionTimers.
 
-// relaxedTimeouts sets Raft timeouts that are long enough for a busy machine.
-func relaxedTimeouts(c *RaftConfig) {
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = time.Second, time.Second, 900*time.Millisecond
-}
+// stableLeaderTimeout is longer than any pause of a usable machine. A failed leadership transfer, which takes twice as long, still ends
+// within testTimeout.
+const stableLeaderTimeout = testTimeout / 3
 
-// stableLeader configures a cluster whose leader must not change by itself, even if the machine pauses for seconds. If the leader stops,
-// testCluster.leader triggers an election.
+// stableLeader is the default configuration of a test cluster's members.
 func stableLeader(c *Config) {
-	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = stableLeaderTimeout, stableLeaderTimeout, 7*time.Second
-	c.Raft.stall, c.Raft.settle = testTimeout, testTimeout
+	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout = stableLeaderTimeout, stableLeaderTimeout
+	c.Raft.LeaderLeaseTimeout = stableLeaderTimeout - time.Second // leaves room for electAtOnce
+	c.Raft.stall, c.Raft.settle, c.Raft.hang = time.Hour, time.Hour, testTimeout
 }
 
-const stableLeaderTimeout = 8 * time.Second
+// electionTimers lets timers end a term. The test must then tolerate a change of the leader at any time.
+func electionTimers(c *Config) {
+	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = time.Second, time.Second, 900*time.Millisecond
+	c.Raft.hang = hangTimeout
+}
 
-// triggerElection makes the voter with the longest log campaign if all members are followers with the timeouts of stableLeader. They would
-// otherwise wait a long time for an election.
-func (g *testCluster) triggerElection() {
-	var next *member
-	for _, m := range g.running() {
-		if m.config.Raft.HeartbeatTimeout != stableLeaderTimeout || m.raft.State() != raft.Follower {
-			return
-		}
-		votes := slices.ContainsFunc(m.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
-			return s.ID == identity.ServerID(m.identity) && s.Suffrage == raft.Voter
-		})
-		if votes && (next == nil || m.raft.LastIndex() > next.raft.LastIndex()) {
-			next = m
+// elector stands in for the election timers of a cluster with the timeouts of stableLeader. It counts polls instead of time.
+type elector struct {
+	mu              sync.Mutex // guards the fields below
+	polls, attempts int        // since the last election began; since the cluster last had a leader
+	term            uint64     // of the last election that it started, which deposes the leaders of earlier terms
+}
+
+// poll returns the member that leads in the highest term. If none leads, it returns nil and may start an election.
+func (e *elector) poll(members []*member) (leader *member) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	patience, newest := 50, e.term
+	for _, m := range members {
+		if term := m.raft.CurrentTerm(); term >= newest && m.leads(term) {
+			leader, newest = m, term
+		} else if m.raft.State() == raft.Candidate {
+			patience = 250 * (e.attempts + 1) // grows until it exceeds the duration of an election on this machine
 		}
 	}
-	if next != nil {
-		next.campaign()
+	if e.polls++; leader != nil {
+		e.polls, e.attempts = 0, 0
+	} else if e.polls > patience {
+		e.elect(members)
 	}
+	return leader
+}
+
+// elect makes the voter with the most recent log campaign. After failures, the other voters take turns, because that one may be isolated.
+func (e *elector) elect(members []*member) {
+	voters := slices.DeleteFunc(members, func(m *member) bool {
+		return m.config.Raft.HeartbeatTimeout != stableLeaderTimeout ||
+			!slices.ContainsFunc(votersOf(m.servers()), func(s raft.Server) bool { return s.ID == identity.ServerID(m.identity) })
+	})
+	if len(voters) == 0 {
+		return
+	}
+	slices.SortStableFunc(voters, func(a, b *member) int {
+		return cmp.Or(cmp.Compare(b.lastTerm(), a.lastTerm()), cmp.Compare(b.raft.LastIndex(), a.raft.LastIndex()))
+	})
+	next := voters[e.attempts%len(voters)]
+	if next.raft.State() != raft.Follower {
+		next.depose()
+	}
+	e.polls, e.attempts, e.term = 0, e.attempts+1, next.raft.CurrentTerm()+1
+	next.campaign()
+}
+
+// depose turns a leader or a candidate into a follower, with a vote request of a later term from a candidate that has no log.
+func (m *member) depose() {
+	m.inject(&raft.RequestVoteRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: m.raft.CurrentTerm() + 1, LeadershipTransfer: true,
+	})
 }
 
 // campaign makes the member start an election without waiting for its timer.
 func (m *member) campaign() {
+	m.inject(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}})
+}
+
+// inject hands a request to the member's raft, unless the member has stopped.
+func (m *member) inject(request any) {
 	response := make(chan raft.RPCResponse, 1)
-	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 	select {
-	case m.transport.requests <- raft.RPC{Command: now, RespChan: response}:
+	case m.transport.requests <- raft.RPC{Command: request, RespChan: response}:
 		<-response
-	case <-m.done:
-	case <-time.After(100 * time.Millisecond): // the member may be the leader by now
+	case <-m.transport.closed:
+	case <-time.After(stableLeaderTimeout):
 	}
 }
 

@@ -25,6 +25,7 @@ import (
 type testCluster struct {
 	t       testing.TB
 	configs []Config
+	elector elector
 
 	mu      sync.Mutex // guards members
 	members []*member
@@ -123,7 +124,7 @@ func (g *testCluster) add(bootstrap bool, change func(c *Config)) *member {
 	c.ClusterID = "test"
 	c.Bootstrap = bootstrap
 	c.RaftAddr = freeAddr(g.t)
-	relaxedTimeouts(&c.Raft)
+	stableLeader(&c)
 	if change != nil {
 		change(&c)
 	}
@@ -145,7 +146,7 @@ func (g *testCluster) join(i int, voter bool) {
 		if voter {
 			add = l.raft.AddVoter
 		}
-		return add(identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String()), 0, 10*time.Second).Error()
+		return add(identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String()), 0, testTimeout).Error()
 	})
 	if err != nil {
 		g.t.Fatal(err)
@@ -157,17 +158,9 @@ func (g *testCluster) join(i int, voter bool) {
 func (g *testCluster) leader() *member {
 	g.t.Helper()
 	var l *member
-	polls := 0
 	eventually(g.t, "a leader", func() bool {
-		for _, m := range g.running() {
-			if m.leadership.serving() && (l == nil || m.raft.CurrentTerm() > l.raft.CurrentTerm()) {
-				l = m
-			}
-		}
-		if polls++; l == nil && polls > 50 {
-			g.triggerElection()
-		}
-		return l != nil
+		l = g.elector.poll(g.running())
+		return l != nil && l.leadership.serving()
 	})
 	return l
 }
@@ -209,8 +202,10 @@ func (g *testCluster) mustApply(c task.Command) task.Result {
 	g.t.Helper()
 	c = once(c)
 	var r task.Result
+	var patience time.Duration // an isolated leader may never respond
 	eventually(g.t, "the command is applied", func() bool {
-		ctx, cancel := context.WithTimeout(g.t.Context(), 2*time.Second)
+		patience = min(patience+2*time.Second, stableLeaderTimeout)
+		ctx, cancel := context.WithTimeout(g.t.Context(), patience)
 		defer cancel()
 		var err error
 		r, err = g.leader().Propose(ctx, c)
@@ -254,7 +249,7 @@ func TestClusterReplicates(t *testing.T) {
 // after an unknown outcome must not create a duplicate.
 func TestFailoverLosesAndDuplicatesNothing(t *testing.T) {
 	t.Parallel()
-	g := newCluster(t, 3, nil)
+	g := newCluster(t, 3, electionTimers)
 	producer := uint64(g.mustApply(&task.OpenProducer{Name: "p"}).Items[0].ID)
 	var sequence, acked atomic.Uint64
 	var wg sync.WaitGroup
@@ -319,7 +314,7 @@ func TestFailoverLosesAndDuplicatesNothing(t *testing.T) {
 // TestDisconnectedLeaderReportsUnknownOutcome disconnects the leader while it has a proposal in flight.
 func TestDisconnectedLeaderReportsUnknownOutcome(t *testing.T) {
 	t.Parallel()
-	g := newCluster(t, 3, nil)
+	g := newCluster(t, 3, electionTimers)
 	var l *member
 	var notLeader *NotLeaderError
 	eventually(t, "a proposal reaches the disconnected leader", func() bool {

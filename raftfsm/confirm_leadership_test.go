@@ -14,7 +14,7 @@ import (
 // the standbys respond.
 func TestStandbysDoNotConfirmLeadership(t *testing.T) {
 	t.Parallel()
-	two := func(c *Config) { c.MaxVoters = 2 }
+	two := func(c *Config) { electionTimers(c); c.MaxVoters = 2 }
 	g := newCluster(t, 2, two)
 	for i := range 2 {
 		g.add(false, two)

@@ -59,7 +59,7 @@ func TestStandbyOfIdleClusterIsPromoted(t *testing.T) {
 	m := g.add(false, short)
 	id, address := identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String())
 	m.close(t) // the standby is unreachable when it is added, and the cluster becomes idle
-	if err := g.leader().raft.AddNonvoter(id, address, 0, 10*time.Second).Error(); err != nil {
+	if err := g.leader().raft.AddNonvoter(id, address, 0, testTimeout).Error(); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.checkpoints.take(nil); err != nil {

@@ -185,7 +185,7 @@ func TestDivergedFollowerStops(t *testing.T) {
 		}
 	}
 	if err := x.onLeader("the member is removed", func(l *member) error {
-		return l.raft.RemoveServer(identity.ServerID(m.identity), 0, 10*time.Second).Error()
+		return l.raft.RemoveServer(identity.ServerID(m.identity), 0, testTimeout).Error()
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestDivergedStandbyStops(t *testing.T) {
 	m := start(t, c)
 	address := raft.ServerAddress(m.network.Addr().String())
 	if err := x.onLeader("the member joins", func(l *member) error {
-		return l.raft.AddNonvoter(identity.ServerID(m.identity), address, 0, 10*time.Second).Error()
+		return l.raft.AddNonvoter(identity.ServerID(m.identity), address, 0, testTimeout).Error()
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -79,7 +79,7 @@ func TestUnwrittenConfigurationStopsLeader(t *testing.T) {
 	large := raft.ServerAddress(strings.Repeat("x", 8<<20)) // small entries still fit on the disk, so the member remains the leader
 	eventually(t, "the leader attempts the change", func() bool {
 		g.transfer(full)
-		err := full.raft.AddNonvoter("large", large, 0, 10*time.Second).Error()
+		err := full.raft.AddNonvoter("large", large, 0, testTimeout).Error()
 		if err == nil {
 			t.Fatal("the configuration entry fit on the disk")
 		}

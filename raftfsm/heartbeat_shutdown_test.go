@@ -31,11 +31,8 @@ func TestShutdownWaitsForHeartbeats(t *testing.T) {
 		})
 		rpc.Respond(nil, raft.ErrRaftShutdown)
 	})
-	select {
-	case <-entered:
-	case <-time.After(testTimeout):
-		t.Fatal("no heartbeat arrived")
-	}
+	g.leader().raft.VerifyLeader() // sends heartbeats
+	wait(t, entered)
 	m.close(t)
 	if err := <-written; err != nil {
 		t.Errorf("a write during the heartbeat: %v", err)

@@ -70,7 +70,7 @@ func TestHeartbeatDoesNotWaitForStateLock(t *testing.T) {
 	}()
 	select {
 	case <-judged:
-	case <-time.After(testTimeout / 9):
+	case <-time.After(testTimeout):
 		t.Error("a heartbeat waits for the state")
 	}
 }

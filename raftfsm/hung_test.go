@@ -64,6 +64,7 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	disk := disktest.New(t, 128<<20)
 	g := newCluster(t, 3, func(c *Config) {
+		electionTimers(c)
 		if c.NodeID == "n1" {
 			c.DataDir = filepath.Join(disk.Dir, "data")
 			c.Raft.HungDisk = 2 * testTimeout

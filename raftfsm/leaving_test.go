@@ -11,9 +11,7 @@ import (
 func (g *testCluster) release(what string, going []string, holds func() bool) {
 	g.t.Helper()
 	eventually(g.t, what, func() bool {
-		if err := g.leader().Release(g.t.Context(), going); err != nil && !leaderChanged(err) {
-			g.t.Fatal(err)
-		}
+		g.reconfigure(func(l *member) error { return l.Release(g.t.Context(), going) })
 		return holds()
 	})
 }

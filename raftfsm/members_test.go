@@ -47,13 +47,27 @@ func (g *testCluster) voters() []string {
 	return names
 }
 
+// reconfigure retries a change of the members until it succeeds. The leader refuses it while a quorum is slow to respond.
+func (g *testCluster) reconfigure(change func(l *member) error) {
+	g.t.Helper()
+	eventually(g.t, "the members change", func() bool {
+		err := change(g.leader())
+		if err != nil && !leaderChanged(err) && !errors.Is(err, ErrMajority) {
+			g.t.Fatal(err)
+		}
+		return err == nil
+	})
+}
+
 // remove removes a member through the current leader.
 func (g *testCluster) remove(name string) {
 	g.t.Helper()
-	err := g.onLeader("the member is removed", func(l *member) error { return l.Remove(g.t.Context(), name) })
-	if err != nil && !errors.Is(err, ErrNoMember) { // an earlier attempt may have succeeded without a response
-		g.t.Fatal(err)
-	}
+	g.reconfigure(func(l *member) error {
+		if err := l.Remove(g.t.Context(), name); !errors.Is(err, ErrNoMember) { // an earlier attempt may have succeeded without a response
+			return err
+		}
+		return nil
+	})
 }
 
 func (g *testCluster) awaitVoters(want ...string) {
@@ -163,9 +177,7 @@ func TestDemotedMemberStaysStandby(t *testing.T) {
 	g := newCluster(t, 3, nil)
 	i, m := g.follower()
 	name := m.identity.NodeID
-	if err := g.onLeader("the member is demoted", func(l *member) error { return l.Demote(t.Context(), name) }); err != nil {
-		t.Fatal(err)
-	}
+	g.reconfigure(func(l *member) error { return l.Demote(t.Context(), name) })
 	m.close(t)
 	m = g.restart(i) // the demotion survives a restart
 	wait(t, m.Ready())
@@ -193,9 +205,13 @@ func TestRemovingLeaderTransfersLeadership(t *testing.T) {
 		return m.Serving()
 	})
 	var notLeader *NotLeaderError
-	if err := m.Remove(t.Context(), name); !errors.As(err, &notLeader) {
-		t.Fatalf("the leader removes itself: %v", err)
-	}
+	eventually(t, "the leader redirects its own removal", func() bool {
+		err := m.Remove(t.Context(), name)
+		if err == nil {
+			t.Fatal("the leader has removed itself")
+		}
+		return errors.As(err, &notLeader)
+	})
 	eventually(t, "the next leader removes it", func() bool { return g.leader().Remove(t.Context(), name) == nil })
 	if v := g.voters(); len(v) != 2 || slices.Contains(v, name) {
 		t.Errorf("voters %v", v)
@@ -255,6 +271,7 @@ func TestBootstrapMakesAllFoundersVoters(t *testing.T) {
 		others = append(others, Founder{ServerID: string(identity.ServerID(m.identity)), Address: m.network.Addr().String()})
 	}
 	g.add(true, func(c *Config) { c.Founders = others })
+	g.leader()
 	for _, m := range g.members {
 		wait(t, m.Ready())
 	}

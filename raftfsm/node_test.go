@@ -39,6 +39,10 @@ type member struct {
 func (m *member) close(t testing.TB) {
 	t.Helper()
 	m.stop()
+	eventually(t, "the member has tried to transfer leadership", m.stopping.Load)
+	if m.raft.State() == raft.Leader && !isOnlyVoter(m.raft, m.transport.receiver.self) {
+		m.depose() // without a quorum, it would wait for its lease to end
+	}
 	wait(t, m.done)
 	if m.err != nil {
 		t.Fatalf("run: %v", m.err)

@@ -139,15 +139,16 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 	before := len(log.matching(slog.LevelWarn, address))
 	g.members[away].close(t)
 	eventually(t, "the leader logs the outage and raft retries", func() bool {
+		l.raft.VerifyLeader() // sends heartbeats
 		return len(log.matching(slog.LevelWarn, "a member is not responding")) > 0 && len(log.matching(slog.LevelDebug, "failed to heartbeat to")) > 5
 	})
-	if warnings := log.matching(slog.LevelWarn, address)[before:]; len(warnings) != 1 && l.leadership.serving() {
+	if warnings := log.matching(slog.LevelWarn, address)[before:]; len(warnings) != 1 {
 		t.Errorf("got %d warnings, want 1: %q", len(warnings), warnings)
 	}
 	back := len(log.matching(slog.LevelInfo, "a member has recovered")) // other members may have had brief outages
 	g.restart(away)
 	eventually(t, "the leader logs the recovery", func() bool {
-		return len(log.matching(slog.LevelInfo, "a member has recovered")) > back || !l.leadership.serving()
+		return len(log.matching(slog.LevelInfo, "a member has recovered")) > back
 	})
 }
 

@@ -46,7 +46,7 @@ func startRestored(t *testing.T, r *offline.Restore) *testCluster {
 		c := testConfig(t, o.Dir)
 		c.NodeID, c.RaftAddr, c.Bootstrap, c.ClusterID = o.NodeID, o.Address, false, ""
 		if len(r.Members) > 1 {
-			relaxedTimeouts(&c.Raft)
+			stableLeader(&c)
 		}
 		g.configs = append(g.configs, c)
 		m := start(t, c)
@@ -55,6 +55,7 @@ func startRestored(t *testing.T, r *offline.Restore) *testCluster {
 		g.mu.Unlock()
 		m.SetDiscoverer(g)
 	}
+	g.leader()
 	for _, m := range g.members {
 		wait(t, m.Ready())
 	}

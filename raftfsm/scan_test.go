@@ -42,7 +42,7 @@ var errHeld = errors.New("a filter is evaluated while writes have to wait")
 func (f *lockCheckContext) Err() error {
 	f.calls.Add(1)
 	for begin := time.Now(); !f.replica.mu.TryLock(); runtime.Gosched() { // other goroutines hold the lock briefly
-		if f.held.Load() || time.Since(begin) > 10*time.Second {
+		if f.held.Load() || time.Since(begin) > testTimeout {
 			f.held.Store(true)
 			return errHeld
 		}
