@@ -17,34 +17,44 @@ func (r *run) unique(prefix string) string { return fmt.Sprintf("%s-%d", prefix,
 
 // request repeats an idempotent call until it succeeds, through each of the given members in turn, or through all if none is given.
 func (r *run) request(what string, do func(context.Context, grpc.ClientConnInterface) error, members ...int) error {
+	attempt := r.inTurn(do, members)
+	return r.retry(what, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+		defer cancel()
+		return attempt(ctx)
+	})
+}
+
+// inTurn returns a function that calls do with the next of the given members, or of all members if none is given.
+func (r *run) inTurn(do func(context.Context, grpc.ClientConnInterface) error, members []int) func(context.Context) error {
 	if len(members) == 0 {
 		members = []int{0, 1, 2}
 	}
 	next := 0
-	return r.retry(what, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-		defer cancel()
+	return func(ctx context.Context) error {
 		next++
 		return do(ctx, r.cluster.conns[members[next%len(members)]])
-	})
+	}
 }
 
 // enqueue enqueues one task, like request.
 func (r *run) enqueue(requestID string, t *rowlockv1.NewTask, members ...int) (id string, err error) {
-	err = r.request("enqueue to "+t.GetQueue(), func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		reply, err := rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, &rowlockv1.EnqueueRequest{
-			RequestId: requestID, Tasks: []*rowlockv1.NewTask{t},
-		})
-		if err != nil {
-			return err
-		}
-		if refusal := reply.GetResults()[0].GetError(); refusal != nil {
-			return errors.New(refusal.GetMessage())
-		}
-		id = reply.GetResults()[0].GetTaskId()
-		return nil
+	err = r.request("enqueue to "+t.GetQueue(), func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		id, err = enqueueOnce(ctx, conn, requestID, t)
+		return err
 	}, members...)
 	return id, err
+}
+
+func enqueueOnce(ctx context.Context, conn grpc.ClientConnInterface, requestID string, t *rowlockv1.NewTask) (id string, err error) {
+	reply, err := rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, &rowlockv1.EnqueueRequest{RequestId: requestID, Tasks: []*rowlockv1.NewTask{t}})
+	if err != nil {
+		return "", err
+	}
+	if refusal := reply.GetResults()[0].GetError(); refusal != nil {
+		return "", errors.New(refusal.GetMessage())
+	}
+	return reply.GetResults()[0].GetTaskId(), nil
 }
 
 // lookUp returns a task, or nil if it does not exist.

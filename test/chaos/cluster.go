@@ -213,7 +213,7 @@ func (a commandResult) short() string {
 
 // command runs a rowlock command with the addresses of all members, listing the given member first.
 func (c *testCluster) command(ctx context.Context, through int, args ...string) (commandResult, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, fmt.Errorf("no response after %s", commandTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, fmt.Errorf("%w after %s", cluster.ErrTimeout, commandTimeout))
 	defer cancel()
 	code, stdout, stderr, err := process.Run(ctx, c.Binary, process.Options{
 		Args: args, Env: []string{"ROWLOCK_ADDR=" + strings.Join(c.AddrsFrom(through), ","), "TMPDIR=" + filepath.Dir(c.dir)},

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"os"
 	"syscall"
 	"time"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // fault is a disruption that may overlap with others. A run with -single injects faults instead of steps.
@@ -33,6 +36,10 @@ func allFaults() []fault {
 		{"clock-behind", "wrong clocks, behind", 3, needsTestClock, false, (*run).clockBehind},
 		{"slow-link", "slow links", 4, needsThrottle, false, (*run).slowLink},
 		{"slow-catch-up", "followers catching up over slow links", 1, needsThrottle, true, (*run).catchUpSlowly},
+		{"jitter", "links with changing delay and jitter", 6, needsDelay, false, (*run).jitter},
+		{"delay-rise", "bulk writes after a rise in delay", 1, needsDelay, true, (*run).raiseDelay},
+		{"slow-disk", "slow fsyncs", 6, needsSlowDisks, false, (*run).slowDisk},
+		{"slow-election", "elections with slow fsyncs", 3, needsSlowDisks, true, (*run).electSlowly},
 		{"snapshot-leader", "leaders frozen while sending a snapshot", 1, needsNothing, true, (*run).freezeSender},
 		{"snapshot-follower", "followers frozen while receiving a snapshot", 1, needsNothing, true, (*run).freezeReceiver},
 		{"largest", "bulk cancellations of the largest values", 1, needsNothing, true, (*run).cancelLargest},
@@ -138,6 +145,52 @@ func (r *run) fillDisk(random *rand.Rand) error {
 	}
 	pause(r.ctx, gap)
 	return r.cluster.network.empty(i)
+}
+
+// withSlowDisks adds 100 to 300 ms to each fsync of the given members while do runs. Other faults may hit the same members.
+func (r *run) withSlowDisks(random *rand.Rand, members []int, do func() error) error {
+	r.diskLock.Lock()
+	defer r.diskLock.Unlock()
+	delay, before := time.Duration(1+random.IntN(3))*100*time.Millisecond, r.disks.delayed.Load()
+	r.say("each fsync of the members %d takes %s", members, delay)
+	for _, i := range members {
+		r.disks.setDelay(i, delay)
+		defer r.disks.setDelay(i, 0)
+	}
+	if err := do(); err != nil || r.disks.delayed.Load() > before {
+		return err
+	}
+	return errNotInjected
+}
+
+func (r *run) slowDisk(random *rand.Rand) error {
+	members, gap := random.Perm(size)[:1+random.IntN(size)], time.Second+upTo(random, r.atMost(8*time.Second))
+	return r.withSlowDisks(random, members, func() error { pause(r.ctx, gap); return nil })
+}
+
+// electSlowly kills the leader, and checks that the other two members elect a leader and accept a write while their disks are slow.
+func (r *run) electSlowly(random *rand.Rand) error {
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
+		return err
+	}
+	leader, _, err := r.leader()
+	if err != nil {
+		return err
+	}
+	queue := r.unique("election")
+	err = r.withSlowDisks(random, others(leader), func() error {
+		if err := r.cluster.kill(leader); err != nil {
+			return err
+		}
+		began := time.Now()
+		_, err := r.checkWrite("with slow disks after the leader was killed", &rowlockv1.NewTask{Queue: queue}, others(leader)...)
+		r.say("waited %s for a write after kill -9 of leader %s", time.Since(began).Round(time.Millisecond), name(leader))
+		return err
+	})
+	if err != nil && !errors.Is(err, errNotInjected) {
+		return err
+	}
+	return cmp.Or(r.cluster.Start(r.ctx, leader), r.discard(queue), err)
 }
 
 // wipeWithPeerDown checks that a wiped member cannot help to lose acknowledged writes. It freezes one member, so that only the other two have the

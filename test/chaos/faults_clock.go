@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"debug/buildinfo"
 	"errors"
@@ -95,7 +96,7 @@ func (r *run) wrongClock(random *rand.Rand, offset time.Duration) error {
 		pause(r.ctx, gap)
 		r.resumed = time.Now()
 	}
-	return errors.Join(r.checkWitnesses(before), r.checkWitnesses(during), r.checkStateTime())
+	return cmp.Or(r.checkWitnesses(before), r.checkWitnesses(during), r.checkStateTime())
 }
 
 // withWrongClock shifts the clock of member i and asks that member to lead, because a new leader consults its wall clock. It calls midway

@@ -19,6 +19,12 @@ const (
 	missedBytes  = 1_040_000
 	// catchUpTime is roughly the longest time for which the missed data may occupy the link.
 	catchUpTime = 30 * time.Second
+
+	// The round trip between members varies between these two.
+	nearRoundTrip = 2 * time.Millisecond
+	farRoundTrip  = 100 * time.Millisecond
+	// bulkValues is the number of values of missedBytes that the cluster must replicate within progressBound at farRoundTrip.
+	bulkValues = 16
 )
 
 // withSlowLink limits the bandwidth between member i and its peers while do runs. Clients are not affected.
@@ -36,6 +42,67 @@ func (r *run) slowLink(random *rand.Rand) error {
 	i, rate, gap := random.IntN(size), uint64(mbit/4)<<random.IntN(5), 500*time.Millisecond+upTo(random, r.atMost(8*time.Second))
 	r.say("the link of %s carries %d kbit/s for %s", name(i), rate/1000, gap.Round(time.Millisecond))
 	return r.withSlowLink(i, rate, func() error { pause(r.ctx, gap); return nil })
+}
+
+// withDelay delays the packets between members while do runs. The round trip is nearRoundTrip at first. Clients are not affected.
+func (r *run) withDelay(do func() error) error {
+	r.partitionLock.Lock() // delayed packets would bypass a partition
+	defer r.partitionLock.Unlock()
+	network := r.cluster.network
+	network.setRoundTrip(nearRoundTrip)
+	if err := network.divert(r.ctx, "add"); err != nil {
+		return err
+	}
+	return errors.Join(do(), network.divert(context.WithoutCancel(r.ctx), "del"))
+}
+
+// jitter changes the round trip at random, at an interval between 10 and 640 ms.
+func (r *run) jitter(random *rand.Rand) error {
+	every, gap := 10*time.Millisecond<<random.IntN(7), time.Second+upTo(random, r.atMost(8*time.Second))
+	return r.withDelay(func() error {
+		r.say("the round trip changes every %s for %s", every, gap.Round(time.Millisecond))
+		for began := time.Now(); time.Since(began) < gap && pause(r.ctx, every); {
+			r.cluster.network.setRoundTrip(nearRoundTrip + upTo(random, farRoundTrip-nearRoundTrip))
+		}
+		return nil
+	})
+}
+
+// raiseDelay checks that a rise of the round trip does not throttle replication. It writes the same values before and after the rise, and
+// adds the first time to the bound, to allow for the speed of the machine.
+func (r *run) raiseDelay(random *rand.Rand) error {
+	leader, err := r.settledLeader()
+	if err != nil {
+		return err
+	}
+	t := &rowlockv1.NewTask{Queue: r.unique("delay"), Payload: largestValue(random)[:missedBytes]}
+	return r.withDelay(func() error {
+		began := time.Now()
+		if _, err := r.enqueueLargest(t.GetQueue(), t.GetPayload(), bulkValues, leader); err != nil {
+			return err
+		}
+		near, written := time.Since(began), 0
+		if err := r.discard(t.GetQueue()); err != nil {
+			return err
+		}
+		r.cluster.network.setRoundTrip(farRoundTrip)
+		began = time.Now()
+		err := within(r.ctx, progressBound+near, "replicate after a rise in delay", func(ctx context.Context) error {
+			_, err := enqueueOnce(ctx, r.cluster.conns[leader], fmt.Sprint(t.GetQueue(), "-far-", written), t)
+			if err == nil {
+				written++
+			}
+			if written < bulkValues {
+				return errors.Join(fmt.Errorf("%d of %d values were accepted", written, bulkValues), err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		r.say("%d MB took %.1f s at a round trip of %s, and %.1f s at %s", bulkValues, near.Seconds(), nearRoundTrip, time.Since(began).Seconds(), farRoundTrip)
+		return r.discard(t.GetQueue())
+	})
 }
 
 // catchUpSlowly checks that a follower that missed large entries catches up over a slow link.
@@ -68,12 +135,11 @@ func (r *run) catchUpSlowly(random *rand.Rand) error {
 	return errors.Join(r.discard(queue), r.cluster.awaitHealthy(r.ctx))
 }
 
-// killFollower waits until the cluster is healthy, and kills a random follower.
-func (r *run) killFollower(random *rand.Rand) (follower int, err error) {
+// settledLeader waits until the cluster is healthy and at its highest feature level, and returns the leader.
+func (r *run) settledLeader() (leader int, err error) {
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return 0, err
 	}
-	var leader int
 	// The feature level cannot rise while a member is down, and the lowest levels refuse large values.
 	err = r.retry("wait for the feature level", func(context.Context) error {
 		var status *rowlockv1.GetStatusResponse
@@ -82,6 +148,12 @@ func (r *run) killFollower(random *rand.Rand) (follower int, err error) {
 		}
 		return err
 	})
+	return leader, err
+}
+
+// killFollower waits until the cluster has settled, and kills a random follower.
+func (r *run) killFollower(random *rand.Rand) (follower int, err error) {
+	leader, err := r.settledLeader()
 	if err != nil {
 		return 0, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/cluster"
 )
 
 const (
@@ -62,8 +63,9 @@ func (r *run) freezeInSnapshot(random *rand.Rand, sender bool) error {
 // writeWithout checks that the cluster accepts a write while a member is frozen, and lets that member continue after gap.
 func (r *run) writeWithout(frozen int, queue string, gap time.Duration) error {
 	began := time.Now()
-	if _, err := r.enqueue(r.unique(queue), &rowlockv1.NewTask{Queue: queue}, others(frozen)...); err != nil {
-		return fmt.Errorf("%s is frozen in a snapshot transfer, and the other two accept no write: %w", name(frozen), err)
+	when := "while " + name(frozen) + " is frozen in a snapshot transfer"
+	if _, err := r.checkWrite(when, &rowlockv1.NewTask{Queue: queue}, others(frozen)...); err != nil {
+		return err
 	}
 	r.say("the other two accepted a write after %s", time.Since(began).Round(time.Millisecond))
 	pause(r.ctx, gap)
@@ -118,7 +120,7 @@ func (r *run) freezeWhileReceiving(late int, goal uint64, sender bool) (frozen i
 
 // awaitSnapshot waits until member i is receiving a snapshot, and returns the leader.
 func (r *run) awaitSnapshot(i int, goal uint64) (leader int, err error) {
-	ctx, cancel := context.WithTimeout(r.ctx, recoveryTimeout)
+	ctx, cancel := context.WithTimeoutCause(r.ctx, recoveryTimeout, cluster.ErrTimeout)
 	defer cancel()
 	for pause(ctx, 5*time.Millisecond) { // until would poll too rarely for a transfer over loopback
 		if r.receivedBytes(i) > 0 {

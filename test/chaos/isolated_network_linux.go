@@ -12,7 +12,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // isolatedVariable is set in the environment of the process that runs in its own namespaces.
@@ -22,7 +27,8 @@ const isolatedVariable = "CHAOS_ISOLATED"
 const (
 	hubAddress    = "10.83.7.254"
 	memberAddress = "10.83.7.%d"
-	diskBytes     = 1 << 30 // per member
+	memberSubnet  = "10.83.7.0/25" // excludes the hub
+	diskBytes     = 1 << 30        // per member
 	// blackHole is a hardware address that no interface has. Packets sent to it are dropped, which breaks a link in one direction.
 	blackHole = "02:00:00:00:00:ff"
 )
@@ -62,7 +68,13 @@ func runIsolated() (code int, ran bool) {
 }
 
 // isolatedNetwork gives each member its own network namespace and a small disk.
-type isolatedNetwork struct{ disks [size]string }
+type isolatedNetwork struct {
+	disks [size]string
+
+	delayLine  *os.File     // a TUN device that returns each packet after delay; may be nil
+	delay      atomic.Int64 // in nanoseconds
+	forwarding sync.WaitGroup
+}
 
 // newIsolatedNetwork sets up the namespaces. If that is impossible, it returns nil and the reason.
 func newIsolatedNetwork(ctx context.Context) (*isolatedNetwork, error) {
@@ -98,7 +110,7 @@ func addressOf(i int) string { return fmt.Sprintf(memberAddress, i+1) }
 
 func ip(ctx context.Context, args ...string) error {
 	if out, err := exec.CommandContext(ctx, "ip", args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("ip %v: %w: %s", args, err, out)
+		return fmt.Errorf("%w: ip %v: %w: %s", errHarness, args, err, out)
 	}
 	return nil
 }
@@ -111,7 +123,7 @@ func tc(ctx context.Context, namespace string, commands ...string) error {
 	}
 	cmd.Stdin = strings.NewReader(strings.Join(commands, "\n") + "\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("tc %q: %w: %s", commands, err, out)
+		return fmt.Errorf("%w: tc %q: %w: %s", errHarness, commands, err, out)
 	}
 	return nil
 }
@@ -135,6 +147,65 @@ func (a *isolatedNetwork) throttle(ctx context.Context, i int, rate uint64) erro
 
 func (a *isolatedNetwork) unthrottle(ctx context.Context, i int) error {
 	return errors.Join(tc(ctx, "", "qdisc del dev "+name(i)+" root"), tc(ctx, name(i), "qdisc del dev eth0 root"))
+}
+
+// openDelayLine makes the hub pass the packets that it routes through this process, because many kernels lack netem.
+func (a *isolatedNetwork) openDelayLine(ctx context.Context) error {
+	const device, capacity = "delay", 1 << 14 // in packets
+	request, err := unix.NewIfreq(device)
+	if err != nil {
+		return err
+	}
+	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open /dev/net/tun: %w", err)
+	}
+	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
+		return errors.Join(fmt.Errorf("create a TUN device: %w", err), unix.Close(fd))
+	}
+	a.delayLine = os.NewFile(uintptr(fd), device)
+	a.forwarding.Go(func() { a.forward(capacity) })
+	set := func(key, value string) error { return os.WriteFile("/proc/sys/net/ipv4/"+key, []byte(value), 0) } // in the hub's namespace
+	return errors.Join(
+		set("ip_forward", "1"), set("conf/all/rp_filter", "0"), set("conf/"+device+"/rp_filter", "0"),
+		ip(ctx, "link", "set", device, "txqueuelen", strconv.Itoa(capacity), "up"),
+		ip(ctx, "route", "add", "default", "dev", device, "table", "1"), ip(ctx, "rule", "add", "iif", "hub", "table", "1"),
+	)
+}
+
+// forward returns the packets of the delay line in order, until it is closed.
+func (a *isolatedNetwork) forward(capacity int) {
+	type packet struct {
+		data []byte
+		due  time.Time
+	}
+	packets := make(chan packet, capacity)
+	defer close(packets)
+	a.forwarding.Go(func() {
+		for p := range packets {
+			time.Sleep(time.Until(p.due))
+			_, _ = a.delayLine.Write(p.data) // TCP retransmits a lost packet
+		}
+	})
+	for buffer := make([]byte, 1<<16); ; {
+		n, err := a.delayLine.Read(buffer)
+		if err != nil {
+			return
+		}
+		packets <- packet{slices.Clone(buffer[:n]), time.Now().Add(time.Duration(a.delay.Load()))}
+	}
+}
+
+func (a *isolatedNetwork) setRoundTrip(d time.Duration) { a.delay.Store(int64(d / 2)) }
+
+// divert adds ("add") or deletes ("del") the routes that send the packets between members through the delay line.
+func (a *isolatedNetwork) divert(ctx context.Context, verb string) error {
+	var errs []error
+	for i := range size {
+		errs = append(errs, ip(ctx, "-n", name(i), "route", verb, memberSubnet, "via", hubAddress))
+	}
+	return errors.Join(errs...)
 }
 
 // cut drops all packets from one member to another until heal is called.
@@ -170,9 +241,13 @@ func (a *isolatedNetwork) resize(i int, bytes uint64) error {
 	return syscall.Mount("tmpfs", a.disks[i], "tmpfs", syscall.MS_REMOUNT, "size="+strconv.FormatUint(bytes, 10))
 }
 
-// end unmounts the disks. If keep is not empty, it first copies their contents to that directory.
+// end closes the delay line and unmounts the disks. If keep is not empty, it first copies their contents to that directory.
 func (a *isolatedNetwork) end(keep string) error {
 	var errs []error
+	if a.delayLine != nil {
+		errs = append(errs, a.delayLine.Close())
+		a.forwarding.Wait()
+	}
 	for i, disk := range a.disks {
 		if disk == "" {
 			continue

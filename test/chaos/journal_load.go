@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,8 +19,6 @@ import (
 const (
 	journalQueue   = "journal"
 	journalWorkers = 2
-	// journalDrain is how long the tasks with journals may take to finish once the faults have ended.
-	journalDrain = 2 * time.Minute
 )
 
 // journalLoad runs tasks that record steps, spawn children, sleep and wait for a signal.
@@ -27,6 +26,7 @@ type journalLoad struct {
 	ledger   *journalLedger
 	stop     context.CancelFunc // stops the producer
 	producer sync.WaitGroup
+	leases   atomic.Int64
 }
 
 func (l *journalLoad) begin(s *single) {
@@ -72,7 +72,8 @@ func (c *caller) produceJournals(ctx context.Context) {
 	}
 }
 
-// workJournals runs tasks. After any error it closes its session, which releases any lease that it may hold.
+// workJournals runs tasks. After any error it closes its session, which releases any lease that it may hold. It sends no
+// heartbeats, so its sessions also expire in the middle of tasks.
 func (c *caller) workJournals() {
 	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, 50*time.Millisecond) {
 		var session uint64
@@ -108,6 +109,7 @@ func (c *caller) runJournal(ctx context.Context, conn grpc.ClientConnInterface, 
 		return err
 	}
 	t := leased.GetTasks()[0]
+	c.journals.leases.Add(1)
 	waits := false
 	if t.GetKind() == "child" {
 		c.violationIf(c.journals.ledger.childRan(string(t.GetPayload()), t.GetId()))
@@ -177,24 +179,18 @@ func (c *caller) violationIf(err error) {
 }
 
 // finish waits until every task has completed, which shows that none missed its wake-up, and checks each final journal.
-func (l *journalLoad) finish(c *caller) error {
-	l.stop()
+func (l *journalLoad) finish(r *run) error {
 	l.producer.Wait()
-	deadline := time.Now().Add(journalDrain)
+	if err := r.drain(journalQueue, &l.leases); err != nil {
+		return err
+	}
 	for _, id := range l.ledger.parents {
-		var t *rowlockv1.Task
-		for t.GetState() != rowlockv1.Task_completed {
-			if time.Now().After(deadline) || t != nil && !pause(c.ctx, 50*time.Millisecond) {
-				return fmt.Errorf("task %s has not completed: %v", id, t)
-			}
-			t = &rowlockv1.Task{}
-			_, _ = c.call(func(ctx context.Context, conn grpc.ClientConnInterface) error { // the loop retries on errors
-				reply, err := rowlockv1.NewTaskServiceClient(conn).GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
-				if err == nil {
-					t = reply.GetTask()
-				}
-				return err
-			})
+		t, err := r.lookUp(id)
+		if err != nil {
+			return err
+		}
+		if t.GetState() != rowlockv1.Task_completed {
+			return fmt.Errorf("task %s has not completed: %v", id, t)
 		}
 		if err := l.ledger.check(id, math.MaxUint64, t.GetJournal().GetEntries()); err != nil {
 			return err

@@ -1,6 +1,10 @@
 package main
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
 
 // requirement is what a step or fault needs besides a cluster.
 type requirement int
@@ -10,6 +14,8 @@ const (
 	needsIsolation             // an isolatedNetwork
 	needsThrottle              // an isolatedNetwork whose links can be throttled
 	needsTestClock             // a binary whose clock can be shifted
+	needsDelay                 // an isolatedNetwork with a delay line
+	needsSlowDisks             // a kernel that supports slowDisks
 )
 
 // errNotInjected means that a step or fault missed the moment that it was waiting for. That is no violation, but it must not be counted.
@@ -25,11 +31,29 @@ func (r *run) findRequirements(isolation error) {
 		}
 	}
 	r.met[needsThrottle] = r.leftOut == nil
+	if isolation == nil {
+		r.prepare(needsDelay, "delayed links", func() error { return r.cluster.network.openDelayLine(r.ctx) })
+	}
+	r.prepare(needsSlowDisks, "slow fsyncs", func() (err error) {
+		r.disks, err = newSlowDisks(r.cluster.dir, r.cancel)
+		return err
+	})
 	if !r.met[needsTestClock] {
 		r.leftOut = errors.Join(r.leftOut, errors.New("wrong clocks are left out: build the binary with -tags faultinject"))
 	}
 	if r.leftOut != nil {
 		r.say("%s", r.leftOut)
+	}
+}
+
+// prepare sets up a requirement, unless the plan has no use for it.
+func (r *run) prepare(need requirement, faults string, setUp func() error) {
+	if len(r.plan) > 0 && !slices.ContainsFunc(r.plan, func(step string) bool { return stepNamed(step).needs == need }) {
+		return
+	}
+	err := setUp()
+	if r.met[need] = err == nil; err != nil {
+		r.leftOut = errors.Join(r.leftOut, fmt.Errorf("%s are left out: %w", faults, err))
 	}
 }
 

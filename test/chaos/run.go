@@ -26,14 +26,16 @@ type run struct {
 
 	cluster *testCluster
 	client  *client.Client // used by audits and unary workers
+	disks   *slowDisks     // nil unless needsSlowDisks is met
 	ledger  *ledger
 	tally   *tally
 	dest    string // the destination of backups and the log archive
 
 	memberLocks   [size]sync.Mutex // held while a fault affects that member
-	partitionLock sync.Mutex       // held during a network partition
+	partitionLock sync.Mutex       // held during a network partition or delay
 	clockLock     sync.Mutex       // held while a member's clock is wrong
 	linkLock      sync.Mutex       // held while a link is slow
+	diskLock      sync.Mutex       // held while disks are slow
 
 	names atomic.Int64 // see unique
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,14 +12,24 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/faultproxy"
 	"github.com/rowlock/rowlock/test/history"
 )
 
-// lanes is the number of concurrent faults with -single.
-const lanes = 2
+const (
+	// lanes is the number of concurrent faults with -single.
+	lanes = 2
+	// maxMissed is the number of faults that may miss their moment before a history without a fault gives up.
+	maxMissed = 3
+)
+
+// errHarness marks a failure that says nothing about the cluster.
+var errHarness = errors.New("error of the harness")
 
 // single is a short run on independent tasks. It records every call and its response, and checks that the history is linearizable.
 type single struct {
@@ -26,8 +37,13 @@ type single struct {
 	history  *history.History
 	load     singleLoad
 	journals journalLoad
+	sdk      sdkLoad
+	proxies  []*faultproxy.Proxy // closed after the load has ended
 	report   report
 	overlap  sync.RWMutex // held during a fault; exclusively if the fault must be alone
+
+	ready            time.Time    // when startup ended
+	injected, missed atomic.Int64 // count faults
 }
 
 // report is the result that test/linearizability reads.
@@ -35,28 +51,44 @@ type report struct {
 	Seed          uint64         `json:"seed"`
 	Seconds       float64        `json:"seconds"`
 	Faults        map[string]int `json:"faults"`
+	Counts        map[string]int `json:"counts"` // what the load did
 	LeaderChanges int            `json:"leader_changes"`
 	Tasks         int            `json:"tasks"`
 	Operations    int            `json:"operations"`
 	Violation     string         `json:"violation,omitempty"`
+	Timeout       string         `json:"timeout,omitempty"`
+	Error         string         `json:"error,omitempty"`
 	LeftOut       string         `json:"left_out,omitempty"`
+}
+
+// record files err, which may be nil, as an error of the harness, a timeout of the harness or a violation. It returns err with that label.
+func (r *report) record(err error) error {
+	field := &r.Error
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, errHarness):
+	case errors.Is(err, cluster.ErrTimeout):
+		field, err = &r.Timeout, fmt.Errorf("timeout of the harness: %w", err)
+	case errors.Is(err, context.Canceled): // the run was interrupted
+	default:
+		field, err = &r.Violation, fmt.Errorf("violation: %w", err)
+	}
+	*field = strings.TrimSpace(*field + "\n" + err.Error())
+	return err
 }
 
 // playSingle performs a run with -single and writes its report.
 func (r *run) playSingle() error {
 	s := &single{run: r, history: history.New()}
-	err := s.play()
-	if cause := context.Cause(r.ctx); cause != nil {
-		err = cause
-	}
-	s.report.Seed, s.report.Seconds, s.report.Faults = r.seed, time.Since(r.began).Seconds(), r.tally.counts()
+	err := s.playAndCheck()
+	s.report.Seed, s.report.Seconds = r.seed, time.Since(r.began).Seconds()
+	s.report.Faults, s.report.Counts = map[string]int{}, r.tally.counts()
 	for _, f := range allFaults() {
 		if s.possible(&f) {
-			s.report.Faults[f.name] += 0 // so that the table shows which faults were never injected
+			s.report.Faults[f.name] = s.report.Counts[f.name] // even 0, so that the table shows which faults were never injected
+			delete(s.report.Counts, f.name)
 		}
-	}
-	if err != nil {
-		s.report.Violation = err.Error()
 	}
 	if r.leftOut != nil {
 		s.report.LeftOut = r.leftOut.Error()
@@ -71,13 +103,22 @@ func (r *run) playSingle() error {
 	return errors.Join(err, bad)
 }
 
-func (s *single) play() (err error) {
-	if err := s.createCluster("--session-ttl", "60s"); err != nil {
-		return err
+// playAndCheck checks the history and the members' logs however the run ends, so that a timeout hides no violation.
+func (s *single) playAndCheck() error {
+	if err := s.createCluster("--session-ttl", singleSessionTTL.String()); err != nil {
+		return s.report.record(fmt.Errorf("%w: %w", errHarness, err))
 	}
-	defer func() { err = errors.Join(err, s.close(err != nil)) }()
+	err := s.play()
+	for _, proxy := range s.proxies {
+		proxy.Close()
+	}
+	err = errors.Join(s.report.record(cmp.Or(context.Cause(s.ctx), err)), s.report.record(s.checkHistory()))
+	return errors.Join(err, s.report.record(s.close(err != nil)))
+}
+
+func (s *single) play() error {
 	if !slices.ContainsFunc(allFaults(), func(f fault) bool { return s.possible(&f) }) {
-		return errors.Join(errors.New("none of the selected faults is possible"), s.leftOut)
+		return errors.Join(fmt.Errorf("%w: none of the selected faults is possible", errHarness), s.leftOut)
 	}
 	s.cluster.memoryLimit.Store(singleMemoryLimit)
 	if err := s.cluster.Start(s.ctx); err != nil {
@@ -89,56 +130,70 @@ func (s *single) play() (err error) {
 	s.load.begin(s)
 	defer s.load.end()
 	s.journals.begin(s)
+	if err := s.sdk.begin(s); err != nil {
+		return fmt.Errorf("%w: %w", errHarness, err)
+	}
 	events := &watcher{caller: s.caller(0), states: map[string]rowlockv1.Task_State{}}
 	watching, unwatch := context.WithCancel(s.ctx)
-	var follows, troubles sync.WaitGroup
+	var follows sync.WaitGroup
 	follows.Go(func() { events.follow(watching) })
 	defer func() { unwatch(); follows.Wait() }()
-	errs := make([]error, lanes)
-	for lane := range lanes {
-		troubles.Go(func() {
-			if errs[lane] = s.injectFaults(uint64(lane)); errs[lane] != nil {
-				s.violation(errs[lane])
-			}
-		})
-	}
-	troubles.Wait()
-	if err := errors.Join(errs...); err != nil {
+	if err := s.runLanes(); err != nil {
 		return err
 	}
 	return s.finish(events)
 }
 
+// runLanes injects faults for the length of the history, counted from now.
+func (s *single) runLanes() error {
+	s.ready = time.Now()
+	var running sync.WaitGroup
+	for lane := range uint64(lanes) {
+		running.Go(func() { s.injectFaults(lane) })
+	}
+	running.Wait()
+	if s.ctx.Err() == nil && s.injected.Load() == 0 {
+		return fmt.Errorf("%w: no fault was injected in %s", errHarness, s.length)
+	}
+	return context.Cause(s.ctx)
+}
+
+// timeIsUp reports whether no more faults may begin. A history whose only faults missed their moment gets more time.
+func (s *single) timeIsUp() bool {
+	missed := s.missed.Load()
+	return s.ctx.Err() != nil || time.Since(s.ready) >= s.length && (s.injected.Load() > 0 || missed == 0 || missed >= maxMissed)
+}
+
 // injectFaults injects one fault after another until the time is up.
-func (s *single) injectFaults(lane uint64) error {
-	for n := uint64(0); ; n++ {
+func (s *single) injectFaults(lane uint64) {
+	for n := uint64(0); !s.timeIsUp(); n++ {
 		random := rand.New(rand.NewPCG(s.seed, lane<<32|n))
 		f := pickFault(random, s.possible)
-		if !pause(s.ctx, 100*time.Millisecond+upTo(random, 600*time.Millisecond)) || time.Since(s.began) >= s.length {
-			return context.Cause(s.ctx)
-		}
-		if err := s.inject(f, random); err != nil {
-			return fmt.Errorf("%s: %w", f.name, err)
-		}
+		pause(s.ctx, 100*time.Millisecond+upTo(random, 600*time.Millisecond))
+		s.inject(f, random)
 	}
 }
 
 // inject injects a fault when the other lanes allow it, unless the time is up by then.
-func (s *single) inject(f *fault, random *rand.Rand) error {
+func (s *single) inject(f *fault, random *rand.Rand) {
 	lock := s.overlap.RLocker()
 	if f.alone {
 		lock = &s.overlap
 	}
 	lock.Lock()
 	defer lock.Unlock()
-	if s.ctx.Err() != nil || time.Since(s.began) >= s.length {
-		return nil
+	if s.timeIsUp() {
+		return
 	}
-	err := s.count(f.name, f.do(s.run, random))
-	if err != nil {
-		s.violation(fmt.Errorf("%s: %w", f.name, err)) // before another lane finds the cluster in this state
+	err := f.do(s.run, random)
+	if errors.Is(err, errNotInjected) {
+		s.missed.Add(1)
+	} else {
+		s.injected.Add(1)
 	}
-	return err
+	if err := s.count(f.name, err); err != nil {
+		s.cancel(fmt.Errorf("%s: %w", f.name, err)) // before another lane finds the cluster in this state
+	}
 }
 
 // possible reports whether a fault is available on this machine and selected by -plan and -without.
@@ -153,25 +208,39 @@ func (s *single) possible(f *fault) bool {
 
 // finish stops the load and runs the final checks.
 func (s *single) finish(events *watcher) error {
+	s.journals.stop()
+	s.sdk.stop()
+	if err := s.checkHealed(); err != nil {
+		return err
+	}
 	if err := s.cluster.awaitHealthy(s.ctx); err != nil {
 		return err
 	}
-	if err := s.journals.finish(s.caller(0)); err != nil {
+	if err := cmp.Or(s.sdk.finish(s.run), s.journals.finish(s.run)); err != nil {
 		return err
 	}
+	fenced := until(s.ctx, recoveryTimeout, func(context.Context) bool { return s.tally.counts()[lateOutcomes] > 0 })
 	s.load.end()
+	if err := s.checkSessionsExpire(); err != nil { // an expiry after the audit would change the tasks' states
+		return err
+	}
+	if fenced != nil {
+		return fmt.Errorf("send an outcome under an expired lease: %w", fenced)
+	}
 	found, err := s.auditAll(s.ctx, "the end")
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(events.caughtUp(s.ctx, found), s.checkHashes(), s.cluster.checkAlive()); err != nil {
-		return err
-	}
+	return cmp.Or(events.caughtUp(s.ctx, found), s.checkHashes())
+}
+
+// checkHistory checks that the history is linearizable. The load must have ended.
+func (s *single) checkHistory() error {
 	r := s.history.Check()
 	s.report.Tasks, s.report.Operations = r.Tasks, r.Operations
 	s.say("%d operations on %d tasks, %d changes of the leader", r.Operations, r.Tasks, s.report.LeaderChanges)
-	if r.Tasks == 0 {
-		return errors.New("no task was created")
+	if len(r.Violations) == 0 && r.Undecided > 0 {
+		return fmt.Errorf("%w: %w", cluster.ErrTimeout, r.Err())
 	}
 	return r.Err()
 }
@@ -179,7 +248,7 @@ func (s *single) finish(events *watcher) error {
 // createCluster creates the run's cluster, in an isolatedNetwork if possible.
 func (r *run) createCluster(flags ...string) (err error) {
 	dir, logs := filepath.Join(r.dir, "group"), filepath.Join(r.dir, "logs")
-	for _, d := range []string{logs, r.dest} {
+	for _, d := range []string{dir, logs, r.dest} {
 		if err := os.MkdirAll(d, 0o750); err != nil {
 			return err
 		}

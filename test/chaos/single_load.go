@@ -22,6 +22,10 @@ const (
 	singleQueue     = "single"
 	singleProducers = 2
 	singleWorkers   = 3
+	// singleSessionTTL is so short that faults make sessions expire.
+	singleSessionTTL = 3 * time.Second
+	// lateOutcomes is the name in the tally for the outcomes that test the fencing of expired leases.
+	lateOutcomes = "outcomes sent after their leases had expired"
 	// callTimeout is the timeout of one call.
 	callTimeout = 1500 * time.Millisecond
 	// repeats is the maximum number of retries of a call that gets no response.
@@ -48,6 +52,7 @@ func (l *singleLoad) begin(s *single) {
 	for i := range singleWorkers {
 		l.wait.Go(func() { s.caller(i).work() })
 	}
+	l.wait.Go(func() { s.caller(0).stall() })
 	l.wait.Go(func() { s.caller(1).operate() })
 	l.wait.Go(func() { s.caller(2).watch() })
 	for i := range size {
@@ -157,53 +162,96 @@ func itemOutcome(s *rowlockv1.Status) history.Answer {
 // produce enqueues tasks, up to 12 per call.
 func (c *caller) produce(name string) {
 	for n := 0; c.load.ctx.Err() == nil; n++ {
-		request := &rowlockv1.EnqueueRequest{RequestId: fmt.Sprintf("enqueue-%s-%d", name, n)}
-		for k := range 1 + rand.IntN(12) {
-			request.Tasks = append(request.Tasks, &rowlockv1.NewTask{
-				Queue: singleQueue, Kind: "single", Payload: fmt.Appendf(nil, "%s/%d", request.GetRequestId(), k), MaxWorkerDeaths: 100,
-				Backoff:      &rowlockv1.Backoff{DelaysSeconds: []float64{0.05}},
-				DelaySeconds: float64(k % 4 / 3), // every fourth task waits long enough to be corrected
-			})
-		}
-		var reply *rowlockv1.EnqueueResponse
-		o := c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-			reply, err = rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, request)
-			return err
-		})
-		o.Action = history.Enqueue
-		if o.Answer == history.Done {
-			for i, r := range reply.GetResults() {
-				if r.GetError() != nil {
-					c.violation(fmt.Errorf("a task was refused: %s", r.GetError()))
-					return
-				}
-				c.history.Made(string(request.GetTasks()[i].GetPayload()), r.GetTaskId())
-				c.history.Add(r.GetTaskId(), o)
-				c.load.add(r.GetTaskId())
-			}
-		}
+		c.enqueueTasks(fmt.Sprintf("enqueue-%s-%d", name, n), singleQueue, 1+rand.IntN(12))
 		pause(c.load.ctx, 60*time.Millisecond)
+	}
+}
+
+// enqueueTasks enqueues n tasks in one call, and records them in the history.
+func (c *caller) enqueueTasks(requestID, queue string, n int) {
+	request := &rowlockv1.EnqueueRequest{RequestId: requestID}
+	for k := range n {
+		request.Tasks = append(request.Tasks, &rowlockv1.NewTask{
+			Queue: queue, Kind: "single", Payload: fmt.Appendf(nil, "%s/%d", request.GetRequestId(), k), MaxWorkerDeaths: 100,
+			Backoff:      &rowlockv1.Backoff{DelaysSeconds: []float64{0.05}},
+			DelaySeconds: float64(k % 4 / 3), // every fourth task waits long enough to be corrected
+		})
+	}
+	var reply *rowlockv1.EnqueueResponse
+	o := c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		reply, err = rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, request)
+		return err
+	})
+	o.Action = history.Enqueue
+	if o.Answer == history.Done {
+		for i, r := range reply.GetResults() {
+			if r.GetError() != nil {
+				c.violation(fmt.Errorf("a task was refused: %s", r.GetError()))
+				return
+			}
+			c.history.Made(string(request.GetTasks()[i].GetPayload()), r.GetTaskId())
+			c.history.Add(r.GetTaskId(), o)
+			c.load.add(r.GetTaskId())
+		}
 	}
 }
 
 // work opens one session after another and runs tasks in each.
 func (c *caller) work() {
-	for c.load.ctx.Err() == nil {
-		var opened *rowlockv1.OpenSessionResponse
-		_, err := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-			opened, err = rowlockv1.NewWorkerServiceClient(conn).OpenSession(ctx, &rowlockv1.OpenSessionRequest{Worker: &rowlockv1.WorkerInfo{
-				WorkerId: "single", Queues: []*rowlockv1.QueueWeight{{Queue: singleQueue}},
-			}})
+	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, 50*time.Millisecond) {
+		if w := c.openSession(singleQueue); w != nil {
+			c.load.opened(w.session)
+			w.run()
+			w.abandon()
+		}
+	}
+}
+
+// stall repeatedly leases tasks and lets its session expire. Other workers then lease some of those tasks. The rest are in a queue that no
+// other worker serves, so that their outcomes must be refused although no newer token exists.
+func (c *caller) stall() {
+	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, 50*time.Millisecond) {
+		queue := c.unique("stalled")
+		if w := c.openSession(queue, singleQueue); w != nil {
+			c.enqueueTasks(queue, queue, 3)
+			w.lease()
+			for range w.abandon() {
+				c.tally.add(lateOutcomes)
+			}
+		}
+	}
+}
+
+// openSession returns nil if the call fails.
+func (c *caller) openSession(queues ...string) *unaryWorker {
+	info := &rowlockv1.WorkerInfo{WorkerId: "single"}
+	for _, queue := range queues {
+		info.Queues = append(info.Queues, &rowlockv1.QueueWeight{Queue: queue})
+	}
+	var opened *rowlockv1.OpenSessionResponse
+	o, err := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		opened, err = rowlockv1.NewWorkerServiceClient(conn).OpenSession(ctx, &rowlockv1.OpenSessionRequest{Worker: info})
+		return err
+	})
+	if err != nil {
+		return nil
+	}
+	return &unaryWorker{caller: c, session: opened.GetSessionId(), held: map[uint64]string{}, renewed: o.Call}
+}
+
+// awaitSessionEnd waits until a linearizable read finds no session with this ID or worker name. It returns false if ctx is done first. A
+// refused heartbeat would prove less, because the leader refuses heartbeats before the expiry is committed.
+func (c *caller) awaitSessionEnd(ctx context.Context, worker string) bool {
+	for pause(ctx, queryPause) {
+		o, _ := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) error {
+			_, err := rowlockv1.NewWorkerServiceClient(conn).GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: worker})
 			return err
 		})
-		if err != nil {
-			pause(c.load.ctx, 50*time.Millisecond)
-			continue
+		if o.Answer == history.Missing {
+			return true
 		}
-		c.load.opened(opened.GetSessionId())
-		w := &unaryWorker{caller: c, session: opened.GetSessionId(), held: map[uint64]string{}}
-		w.run()
 	}
+	return false
 }
 
 func (l *singleLoad) opened(session uint64) {
@@ -230,36 +278,12 @@ type unaryWorker struct {
 	*caller
 	session uint64
 	held    map[uint64]string // the IDs of the leased tasks, by token
-	beat    time.Time
+	renewed time.Duration     // when the last acknowledged heartbeat was sent, in the time of the history
 }
 
 // run runs tasks until the session ends or the load stops.
 func (w *unaryWorker) run() {
-	for w.load.ctx.Err() == nil {
-		if !w.heartbeat() {
-			return
-		}
-		var reply *rowlockv1.LeaseResponse
-		o, err := w.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-			reply, err = rowlockv1.NewWorkerServiceClient(conn).Lease(ctx, &rowlockv1.LeaseRequest{SessionId: w.session, MaxTasks: 8, WaitSeconds: 0.2})
-			return err
-		})
-		if o.Answer == history.Refused && reason(err) == "unknown_session" {
-			return
-		}
-		if o.Answer != history.Done {
-			w.history.Lost(o.Call)
-			pause(w.load.ctx, 50*time.Millisecond)
-			continue
-		}
-		o.Action = history.Lease
-		for _, t := range reply.GetTasks() {
-			enqueue, revision := parsePayload(t.GetPayload())
-			o.Token, o.Revision = t.GetToken(), revision
-			w.history.Made(enqueue, t.GetId())
-			w.history.Leased(w.session, t.GetId(), o)
-			w.held[t.GetToken()] = t.GetId()
-		}
+	for w.load.ctx.Err() == nil && w.heartbeat() && w.lease() {
 		for token, task := range w.held {
 			if rand.IntN(10) > 0 { // otherwise keep the task for another round
 				w.outcome(task, token)
@@ -268,9 +292,51 @@ func (w *unaryWorker) run() {
 	}
 }
 
-// heartbeat reports the held leases, at most once per second. It returns false if the session has ended.
+// abandon waits for the session to end, and then sends an outcome for each lease that it held. The history is not linearizable if one of
+// them takes effect. It returns the number of outcomes that got a response.
+func (w *unaryWorker) abandon() (answered int) {
+	// The session may expire a third of the TTL after its last renewal, which is the least that a new leader grants.
+	w.history.Ended(w.session, history.Operation{Action: history.End, Call: w.renewed + singleSessionTTL/3})
+	if len(w.held) == 0 || !w.awaitSessionEnd(w.load.ctx, strconv.FormatUint(w.session, 10)) {
+		return 0
+	}
+	now, held := w.history.Now(), len(w.held)
+	w.history.Ended(w.session, history.Operation{Action: history.End, Answer: history.Done, Call: now, Return: now})
+	for token, task := range w.held {
+		w.outcome(task, token)
+	}
+	return held - len(w.held)
+}
+
+// lease requests tasks once. It returns false if the session has ended.
+func (w *unaryWorker) lease() bool {
+	var reply *rowlockv1.LeaseResponse
+	o, err := w.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		reply, err = rowlockv1.NewWorkerServiceClient(conn).Lease(ctx, &rowlockv1.LeaseRequest{SessionId: w.session, MaxTasks: 8, WaitSeconds: 0.2})
+		return err
+	})
+	if o.Answer == history.Refused && reason(err) == "unknown_session" {
+		return false
+	}
+	if o.Answer != history.Done {
+		w.history.Lost(o.Call)
+		pause(w.load.ctx, 50*time.Millisecond)
+		return true
+	}
+	o.Action = history.Lease
+	for _, t := range reply.GetTasks() {
+		enqueue, revision := parsePayload(t.GetPayload())
+		o.Token, o.Revision = t.GetToken(), revision
+		w.history.Made(enqueue, t.GetId())
+		w.history.Leased(w.session, t.GetId(), o)
+		w.held[t.GetToken()] = t.GetId()
+	}
+	return true
+}
+
+// heartbeat reports the held leases, at most four times per TTL. It returns false if the session has ended.
 func (w *unaryWorker) heartbeat() bool {
-	if time.Since(w.beat) < time.Second {
+	if w.history.Now()-w.renewed < singleSessionTTL/4 {
 		return true
 	}
 	request := &rowlockv1.HeartbeatRequest{SessionId: w.session}
@@ -286,7 +352,7 @@ func (w *unaryWorker) heartbeat() bool {
 		return false
 	}
 	if o.Answer == history.Done {
-		w.beat = time.Now()
+		w.renewed = o.Call
 	}
 	for _, r := range reply.GetRevoked() {
 		if rand.IntN(2) == 0 { // keep half of the revoked leases, whose outcomes must be rejected

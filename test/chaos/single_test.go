@@ -1,12 +1,18 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/history"
 )
 
@@ -71,5 +77,82 @@ func TestFaultSelection(t *testing.T) {
 	}
 	if flags := s.flags(); !strings.Contains(flags, "-without killed,frozen") {
 		t.Errorf("the flags for the same run again: %s", flags)
+	}
+}
+
+// TestProgressBound checks that a cluster that stalls is a violation, and that slow reads are not.
+func TestProgressBound(t *testing.T) {
+	for name, c := range map[string]struct {
+		recovery, read time.Duration
+		want           error
+	}{
+		"in time":                   {progressBound - time.Second, 0, nil},
+		"too late":                  {progressBound + time.Second, 0, errNoProgress},
+		"in time, with slow reads":  {time.Second, 2 * progressBound, nil},
+		"too late, with slow reads": {time.Hour, 2 * progressBound, errNoProgress},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			err := within(t.Context(), progressBound, "write", func(context.Context) error {
+				defer time.Sleep(c.read)
+				if time.Since(began) < c.recovery {
+					return context.DeadlineExceeded
+				}
+				return nil
+			})
+			var r report
+			if !errors.Is(r.record(err), c.want) || (r.Violation != "") != (c.want != nil) {
+				t.Errorf("%s: got %+v, want %v", name, r, c.want)
+			}
+		})
+	}
+}
+
+// TestTimeoutIsNoViolation checks that a timeout of the harness is reported as such, and hides no violation.
+func TestTimeoutIsNoViolation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r report
+		err := newRun(t.Context(), config{}, io.Discard).retry("read", func(context.Context) error { return io.EOF })
+		if r.record(err) == nil || r.Timeout == "" || r.Violation != "" {
+			t.Errorf("got %+v, want only a timeout", r)
+		}
+		if r.record(checkLog("n0", "panic: bug")) == nil || r.Violation == "" {
+			t.Errorf("got %+v, want a violation too", r)
+		}
+	})
+}
+
+// TestHistoryNeedsFault checks that a slow startup leaves a history its full time, and that a history without a fault is an error.
+func TestHistoryNeedsFault(t *testing.T) {
+	for length, want := range map[time.Duration]error{time.Millisecond: errHarness, time.Second: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &single{run: newRun(t.Context(), config{single: true, length: length, plan: []string{"transfer"}}, io.Discard)}
+			s.cluster = &testCluster{Cluster: &cluster.Cluster{Binary: "true"}} // the fault only runs a command
+			time.Sleep(time.Minute)
+			if err := s.report.record(s.runLanes()); !errors.Is(err, want) || s.report.Violation != "" {
+				t.Errorf("-for %s: got %v, want %v", length, err, want)
+			}
+		})
+	}
+}
+
+// TestSDKOutcomes checks that only the outcome of a task's last lease passes, and only if that lease had not expired.
+func TestSDKOutcomes(t *testing.T) {
+	for name, c := range map[string]struct {
+		ran, expired []uint64
+		token        uint64
+		result       string
+		ok           bool
+	}{
+		"the last lease":            {[]uint64{6, 5}, []uint64{5}, 6, "6", true},
+		"an expired lease":          {[]uint64{5}, []uint64{5}, 5, "5", false},
+		"an earlier lease":          {[]uint64{5, 6}, nil, 5, "5", false},
+		"an earlier lease's result": {[]uint64{5}, nil, 6, "5", false},
+		"no lease":                  {nil, nil, 5, "5", false},
+	} {
+		l := sdkLoad{tokens: map[string][]uint64{"T": c.ran}, expired: c.expired}
+		if err := l.check("T", &rowlockv1.Task{State: rowlockv1.Task_completed, Token: c.token, Result: []byte(c.result)}); (err == nil) != c.ok {
+			t.Errorf("%s: got %v", name, err)
+		}
 	}
 }

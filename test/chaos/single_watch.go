@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -89,12 +88,7 @@ func (f *watcher) see(e *rowlockv1.Event) error {
 
 // caughtUp waits until the events agree with found, the tasks' states after the load stopped.
 func (f *watcher) caughtUp(ctx context.Context, found map[string]history.State) error {
-	var last error
-	err := until(ctx, catchUpTimeout, func(context.Context) bool {
-		last = f.differs(found)
-		return last == nil
-	})
-	return errors.Join(last, err)
+	return within(ctx, catchUpTimeout, "deliver the last events", func(context.Context) error { return f.differs(found) })
 }
 
 // differs returns an error if a task's state in found differs from that of its last event.

@@ -137,7 +137,7 @@ func (c *Cluster) Start(ctx context.Context, members ...int) error {
 			members = append(members, i)
 		}
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, c.Timeout, fmt.Errorf("not ready after %s", c.Timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, c.Timeout, fmt.Errorf("%w: not ready after %s", ErrTimeout, c.Timeout))
 	defer cancel()
 	errs := make([]error, len(members))
 	var starts sync.WaitGroup

@@ -11,6 +11,9 @@ import (
 // DefaultTimeout limits the wait for something that should happen soon. It is long so that tests pass on a busy machine.
 const DefaultTimeout = time.Minute
 
+// ErrTimeout means that a wait or a start has reached its time limit.
+var ErrTimeout = errors.New("timed out")
+
 // The pause between two checks is as long as the last check took, within these bounds, so that expensive checks run less often.
 const (
 	minPause = 20 * time.Millisecond
@@ -20,7 +23,7 @@ const (
 // Until polls cond until it returns true. An error from cond does not end the wait; it explains why the condition does not hold yet,
 // and the last one is part of the error that Until returns when the timeout expires or ctx is canceled.
 func Until(ctx context.Context, timeout time.Duration, cond func(context.Context) (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("timed out after %s", timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%w after %s", ErrTimeout, timeout))
 	defer cancel()
 	var last error
 	for {

@@ -78,7 +78,7 @@ func (h *History) Lost(call time.Duration) {
 	h.lost = min(h.lost, call)
 }
 
-// Ended records that a session was closed or evicted.
+// Ended records that a session was closed or evicted, or has expired.
 func (h *History) Ended(session uint64, o Operation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -132,6 +132,27 @@ func TestSessionEndReleasesLeases(t *testing.T) {
 	}
 }
 
+// TestExpiredLease checks outcomes under a session that may expire from 5 s on, and is known to have expired at 8 s.
+func TestExpiredLease(t *testing.T) {
+	for outcome, ok := range map[Operation]bool{
+		at(ended(Complete, 5, Refused), 3, 4):  false,
+		at(ended(Complete, 5, Refused), 6, 7):  true,
+		at(ended(Complete, 5, Done), 6, 9):     true,
+		at(ended(Complete, 5, Refused), 9, 10): true,
+		at(ended(Complete, 5, Done), 9, 10):    false,
+		at(failed(5, Done), 9, 10):             false,
+	} {
+		h := New()
+		h.Leased(1, "T", at(leased(5), 1, 2))
+		h.Ended(1, at(Operation{Action: End}, 5, 0))
+		h.Ended(1, at(Operation{Action: End, Answer: Done}, 8, 8))
+		h.Add("T", outcome)
+		if err := errOf(h); (err == nil) != ok {
+			t.Errorf("%s: got %v", outcome, err)
+		}
+	}
+}
+
 // TestDuplicateTasksAndTokens checks that one call may create only one task, and that a token may be issued only once.
 func TestDuplicateTasksAndTokens(t *testing.T) {
 	h := New()

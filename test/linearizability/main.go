@@ -3,7 +3,8 @@
 //
 //	go run ./test/linearizability -rowlock bin/rowlock [-for 1h] [-side 4] [-length 14s] [-seed N] [-plan kill,…] [-dir DIRECTORY]
 //
-// It exits with code 1 on any violation, prints the seed of that run, and keeps its files.
+// It exits with code 1 on any violation, and on any timeout or error of the harness, which it counts separately. It
+// prints the seed of that run, and keeps its files.
 package main
 
 import (
@@ -38,7 +39,7 @@ func main() {
 	flag.StringVar(&c.binary, "rowlock", "bin/rowlock", "the binary")
 	flag.DurationVar(&c.total, "for", time.Hour, "how long to keep starting histories")
 	flag.IntVar(&c.side, "side", 4, "the number of concurrent histories")
-	flag.DurationVar(&c.length, "length", 14*time.Second, "how long each history injects faults, including startup")
+	flag.DurationVar(&c.length, "length", 14*time.Second, "how long each history injects faults, after startup")
 	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().Unix()), "the first history's seed; later histories increment it")
 	flag.StringVar(&c.without, "without", "", "skip the faults whose names contain one of these comma-separated words")
 	flag.StringVar(&c.plan, "plan", "", "inject only these comma-separated faults; 'go run ./test/chaos -h' lists them")
@@ -66,7 +67,7 @@ func (c config) run(ctx context.Context) (err error) {
 		return fmt.Errorf("build test/chaos: %w\n%s", err, out)
 	}
 	var (
-		t     = table{began: time.Now(), faults: map[string]int{}}
+		t     = table{began: time.Now(), faults: map[string]int{}, counts: map[string]int{}}
 		lanes sync.WaitGroup
 		next  = make(chan uint64)
 	)
@@ -86,8 +87,8 @@ func (c config) run(ctx context.Context) (err error) {
 	close(next)
 	lanes.Wait()
 	t.print(os.Stdout)
-	if t.violations > 0 {
-		return fmt.Errorf("%d histories were wrong; their files are in %s", t.violations, c.dir)
+	if t.violations+t.timeouts+t.errors > 0 {
+		return fmt.Errorf("%s; the files of those histories are in %s", t.failures(), c.dir)
 	}
 	return os.RemoveAll(c.dir)
 }

@@ -25,11 +25,16 @@ const historyTimeout = 15 * time.Minute
 type report struct {
 	Seed          uint64         `json:"seed"`
 	Faults        map[string]int `json:"faults"`
+	Counts        map[string]int `json:"counts"`
 	LeaderChanges int            `json:"leader_changes"`
 	Tasks         int            `json:"tasks"`
 	Operations    int            `json:"operations"`
 	Violation     string         `json:"violation"`
+	Timeout       string         `json:"timeout"`
+	Error         string         `json:"error"`
 	LeftOut       string         `json:"left_out"`
+
+	output string // of test/chaos
 }
 
 // history runs one history. It returns nil if it was interrupted.
@@ -44,30 +49,35 @@ func (c config) history(ctx context.Context, seed uint64) *report {
 	if ctx.Err() != nil {
 		return nil
 	}
-	r := &report{Seed: seed}
+	r := &report{Seed: seed, output: stdout + stderr}
 	if text, bad := os.ReadFile(file); bad == nil {
 		err = cmp.Or(err, json.Unmarshal(text, r))
 	}
-	if r.Violation == "" && (err != nil || code != 0) {
-		r.Violation = fmt.Sprintf("exit code %d, %v", code, err)
-	}
-	if r.Violation != "" {
-		r.Violation += "\n" + stdout + stderr
+	switch {
+	case r.failure() != "":
+	case limit.Err() != nil:
+		r.Timeout = fmt.Sprintf("timeout of the harness: no result after %s", c.length+historyTimeout)
+	case err != nil || code != 0:
+		r.Error = fmt.Sprintf("error of the harness: exit code %d, %v", code, err)
 	}
 	return r
 }
+
+// failure returns the most serious failure of a history, or "" if it passed.
+func (r *report) failure() string { return cmp.Or(r.Violation, r.Timeout, r.Error) }
 
 // table holds the totals of all histories.
 type table struct {
 	began time.Time
 
-	mu                                                      sync.Mutex // guards the fields below
-	histories, leaderChanges, tasks, operations, violations int
-	faults                                                  map[string]int
-	leftOut                                                 string
+	mu                                          sync.Mutex // guards the fields below
+	histories, leaderChanges, tasks, operations int
+	violations, timeouts, errors                int
+	faults, counts                              map[string]int
+	leftOut                                     string
 }
 
-// add adds a history to the totals, and prints its violation, if any.
+// add adds a history to the totals, and prints its failure, if any.
 func (t *table) add(r *report) {
 	if r == nil {
 		return
@@ -82,13 +92,27 @@ func (t *table) add(r *report) {
 	for fault, n := range r.Faults {
 		t.faults[fault] += n
 	}
-	if r.Violation != "" {
+	for what, n := range r.Counts {
+		t.counts[what] += n
+	}
+	switch {
+	case r.Violation != "":
 		t.violations++
-		fmt.Printf("\nSeed %d: %s\n", r.Seed, r.Violation)
+	case r.Timeout != "":
+		t.timeouts++
+	case r.Error != "":
+		t.errors++
+	}
+	if r.failure() != "" {
+		fmt.Printf("\nSeed %d: %s\n%s\n", r.Seed, r.failure(), r.output)
 	}
 	if t.histories%20 == 0 {
-		fmt.Printf("%s: %d histories, %d operations, %d violations\n", time.Since(t.began).Round(time.Second), t.histories, t.operations, t.violations)
+		fmt.Printf("%s: %d histories, %d operations, %s\n", time.Since(t.began).Round(time.Second), t.histories, t.operations, t.failures())
 	}
+}
+
+func (t *table) failures() string {
+	return fmt.Sprintf("%d violations, %d timeouts and %d errors of the harness", t.violations, t.timeouts, t.errors)
 }
 
 // print writes the table.
@@ -99,12 +123,6 @@ func (t *table) print(w io.Writer) {
 		fmt.Fprintf(w, "\nNOT ALL FAULTS WERE TRIED: %s\n", t.leftOut)
 	}
 	total := 0
-	counts := map[string]int{}
-	// Test/chaos counts these together with the faults.
-	for _, what := range []string{"tasks corrected", "journal entries acknowledged", "signals acknowledged"} {
-		counts[what] = t.faults[what]
-		delete(t.faults, what)
-	}
 	for _, n := range t.faults {
 		total += n
 	}
@@ -118,9 +136,11 @@ func (t *table) print(w io.Writer) {
 	row("changes of the leader, after each of which every acknowledged task was looked for", t.leaderChanges)
 	row("tasks", t.tasks)
 	row("operations checked", t.operations)
-	for _, what := range slices.Sorted(maps.Keys(counts)) {
-		row(what, counts[what])
+	for _, what := range slices.Sorted(maps.Keys(t.counts)) {
+		row(what, t.counts[what])
 	}
+	row("timeouts of the harness", t.timeouts)
+	row("errors of the harness", t.errors)
 	row("violations", t.violations)
 }
 

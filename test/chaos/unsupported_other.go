@@ -5,6 +5,8 @@ package main
 import (
 	"context"
 	"errors"
+	"sync/atomic"
+	"time"
 )
 
 func runIsolated() (code int, ran bool) { return 0, false }
@@ -26,4 +28,15 @@ func (*isolatedNetwork) end(string) error                     { return errors.Er
 func (*isolatedNetwork) throttle(context.Context, int, uint64) error { return errors.ErrUnsupported }
 func (*isolatedNetwork) unthrottle(context.Context, int) error       { return errors.ErrUnsupported }
 
+func (*isolatedNetwork) openDelayLine(context.Context) error  { return errors.ErrUnsupported }
+func (*isolatedNetwork) divert(context.Context, string) error { return errors.ErrUnsupported }
+func (*isolatedNetwork) setRoundTrip(time.Duration)           {}
+
 func addressOf(int) string { return "" }
+
+// slowDisks is available only on Linux.
+type slowDisks struct{ delayed atomic.Int64 }
+
+func newSlowDisks(string, func(error)) (*slowDisks, error) { return nil, errors.ErrUnsupported }
+
+func (*slowDisks) setDelay(int, time.Duration) {}
