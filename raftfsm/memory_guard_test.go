@@ -91,6 +91,23 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 	eventually(t, "all reservations are released", func() bool { return g.leader().memory.reserved.Load() == 0 })
 }
 
+// TestSessionOpenedWithFullMemoryHasDeadline checks that the leader tracks a session whose entry begins with a limit on error detail.
+func TestSessionOpenedWithFullMemoryHasDeadline(t *testing.T) {
+	g := newCluster(t, 1, func(c *Config) { smallMemory(c); c.SessionTTL = time.Hour })
+	g.awaitSupportedLevel()
+	g.fillMemory()
+	n, done := g.leader(), make(chan error, 1)
+	var results []task.Result
+	open := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
+	n.Submit([]task.Command{open, &task.Finish{}}, true, func(rs []task.Result, err error) { results = rs; done <- err })
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	if n.leadership.sessions.LastBeat(uint64(results[0].Items[0].ID)).IsZero() {
+		t.Error("the leader does not track the session, so it would never expire")
+	}
+}
+
 func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
 	g := newCluster(t, 1, smallMemory)
 	g.awaitSupportedLevel()

@@ -58,6 +58,7 @@ type proposal struct {
 type batch struct {
 	seq       uint64
 	commands  []task.Command
+	prefixes  int // number of commands that the flusher put before them in the entry
 	proposals []proposal
 	bytes     int
 	memory    int64     // bytes reserved by the proposals
