@@ -105,7 +105,7 @@ func TestStaleResponsesDoNotConfirmLeadership(t *testing.T) {
 // TestBlockedRequestsTimeOut checks that incoming requests fail after raftTimeout, instead of accumulating, while raft is blocked.
 func TestBlockedRequestsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := &transport{requests: make(chan raft.RPC), closed: make(chan struct{})}
+		tr := &transport{receiver: &receiver{}, requests: make(chan raft.RPC), closed: make(chan struct{})}
 		response := make(chan raft.RPCResponse, 1)
 		start := time.Now()
 		if !tr.forward(raft.RPC{Command: &raft.RequestVoteRequest{}, RespChan: response}) || time.Since(start) != raftTimeout {

@@ -175,6 +175,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	}
 	n.transport = newTransport(n.network, &receiver{
 		self: identity.ServerID(n.identity), founder: n.founder, raft: r, replica: n.replica, log: n.log, snapshots: snaps,
+		votes: newVotes(n.log, n.network.Addr().String(), c.Raft.ElectionTimeout),
 	}, n.metrics.appendSeconds, c.Logger)
 	compactor.restoring = n.transport.restoringFrom
 	n.transport.inFlight.Store(int64(c.Proposals.InFlight))
@@ -216,7 +217,7 @@ func (n *Node) assembleLeaderDuties(clk *clock.Clock, log *compactor) {
 }
 
 func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
-	c := n.config
+	c, votes := n.config, n.transport.receiver.votes
 	rc := raft.DefaultConfig()
 	rc.LocalID = identity.ServerID(n.identity)
 	rc.HeartbeatTimeout, rc.ElectionTimeout = c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout
@@ -235,15 +236,16 @@ func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
 		for _, f := range c.Founders {
 			first.Servers = append(first.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(f.ServerID), Address: raft.ServerAddress(f.Address)})
 		}
-		err := raft.BootstrapCluster(rc, n.log, n.log, snaps, n.transport, first)
+		err := raft.BootstrapCluster(rc, n.log, votes, snaps, n.transport, first)
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 			return nil, errors.Join(fmt.Errorf("bootstrap: %w", err), n.transport.Close())
 		}
 	}
-	r, err := raft.NewRaft(rc, machine, n.log, n.log, snaps, n.transport)
+	r, err := raft.NewRaft(rc, machine, n.log, votes, snaps, n.transport)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), n.transport.Close())
 	}
+	votes.observe(r)
 	return r, nil
 }
 

@@ -40,10 +40,7 @@ type raftLog struct {
 // errStepDown fails an append in order to make raft step down. See leaderHealth.stepDown.
 var errStepDown = errors.New("stepping down as leader")
 
-var (
-	_ raft.LogStore    = (*raftLog)(nil)
-	_ raft.StableStore = (*raftLog)(nil)
-)
+var _ raft.LogStore = (*raftLog)(nil)
 
 func newRaftLog(log *store.LogStore, f *fatal, alone func() bool, wait time.Duration) *raftLog {
 	l := &raftLog{LogStore: log, fatal: f, alone: alone, leads: func() bool { return false }, fullTimeout: wait, stop: make(chan struct{})}
@@ -120,15 +117,6 @@ func (l *raftLog) DeleteRange(from, to uint64) error {
 	return err
 }
 
-// Set and SetUint64 store the term and the vote. raft cannot continue if one of these writes fails.
-func (l *raftLog) Set(key, value []byte) error {
-	return l.mustWrite(func() error { return l.LogStore.Set(key, value) })
-}
-
-func (l *raftLog) SetUint64(key []byte, value uint64) error {
-	return l.mustWrite(func() error { return l.LogStore.SetUint64(key, value) })
-}
-
 // GetLog reads an entry. raft panics if it cannot read an entry that it must apply. If the entry is corrupt, GetLog therefore never
 // returns, and makes Run return an error instead.
 func (l *raftLog) GetLog(index uint64, log *raft.Log) error {
@@ -150,16 +138,6 @@ func (l *raftLog) LastIndex() (uint64, error) {
 		return last, nil
 	}
 	return l.LogStore.LastIndex()
-}
-
-// mustWrite is like write, for writes whose failure would make raft panic. It waits for space indefinitely, and never returns if the write
-// fails.
-func (l *raftLog) mustWrite(fn func() error) error {
-	err := l.write(0, fn)
-	if err != nil {
-		l.halt()
-	}
-	return err
 }
 
 // halt blocks the calling raft goroutine forever. Run has returned or is about to, and the process then exits.

@@ -23,6 +23,7 @@ type receiver struct {
 	raft    *atomic.Pointer[raft.Raft]
 	replica *replica
 	log     *raftLog
+	votes   *votes
 
 	snapshots *snapshots
 
@@ -55,11 +56,15 @@ func (t *transport) receive() {
 	}
 }
 
-// forward hands a request to raft. It returns false if the transport is closed.
+// forward hands a request to raft, after storing its term if it comes from a leader. It returns false if the transport is closed.
 //
 // raft accepts no requests while it waits for the disk. After raftTimeout the sender may have given up and sent another request, so
 // forward fails the old one instead of letting requests accumulate.
 func (t *transport) forward(rpc raft.RPC) bool {
+	if err := t.storeTerm(leaderTerm(rpc.Command)); err != nil {
+		t.respond(rpc, nil, err)
+		return true
+	}
 	select {
 	case t.requests <- rpc:
 		return true
@@ -164,6 +169,9 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 		r.clampAppend(q)
 	case *raft.RequestPreVoteRequest:
 		if f := r.failover.Load(); f != nil {
+			if r.votes.writing.Load() { // an election is under way, and a second candidate would split the vote
+				return &raft.RequestPreVoteResponse{RPCHeader: f.header(), Term: q.Term}, nil
+			}
 			if response := f.respond(q); response != nil {
 				return response, nil
 			}

@@ -37,6 +37,7 @@ const (
 // covers them. See receiver for how their requests are handled.
 type transport struct {
 	*raft.NetworkTransport
+	bulk          *raft.NetworkTransport // sends snapshots, and large requests outside pipelines
 	layer         *stream.Layer
 	receiver      *receiver
 	appendSeconds prometheus.Observer // seconds until a follower acknowledges entries
@@ -94,6 +95,7 @@ func newTransport(s *stream.Layer, r *receiver, appended prometheus.Observer, lo
 			Timeout:         0,                // the stream layer limits the time without progress instead
 			Logger:          newRaftLogger(logger),
 		}),
+		bulk:          raft.NewNetworkTransportWithLogger(s.Bulk(), 1, 0, newRaftLogger(logger)),
 		layer:         s,
 		receiver:      r,
 		appendSeconds: appended,
@@ -147,8 +149,11 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			return err
 		}
 		var response raft.AppendEntriesResponse
-		sent := time.Now()
-		if err := t.NetworkTransport.AppendEntries(id, target, request, &response); err != nil {
+		sent, via := time.Now(), t.NetworkTransport
+		if sizeOf(request.Entries) > stream.MinBulk {
+			via = t.bulk
+		}
+		if err := via.AppendEntries(id, target, request, &response); err != nil {
 			t.failures.Add(1)
 			t.awaitFollower(raft.Server{ID: id, Address: target}, request)
 			return err
@@ -217,7 +222,10 @@ func (t *transport) incoming(id raft.ServerID, args *raft.AppendEntriesRequest, 
 
 // RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	request := *args
+	if err := t.storeTerm(args.Term); err != nil {
+		return err
+	}
+	request, sent := *args, time.Now()
 	*targetField(&request) = encodeTarget(id)
 	var response raft.RequestVoteResponse
 	err := t.NetworkTransport.RequestVote(id, target, &request, &response)
@@ -226,6 +234,9 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 	}
 	if err != nil {
 		return err
+	}
+	if v := t.receiver.votes; v != nil && response.Granted {
+		v.fitTimeout(time.Since(sent))
 	}
 	*resp = response
 	return nil
@@ -256,7 +267,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	if t.replicatesTo(id, args.Term) {
 		data = guardedReader{data, func() bool { return t.replicatesTo(id, args.Term) }}
 	}
-	err := t.NetworkTransport.InstallSnapshot(id, target, &request, resp, data)
+	err := t.bulk.InstallSnapshot(id, target, &request, resp, data)
 	if err == nil && resp.Success {
 		t.recordSnapshot(id, args.LastLogIndex)
 	}
@@ -363,7 +374,7 @@ func (t *transport) Close() error {
 		t.mu.Lock() // spawn and probe start goroutines under mu, so none starts after this
 		close(t.closed)
 		t.mu.Unlock()
-		err = t.NetworkTransport.Close()
+		err = errors.Join(t.bulk.Close(), t.NetworkTransport.Close())
 		t.wg.Wait()
 	})
 	return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/stream"
@@ -190,4 +191,70 @@ func TestLeaderTracksFollowerIndexes(t *testing.T) {
 	if follows(g.members[b]) {
 		t.Error("a member that is gone follows")
 	}
+}
+
+// TestVotesAndTermsAreStoredInOneWrite checks what is on disk when a member responds, and how many writes that has taken.
+func TestVotesAndTermsAreStoredInOneWrite(t *testing.T) {
+	c, registry := testConfig(t, t.TempDir()), prometheus.NewRegistry()
+	c.NodeID, c.ClusterID, c.Bootstrap, c.Registerer = "b", "test", false, registry
+	m, tr := start(t, c), sender(t, "test")
+	id := identity.ServerID(m.identity)
+	expect := func(term, voteTerm, writes uint64) {
+		t.Helper()
+		var got [3]uint64
+		got[0], _ = m.log.GetUint64([]byte(keyTerm))
+		got[1], _ = m.log.GetUint64([]byte(keyVoteTerm))
+		families, _ := registry.Gather()
+		for _, family := range families {
+			for _, metric := range family.GetMetric() {
+				if labels := metric.GetLabel(); len(labels) == 1 && labels[0].GetValue() == "set" {
+					got[2] += metric.GetHistogram().GetSampleCount()
+				}
+			}
+		}
+		if want := [3]uint64{term, voteTerm, writes}; got != want {
+			t.Errorf("the term, the vote's term and the number of writes are %v, want %v", got, want)
+		}
+	}
+	for i, from := range []*transport{tr, sender(t, "test")} {
+		if granted, err := vote(from, "n9~sender", m, id, 5); err != nil || granted != (i == 0) {
+			t.Fatalf("candidate %d: got %t, %v; want a vote for the first only", i, granted, err)
+		}
+		expect(5, 5, 1)
+	}
+	q := &raft.AppendEntriesRequest{RPCHeader: headerOf("n9~sender", tr), Term: 6, Entries: []*raft.Log{{Index: 1, Term: 6, Type: raft.LogNoop}}}
+	if err := tr.AppendEntries(id, m.transport.LocalAddr(), q, &raft.AppendEntriesResponse{}); err != nil {
+		t.Fatal(err)
+	}
+	expect(6, 5, 2)
+
+	c, registry = testConfig(t, t.TempDir()), prometheus.NewRegistry()
+	untimed(&c)
+	c.Registerer = registry
+	m = startReady(t, c)
+	expect(2, 2, 2) // the bootstrap, and the candidate's own vote
+}
+
+// TestElectionWaitsForSlowVotes checks that a member starts no second election while a vote is being written, and that its election timeout
+// fits the slowest vote until it has a leader.
+func TestElectionWaitsForSlowVotes(t *testing.T) {
+	m, tr := startEmpty(t, nil), sender(t, "test")
+	id, addr, v := identity.ServerID(m.identity), m.transport.LocalAddr(), m.transport.receiver.votes
+	for _, writing := range []bool{true, false} {
+		v.writing.Store(writing)
+		var response raft.RequestPreVoteResponse
+		err := tr.RequestPreVote(id, addr, &raft.RequestPreVoteRequest{RPCHeader: tr.header(), Term: 1}, &response)
+		if err != nil || response.Granted == writing {
+			t.Errorf("a pre-vote while writing is %t: got %t, %v", writing, response.Granted, err)
+		}
+	}
+	v.fitTimeout(5 * time.Second)
+	v.fitTimeout(time.Millisecond)
+	if got := m.raft.ReloadableConfig().ElectionTimeout; got != 15*time.Second {
+		t.Errorf("after a vote of 5s, the election timeout is %s, want 15s", got)
+	}
+	eventually(t, "a leader resets the timeout", func() bool {
+		_ = tr.AppendEntries(id, addr, &raft.AppendEntriesRequest{RPCHeader: tr.header(), Term: 1}, &raft.AppendEntriesResponse{})
+		return m.raft.ReloadableConfig().ElectionTimeout == m.config.Raft.ElectionTimeout
+	})
 }

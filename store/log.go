@@ -35,7 +35,7 @@ type LogStore struct {
 	conf    map[string]struct{} // keys in the conf bucket
 	rewound uint64              // lowest index written or truncated since a vacuum last reset this field
 
-	// file guards bolt. A vacuum replaces bolt while holding both write and file, so either lock is sufficient to read it. Writes use
+	// file guards bolt. It is replaced while holding both write and file, so either lock is sufficient to read it. Writes use
 	// write, and everything else uses file.
 	file sync.RWMutex
 	bolt *raftboltdb.BoltStore
@@ -112,7 +112,7 @@ func openLogFile(path string, options *bbolt.Options, walk *logWalk) (bolt *raft
 		return nil, fmt.Errorf("%w: %s isn't a raft log: a bucket is missing", ErrCorrupt, path)
 	}
 	err = guard(func() (err error) {
-		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
+		bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, NoSync: options.NoSync, BoltOptions: options})
 		return err
 	})
 	return bolt, openError(path, err)
@@ -322,50 +322,6 @@ func (l *LogStore) LastIndex() (n uint64, err error) {
 	}
 	err = l.read(func(b *raftboltdb.BoltStore) (err error) { n, err = b.LastIndex(); return err })
 	return n >> pieceBits, err
-}
-
-// Set writes a value durably.
-func (l *LogStore) Set(key, value []byte) error {
-	framed := append(make([]byte, crcSize, crcSize+len(value)), value...)
-	seal(key, framed)
-	return l.change("set", func() error {
-		l.conf[string(key)] = struct{}{}
-		err := l.bolt.Set(key, framed)
-		if err == nil && l.segments != nil {
-			// Write the value twice, so that both of bbolt's meta pages include it. If the newer meta page is damaged, bbolt falls back to
-			// the older one, and a member that forgets its vote could vote twice in a term. With entries in segments, the next write to
-			// this file could be days away.
-			err = l.bolt.Set(key, framed)
-		}
-		return err
-	})
-}
-
-// Get reads a value. If the key was never set, it returns raft-boltdb's error unwrapped, because Raft recognizes that error by its text,
-// "not found".
-func (l *LogStore) Get(key []byte) (value []byte, err error) {
-	err = l.read(func(b *raftboltdb.BoltStore) (err error) { value, err = b.Get(key); return err })
-	if err != nil {
-		return nil, err
-	}
-	return unframe(bucketConf, key, value)
-}
-
-// SetUint64 writes a number durably.
-func (l *LogStore) SetUint64(key []byte, value uint64) error {
-	return l.Set(key, binary.BigEndian.AppendUint64(nil, value))
-}
-
-// GetUint64 reads a number; see Get.
-func (l *LogStore) GetUint64(key []byte) (uint64, error) {
-	b, err := l.Get(key)
-	if err != nil {
-		return 0, err
-	}
-	if len(b) != 8 {
-		return 0, corrupt(bucketConf, key, "not a number")
-	}
-	return binary.BigEndian.Uint64(b), nil
 }
 
 // sealSize is the size of the trailer that sealLog appends to an entry's extensions: the data size and the checksum.

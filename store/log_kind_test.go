@@ -313,3 +313,29 @@ func TestVotesAreWrittenTwice(t *testing.T) {
 		must(t, os.WriteFile(path, good, 0o600))
 	}
 }
+
+// TestValuesAreWrittenTogether checks that the values of a vote replace raft.db at once, and are written in place if no copy can be made.
+func TestValuesAreWrittenTogether(t *testing.T) {
+	l, dir := newLog(t, LogWAL)
+	for i, copies := range []bool{true, false, true} {
+		must(t, os.MkdirAll(Dir(dir).Incoming(), 0o700))
+		must(t, l.SetUint64(keyTerm, 1))
+		if !copies {
+			must(t, os.Remove(Dir(dir).Incoming()))
+		}
+		before, err := os.Stat(Dir(dir).Log())
+		must(t, err)
+		values := []LogValue{{[]byte("a"), []byte{byte(i)}}, {[]byte("b"), []byte{byte(i), 1}}}
+		must(t, l.SetAll(values...))
+		if after, err := os.Stat(Dir(dir).Log()); err != nil || os.SameFile(before, after) == copies {
+			t.Errorf("write %d: want a new file: %t; error %v", i, copies, err)
+		}
+		must(t, l.Close())
+		l = openLogTest(t, dir)
+		for _, v := range values {
+			if got, err := l.Get(v.Key); !bytes.Equal(got, v.Value) || err != nil {
+				t.Errorf("write %d: %s is %v, %v; want %v", i, v.Key, got, err, v.Value)
+			}
+		}
+	}
+}

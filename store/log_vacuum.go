@@ -245,8 +245,7 @@ func (v *logVacuum) finishCopy() error {
 // everything is durable before the rename.
 func (v *logVacuum) swap(ctx context.Context) (err error) {
 	l := v.log
-	walk := &logWalk{sizes: &logSizes{}, keys: map[string]struct{}{}}
-	if v.fresh, err = openLogFile(v.path, l.boltLogger.options(l.options.reserve()), walk); err != nil {
+	if v.fresh, err = reopenLogFile(v.path, l.boltLogger.options(l.options.reserve())); err != nil {
 		return err
 	}
 	unused := v.fresh

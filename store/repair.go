@@ -289,20 +289,12 @@ func (r *repair) log() (string, error) {
 	if err == nil {
 		// The votes are lost, so the member must not return to an earlier term. Record the highest term seen.
 		fresh := &LogStore{options: r.options, bolt: b, conf: map[string]struct{}{}}
-		err = fresh.setTerm(last)
+		err = fresh.putValues(b, []LogValue{{keyTerm, binary.BigEndian.AppendUint64(nil, last)}})
 	}
 	if err = errors.Join(err, b.Close()); err != nil {
 		return "", disk.NoSpace(err)
 	}
 	return path, nil
-}
-
-// setTerm writes the current term under Raft's key.
-func (l *LogStore) setTerm(term uint64) error {
-	framed := make([]byte, crcSize, crcSize+8)
-	framed = binary.BigEndian.AppendUint64(framed, term)
-	seal(keyTerm, framed)
-	return l.bolt.Set(keyTerm, framed)
 }
 
 // keyTerm is the key under which Raft stores the current term.

@@ -45,7 +45,7 @@ type raftConn struct {
 	answered         atomic.Bool  // the dialer has read since it last wrote
 	stalled          atomic.Bool
 
-	window window // used only by Write
+	bulk *allowance // nil unless Layer.Bulk dialed the connection; used only by Write
 
 	// The fields below are used only by Layer.checkProgress.
 	last  progress
@@ -91,7 +91,7 @@ func (c *raftConn) Write(b []byte) (n int, err error) {
 	defer c.writing.Store(false)
 	for n < len(b) && err == nil {
 		var part int
-		part, err = c.Conn.Write(b[n : n+c.pace(len(b)-n)])
+		part, err = c.Conn.Write(b[n:min(n+c.awaitRoom(), len(b))])
 		c.written.Add(int64(part))
 		n += part
 	}

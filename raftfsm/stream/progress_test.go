@@ -161,3 +161,27 @@ func TestFrozenPeerIsDisconnected(t *testing.T) {
 		t.Errorf("got %v, want ErrStalled", err)
 	}
 }
+
+// TestBulkFollowsTheLink simulates a writer that always has data, on a link whose rate and round trip change. It must use the link, and
+// leave time for a heartbeat within the leader lease.
+func TestBulkFollowsTheLink(t *testing.T) {
+	var a allowance
+	var written int64
+	l, now, buffered, acks := link{roundTrip: 2 * time.Millisecond}, time.Unix(1, 0), 0, map[int64]int{}
+	for _, x := range []struct{ perMilli, roundTrip int }{{10_000, 2}, {10_000, 100}, {400, 2}, {10_000, 200}} {
+		carried, most := 0, 0
+		for ms := range 30_000 {
+			room := max(a.room(l, written, now), 0)
+			sent := min(buffered+room, x.perMilli)
+			acks[now.UnixMilli()+int64(x.roundTrip)] += sent
+			l.queued += room - acks[now.UnixMilli()]
+			written, buffered, now = written+int64(room), buffered+room-sent, now.Add(time.Millisecond)
+			if ms >= 29_000 {
+				carried, most = carried+sent, max(most, l.queued)
+			}
+		}
+		if carried < 900*x.perMilli || most > 300*x.perMilli {
+			t.Errorf("%+v: carried %d bytes in a second with %d in flight, want the full rate with at most 300 ms", x, carried, most)
+		}
+	}
+}

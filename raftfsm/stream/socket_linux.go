@@ -36,7 +36,7 @@ func measure(c net.Conn) (l link) {
 	}
 	_ = raw.Control(func(fd uintptr) { // fails only if the socket is closed
 		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.State == tcpEstablished {
-			l.segment, l.roundTrip = int(info.Snd_mss), time.Duration(info.Min_rtt)*time.Microsecond
+			l.roundTrip = time.Duration(info.Min_rtt) * time.Microsecond
 			l.queued, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
 		}
 	})
