@@ -78,7 +78,7 @@ class System:
         """Print the figures."""
         few, many = options.recycles, options.tasks
         base = self.cpu(options.imports, few, "--concurrency=1")
-        per_recycle = (self.cpu(options.imports, few, "--concurrency=1", "--max-tasks-per-child=1") - base) / few
+        per_recycle = (self.cpu(options.imports, few, "--concurrency=1", "--max-tasks-per-child=1", "--fork=true") - base) / few
         per_task = (self.cpu(options.imports, few + many, "--concurrency=1") - base) / many
         sys.stdout.write(f"{self.name:8} {per_recycle * 1e3:6.1f} ms per recycle {per_task * 1e6:6.0f} µs per task\n")
 

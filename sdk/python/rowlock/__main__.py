@@ -84,9 +84,9 @@ def boolean(text: str) -> bool:
     return text.lower() in ("true", "1")
 
 
-def boolean_or_auto(text: str) -> bool | str:
-    """Parse true, false or auto."""
-    return text if text == "auto" else boolean(text)
+def boolean_or_auto(text: str) -> bool:
+    """Parse true or false. Version 0.4.0 also had auto, which means false."""
+    return text != "auto" and boolean(text)
 
 
 def numbers(text: str) -> dict[str, int]:
@@ -139,15 +139,7 @@ COMMAND_OPTIONS: list[tuple[Option, str]] = [
         ("max_memory_per_child", size, "SIZE", "replace a process whose resident memory exceeds this after a task, such as 512MiB"),
         "0",
     ),
-    (
-        (
-            "fork",
-            boolean_or_auto,
-            "auto|true|false",
-            "import once and fork; auto (default): with a -per-child limit, if it is safe",
-        ),
-        "auto",
-    ),
+    (("fork", boolean_or_auto, "true|false", "import the application once and fork the processes (default false)"), "false"),
     (("middleware", words, "MODULE:NAME,…", "functions that return a context manager to wrap each handler"), ""),
     (("on_start", words, "MODULE:NAME,…", "functions that each process calls before its first task"), ""),
     (("on_stop", words, "MODULE:NAME,…", "functions that each process calls after its last task"), ""),

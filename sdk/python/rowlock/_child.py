@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import faulthandler
 import fcntl
-import logging
 import os
 import resource
 import signal
@@ -22,8 +21,6 @@ from rowlock._runner import Runner, report_failure
 from rowlock._signals import StopSignals
 from rowlock.worker import Worker
 
-log = logging.getLogger("rowlock.worker")
-
 POLL_INTERVAL = 0.1  # seconds between checks for signals, `Worker.stop` and stuck handlers
 
 
@@ -40,13 +37,11 @@ def main(channel_fd: int, lifeline: int) -> int:
         pass
     if batches is None:
         return 1
-    _, (options, sys.argv), may_fork = batches[0][0]
+    _, (options, sys.argv) = batches[0][0]
     try:
         worker = _app.load(options)
         _app.start_logging(options.log_level)
-        if may_fork and options.fork == "auto" and (obstacle := _template.obstacle([channel_fd, lifeline])):
-            log.info("each process imports the application instead of being forked, because %s: see --fork", obstacle)
-        elif may_fork:
+        if options.fork:
             if not (fds := _template.serve(channel)):
                 return 0
             os.close(lifeline)

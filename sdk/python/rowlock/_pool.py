@@ -130,7 +130,7 @@ class ProcessPool:
         self, loop: Loop, size: int, max_tasks_per_child: int, command: Sequence[str], configuration: Any, fork: bool
     ) -> None:
         self._loop, self._size, self._command, self._configuration = loop, size, command, configuration
-        self._fork = fork  # whether children come from a template; the first child to start may decline to be one
+        self._fork = fork  # whether children come from a template
         self._template: Template | None = None
         self._max_tasks_per_child = max_tasks_per_child or math.inf
         self.quota: float = math.inf
@@ -317,7 +317,7 @@ class ProcessPool:
             return
         self._children.append(child)
         if self._template is None:
-            child.messages.append(("configure", self._configuration, awaits_template))
+            child.messages.append(("configure", self._configuration))
         self._watch(child, selectors.EVENT_READ)
 
     def _adopt_template(self, child: _Child) -> None:
@@ -441,7 +441,6 @@ class ProcessPool:
 
     def _on_ready(self, child: _Child, hello: Hello) -> None:
         self._hello = self._hello or hello
-        self._fork = isinstance(child.process, Copy)
         self._restart_delay = 0.0
         if child.state == "starting":
             child.state, child.idle_since = "ready", now()

@@ -44,9 +44,7 @@ def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> 
     drained = False
     with closing(Loop()) as loop:
         command = options.own_command or _launch.plain_command("from rowlock.__main__ import main; main()")
-        recycles = bool(options.max_tasks_per_child or options.max_memory_per_child)
-        fork = recycles if options.fork == "auto" else options.fork
-        pool = ProcessPool(loop, options.processes, options.max_tasks_per_child, command, (options, sys.argv), fork)
+        pool = ProcessPool(loop, options.processes, options.max_tasks_per_child, command, (options, sys.argv), options.fork)
         try:
             if (hello := pool.open(stop_requests)) is None:
                 return 0

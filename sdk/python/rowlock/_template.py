@@ -6,19 +6,16 @@ or ("failed", error).
 
 from __future__ import annotations
 
-import fcntl
 import gc
 import os
 import signal
 import socket
-import stat
 import subprocess
 import sys
 import weakref
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
-from rowlock import _threads
 from rowlock._channel import Channel
 from rowlock._signals import StopSignals
 from rowlock.running import now
@@ -91,30 +88,6 @@ class Copy:
         deadline = now() + timeout
         while self.returncode is None and now() < deadline and self._template.receive(POLL_INTERVAL):
             pass
-
-
-def obstacle(own_fds: Collection[int]) -> str:
-    """Return why a copy of this process would not work like a new process that imports the application, if it would not."""
-    if sys.platform != "linux" or not os.path.isdir("/proc/self/fd"):
-        return "only Linux shows whether that is safe"
-    if _threads.are_greenlets():
-        return "it uses gevent"
-    for fd in map(int, os.listdir("/proc/self/fd")):
-        with suppress(OSError):  # the descriptor of the listing itself
-            is_log = stat.S_ISREG(os.fstat(fd).st_mode) and fcntl.fcntl(fd, fcntl.F_GETFL) & os.O_APPEND
-            if fd > 2 and fd not in own_fds and not is_log:
-                return f"it opens {os.readlink(f'/proc/self/fd/{fd}')} at import"
-    if _count_threads() > 1:
-        # Libraries that are prepared for a fork stop their threads before it, or restart them in the copy.
-        if (pid := os.fork()) == 0:
-            os._exit(min(_count_threads(), 255))
-        if os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) < _count_threads():
-            return "it starts a thread at import"
-    return ""
-
-
-def _count_threads() -> int:
-    return len(os.listdir("/proc/self/task"))
 
 
 def serve(channel: Channel) -> list[int]:

@@ -45,19 +45,11 @@ port.bind("\\0" + __file__)
 """
 
 FORKED_APP = """
-import os, tempfile, threading
+import os, tempfile
 import numpy.random
 from tests.supervised import *
 record("imports")
 scratch = tempfile.TemporaryDirectory(dir=".")
-log = open("appended", "a")
-
-def start_thread():
-    threading.Thread(target=threading.Event().wait, daemon=True).start()
-
-start_thread()
-if not os.environ.get("UNPREPARED"):
-    os.register_at_fork(after_in_child=start_thread)
 
 def fork(real=os.fork):
     if os.path.exists("no-memory"):
@@ -125,11 +117,10 @@ class Startup(CommandTest):
         self.open_gate()
         self.assertEqual(long.result(LONGEST), int(pid))
         eventually("it exits once it is idle", lambda: not alive(pid))
-        self.assertIn("because it opens socket:", "".join(self.lines("log")))
 
-    def test_recycled_processes_are_forked(self):
+    def test_processes_are_forked_on_request(self):
         self.write("forked.py", FORKED_APP)
-        supervisor = self.worker("--max-tasks-per-child", "1", "--on-stop", "tests.supervised:stopped", target="forked")
+        supervisor = self.worker("--fork=true", "--max-tasks-per-child=1", "--on-stop", "tests.supervised:stopped", target="forked")
         pids = {str(self.enqueue(app.pid).result(LONGEST)) for _ in range(3)}
         self.assertEqual(set(self.wait_for("stopped", 3)), pids)
         self.write("no-memory", "")
@@ -148,18 +139,9 @@ class Startup(CommandTest):
         supervisor.kill()
         eventually("nothing outlives the supervisor", lambda: not any(map(alive, [second, *self.lines("imports")])))
 
-    def test_fork_true_needs_no_limit_and_overrides_the_safety_check(self):
-        self.write("forked.py", FORKED_APP)
-        self.worker("--fork", "true", target="forked", UNPREPARED="1")
-        self.assertNotIn(str(self.enqueue(app.pid).result(LONGEST)), self.lines("imports"))
-        self.assertEqual(len(self.lines("imports")), 1)
-
-    def test_fork_false_imports_in_each_process_despite_a_limit(self):
-        self.write("forked.py", FORKED_APP)
-        self.worker("--fork", "false", "--max-memory-per-child", "1GiB", target="forked")
-        self.assertEqual([str(self.enqueue(app.pid).result(LONGEST))], self.lines("imports"))
-
-    def test_an_application_that_would_lose_a_thread_is_not_forked(self):
-        self.write("forked.py", FORKED_APP)
-        self.worker("--max-memory-per-child", "1GiB", target="forked", UNPREPARED="1")
-        self.assertEqual([str(self.enqueue(app.pid).result(LONGEST))], self.lines("imports"))
+    def test_recycled_processes_import_the_application(self):
+        self.write("recycled.py", "from tests.supervised import *; record('imports')")
+        for flags in ([], ["--fork=auto"]):
+            receipts = [self.enqueue(app.pid) for _ in range(2)]
+            self.assert_exits(self.worker("--max-tasks-per-child=1", "--max-tasks=2", *flags, target="recycled"))
+            self.assertLessEqual({str(r.result(LONGEST)) for r in receipts}, set(self.lines("imports")))
