@@ -140,6 +140,7 @@ COMMAND_OPTIONS: list[tuple[Option, str]] = [
         "0",
     ),
     (("fork", boolean_or_auto, "true|false", "import the application once and fork the processes (default false)"), "false"),
+    (("rerun_launcher", boolean, "true|false", "run the script that calls this command in each process (default false)"), "false"),
     (("middleware", words, "MODULE:NAME,…", "functions that return a context manager to wrap each handler"), ""),
     (("on_start", words, "MODULE:NAME,…", "functions that each process calls before its first task"), ""),
     (("on_stop", words, "MODULE:NAME,…", "functions that each process calls after its last task"), ""),
@@ -208,6 +209,8 @@ def _resolve(options: argparse.Namespace) -> None:
                 options.fallback_settings[name] = parse(text)
             except (argparse.ArgumentTypeError, ValueError) as e:
                 raise _app.UsageError(f"{_variable(name)}: {e}") from None
+    names = (*options.targets, *options.middleware, *options.on_start, *options.on_stop)
+    options.rerun_launcher |= any(name.partition(":")[0] == "__main__" for name in names)  # only running it defines them
     options.default_name = default_name()
     options.multiprocess = options.processes not in (0, 1)
     if options.processes == "auto":
@@ -244,8 +247,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return _main(arguments)
 
 
-def _main(arguments: Sequence[str] | None, *, is_program: bool = False, is_subprocess: bool = False) -> int:
-    """`is_program` means that the program exists only to run this command, so that each child may run it again."""
+def _main(arguments: Sequence[str] | None, *, setup: str = "pass", is_subprocess: bool = False) -> int:
+    """`setup` is a statement that this process has run, and that each child runs first."""
     if fds := _launch.passed_descriptors():
         from rowlock import _child  # it needs POSIX
 
@@ -260,7 +263,7 @@ def _main(arguments: Sequence[str] | None, *, is_program: bool = False, is_subpr
             print(periodic._run_command(options.prune, options.dry_run))
             return 0
         _resolve(options)
-        options.own_command = _launch.own_command() if is_program or list(arguments) == sys.argv[1:] else None
+        options.child_command = _launch.child_command(options.rerun_launcher, setup)
         if is_subprocess:  # started by `_subprocesses`, with the same arguments
             options.processes, options.multiprocess, options.reload = 0, False, False
         return _run(options, arguments)

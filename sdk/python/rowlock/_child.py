@@ -37,7 +37,7 @@ def main(channel_fd: int, lifeline: int) -> int:
         pass
     if batches is None:
         return 1
-    _, (options, sys.argv) = batches[0][0]
+    _, options = batches[0][0]
     try:
         worker = _app.load(options)
         _app.start_logging(options.log_level)

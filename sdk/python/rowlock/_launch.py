@@ -1,4 +1,4 @@
-"""Starts the processes that run handlers in the way that the worker command itself was started."""
+"""Starts the processes that run handlers."""
 
 from __future__ import annotations
 
@@ -9,19 +9,17 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
+from rowlock import _threads
+
 _VARIABLE = "_ROWLOCK_SUPERVISOR"  # its process ID, followed by the descriptors that it has passed
 
 
-def own_command() -> list[str] | None:
-    """Return the command line of this process, or None if running it again might not lead to the same `sys.argv`.
-
-    It includes the interpreter's flags and any launcher, such as manage.py or `-m gevent.monkey`.
-    """
-    program, *arguments = sys.argv
-    is_gone = program in ("", "-") or (program.endswith(".py") and not os.path.exists(program))  # standard input, or a chdir
-    if arguments and sys.orig_argv[-len(arguments) :] == arguments and not is_gone:
+def child_command(rerun_launcher: bool, setup: str) -> list[str]:
+    """Return the command line of a supervised process: that of this process, or one that runs `setup` and the worker command."""
+    if rerun_launcher:
         return [sys.executable, *sys.orig_argv[1:]]
-    return None
+    patch = "import gevent.monkey; gevent.monkey.patch_all(); " if _threads.are_greenlets() else ""
+    return plain_command(f"sys.argv = {list(map(str, sys.argv))!a}; {patch}{setup}; from rowlock.__main__ import main; main()")
 
 
 def plain_command(statement: str) -> list[str]:

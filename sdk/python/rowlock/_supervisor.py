@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
-from rowlock import _launch, _subprocesses, errors
+from rowlock import _subprocesses, errors
 from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._loop import Loop
 from rowlock._pool import ProcessPool, StartupError
@@ -43,8 +43,7 @@ def run(options: argparse.Namespace, arguments: Sequence[str] | None = None) -> 
 def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> int:
     drained = False
     with closing(Loop()) as loop:
-        command = options.own_command or _launch.plain_command("from rowlock.__main__ import main; main()")
-        pool = ProcessPool(loop, options.processes, options.max_tasks_per_child, command, (options, sys.argv), options.fork)
+        pool = ProcessPool(loop, options.processes, options.max_tasks_per_child, options.child_command, options, options.fork)
         try:
             if (hello := pool.open(stop_requests)) is None:
                 return 0
@@ -58,7 +57,7 @@ def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> 
             drained = dispatcher.drained
         except StartupError as e:
             # What the program did before it called the command may not be repeatable, such as binding a port.
-            imported = not options.own_command and any(target.partition(":")[0] in sys.modules for target in options.targets)
+            imported = not options.rerun_launcher and any(target.partition(":")[0] in sys.modules for target in options.targets)
             if (e.in_launcher or imported) and e.status >= 0:
                 raise UnsupervisableError(f"what {sys.argv[0]} sets up fails in a second process") from None
             raise

@@ -1,4 +1,4 @@
-"""How the processes of the worker command start: like the command itself, or as copies of a template."""
+"""How the processes of the worker command start: as new interpreters, or as copies of a template."""
 
 import os
 import signal
@@ -77,6 +77,19 @@ class Startup(CommandTest):
         path = os.pathsep.join([str(self.directory / "site"), str(PACKAGE)])
         self.python("-u", "-X", "mine=1", "launch.py", "worker", "__main__", "--queues", self.queue, PYTHONPATH=path)
         self.assertEqual(self.client.enqueue("describe", queue=self.queue).result(LONGEST), [True, {"mine": "1"}, True])
+
+    def test_a_launcher_runs_again_only_on_request(self):
+        self.write("launch.py", "from tests.supervised import record; record('launches')" + LAUNCHER)
+        command = ["launch.py", "worker", "tests.supervised", "--queues", self.queue, "--until-empty"]
+        self.assert_exits(first := self.python(*command))
+        self.assertEqual(self.lines("launches"), [str(first.pid)])
+        self.assert_exits(self.python(*command, "--rerun-launcher=true"))
+        self.assertEqual(len(self.lines("launches")), 3)
+
+    def test_django_settings_that_cannot_load_twice_run_the_handlers_in_the_command(self):
+        self.write("settings.py", PORT + "INSTALLED_APPS, ROWLOCK_IMPORTS = ['rowlock.django'], ['tests.supervised']")
+        command = self.python("-m", "django", "rowlock_worker", "--settings=settings", "--queues", self.queue)
+        self.assertEqual(self.enqueue(app.pid).result(LONGEST), command.pid)
 
     def test_a_process_whose_supervisor_is_killed_while_it_starts_exits(self):
         self.write("launch.py", SLOW_CHILD + LAUNCHER)

@@ -32,5 +32,5 @@ class Command(BaseCommand):
 
     def handle(self, *args: str, **options: Any) -> None:
         """Run until the worker is stopped."""
-        if status := _main(["worker", "rowlock.django.app:worker", *args], is_program=sys.argv[1:2] == ["rowlock_worker"]):
+        if status := _main(["worker", "rowlock.django.app:worker", *args], setup="import django; django.setup()"):
             sys.exit(status)
