@@ -42,7 +42,7 @@ class StopSignals:
             _replaced.pop(number, None)
 
     def pass_on(self) -> None:
-        """Call the program's own handlers for the signals that were received, which were meant for it too."""
+        """Call the program's own handlers for the signals that were received."""
         for number in self._received:
             if callable(handler := self._previous[number]) and handler is not signal.default_int_handler:
                 handler(number, None)

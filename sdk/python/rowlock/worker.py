@@ -37,7 +37,7 @@ class Worker:
     worker in supervised processes.
 
     In the main thread, SIGTERM, SIGHUP and Ctrl-C stop it gracefully: it takes no more tasks, lets running ones finish within the
-    grace period, and releases the rest without using up an attempt. Then it calls the program's own handler of the signal.
+    grace period, and releases the rest without using up an attempt.
     """
 
     def __init__(
@@ -63,6 +63,7 @@ class Worker:
         stop_timeout: Duration = 1.0,
         max_stuck: int = 16,
         prefetch: bool = True,
+        forward_signals: bool = False,
     ) -> None:
         """Validate the settings. Nothing is sent before `run`.
 
@@ -81,6 +82,7 @@ class Worker:
         - `stop_timeout`: how long a handler may continue after a timeout or a lost lease before `Stopped` is raised in it.
         - `max_stuck`: `run` stops and raises `RowlockError` when more handlers than this are stuck after a timeout.
         - `prefetch`: lease about 20 ms of work in advance while tasks finish quickly.
+        - `forward_signals`: after a signal has stopped the worker, `run` calls the program's own handler for it.
         """
         self.handlers = _kinds.handlers(tasks)
         if not self.handlers:
@@ -106,6 +108,7 @@ class Worker:
         self.stop_timeout = seconds(stop_timeout)
         self.max_stuck = max_stuck
         self.prefetch = prefetch
+        self.forward_signals = forward_signals
         self.ready = threading.Event()
         """Set when the servers know the worker."""
         self.drained = False
@@ -143,7 +146,8 @@ class Worker:
             )
             dispatcher.run()
             self.drained = dispatcher.drained
-        signals.pass_on()
+        if self.forward_signals:
+            signals.pass_on()
 
     def _announce(self, suffix: str = "") -> None:
         log.info("%s serves %s: %s%s", self.name, ", ".join(self._weights()), ", ".join(self.handlers), suffix)
