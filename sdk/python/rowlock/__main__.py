@@ -123,6 +123,7 @@ SETTINGS: list[Option] = [
         "DURATION",
         "how long a handler may continue after its timeout until it is interrupted (default 1s)",
     ),
+    ("cleanup_timeout", duration, "DURATION", "how long it may then clean up until its process is killed (default 2s)"),
     ("name", str, "NAME", "worker_id that operators see"),
     ("pool", str, "POOL", "pool that tasks can require"),
     ("labels", pairs, "KEY=VALUE,…", "labels that tasks can require"),
@@ -184,6 +185,7 @@ def _add_worker_options(worker: argparse._ActionsContainer) -> None:
     # Abbreviations that were unambiguous before newer flags were added.
     worker.add_argument("--max-t", "--max-ta", "--max-tas", "--max-task", dest="max_tasks", type=count, help=argparse.SUPPRESS)
     worker.add_argument("--pr", dest="processes", type=processes, default=argparse.SUPPRESS, help=argparse.SUPPRESS)
+    worker.add_argument("--c", dest="concurrency", type=int, help=argparse.SUPPRESS)
     worker.add_argument("--s", dest="send_output", type=boolean, help=argparse.SUPPRESS)
     worker.add_argument(
         "--refuse-plain-payloads",

@@ -103,6 +103,7 @@ def _serve(worker: Worker, channel: Channel, max_memory: int) -> None:
 def _obey(worker: Worker, runner: Runner, channel: Channel, signals: StopSignals) -> None:
     """Carry out the supervisor's messages until it says to exit."""
     interrupted: list[str] = []
+    cleanup_timeout = worker._settings().cleanup_timeout
     while (batches := channel.receive(POLL_INTERVAL)) is not None:
         # Only the supervisor ends the grace period: a service manager may signal all processes at once.
         if signals.count:
@@ -129,6 +130,6 @@ def _obey(worker: Worker, runner: Runner, channel: Channel, signals: StopSignals
                     worker.drained = values[0]
                     return
         runner.flush()
-        if interrupted != (interrupted := runner.interrupt()):
+        if interrupted != (interrupted := runner.interrupt(cleanup_timeout)):
             channel.send(("interrupted", interrupted))
     os.killpg(0, signal.SIGKILL)  # the supervisor has died

@@ -42,6 +42,7 @@ class Settings:
     concurrency: int
     grace_period: float
     stop_timeout: float
+    cleanup_timeout: float
     until_empty: bool
     max_tasks: int
     prefetch: bool
@@ -271,7 +272,8 @@ class Dispatcher:
             lease.stuck_at = min(lease.stuck_at, now() + max(self._settings.stop_timeout, self._settings.grace_period))
 
     def _abandon(self, lease: Lease) -> None:
-        lease.stuck, lease.cleanup_ends = True, now() + max(self._settings.stop_timeout, MIN_PATIENCE)
+        patience = min(self._settings.stop_timeout, self._settings.cleanup_timeout)
+        lease.stuck, lease.cleanup_ends = True, now() + max(patience, MIN_PATIENCE)
         problem = {"cancelled": "the task was cancelled", "lease_lost": "the lease was lost"}.get(lease.cause)
         problem = f"{problem or f'the attempt timed out after {lease.timeout:g} s'} and the handler did not stop"
         self._executor.abandon(lease, problem)
@@ -286,8 +288,8 @@ class Dispatcher:
         self._send(lease, outcome)
 
     def on_interrupted(self, lease: Lease) -> None:
-        """Give a stuck handler that has got an exception the grace period to clean up."""
-        lease.cleanup_ends = max(lease.cleanup_ends, lease.stuck_at + self._settings.grace_period)
+        """Give a stuck handler that has got an exception time to clean up."""
+        lease.cleanup_ends = max(lease.cleanup_ends, lease.stuck_at + self._settings.cleanup_timeout)
 
     def detach(self, lease: Lease) -> None:
         """Let later attempts of the task start."""

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 
 from rowlock import errors
-from rowlock._dispatcher import Dispatcher
+from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._exchange import Message
 from rowlock._loop import Loop
 from rowlock._runner import Application, Runner, report_failure
@@ -20,21 +20,21 @@ class InProcessExecutor:
 
     supervised = False
 
-    def __init__(self, app: Application, loop: Loop, concurrency: int, max_stuck: int, announce: Callable[[], None]) -> None:
+    def __init__(self, app: Application, loop: Loop, settings: Settings, max_stuck: int, announce: Callable[[], None]) -> None:
         self.runner = Runner(
             app, lambda outcome: loop.post(self._on_outcome, outcome), lambda *progress: loop.post(self._on_progress, *progress)
         )
         self.stuck: set[Lease] = set()
         self.announce = announce
         self.flush = self.runner.flush
-        self._concurrency, self._max_stuck = concurrency, max_stuck
+        self._settings, self._max_stuck = settings, max_stuck
         self._leases: dict[str, Lease] = {}
 
     def attach(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
 
     def room(self) -> int:
-        return self._concurrency - len(self._leases) + len(self.stuck)
+        return self._settings.concurrency - len(self._leases) + len(self.stuck)
 
     def start(self, lease: Lease) -> bool:
         if self.room() <= 0:
@@ -66,7 +66,7 @@ class InProcessExecutor:
         report_failure(lease.message, lease.cause, error, serious)
 
     def tick(self, stopping: bool) -> None:
-        for token in self.runner.interrupt():
+        for token in self.runner.interrupt(self._settings.cleanup_timeout):
             self._dispatcher.on_interrupted(self._leases[token])
 
     def terminate(self) -> None:

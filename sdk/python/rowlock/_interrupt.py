@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import signal
 import sys
 import threading
@@ -85,6 +86,7 @@ class Handler:
     target: Target | None = None
     coroutine: asyncio.Task[Any] | None = None
     interrupt_at: float = 0.0
+    cleanup_ends: float = math.inf
 
     def occupied(self) -> Target | None:
         """Return the thread that the handler occupies: that of a sync handler, or the event loop's if an async one blocks it."""
@@ -92,10 +94,12 @@ class Handler:
             return None
         return self.target
 
-    def interrupt(self) -> None:
-        """Raise `Stopped` or `Interrupted` in the handler. Leave it alone while it handles either."""
+    def interrupt(self, cleanup_timeout: float = math.inf) -> None:
+        """Raise `Stopped` or `Interrupted` in the handler. While it holds either, wait up to `cleanup_timeout` in total."""
         running, told = self.running, self.running._told
-        if now() < self.interrupt_at or (told and told()) or (target := self.occupied()) is None:
+        if told:
+            self.cleanup_ends = min(self.cleanup_ends, now() + cleanup_timeout)
+        if now() < self.interrupt_at or (told and told() and now() < self.cleanup_ends) or (target := self.occupied()) is None:
             return
         self.interrupt_at = now() + INTERVAL
         base = Interrupted if told or not running._abandoned else errors.Stopped

@@ -187,11 +187,11 @@ class Runner:
             del frames[0]
         return "".join(traceback.StackSummary.extract((f, f.f_lineno) for f in frames[-outcome.FRAMES :]).format()).rstrip()
 
-    def interrupt(self) -> list[str]:
+    def interrupt(self, cleanup_timeout: float) -> list[str]:
         """Raise exceptions in overdue handlers, and return the tokens of those that have got one. Call it periodically."""
         self._overdue = [a for a in self._overdue if a.token in self._attempts]
         for attempt in self._overdue:
-            attempt.interrupt()
+            attempt.interrupt(cleanup_timeout)
         return [a.token for a in self._overdue if a.running._told or (a.coroutine is not None and a.occupied() is None)]
 
     def has_suspended(self, token: str) -> bool:

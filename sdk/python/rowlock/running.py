@@ -144,7 +144,7 @@ class RunningTask:
         raise LookupError(f"task {self.id} doesn't depend on {ref!r}")
 
     def _tell(self, error: BaseException) -> BaseException:
-        """Note the exception that tells the handler to stop. While that exists, the handler is cleaning up."""
+        """Note the exception that tells the handler to stop. Once that is gone, the handler is not cleaning up."""
         self._told = weakref.ref(error)
         return error
 

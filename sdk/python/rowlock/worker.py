@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing
 from typing import Any
 
 from rowlock import _kinds, errors
-from rowlock._dispatcher import Dispatcher, Settings
+from rowlock._dispatcher import CLEANUP_WAIT, Dispatcher, Settings
 from rowlock._heartbeat_process import HeartbeatProcess
 from rowlock._in_process import InProcessExecutor
 from rowlock._loop import Loop
@@ -64,6 +64,7 @@ class Worker:
         max_stuck: int = 16,
         prefetch: bool = True,
         forward_signals: bool = False,
+        cleanup_timeout: Duration | None = None,
     ) -> None:
         """Validate the settings. Nothing is sent before `run`.
 
@@ -80,6 +81,7 @@ class Worker:
         - `middleware`: context managers, sync or async, around each handler, such as `lambda task: database.session()`.
         - `on_start`, `on_stop`: functions, sync or async, that each process calls before its first task and after its last.
         - `stop_timeout`: how long a handler may continue after a timeout or a lost lease before `Stopped` is raised in it.
+        - `cleanup_timeout`: how long it may then clean up. Default: 2 s in a supervised process, otherwise the grace period.
         - `max_stuck`: `run` stops and raises `RowlockError` when more handlers than this are stuck after a timeout.
         - `prefetch`: lease about 20 ms of work in advance while tasks finish quickly.
         - `forward_signals`: after a signal has stopped the worker, `run` calls the program's own handler for it.
@@ -106,6 +108,7 @@ class Worker:
         self.on_start = tuple(on_start)
         self.on_stop = tuple(on_stop)
         self.stop_timeout = seconds(stop_timeout)
+        self.cleanup_timeout = None if cleanup_timeout is None else seconds(cleanup_timeout)
         self.max_stuck = max_stuck
         self.prefetch = prefetch
         self.forward_signals = forward_signals
@@ -139,7 +142,7 @@ class Worker:
             helper = HeartbeatProcess.start(app.client) if self.heartbeat_process else None
             if helper is not None:
                 stack.callback(helper.close)
-            self._executor = InProcessExecutor(app, loop, self.concurrency, self.max_stuck, self._announce)
+            self._executor = InProcessExecutor(app, loop, settings, self.max_stuck, self._announce)
             stack.enter_context(self._executor.runner)
             dispatcher = Dispatcher(
                 app.client, settings, loop, self._executor, lambda: signals.count or self._stop.is_set(), helper
@@ -164,8 +167,8 @@ class Worker:
             raise errors.InvalidError(f"concurrency must be 1 to 4096, not {self.concurrency}")
         if unknown := self.max_running.keys() - weights.keys():
             raise errors.InvalidError(f"max_running names {', '.join(sorted(unknown))}, which isn't among the queues")
-        for setting in ("stop_timeout", "max_stuck", "max_tasks"):
-            if not getattr(self, setting) >= 0:
+        for setting in ("stop_timeout", "cleanup_timeout", "max_stuck", "max_tasks"):
+            if not (getattr(self, setting) or 0) >= 0:
                 raise errors.InvalidError(f"{setting} must be 0 or more, not {getattr(self, setting)}")
         info = {
             "worker_id": self.name,
@@ -174,8 +177,10 @@ class Worker:
             "pool": self.pool,
             "labels": self.labels,
         }
+        if (cleanup := self.cleanup_timeout) is None:
+            cleanup = CLEANUP_WAIT if self._supervised_run else max(self.grace_period, CLEANUP_WAIT)
         return Settings(
-            info, self.concurrency, self.grace_period, self.stop_timeout, self.until_empty, self.max_tasks, self.prefetch
+            info, self.concurrency, self.grace_period, self.stop_timeout, cleanup, self.until_empty, self.max_tasks, self.prefetch
         )
 
     def _application(self) -> Application:

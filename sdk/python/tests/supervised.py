@@ -113,6 +113,19 @@ def clean_up_slowly():
         raise
 
 
+@task
+def collect_errors(catch_all: bool):
+    record("collecting")
+    try:
+        while True:
+            try:
+                wait_for("nothing")
+            except BaseException if catch_all else Exception as e:
+                retained.append(e)
+    finally:
+        record("interrupted")
+
+
 def poll_forever(name):
     try:
         record("polling")

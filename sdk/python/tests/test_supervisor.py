@@ -88,8 +88,21 @@ class Timeouts(CommandTest):
 
     def test_at_concurrency_1_a_blocking_call_is_interrupted_and_the_cleanup_finishes(self):
         self.enqueue(app.clean_up_slowly, timeout=1, max_attempts=1)
-        self.assert_exits(self.worker("--concurrency", "1", "--stop-timeout", "2s", "--until-empty"))
+        self.assert_exits(self.worker("--concurrency=1", "--stop-timeout=2s", "--cleanup-timeout=10m", "--until-empty"))
         self.assertEqual(self.lines("cleaned"), ["timeout"])
+
+    def test_a_handler_that_stores_every_exception_is_killed(self):
+        self.ready_worker("--grace-period", "10m")
+        self.enqueue(app.collect_errors, True, timeout=1, max_attempts=1)
+        (pid,) = self.wait_for("collecting")
+        eventually("the process is gone", lambda: not alive(pid))
+
+    def test_a_handler_that_stores_its_exception_is_interrupted_beside_a_neighbour(self):
+        self.ready_worker("--grace-period", "10m")
+        self.enqueue(app.gated, "neighbour")
+        pids = self.wait_for("neighbour")
+        self.enqueue(app.collect_errors, False, timeout=1, max_attempts=1)
+        self.assertEqual(self.wait_for("interrupted"), pids)
 
     def test_a_cancelled_handler_is_killed_after_the_grace_period(self):
         self.ready_worker("--grace-period", "100ms")
