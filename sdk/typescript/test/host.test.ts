@@ -32,13 +32,16 @@ describe("a signal in the middle of a task", { timeout: 240_000, concurrency: tr
   for (const [queue, signal] of [
     ["server-term", "SIGTERM"],
     ["server-hup", "SIGHUP"],
+    ["awaiting-limited", "SIGTERM"],
     ["interval", "SIGINT"],
   ] as const) {
     it(`ends a host without a listener after the task (${queue})`, async () => {
       const { id, program, exit } = await start(queue);
+      const output = text(program.stdout as NodeJS.ReadableStream);
       program.kill(signal);
       await finish(program, id);
       assert.deepEqual(await exit, [null, signal]);
+      assert.match(await output, /ending the process/);
     });
   }
 

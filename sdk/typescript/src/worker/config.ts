@@ -48,6 +48,11 @@ export interface WorkerConfig {
   signal?: AbortSignal | undefined;
   /** The process signals that stop the worker. Default: SIGTERM, SIGINT, and SIGHUP unless the application listens to it. */
   stopOn?: readonly NodeJS.Signals[] | undefined;
+  /**
+   * How long the process may continue once a signal that it does not listen to has stopped the worker.
+   * Default: `Infinity` if the program awaits `run`, otherwise 8 s.
+   */
+  exitTimeout?: Duration | undefined;
 }
 
 const checkOptions = optionCheck<WorkerConfig>(
@@ -71,6 +76,7 @@ const checkOptions = optionCheck<WorkerConfig>(
     refusePlain: true,
     signal: true,
     stopOn: true,
+    exitTimeout: true,
   },
   {
     limiter: "set the queue's rate with client.queues.set",
@@ -91,6 +97,7 @@ export interface Settings {
   maxTasks: number;
   maxStuck: number;
   blockLimit: number;
+  exitTimeout: number | undefined;
   stopOn: readonly NodeJS.Signals[] | undefined;
 }
 
@@ -128,8 +135,8 @@ export function settingsOf(c: WorkerConfig, tasks: readonly AnyHandledTask[], lo
     gracePeriod: milliseconds(c.gracePeriod ?? 20_000, "gracePeriod"),
     maxTasks: integer("maxTasks", c.maxTasks, 1, Number.MAX_SAFE_INTEGER) ?? Number.POSITIVE_INFINITY,
     maxStuck: integer("maxStuck", c.maxStuck, 0, MAX_CONCURRENCY) ?? Math.max(concurrency, 16),
-    blockLimit:
-      c.maxBlocked === Number.POSITIVE_INFINITY ? c.maxBlocked : milliseconds(c.maxBlocked ?? 20_000, "maxBlocked"),
+    blockLimit: limit("maxBlocked", c.maxBlocked ?? 20_000),
+    exitTimeout: c.exitTimeout === undefined ? undefined : limit("exitTimeout", c.exitTimeout),
     stopOn: stopSignals(c.stopOn),
   };
 }
@@ -138,6 +145,10 @@ export function settingsOf(c: WorkerConfig, tasks: readonly AnyHandledTask[], lo
 export function integer(name: string, value: number | undefined, min: number, max: number): number | undefined {
   if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return value;
   throw new RowlockError("invalid", `${name} is ${value}, want ${min} to ${max}`);
+}
+
+function limit(name: string, value: Duration): number {
+  return value === Number.POSITIVE_INFINITY ? value : milliseconds(value, name);
 }
 
 function stopSignals(given: WorkerConfig["stopOn"]): Settings["stopOn"] {

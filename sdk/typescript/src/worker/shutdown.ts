@@ -1,5 +1,5 @@
 // Connects the workers of a process to its signals. A listener cancels a signal's default action, so this module restores it: the process
-// ends as it would without workers, but only after they have stopped.
+// ends as it would without workers, but only after they have stopped and allow it.
 import { constants } from "node:os";
 import { setImmediate, setTimeout } from "../clock.js";
 
@@ -11,15 +11,15 @@ export interface Stoppable {
   stop(): void;
   /** Called synchronously if the process exits after a signal, before the worker has stopped. */
   exiting(): void;
+  /** Called when it has stopped. Resolves when the application's time to clean up is over, which may be never. */
+  allowCleanup?(): Promise<void>;
+  warn?(message: string): void;
 }
 
 /** The signals that ask a process to end. */
 const TERMINATING: readonly NodeJS.Signals[] = ["SIGTERM", "SIGINT", "SIGHUP"];
 /** A signal that repeats within this time is a copy: npm, for example, forwards one that was also sent to its process group. */
 const COPY_WINDOW = 1_000;
-/** How long the code after `await worker.run()` may take before the process is ended, and how long if it keeps a server listening. */
-const CLEANUP_TIME = 8_000;
-const SERVER_CLEANUP_TIME = 2_000;
 /** How long a signal that the process has sent to itself may take to end it. */
 const DELIVERY_TIME = 500;
 
@@ -36,6 +36,8 @@ class Shutdown {
   readonly #workers = new Set<Stoppable>();
   /** The workers that are stopping because of a signal. */
   readonly #stopping = new Set<Stoppable>();
+  /** The workers that a fatal signal has reached, including those that have stopped since. */
+  readonly #signalled = new Set<Stoppable>();
   readonly #listeners = new Map<NodeJS.Signals, () => void>();
   readonly #received = new Map<NodeJS.Signals, Receipt>();
   /** The listeners of Next.js, while they are removed from the process. */
@@ -69,7 +71,7 @@ class Shutdown {
     for (const signal of this.#listeners.keys()) if (!wanted.has(signal)) this.#forget(signal);
     if (this.#fatal === undefined) return;
     if (this.#cleanup === "over") this.#stopAndEnd(this.#fatal);
-    else if (this.#cleanup === "waiting" && this.#stopping.size === 0) this.#allowCleanup();
+    else if (this.#cleanup === "waiting" && this.#stopping.size === 0) void this.#allowCleanup();
   }
 
   #listen(signal: NodeJS.Signals): void {
@@ -122,6 +124,7 @@ class Shutdown {
     setTimeout(() => setImmediate(expire), COPY_WINDOW).unref();
     for (const worker of workers) {
       this.#stopping.add(worker);
+      if (receipt.isFatal) this.#signalled.add(worker);
       worker.stop();
     }
   }
@@ -131,17 +134,13 @@ class Shutdown {
   };
 
   /** Gives the process time to exit by itself. */
-  #allowCleanup(): void {
+  async #allowCleanup(): Promise<void> {
     this.#cleanup = "running";
-    const finish = (): void => {
-      this.#cleanup = "over";
-      this.#update();
-    };
-    setTimeout(finish, CLEANUP_TIME).unref();
-    setTimeout(
-      () => process.getActiveResourcesInfo?.().includes("TCPServerWrap") && finish(),
-      SERVER_CLEANUP_TIME,
-    ).unref();
+    const workers = [...this.#signalled];
+    await Promise.all(workers.map((w) => w.allowCleanup?.()));
+    if (this.#fatal) workers[0]?.warn?.(`ending the process after ${this.#fatal}: raise exitTimeout for more time`);
+    this.#cleanup = "over";
+    this.#update();
   }
 
   /** Workers that started after the signal or do not listen to it also get their grace period. */
@@ -167,6 +166,21 @@ function passiveListeners(signal: NodeJS.Signals): number {
   const current = Reflect.get(globalThis, Symbol.for("signal-exit emitter"));
   const legacy = Reflect.get(process, "__signal_exit_emitter__");
   return (current?.count ?? 0) + (legacy?.count ?? 0);
+}
+
+/** Returns a copy of a promise that reports `await`, `then` and `finally`, also after a `catch`. A `catch` alone does not count. */
+export function onAwait<T>(promise: Promise<T>, report: () => void): Promise<T> {
+  class Observed extends Promise<T> {
+    // biome-ignore lint/suspicious/noThenProperty: it is a promise
+    override then<A = T, B = never>(
+      fulfilled?: ((value: T) => A | PromiseLike<A>) | null,
+      rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
+    ): Promise<A | B> {
+      if (fulfilled) report();
+      return super.then(fulfilled, rejected);
+    }
+  }
+  return new Observed((resolve) => resolve(promise));
 }
 
 // Shared by all copies of this package in a process, such as the bundles of a Next.js application.

@@ -13,7 +13,7 @@ import { LeaseBoard } from "./lease-board.js";
 import { Stopped, traceOf } from "./outcome.js";
 import { captureConsole, currentTask, type RunningTask } from "./running.js";
 import { Session, type SessionOwner } from "./session.js";
-import { shutdown } from "./shutdown.js";
+import { onAwait, shutdown } from "./shutdown.js";
 
 export type { WorkerConfig };
 
@@ -66,6 +66,8 @@ const EMITTER_EVENTS = ["error", "newListener", "removeListener"];
 const STOP_TIMEOUT = 5_000;
 /** After a signal, the application has this long to clean up before handlers that ignore the shutdown are ended with the process. */
 const EXIT_DELAY = 2_000;
+/** The default of `exitTimeout` in a program that does not await `run`. */
+const EXIT_TIMEOUT = 8_000;
 /** An event loop that was blocked for longer may receive leases that the server has already taken back. */
 const STALL = 3_000;
 const PULSE = 250;
@@ -90,6 +92,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   #end: WorkerEnd | undefined;
   #failure: Error | undefined;
   #signalled = false;
+  #isAwaited = false;
   #session: Session | undefined;
   /** Called whenever a handler returns or a lease is settled. */
   #onChange: (() => void) | undefined;
@@ -146,7 +149,13 @@ export class Worker extends EventEmitter<WorkerEvents> {
   }
 
   /** Runs tasks until the worker is stopped. It waits while the cluster is unreachable, and rejects if the cluster refuses the worker. */
-  async run(): Promise<WorkerEnd> {
+  run(): Promise<WorkerEnd> {
+    return onAwait(this.#runOnce(), () => {
+      this.#isAwaited = true;
+    });
+  }
+
+  async #runOnce(): Promise<WorkerEnd> {
     if (this.#run !== undefined)
       throw new RowlockError("invalid", "a worker runs only once: create another with client.worker");
     this.#run = this.#supervise();
@@ -187,6 +196,8 @@ export class Worker extends EventEmitter<WorkerEvents> {
         stop();
       },
       exiting: () => this.#exiting(),
+      allowCleanup: () => this.#allowCleanup(),
+      warn: (message) => this.#warn(message),
     });
     const pulse = setInterval(() => this.#pulse(), PULSE); // also keeps the process alive
     const restoreConsole = this.config.captureConsole ? captureConsole() : undefined;
@@ -297,6 +308,18 @@ export class Worker extends EventEmitter<WorkerEvents> {
       this.#warn("exiting, because handlers of released tasks are still running");
       process.exit();
     }, EXIT_DELAY).unref();
+  }
+
+  #allowCleanup(): Promise<void> {
+    const { exitTimeout } = this.#settings;
+    return new Promise((resolve) => {
+      const expire = (): void => {
+        if (exitTimeout !== undefined || !this.#isAwaited) resolve();
+        else this.#warn("the process is still running after a signal stopped its worker: set exitTimeout to end it");
+      };
+      const delay = exitTimeout ?? EXIT_TIMEOUT;
+      if (delay <= LONGEST_TIMER) setTimeout(expire, delay).unref();
+    });
   }
 
   /** Releases the tasks that the application's own shutdown hook is cutting off. Otherwise they would count a worker death. */

@@ -10,19 +10,29 @@ const hold = task("hold", async (_, t) => {
   t.progress(1);
   await finish;
 });
-const client = new Client({ logger: null });
-const worker = client.worker(hold, { queues: queue });
+let warned = console.log;
+const client = new Client({ logger: { warn: (text) => text.includes("exitTimeout") && warned(text), info() {} } });
+const worker = client.worker(hold, { queues: queue, exitTimeout: queue.endsWith("limited") ? 100 : undefined });
 const listen = () => createServer().listen(0, "127.0.0.1");
 
 const hosts = {
   server() {
     listen();
-    void worker.run();
+    worker.run().catch(console.error);
   },
   async script() {
-    await worker.run();
-    await pause(2_500); // fixed wait: a cleanup that takes longer than a server is given
+    const server = listen();
+    await worker.run().catch(console.error);
+    await new Promise((resolve) => {
+      warned = resolve; // at the time when a host that does not await its worker is ended
+    });
+    await pause(100); // fixed wait: to check that the process does not end
+    server.close();
     console.log("cleaned up");
+  },
+  async awaiting() {
+    listen();
+    await worker.run();
   },
   // Another worker neither listens to signals nor is stopped by the application.
   interval() {
@@ -38,7 +48,7 @@ const hosts = {
     const server = listen();
     process.once("SIGTERM", async () => {
       await worker.stop();
-      await pause(2_500); // fixed wait: as above
+      await pause(2_500); // fixed wait: to check that the process does not end
       server.close();
       process.exitCode = 7;
     });
