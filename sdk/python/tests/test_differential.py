@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import unittest
+from collections import abc
 from pathlib import Path
 
 from rowlock import InvalidError
@@ -35,6 +36,8 @@ class Differential(unittest.TestCase):
         outcomes, problems = self.outcomes(), []
         for (name, task, value), *row in zip(corpus.calls(), *outcomes.values(), strict=True):
             ran = {version: outcome for version, outcome in zip(outcomes, row, strict=True) if "payload" in outcome}
+            if contradicts_annotation(task, value, ran, dict(zip(outcomes, row, strict=True))["0.3.0"]):
+                ran = {}
             problems += [f"{name}: {problem}" for problem in [*check_worker(task, ran, row), *check_enqueue(task, value, ran, row)]]
             for result in {outcome["result"] for outcome in row if "result" in outcome}:
                 try:
@@ -44,6 +47,12 @@ class Differential(unittest.TestCase):
         self.assertEqual(problems, [])
         for version, rows in outcomes.items():
             self.assertGreater(sum("payload" in outcome for outcome in rows), 900, version)
+
+
+def contradicts_annotation(task, value, ran, checked):
+    """Report whether a call ran only because its annotation was ignored. `checked` comes from a release that ignored none."""
+    is_instance = task.returns in (abc.Sequence, abc.Mapping, abc.Hashable) and isinstance(value, task.returns)
+    return not is_instance and not any(outcome["payload"] in checked["received"] for outcome in ran.values())
 
 
 def check_worker(task, ran, row):

@@ -221,7 +221,7 @@ class Values(unittest.TestCase):
             (list[Charge], [Charge(1), Refund(1)], "value[1] is of type Refund but would arrive as Charge"),
             (Charge, {"order": 1, "reason": "x"}, "value is of type dict but would arrive as Charge"),
             (pydantic.BaseModel, Hidden(), "BaseModel cannot be instantiated"),
-            (bytes, "2030-01-31", "would arrive as bytes"),
+            (bytes, "2030-01-31", "argument value: "),
             (dict, {1: "a", "1": "b"}, "different number of items"),
             (Any, [NOON, Login(password="hunter2")], "Pydantic masks secrets"),
             (date, datetime(2030, 1, 31), "would arrive as date"),
@@ -283,6 +283,15 @@ class Values(unittest.TestCase):
     def test_a_placeholder_that_would_not_match_its_annotation_is_logged(self):
         with self.assertLogs("rowlock", "WARNING"):
             self.assertEqual(task_of(int).new("{{nominal_unix}}").data(), b'{"value":"{{nominal_unix}}"}')
+
+    def test_an_invalid_argument_never_reaches_the_handler(self):
+        def keywords(**values: int): ...
+        def beside_an_undefined_name(value: int, share: Fraction | None = None): ...
+
+        annotated = map(task_of, (typing.NewType("UserId", int), pydantic.HttpUrl, Box[int]))
+        for handler in (*annotated, Task(keywords), Task(beside_an_undefined_name)):
+            self.assertRaises(InvalidError, handler.new, value="two")
+            self.assertRaises(Permanent, handler.arguments, b'{"value":"two"}')
 
     def test_decoding_errors_have_a_location(self):
         for value, hint, message in [

@@ -1,8 +1,8 @@
 """Converts arguments and results to and from JSON.
 
-`encode` writes a value according to its class, `decode` reads it according to an annotation, and `fallback` reads what only
-version 0.2.0 accepted. `compare` finds what the round trip changes, and `policy` decides whether to accept that. `signature`
-applies all of them to the arguments of a function.
+`encode` writes a value according to its class, `decode` reads it according to an annotation, and `fallback` reads results that
+only version 0.2.0 accepted. `compare` finds what the round trip changes, and `policy` decides whether to accept that. `signature`
+applies them to a function.
 """
 
 from __future__ import annotations

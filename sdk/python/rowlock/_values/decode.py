@@ -12,7 +12,7 @@ import json
 import typing
 from base64 import b64decode
 from collections import defaultdict, deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
@@ -113,8 +113,10 @@ def _rewrite(hint: Any) -> Any:
     cls, args = hints.class_of(hint), typing.get_args(hint)
     if cls is Literal:
         return _choice(hint, args)
-    if not isinstance(cls, type):
+    if not isinstance(cls, type) or cls is Hashable:
         return Any
+    if cls is list and not args and hint in hints.CONCRETE:  # a string is a Sequence too, and a dictionary is an Iterable
+        return Annotated[list, WrapValidator(lambda value, validate: value if isinstance(value, hint) else validate(value))]
     if cls in _LEAVES:
         return _LEAVES[cls]
     if issubclass(cls, enum.Enum):

@@ -1,14 +1,13 @@
-"""Reads JSON by the rules of version 0.2.0, which checked fewer annotations than `decode` does.
+"""Reads results and the values of steps by the rules of version 0.2.0, which checked fewer annotations than `decode` does.
 
-These rules apply only to data that `decode` rejects, so that whatever 0.2.0 could read is still read, with the same values. They
-are frozen: a change either rejects such data or gives its handler different values.
+They apply only to data that `decode` rejects, and never to arguments. They are frozen, because such data records work that has
+been done: a change would keep stored journals from replaying.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import enum
-import inspect
 import types
 import typing
 from base64 import b64decode
@@ -45,19 +44,6 @@ def annotations_of(definition: Any) -> dict[str, Any]:
         return typing.get_type_hints(definition)
     except Exception:  # annotations are arbitrary expressions
         return {}
-
-
-def arguments(fn: Any, parameters: Mapping[str, inspect.Parameter], payload: Any) -> dict[str, Any]:
-    """Convert a parsed payload to arguments by name."""
-    annotations = annotations_of(fn)
-    only = next(iter(parameters)) if len(parameters) == 1 else ""
-    if only and (not isinstance(payload, dict) or _is_record(annotations.get(only))):
-        payload = {only: payload}
-    named = {name: p for name, p in parameters.items() if p.kind is not p.VAR_KEYWORD}
-    _require(isinstance(payload, dict))
-    _require(len(named) < len(parameters) or payload.keys() <= named.keys())
-    _require(all(name in payload or p.default is not p.empty for name, p in named.items()))
-    return {name: convert(value, annotations.get(name, Any)) for name, value in payload.items()}
 
 
 def convert(value: Any, hint: Any) -> Any:

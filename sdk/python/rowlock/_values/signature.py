@@ -226,14 +226,6 @@ class Signature:
         return inspect.BoundArguments(self._signature, arguments)  # type: ignore[arg-type]
 
     def _read(self, value: Any, resolved: _Resolved) -> dict[str, Any]:
-        try:
-            return self._read_layout(value, resolved)
-        except Exception:  # including those of the program's own validators
-            with contextlib.suppress(Exception):
-                return fallback.arguments(self._fn, self._signature.parameters, value)
-            raise
-
-    def _read_layout(self, value: Any, resolved: _Resolved) -> dict[str, Any]:
         """Accept both payload layouts, because adding or removing an optional parameter switches between them."""
         name = self._primary
         if not isinstance(value, dict):
