@@ -250,7 +250,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _main(arguments: Sequence[str] | None, *, setup: str = "pass", is_subprocess: bool = False) -> int:
-    """`setup` is a statement that this process has run, and that each child runs first."""
+    """Run the command line. `setup` is a statement that this process has run, and that each child runs first."""
     if fds := _launch.passed_descriptors():
         from rowlock import _child  # it needs POSIX
 

@@ -115,12 +115,13 @@ def clean_up_slowly():
 
 @task
 def collect_errors(catch_all: bool):
+    caught = BaseException if catch_all else Exception
     record("collecting")
     try:
         while True:
             try:
                 wait_for("nothing")
-            except BaseException if catch_all else Exception as e:
+            except caught as e:
                 retained.append(e)
     finally:
         record("interrupted")
