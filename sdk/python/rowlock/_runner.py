@@ -254,6 +254,7 @@ class Runner:
             running.check()
             if running.payload:
                 running.payload = self._decrypt(f"payload:{running.kind}", running.payload)
+            _trace.decode_baggage(running, self._app.client.codec)
             if running.parents:
                 running.parents = [
                     records.replace(p, result=self._decrypt(f"result:{p.task_id}", p.result)) if p.result else p

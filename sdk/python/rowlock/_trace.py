@@ -1,7 +1,7 @@
 """Propagates traces from producers to handlers.
 
 OpenTelemetry is used only if the program has already imported it. A task's `trace_context` holds the traceparent, and other
-headers are stored in labels.
+headers are stored in labels. Baggage is application data, so it passes through the codec as payloads do.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import functools
 import logging
 import os
 import sys
+from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
@@ -18,13 +19,15 @@ from rowlock.errors import Snooze, Stopped
 from rowlock.running import RunningTask, _current
 
 if TYPE_CHECKING:
+    from rowlock.keyring import Codec
     from rowlock.outcome import Outcome
 
 log = logging.getLogger("rowlock")
 
-BAGGAGE = "baggage"
+BAGGAGES = BAGGAGE, SENTRY_BAGGAGE = "baggage", "sentry-baggage"
 MAX_LABELS, MAX_LABEL_BYTES = 32, 256  # the server's limits
-MAX_PARTS = 4  # labels for one header
+MAX_HEADER = 1024  # bytes, before the codec
+ENCODED = "rowlock.encoded-"  # precedes the name of a header that the codec has changed, and that is stored in base64
 
 Observer = Callable[[RunningTask], AbstractContextManager[Callable[["Outcome"], None]]]
 """Returns a context manager for one attempt. Its value is called with the outcome just before it is exited."""
@@ -66,26 +69,51 @@ def _baggage_propagator() -> Any:
     return W3CBaggagePropagator() if BAGGAGE in map(str.strip, names.split(",")) else None
 
 
-def with_headers(labels: Mapping[str, str], new: Mapping[str, str]) -> dict[str, str]:
+def with_headers(labels: Mapping[str, str], new: Mapping[str, str], codec: Codec | None = None) -> dict[str, str]:
     """Add ASCII headers to labels, as `name`, `name.2` and so on. List items that do not fit are omitted, so the task is valid."""
     merged = dict(labels)
     for name, value in new.items():
-        if name in labels:
+        if name in labels or ENCODED + name in labels:
             continue
-        room, kept = min(MAX_PARTS, MAX_LABELS - len(merged)) * MAX_LABEL_BYTES, ""
+        room, kept = (MAX_LABELS - len(merged)) * MAX_LABEL_BYTES, ""
         for item in value.split(","):
-            if len(longer := f"{kept},{item}" if kept else item) <= room:
+            if len(longer := f"{kept},{item}" if kept else item) <= min(room, MAX_HEADER):
                 kept = longer
-            else:
-                _warn_of_omission(name)
-        for n, start in enumerate(range(0, len(kept), MAX_LABEL_BYTES)):
-            merged[_part(name, n)] = kept[start : start + MAX_LABEL_BYTES]
+        label, text = _encode(name, kept, codec)
+        while kept and len(text) > room:
+            kept = kept.rpartition(",")[0]
+            label, text = _encode(name, kept, codec)
+        if kept != value:
+            _warn_of_omission(name)
+        for n, start in enumerate(range(0, len(text), MAX_LABEL_BYTES)):
+            merged[_part(label, n)] = text[start : start + MAX_LABEL_BYTES]
     return merged
+
+
+def _encode(name: str, value: str, codec: Codec | None) -> tuple[str, str]:
+    if codec and value and name in BAGGAGES and (data := codec.encode(f"header:{name}", value.encode())) != value.encode():
+        return ENCODED + name, b64encode(data).decode()
+    return name, value
+
+
+def decode_baggage(task: RunningTask, codec: Codec) -> None:
+    """Decode a task's baggage for `baggage_of`. A failure is logged, and does not keep the task from running."""
+    for name in BAGGAGES:
+        if ENCODED + name in task.labels:
+            try:
+                task._baggage[name] = codec.decode(f"header:{name}", b64decode(header(task.labels, ENCODED + name))).decode()
+            except Exception as e:
+                log.warning("task %s runs without its %s: %s", task.id, name, e)
+
+
+def baggage_of(task: RunningTask, name: str) -> str:
+    """Return a baggage header, whether or not it was encoded."""
+    return task._baggage.get(name) or header(task.labels, name)
 
 
 def header(labels: Mapping[str, str], name: str) -> str:
     """Read a header that `with_headers` has stored."""
-    return "".join(labels.get(_part(name, n), "") for n in range(MAX_PARTS))
+    return "".join(labels.get(_part(name, n), "") for n in range(MAX_LABELS)) if name in labels else ""
 
 
 def _part(name: str, n: int) -> str:
@@ -94,7 +122,9 @@ def _part(name: str, n: int) -> str:
 
 @functools.cache
 def _warn_of_omission(name: str) -> None:
-    log.warning("part of the %s header is not propagated: it is limited to %d of a task's %d labels", name, MAX_PARTS, MAX_LABELS)
+    log.warning(
+        "part of the %s header is not propagated: it must fit in %d bytes and a task's %d labels", name, MAX_HEADER, MAX_LABELS
+    )
 
 
 class Attempt:
@@ -145,8 +175,8 @@ def _span(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
     parent = context.get_current()
     if task.trace_context:
         parent = TraceContextTextMapPropagator().extract({"traceparent": task.trace_context}, parent)
-    if BAGGAGE in task.labels and (propagator := _baggage_propagator()):
-        parent = propagator.extract({BAGGAGE: header(task.labels, BAGGAGE)}, parent)
+    if (baggage := baggage_of(task, BAGGAGE)) and (propagator := _baggage_propagator()):
+        parent = propagator.extract({BAGGAGE: baggage}, parent)
     attributes: dict[str, str | int] = {
         "messaging.system": "rowlock",
         "messaging.operation.name": "process",

@@ -66,7 +66,7 @@ class Batches:
 
         `on_success` and `on_complete` are enqueued only after the batch is closed.
         """
-        callbacks: dict[str, Any] = {name: hooks._prepare(task) for name, task in batch._callbacks().items()}
+        callbacks: dict[str, Any] = {name: hooks._prepare(task, self._client.codec) for name, task in batch._callbacks().items()}
         request_id = request_id or group_request_id("callbacks", callbacks.values()) or uuid.uuid4().hex
         body = replace(batch, **callbacks).message(self._client.codec) | {"request_id": request_id}
         if batch.idle_timeout:
@@ -80,7 +80,7 @@ class Batches:
         defaults to one derived from those of the tasks, makes it safe to repeat the call.
         """
         client = self._client
-        prepared = [(new := hooks._prepare(t), client._message(new)) for t in tasks]
+        prepared = [(new := hooks._prepare(t, self._client.codec), client._message(new)) for t in tasks]
         for task, message in prepared:
             if message.get("batch_id"):
                 raise errors.InvalidError(f"{task.kind} has the option in_batch, but a task can be in only one batch")

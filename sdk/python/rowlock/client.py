@@ -224,7 +224,7 @@ class Client:
                 new = new._with_request_id(request_id)
             if payload is not None:
                 report_ignored(task.kind, "the payload argument has no effect, because a NewTask has its own")
-        new = hooks._prepare(new)
+        new = hooks._prepare(new, self.codec)
         return self._enqueue_one(new, self._message(new))  # encoded now, before the caller can change the options
 
     def _enqueue_one(self, task: NewTask, message: dict[str, Any]) -> Plan[Receipt[Any]]:
@@ -240,7 +240,7 @@ class Client:
 
     def _enqueue_many(self, tasks: Iterable[NewTask], request_id: str | None) -> Plan[Any]:
         # A generator may change the options of a task that it has yielded, so each is encoded at once.
-        prepared = [(new := hooks._prepare(t), self._message(new)) for t in tasks]
+        prepared = [(new := hooks._prepare(t, self.codec), self._message(new)) for t in tasks]
         return self._enqueue_prepared(prepared, request_id, _own_request_ids([t for t, _ in prepared]))
 
     def _enqueue_prepared(
@@ -506,7 +506,7 @@ class Client:
         If no task has the key, `start` is enqueued with the message. Its own queue and key are the defaults. A message with the
         `message_id` of a recent one is a duplicate. Raises `MailboxFullError` if the task has too many unreceived messages.
         """
-        start = start and hooks._prepare(start)
+        start = start and hooks._prepare(start, self.codec)
         body = self._send(task_id, mailbox, payload, message_id, queue, unique, start)
         return _sent(start, self.call("POST", "/v1/tasks:signal", body))
 
@@ -515,7 +515,7 @@ class Client:
         message_id: str | None = None, queue: str | None = None, unique: str = "", start: NewTask | None = None,
     ) -> SignalReceipt:  # fmt: skip
         """Like `send`, for asyncio."""
-        start = start and hooks._prepare(start)
+        start = start and hooks._prepare(start, self.codec)
         body = self._send(task_id, mailbox, payload, message_id, queue, unique, start)
         return _sent(start, await self.acall("POST", "/v1/tasks:signal", body))
 

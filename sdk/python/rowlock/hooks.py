@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rowlock import _trace
 from rowlock.errors import InvalidError
+from rowlock.keyring import Codec
 from rowlock.options import NewTask
 
 if TYPE_CHECKING:
@@ -77,7 +78,7 @@ def _check(hook: object) -> None:
         raise InvalidError(f"an enqueue hook must be a function that is not async, not {hook!r}")
 
 
-def _prepare(task: NewTask) -> NewTask:
+def _prepare(task: NewTask, codec: Codec | None) -> NewTask:
     """Return a task as it is to be sent: with the caller's trace, and the changes of the hooks."""
     if task.options.get("trace_context") is None and (context := _trace.context()):
         task = task.with_options({"trace_context": context})
@@ -90,7 +91,7 @@ def _prepare(task: NewTask) -> NewTask:
             lost = task.request_id and not changed.request_id
             task = changed._with_request_id(task.request_id) if lost else changed
     if headers := _trace.headers():
-        task = task.with_options({"labels": _trace.with_headers(task.options.get("labels") or {}, headers)})
+        task = task.with_options({"labels": _trace.with_headers(task.options.get("labels") or {}, headers, codec)})
     return task
 
 

@@ -4,7 +4,7 @@
         connection.execute("INSERT INTO orders (id) VALUES (%s)", [order])
         rowlock.outbox.enqueue(connection, send_receipt.new(order))
 
-The client's codec is not applied: to encrypt payloads, give the keys to the relay.
+The client's codec is applied only to baggage: to encrypt payloads, give the keys to the relay.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import logging
 from collections.abc import Iterable
 from typing import Any
 
-from rowlock import _switches, hooks
+from rowlock import _switches, _trace, hooks
 from rowlock.client import default_client
 from rowlock.errors import InvalidError
 from rowlock.keyring import Keyring
@@ -68,7 +68,7 @@ def statement(tasks: Iterable[NewTask], *, table: str = TABLE, placeholder: str 
 def _row(task: NewTask) -> dict[str, Any]:
     if not isinstance(task, NewTask):
         raise InvalidError(f"the outbox takes the result of a task's new() method, not {type(task).__name__}")
-    task = hooks._prepare(task)
+    task = hooks._prepare(task, default_client().codec if _trace.headers() else None)
     task._report_request_id("in the outbox, where each row becomes one task")
     row = task.message(Keyring())
     if any("ref" in dependency for dependency in row.get("dependencies", ())):

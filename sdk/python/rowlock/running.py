@@ -82,6 +82,7 @@ class RunningTask:
         self._out: Callable[[str], object] | None = None
         self._store: Store | None = None
         self._lease: dict[str, Any] = {}  # the leased task of the API
+        self._baggage: dict[str, str] = {}  # decoded headers, which stay out of `labels` because handlers may copy those
         self._deadline = math.inf  # of the attempt, on the clock of `now`
         self._journal: Journal | None = None  # created by the first use of steps
         self._branches: Branches | None = None

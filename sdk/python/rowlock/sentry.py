@@ -15,7 +15,7 @@ from rowlock import _trace
 from rowlock.outcome import Outcome
 from rowlock.running import RunningTask
 
-_TRACE, _BAGGAGE = "sentry-trace", "sentry-baggage"
+_TRACE, _BAGGAGE = "sentry-trace", _trace.SENTRY_BAGGAGE
 
 
 class RowlockIntegration(Integration):
@@ -51,7 +51,7 @@ def _task_scope(task: RunningTask) -> Iterator[Transaction]:
         scope.clear_breadcrumbs()
         scope.set_context("rowlock", {"id": task.id, "kind": task.kind, "queue": task.queue, "attempt": task.attempt})
         scope.set_tag("rowlock.task_id", task.id)  # unlike a context, a tag can be searched
-        headers = {"sentry-trace": _trace.header(task.labels, _TRACE), "baggage": _trace.header(task.labels, _BAGGAGE)}
+        headers = {"sentry-trace": _trace.header(task.labels, _TRACE), "baggage": _trace.baggage_of(task, _BAGGAGE)}
         yield sentry_sdk.continue_trace(
             {name: value for name, value in headers.items() if value}, op="queue.process", name=task.kind, source="task"
         )

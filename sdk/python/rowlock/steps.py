@@ -606,7 +606,7 @@ def _create_children(journal: Journal, names: list[str], task_of: Callable[[str]
         new = task_of(name)
         if not new.options.get("queue"):
             new = new.with_options({"queue": journal.running.queue or "default"})
-        new = created[name] = hooks._prepare(new)
+        new = created[name] = hooks._prepare(new, journal.store.codec)
         new._report_request_id("in a child, which is enqueued once for its name")
         return {"child": new.message(journal.store.codec)}
 

@@ -27,7 +27,7 @@ from typing import Any
 from urllib.parse import unquote
 from zoneinfo import ZoneInfo
 
-from rowlock import _memory_attempts, errors, records, tasks
+from rowlock import _memory_attempts, _trace, errors, records, tasks
 from rowlock._http import Line, Query
 from rowlock._memory_requests import SCHEDULE, check_fields, unsupported, validate
 from rowlock._steps.memory import Journals
@@ -342,6 +342,7 @@ class Memory:
         self._note_progress(t)
         running = records.read(RunningTask, message | {"max_attempts": message["max_attempts"] + t.baseline})
         running.payload = self.client.codec.decode(f"payload:{running.kind}", running.payload)
+        _trace.decode_baggage(running, self.client.codec)
         running.enqueued_at = self._now
         running.parents = [self._parent(d) for d in message.get("dependencies", ())]
         running._note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})

@@ -66,7 +66,7 @@ class Workflows:
     def enqueue(self, graph: Graph, *, request_id: str | None = None) -> GraphReceipt:
         """Enqueue a graph atomically. `request_id` defaults to one derived from those of its tasks."""
         client, callbacks = self._client, [graph.on_failure] if graph.on_failure else []
-        tasks = {ref: hooks._prepare(task) for ref, task in graph.tasks.items()}
+        tasks = {ref: hooks._prepare(task, client.codec) for ref, task in graph.tasks.items()}
         messages = [client._message(task) | {"ref": ref} for ref, task in tasks.items()]
         request_id = request_id or group_request_id("graph", [*tasks.values(), *callbacks]) or uuid.uuid4().hex
         batch_id = ""

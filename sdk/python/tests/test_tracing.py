@@ -3,6 +3,7 @@
 import contextvars
 import gzip
 import logging
+import random
 import subprocess
 import sys
 import tempfile
@@ -22,9 +23,11 @@ from sentry_sdk.transport import Transport
 
 import rowlock
 from rowlock import _trace, current_task, steps, task
+from rowlock.keyring import Keyring
 from rowlock.sentry import RowlockIntegration
 from tests.application import Case, throw
 from tests.conformance import eventually
+from tests.server import BINARY
 
 spans = InMemorySpanExporter()
 
@@ -51,6 +54,8 @@ class OpenTelemetry(Case):
         trace.set_tracer_provider(provider)
 
     def test_baggage_reaches_handlers_and_their_tasks(self):
+        _trace._warn_of_omission.cache_clear()
+
         @self.task
         async def inner() -> dict:
             return dict(baggage.get_all())
@@ -67,6 +72,41 @@ class OpenTelemetry(Case):
             self.assertEqual(outer.enqueue().result(60), [want] * 3)
         self.assertEqual(inner.options(labels={str(n): "" for n in range(32)}).enqueue().result(60), {})
         self.assertEqual(contextvars.Context().run(inner.enqueue).result(60), {})
+
+    def keyring(self):
+        with tempfile.TemporaryDirectory() as directory:
+            subprocess.run([BINARY, "key", "create", f"{directory}/keys"], check=True, capture_output=True)
+            return Keyring(f"{directory}/keys")
+
+    def test_baggage_is_encrypted_like_payloads(self):
+        @self.task
+        def inner() -> list:
+            return [baggage.get_baggage("user"), *current_task().labels]
+
+        @self.task
+        def outer() -> list:
+            return [inner(), steps.spawn("child", inner).result()]
+
+        self.addCleanup(context.detach, context.attach(baggage.set_baggage("user", "ada")))
+        client = rowlock.Client(self.server.address, codec=self.keyring())
+        self.addCleanup(client.close)
+        self.start(outer, inner, client=client)
+        encrypted = ["ada", "rowlock.encoded-baggage"]
+        for producer, want in ((client, encrypted), (self.client, ["ada", "baggage"])):
+            self.assertEqual(client.result(producer.enqueue(outer.new()).id), [want, encrypted])
+
+    def test_encrypted_baggage_round_trips_within_the_limits(self):
+        codec, rng = self.keyring(), random.Random(1)
+        for _ in range(200):
+            own, name = {str(n): "" for n in range(rng.randint(24, 32))}, rng.choice(_trace.BAGGAGES)
+            items = [f"secret-{n}={'v' * rng.randint(0, 246)}" for n in range(4)]
+            running = rowlock.RunningTask(labels=_trace.with_headers(own, {name: ",".join(items)}, codec))
+            self.assertTrue(
+                len(running.labels) <= 32 and all(len(v) <= 256 and "secret-" not in v for v in running.labels.values())
+            )
+            _trace.decode_baggage(running, codec)
+            read = _trace.baggage_of(running, name)
+            self.assertEqual(read, ",".join(item for item in items if len(own) <= 26 or item in read))
 
     def test_headers_fit_in_labels(self):
         for count in range(33):
