@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,7 +14,7 @@ import (
 )
 
 const (
-	// ClockAlarm is how far the cluster's time may be ahead of the agreed time before that is reported. A smaller lead is slewed away
+	// ClockAlarm is how far the cluster's time may be ahead of the agreed time before that is reported. A smaller lead disappears
 	// within minutes.
 	ClockAlarm = time.Minute
 	// clockPollInterval is how often the voters' clocks are read. A reading counts for three such intervals.
@@ -41,7 +42,10 @@ func (c *clockMonitor) run(ctx context.Context) {
 	for pause := time.Duration(0); sleep(ctx, pause); {
 		for _, v := range c.update() {
 			if _, busy := c.polling.LoadOrStore(v.ID, true); !busy {
-				wg.Go(func() { c.poll(ctx, v) })
+				wg.Go(func() {
+					defer c.polling.Delete(v.ID)
+					c.poll(ctx, v)
+				})
 			}
 		}
 		if pause = aligned.Next(clockPollInterval); !c.agreement.Known() {
@@ -69,19 +73,49 @@ func (c *clockMonitor) update() (others []raft.Server) {
 	return others
 }
 
-func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) {
-	defer c.polling.Delete(voter.ID)
+// poll reads a voter's clock, and reports whether the voter responded.
+func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) (ok bool) {
 	d := c.node.peerMonitor.discoverer.Load()
 	if d == nil {
-		return
+		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	c.agreement.Measure(string(voter.ID), func() (time.Time, bool) {
 		response, err := (*d).Describe(ctx, string(voter.Address))
-		return response.WallTime, err == nil && response.ServerID == string(voter.ID)
+		ok = err == nil && response.ServerID == string(voter.ID)
+		return response.WallTime, ok
 	})
 	c.update()
+	return ok
+}
+
+// refresh reads a majority's clocks if this member's clock is ahead of the agreed time, as it is just after the machines wake up. The
+// leader calls it before it stamps an entry.
+func (c *clockMonitor) refresh() {
+	for range 2 { // the second reading confirms a jump
+		if !c.agreement.Ahead() || !c.pollMajority() {
+			return
+		}
+	}
+}
+
+// pollMajority polls the other voters until they form a majority with this one. It returns false if too few respond.
+func (c *clockMonitor) pollMajority() bool {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	var wg sync.WaitGroup
+	var responses atomic.Int64
+	others := c.update()
+	for _, v := range others {
+		wg.Go(func() {
+			if c.poll(ctx, v) && 2*int(responses.Add(1)) >= len(others) {
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return ctx.Err() != nil
 }
 
 // await waits briefly until the agreed time is known. It returns at once unless this member has just started.
@@ -142,8 +176,6 @@ func clockProblem(v clock.Verdict, offset time.Duration) string {
 			return "no majority of the voters' clocks agree; its own clock matches the time in use"
 		}
 		return fmt.Sprintf("no majority of the voters' clocks agree, and its clock is %s %s the time in use", size, side)
-	case clock.Jumped:
-		return fmt.Sprintf("its clock has jumped %s ahead of the time in use", size)
 	}
 	return ""
 }

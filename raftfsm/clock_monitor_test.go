@@ -65,8 +65,15 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 	t.Parallel()
 	var clocks wrongClocks
 	g := newCluster(t, 3, clocks.configure)
-	eventually(t, "the feature level", func() bool { return g.leader().replica.level() >= task.LevelRewindTime })
+	eventually(t, "the feature level", func() bool { return g.leader().replica.level() >= task.LevelJumps })
+	for _, m := range g.running() {
+		eventually(t, "the agreed time", m.clockMonitor.agreement.Known)
+	}
+	began := time.Now()
 	clocks.setAll(month)
+	if lead := g.lead(); lead != month && time.Since(began) < peerTimeout { // after that time, the leader stops waiting for the clocks
+		t.Errorf("the first entry after the jump is %s ahead, want %s", lead, month)
+	}
 	eventually(t, "the time follows the majority", func() bool { return g.lead() == month })
 	g.mustApply(putSchedule("s", "@every 1s", time.Now().Add(month), task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: 60 * usecond}))
 	delayed := enqueue("delayed", 10_000)

@@ -118,7 +118,7 @@ func (n *Node) open() error {
 // assemble creates the node's components and starts raft, which may apply entries before assemble returns.
 func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	c := n.config
-	agreement := clock.NewAgreement(string(identity.ServerID(n.identity)), c.Now, n.replica.stateTime.Load)
+	agreement := clock.NewAgreement(string(identity.ServerID(n.identity)), c.Now, n.replica.stateTime.Load, alone)
 	n.clockMonitor = &clockMonitor{node: n, agreement: agreement}
 	clk := clock.New(agreement.Now)
 	n.checkpoints = newCheckpointer(c.Checkpoints, n.replica, n.store)
@@ -137,7 +137,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.space = room
 	n.quotas = newQuotaGuard(n.replica)
 	n.memory = newMemoryGuard(n.replica, clusterMemory{budget: c.memoryBudget(), limitedBy: n.identity.NodeID})
-	n.proposer.memory = n.memory
+	n.proposer.memory, n.proposer.refresh = n.memory, n.clockMonitor.refresh
 	n.openOutput()
 	n.checkpoints.free = room.Free
 	compactor.archive = archivePin{replica: n.replica, log: n.log, space: room, config: c}

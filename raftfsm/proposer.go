@@ -86,6 +86,7 @@ type proposer struct {
 	closed     func() error      // returns the error for proposals while the proposer is closed
 	level      func() uint32     // returns the cluster's feature level
 	dispatcher func() Dispatcher // returns the source of companions, or nil
+	refresh    func()            // brings the agreed time up to date
 
 	random          *rand.ChaCha8 // used only by the flusher
 	seq             uint64        // used only by the flusher

@@ -85,7 +85,7 @@ func testProposer(t *testing.T, change func(p *proposer)) (*proposer, *fakeLog) 
 		t.Fatal(err)
 	}
 	log := &fakeLog{entries: make(chan fakeEntry, 100)}
-	p.log = log
+	p.log, p.level = log, func() uint32 { return task.BaseLevel }
 	p.memory = newMemoryGuard(&replica{}, clusterMemory{})
 	p.space = admitFunc(func() error { return nil })
 	p.closed = func() error { return &NotLeaderError{Leader: "elsewhere"} }

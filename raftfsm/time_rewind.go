@@ -53,7 +53,6 @@ type rewinder struct {
 // applied is called after each entry that leaves a rewind in progress. It sets the leader's clock back before the next step is proposed.
 // Entries that still have the old time precede that step in the log, so they are refused and do not advance the state time.
 func (r *rewinder) applied() {
-	r.node.clockMonitor.agreement.Rewound()
 	r.node.leadership.clock.Start(r.node.replica.stateTime.Load())
 	select {
 	case r.wake <- struct{}{}:

@@ -12,12 +12,11 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestRewindTime starts a single server with a clock that is ahead, corrects the clock, and sets the time back.
+// TestRewindTime advances a single server's clock, corrects it, and sets the time back.
 func TestRewindTime(t *testing.T) {
 	t.Parallel()
 	const month = 30 * 24 * time.Hour
 	var ahead atomic.Int64
-	ahead.Store(int64(month))
 	m := start(t, func(n *raftfsm.Config, c *Config) {
 		n.Now, c.alertInterval = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }, time.Hour
 	})
@@ -36,6 +35,7 @@ func TestRewindTime(t *testing.T) {
 		})
 	}
 	must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "all", DeadLetters: &dead, Url: h.URL}))
+	ahead.Store(int64(month))
 	r, err := m.node.Propose(m.ctx(), &task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "k"}}})
 	must(r, err)
 	id := r.Items[0].ID
@@ -57,25 +57,22 @@ func TestRewindTime(t *testing.T) {
 		if off := time.Since(time.UnixMicro(finished.FinishedAt)); off.Abs() > time.Hour {
 			t.Errorf("the task finished %s ago, want just now", off)
 		}
+		if finished.EnqueuedAt >= finished.FinishedAt { // without a recorded jump, both become the time of the rewind
+			t.Errorf("the task was enqueued at %d and finished at %d", finished.EnqueuedAt, finished.FinishedAt)
+		}
 		if log := fmt.Sprint(v.Audit(0, 100)); !strings.Contains(log, "rewind time") {
 			t.Errorf("got the audit log %s, want a record of the rewind", log)
 		}
 		return err
 	}))
-
-	ahead.Store(int64(month))
-	alerted("its clock is off by 720h")
-	if got, err := cluster.RewindTime(m.ctx(), &pb.RewindTimeRequest{}); err == nil {
-		t.Errorf("got %v while the clock is in doubt, want an error", got)
-	}
 }
 
-// TestWrongClockIsNamed checks the member list, the metric and the refusal of a leadership transfer.
+// TestWrongClockIsNamed checks the member list, the metric, the alert and the refusal of a leadership transfer.
 func TestWrongClockIsNamed(t *testing.T) {
 	t.Parallel()
 	started := 0
 	lead := startGroup(t, 3, func(n *raftfsm.Config, c *Config) {
-		n.Registerer = c.Registerer
+		n.Registerer, c.alertInterval = c.Registerer, time.Hour
 		if started++; started == 3 {
 			n.Now = func() time.Time { return time.Now().Add(time.Hour) }
 		}
@@ -86,6 +83,14 @@ func TestWrongClockIsNamed(t *testing.T) {
 		return err == nil && list.GetMembers()[2].GetCondition().GetClock().GetWrong()
 	})
 	lead.until("the metric shows the offset", func() bool { return lead.metric("rowlock_member_clock_offset_seconds") > 3500 })
+	h, dead := newHook(t), uint64(5)
+	if _, err := pb.NewAlertServiceClient(lead.conn).PutAlert(lead.ctx(), &pb.PutAlertRequest{Name: "all", DeadLetters: &dead, Url: h.URL}); err != nil {
+		t.Fatal(err)
+	}
+	lead.until("an alert names the clock", func() bool {
+		lead.server.alerts.Look(t.Context())
+		return strings.Contains(fmt.Sprint(h.got), "n3: its clock is off by")
+	})
 	_, err := cluster.TransferLeadership(lead.ctx(), &pb.TransferLeadershipRequest{Id: "n3"})
 	if want := "ahead of the majority's"; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("the transfer returned %v, want an error with %q", err, want)

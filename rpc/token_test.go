@@ -156,13 +156,21 @@ func TestForwardedIdentityBeforeItsLevel(t *testing.T) {
 	}
 }
 
-// TestTokensExpire advances the clock past a token's expiry.
+// TestTokensExpire advances a single server's clock past a token's expiry.
 func TestTokensExpire(t *testing.T) {
+	var running atomic.Pointer[raftfsm.Node]
 	var ahead atomic.Int64
-	group, root := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) {
-		c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	group, root := startGuarded(t, 1, func(n *raftfsm.Config, c *Config) {
+		n.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		c.AgreedNow = func() time.Time {
+			if n := running.Load(); n != nil {
+				return n.Now()
+			}
+			return time.Now()
+		}
 	})
 	m := group[0]
+	running.Store(m.node)
 	tokens := pb.NewAccessServiceClient(m.conn)
 	made, err := tokens.CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, TtlSeconds: 3600})
 	if err != nil {

@@ -23,6 +23,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	}
 	if !m.RewindingTime() {
 		m.now = max(m.now, h.Time)
+		m.jump = max(m.jump, min(h.Jump, m.now))
 	}
 	m.seed, m.term = h.Seed, term
 	m.effects = Effects{}

@@ -35,6 +35,7 @@
 //	events and metrics          event.go, activity.go, tally.go
 //	limits and memory use       evict.go, footprint.go
 //	import, restore             import.go, import_validate.go; restore.go
+//	setting the time back       time_rewind*.go, time_shift.go; time_rewind_level6.go serves only old logs and mixed clusters
 //
 // Larger subjects have their read API in a *_view.go file and their persistent form in a *_record.go file, or in record.go for tasks,
 // queues and sessions. slab.go (hot task fields), cold.go (rare fields), arena.go, index.go and container.go (generic data structures)

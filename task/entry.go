@@ -10,6 +10,9 @@ type Header struct {
 	Seq  uint64 // the proposer's entry counter; Node and Seq identify the entry
 	// Timeline is the proposer's timeline, or AnyTimeline. A state in a later timeline refuses the entry with ErrRestored.
 	Timeline uint64
+	// Jump is the time to which the proposer's clock last jumped forward, or 0. Every entry repeats it, because any entry may be lost.
+	// It requires LevelJumps.
+	Jump Time
 }
 
 // Versions of the entry encoding. The second is used only after a restore. A restore raises the feature level to at least LevelFeatures, so
@@ -18,31 +21,33 @@ const (
 	entryVersion = 1
 	// timelineVersion appends a nonzero timeline to the header.
 	timelineVersion = 2
+	// jumpFlag is set in either version if the header ends with a nonzero jump.
+	jumpFlag = 0x10
 )
 
-const (
-	// headerSize is the length of an encoded Header: version, time, seed, node, sequence.
-	headerSize = 1 + 4*8
-	// timelineSize is the additional length of a header with a timeline.
-	timelineSize = 8
-)
+func (h Header) version() byte {
+	flag := byte(b2i(h.Jump != 0)) * jumpFlag
+	if h.Timeline != 0 {
+		return timelineVersion | flag
+	}
+	return entryVersion | flag
+}
 
 // commandOverhead is the size of the opcode and length that precede a command's body.
 const commandOverhead = 1 + 4
 
 // AppendHeader begins an entry at the end of b.
 func AppendHeader(b []byte, h Header) []byte {
-	version := byte(entryVersion)
-	if h.Timeline != 0 {
-		version = timelineVersion
-	}
-	b = append(b, version)
+	b = append(b, h.version())
 	b = binary.BigEndian.AppendUint64(b, uint64(h.Time))
 	b = binary.BigEndian.AppendUint64(b, h.Seed)
 	b = binary.BigEndian.AppendUint64(b, h.Node)
 	b = binary.BigEndian.AppendUint64(b, h.Seq)
 	if h.Timeline != 0 {
 		b = binary.BigEndian.AppendUint64(b, h.Timeline)
+	}
+	if h.Jump != 0 {
+		b = binary.BigEndian.AppendUint64(b, uint64(h.Jump))
 	}
 	return b
 }
@@ -64,18 +69,17 @@ func ReadHeader(entry []byte) (Header, error) {
 
 // splitHeader returns an entry's header and its encoded commands.
 func splitHeader(entry []byte) (h Header, commands []byte, err error) {
-	if len(entry) < headerSize || entry[0] != entryVersion && entry[0] != timelineVersion {
-		return Header{}, nil, errCorrupt
-	}
-	r := reader{b: entry[1:]}
+	r := reader{b: entry}
+	version := r.byte()
 	h = Header{Time: Time(r.fixed64()), Seed: r.fixed64(), Node: r.fixed64(), Seq: r.fixed64()}
-	if entry[0] == timelineVersion {
-		if len(r.b) < timelineSize {
-			return Header{}, nil, errCorrupt
-		}
-		if h.Timeline = r.fixed64(); h.Timeline == 0 { // timeline 0 must use entryVersion, so that the encoding is unique
-			return Header{}, nil, errCorrupt
-		}
+	if version&^jumpFlag == timelineVersion {
+		h.Timeline = r.fixed64()
+	}
+	if version&jumpFlag != 0 {
+		h.Jump = Time(r.fixed64())
+	}
+	if r.bad || version != h.version() { // the encoding is unique
+		return Header{}, nil, errCorrupt
 	}
 	return h, r.b, nil
 }

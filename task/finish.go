@@ -103,6 +103,7 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 		m.transit(s, r, Pending)
 	default:
 		x.at = after(m.now, delay)
+		m.noteDelay(r)
 		m.transit(s, r, Scheduled)
 	}
 }
@@ -117,6 +118,7 @@ func (m *Machine) snooze(s slot, r *record, d Duration) {
 	x := m.tasks.extend(r)
 	x.attempt--
 	x.at = after(m.now, m.delayWithinGrace(r, d))
+	m.noteDelay(r)
 	m.transit(s, r, Scheduled)
 }
 

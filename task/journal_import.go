@@ -109,6 +109,9 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 			j.at(offset).omitValue()
 		}
 		e.restoreMark(j.at(offset))
+		if m.level >= LevelJumps && j.at(offset).endsAfterDuration() { // another clock may have set the deadline
+			j.at(offset).setMark(markAbsolute)
+		}
 		if !sent { // a worker wrote the entry, under a lease that began no later than e.StartedAt
 			j.setTime(journalWrittenAt, m.now)
 			j.setTime(journalWriterStart, max(j.time(journalWriterStart), e.StartedAt))

@@ -17,6 +17,7 @@ type group struct {
 	model    *model
 	replicas []*replica
 	clock    task.Time
+	jump     task.Time
 	entries  uint64
 }
 
@@ -34,7 +35,7 @@ func newGroup(replicas int) *group {
 // encode returns an entry with the commands and the cluster's current time.
 func (g *group) encode(commands []task.Command) (task.Header, []byte) {
 	g.entries++
-	h := task.Header{Time: g.clock, Seed: g.entries * 0x9e3779b97f4a7c15, Node: 1, Seq: g.entries}
+	h := task.Header{Time: g.clock, Jump: g.jump, Seed: g.entries * 0x9e3779b97f4a7c15, Node: 1, Seq: g.entries}
 	if len(g.replicas) > 0 {
 		h.Timeline = g.replicas[0].machine.Timeline().ID
 	}

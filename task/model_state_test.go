@@ -13,13 +13,12 @@ import (
 func (m *model) toPending(t *modelTask, front bool) {
 	from := t.State
 	m.unready(t)
-	front = front || t.holds
-	if !front && from != task.None && from != task.Pending && m.level >= task.LevelCorrected {
+	if !front && from != task.None && from != task.Pending && m.level >= task.LevelCorrected && (!t.holds || m.level >= task.LevelJumps) {
 		t.since = m.now
 	}
 	t.State, t.RunAt = task.Pending, 0
 	m.changed(t, from)
-	m.queueUp(t, front)
+	m.queueUp(t, front || t.holds)
 }
 
 // queueUp assigns a pending task its ready order.

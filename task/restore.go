@@ -83,7 +83,7 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 		return err
 	}
 	m.timeline = Timeline{ID: max(r.Timeline, m.timeline.ID+1), Parent: m.timeline.ID, Index: r.Index, Time: m.now}
-	m.now = max(m.now, r.Now)
+	m.now, m.jump = max(m.now, r.Now), 0
 	m.stepWakes()
 	m.raiseFeatureLevel(&RaiseFeatureLevel{Level: level})
 	m.raiseCounters(r.Counters, r.Now)
@@ -167,6 +167,8 @@ const (
 	tagRequestsEvicted
 	tagAbandoned
 	tagTimeRewind
+	tagJump
+	tagRewindFloor
 )
 
 // appendMetaTags encodes the optional fields.
@@ -180,6 +182,12 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 	if t := m.timeline; t.ID != 0 {
 		b = appendUint(appendUint(append(b, tagTimeline), t.ID), t.Parent)
 		b = appendInt(appendUint(b, t.Index), t.Time)
+	}
+	if m.jump != 0 {
+		b = appendInt(append(b, tagJump), m.jump)
+	}
+	if floor := m.timeRewind.floor; floor != 0 {
+		b = appendInt(append(b, tagRewindFloor), floor)
 	}
 	if m.RewindingTime() {
 		b = m.timeRewind.append(append(b, tagTimeRewind))
@@ -200,6 +208,10 @@ func (m *Machine) readMetaTags(r *reader) {
 			}
 		case tagRequestsEvicted:
 			m.requests.evictedUntil = r.int()
+		case tagJump:
+			m.jump = r.int()
+		case tagRewindFloor:
+			m.timeRewind.floor = r.int()
 		case tagTimeRewind:
 			m.timeRewind.read(r)
 		case tagAbandoned:

@@ -38,7 +38,7 @@ type extra struct {
 	// task, or when a dead letter died. It is 0 if there is no such time.
 	at       Time
 	expires  Time   // when it expires unless it has started, or 0
-	ready    Time   // when it last became pending, ignoring requeued leases; 0 means its enqueue time
+	ready    Time   // when it last became pending, ignoring requeued leases; 0 means its enqueue time; see also basisReady
 	started  Time   // when its last lease was granted
 	token    uint64 // of its last lease
 	timer    uint32 // position in the timer heap, from 1; 0 if it has no timer

@@ -9,6 +9,9 @@ import (
 // LevelRewindTime is the feature level from which the state time can be set back, and tasks record how their run time was specified.
 const LevelRewindTime = level6
 
+// LevelJumps is the feature level from which the state records the latest jump of its time and the start of each delay.
+const LevelJumps = level7
+
 // RewindTime sets the state time back to To, after wrong clocks have advanced it. StepRewindTime commands then correct the stored times.
 // Until the last of them, the state time stands still and all other commands are refused with TimeRewinding. No record is therefore written
 // with the new time while others still have the old one. See ADR 23.
@@ -76,7 +79,7 @@ type timeRewind struct {
 	shift
 	phase  rewindPhase
 	cursor uniqueKey // key of the last record that the phase has corrected, or zero; see numberKey
-	began  Time      // earliest recorded time after shift.to, which estimates the time to which the clock jumped
+	began  Time      // earliest recorded time that is known to be wrong
 
 	keys []uniqueKey // cache of the phase's keys after cursor, ascending; not replicated
 }
@@ -129,9 +132,13 @@ func (m *Machine) rewindTime(c *RewindTime) Result {
 		return Result{Code: WrongState}
 	}
 	s := shift{to: c.To, by: m.now - c.To}
-	m.timeRewind = timeRewind{shift: s, phase: rewindQueues, began: m.now}
+	jump := first(m.jump, m.now)
+	if m.level >= LevelJumps {
+		s.floor = s.deadline(jump)
+	}
+	m.timeRewind, m.jump = timeRewind{shift: s, phase: rewindQueues, began: jump}, 0
 	if i := slices.IndexFunc(m.audit.entries, func(e auditEntry) bool { return e.at > s.to }); i >= 0 {
-		m.timeRewind.began = min(m.now, m.audit.entries[i].at)
+		m.timeRewind.began = min(jump, m.audit.entries[i].at)
 	}
 	// Requests that expired early must still count as possibly forgotten.
 	m.requests.evictedUntil = max(s.past(m.requests.evictedUntil), min(m.now-requestTTL, s.to))

@@ -34,6 +34,7 @@ func (m *Machine) rewindHistory(h *history) {
 	if i > 0 {
 		c.floor = max(c.floor, h.blocks[i-1].last)
 	}
+	c.floor = first(w.floor, c.floor)
 	if start := h.blocks[i].start; start > w.to {
 		w.began = min(w.began, start)
 	}

@@ -66,10 +66,6 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 	for i := range s.runs.ended {
 		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)
 	}
-	for i := range s.runs.ended {
-		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)
-	}
-	w.events(&s.runs.success.Created, &s.runs.success.Ended)
 	m.touchSchedule(s)
 	if s.updated > w.to {
 		w.events(&s.created, &s.updated)
@@ -78,7 +74,7 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 }
 
 // noteEarlyTicks adds the ticks after the rewind's target that the ledger shows as handled. Missed ticks did not run, and separate the
-// ranges. If the ledger no longer reaches back to the jump, the first range starts at the earliest other evidence of the jump.
+// ranges. If the ledger no longer reaches back to the jump, the first range starts at timeRewind.began.
 func (m *Machine) noteEarlyTicks(s *schedule) {
 	w := &m.timeRewind
 	early := slices.DeleteFunc(s.early, func(r tickRange) bool { return r.last <= w.to })

@@ -7,11 +7,12 @@ import "encoding/binary"
 type runBasis uint8
 
 const (
-	// basisNone is the basis of a backoff or snooze, and of any run time that was set below LevelRewindTime.
+	// basisNone is the basis of a backoff or snooze below LevelJumps, and of any run time below LevelRewindTime.
 	basisNone runBasis = iota
 	basisAbsolute
 	basisEnqueue // a delay from the task's enqueue
-	basisLater   // a delay from a later request
+	basisLater   // a delay from a later request, below LevelJumps
+	basisReady   // a delay from extra.ready
 )
 
 // basisShift is the position of the basis in the byte of a task's record that also has holdsUnique and holdsSingleton.
@@ -25,7 +26,17 @@ func (m *Machine) noteBasis(r *record, delay Duration, delayed runBasis) {
 	if delay <= 0 {
 		delayed = basisAbsolute
 	}
-	m.tasks.extend(r).basis = delayed
+	if m.tasks.extend(r).basis = delayed; delayed == basisLater {
+		m.noteDelay(r)
+	}
+}
+
+// noteDelay records that a task's run time is a delay from now.
+func (m *Machine) noteDelay(r *record) {
+	if m.level >= LevelJumps {
+		x := m.tasks.extend(r)
+		x.basis, x.ready = basisReady, m.now
+	}
 }
 
 // rewindBytes is how many bytes of a task's cold fields cost as much of the budget as the task itself.
@@ -47,7 +58,8 @@ func (m *Machine) rewindTasks() bool {
 
 func (m *Machine) rewindTask(s slot, r *record) {
 	w := m.timeRewind.shift
-	if r.extra != 0 || r.cold != 0 || r.enqueued > w.to {
+	enqueued := w.past(r.enqueued)
+	if r.extra != 0 || r.cold != 0 || enqueued != r.enqueued {
 		m.touch(s, r)
 		x, c := *m.tasks.extra(r), m.coldOf(r)
 		w.moveDeadlines(r, &x, c.journal) // first, because it depends on the uncorrected events
@@ -58,10 +70,17 @@ func (m *Machine) rewindTask(s slot, r *record) {
 			}
 			c.visitEvents(fn)
 		}
-		if correction, needed := w.ordered(visit); needed {
+		events := w
+		if c.journal != nil { // replay depends on the order of the events, which must not all become the floor
+			events.floor = 0
+		}
+		if correction, needed := events.ordered(visit); needed {
 			if visit(correction.apply); r.cold != 0 {
 				m.setCold(r, c)
 			}
+		}
+		if w.floor != 0 { // a parent must stay older than its children
+			r.enqueued = enqueued
 		}
 		m.tasks.setExtra(r, x)
 		m.timers.set(s, m.tasks.deadline(r))
@@ -77,50 +96,39 @@ func (m *Machine) rewindTask(s slot, r *record) {
 	}
 }
 
-// moveDeadlines moves the deadlines of a task that were computed from the wrong time.
+// moveDeadlines moves each deadline of a task as far as the event from which it was counted. Any other deadline stays.
 func (s shift) moveDeadlines(r *record, x *extra, j journal) {
+	if s.floor == 0 {
+		s.moveDeadlinesLevel6(r, x, j)
+		return
+	}
 	for _, e := range j.all() {
-		switch {
-		case e.state() != EntryPending || e.deadline() == 0 || e.mark() == markAbsolute:
-		case e.kind() == EntryChild:
-			e.expectUntil(s.deadline(e.deadline()))
-		case e.started() > s.to && roundness(e.deadline()) <= roundness(e.deadline()-e.started()): // otherwise it is an absolute time
-			e.setRef(uint64(s.deadline(e.deadline())))
+		if e.endsAfterDuration() {
+			e.setRef(uint64(s.counted(e.deadline(), e.started())))
 		}
 	}
-	expiryMoves := r.enqueued > s.to
-	switch {
+	start, waits := r.enqueued, x.at != 0 && (r.state == Scheduled || r.state == Blocked)
+	if x.basis == basisAbsolute || waits && x.basis == basisNone {
+		start = 0
+	} else if waits && x.basis == basisReady {
+		start = x.ready
+	}
+	switch x.expires = s.counted(x.expires, start); {
 	case x.reason.Suspended():
 		_, x.at = j.waitsFor()
-	case r.state == Running, r.state == Pending: // a timeout or a reservation
+	case waits:
+		x.at = s.counted(x.at, start)
+	case r.state == Running:
+		x.at = s.counted(x.at, x.started)
+	case r.state == Pending: // a reservation
 		x.at = s.deadline(x.at)
-	case r.state == DeadLetter, x.at == 0:
-	case s.movesRunTime(r, x):
-		x.at, expiryMoves = s.deadline(x.at), true
-	case x.at > r.enqueued: // the time to live counts from the run time
-		expiryMoves = false
-	}
-	if expiryMoves {
-		x.expires = s.deadline(x.expires)
 	}
 }
 
-// movesRunTime reports whether the run time of a waiting task is a delay from the wrong time.
-//
-// Without a recorded basis, it relies on precision. The state time has microseconds, and people and programs mostly choose round values.
-// A delay therefore gives a round distance from the enqueue, and an absolute time is round itself.
-func (s shift) movesRunTime(r *record, x *extra) bool {
-	switch {
-	case x.basis != basisNone:
-		return x.basis == basisLater || x.basis == basisEnqueue && r.enqueued > s.to
-	case x.token != 0: // a backoff or snooze, unless the task was rescheduled
-		return x.at%second != 0 || x.started%second == 0
-	}
-	return r.enqueued > s.to && x.at > r.enqueued && roundness(x.at-r.enqueued) > roundness(x.at)
+// endsAfterDuration reports whether e is a pending sleep or wait whose deadline is not absolute.
+func (e entry) endsAfterDuration() bool {
+	return e.state() == EntryPending && e.kind() != EntryChild && e.deadline() != 0 && e.mark() != markAbsolute
 }
-
-// roundness is 2 for whole seconds, 1 for whole milliseconds and otherwise 0.
-func roundness(t Duration) int { return b2i(t%second == 0) + b2i(t%1000 == 0) }
 
 // visitEvents replaces the time of each recorded event with the result of fn. The journal is changed in place.
 func (c *cold) visitEvents(fn func(Time) Time) {

@@ -2,6 +2,7 @@ package task_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -28,9 +29,21 @@ func rewindStep(m *task.Machine) *task.StepRewindTime {
 func (d *direct) rewind() (steps int) {
 	d.t.Helper()
 	d.do(&task.RaiseFeatureLevel{Level: task.LevelRewindTime})
-	same(d.t, "code of the rewind", d.do(&task.RewindTime{To: d.clock - lead})[0].Code, task.OK)
+	return d.rewindTo(d.clock - lead)
+}
+
+// leap moves the clock forward, and reports the jump as a leader would.
+func (g *group) leap(by task.Duration) {
+	if g.clock += by; by > 0 && g.replicas[0].machine.FeatureLevel() >= task.LevelJumps {
+		g.jump = g.clock
+	}
+}
+
+func (d *direct) rewindTo(to task.Time) (steps int) {
+	d.t.Helper()
+	same(d.t, "code of the rewind", d.do(&task.RewindTime{To: to})[0].Code, task.OK)
 	same(d.t, "code of an entry with the old time", d.do(&task.Tick{})[0].Code, task.TimeRewinding)
-	for d.clock -= lead; d.machine().RewindingTime(); steps++ {
+	for d.clock, d.jump = to, 0; d.machine().RewindingTime(); steps++ {
 		d.do(rewindStep(d.machine()))
 	}
 	same(d.t, "state time", d.machine().Now(), d.clock)
@@ -50,9 +63,9 @@ func (d *direct) running(n task.NewTask) task.ID {
 	return id
 }
 
-// TestRewindTimeKeepsDeadlines checks the deadlines of tasks that were written before and after the jump, by this version and by 0.3.0.
+// TestRewindTimeKeepsDeadlines checks the deadlines of tasks that were written before and after the jump, at each feature level.
 func TestRewindTimeKeepsDeadlines(t *testing.T) {
-	for _, level := range []uint32{task.LevelSteps, task.LevelRewindTime} {
+	for _, level := range []uint32{task.LevelSteps, task.LevelRewindTime, task.LevelJumps} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
 			d := newDirect(t)
 			d.clock += 123_457 // the state time has microseconds
@@ -60,7 +73,7 @@ func TestRewindTimeKeepsDeadlines(t *testing.T) {
 			want := map[task.ID]task.Time{d.add(task.NewTask{Queue: "q", Delay: 60 * day}): d.clock + 60*day}
 			d.clock += second
 			now := d.clock
-			d.clock += lead
+			d.leap(lead)
 
 			delayed := d.add(task.NewTask{Queue: "q", Delay: hour, TTL: hour})
 			absolute := d.add(task.NewTask{Queue: "q", RunAt: start + 40*day, TTL: hour})
@@ -74,7 +87,7 @@ func TestRewindTimeKeepsDeadlines(t *testing.T) {
 			d.end(sleeping, task.OutcomeSuspend, 0)
 			want[sleeping] = now + 3*hour
 			running := d.running(task.NewTask{Queue: "running", Timeout: 4 * hour})
-			if level == task.LevelRewindTime { // earlier levels do not record enough for these
+			if level >= task.LevelRewindTime { // earlier levels do not record enough for these
 				want[d.add(task.NewTask{Queue: "q", Delay: hour + 1})] = now + hour + 1
 				want[d.add(task.NewTask{Queue: "q", RunAt: d.clock + hour})] = d.clock + hour
 				moved := d.add(task.NewTask{Queue: "q", RunAt: start + 40*day})
@@ -103,8 +116,165 @@ func TestRewindTimeKeepsDeadlines(t *testing.T) {
 			d.clock = now + 3*hour
 			d.do(&task.Tick{})
 			same(t, "state after the sleep", d.state(sleeping), task.Pending)
-			same(t, "the grace period has ended", d.state(running) == task.Cancelled, level == task.LevelRewindTime)
+			same(t, "the grace period has ended", d.state(running) == task.Cancelled, level >= task.LevelRewindTime)
 		})
+	}
+}
+
+// waiter creates a task in queue q. The function that it returns makes the task wait for delay or, if that is 0, until at.
+type waiter func(d *direct, q string) func(delay task.Duration, at task.Time) task.ID
+
+// afterOutcome is the waiter for a running task. If how is OutcomeSuspend, the task sleeps.
+func afterOutcome(how task.OutcomeKind) waiter {
+	return func(d *direct, q string) func(task.Duration, task.Time) task.ID {
+		id := d.running(task.NewTask{Queue: q})
+		return func(delay task.Duration, at task.Time) task.ID {
+			if how == task.OutcomeSuspend {
+				sleep := task.JournalWrite{ID: id, Token: d.get(id).Token, Kind: task.EntrySleep, Name: "z", Duration: delay, Until: at}
+				d.do(&task.WriteJournal{Writes: []task.JournalWrite{sleep}})
+			}
+			d.end(id, how, delay)
+			return id
+		}
+	}
+}
+
+func enqueued(d *direct, q string) func(task.Duration, task.Time) task.ID {
+	return func(delay task.Duration, at task.Time) task.ID {
+		return d.add(task.NewTask{Queue: q, Delay: delay, RunAt: at})
+	}
+}
+
+func rescheduled(before waiter) waiter {
+	return func(d *direct, q string) func(task.Duration, task.Time) task.ID {
+		id := before(d, q)(1000*day, 0)
+		return func(delay task.Duration, at task.Time) task.ID {
+			d.do(&task.Reschedule{ID: id, Delay: delay, RunAt: at, Priority: task.KeepPriority})
+			return id
+		}
+	}
+}
+
+func debounced(maxWait task.Duration) waiter {
+	return func(d *direct, q string) func(task.Duration, task.Time) task.ID {
+		n := task.NewTask{Queue: q, UniqueKey: "k", UniqueMode: task.UniqueDebounce, Delay: hour, MaxWait: maxWait}
+		id := d.add(n)
+		return func(delay task.Duration, at task.Time) task.ID {
+			n.Delay, n.RunAt = delay, at
+			d.do(&task.Enqueue{Tasks: []task.NewTask{n}})
+			return id
+		}
+	}
+}
+
+func imported(sleeping bool) waiter {
+	return func(d *direct, q string) func(task.Duration, task.Time) task.ID {
+		return func(_ task.Duration, at task.Time) task.ID {
+			id, imports := d.machine().ImportMark()
+			v := task.ImportedTask{ID: id, NewTask: task.NewTask{Queue: q, RunAt: at}, State: task.Scheduled}
+			if sleeping {
+				v.State = task.Pending
+				v.Steps = []task.JournalEntry{{Kind: task.EntrySleep, State: task.EntryPending, Name: "z", StartedAt: d.clock, Deadline: at}}
+			}
+			if d.do(&task.ImportTasks{Tasks: []task.ImportedTask{v}, Next: id, Imports: imports}); sleeping {
+				d.do(&task.Lease{Session: d.session(q), Max: 1})
+				d.end(id, task.OutcomeSuspend, 0)
+			}
+			return id
+		}
+	}
+}
+
+// ticked is the waiter for a schedule's task.
+func ticked(d *direct, q string) func(task.Duration, task.Time) task.ID {
+	return func(delay task.Duration, _ task.Time) task.ID {
+		at := d.clock - d.clock%second
+		d.do(&task.PutSchedule{
+			Name: q, Spec: task.ScheduleSpec{Expression: "@every 60s"}, Policy: task.SchedulePolicy{Grace: hour},
+			Template: task.NewTask{Queue: q, Delay: delay}, Next: at, Due: at,
+		})
+		s, _ := d.machine().Schedule(q)
+		tick := task.ScheduleTick{Schedule: q, Revision: s.Revision, Nominal: at, Next: at + hour, Due: at + hour}
+		return d.do(&task.FireSchedules{Ticks: []task.ScheduleTick{tick}})[0].Items[0].ID
+	}
+}
+
+// TestRewindTimeMakesNothingEarly sets run times in every way, between jumps, downtime, upgrades and rewinds, and compares them with the
+// real time. No run time may be early, and after a single recorded jump they must be exact.
+func TestRewindTimeMakesNothingEarly(t *testing.T) {
+	const far = 400 * day // longer than any history
+	ways := []struct {
+		name string
+		waiter
+		onlyDelay, onlyAt, inexact bool
+		level                      uint32
+		maxWait                    task.Duration
+	}{
+		{name: "enqueued", waiter: enqueued},
+		{name: "rescheduled", waiter: rescheduled(enqueued)},
+		{name: "snoozed", waiter: afterOutcome(task.OutcomeSnooze), onlyDelay: true},
+		{name: "retried", waiter: afterOutcome(task.OutcomeFail), onlyDelay: true},
+		{name: "rescheduled-retry", waiter: rescheduled(afterOutcome(task.OutcomeFail))},
+		{name: "debounced", waiter: debounced(0)},
+		{name: "debounced-to-limit", waiter: debounced(far), onlyDelay: true, maxWait: far},
+		{name: "sleeping", waiter: afterOutcome(task.OutcomeSuspend), level: task.LevelStepRules},
+		{name: "rescheduled-sleep", waiter: rescheduled(afterOutcome(task.OutcomeSuspend)), level: task.LevelStepRules, inexact: true},
+		{name: "imported", waiter: imported(false), onlyAt: true},
+		{name: "imported-sleep", waiter: imported(true), onlyAt: true, level: task.LevelJumps},
+		{name: "ticked", waiter: ticked, onlyDelay: true},
+	}
+	for seed := range uint64(100) {
+		random, d, now, exact := rand.New(rand.NewPCG(seed, 0)), newDirect(t), start, seed%2 == 0
+		span := func() task.Duration {
+			return []task.Duration{second, hour, day, 5 * day}[random.IntN(4)] + random.Int64N(2)*random.Int64N(second)
+		}
+		upgrade := &task.RaiseFeatureLevel{Level: task.LevelJumps}
+		if d.do(&task.RaiseFeatureLevel{Level: task.LevelSteps + random.Uint32N(3)}); exact {
+			d.do(upgrade)
+		}
+		var later, checks []func()
+		for i := range 40 {
+			passed := span()
+			now, d.clock = now+passed, d.clock+passed
+			switch event := random.IntN(12); {
+			case i%20 == 7, !exact && event == 0:
+				d.leap(6 * span())
+			case !exact && event == 1: // the state time loses some of its lead
+				now += (d.clock - now) / 2
+			case event == 2:
+				d.do(upgrade)
+			}
+			if w, created := ways[random.IntN(len(ways))], now; d.machine().FeatureLevel() >= w.level {
+				wait := w.waiter(d, fmt.Sprint(w.name, i))
+				later = append(later, func() {
+					delay, at := far+span(), task.Time(0)
+					want := now + delay
+					if w.maxWait != 0 {
+						want = created + w.maxWait
+					} else if w.onlyAt || !w.onlyDelay && random.IntN(2) == 0 {
+						delay, at = 0, want
+					}
+					id := wait(delay, at)
+					checks = append(checks, func() {
+						if late := d.get(id).RunAt - want; late < 0 || late > 0 && (at != 0 || exact && !w.inexact) {
+							t.Fatalf("seed %d: task %s%d is late by %d µs", seed, w.name, i, late)
+						}
+					})
+				})
+			}
+			for ; len(later) > 0 && random.IntN(2) == 0; later = later[1:] {
+				later[0]()
+			}
+			if i%20 == 19 {
+				d.do(upgrade)
+				d.reload()
+				d.jump = 0 // a new leader knows only what the state has recorded
+				d.rewindTo(now)
+				for _, check := range checks {
+					check()
+				}
+			}
+		}
 	}
 }
 
@@ -147,7 +317,7 @@ func TestRewindTimeRepeatsNoTick(t *testing.T) {
 		d.put(task.SchedulePolicy{Overlap: task.OverlapAllow, Ledger: ledger}, task.NewTask{Queue: "q"})
 		jumpTo := func(next task.Time) {
 			s, _ := d.machine().Schedule("s")
-			d.clock = next
+			d.leap(next - d.clock)
 			missed := task.ScheduleTick{
 				Schedule: "s", Revision: s.Revision, Nominal: s.Next, Next: next, Due: next, Missed: 1, Last: next - 2*minute,
 			}
@@ -195,9 +365,9 @@ func TestRewindTimeOnAnyState(t *testing.T) {
 				g.entry(t)
 				g.check(t)
 			}
-			g.clock += jump
+			g.leap(jump)
 		}
-		g.apply(t, terms[0], &task.RaiseFeatureLevel{Level: task.SupportedLevel})
+		g.apply(t, terms[0], &task.RaiseFeatureLevel{Level: rapid.Uint32Range(task.LevelRewindTime, task.SupportedLevel).Draw(t, "level")})
 		steady, restarting := g.replicas[0], g.replicas[1]
 		same(t, "checkpoint", restarting.checkpoint(), nil)
 		steady.tighten()
@@ -219,7 +389,7 @@ func TestRewindTimeOnAnyState(t *testing.T) {
 			}
 			same(t, "hash", restarting.machine.Hash(), steady.machine.Hash())
 		}
-		g.clock = steady.machine.Now() - by
+		g.clock, g.jump = steady.machine.Now()-by, 0
 		for apply(&task.RewindTime{To: g.clock}); steady.machine.RewindingTime(); {
 			apply(rewindStep(steady.machine))
 		}
@@ -238,9 +408,11 @@ func TestRewindTimeCommandsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		step := &task.StepRewindTime{Ticks: rapid.SliceOf(rapid.Make[task.FirstTick]()).Draw(t, "ticks")}
 		for _, c := range []task.Command{&task.RewindTime{To: rapid.Int64().Draw(t, "to")}, step} {
-			entry := task.AppendCommand(task.AppendHeader(nil, task.Header{}), c)
-			_, got, err := task.ReadEntry(entry)
+			h := rapid.Make[task.Header]().Draw(t, "header")
+			entry := task.AppendCommand(task.AppendHeader(nil, h), c)
+			header, got, err := task.ReadEntry(entry)
 			same(t, "error", err, nil)
+			same(t, "header", header, h)
 			same(t, "command", got[0], c)
 			same(t, "it is a step", task.StepsRewindTime(entry), c == task.Command(step))
 		}

@@ -1,18 +1,30 @@
 package task
 
-// shift corrects the times that were recorded while the state time was ahead. When the clock jumped is not recorded. A time after to was
-// certainly recorded after the jump. An earlier one is assumed to be right, so a correction that is in doubt errs toward waiting longer.
+// shift corrects the times that were recorded while the state time was ahead. Only a jump increases the lead, so every time since the latest
+// jump was ahead by at least the current lead. Every other time was recorded before that jump. A corrected time is therefore never earlier
+// than the real one.
 type shift struct {
 	to Time     // the real time when the rewind began
 	by Duration // how far the state time was ahead
+	// floor is the corrected time of the latest jump, or to if none is recorded. It is 0 below LevelJumps, where only the times after to
+	// are corrected.
+	floor Time
 }
 
 // past corrects the time of an event. It keeps 0, which means not set.
 func (s shift) past(t Time) Time {
+	if s.floor != 0 {
+		return correction{s.by, s.floor}.apply(t)
+	}
 	if t <= s.to {
 		return t
 	}
 	return min(s.deadline(t), s.to)
+}
+
+// counted corrects a deadline that was counted from start, or from an unknown later time. It keeps the deadline if either is 0.
+func (s shift) counted(deadline, start Time) Time {
+	return shift{by: start - s.past(start)}.deadline(deadline)
 }
 
 // deadline moves a deadline so that its remaining duration is unchanged. It keeps 0, which means none.
@@ -25,6 +37,9 @@ func (s shift) deadline(t Time) Time {
 
 // ordered returns a correction that keeps the order of the events that visit passes to its argument.
 func (s shift) ordered(visit func(func(Time) Time)) (c correction, needed bool) {
+	if s.floor != 0 {
+		return correction{s.by, s.floor}, true
+	}
 	c = correction{by: s.by, floor: 1}
 	visit(func(t Time) Time {
 		if t <= s.to {

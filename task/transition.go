@@ -193,6 +193,9 @@ func (m *Machine) placeFirst(r *record) {
 // placeLast gives a task that becomes pending an order that puts it behind all other tasks of its priority. A task that holds an ordered
 // singleton key goes to the front instead, because it blocks the key's other tasks.
 func (m *Machine) placeLast(r *record) {
+	if r.state != None && r.state != Pending && m.level >= levelReadyTime && (r.flags&flagHolds == 0 || m.level >= LevelJumps) {
+		m.tasks.extend(r).ready = m.now
+	}
 	if r.flags&flagHolds != 0 {
 		m.placeFirst(r)
 		return
@@ -200,9 +203,6 @@ func (m *Machine) placeLast(r *record) {
 	r.order = m.back
 	m.tasks.setAt(r, 0)
 	m.back++
-	if r.state != None && r.state != Pending && m.level >= levelReadyTime {
-		m.tasks.extend(r).ready = m.now
-	}
 }
 
 // toPending makes a task pending, at the back of its priority.

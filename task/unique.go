@@ -206,21 +206,24 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 // postpone moves a debounced task to the run time of t, but no later than t.MaxWait after the task's own enqueue, and no earlier than the
 // end of its backoff. A pending task that has reached MaxWait keeps its position, because continuous debouncing would otherwise starve it.
 func (m *Machine) postpone(s slot, r *record, t *NewTask) {
-	at, x := t.runAt(m.now), m.tasks.extra(r)
+	at, x, basis := t.runAt(m.now), m.tasks.extra(r), basisLater
 	if t.MaxWait > 0 {
 		at = min(at, after(r.enqueued, t.MaxWait))
+	}
+	if at < t.runAt(m.now) && m.level >= LevelJumps {
+		basis = basisEnqueue
 	}
 	switch {
 	case r.state == Blocked:
 		m.moveExpiry(r, at)
-		m.noteBasis(r, t.Delay, basisLater)
+		m.noteBasis(r, t.Delay, basis)
 		m.tasks.setAt(r, at) // the task's run time once it is unblocked
 		m.timers.set(s, m.tasks.deadline(r))
 	case r.state == Scheduled && x.failures > 0 && x.at > at:
 	case at > m.now:
 		m.leave(s, r)
 		m.moveExpiry(r, at)
-		m.noteBasis(r, t.Delay, basisLater)
+		m.noteBasis(r, t.Delay, basis)
 		m.tasks.setAt(r, at)
 		m.transit(s, r, Scheduled)
 	case r.state == Scheduled:

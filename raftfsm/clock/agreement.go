@@ -13,8 +13,6 @@ import (
 const (
 	// Tolerance is how far two clocks may differ and still agree.
 	Tolerance = 5 * time.Second
-	// maxSlew is the largest forward step of the only voter's clock that is followed, gradually, while the process runs.
-	maxSlew = 30 * time.Minute
 	// readingLife is how long a voter's response counts.
 	readingLife = 3 * time.Second
 )
@@ -24,49 +22,49 @@ const (
 //
 // The estimate advances with the monotonic clock. It moves forward only to a time that a majority of the clocks have reached, and back only
 // to a time that a majority have not passed. Without such a majority it keeps running, so a minority can neither advance nor stop it.
+// The only voter has no majority to consult, so it follows its clock.
 //
 // Clocks are stored as offsets from the local monotonic clock, which a step of the local wall clock does not affect.
 type Agreement struct {
-	wall      func() time.Time
-	state     func() task.Time
-	start     time.Time
-	suspended func() time.Duration // total time for which the machine has been suspended
+	wall  func() time.Time
+	state func() task.Time
+	only  func() bool // reports whether this member is the only voter
+	start time.Time
 
 	estimate atomic.Int64
 	known    atomic.Bool // a majority has responded at least once
+	alone    atomic.Bool // result of only at the last Update
 
 	mu       sync.Mutex // guards the fields below, and writes to those above
 	self     string
 	voters   []string
 	readings map[string]reading
-	updated  task.Duration // monotonic time of the last Update
-	slept    time.Duration // value of suspended at the last Update
 	// jumpSeen is when a quorum was first found to be far ahead of the estimate, if that has not been confirmed or refuted yet.
 	jumpSeen task.Duration
-	// peak is the highest estimate so far. The only voter's clock may return to it after a backward step.
-	peak task.Duration
-	// lagging is set while the only voter's clock has been behind the state since the start, as on a machine that boots without the time.
-	lagging bool
 }
 
 // reading is a voter's clock. The response may have been written at any time during the request, so the offset is a range.
 type reading struct {
-	low, high task.Duration
-	taken     task.Duration
-	abstains  bool // the voter responded without its time, as old versions do
+	low, high   task.Duration
+	sent, taken task.Duration
+	abstains    bool // the voter responded without its time, as old versions do
 }
 
 // NewAgreement returns an Agreement for the member self, with its wall clock and its state time.
-func NewAgreement(self string, wall func() time.Time, state func() task.Time) *Agreement {
-	return &Agreement{
-		self: self, wall: wall, state: state, start: time.Now(), suspended: suspended, slept: suspended(), readings: map[string]reading{},
-	}
+func NewAgreement(self string, wall func() time.Time, state func() task.Time, only func() bool) *Agreement {
+	return &Agreement{self: self, wall: wall, state: state, only: only, start: time.Now(), readings: map[string]reading{}}
 }
 
 func (a *Agreement) mono() task.Duration { return time.Since(a.start).Microseconds() }
 
 // Now returns the estimate. Until a majority has responded, it returns the wall clock, but no later than the state time.
 func (a *Agreement) Now() time.Time {
+	if a.alone.Load() {
+		// Before a jump is followed, check that no voter has joined since the last Update.
+		if now := a.wall().UnixMicro(); abs(now-a.mono()-a.estimate.Load()) <= minJump || a.only() {
+			return time.UnixMicro(now)
+		}
+	}
 	if a.known.Load() {
 		return time.UnixMicro(a.mono() + a.estimate.Load())
 	}
@@ -80,6 +78,9 @@ func (a *Agreement) Now() time.Time {
 // Known reports whether the estimate is based on a majority's clocks.
 func (a *Agreement) Known() bool { return a.known.Load() }
 
+// Ahead reports whether this member's clock is ahead of the estimate. Either the clock is wrong, or the estimate is out of date.
+func (a *Agreement) Ahead() bool { return a.known.Load() && a.wall().Sub(a.Now()) > Tolerance }
+
 // Measure records the time that ask obtains from a voter. The zero time means that the voter does not report its clock.
 func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) {
 	sent := a.mono()
@@ -90,10 +91,12 @@ func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) 
 	received := a.mono()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if sent < a.jumpSeen {
+	if sent < max(a.jumpSeen, a.readings[voter].sent) {
 		return
 	}
-	a.readings[voter] = reading{low: wall.UnixMicro() - received, high: wall.UnixMicro() - sent, taken: received, abstains: wall.IsZero()}
+	a.readings[voter] = reading{
+		low: wall.UnixMicro() - received, high: wall.UnixMicro() - sent, sent: sent, taken: received, abstains: wall.IsZero(),
+	}
 }
 
 // own reads this member's clock.
@@ -165,27 +168,17 @@ func (a *Agreement) Update(voters []string) {
 			delete(a.readings, voter)
 		}
 	}
-	now, slept := a.mono(), max(a.suspended(), a.slept)
-	passed, gap := now-a.updated, (slept - a.slept).Microseconds()
-	a.updated, a.slept = now, slept
-	a.estimate.Add(gap)
-	a.peak += gap
-
 	own := a.own()
+	a.alone.Store(len(voters) == 1 && a.only())
 	switch p := a.poll(own); {
 	case p.quorum == 0:
 		return
-	case a.alone(p):
-		a.followOwn(own.low, a.state()-now, passed)
+	case a.alone.Load():
+		a.estimate.Store(own.low)
 	default:
-		a.followQuorum(p, own, a.state()-now)
+		a.followQuorum(p, own, a.state()-a.mono())
 	}
 	a.known.Store(true)
-}
-
-// alone reports whether this member's clock is the only one that counts.
-func (a *Agreement) alone(p poll) bool {
-	return len(p.clocks) == 1 && slices.Contains(a.voters, a.self)
 }
 
 func (a *Agreement) followQuorum(p poll, own reading, state task.Duration) {
@@ -205,7 +198,6 @@ func (a *Agreement) followQuorum(p poll, own reading, state task.Duration) {
 		estimate = own.low // the most precise reading, because it has no round trip
 	}
 	a.estimate.Store(estimate)
-	a.peak, a.lagging = estimate, false
 }
 
 // confirmJump reports whether the readings can be used. A reading may be of a clock that has been corrected since, so the first readings
@@ -223,27 +215,6 @@ func (a *Agreement) confirmJump(jump, complete bool) bool {
 	return true
 }
 
-// followOwn follows a clock that no other confirms. At the start, a jump cannot be told from downtime, so the clock is accepted. After
-// that, the monotonic clock exposes a forward step: a small one is slewed, and a large one is ignored.
-func (a *Agreement) followOwn(own, state, passed task.Duration) {
-	switch step := own - a.peak; {
-	case !a.known.Load() || a.lagging:
-		a.peak, a.lagging = own, own < state-maxSlew.Microseconds()
-	case step <= Tolerance.Microseconds():
-		a.peak = max(a.peak, own)
-	case step <= maxSlew.Microseconds():
-		a.peak += min(step, passed/slewDivisor)
-	}
-	a.estimate.Store(min(own, a.peak))
-}
-
-// Rewound declares the earlier, higher estimates wrong, so that the only voter's clock cannot return to them.
-func (a *Agreement) Rewound() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.peak, a.lagging = a.estimate.Load(), false
-}
-
 // Verdict is the result of comparing a member's clock with the voters' clocks.
 type Verdict uint8
 
@@ -257,8 +228,6 @@ const (
 	Wrong
 	// Disputed means that no majority agrees, so it is not known which clock is wrong.
 	Disputed
-	// Jumped means that the only voter's clock has stepped ahead of the estimate.
-	Jumped
 )
 
 // Judge returns the verdict on this member's clock, and how far the clock is ahead of the estimate.
@@ -272,8 +241,8 @@ func (a *Agreement) Judge() (Verdict, time.Duration) {
 	}
 	offset := time.Duration(own.low-a.estimate.Load()) * time.Microsecond
 	switch floor, _, ceiling := p.bounds(); {
-	case a.alone(p) && offset > Tolerance:
-		return Jumped, offset
+	case a.alone.Load():
+		return Right, 0
 	case !p.agrees():
 		return Disputed, offset
 	case own.high < floor-tolerance || own.low > ceiling+tolerance:

@@ -21,15 +21,14 @@ type voters struct {
 	t       *testing.T
 	offsets []time.Duration // from the real time; the first is the member's own
 	standby bool
-	asleep  time.Duration
 }
 
 // newVoters starts a member whose state is a day old.
 func newVoters(t *testing.T, offsets ...time.Duration) *voters {
 	v := &voters{t: t, offsets: offsets}
 	state := time.Now().Add(-24 * time.Hour).UnixMicro()
-	v.Agreement = NewAgreement("0", func() time.Time { return time.Now().Add(v.offsets[0]) }, func() task.Time { return state })
-	v.suspended, v.slept = func() time.Duration { return v.asleep }, 0
+	v.Agreement = NewAgreement("0", func() time.Time { return time.Now().Add(v.offsets[0]) }, func() task.Time { return state },
+		func() bool { return len(v.offsets) == 1 })
 	return v
 }
 
@@ -127,32 +126,17 @@ func TestSuccessiveWrongClocksAreNoMajority(t *testing.T) {
 	})
 }
 
-func TestOnlyVoterIgnoresJump(t *testing.T) {
+func TestOnlyVoterFollowsItsClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := newVoters(t, 0)
-		step := func(to, wait time.Duration, verdict Verdict, want time.Duration) {
-			t.Helper()
-			v.offsets[0] = to
-			v.run(wait)
-			v.expect(verdict, want)
+		v := newVoters(t, -12*month) // the machine boots without the time
+		for _, offset := range []time.Duration{0, 10 * time.Minute, month, -month, 0} {
+			v.run(time.Second)
+			v.offsets[0] = offset
+			v.expect(Right, offset)
 		}
-		step(0, time.Second, Right, 0) // a day of downtime counts
-		step(month, time.Hour, Jumped, 0)
-		step(-month, time.Minute, Right, -month)
-		step(0, time.Second, Right, 0)
-		step(10*time.Minute, 10*time.Minute, Jumped, time.Minute) // a small step is slewed
-		step(10*time.Minute, 2*time.Hour, Right, 10*time.Minute)
-		v.asleep = month
-		step(month+10*time.Minute, time.Second, Right, month+10*time.Minute)
-
-		step(0, time.Second, Right, 0)
-		v.Rewound()
-		step(month, time.Second, Jumped, 0)
-
-		v = newVoters(t, -12*month) // the machine boots without the time, and then learns it
-		v.run(time.Minute)
-		step(0, time.Second, Right, 0)
-		step(month, time.Second, Jumped, 0)
+		v.run(time.Second)
+		v.offsets = []time.Duration{month, 0} // a second voter has just joined
+		v.expect(Right, 0)
 	})
 }
 

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// slewDivisor limits gradual corrections to a tenth of the elapsed time.
-	slewDivisor = 10
-	// stepAbove is the lag above which a Clock steps forward instead of slewing.
-	stepAbove = task.Duration(time.Second / time.Microsecond)
+	// slowDivisor makes a Clock that is ahead lose a tenth of the elapsed time.
+	slowDivisor = 10
+	// minJump is the size above which a forward step is recorded as a jump.
+	minJump = task.Duration(time.Second / time.Microsecond)
 )
 
 // Clock provides the timestamps for the entries that a leader proposes. It starts at the later of the state time and the agreed time (see
@@ -23,6 +23,7 @@ type Clock struct {
 
 	mu   sync.Mutex // guards the fields below
 	at   task.Time
+	jump task.Time     // value of at after the latest jump since Start, or 0
 	last time.Duration // value of mono when at was computed
 }
 
@@ -33,31 +34,39 @@ func New(agreed func() time.Time) *Clock {
 }
 
 // Start sets the clock to the later of the state time and the agreed time. It is called when this member becomes the leader, and when the
-// state time is set back.
+// state time is set back. Time that no entry accounts for is a jump, because a wrong clock cannot be told from downtime.
 func (c *Clock) Start(state task.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.at = max(state, c.agreed().UnixMicro())
+	c.at, c.jump = state, 0
+	c.advance(c.agreed().UnixMicro())
 	c.last = c.mono()
 }
 
 // Now returns the current time.
 func (c *Clock) Now() task.Time {
+	now, _ := c.Stamp()
+	return now
+}
+
+// Stamp returns the values for task.Header.Time and Jump.
+func (c *Clock) Stamp() (now, jump task.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	mono := c.mono()
-	passed := (mono - c.last).Microseconds()
-	if passed <= 0 {
-		return c.at
-	}
+	agreed := c.agreed().UnixMicro() // read first, so that a pause between the two readings is not counted twice
+	passed := (c.mono() - c.last).Microseconds()
 	c.last += time.Duration(passed) * time.Microsecond
-	ahead := c.at + passed - c.agreed().UnixMicro()
-	limit := passed / slewDivisor
-	if ahead < -stepAbove {
-		limit = -ahead
+	c.at += passed
+	c.advance(agreed)
+	c.at = max(agreed, c.at-passed/slowDivisor)
+	return c.at, c.jump
+}
+
+func (c *Clock) advance(to task.Time) {
+	if to > c.at+minJump {
+		c.jump = to
 	}
-	c.at += passed - min(max(ahead, -limit), limit)
-	return c.at
+	c.at = max(c.at, to)
 }
 
 // Offset returns how far the clock is ahead of the agreed time.
@@ -65,7 +74,7 @@ func (c *Clock) Offset() time.Duration {
 	return time.Duration(c.Now()-c.agreed().UnixMicro()) * time.Microsecond
 }
 
-// Until returns the duration until t. Because of slewing, the clock may reach t slightly earlier or later.
+// Until returns the duration until t. The clock reaches t earlier if it jumps, and later if it is ahead.
 func (c *Clock) Until(t task.Time) time.Duration {
 	return time.Duration(t-c.Now()) * time.Microsecond
 }

@@ -36,6 +36,10 @@ func TestClockFollowsAgreedTime(t *testing.T) {
 				if last = c.Now(); c.Offset() != 0 {
 					t.Fatalf("offset %s after a step of %s, want 0", c.Offset(), s)
 				}
+				run(time.Hour)
+				if _, jump := c.Stamp(); jump != last-time.Hour.Microseconds() {
+					t.Fatalf("got the jump %d at %d, want an hour earlier", jump, last)
+				}
 				continue
 			}
 			run(5 * time.Second)
@@ -56,14 +60,17 @@ func TestClockStart(t *testing.T) {
 		c := New(time.Now)
 		ahead := time.Now().Add(time.Hour).UnixMicro()
 		c.Start(ahead)
-		if now := c.Now(); now != ahead {
-			t.Fatalf("%d, want the state's %d", now, ahead)
+		if now, jump := c.Stamp(); now != ahead || jump != 0 {
+			t.Fatalf("%d with the jump %d, want the state's %d and no jump", now, jump, ahead)
 		}
 		time.Sleep(time.Second)
 		if now := c.Now(); now <= ahead {
 			t.Fatal("the clock did not advance")
 		}
 		c.Start(task.Time(0)) // the state time has been set back
+		if now, jump := c.Stamp(); jump != now {
+			t.Fatalf("got the jump %d, want %d", jump, now)
+		}
 		if o := c.Offset(); o != 0 {
 			t.Fatalf("offset %s after the second start, want 0", o)
 		}

@@ -56,8 +56,8 @@ func rewindTimeCommand(p *cli.Program) *cobra.Command {
 		Long: `Set back a cluster's time that wrong clocks have advanced.
 
 Correct the servers' clocks first. The cluster's time then moves back to the time on which they agree. Absolute
-run times stay as they are. Delays, backoff, timeouts, sleeps, unique windows and rate limits keep their
-remaining duration. Schedules continue at their next real tick, and skip the ticks that already ran.
+run times stay as they are. Delays, backoff, timeouts and sleeps count from when they really began or, if that
+is unknown, from a later time. Schedules continue at their next real tick, and skip the ticks that already ran.
 
 Tasks that became due early stay due, and expired history does not return. Writes wait while the stored times
 are corrected. If the command is interrupted, the cluster completes the correction. The command has no effect

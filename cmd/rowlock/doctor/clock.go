@@ -16,8 +16,6 @@ func (d *Doctor) checkAgreedTime(m *member) {
 	case c.GetWrong():
 		d.add(Bad, "clock", id, "correct its clock with NTP or chrony: the cluster ignores that clock, and the member does not lead",
 			"%s", c.GetProblem())
-	case c.GetProblem() != "" && len(m.status.GetMembers()) == 1:
-		d.add(Bad, "clock", id, "correct the clock; if it is right, restart the server to accept it", "%s", c.GetProblem())
 	case c.GetProblem() != "":
 		d.add(Bad, "clock", id, "correct the clocks with NTP or chrony, and start any voter that is down", "%s", c.GetProblem())
 	}

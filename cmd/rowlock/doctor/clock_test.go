@@ -10,7 +10,7 @@ import (
 func TestAgreedTimeFindings(t *testing.T) {
 	for advice, c := range map[string]*rowlockv1.ClockStatus{
 		"does not lead":       {Wrong: true, Problem: "its clock is 720h0m0s ahead of the majority's"},
-		"restart the server":  {Problem: "its clock has jumped 720h0m0s ahead of the time in use"},
+		"start any voter":     {Problem: "no majority of the voters' clocks agree"},
 		"cluster rewind-time": {LeadSeconds: 3600},
 	} {
 		d := newDoctor()
