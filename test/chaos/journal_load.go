@@ -19,6 +19,8 @@ import (
 const (
 	journalQueue   = "journal"
 	journalWorkers = 2
+	// journalBacklog limits the unfinished parents, so that the time to drain them does not grow with the length of the faults.
+	journalBacklog = 20
 )
 
 // journalLoad runs tasks that record steps, spawn children, sleep and wait for a signal.
@@ -27,6 +29,7 @@ type journalLoad struct {
 	stop     context.CancelFunc // stops the producer
 	producer sync.WaitGroup
 	leases   atomic.Int64
+	finished atomic.Int64 // counts the attempts to complete a parent
 }
 
 func (l *journalLoad) begin(s *single) {
@@ -44,6 +47,9 @@ func (l *journalLoad) begin(s *single) {
 func (c *caller) produceJournals(ctx context.Context) {
 	ledger := c.journals.ledger
 	for n := 0; pause(ctx, 100*time.Millisecond); n++ {
+		if len(ledger.parents)-int(c.journals.finished.Load()) >= journalBacklog {
+			continue
+		}
 		request := &rowlockv1.EnqueueRequest{RequestId: fmt.Sprint("journal-", n), Tasks: []*rowlockv1.NewTask{{Queue: journalQueue, Kind: "parent"}}}
 		c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			reply, err := rowlockv1.NewTaskServiceClient(conn).Enqueue(ctx, request)
@@ -115,6 +121,8 @@ func (c *caller) runJournal(ctx context.Context, conn grpc.ClientConnInterface, 
 		c.violationIf(c.journals.ledger.childRan(string(t.GetPayload()), t.GetId()))
 	} else if waits, err = c.writeJournal(ctx, steps, t); err != nil {
 		return err
+	} else if !waits {
+		c.journals.finished.Add(1)
 	}
 	if waits {
 		_, err = steps.Suspend(ctx, &rowlockv1.SuspendRequest{TaskId: t.GetId(), Token: t.GetToken()})
