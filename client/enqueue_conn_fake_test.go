@@ -3,10 +3,12 @@ package client_test
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"io"
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
@@ -128,6 +130,7 @@ func neverRespond(net.Conn, *rowlockv1.EnqueueRequest) bool { return true }
 func (f *connFake) connectTo(t *testing.T, config client.Config) *client.Client {
 	t.Helper()
 	config.Addrs = append([]string{f.addr}, config.Addrs...)
+	config.AttemptTimeout = cmp.Or(config.AttemptTimeout, time.Minute)
 	c, err := client.New(config)
 	if err != nil {
 		t.Fatal(err)

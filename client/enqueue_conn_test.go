@@ -66,15 +66,21 @@ func TestEnqueueConnFaults(t *testing.T) {
 					return c.fault(conn, req)
 				})))
 				err := enqueue(t.Context(), producer)
+				eventually(t, "the server handles the request", func() bool { return f.fault.Load() == nil && f.count("k") >= c.tasks })
 				for _, want := range c.want {
 					if !errors.Is(err, want) {
 						t.Errorf("got %v, want %v", err, want)
 					}
 				}
-				if (err == nil) != (c.want == nil) || f.count("k") != c.tasks || f.fault.Load() != nil {
+				if (err == nil) != (c.want == nil) || f.count("k") != c.tasks {
 					t.Errorf("error %v, %d tasks, want %d", err, f.count("k"), c.tasks)
 				}
-				if _, err := producer.Enqueue(t.Context(), client.Raw("next", nil)); err != nil {
+				eventually(t, "the next request ends within AttemptTimeout", func() bool {
+					began := time.Now()
+					_, err = producer.Enqueue(t.Context(), client.Raw("next", nil))
+					return err == nil || c.config.AttemptTimeout == 0 || time.Since(began) < c.config.AttemptTimeout
+				})
+				if err != nil {
 					t.Errorf("the next request: %v", err)
 				}
 			})
@@ -208,7 +214,7 @@ func TestEnqueueConnReopensAfterBreak(t *testing.T) {
 	c := f.connectTo(t, client.Config{})
 	f.warm(t, c)
 	f.fault.Store(new(sendAndClose("")))
-	for end := time.Now().Add(45 * time.Second); f.offered.Load() < 2; <-time.After(20 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); f.offered.Load() < 2; <-time.After(20 * time.Millisecond) {
 		if _, err := c.Enqueue(t.Context(), client.Raw("k", nil)); err != nil || time.Now().After(end) {
 			t.Fatalf("no new connection was opened: %v", err)
 		}

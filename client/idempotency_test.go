@@ -9,11 +9,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -32,12 +34,15 @@ type forgetful struct {
 
 func startForgetful(t *testing.T) *forgetful {
 	t.Helper()
-	f := &forgetful{ids: map[string][]string{}}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.addr = l.Addr().String()
+	return serveForgetful(t, l)
+}
+
+func serveForgetful(t *testing.T, l net.Listener) *forgetful {
+	f := &forgetful{addr: l.Addr().String(), ids: map[string][]string{}}
 	s := grpc.NewServer(grpc.UnknownServiceHandler(f.take))
 	done := make(chan struct{})
 	go func() {
@@ -124,9 +129,15 @@ func changes(c *client.Client) map[string]func(context.Context) error {
 // TestLostResponsesKeepRequestID checks that every call that changes state has an unknown outcome if its response is lost, and that all its
 // retries use the caller's request ID.
 func TestLostResponsesKeepRequestID(t *testing.T) {
-	t.Parallel()
-	f := startForgetful(t)
-	c := newClient(t, client.Config{Addrs: []string{f.addr}, RetryFor: 500 * time.Millisecond})
+	synctest.Test(t, testLostResponsesKeepRequestID)
+}
+
+func testLostResponsesKeepRequestID(t *testing.T) {
+	l := bufconn.Listen(1 << 20) // simulated time does not pass while a goroutine waits for a socket
+	f := serveForgetful(t, l)
+	c := newClient(t, client.Config{Addrs: []string{"127.0.0.1:1"}, RetryFor: 500 * time.Millisecond, DialOptions: []grpc.DialOption{
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }),
+	}})
 	ctx := client.WithRequestID(t.Context(), "order-4711")
 	var calls sync.WaitGroup
 	for name, call := range changes(c) {

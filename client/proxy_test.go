@@ -26,14 +26,10 @@ func TestErrorsBehindAProxy(t *testing.T) {
 		proxy.Config.Protocols.SetUnencryptedHTTP2(true)
 		start(proxy)
 		defer proxy.Close()
-		c, err := client.New(client.Config{
+		c := newClient(t, client.Config{
 			Addrs: []string{proxy.Listener.Addr().String()}, RetryFor: time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		_, err = c.Queues().Get(t.Context(), "mail")
+		_, err := c.Queues().Get(t.Context(), "mail")
 		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "<h1>") {
 			t.Errorf("got %v, want %q without the page", err, want)
 		}

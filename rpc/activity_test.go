@@ -71,9 +71,8 @@ func TestActivitySurvivesRollingRestart(t *testing.T) {
 			os.Remove(old.server.cfg.ActivityFile)
 		}
 		enqueue(leader)
-		group[i] = startIn(t, dirs[i], withActivityFile, func(n *raftfsm.Config, _ *Config) {
-			n.ClusterID, n.Bootstrap, n.NodeID, n.RaftAddr = "test", false, self.NodeID, self.Address
-			n.Raft.HeartbeatTimeout, n.Raft.ElectionTimeout, n.Raft.LeaderLeaseTimeout = testTimeout/6, testTimeout/6, testTimeout/7
+		group[i] = startIn(t, dirs[i], withActivityFile, stableLeader, func(n *raftfsm.Config, _ *Config) {
+			n.Bootstrap, n.NodeID, n.RaftAddr = false, self.NodeID, self.Address
 		})
 		enqueue(leader)
 	}

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,23 +21,34 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// stableLeader configures a member of a cluster with timeouts that are longer than any pause of a usable machine. The first member still
+// elects itself immediately, because the lease is shorter than the heartbeat timeout.
+func stableLeader(n *raftfsm.Config, c *Config) {
+	const long = testTimeout / 3
+	n.ClusterID, c.timeoutScale = "test", int(long/members.LeaderPatience)
+	n.Raft.HeartbeatTimeout, n.Raft.ElectionTimeout, n.Raft.LeaderLeaseTimeout = long, long, long-time.Second
+}
+
+// handOver transfers the member's leadership. A transfer is refused while the other voters are slow to respond.
+func (m *member) handOver() {
+	m.t.Helper()
+	m.until("leadership is transferred", func() bool { return m.node.Transfer(m.ctx(), "") == nil || !m.node.Serving() })
+}
+
 // startGroup starts a cluster of voters. The first member is the leader.
 func startGroup(t *testing.T, size int, options ...memberOption) []*member {
 	t.Helper()
-	// Long timeouts keep the leader in place if the machine stalls for a few seconds. The first member still elects itself immediately,
-	// because the lease is shorter than the heartbeat timeout.
-	stableLeader := func(n *raftfsm.Config, c *Config) {
-		n.ClusterID = "test"
-		n.Raft.HeartbeatTimeout, n.Raft.ElectionTimeout, n.Raft.LeaderLeaseTimeout = 10*time.Second, 10*time.Second, 9*time.Second
+	configure := func(n *raftfsm.Config, c *Config) {
+		stableLeader(n, c)
 		for _, o := range options {
 			o(n, c)
 		}
 	}
-	list := []*member{start(t, stableLeader)}
+	list := []*member{start(t, configure)}
 	lead := list[0]
 	for i := 1; i < size; i++ {
 		m := start(t, func(n *raftfsm.Config, c *Config) {
-			stableLeader(n, c)
+			configure(n, c)
 			n.Bootstrap, n.NodeID = false, "n"+string(rune('1'+i))
 		})
 		founding.Announce(withToken(m.ctx(), m.server.cfg.Bootstrap.Token), m.node, nil, []string{lead.server.APIAddr()}, m.server.cfg.Logger)
@@ -51,17 +63,14 @@ func startGroup(t *testing.T, size int, options ...memberOption) []*member {
 		}
 		return voters == size
 	})
-	t.Cleanup(func() { // stop the leader last, so that no successor is elected and then waits for stopped members
-		var leads []*member
-		for _, m := range list {
-			if m.node.Serving() {
-				leads = append(leads, m)
-			} else {
-				m.stop()
+	t.Cleanup(func() { // a leader that is the only voter stops without waiting for a successor or for its lease to end
+		if i := slices.IndexFunc(list, func(m *member) bool { return m.node.Serving() }); i >= 0 {
+			for _, m := range slices.Backward(list) {
+				if m != list[i] {
+					_ = list[i].node.Remove(list[i].life, m.node.Status().NodeID) // a refusal only makes the stop slower
+					m.stop()
+				}
 			}
-		}
-		for _, m := range leads {
-			m.stop()
 		}
 	})
 	return list
@@ -112,7 +121,13 @@ func TestFollowerForwardsRequests(t *testing.T) {
 // work.
 func TestRequestsFailWithoutLeader(t *testing.T) {
 	t.Parallel() // the test waits for the leader lease to expire
-	group := startGroup(t, 2)
+	started := false
+	group := startGroup(t, 2, func(n *raftfsm.Config, c *Config) {
+		if c.timeoutScale = 1; started {
+			n.Raft.LeaderLeaseTimeout = time.Second // only the second leader loses its lease
+		}
+		started = true
+	})
 	lead, m := group[0], group[1]
 	ids := m.enqueue(&pb.NewTask{Queue: "q"})
 	lead.until("the follower has it", func() bool {
@@ -120,9 +135,7 @@ func TestRequestsFailWithoutLeader(t *testing.T) {
 		return err == nil
 	})
 	w := m.work(hello("q"), 1)
-	if err := lead.node.Transfer(lead.ctx(), ""); err != nil {
-		t.Fatal(err)
-	}
+	lead.handOver()
 	if s := w.end(); s.Code() != codes.Unavailable {
 		t.Errorf("the stream ended with %v, want Unavailable", s)
 	}

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -259,7 +258,7 @@ func TestMalformedInputIsRejected(t *testing.T) {
 			bytes.Repeat([]byte{0xff}, 64<<10), []byte("GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("y", 2*httpapi.MaxHeader) + "\r\n\r\n"),
 			[]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff"), {0},
 		} {
-			conn, err := net.DialTimeout("tcp", addr, 5*time.Second)
+			conn, err := net.DialTimeout("tcp", addr, testTimeout)
 			if err != nil {
 				t.Fatal(err)
 			}

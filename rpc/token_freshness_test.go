@@ -19,7 +19,9 @@ func TestTokensWithoutALeader(t *testing.T) {
 	t.Parallel() // the test waits for a leader until a timeout
 	var clock atomic.Int64
 	clock.Store(time.Now().Unix())
-	group, root := startGuarded(t, 2, func(_ *raftfsm.Config, c *Config) { c.Now = func() time.Time { return time.Unix(clock.Load(), 0) } })
+	group, root := startGuarded(t, 2, func(_ *raftfsm.Config, c *Config) {
+		c.Now, c.timeoutScale = func() time.Time { return time.Unix(clock.Load(), 0) }, 1
+	})
 	m, follower := group[0], group[1]
 	req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}}
 	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), req)

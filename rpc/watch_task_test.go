@@ -105,9 +105,7 @@ func TestWaitTaskAcrossLeaders(t *testing.T) {
 		}()
 	}
 	lead.until("both wait at the leader", func() bool { return lead.metric("rowlock_task_waiters") == 2 })
-	if err := lead.node.Transfer(lead.ctx(), ""); err != nil {
-		t.Fatal(err)
-	}
+	lead.handOver()
 	for range 2 { // well before their timeout, which would not be an error
 		if err := <-ended; status.Code(err) != codes.Unavailable {
 			t.Errorf("it ended with %v, want Unavailable", err)

@@ -139,7 +139,7 @@ func TestExchangeDuringLongPoll(t *testing.T) {
 	}
 	m.enqueue(some(1, "q")...)
 	first := (<-poll).GetTasks()
-	retried := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1, WaitSeconds: 5, RequestId: "poll"}).GetTasks()
+	retried := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1, WaitSeconds: 60, RequestId: "poll"}).GetTasks()
 	if len(first) != 1 || !slices.Equal(leaseTokens(retried), leaseTokens(first)) {
 		t.Errorf("the poll got %v and its retry %v", first, retried)
 	}
@@ -160,7 +160,7 @@ func TestExchangeDuringLongPoll(t *testing.T) {
 
 func TestExchangeCountsDeathsOfStartedTasks(t *testing.T) {
 	t.Parallel()
-	m := start(t, withTTL(2*time.Second))
+	m := start(t, withTTL(8*time.Second))
 	m.enqueue(some(2, "q")...)
 	s := m.session("q")
 	held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 2}).GetTasks()

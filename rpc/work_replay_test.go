@@ -33,7 +33,7 @@ func TestExchangeStoresNoRequestIDs(t *testing.T) {
 	m.enqueue(some(100, "q")...)
 	s := m.session("q")
 	before := m.storedRequestIDs()
-	first := &pb.ExchangeRequest{SessionId: s, MaxTasks: 1, WaitSeconds: 5, RequestId: "lost"}
+	first := &pb.ExchangeRequest{SessionId: s, MaxTasks: 1, WaitSeconds: 60, RequestId: "lost"}
 	lost := m.exchange(first).GetTasks()
 	var tasks []*pb.LeasedTask
 	for i := range 70 { // more than a session's cache holds
@@ -149,9 +149,7 @@ func TestExchangeResponseLostAcrossLeaderChange(t *testing.T) {
 	done := old.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1}).GetTasks()
 	req := &pb.ExchangeRequest{SessionId: s, Outcomes: completions(done, nil), MaxTasks: 1, RequestId: "a"}
 	lost := old.exchange(req).GetTasks()[0]
-	if err := old.node.Transfer(old.ctx(), ""); err != nil {
-		t.Fatal(err)
-	}
+	old.handOver()
 	next.until("the leader changes", func() bool { return next.node.Serving() && next.server.workers.Stats().Leads })
 	old.until("the old leader drops its responses", func() bool { return old.server.workers.Stats().ReplayBytes == 0 })
 
