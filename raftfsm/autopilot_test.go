@@ -15,7 +15,7 @@ func TestAutopilotDoesNotReaddRemovedMember(t *testing.T) {
 	g := newCluster(t, 1, func(c *Config) { c.MaxVoters = 1 }) // disable automatic promotion
 	m := g.add(false, nil)
 	g.join(1, false)
-	wait(t, m.Ready())
+	g.awaitReady(m)
 	id, address := identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String())
 	promote := func() error {
 		return g.onLeader("the promotion completes", func(l *member) error {

@@ -111,7 +111,7 @@ func newCluster(t testing.TB, n int, change func(c *Config)) *testCluster {
 		g.join(i, true)
 	}
 	for _, m := range g.members {
-		wait(t, m.Ready())
+		g.awaitReady(m)
 	}
 	return g
 }
@@ -163,6 +163,20 @@ func (g *testCluster) leader() *member {
 		return l != nil && l.leadership.serving()
 	})
 	return l
+}
+
+// awaitReady waits until a member is ready, which may take an election.
+func (g *testCluster) awaitReady(m *member) {
+	g.t.Helper()
+	eventually(g.t, "the member is ready", func() bool {
+		select {
+		case <-m.Ready():
+			return true
+		default:
+			g.elector.poll(g.running())
+			return false
+		}
+	})
 }
 
 // restart starts a stopped member again.
@@ -339,8 +353,11 @@ func TestDisconnectedLeaderReportsUnknownOutcome(t *testing.T) {
 
 // TestSessionsSurviveLeaderChanges checks that a renewed session stays open across leadership transfers, and that a silent one expires.
 func TestSessionsSurviveLeaderChanges(t *testing.T) {
-	t.Parallel()                                                               // the test mostly waits
-	g := newCluster(t, 3, func(c *Config) { c.SessionTTL = 15 * time.Second }) // a busy machine may delay renewals
+	t.Parallel() // the test mostly waits
+	g := newCluster(t, 3, func(c *Config) {
+		electionTimers(c)               // each new leader extends the sessions by the leader lease
+		c.SessionTTL = 15 * time.Second // a busy machine may delay renewals
+	})
 	open := func() uint64 {
 		return uint64(g.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
 	}
@@ -491,7 +508,7 @@ func TestConflictingLogIsDroppedAtStartup(t *testing.T) {
 		}
 	})
 	m = g.restart(i)
-	wait(t, m.Ready())
+	g.awaitReady(m)
 	if first, _ := m.log.FirstIndex(); first != 0 && first <= p.Index {
 		t.Errorf("the log still begins at %d", first)
 	}
@@ -589,7 +606,7 @@ func TestSnapshotOverConflictingLog(t *testing.T) {
 	t.Parallel()
 	g, i := clusterWithStaleMember(t, 50)
 	m := g.restart(i)
-	wait(t, m.Ready())
+	g.awaitReady(m)
 	g.mustApply(enqueue("q", 1))
 	g.converge()
 	if n := counterValue(m.metrics.installs); n < 1 || n > 5 { // leader changes can cause a few installs; the bug causes thousands
@@ -618,7 +635,7 @@ func TestSnapshotOverConflictingLastEntry(t *testing.T) {
 			t.Fatalf("run: %v", m.err)
 		}
 		m = g.restart(i)
-		wait(t, m.Ready())
+		g.awaitReady(m)
 		g.mustApply(enqueue("q", 1))
 		g.converge()
 		return

@@ -150,7 +150,7 @@ func TestEqualStatesNeverMismatch(t *testing.T) {
 	m.close(t)
 	x.awaitHashes(5)
 	compare()
-	wait(t, x.restart(i).Ready())
+	x.awaitReady(x.restart(i))
 	x.awaitHashes(5)
 	close(stop)
 	load.Wait()

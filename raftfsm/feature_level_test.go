@@ -63,7 +63,7 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 		}
 		g.restart(i)
 		for _, m := range g.running() {
-			wait(t, m.Ready())
+			g.awaitReady(m)
 		}
 	}
 	for _, m := range g.members {

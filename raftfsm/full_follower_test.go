@@ -95,7 +95,7 @@ func TestUnwrittenConfigurationStopsLeader(t *testing.T) {
 	}
 	remove()
 	full.awaitUnlocked(t)
-	wait(t, g.restart(0).Ready())
+	g.awaitReady(g.restart(0))
 	g.mustApply(enqueue("q", 1))
 	g.converge()
 	if n := len(g.members[0].servers()); n != 3 {

@@ -180,7 +180,7 @@ func TestDemotedMemberStaysStandby(t *testing.T) {
 	g.reconfigure(func(l *member) error { return l.Demote(t.Context(), name) })
 	m.close(t)
 	m = g.restart(i) // the demotion survives a restart
-	wait(t, m.Ready())
+	g.awaitReady(m)
 	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
 	if slices.Contains(g.voters(), name) {
 		t.Fatal("autopilot promoted a demoted member")
@@ -271,9 +271,8 @@ func TestBootstrapMakesAllFoundersVoters(t *testing.T) {
 		others = append(others, Founder{ServerID: string(identity.ServerID(m.identity)), Address: m.network.Addr().String()})
 	}
 	g.add(true, func(c *Config) { c.Founders = others })
-	g.leader()
 	for _, m := range g.members {
-		wait(t, m.Ready())
+		g.awaitReady(m)
 	}
 	if v := g.voters(); len(v) != 3 {
 		t.Fatalf("voters %v", v)
@@ -310,7 +309,7 @@ func TestRecoverFormsNewCluster(t *testing.T) {
 	}
 	g.configs[i].ClusterID = ""
 	m = g.restart(i)
-	wait(t, m.Ready())
+	g.awaitReady(m)
 	propose(t, m.Node, enqueue("q", 1))
 	if st := m.Status(); len(st.Members) != 1 || st.ClusterID != recovery.NewClusterID || !st.Serving {
 		t.Errorf("status %+v", st)
@@ -390,7 +389,7 @@ func TestRecoverDoesNotReuseIDs(t *testing.T) {
 	}
 	g.configs[i].ClusterID = ""
 	m = g.restart(i)
-	wait(t, m.Ready())
+	g.awaitReady(m)
 	if id := propose(t, m.Node, enqueue("q", 1)).Items[0].ID; id <= lost {
 		t.Errorf("got task ID %v, want one above %v", id, lost)
 	}

@@ -125,7 +125,7 @@ func TestAllAddressesChange(t *testing.T) {
 	}
 	g.mustApply(enqueue("q", 1))
 	for _, m := range g.members {
-		wait(t, m.Ready())
+		g.awaitReady(m)
 	}
 	g.converge()
 	if n := g.leader().enqueued("q"); n != 6 {

@@ -238,7 +238,7 @@ func TestRecoverAfterRestore(t *testing.T) {
 	}
 	g.configs[0].ClusterID = ""
 	m := g.restart(0)
-	wait(t, m.Ready())
+	g.awaitReady(m)
 	if id := g.mustApply(enqueue("q", 1)).Items[0].ID; id < last+task.SpareIDs {
 		t.Errorf("got task ID %v, want at least SpareIDs above %v", id, last)
 	}

@@ -113,7 +113,7 @@ func TestRestoreFailsIfLevelRises(t *testing.T) {
 		g.join(i, true)
 	}
 	old, l := g.members[0], g.members[1]
-	wait(t, l.Ready())
+	g.awaitReady(l)
 	g.transfer(l)
 	b := save(t, l)
 	var sent atomic.Int32

@@ -55,9 +55,8 @@ func startRestored(t *testing.T, r *offline.Restore) *testCluster {
 		g.mu.Unlock()
 		m.SetDiscoverer(g)
 	}
-	g.leader()
 	for _, m := range g.members {
-		wait(t, m.Ready())
+		g.awaitReady(m)
 	}
 	return g
 }

@@ -183,7 +183,7 @@ func TestRestoreSurvivesMemberChanges(t *testing.T) {
 	g.converge()
 	fresh := g.add(false, nil)
 	g.join(3, true)
-	wait(t, fresh.Ready())
+	g.awaitReady(fresh)
 	g.awaitTimeline(1)
 	g.converge()
 
@@ -387,7 +387,7 @@ func TestRestoreFailsAfterTermChange(t *testing.T) {
 	if _, err := l.Restore(t.Context(), OnlineRestore{Path: b.upload(t, l)}); !errors.Is(err, ErrRefused) && !leaderChanged(err) {
 		t.Errorf("restore: %v", err)
 	}
-	wait(t, fresh.Ready())
+	g.awaitReady(fresh)
 	g.awaitTimeline(0)
 	g.converge()
 	if n := len(g.running()); n != 4 {
