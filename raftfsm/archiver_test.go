@@ -123,7 +123,7 @@ func (s *testBucket) replay(t testing.TB, target logarchive.Target) (Replayed, e
 // archives are merged.
 func TestArchiveFollowsLog(t *testing.T) {
 	s := newTestBucket(t)
-	g := newCluster(t, 3, func(c *Config) { stableLeader(c); compactEagerly(c); s.config(c) })
+	g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.config(c) })
 	for range 20 {
 		g.mustApply(enqueue("q", 10))
 	}
@@ -160,7 +160,7 @@ func TestArchiveFollowsLog(t *testing.T) {
 func TestArchiveSurvivesDestinationOutage(t *testing.T) {
 	t.Parallel()
 	s := newTestBucket(t)
-	g := newCluster(t, 3, func(c *Config) { stableLeader(c); compactEagerly(c); s.config(c); c.Archive.Timeout = 2 * time.Second })
+	g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.config(c); c.Archive.Timeout = 2 * time.Second })
 	s.archived(g)
 	failing := func() bool {
 		a, _ := g.leader().Archive()
@@ -201,7 +201,7 @@ func TestArchiveSurvivesDestinationOutage(t *testing.T) {
 func TestArchiveLagOutlivesLeader(t *testing.T) {
 	t.Parallel()
 	s := newTestBucket(t)
-	g := newCluster(t, 3, func(c *Config) { stableLeader(c); s.config(c) })
+	g := newCluster(t, 3, s.config)
 	g.mustApply(enqueue("q", 1))
 	s.archived(g)
 	eventually(t, "all members know the archive's position", func() bool {

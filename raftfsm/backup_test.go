@@ -179,7 +179,7 @@ func TestTriggeredHashCheckIsImmediate(t *testing.T) {
 // TestBackupIncludesAcknowledgedWrites checks that a follower's backup includes every task that was acknowledged before the call, even if
 // the follower had not applied it yet.
 func TestBackupIncludesAcknowledgedWrites(t *testing.T) {
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	_, follower := g.follower()
 	for n := range uint64(10) {
 		g.mustApply(enqueue("q", 1))

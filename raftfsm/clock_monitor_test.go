@@ -42,9 +42,9 @@ func TestOneWrongClockDoesNotMoveTime(t *testing.T) {
 	g := newCluster(t, 3, clocks.configure)
 	for _, offset := range []time.Duration{month, -month} {
 		for _, m := range g.running() { // a leader that has only the others' earlier readings considers its clock wrong
-		m.transferring <- struct{}{} // prevents the transfer that would follow
-	}
-	clocks.setAll(0)
+			m.transferring <- struct{}{} // prevents the transfer that would follow
+		}
+		clocks.setAll(0)
 		bad := g.leader()
 		clocks.of(bad.identity.NodeID).Store(int64(offset))
 		eventually(t, "the leader hands over", func() bool { return g.leader() != bad })

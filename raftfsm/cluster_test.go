@@ -229,7 +229,7 @@ func (g *testCluster) mustApply(c task.Command) task.Result {
 }
 
 func TestClusterReplicates(t *testing.T) {
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	ids := g.mustApply(enqueue("q", 500)).Items
 	g.converge()
 	l := g.leader()

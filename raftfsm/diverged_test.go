@@ -277,7 +277,6 @@ func TestDivergedStateIsNotArchived(t *testing.T) {
 	errStored := errors.New("the backup was stored")
 	bucket.fail(errStored)
 	g := newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
 		if c.NodeID != "n1" { // only the leader archives by itself
 			bucket.config(c)
 		}

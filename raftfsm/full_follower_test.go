@@ -23,7 +23,6 @@ func TestFollowerRecoversFromFullDisk(t *testing.T) {
 	dir, _ := disktest.Small(t, 64<<20)
 	refused := &logCounter{text: "failed to append to logs"}
 	g := newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
 		if c.NodeID == "n3" {
 			c.Raft.full = 20 * time.Millisecond
 			c.LogKind = store.LogBolt // the WAL has spare space for many entries even on a full disk

@@ -35,7 +35,6 @@ func (m *member) handovers(t *testing.T, reason string) float64 {
 func TestLeaderWithoutSpaceTransfersLeadership(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	g := newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
 		if c.NodeID == "n1" {
 			nearlyFull(c)
 		}
@@ -110,7 +109,7 @@ func (d *leaderHealth) awaitWake(t *testing.T) {
 // TestSlowLeaderTransfersLeadership checks that a leader with a slow disk transfers leadership.
 func TestSlowLeaderTransfersLeadership(t *testing.T) {
 	t.Parallel() // the test mostly waits
-	g := newCluster(t, 3, func(c *Config) { stableLeader(c); c.Raft.settle = time.Millisecond })
+	g := newCluster(t, 3, func(c *Config) { c.Raft.settle = time.Millisecond })
 	slow := func(m *member) {
 		for range slowWrites {
 			m.log.speed.observe(slowWrite, time.Now())
@@ -128,7 +127,6 @@ func TestSlowLeaderTransfersLeadership(t *testing.T) {
 func TestStalledLeaderStepsDown(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	g := newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
 		c.Raft.stall, c.Raft.settle = time.Second, 0
 	})
 	l := g.leader()
@@ -167,7 +165,6 @@ func TestFullLeaderRecovers(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	dir, _ := disktest.Small(t, 96<<20)
 	g := newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
 		if c.NodeID == "n1" {
 			c.DataDir, c.MinFree = filepath.Join(dir, "data"), 16<<20
 		}

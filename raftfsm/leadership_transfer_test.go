@@ -144,7 +144,7 @@ func TestTargetFreezesDuringTransfer(t *testing.T) {
 
 func TestConcurrentTransfers(t *testing.T) {
 	t.Parallel()
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	old := g.leader()
 	eventually(t, "another member leads", func() bool {
 		var calls sync.WaitGroup

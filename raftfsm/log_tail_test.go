@@ -21,7 +21,6 @@ func TestEntryIsNotAppliedBeforeLeaderWritesIt(t *testing.T) {
 	t.Parallel() // the test mostly waits
 	disk := disktest.New(t, 128<<20)
 	g := newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
 		if c.NodeID == "n1" {
 			c.DataDir = filepath.Join(disk.Dir, "data")
 			c.Raft.hang, c.Raft.HungDisk = testTimeout, 2*testTimeout // keep this member the leader for the whole test

@@ -121,7 +121,7 @@ func TestGrowAndShrink(t *testing.T) {
 // TestRemovalKeepsMajority checks that while one of three voters is down, neither of the others can be removed or demoted.
 func TestRemovalKeepsMajority(t *testing.T) {
 	t.Parallel()
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	i, m := g.follower()
 	m.close(t)
 	eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
@@ -148,7 +148,7 @@ func TestRemovalKeepsMajority(t *testing.T) {
 
 // TestConcurrentRemovalsKeepMajority checks that while one of four voters is down, at most one of two concurrent removals succeeds.
 func TestConcurrentRemovalsKeepMajority(t *testing.T) {
-	g := newCluster(t, 4, stableLeader)
+	g := newCluster(t, 4, nil)
 	_, m := g.follower()
 	m.close(t)
 	eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
@@ -222,7 +222,7 @@ func TestRemovingLeaderTransfersLeadership(t *testing.T) {
 // server can take the node ID or address of a live member.
 func TestWipedServerRejoinsAsNewMember(t *testing.T) {
 	t.Parallel()
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	i, m := g.follower()
 	join := func(id, address string) (err error) {
 		eventually(t, "a leader responds", func() bool {

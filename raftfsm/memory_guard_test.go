@@ -131,7 +131,6 @@ func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
 func TestSmallestMemberLimitsTheCluster(t *testing.T) {
 	t.Parallel()
 	g := newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
 		if c.Memory.Limit = 1 << 30; c.NodeID == "n3" {
 			smallMemory(c)
 		}
@@ -158,7 +157,6 @@ func TestFullHeapOfAFollowerRefusesTasks(t *testing.T) {
 	t.Parallel()
 	var full atomic.Bool
 	g := newCluster(t, 2, func(c *Config) {
-		stableLeader(c)
 		if smallMemory(c); c.NodeID == "n2" {
 			c.Memory.HeapFull = full.Load
 		}

@@ -189,7 +189,6 @@ func TestMetricsOfCluster(t *testing.T) {
 
 func TestMetricsOfSnapshotInstall(t *testing.T) {
 	registries, change := withRegistries(func(c *Config) {
-		stableLeader(c)
 		c.Raft.TrailingLogs = minTrailing
 		c.Checkpoints.Interval = 20 * time.Millisecond
 	})

@@ -116,6 +116,7 @@ func TestOperationSurvivesFailover(t *testing.T) {
 	}
 	old := g.leader()
 	old.network.Close() // disconnect the leader
+	old.depose()        // as the end of its lease would
 	eventually(t, "another member leads", func() bool { return !old.leadership.serving() })
 	old.close(t)
 	x := g.ended(op)

@@ -185,7 +185,7 @@ func TestSplit(t *testing.T) {
 // several times maxRequestBytes.
 func TestCatchUpOnLargeEntries(t *testing.T) {
 	t.Parallel()
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	eventually(t, "large entries are allowed", func() bool { return g.leader().replica.level() >= LevelLargeEntries })
 	g.converge()
 	_, follower, _ := g.roles()

@@ -86,6 +86,7 @@ func recordHistory(t *testing.T, s *testBucket) []stateSample {
 	pass(200)
 	old := g.leader()
 	old.network.Close() // disconnect the leader
+	old.depose()        // as the end of its lease would
 	eventually(t, "another leader", func() bool { return old.raft.State() != raft.Leader })
 	pass(200)
 	close(stop)

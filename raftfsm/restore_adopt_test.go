@@ -11,7 +11,7 @@ import (
 func TestRestoreAdoptsTokens(t *testing.T) {
 	t.Parallel()
 	start := func(t *testing.T, size int, level uint32) *testCluster {
-		g := newCluster(t, size, func(c *Config) { stableLeader(c); supporting(level)(c) })
+		g := newCluster(t, size, supporting(level))
 		eventually(t, "the feature level has risen", func() bool { return g.leader().replica.level() == level })
 		return g
 	}

@@ -107,9 +107,9 @@ func TestNoCheckpointDuringRestore(t *testing.T) {
 // TestRestoreFailsIfLevelRises checks that a restore that was prepared at a lower feature level is aborted. Such a restore would lower the
 // level, and admit members that do not support the state.
 func TestRestoreFailsIfLevelRises(t *testing.T) {
-	g := newCluster(t, 1, func(c *Config) { stableLeader(c); supporting(task.LevelFeatures)(c) })
+	g := newCluster(t, 1, supporting(task.LevelFeatures))
 	for i := 1; i < 3; i++ {
-		g.add(false, stableLeader)
+		g.add(false, nil)
 		g.join(i, true)
 	}
 	old, l := g.members[0], g.members[1]

@@ -194,7 +194,7 @@ func TestRestoreSurvivesMemberChanges(t *testing.T) {
 
 // TestRefusedRestoreChangesNothing checks that a dry run, or a restore that cannot succeed on all members, changes no member.
 func TestRefusedRestoreChangesNothing(t *testing.T) {
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
 	l := g.leader()
@@ -251,7 +251,7 @@ func flip(t *testing.T, path string) {
 // TestInterruptedRestoreEntryIsReapplied checks that a member that stops between a restore entry and the swap of its state file applies the
 // entry again after a restart. No checkpoint may record the old state at that entry's index.
 func TestInterruptedRestoreEntryIsReapplied(t *testing.T) {
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	g.mustApply(enqueue("q", 5))
 	b := save(t, g.leader())
 	g.mustApply(enqueue("q", 50))
@@ -337,7 +337,7 @@ func (g *testCluster) transfer(to *member) {
 
 // TestStaleLeaderCannotReplaceImage checks that a deposed leader's image does not replace one that a later leader has distributed.
 func TestStaleLeaderCannotReplaceImage(t *testing.T) {
-	g := newCluster(t, 3, stableLeader)
+	g := newCluster(t, 3, nil)
 	_, f := g.follower()
 	give := func(content string, term uint64) ([sha256.Size]byte, error) {
 		sum := sha256.Sum256([]byte(content))

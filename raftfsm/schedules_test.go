@@ -127,7 +127,7 @@ func TestSchedulesWithWrongClock(t *testing.T) {
 		c := testConfig(t, dir)
 		c.Now = func() time.Time { return time.Now().Add(offset) }
 		m := start(t, c)
-		g.awaitReady(m)
+		wait(t, m.Ready())
 		return m
 	}
 	m := boot(0)

@@ -33,7 +33,7 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := newCluster(t, 3, stableLeader)
+			g := newCluster(t, 3, nil)
 			l, f, _ := g.roles()
 			leader, follower := g.members[l], g.members[f]
 			id, addr := identity.ServerID(follower.identity), raft.ServerAddress(follower.network.Addr().String())
