@@ -57,6 +57,7 @@ func TestEveryRuleCanFail(t *testing.T) {
 		"sleep_test.go:11:2: a test sleeps",
 		"sleep_test.go:12:2: a test sleeps",
 		"sleep_test.go:16:2: a test sleeps",
+		"sleep_test.go:36:2: a test depends on the machine's speed",
 		"m/task/machine imports os: the core is pure",
 		"machine.go:10:9: time.Now: the core reads no clock",
 	}

@@ -125,6 +125,7 @@ func Smells(packages []Package) ([]string, error) {
 			}
 			if test {
 				broken = append(broken, s.fixedWaits()...)
+				broken = append(broken, s.shortTimeouts()...)
 			}
 		}
 	}

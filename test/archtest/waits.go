@@ -3,6 +3,9 @@ package archtest
 import (
 	"go/ast"
 	"go/token"
+	"go/types"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -52,6 +55,40 @@ func (s *source) fixedWaits() []string {
 		})
 	}
 	return broken
+}
+
+// shortTimeout matches a literal duration of less than 30 seconds.
+var shortTimeout = regexp.MustCompile(`^(([12]?\d \* )?time\.Second|(\d+ \* )?time\.M(illi|icro)second)( / \d+)?$`)
+
+// shortTimeouts reports the cases of a select that fail a test after a short real time, which a slow machine can exceed. It does not
+// evaluate named durations.
+func (s *source) shortTimeouts() (broken []string) {
+	for _, decl := range s.outsideBubbles() {
+		for node := range ast.Preorder(decl) {
+			clause, ok := node.(*ast.CommClause)
+			if !ok {
+				continue
+			}
+			limit, timed := strings.CutPrefix(expression(clause.Comm), "<-time.After(")
+			if timed && shortTimeout.MatchString(strings.TrimSuffix(limit, ")")) && slices.ContainsFunc(clause.Body, failsTest) {
+				broken = append(broken, s.at(clause)+": a test depends on the machine's speed: wait at least 30 s, or use testing/synctest")
+			}
+		}
+	}
+	return broken
+}
+
+func failsTest(stmt ast.Stmt) bool {
+	function, _, _ := strings.Cut(expression(stmt), "(")
+	return slices.Contains([]string{".Fatal", ".Fatalf", ".Error", ".Errorf"}, path.Ext(function))
+}
+
+// expression returns the text of an expression statement, and "" for any other statement.
+func expression(stmt ast.Stmt) string {
+	if e, ok := stmt.(*ast.ExprStmt); ok {
+		return types.ExprString(e.X)
+	}
+	return ""
 }
 
 // outsideBubbles returns the declarations that use testing/synctest neither directly nor through a function of the same file.

@@ -30,3 +30,14 @@ func TestAllowedWaits(t *testing.T) {
 func TestSimulatedTime(t *testing.T) {
 	synctest.Test(t, func(*testing.T) { time.Sleep(1) })
 }
+
+func TestTimeouts(t *testing.T) {
+	select {
+	case <-time.After(5 * time.Second):
+		t.Fatal("too short")
+	case <-time.After(30 * time.Second):
+		t.Fatal("long enough")
+	case <-time.After(time.Millisecond):
+		t.Log("no failure")
+	}
+}
