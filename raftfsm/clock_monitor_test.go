@@ -18,7 +18,6 @@ type wrongClocks [3]atomic.Int64
 func (w *wrongClocks) of(nodeID string) *atomic.Int64 { return &w[nodeID[1]-'1'] }
 
 func (w *wrongClocks) configure(c *Config) {
-	stableLeader(c)
 	offset := w.of(c.NodeID)
 	c.Now = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
 }
@@ -41,9 +40,6 @@ func TestOneWrongClockDoesNotMoveTime(t *testing.T) {
 	var clocks wrongClocks
 	g := newCluster(t, 3, clocks.configure)
 	for _, offset := range []time.Duration{month, -month} {
-		for _, m := range g.running() { // a leader that has only the others' earlier readings considers its clock wrong
-			m.transferring <- struct{}{} // prevents the transfer that would follow
-		}
 		clocks.setAll(0)
 		bad := g.leader()
 		clocks.of(bad.identity.NodeID).Store(int64(offset))
@@ -85,6 +81,9 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 	}
 	last := g.mustApply(delayed).Items[9999].ID
 
+	for _, m := range g.running() { // a leader that has only the others' earlier readings considers its clock wrong
+		m.transferring <- struct{}{} // prevents the transfer that would follow
+	}
 	clocks.setAll(0)
 	eventually(t, "the leader reports the lead", func() bool {
 		l, err := g.leader().TimeLead()
