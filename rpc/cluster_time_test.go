@@ -91,8 +91,9 @@ func TestWrongClockIsNamed(t *testing.T) {
 		lead.server.alerts.Look(t.Context())
 		return strings.Contains(fmt.Sprint(h.got), "n3: its clock is off by")
 	})
-	_, err := cluster.TransferLeadership(lead.ctx(), &pb.TransferLeadershipRequest{Id: "n3"})
-	if want := "ahead of the majority's"; !strings.Contains(fmt.Sprint(err), want) {
-		t.Errorf("the transfer returned %v, want an error with %q", err, want)
-	}
+	// The verdict lapses while n3 lacks a recent reading of a voter's clock, such as a newly promoted one.
+	lead.until("a transfer is refused because of the clock", func() bool {
+		_, err := cluster.TransferLeadership(lead.ctx(), &pb.TransferLeadershipRequest{Id: "n3"})
+		return strings.Contains(fmt.Sprint(err), "ahead of the majority's")
+	})
 }
