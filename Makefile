@@ -203,7 +203,7 @@ peers: build
 	cd bench/peers && go build -o ../../bin/peers/ . github.com/nats-io/nats-server/v2
 
 .PHONY: sdk-test
-sdk-test: build ## Check and test the Python and TypeScript SDKs, also with the released SDKs' own tests
+sdk-test: build ## Check and test the Python and TypeScript SDKs
 	@.ci/sdk-test $(TOOLS)
 
 .PHONY: step-rules-test
@@ -212,9 +212,13 @@ step-rules-test: build ## Check the rules for durable steps in all runtimes and 
 	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock go test -ldflags=-w -vet=off -count=1 -timeout 1h -tags sdks ./test/steprules \
 		-tools $(abspath $(TOOLS)) $(STEP_RULES_FLAGS)
 
-.PHONY: released-sdk-test
-released-sdk-test: build ## Run the released SDKs' test suites against the current SDKs
-	@.ci/sdk-released $(TOOLS)
+.PHONY: behavior-test released-sdk-test
+released-sdk-test: behavior-test
+behavior-test: build ## Compare users' programs with each release, and run the released SDKs' tests (BEHAVIOR_FLAGS='-k cli.sh')
+	@.ci/packages curl jq postgresql
+	@.ci/sdk-setup $(TOOLS)
+	@$(TOOLS)/python/bin/python -B -m doctest test/behavior/{jobs,corpus}.py
+	@$(TOOLS)/python/bin/python -B test/behavior/run.py $(BEHAVIOR_FLAGS)
 
 .PHONY: examples-test steps-test
 steps-test: examples-test

@@ -1,0 +1,210 @@
+"""Runs the programs of the corpus, and compares their results with those that results.jsonl has for each release.
+
+A result is a set of facts, such as the exit code or the value of a JSON field. Each fact of a release must still hold, so an added
+field or a column at the end of a table is not a difference.
+"""
+
+import contextlib
+import itertools
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from jobs import HERE, PARALLEL, RELEASES, ROOT, Difference, Job, execute, extract
+
+Facts = dict[str, Any]
+Results = dict[str, Facts]
+"""The facts of each step of a program."""
+
+PROGRAMS = HERE / "programs"
+RESULTS = HERE / "results.jsonl"
+PORTS = itertools.cycle(range(12000 + os.getpid() % 16 * 400, 20000, 4))
+
+VARYING_TEXT = {
+    "TIME": r"\b(?!2020-)\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)",  # programs use 2020 for fixed times
+    "ID": r"\b0[0-9A-Z]{12}\b",
+    "ADDRESS": r"127\.0\.0\.1:\d+",
+}
+VARYING_FIELDS = re.compile(
+    r"[._](index|token|position|(session|producer|token)_id|revision|feature_level"
+    r"|message|summary|description|health\.reason)$"
+)
+"""Fields of which only the type is a fact: they depend on timing or the version, or are prose."""
+
+
+def mask(text: str) -> str:
+    """Replace what differs from run to run."""
+    for name, pattern in VARYING_TEXT.items():
+        text = re.sub(pattern, name, text)
+    return text
+
+
+def flatten(value: Any, path: str, exact: bool) -> Iterator[tuple[str, Any]]:
+    """Yield the facts of a JSON value. Unless they are exact, they are only its fields and their types."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from flatten(item, f"{path}.{mask(key)}", exact)
+    elif isinstance(value, list):
+        if exact:
+            yield f"{path}.length", len(value)
+        for index, item in enumerate(value):
+            yield from flatten(item, f"{path}[{index if exact else ''}]", exact)
+    elif exact and not VARYING_FIELDS.search(path):
+        yield path, mask(value) if isinstance(value, str) else value
+    elif value is not None:
+        yield path, {str: "STRING", bool: "BOOLEAN"}.get(type(value), "NUMBER")
+
+
+def facts(verb: str, output: str) -> Facts:
+    r"""Return the facts of a step's output. See programs/harness.sh for the verbs.
+
+    >>> facts("values", '{"id": "000000000001A", "tags": [7]}'), facts("fields", '{"tags": [7]}')
+    ({'.id': 'ID', '.tags.length': 1, '.tags[0]': 7}, {'.tags[]': 'NUMBER'})
+    >>> facts("columns", "ID  RUN AT\n1   now\n")
+    {'column 1': 'ID', 'column 2': 'RUN AT'}
+    """
+    lines: list[Any] = output.splitlines()
+    if verb == "exits":
+        return {}
+    if verb == "columns":
+        header = next((line for line in lines if line.isupper()), "")
+        return {f"column {n}": name for n, name in enumerate(re.split(r"  +", header.strip()), 1)}
+    with contextlib.suppress(ValueError):
+        return dict(flatten(json.loads(output), "", verb == "values"))
+    with contextlib.suppress(ValueError):
+        lines = [json.loads(line) for line in lines]
+    return dict(flatten(lines, "lines", verb == "values"))
+
+
+def changes(old: Results, new: Results) -> Iterator[str]:
+    """Yield the facts that no longer hold.
+
+    >>> list(changes({"get": {".a": 1, ".b": 1, ".c": 1}}, {"get": {".a": 1, ".b": True, ".d": 1}}))
+    ['get: .b: 1 => true', 'get: .c: 1 => missing']
+    """
+    for step, known in old.items():
+        if step not in new:
+            yield f"{step}: did not run"
+            continue
+        for name, value in known.items():
+            before, after = json.dumps(value), json.dumps(new[step][name]) if name in new[step] else "missing"
+            if before != after:
+                yield f"{step}: {name}: {before} => {after}"
+
+
+def free_ports() -> int:
+    """Return the first of four free ports. They are below those that the kernel and the SDKs' tests choose."""
+    while True:
+        first = next(PORTS)
+        with contextlib.suppress(OSError):
+            for port in range(first, first + 4):
+                socket.create_server(("127.0.0.1", port)).close()
+            return first
+
+
+class Product(NamedTuple):
+    """The source tree and the binary of a release, or the current ones, whose version is empty."""
+
+    version: str
+    source: Path
+    binary: Path
+
+    def run(self, program: str) -> tuple[Results, str]:
+        """Run a program in an empty directory, and return its results and its log."""
+        results: Results = {}
+        with tempfile.TemporaryDirectory(prefix="rowlock-", ignore_cleanup_errors=True) as directory:
+            Path(directory, "rowlock").symlink_to(self.binary)
+            path = os.pathsep.join([directory, f"{sys.prefix}/bin", os.environ["PATH"]])
+            variables = {"RELEASE": self.version, "SOURCE": str(self.source), "PORT": str(free_ports()), "PATH": path}
+            code, log = execute(["bash", str(PROGRAMS / "harness.sh"), *program.split(":")], Path(directory), **variables)
+            words = iter(Path(directory, "steps").read_text(errors="replace").split("\0"))
+        for verb, command, status, output in zip(words, words, words, words, strict=False):
+            step = command
+            while step in results:
+                step += " (again)"
+            results[step] = {"exit": int(status)} | facts(verb, output)
+        return results | {"the program": {"exit": code}}, log
+
+
+def programs() -> list[str]:
+    """Return the names of all programs, as FILE:NAME."""
+    files = sorted(PROGRAMS.glob("*.sh"))
+    return [f"{file.name}:{name}" for file in files for name in re.findall(r"(?m)^program_(\w+)\(", file.read_text())]
+
+
+def load() -> dict[str, dict[str, Results]]:
+    """Return the recorded results by program and version."""
+    recorded: dict[str, dict[str, Results]] = {}
+    for program, step, versions, known in map(json.loads, RESULTS.read_text().splitlines()):
+        for version in versions.split(","):
+            recorded.setdefault(program, {}).setdefault(version, {}).setdefault(step, {}).update(known)
+    return recorded
+
+
+def save(recorded: dict[str, dict[str, Results]]) -> None:
+    """Write each fact once, on the line of the versions that share it."""
+    holders: dict[tuple[str, str, str, str], list[str]] = {}
+    for program, version in itertools.product(programs(), RELEASES):
+        for step, known in recorded.get(program, {}).get(version, {}).items():
+            for name, value in known.items():
+                holders.setdefault((program, step, name, json.dumps(value)), []).append(version)
+    lines: dict[tuple[str, ...], Facts] = {}
+    for (program, step, name, value), versions in sorted(holders.items()):
+        lines.setdefault((program, step, ",".join(versions)), {})[name] = json.loads(value)
+    RESULTS.write_text("".join(json.dumps([*key, known]) + "\n" for key, known in sorted(lines.items())))
+
+
+def compare(program: str, recorded: dict[str, Results]) -> tuple[list[Difference], str]:
+    """Run a program with the current code and return its differences from each release."""
+    results, log = Product("", ROOT, Path(os.environ["ROWLOCK_BINARY"])).run(program)
+    found = [Difference(version, program, text) for version, old in recorded.items() for text in changes(old, results)]
+    latest = list(RELEASES)[-1]
+    found += [Difference(latest, program, f"{step}: not recorded") for step in results if step not in recorded.get(latest, {})]
+    return found, log
+
+
+def jobs(selection: str) -> Iterator[Job]:
+    """Yield a job for each selected program."""
+    recorded = load()
+    for program in sorted({*programs(), *recorded}, reverse=True):
+        if versions := [version for version in RELEASES if re.search(selection, f"{version} {program}")]:
+            yield Job(versions, program, partial(compare, program, {v: recorded.get(program, {}).get(v, {}) for v in versions}))
+
+
+def build(version: str) -> Product:
+    """Build the binary and the TypeScript SDK of a release, unless an earlier recording has."""
+    source = Path(sys.prefix).resolve().with_name(f"released-{RELEASES[version]}")
+    if not (binary := source / "rowlock").exists():
+        shutil.rmtree(source, ignore_errors=True)
+        extract(version, source)
+        if (sdk := source / "sdk/typescript").exists():
+            subprocess.run("npm ci --ignore-scripts --no-audit --silent && npm run --silent build", shell=True, cwd=sdk, check=True)
+        subprocess.run(["go", "build", "-buildvcs=false", "-ldflags=-s -w", "./cmd/rowlock"], cwd=source, check=True)
+    return Product(version, source, binary)
+
+
+def record(selection: str) -> list[str]:
+    """Record the selected programs and return what failed. Each runs twice, and must have the same results."""
+    recorded, failed = load(), []
+    for version in RELEASES:
+        if not (selected := [program for program in programs() if re.search(selection, f"{version} {program}")]):
+            continue
+        with ThreadPoolExecutor(PARALLEL) as threads:
+            runs = list(threads.map(build(version).run, selected * 2))
+        for program, (first, log), (second, _) in zip(selected, runs, runs[len(selected) :], strict=False):
+            recorded.setdefault(program, {})[version] = first
+            failed += [f"{version} {program} varies: {text}" for text in list(changes(first, second)) or changes(second, first)]
+            if first["the program"]["exit"]:
+                failed.append(f"{version} {program}\n{log}")
+    save(recorded)
+    return failed

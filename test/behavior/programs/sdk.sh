@@ -1,0 +1,63 @@
+# Scripts that run the Go, Python and TypeScript applications with the SDKs in SOURCE. See harness.sh.
+
+program_go() {
+  server
+  echo "{\"Replace\": {\"$SOURCE/app.go\": \"$PROGRAMS/app.go\"}}" >overlay.json
+  go build -C "$SOURCE" -overlay "$PWD/overlay.json" -ldflags='-s -w' -o "$PWD/app" app.go || exit
+  values ./app
+}
+
+http_sdk() {
+  server
+  export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
+  cp "$PROGRAMS/app.py" .
+}
+
+python_worker() { python -m rowlock worker app "$@" & }
+
+program_python() {
+  since 0.2.0
+  http_sdk
+  values python app.py own_signal_handler
+  rowlock key create keys
+  values ROWLOCK_PAYLOAD_KEYS=keys python app.py baggage
+  ROWLOCK_STRICT_VALUES=1 python_worker
+  values python app.py outcomes
+  since 0.3.0
+  values ROWLOCK_STRICT_VALUES=1 python app.py invalid_arguments
+  values python app.py durable_steps
+}
+
+program_python_recycling() {
+  since 0.3.0
+  http_sdk
+  python_worker --max-tasks-per-child 1 --concurrency 1
+  values python app.py recycling
+}
+
+program_python_start_script() {
+  since 0.2.0
+  http_sdk
+  python app.py worker app --processes 2 >worker.log 2>&1 &
+  STARTED=$!
+  await '(($(grep -c " serves " worker.log) == 2))'
+  values 'jq -s "{starts: length, pid_is_right: (last == $STARTED)}" pids'
+}
+
+program_python_timeout() {
+  since 0.3.0
+  http_sdk
+  python_worker --concurrency 1
+  values python app.py timeout
+}
+
+program_typescript() {
+  since 0.2.0
+  http_sdk
+  mkdir -p node_modules/@rowlock && ln -s "$SOURCE/sdk/typescript" node_modules/@rowlock/sdk && cp "$PROGRAMS/app.mts" .
+  tools=$PROGRAMS/../../../sdk/typescript/node_modules
+  "$tools/.bin/tsc" --strict --skipLibCheck --module nodenext --target esnext --types node --typeRoots "$tools/@types" app.mts || exit
+  app() { node app.mjs "$1" | sed '/^rowlock: /d'; }
+  values app outcomes
+  values app cleanup
+}
