@@ -46,7 +46,8 @@ def assemble(version: str, tree: Path) -> None:
 
 def inputs(file: Path, tests: Path) -> set[Path]:
     """Return a test file and the support files that it refers to by an import or a path, directly or not."""
-    candidates = {entry: entry.name.split(".")[0] for entry in tests.iterdir() if not re.match(r"test_|__|.*\.test\.", entry.name)}
+    support = {*tests.iterdir(), *tests.glob("programs/*")} - {tests / "programs"}
+    candidates = {entry: entry.name.split(".")[0] for entry in support if not re.match(r"test_|__|.*\.test\.", entry.name)}
     candidates |= {tests.parent / "examples": "examples", tests.parents[1] / "conformance/scenarios.json": "scenarios"}
     found, pending = {file}, [file]
     while pending:
