@@ -10,10 +10,9 @@
 //	other 4xx failed permanently; the task moves to the dead letter queue
 //	other     failed; the task is retried after its backoff. Redirects are not followed
 //
-// With Config.PauseWorker, failures of the endpoint do not count against tasks. If it cannot be reached, or several tasks in a row get 401,
-// 403, 404, 429, 502, 503 or a broken connection, the worker stops leasing and probes with single tasks until one gets another response.
-// Such a failure counts once the task has had it for 10 s while other tasks succeed. If none succeeds, it counts after 10 s for each task
-// that is failing, and at most 10 min. An unreachable endpoint never counts.
+// With Config.PauseWorker, a request that could not be sent uses no attempt, and the worker pauses: it leases only single tasks, as
+// probes, until the endpoint works. It also pauses after five tasks in a row get 401, 403, 404, 502, a busy status or a broken connection.
+// The handler may have received those requests, so they have their usual outcome.
 //
 // Errors omit the URL's path, query and password, and the values of configured headers.
 //

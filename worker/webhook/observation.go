@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 
 	"github.com/rowlock/rowlock/internal/base/outbound"
 	"github.com/rowlock/rowlock/worker"
@@ -22,32 +23,24 @@ type observationKind uint8
 const (
 	inconclusive observationKind = iota // the request was cancelled or timed out
 	working                             // the application responded, even if with an error
-	unreachable                         // the application did not receive the request, so the task cannot be the cause
-	ambiguous                           // either the task or the endpoint may be the cause
-	busy                                // ambiguous, but the response itself postpones the task
-	busyTooLong                         // busy, but the task is older than Config.Patience
+	unreachable                         // the application did not receive the request
+	failing                             // the endpoint may be down, but the application may also have handled the request
 )
 
-// observeStatus classifies a response. snoozed is set if it postpones the task.
-func observeStatus(code int, snoozed bool) observation {
-	var kind observationKind
+// observeStatus classifies a response.
+func (c Config) observeStatus(code int) observation {
 	switch {
-	case snoozed:
-		kind = busy
-	case isBusy(code):
-		kind = busyTooLong
-	case code == http.StatusNotFound, code == http.StatusBadGateway, // an ingress without a route or a backend
+	case c.isBusy(code),
+		code == http.StatusNotFound, code == http.StatusBadGateway, // an ingress without a route or a backend
 		code == http.StatusUnauthorized, code == http.StatusForbidden: // a secret that only one side has rotated
-		kind = ambiguous
+		return observation{failing, fmt.Sprintf("%d %s", code, http.StatusText(code))}
 	case code == http.StatusGatewayTimeout:
 		return observation{kind: inconclusive}
-	default:
-		return observation{kind: working}
 	}
-	return observation{kind, fmt.Sprintf("%d %s", code, http.StatusText(code))}
+	return observation{kind: working}
 }
 
-// observeError classifies a request that got no response. connecting is set if it was still waiting for a connection.
+// observeError classifies a request that got no response. connecting is set if it was waiting for a connection and had not been sent.
 func observeError(ctx context.Context, err error, connecting bool) observation {
 	var (
 		file *outbound.FileError
@@ -61,8 +54,9 @@ func observeError(ctx context.Context, err error, connecting bool) observation {
 	case cause != nil:
 		return observation{kind: inconclusive}
 	case connecting, errors.As(err, &file),
-		errors.As(err, &op) && op.Op == "remote error": // TLS 1.3 rejects a client certificate after the client's handshake
+		// TLS 1.3 rejects a client certificate after the client's handshake. crypto/tls exposes an alert only as text.
+		errors.As(err, &op) && op.Op == "remote error" && (strings.Contains(op.Err.Error(), "certificate") || strings.Contains(op.Err.Error(), "handshake")):
 		return observation{unreachable, err.Error()}
 	}
-	return observation{ambiguous, err.Error()}
+	return observation{failing, err.Error()}
 }

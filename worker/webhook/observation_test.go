@@ -19,7 +19,11 @@ import (
 
 func TestFailuresBeforeTheApplicationAreUnreachable(t *testing.T) {
 	start := func(auth tls.ClientAuthType) *httptest.Server {
-		s := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if to := r.URL.Query().Get("to"); to != "" {
+				w.Header().Set("Location", to)
+				w.WriteHeader(http.StatusSeeOther)
+			}
 			if r.URL.Path == "/abort" {
 				panic(http.ErrAbortHandler)
 			}
@@ -45,7 +49,8 @@ func TestFailuresBeforeTheApplicationAreUnreachable(t *testing.T) {
 		{"no client certificate", mutual.URL, outbound.Credentials{CA: ca}, unreachable},
 		{"a lost CA file", open.URL, outbound.Credentials{CA: ca + "x"}, unreachable},
 		{"a lost secret file", open.URL, outbound.Credentials{CA: ca, SecretFile: ca + "x"}, unreachable},
-		{"a broken connection", open.URL + "/abort", outbound.Credentials{CA: ca}, ambiguous},
+		{"a broken connection", open.URL + "/abort", outbound.Credentials{CA: ca}, failing},
+		{"a redirect to an endpoint that refuses the connection", open.URL + "/?to=" + mutual.URL, outbound.Credentials{CA: ca}, failing},
 	} {
 		u, _ := url.Parse(row.url)
 		client := &http.Client{Transport: row.files.Transport(outbound.Config{})}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -48,7 +49,7 @@ type Config struct {
 	// CAFile holds the CAs to trust instead of the system's. CertFile and KeyFile hold a client certificate and its key. They are in PEM
 	// format, and cannot be combined with Client.
 	CAFile, CertFile, KeyFile string
-	// PauseWorker pauses the whole worker while the endpoint is failing, and postpones tasks instead of failing them. See the package
+	// PauseWorker pauses the whole worker while the endpoint is failing, and postpones tasks that cannot be sent. See the package
 	// documentation. Set it if the worker has no other handler.
 	PauseWorker bool
 	// MaxOutage is how long PauseWorker waits for the endpoint, after which all failures count again. The default is unlimited.
@@ -60,6 +61,9 @@ type Config struct {
 	// Patience is the task age up to which 429 and 503 snooze the task; after that, they are failures. The default is 24 h, and a negative
 	// value is unlimited.
 	Patience time.Duration
+	// BusyStatus lists further status codes, from 400 to 599, to treat like 429 and 503. The task is sent again without using an attempt,
+	// so list a code only if it means that the handler did not run, or if the handler is idempotent.
+	BusyStatus []int
 	// Client sends the requests. The default has one connection per handler. Redirects are followed only if it has a CheckRedirect, because
 	// most redirects turn a POST into a GET without a body.
 	Client *http.Client
@@ -76,6 +80,11 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 	}
 	if config.Timeout < 0 || config.Snooze < 0 || config.MaxOutage < 0 {
 		return nil, errors.New("webhook: a duration is negative")
+	}
+	for _, code := range config.BusyStatus {
+		if code < 400 || code > 599 {
+			return nil, fmt.Errorf("webhook: busy status %d: want 400 to 599", code)
+		}
 	}
 	if config.Timeout == 0 {
 		config.Timeout = defaultTimeout
@@ -96,7 +105,7 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 		return nil, fmt.Errorf("webhook: %w", err)
 	}
 	if config.PauseWorker {
-		e.breaker = newBreaker(u.Scheme+"://"+u.Host, config.MaxOutage)
+		e.breaker = &breaker{name: u.Scheme + "://" + u.Host, maxOutage: config.MaxOutage}
 	}
 	return e.call, nil
 }
@@ -131,26 +140,21 @@ func (e *endpoint) setClient() error {
 func (e *endpoint) call(ctx context.Context, t *worker.RawTask) error {
 	began := time.Now()
 	seen, err := e.post(ctx, t)
-	if e.breaker == nil {
-		return err
-	}
-	if delay, postpone := e.breaker.observe(t, t.ID, seen, began, time.Now()); postpone {
-		if seen.kind != unreachable {
-			fmt.Fprintf(t.Output(), "put back for %s, in case the endpoint is at fault: %s\n", delay.Round(time.Second), seen.text)
-		}
-		return t.Postpone(delay)
+	if e.breaker != nil && e.breaker.observe(t, t.ID, seen, began, time.Now()) {
+		return t.Postpone(0)
 	}
 	return err
 }
 
-// post sends the request. It returns what the result says about the endpoint, and the task's outcome if the task is responsible for it.
+// post sends the request. It returns what the result says about the endpoint, and the task's outcome.
 func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
 	defer cancel()
-	var connecting atomic.Bool
+	var connecting, sent atomic.Bool // a redirect or a retry by the transport connects again
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { connecting.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) { connecting.Store(false) },
+		GetConn:      func(string) { connecting.Store(!sent.Load()) },
+		WroteHeaders: func() { sent.Store(true) },
+		GotConn:      func(httptrace.GotConnInfo) { connecting.Store(false) },
 	})
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.URL, bytes.NewReader(t.Payload))
 	if err != nil {
@@ -175,7 +179,7 @@ func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, er
 		return observation{}, fmt.Errorf("webhook: reading the answer: %w", err)
 	}
 	hide := func(text string) string { return redact(text, e.url, e.Header, added) }
-	return observeStatus(resp.StatusCode, e.snoozes(t, resp.StatusCode)), e.outcome(t, resp, body, hide)
+	return e.observeStatus(resp.StatusCode), e.outcome(t, resp, body, hide)
 }
 
 func (c Config) setHeader(h http.Header, t *worker.RawTask) {
@@ -235,7 +239,7 @@ func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte, hid
 	if text = strings.TrimSpace(text[:min(len(text), errorBody)]); text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
-	if code >= 400 && code < 500 && code != http.StatusRequestTimeout && !isBusy(code) {
+	if code >= 400 && code < 500 && code != http.StatusRequestTimeout && !c.isBusy(code) {
 		return worker.Permanent(err)
 	}
 	return err
@@ -243,12 +247,12 @@ func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte, hid
 
 // snoozes reports whether a status code postpones the task according to Retry-After.
 func (c Config) snoozes(t *worker.RawTask, code int) bool {
-	return isBusy(code) && (c.Patience < 0 || time.Since(t.EnqueuedAt) < c.Patience)
+	return c.isBusy(code) && (c.Patience < 0 || time.Since(t.EnqueuedAt) < c.Patience)
 }
 
 // isBusy reports whether a status code asks the caller to try again later.
-func isBusy(code int) bool {
-	return code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable
+func (c Config) isBusy(code int) bool {
+	return code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable || slices.Contains(c.BusyStatus, code)
 }
 
 // retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3).

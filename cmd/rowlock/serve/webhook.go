@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"strconv"
 	"strings"
 	"time"
 
@@ -41,8 +42,15 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 	config := webhook.Config{
 		URL: f.url, Snooze: f.snooze, Patience: f.busyFor,
 		SecretFile: c.SecretFile, HeaderFile: c.HeaderFile, CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
-		// Probes would use up --max-tasks, and a worker that exits after a few tasks could never tell that a task is at fault.
+		// Probes would use up --max-tasks.
 		PauseWorker: f.maxTasks == 0,
+	}
+	for _, text := range f.busyStatus {
+		code, err := strconv.Atoi(strings.TrimSpace(text))
+		if err != nil {
+			return nil, cli.Usagef("--http-busy-status %q: want status codes, such as 404,502", text)
+		}
+		config.BusyStatus = append(config.BusyStatus, code)
 	}
 	if f.untilEmpty {
 		config.MaxOutage = batchOutage

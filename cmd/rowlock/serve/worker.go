@@ -56,7 +56,7 @@ To set the snooze time, write seconds, a duration or a date to ROWLOCK_SNOOZE_FI
 
 --http posts the payload to URL. A 2xx response completes the task. 429 and 503 snooze it according to
 Retry-After, for up to --busy-for. Other 4xx responses, except 408, fail permanently. Anything else is
-retried. While the endpoint itself is failing, the worker pauses and spends no attempts. --http-secret-file
+retried. While the endpoint cannot be reached, the worker pauses and uses no attempts. --http-secret-file
 signs requests according to the Standard Webhooks specification.
 
 --crontab runs the commands that 'rowlock schedule import' converted, as cron would. --queues then defaults to
@@ -202,6 +202,7 @@ type workerFlags struct {
 	url         string
 	awaitHTTP   bool
 	credentials outbound.Credentials // for url
+	busyStatus  []string
 	pool        string
 	name        string
 	labels      map[string]string
@@ -215,6 +216,9 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.concurrency, "concurrency", 16, "maximum number of concurrent tasks")
 	flags.StringVar(&f.exec, "exec", "", "run this command for each task")
 	flags.StringVar(&f.url, "http", "", "call this URL for each task")
+	flags.StringSliceVar(&f.busyStatus, "http-busy-status", nil,
+		"with --http, status codes such as 404,502 to treat like 503: the task is sent again without using an attempt")
+	cli.Settings(flags, "http-busy-status")
 	addCredentialFlags(flags, &f.credentials, "http", "--http requests")
 	flags.BoolVar(&f.refusePlain, "refuse-plain-payloads", false, "with --payload-keys, dead-letter tasks that have unencrypted payloads")
 	flags.BoolVar(&f.sendOutput, "send-output", true, "send program stderr to the servers for 'rowlock task logs'")
