@@ -73,7 +73,7 @@ func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[refusalKey]ref
 			return !ok
 		}
 		maps.DeleteFunc(g.refusals, func(k refusalKey, _ refusals) bool { return deleted(k.pattern) })
-		maps.DeleteFunc(g.rates, func(k quotaKey, _ rateBucket) bool { return deleted(k.pattern) })
+		maps.DeleteFunc(g.rates, func(pattern string, _ rateBucket) bool { return deleted(pattern) })
 	})
 	return quotas, maps.Clone(g.refusals)
 }

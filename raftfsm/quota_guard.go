@@ -28,15 +28,9 @@ type quotaGuard struct {
 	now     func() time.Time
 
 	mu       sync.Mutex // guards the fields below; taken before the replica's lock
-	reserved map[quotaKey]task.QuotaUse
-	rates    map[quotaKey]rateBucket
+	reserved map[string]task.QuotaUse
+	rates    map[string]rateBucket
 	refusals map[refusalKey]refusals
-}
-
-// quotaKey identifies a quota or a queue's max_bytes.
-type quotaKey struct {
-	pattern string
-	ofQueue bool
 }
 
 type refusalKey struct {
@@ -77,7 +71,7 @@ func (b rateBucket) wait(now time.Time) time.Duration {
 func newQuotaGuard(r *replica) *quotaGuard {
 	return &quotaGuard{
 		replica: r, now: time.Now,
-		reserved: map[quotaKey]task.QuotaUse{}, rates: map[quotaKey]rateBucket{}, refusals: map[refusalKey]refusals{},
+		reserved: map[string]task.QuotaUse{}, rates: map[string]rateBucket{}, refusals: map[refusalKey]refusals{},
 	}
 }
 
@@ -89,7 +83,7 @@ type QuotaAdmission struct {
 
 // quotaShare is what one request takes from one quota.
 type quotaShare struct {
-	key    quotaKey
+	key    string // the quota's pattern
 	use    task.QuotaUse
 	others task.QuotaUse // reserved by other requests
 	queues map[string]bool
@@ -142,7 +136,7 @@ func (g *quotaGuard) admit(cs []task.Command) (*QuotaAdmission, error) {
 	return &r.QuotaAdmission, nil
 }
 
-func (g *quotaGuard) reserve(key quotaKey, use task.QuotaUse) {
+func (g *quotaGuard) reserve(key string, use task.QuotaUse) {
 	use.Queues = 0 // concurrent requests may create the same queue, and Apply enforces that limit exactly
 	if use.Add(g.reserved[key]); use == (task.QuotaUse{}) {
 		delete(g.reserved, key)
@@ -215,10 +209,8 @@ func (r *quotaRequest) visit(d *task.QuotaNeed) {
 			}
 			r.refusal = r.last
 		}
-		if !why.OfQueue {
-			key := refusalKey{why.Pattern, why.Limit}
-			r.guard.refusals[key] = refusals{r.guard.refusals[key].count + 1, r.now, quota.Revision}
-		}
+		key := refusalKey{why.Pattern, why.Limit}
+		r.guard.refusals[key] = refusals{r.guard.refusals[key].count + 1, r.now, quota.Revision}
 		return
 	}
 	r.take(d)
@@ -239,7 +231,7 @@ func (r *quotaRequest) exempt(d *task.QuotaNeed, why *task.QuotaError) bool {
 }
 
 func (r *quotaRequest) share(quota *task.Quota) *quotaShare {
-	key := quotaKey{quota.Pattern, quota.OfQueue}
+	key := quota.Pattern
 	for _, s := range r.shares {
 		if s.key == key {
 			return s
@@ -253,7 +245,7 @@ func (r *quotaRequest) share(quota *task.Quota) *quotaShare {
 	return s
 }
 
-// adds returns what a need adds to a share.
+// adds returns the quota that a need would use, counting a new queue once per request.
 func (s *quotaShare) adds(d *task.QuotaNeed) task.QuotaUse {
 	adds := d.Adds
 	if d.NewQueue != "" && !s.queues[d.NewQueue] {

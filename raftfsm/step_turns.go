@@ -28,7 +28,7 @@ const (
 // stepTurns decides which tasks may start steps while memory is nearly full. If all tasks ran, their journals would grow together and none
 // would finish. A few at a time finish, which frees memory for the others. The turns are the leader's own state, and are not replicated.
 //
-// The cluster, each quota and each queue with max_bytes have their own turns, at the same percentages of their limits. A task competes for
+// The cluster and each quota have their own turns, at the same percentages of their limits. A task competes for
 // those of its fullest quota, and only with such a turn for those of the cluster, so no two tasks wait for each other's turns.
 type stepTurns struct {
 	guard *memoryGuard
@@ -44,7 +44,7 @@ type stepTurns struct {
 // stepTurn is a task's permission to start steps.
 type stepTurn struct {
 	id    task.ID
-	scope quotaKey // zero for the cluster
+	scope string // a quota's pattern, or empty for the cluster
 	group turnGroup
 	// since is when the task got the turn, and usedAt when it last renewed it.
 	since, usedAt time.Time
@@ -67,7 +67,7 @@ const (
 
 // turnPool describes the turns of the cluster or of a quota.
 type turnPool struct {
-	scope  quotaKey
+	scope  string
 	limit  uint64 // of the quota
 	scarce bool
 }
@@ -81,7 +81,7 @@ func clusterPool(c *clusterMemory, used uint64) turnPool {
 }
 
 func quotaPool(full *task.QuotaError) turnPool {
-	return turnPool{scope: quotaKey{full.Pattern, full.OfQueue}, limit: full.Max, scarce: full.Percent() >= singleTurnPercent}
+	return turnPool{scope: full.Pattern, limit: full.Max, scarce: full.Percent() >= singleTurnPercent}
 }
 
 // AdmitStep is called before a running task adds to its journal. If pause is not 0, the worker must start no further step of the task for

@@ -232,50 +232,62 @@ func TestQuotaRateCountsTasks(t *testing.T) {
 // TestJournalsTakeTurnsWithinALimit fills a limit with journals. One task at a time must still be able to finish, with its child.
 func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 	t.Parallel()
-	for reason, limit := range map[string]func(m *member){
-		"quota_exceeded": func(m *member) { m.setQuota("a.*", &pb.QuotaLimits{MemoryBytes: 20_000}) },
-		"queue_full": func(m *member) {
-			_, _ = m.queues.SetQueue(m.ctx(), &pb.SetQueueRequest{Name: "a.q", Settings: &pb.QueueSettings{MaxBytes: 20_000}})
-		},
-	} {
-		m := start(t)
-		limit(m)
-		m.offer(4, in("a.q"))
-		m.offer(1, in("b"))
-		session := m.session("a.q")
-		holder, small, waiting, other := m.leaseNext(session), m.leaseNext(session), m.leaseNext(session), m.leaseNext(m.session("b"))
-		var steps []*pb.JournalWrite
-		for i := range 200 {
-			steps = append(steps, stepOf(fmt.Sprint(i, strings.Repeat("x", 200)), nil))
+	const reason = "quota_exceeded"
+	m := start(t)
+	m.setQuota("a.*", &pb.QuotaLimits{MemoryBytes: 20_000})
+	m.offer(4, in("a.q"))
+	m.offer(1, in("b"))
+	session := m.session("a.q")
+	holder, small, waiting, other := m.leaseNext(session), m.leaseNext(session), m.leaseNext(session), m.leaseNext(m.session("b"))
+	var steps []*pb.JournalWrite
+	for i := range 200 {
+		steps = append(steps, stepOf(fmt.Sprint(i, strings.Repeat("x", 200)), nil))
+	}
+	m.record(holder, steps...)
+	m.record(holder, stepOf("takes the turn", nil), childIn("a.q", "first"))
+	m.record(small, stepOf("takes the turn of small journals", nil))
+	m.record(other, stepOf("unaffected", nil))
+	if r := m.writeOne(waiting, stepOf("had started", nil)); r.GetError() != nil || r.GetPauseSeconds() == 0 {
+		t.Errorf("a step that had started: got %v, want it to be recorded with a pause", r)
+	}
+	if r := m.writeOne(waiting, stepOf("s", nil)); r.GetError().GetReason() != reason {
+		t.Errorf("a step that ignores the pause: got %v, want %s", r, reason)
+	}
+	if _, refusal := m.offer(1, in("a.q")); refusal.GetReason() != reason {
+		t.Errorf("a new task: got %v, want %s", refusal, reason)
+	}
+	if r := m.writeOne(holder, childIn("a.q", "second")); r.GetError().GetReason() != reason {
+		t.Errorf("a second child: got %v, want %s", r, reason)
+	}
+	if fresh, next := m.leaseNext(session), m.leaseNext(session); fresh.GetPauseSeconds() != 0 || next.GetPauseSeconds() == 0 {
+		t.Errorf("pauses of two new leases: got %g and %g s, want only the second", fresh.GetPauseSeconds(), next.GetPauseSeconds())
+	}
+	if _, err := m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{TaskId: waiting.GetId(), Token: waiting.GetToken(), DelaySeconds: 3600}); err != nil {
+		t.Fatal(err)
+	}
+	why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: waiting.GetId()})
+	if text := why.String(); !strings.Contains(text, "quota_full") || !strings.Contains(text, holder.GetId()+" has the largest journal") {
+		t.Errorf("explanation: got %v and %v, want the reason quota_full with task %s", why, err, holder.GetId())
+	}
+	m.completeWith(holder, nil)
+	m.enqueue(&pb.NewTask{Queue: "a.q"})
+}
+
+// TestMaxBytesIgnoresJournals checks that a queue's max_bytes refuses no step, because a refused step would run again.
+func TestMaxBytesIgnoresJournals(t *testing.T) {
+	t.Parallel()
+	m := start(t)
+	m.set("q", &pb.QueueSettings{MaxBytes: 1000})
+	m.setQuota("other", &pb.QuotaLimits{MemoryBytes: 20_000})
+	session := m.session("q")
+	for range 4 {
+		m.enqueue(&pb.NewTask{Queue: "q", Payload: []byte("1")})
+		l := m.leaseNext(session)
+		for _, name := range []string{"fetch", "charge", "ship"} {
+			if r := m.writeOne(l, stepOf(name, make([]byte, 2000))); r.GetError() != nil || r.GetPauseSeconds() != 0 {
+				t.Fatalf("step %s: got error %v and a pause of %g s, want neither", name, r.GetError(), r.GetPauseSeconds())
+			}
 		}
-		m.record(holder, steps...)
-		m.record(holder, stepOf("takes the turn", nil), childIn("a.q", "first"))
-		m.record(small, stepOf("takes the turn of small journals", nil))
-		m.record(other, stepOf("unaffected", nil))
-		if r := m.writeOne(waiting, stepOf("had started", nil)); r.GetError() != nil || r.GetPauseSeconds() == 0 {
-			t.Errorf("a step that had started: got %v, want it to be recorded with a pause", r)
-		}
-		if r := m.writeOne(waiting, stepOf("s", nil)); r.GetError().GetReason() != reason {
-			t.Errorf("a step that ignores the pause: got %v, want %s", r, reason)
-		}
-		if _, refusal := m.offer(1, in("a.q")); refusal.GetReason() != reason {
-			t.Errorf("a new task: got %v, want %s", refusal, reason)
-		}
-		if r := m.writeOne(holder, childIn("a.q", "second")); reason == "quota_exceeded" && r.GetError().GetReason() != reason {
-			t.Errorf("a second child: got %v, want %s", r, reason)
-		}
-		if fresh, next := m.leaseNext(session), m.leaseNext(session); fresh.GetPauseSeconds() != 0 || next.GetPauseSeconds() == 0 {
-			t.Errorf("pauses of two new leases: got %g and %g s, want only the second", fresh.GetPauseSeconds(), next.GetPauseSeconds())
-		}
-		if _, err := m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{TaskId: waiting.GetId(), Token: waiting.GetToken(), DelaySeconds: 3600}); err != nil {
-			t.Fatal(err)
-		}
-		why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: waiting.GetId()})
-		if text := why.String(); !strings.Contains(text, "quota_full") || !strings.Contains(text, holder.GetId()+" has the largest journal") {
-			t.Errorf("explanation: got %v and %v, want the reason quota_full with task %s", why, err, holder.GetId())
-		}
-		m.completeWith(holder, nil)
-		m.enqueue(&pb.NewTask{Queue: "a.q"})
 	}
 }
 

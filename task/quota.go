@@ -65,7 +65,7 @@ type Quota struct {
 	ChangedAt Time
 	// ManagedBy names the tool that maintains the quota, if any. It has no effect on the state machine.
 	ManagedBy string
-	// OfQueue marks the max_bytes setting of the queue named Pattern, presented as a limit on PayloadBytes.
+	// OfQueue is always false. It remains for compatibility.
 	OfQueue bool
 }
 

@@ -48,7 +48,7 @@ func (u *QuotaUse) Of(limit QuotaLimit) uint64 {
 func (q *Quota) Describe(limit QuotaLimit) QuotaError {
 	l := &q.Limits
 	bounds := QuotaUse{l.MemoryBytes, (l.MemoryBytes + sessionShare - 1) / sessionShare, l.PayloadBytes, l.HistoryBytes, l.Queues, l.Schedules}
-	return QuotaError{Pattern: q.Pattern, OfQueue: q.OfQueue, Limit: limit, Used: q.Use.Of(limit), Max: bounds.Of(limit), Rate: l.Rate}
+	return QuotaError{Pattern: q.Pattern, Limit: limit, Used: q.Use.Of(limit), Max: bounds.Of(limit), Rate: l.Rate}
 }
 
 // QuotaError refuses work that would exceed a limit of a quota.
@@ -85,9 +85,6 @@ func (e *QuotaError) Reached() bool {
 
 // Usage names the quota, the limit and its use.
 func (e *QuotaError) Usage() string {
-	if e.OfQueue {
-		return fmt.Sprintf("queue %q has %d of at most %d bytes of payloads and journals (max_bytes)", e.Pattern, e.Used, e.Max)
-	}
 	var unit string
 	switch e.Limit {
 	case LimitRate:
@@ -108,16 +105,14 @@ func (e *QuotaError) Usage() string {
 // Remedy says how to get below the limit.
 func (e *QuotaError) Remedy() string {
 	const raise = ", or ask an administrator to raise it with 'rowlock quota set'"
-	switch {
-	case e.OfQueue:
-		return "wait for tasks to finish, or raise the limit with 'rowlock queue set'"
-	case e.Limit == LimitRate:
+	switch e.Limit {
+	case LimitRate:
 		return "slow down" + raise
-	case e.Limit == LimitQueues:
+	case LimitQueues:
 		return "delete unused queues" + raise
-	case e.Limit == LimitSchedules:
+	case LimitSchedules:
 		return "delete unused schedules" + raise
-	case e.Limit == LimitSessions:
+	case LimitSessions:
 		return "reuse or close sessions" + raise
 	}
 	return "let tasks finish, delete tasks and dead letters" + raise

@@ -94,8 +94,8 @@ func (t *meter) footprint() int {
 	return t.pages*chargePage*chargeFootprint + (len(t.shapes)+len(t.windows)+2*len(t.items))*meteredFootprint
 }
 
-// Metered reports whether a quota or a queue's max_bytes may refuse work.
-func (m *Machine) Metered() bool { return m.meter.mode != meterOff }
+// Metered reports whether a quota may refuse work.
+func (m *Machine) Metered() bool { return m.meter.mode == meterAll }
 
 // resetMeter stops metering for quotas. It keeps the queues of unique windows, which cannot be found again.
 func (m *Machine) resetMeter() {

@@ -63,11 +63,10 @@ func (t *NewTask) Refusal() error {
 	return t.refusal
 }
 
-// KeyDecides reports whether a need that exceeds a limit is admitted because the task's unique key is taken. No task is created then, or
-// Apply checks the difference in size against the queue's max_bytes.
-func (m *Machine) KeyDecides(d *QuotaNeed, why *QuotaError) bool {
+// KeyDecides reports whether a need that exceeds a limit is admitted because the task's unique key is taken. No task is created then.
+func (m *Machine) KeyDecides(d *QuotaNeed, _ *QuotaError) bool {
 	t := d.task
-	if t == nil || t.UniqueKey == "" || t.RetryOf != 0 || !why.OfQueue && t.UniqueMode != UniqueReject && t.UniqueMode != UniqueReturn {
+	if t == nil || t.UniqueKey == "" || t.RetryOf != 0 || t.UniqueMode != UniqueReject && t.UniqueMode != UniqueReturn {
 		return false
 	}
 	return m.KeyHolder(t.Queue, t.UniqueKey) != 0
@@ -224,7 +223,7 @@ func (w *needWalk) newTask(t *NewTask) QuotaNeed {
 	}
 	if t.Queue != w.queue {
 		d := w.ofQueue(t.Queue)
-		w.queue, w.quotas, w.newQueue = t.Queue, w.m.withQueueLimit(d.Quotas, t.Queue), d.NewQueue
+		w.queue, w.quotas, w.newQueue = t.Queue, d.Quotas, d.NewQueue
 	}
 	if len(w.quotas) == 0 {
 		return QuotaNeed{}
@@ -271,10 +270,6 @@ func (w *needWalk) child(write *JournalWrite) {
 		return
 	}
 	d, parent := w.newTask(write.Child), w.m.queueOf(w.m.tasks.at(s))
-	// The parent's own journal must not keep it from finishing.
-	if n := len(d.Quotas); n > 0 && d.Quotas[n-1].OfQueue && write.Child.Queue == parent.name {
-		d.Quotas = d.Quotas[:n-1]
-	}
 	if d.separate, d.Parent = true, write.ID; len(quotasExcept(d.Quotas, parent.quotas)) == 0 {
 		d.Kind = NeedChild
 	}
@@ -293,7 +288,7 @@ func (w *needWalk) signal(c *Signal) {
 		w.yield(d)
 	case m.index.get(id) != 0:
 		queue, _ := m.measureTask(m.tasks.at(m.index.get(id)))
-		if quotas := m.withQueueLimit(m.quotasOf(queue), queue); len(quotas) > 0 && !m.AwaitsSignal(c) {
+		if quotas := m.quotasOf(queue); len(quotas) > 0 && !m.AwaitsSignal(c) {
 			w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
 		}
 	}
@@ -379,19 +374,7 @@ func quotasExcept(list, except []*Quota) []*Quota {
 // NewQueueFootprint is the memory of a queue without tasks.
 const NewQueueFootprint = queueFootprint
 
-// withQueueLimit appends a queue's max_bytes to a list of quotas, if the queue has journals. Apply enforces that limit for payloads alone.
-func (m *Machine) withQueueLimit(list []*Quota, name string) []*Quota {
-	journals := m.JournalBytes(name)
-	if journals == 0 {
-		return list
-	}
-	q := m.queueNames[name]
-	return append(slices.Clip(list), &Quota{
-		Pattern: q.name, OfQueue: true, Limits: QuotaLimits{PayloadBytes: q.settings.MaxBytes}, Use: QuotaUse{PayloadBytes: q.bytes + journals},
-	})
-}
-
-// JournalBytes returns the size of the journals that count toward a queue's max_bytes. It is 0 for a queue without that limit.
+// JournalBytes returns the size of a queue's journals. It is 0 for a queue without max_bytes.
 func (m *Machine) JournalBytes(queue string) uint64 {
 	if q := m.queueNames[queue]; q == nil || q.settings.MaxBytes == 0 {
 		return 0
@@ -402,14 +385,14 @@ func (m *Machine) JournalBytes(queue string) uint64 {
 	return 0
 }
 
-// FullestQuota returns the limit on memory or payloads that a queue's tasks are closest to or furthest beyond, including the queue's own
-// max_bytes. It returns false if there is no such limit.
+// FullestQuota returns the limit on memory or payloads that a queue's tasks are closest to or furthest beyond. It returns false if
+// there is no such limit.
 func (m *Machine) FullestQuota(queue string) (fullest QuotaError, ok bool) {
 	q := m.queueNames[queue]
 	if q == nil {
 		return fullest, false
 	}
-	for _, quota := range m.withQueueLimit(q.quotas, queue) {
+	for _, quota := range q.quotas {
 		for _, limit := range [...]QuotaLimit{LimitMemory, LimitPayloads} {
 			if e := quota.Describe(limit); e.Max != 0 && (!ok || e.Percent() > fullest.Percent()) {
 				fullest, ok = e, true

@@ -169,7 +169,7 @@ func (q Queue) Table(t *Table, now time.Time) {
 	t.Pair("live tasks", usage(q.live(), q.Settings.MaxTasks, func(n uint64) string { return fmt.Sprint(n) }))
 	t.Pair("live payloads", usage(q.LiveBytes, q.Settings.MaxBytes, Size))
 	if q.JournalBytes > 0 {
-		t.Pair("with journals", usage(q.LiveBytes+q.JournalBytes, q.Settings.MaxBytes, Size))
+		t.Pair("with journals", Size(q.LiveBytes+q.JournalBytes))
 	}
 	for i := range q.Quotas {
 		t.Pair("quota", q.Quotas[i].summary())

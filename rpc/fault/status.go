@@ -205,9 +205,6 @@ const reasonQuota = "quota_exceeded"
 // quotaStatus converts the refusal by a quota. Only the limits that a client can wait for have a retry delay, because clients retry those
 // automatically. They share their reasons with the corresponding limits of tokens and of the cluster.
 func quotaStatus(e *task.QuotaError) *status.Status {
-	if e.OfQueue {
-		return withInfo(codes.ResourceExhausted, codeStatus[task.QueueFull].reason, e.Error(), nil)
-	}
 	meta := map[string]string{"quota": e.Pattern, "limit": string(e.Limit)}
 	if e.Limit == task.LimitRate {
 		return withRetry(withInfo(codes.ResourceExhausted, "rate_limited", e.Error(), meta), e.RetryAfter)

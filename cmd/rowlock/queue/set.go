@@ -70,7 +70,7 @@ func (s *setFlags) add(flags *pflag.FlagSet) {
 	flags.Uint64Var(&s.settings.RetentionTasks, "retention-tasks", 0, "maximum number of finished tasks to keep; 0 is no limit")
 	flags.Uint64Var(&s.settings.MaxTasks, "max-tasks", 0,
 		"reject new tasks above this many live tasks, excluding dead letters; 0 is no limit")
-	flags.Var(&s.maxBytes, "max-bytes", "reject new tasks above this total size of payloads and journals, such as 512MiB; 0 is no limit")
+	flags.Var(&s.maxBytes, "max-bytes", "reject new tasks above this total size of payloads, such as 512MiB; 0 is no limit")
 	flags.StringVar(&s.settings.DeadLetterQueue, "dead-letter-queue", "", "queue that receives this queue's dead letters, or none")
 	s.backoff.Add(flags)
 	s.limits.add(flags)
