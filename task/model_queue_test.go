@@ -116,7 +116,7 @@ func (m *model) debounce(q *modelQueue, t *modelTask, n task.NewTask) task.Item 
 		return task.Item{ID: t.ID, Code: task.QueueFull}
 	}
 	t.Payload, t.PayloadLen = n.Payload, uint32(len(n.Payload))
-	if m.level >= 6 {
+	if m.level == 6 || m.level > 6 && len(n.Labels) > 0 {
 		t.Labels = n.Labels
 	}
 	runAt := n.RunAt

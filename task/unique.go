@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
+	"strings"
 )
 
 // uniqueKey is the first half of the SHA-256 of a queue number and a user's key. The hash makes deliberate collisions impractical, and the
@@ -194,13 +195,31 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	}
 	m.touch(s, r)
 	m.replacePayload(q, r, t.Payload)
-	if c := m.coldOf(r); m.level >= levelPayloadKeepsMeaning && !slices.Equal(c.labels, t.Labels) {
-		c.labels = t.Labels
+	c := m.coldOf(r)
+	if labels := m.debouncedLabels(c.labels, t.Labels); !slices.Equal(c.labels, labels) {
+		c.labels = labels
 		m.setCold(r, c)
 		m.summaryIndex.setLabels(s, m.labelBitsOf(r))
 	}
 	m.postpone(s, r, t)
 	return Item{ID: r.id, Code: Existing, State: r.state}, true
+}
+
+// levelDebounceKeepsLabels is the level from which a debounce without labels keeps the task's labels.
+const levelDebounceKeepsLabels = level7
+
+// typesLabel is the prefix of the labels in which the TypeScript SDK describes a payload. They would misdescribe the next payload.
+const typesLabel = "rowlock.types"
+
+// debouncedLabels returns a task's labels after a debounce with the given labels.
+func (m *Machine) debouncedLabels(old, given []Label) []Label {
+	switch {
+	case m.level < levelPayloadKeepsMeaning:
+		return old
+	case m.level < levelDebounceKeepsLabels || len(given) > 0:
+		return given
+	}
+	return slices.DeleteFunc(slices.Clone(old), func(l Label) bool { return strings.HasPrefix(l.Key, typesLabel) })
 }
 
 // postpone moves a debounced task to the run time of t, but no later than t.MaxWait after the task's own enqueue, and no earlier than the

@@ -2,7 +2,9 @@ package clienttest
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -83,8 +85,13 @@ func (k *storedTask) join(batch string) {
 
 // debounce gives k the payload and labels of t, and postpones it. Its remaining time to live counts from the new run time.
 func (s *store) debounce(k *storedTask, t *rowlockv1.NewTask) {
-	k.request.Payload, k.request.Labels = t.GetPayload(), t.GetLabels()
-	k.task.Payload, k.task.PayloadBytes, k.task.Labels = t.GetPayload(), uint32(len(t.GetPayload())), t.GetLabels()
+	labels := t.GetLabels()
+	if len(labels) == 0 {
+		labels = maps.Clone(k.task.GetLabels())
+		maps.DeleteFunc(labels, func(key, _ string) bool { return strings.HasPrefix(key, "rowlock.types") })
+	}
+	k.request.Payload, k.request.Labels = t.GetPayload(), labels
+	k.task.Payload, k.task.PayloadBytes, k.task.Labels = t.GetPayload(), uint32(len(t.GetPayload())), labels
 	delay, before := duration(t.GetDelaySeconds()), max(time.Until(k.runAt), 0)
 	if limit := t.GetDebounceMaxSeconds(); limit > 0 {
 		delay = max(min(delay, duration(limit)-time.Since(k.task.GetEnqueuedAt().AsTime())), 0)

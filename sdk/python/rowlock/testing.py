@@ -538,7 +538,8 @@ class Memory:
 
     def _debounce(self, t: _Stored, message: dict[str, Any]) -> None:
         """Give a waiting task a new payload and labels, and postpone it together with its expiry."""
-        t.message |= {"payload": message.get("payload", ""), "labels": dict(message.get("labels", {}))}
+        kept = {key: value for key, value in t.message.get("labels", {}).items() if not key.startswith("rowlock.types")}
+        t.message |= {"payload": message.get("payload", ""), "labels": dict(message.get("labels") or kept)}
         delay = min(message["delay_seconds"], t.enqueued + (message.get("debounce_max_seconds") or math.inf) - self._time())
         if delay > 0 or t.state != "pending":
             t.expires += max(delay, 0.0) - max(t.due - self._journals.clock.now, 0.0)

@@ -341,6 +341,8 @@ export class Memory implements Caller {
 
   /** Gives a waiting task a new payload and labels, and postpones it. Its remaining time to live counts from the new run time. */
   #debounce(t: Stored, { payload = "", labels = {}, delay_seconds = 0, debounce_max_seconds }: ApiNewTask): void {
+    if (Object.keys(labels).length === 0)
+      labels = Object.fromEntries(Object.entries(t.labels ?? {}).filter(([key]) => !key.startsWith("rowlock.types")));
     Object.assign(t, { payload, labels, given: { ...t.given, payload, labels } });
     const [now, before] = [this.now, Date.parse(t.run_at)];
     const limit = Date.parse(t.enqueued_at) + (debounce_max_seconds || Number.POSITIVE_INFINITY) * 1000;
