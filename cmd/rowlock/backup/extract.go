@@ -23,7 +23,7 @@ func extractCommand(p *cli.Program) *cobra.Command {
 No server is required. The backup is copied and verified first, and rejected if it is corrupt. --from is an
 archive or a backup destination. For a destination, the latest state is used unless you pass --to-time or
 --to-index. That state includes any deletions, so the command lists the last ones with the --to-index that
-precedes each, and exits with code 3 if no task matches after one.
+precedes each. An empty selection is not an error.
 
 Live tasks are selected by default. Use --state to include completed or cancelled tasks, which are listed
 last. Ages in --where are relative to the time of the backup.

@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/store/extract"
 	"github.com/rowlock/rowlock/task"
 )
 
-// explain tells the user why tasks may be missing from the selection. If nothing is selected from a state that follows a deletion, it
-// fails, because that is almost certainly not the state that the user wants.
+// explain tells the user why tasks may be missing from the selection.
 func (b *backupTasks) explain(ctx context.Context) error {
 	found, err := b.matches(ctx, b.sel)
 	if err != nil {
@@ -28,11 +26,7 @@ func (b *backupTasks) explain(ctx context.Context) error {
 	for _, line := range describeDeletions(b.deletions) {
 		fmt.Fprintf(b.p.Stderr, "The state includes %s\n", line)
 	}
-	switch {
-	case found:
-	case len(b.deletions) > 0:
-		return cli.Exitf(cli.ExitNotFound, "the latest state follows a deletion: repeat the command with --to-index %d", b.deletions[0].ToIndex)
-	default:
+	if !found && len(b.deletions) == 0 {
 		fmt.Fprintln(b.p.Stderr, "For an earlier state, pass a destination with --to-time or --to-index; 'rowlock backup coverage' lists the ranges.")
 	}
 	return nil
