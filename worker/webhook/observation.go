@@ -40,7 +40,7 @@ func (c Config) observeStatus(code int) observation {
 	return observation{kind: working}
 }
 
-// observeError classifies a request that got no response. connecting is set if it was waiting for a connection and had not been sent.
+// observeError classifies a request that got no response. connecting is set if it was still waiting for a connection.
 func observeError(ctx context.Context, err error, connecting bool) observation {
 	var (
 		file *outbound.FileError

@@ -150,11 +150,11 @@ func (e *endpoint) call(ctx context.Context, t *worker.RawTask) error {
 func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
 	defer cancel()
-	var connecting, sent atomic.Bool // a redirect or a retry by the transport connects again
+	var connecting, responded atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn:      func(string) { connecting.Store(!sent.Load()) },
-		WroteHeaders: func() { sent.Store(true) },
-		GotConn:      func(httptrace.GotConnInfo) { connecting.Store(false) },
+		GetConn:              func(string) { connecting.Store(true) },
+		GotFirstResponseByte: func() { responded.Store(true) },
+		GotConn:              func(httptrace.GotConnInfo) { connecting.Store(false) },
 	})
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, e.URL, bytes.NewReader(t.Payload))
 	if err != nil {
@@ -168,7 +168,11 @@ func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, er
 	resp, err := e.Client.Do(req)
 	if err != nil {
 		err = outbound.WithoutURL(err)
-		return observeError(ctx, err, connecting.Load()), fmt.Errorf("webhook: POST to %s://%s: %w", e.url.Scheme, e.url.Host, err)
+		seen := observeError(ctx, err, connecting.Load())
+		if responded.Load() && seen.kind == unreachable { // the handler ran, and redirected to an unreachable address
+			seen.kind = failing
+		}
+		return seen, fmt.Errorf("webhook: POST to %s://%s: %w", e.url.Scheme, e.url.Host, err)
 	}
 	defer func() {
 		_, _ = io.CopyN(io.Discard, resp.Body, drainBytes) // allows the connection to be reused
