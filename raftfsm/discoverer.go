@@ -14,7 +14,7 @@ type Description struct {
 	// Address is the Raft address, and API is the address for clients.
 	Address, API string
 	Version      string
-	// FeatureLevel is the highest feature level that the member supports.
+	// FeatureLevel is the highest feature level that the member supports and allows; see Config.MaxFeatureLevel.
 	FeatureLevel uint32
 	// LastIndex and LastTerm identify the end of the member's log. AppliedIndex is the last entry that it has applied.
 	LastIndex, LastTerm, AppliedIndex uint64
@@ -54,7 +54,7 @@ func (n *Node) Describe() Description {
 		NodeID: n.identity.NodeID, ServerID: string(identity.ServerID(n.identity)), ClusterID: n.identity.ClusterID,
 		Address: n.network.Addr().String(), LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(),
 		AppliedIndex: n.replica.applied.index.Load(), Held: n.heldStandby.Load(), Checksums: n.Checksums(),
-		FeatureLevel: n.config.SupportedLevel,
+		FeatureLevel: max(n.config.allowedLevel(), n.replica.level()),
 	}
 	_, d.LastContact = n.Lag()
 	c := n.condition()

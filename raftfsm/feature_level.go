@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -16,13 +17,18 @@ import (
 // levelEvery is how often the leader checks whether the feature level can be raised.
 const levelEvery = 500 * time.Millisecond
 
+// allowedLevel returns the highest feature level to which this member lets the cluster rise.
+func (c *Config) allowedLevel() uint32 {
+	return min(c.SupportedLevel, cmp.Or(c.MaxFeatureLevel, c.SupportedLevel))
+}
+
 // leveler raises the cluster's feature level while this member leads. It chooses the highest level that all members, including standbys,
 // have recently reported. A member that is down prevents any raise, because it may return with its old version.
 //
 // It maintains the invariant that every member, including one that is joining, supports the cluster's level.
 type leveler struct {
 	self        raft.ServerID
-	supported   uint32 // highest level that this member supports
+	supported   uint32 // highest level that this member supports and allows
 	level       func() uint32
 	servers     func() []raft.Server
 	peerMonitor *peerMonitor
@@ -34,7 +40,7 @@ type leveler struct {
 	proposed atomic.Uint32 // level that is proposed but not yet applied, or 0
 }
 
-// run raises the level when possible, until ctx is done or the level is the highest that this version supports.
+// run raises the level when possible, until ctx is done or the level is the highest that this member allows.
 func (l *leveler) run(ctx context.Context) {
 	tick := time.NewTicker(levelEvery)
 	defer tick.Stop()

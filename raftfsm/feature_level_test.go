@@ -75,6 +75,21 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 	}
 }
 
+// TestMaxFeatureLevel checks that the setting holds the level, and that it has no effect once the level has risen.
+func TestMaxFeatureLevel(t *testing.T) {
+	dir := t.TempDir()
+	for _, row := range []struct{ held, want uint32 }{{5, 5}, {6, 6}, {5, 6}, {99, task.SupportedLevel}} {
+		c := testConfig(t, dir)
+		c.MaxFeatureLevel = row.held
+		m := startReady(t, c)
+		propose(t, m.Node, enqueue("q", 1))
+		if level, reported := m.replica.level(), m.Describe().FeatureLevel; level != row.want || reported != row.want {
+			t.Errorf("held at %d: got level %d and %d reported to the leader, want %d", row.held, level, reported, row.want)
+		}
+		m.close(t)
+	}
+}
+
 // TestOldMemberIsRefused checks that a version that does not support the cluster's feature level cannot join, apply entries or open the
 // state.
 func TestOldMemberIsRefused(t *testing.T) {

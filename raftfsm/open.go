@@ -203,7 +203,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 func (n *Node) assembleLeaderDuties(clk *clock.Clock, log *compactor) {
 	c := n.config
 	n.leadership.leveler = &leveler{
-		self: identity.ServerID(n.identity), supported: c.SupportedLevel, level: n.replica.level, servers: n.servers, peerMonitor: n.peerMonitor,
+		self: identity.ServerID(n.identity), supported: c.allowedLevel(), level: n.replica.level, servers: n.servers, peerMonitor: n.peerMonitor,
 		submit: n.proposer.submit, logger: c.Logger,
 	}
 	n.leadership.operations = query.NewRunner(n.view, n.quotas.admitting(n.checkpoints.throttled(n.proposer.submit)), clk, c.Logger)

@@ -32,6 +32,8 @@ type Status struct {
 	StateTime     task.Time
 	// FeatureLevel is the cluster's feature level as known to this member. SupportedLevel is the highest level that this member supports.
 	FeatureLevel, SupportedLevel uint32
+	// MaxFeatureLevel is Config.MaxFeatureLevel.
+	MaxFeatureLevel uint32
 	// LastContact is when this member last heard from the leader. It is zero on the leader.
 	LastContact time.Time
 	Condition
@@ -56,8 +58,8 @@ func (n *Node) Status() Status {
 		Term: n.raft.CurrentTerm(), LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(),
 		AppliedIndex: n.replica.applied.index.Load(), DurableIndex: n.store.Position().Index, LogBytes: n.log.Bytes(),
 		StateBytes:     n.store.Bytes(),
-		SupportedLevel: n.config.SupportedLevel,
-		Condition:      n.condition(),
+		SupportedLevel: n.config.SupportedLevel, MaxFeatureLevel: n.config.MaxFeatureLevel,
+		Condition: n.condition(),
 	}
 	if n.raft.State() != raft.Leader {
 		s.LastContact = n.raft.LastContact()

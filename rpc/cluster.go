@@ -49,6 +49,9 @@ func (s *clusterService) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.G
 		StateTime: message.Timestamp(st.StateTime), Founded: st.LastIndex > 0,
 		Self: &pb.Member{Id: st.NodeID, ServerId: st.ServerID, Address: st.Address}, Condition: members.ViewCondition(&st.Condition),
 	}
+	if st.MaxFeatureLevel != 0 {
+		out.MaxFeatureLevel = &st.MaxFeatureLevel
+	}
 	for _, m := range st.Members {
 		if m.Leader {
 			out.LeaderId = m.NodeID

@@ -21,6 +21,7 @@ type Cluster struct {
 	Version         string     `json:"version"`
 	FeatureLevel    uint32     `json:"feature_level"`
 	SupportedLevel  uint32     `json:"supported_level"`
+	MaxFeatureLevel uint32     `json:"max_feature_level,omitempty"`
 	StateTime       *time.Time `json:"state_time"`
 	LiveTasks       uint64     `json:"live_tasks"`
 	StateBytes      uint64     `json:"state_bytes"`
@@ -127,7 +128,7 @@ func NewCluster(s *rowlockv1.GetStatusResponse) Cluster {
 		ClusterID: s.GetClusterId(), NodeID: s.GetNodeId(), Role: s.GetRole(), LeaderID: s.GetLeaderId(), LeaderAddress: s.GetLeaderAddress(),
 		Term: s.GetTerm(), CommitIndex: s.GetCommitIndex(), AppliedIndex: s.GetAppliedIndex(), CheckpointIndex: s.GetCheckpointIndex(),
 		Version: s.GetVersion(), FeatureLevel: s.GetFeatureLevel(), SupportedLevel: s.GetSupportedLevel(), StateTime: stamp(s.GetStateTime()), LiveTasks: s.GetLiveTasks(),
-		StateBytes: s.GetStateBytes(), LogBytes: s.GetLogBytes(), Degraded: s.GetDegraded(), Members: []Member{},
+		StateBytes: s.GetStateBytes(), LogBytes: s.GetLogBytes(), Degraded: s.GetDegraded(), Members: []Member{}, MaxFeatureLevel: s.GetMaxFeatureLevel(),
 		SuspendedSince: stamp(s.GetSuspendedSince()), SuspendedWhy: s.GetSuspendedWhy(), Timeline: newTimeline(s.GetTimeline()),
 	}
 	for _, m := range s.GetMembers() {
@@ -145,6 +146,9 @@ func (c Cluster) Table(t *Table, now time.Time) {
 	t.Pair("log", fmt.Sprintf("committed %d, applied %d, in the state file %d; %s", c.CommitIndex, c.AppliedIndex, c.CheckpointIndex, Size(c.LogBytes)))
 	t.Pair("state", fmt.Sprintf("%s live, %s", Count(c.LiveTasks, "task"), Size(c.StateBytes)))
 	t.Pair("feature level", fmt.Sprintf("%d; this member supports %d", c.FeatureLevel, c.SupportedLevel))
+	if c.MaxFeatureLevel != 0 {
+		t.Pair("max feature level", fmt.Sprint(c.MaxFeatureLevel))
+	}
 	t.Pair("state time", Clock(c.StateTime, now))
 	t.Pair("timeline", c.Timeline.text(now))
 	t.Pair("suspended", c.suspension(now))

@@ -373,6 +373,8 @@ type GetStatusResponse struct {
 	Self    *Member `protobuf:"bytes,19,opt,name=self,proto3" json:"self,omitempty"`
 	// The highest feature level that the responding member supports.
 	SupportedLevel uint32 `protobuf:"varint,20,opt,name=supported_level,json=supportedLevel,proto3" json:"supported_level,omitempty"`
+	// The responding member's --max-feature-level, if it is set. The cluster's feature level does not rise above it.
+	MaxFeatureLevel *uint32 `protobuf:"varint,24,opt,name=max_feature_level,json=maxFeatureLevel,proto3,oneof" json:"max_feature_level,omitempty"`
 	// When and why the cluster was suspended. A cluster is suspended from a restore until ResumeCluster. Unset otherwise.
 	SuspendedSince *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=suspended_since,json=suspendedSince,proto3" json:"suspended_since,omitempty"`
 	SuspendedWhy   string                 `protobuf:"bytes,22,opt,name=suspended_why,json=suspendedWhy,proto3" json:"suspended_why,omitempty"`
@@ -553,6 +555,13 @@ func (x *GetStatusResponse) GetSelf() *Member {
 func (x *GetStatusResponse) GetSupportedLevel() uint32 {
 	if x != nil {
 		return x.SupportedLevel
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetMaxFeatureLevel() uint32 {
+	if x != nil && x.MaxFeatureLevel != nil {
+		return *x.MaxFeatureLevel
 	}
 	return 0
 }
@@ -2725,7 +2734,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x04team\x18\a \x01(\tR\x04team\x12\x16\n" +
 	"\x06queues\x18\b \x01(\tR\x06queues\"\x16\n" +
 	"\x14RecordActionResponse\"\x12\n" +
-	"\x10GetStatusRequest\"\x98\b\n" +
+	"\x10GetStatusRequest\"\xdf\b\n" +
 	"\x11GetStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2751,14 +2760,16 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\bdegraded\x18\x11 \x01(\tR\bdegraded\x12\x18\n" +
 	"\afounded\x18\x12 \x01(\bR\afounded\x12&\n" +
 	"\x04self\x18\x13 \x01(\v2\x12.rowlock.v1.MemberR\x04self\x12'\n" +
-	"\x0fsupported_level\x18\x14 \x01(\rR\x0esupportedLevel\x12C\n" +
+	"\x0fsupported_level\x18\x14 \x01(\rR\x0esupportedLevel\x12/\n" +
+	"\x11max_feature_level\x18\x18 \x01(\rH\x00R\x0fmaxFeatureLevel\x88\x01\x01\x12C\n" +
 	"\x0fsuspended_since\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x0esuspendedSince\x12#\n" +
 	"\rsuspended_why\x18\x16 \x01(\tR\fsuspendedWhy\x120\n" +
 	"\btimeline\x18\x17 \x01(\v2\x14.rowlock.v1.TimelineR\btimeline\x123\n" +
 	"\aarchive\x18\x1e \x01(\v2\x19.rowlock.v1.ArchiveStatusR\aarchive\x12!\n" +
 	"\fhttp_address\x18\x1f \x01(\tR\vhttpAddress\x127\n" +
 	"\twall_time\x18  \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x123\n" +
-	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\"\xf1\x02\n" +
+	"\tcondition\x18! \x01(\v2\x15.rowlock.v1.ConditionR\tconditionB\x14\n" +
+	"\x12_max_feature_level\"\xf1\x02\n" +
 	"\tCondition\x12\x1a\n" +
 	"\bdegraded\x18\x01 \x01(\tR\bdegraded\x12\x14\n" +
 	"\x05unfit\x18\x02 \x01(\tR\x05unfit\x12\x12\n" +
@@ -3069,6 +3080,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 	file_rpc_rowlockv1_archive_proto_init()
 	file_rpc_rowlockv1_health_proto_init()
 	file_rpc_rowlockv1_output_proto_init()
+	file_rpc_rowlockv1_cluster_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

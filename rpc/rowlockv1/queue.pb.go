@@ -59,7 +59,7 @@ type QueueSettings struct {
 	// The maximum number of live tasks, excluding dead letters. Further tasks are refused with RESOURCE_EXHAUSTED (queue_full). The default
 	// is no limit.
 	MaxTasks uint64 `protobuf:"varint,16,opt,name=max_tasks,json=maxTasks,proto3" json:"max_tasks,omitempty"`
-	// The maximum total size of the payloads and journals of those tasks. The default is no limit.
+	// The maximum total size of the payloads of those tasks. The default is no limit.
 	MaxBytes uint64 `protobuf:"varint,17,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// The queue that receives this queue's dead letters. By default, they stay in this queue.
 	DeadLetterQueue string `protobuf:"bytes,18,opt,name=dead_letter_queue,json=deadLetterQueue,proto3" json:"dead_letter_queue,omitempty"`
@@ -313,7 +313,7 @@ type Queue struct {
 	Workers uint32 `protobuf:"varint,17,opt,name=workers,proto3" json:"workers,omitempty"`
 	// The payload size of live tasks, excluding dead letters.
 	LiveBytes uint64 `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
-	// The size of their journals, which also counts toward max_bytes. GetQueue sets it if the queue has that limit and journals.
+	// The size of their journals, which does not count toward max_bytes. GetQueue sets it if the queue has that limit and journals.
 	JournalBytes  *uint64      `protobuf:"varint,19,opt,name=journal_bytes,json=journalBytes,proto3,oneof" json:"journal_bytes,omitempty"`
 	Health        *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -94,7 +94,8 @@ const (
 	// Cancel the existing task unless it is running, and accept the new task.
 	UniqueMode_replace UniqueMode = 3
 	// Replace the existing task's payload and labels, postpone it by delay_seconds, and return it. If it is running or of another kind, the
-	// new task is accepted and takes over the key. Below feature level 6, labels are kept and kinds are not compared.
+	// new task is accepted and takes over the key. From feature level 7, a request without labels keeps the existing labels.
+	// Below level 6, labels are kept and kinds are not compared.
 	UniqueMode_debounce UniqueMode = 4
 )
 

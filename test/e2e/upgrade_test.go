@@ -52,7 +52,7 @@ func (c *testCluster) awaitLevel(i int, level uint32) {
 }
 
 // TestUpgrade upgrades a cluster of each release one member at a time, under load. The feature level rises only after the last member
-// is upgraded, and the old version is refused from then on. If the level stays the same, a member can return to the old version.
+// is upgraded and no longer holds it, and the old version is refused from then on. Until then, a member can return to the old version.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	releases, err := process.Releases(t.Context())
@@ -88,6 +88,13 @@ func upgradeFrom(t *testing.T, commit string) {
 		orders = startDurableOrders(t, api, 4)
 	}
 	c.binary = binary
+	hold := []string{fmt.Sprint("ROWLOCK_MAX_FEATURE_LEVEL=", was)}
+	c.Customize = func(i int, cmd *cluster.Command) {
+		cmd.Path = c.binary
+		if i == 0 {
+			cmd.Env = append(cmd.Env, hold...)
+		}
+	}
 	for i := range 3 {
 		for through := range 3 {
 			if level, _ := c.levels(through); level != was {
@@ -108,6 +115,16 @@ func upgradeFrom(t *testing.T, commit string) {
 		if orders != nil {
 			orders.advance()
 		}
+	}
+	_, report, _, err := process.Run(limited(t), binary, process.Options{Args: []string{"doctor", "--addr", c.Members[0].API}})
+	if want := fmt.Sprint("held at ", was); was < is && !strings.Contains(report, want) {
+		t.Errorf("doctor: got %s (%v), want %q", report, err, want)
+	}
+	for _, c.binary = range []string{released, binary} { // a rollback with the setting, then an upgrade without it
+		stop(t, c.Node(0).Process)
+		c.start(0)
+		c.voters(1, 3)
+		hold = nil
 	}
 	for i := range 3 {
 		c.awaitLevel(i, is)

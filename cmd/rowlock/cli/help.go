@@ -30,7 +30,7 @@ var (
 	}
 	serverSections = []helpSection{
 		{title: "Flags"},
-		{"Membership", `node-id|advertise-host|join|bootstrap-expect|max-voters|leave-on-stop|shutdown-delay|raft-profile|statefulset.*`},
+		{"Membership", `node-id|advertise-host|join|bootstrap-expect|max-voters|max-feature-level|leave-on-stop|shutdown-delay|raft-profile|statefulset.*`},
 		{"Access", `tls-.*|oidc-.*|credentials-dir|bootstrap-token-file|accept-anonymous|http-allowed-hosts|insecure|audit-.*`},
 		{OwnTasks, `queues|kinds|concurrency|exec|http|pool|name|labels|grace-period|snooze|busy-for|send-output|payload-keys|refuse-plain-payloads|max-running`},
 		{"Logs and metrics", `log-(file|files|size|age|level|format)|metrics-queues|otlp-endpoint|pprof`},

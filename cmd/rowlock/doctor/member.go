@@ -80,6 +80,7 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 	}
 	d.add(grade, "round trip", addr, fix, "%s to %s", span(trip), id)
 	d.version(m)
+	d.checkHeldLevel(m)
 	d.clock(m)
 	d.checkAgreedTime(m)
 	if reason := otherProblems(m); !d.checkDiskFull(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
@@ -140,6 +141,20 @@ func (d *Doctor) version(m *member) {
 		return
 	}
 	d.good("version", id, "%s, feature level %d of %d", v, m.status.GetFeatureLevel(), m.status.GetSupportedLevel())
+}
+
+// checkHeldLevel reports a --max-feature-level that withholds features, or that was set after the level had risen.
+func (d *Doctor) checkHeldLevel(m *member) {
+	s := m.status
+	switch held := s.GetMaxFeatureLevel(); {
+	case held == 0 || held >= s.GetSupportedLevel():
+	case held < s.GetFeatureLevel():
+		d.add(Warning, "feature level", s.GetNodeId(), "remove the setting; to return to that level, restore a backup",
+			"--max-feature-level is %d, but the cluster is already at level %d", held, s.GetFeatureLevel())
+	default:
+		d.add(Warning, "feature level", s.GetNodeId(), "when you no longer need to roll back, restart the member without the setting",
+			"held at %d by --max-feature-level; this version supports %d", held, s.GetSupportedLevel())
+	}
 }
 
 func (d *Doctor) clock(m *member) {

@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/statefulset"
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/task"
 )
 
 // ServerCommand returns the 'rowlock server' command.
@@ -77,6 +78,7 @@ type memberFlags struct {
 	join            []string
 	bootstrapExpect int
 	maxVoters       int
+	maxFeatureLevel uint32
 	leaveOnStop     bool
 	statefulSet     string
 	replicas        *statefulset.Set // resolved from statefulSet; nil if that is empty
@@ -93,6 +95,8 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 		"API addresses of some or all members, host[:port],…; a DNS name expands to all its addresses")
 	flags.IntVar(&m.bootstrapExpect, "bootstrap-expect", 0, "total number of servers that bootstrap a new cluster if --join finds none")
 	flags.IntVar(&m.maxVoters, "max-voters", 5, "number of voters up to which standbys are promoted automatically")
+	flags.Uint32Var(&m.maxFeatureLevel, "max-feature-level", 0,
+		"keep the cluster's feature level from rising above this, so that an upgrade can be rolled back; 0 is no limit")
 	flags.BoolVar(&m.leaveOnStop, "leave-on-stop", false, "leave the cluster on SIGTERM")
 	flags.StringVar(&m.statefulSet, "statefulset", "",
 		"Kubernetes StatefulSet (NAMESPACE/NAME) to follow, so that members leave on scale-down; requires read access")
@@ -102,7 +106,7 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&m.raftProfile, "raft-profile", profileDefault,
 		"election timing, the same on all members: 'default' tolerates slow disks and busy hosts, 'fast' fails over sooner")
 	cli.Settings(flags, "node-id", "advertise-host", "join", "bootstrap-expect", "max-voters", "leave-on-stop", "statefulset",
-		"statefulset-revision", "shutdown-delay", "raft-profile")
+		"statefulset-revision", "shutdown-delay", "raft-profile", "max-feature-level")
 }
 
 // Values of --raft-profile.
@@ -135,6 +139,8 @@ func (m *memberFlags) complete() error {
 		return cli.Usagef("--bootstrap-expect %d requires --join with the addresses of the other servers", m.bootstrapExpect)
 	case m.maxVoters < 1:
 		return cli.Usagef("--max-voters %d: want at least 1", m.maxVoters)
+	case m.maxFeatureLevel != 0 && m.maxFeatureLevel < task.LevelFeatures:
+		return cli.Usagef("--max-feature-level %d: want at least %d, or 0 for no limit", m.maxFeatureLevel, task.LevelFeatures)
 	case m.shutdownDelay < 0:
 		return cli.Usagef("--shutdown-delay %s: want 0 or more", m.shutdownDelay)
 	case m.raftProfile != profileDefault && m.raftProfile != profileFast:
