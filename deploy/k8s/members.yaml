@@ -68,7 +68,7 @@ spec:
               app.kubernetes.io/component: member
       containers:
         - name: rowlock
-          image: rowlock:0.4.0
+          image: rowlock:0.5.0
           imagePullPolicy: IfNotPresent
           args:
             - server

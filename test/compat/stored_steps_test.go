@@ -40,15 +40,10 @@ func (s *stored) resumeTasks(data string) {
 	if data == "restored" {
 		s.command("cluster", "resume")
 	}
-	ids := map[string]string{}
-	var tasks []struct {
-		ID   string `json:"id"`
-		Kind string `json:"kind"`
+	if s.mailboxes {
+		s.resumeCarts()
 	}
-	s.decode(s.command("task", "list", "--queue", "orders", "-o", "json"), &tasks)
-	for _, t := range tasks {
-		ids[t.Kind] = t.ID
-	}
+	ids := s.idsByKind("orders")
 	worker := s.work("orders", "sh order.sh")
 	s.command("task", "signal", ids["signal"], "approval", "--payload", `"yes"`)
 	if got, want := s.result(ids["signal"]), `42 "yes"`; got != want {
@@ -75,6 +70,36 @@ func (s *stored) resumeTasks(data string) {
 	if got, want := string(readFile(s.t, s.path("steps.log"))), "new echo\nnew seq\n"; got != want {
 		s.t.Errorf("steps that ran: got %q, want %q", got, want)
 	}
+}
+
+// resumeCarts runs cart.sh for a task with two stored messages, and for a task in the middle of its compensation.
+func (s *stored) resumeCarts() {
+	ids := s.idsByKind("carts")
+	defer s.work("carts", "sh cart.sh").Kill()
+	s.command("task", "signal", ids["open"], "go")
+	if got, want := s.result(ids["open"]), `"item-1" "item-2"`; got != want {
+		s.t.Errorf("result of the open cart: got %q, want %q", got, want)
+	}
+	s.command("task", "signal", ids["leaving"], "release")
+	s.await("the other cart is cancelled", func() bool {
+		return strings.Contains(string(s.command("task", "list", "--queue", "carts", "--state", "cancelled")), ids["leaving"])
+	})
+	if got := string(s.command("task", "steps", ids["leaving"])); !strings.Contains(got, "undo") {
+		s.t.Errorf("steps of the cancelled cart: got %s, want the step undo", got)
+	}
+}
+
+func (s *stored) idsByKind(queue string) map[string]string {
+	ids := map[string]string{}
+	var tasks []struct {
+		ID   string `json:"id"`
+		Kind string `json:"kind"`
+	}
+	s.decode(s.command("task", "list", "--queue", queue, "-o", "json"), &tasks)
+	for _, t := range tasks {
+		ids[t.Kind] = t.ID
+	}
+	return ids
 }
 
 // traceSteps wraps the programs that order.sh runs as steps, so that each run appends a line to steps.log.

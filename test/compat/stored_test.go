@@ -29,12 +29,14 @@ type release struct {
 	directories []string // data directories: stopped cleanly, or copied from a running member
 	secured     bool     // it has tokens, alerts, an audit log, task output and an encrypted payload
 	suspended   bool     // it has tasks that are suspended in durable steps, and their handler, order.sh
+	mailboxes   bool     // it has a quota, tasks with mailboxes, and their handler, cart.sh
 }
 
 var releases = []release{
 	{version: "0.1.0", commit: "2580bfa", lastIndex: 68, directories: []string{"data"}},
 	{version: "0.2.0", commit: "2bdac1b", lastIndex: 54, directories: []string{"data", "killed"}, secured: true},
 	{version: "0.3.0", commit: "60da2105", lastIndex: 93, directories: []string{"data", "killed"}, secured: true, suspended: true},
+	{version: "0.4.0", commit: "e38f7f3d", lastIndex: 119, directories: []string{"data", "killed"}, secured: true, suspended: true, mailboxes: true},
 }
 
 // binary is built with the faultinject tag, which lets a test set its clock.
@@ -150,7 +152,11 @@ func (s *stored) checkListings() {
 		s.t.Fatal(err)
 	}
 	s.checkSubset("task", lines(was), lines(s.command("task", "export", "--state", "scheduled,blocked,pending,running,completed,cancelled,dead_letter")))
-	for _, kind := range []string{"queue", "schedule", "workflow", "batch"} {
+	kinds := []string{"queue", "schedule", "workflow", "batch"}
+	if s.mailboxes {
+		kinds = append(kinds, "quota")
+	}
+	for _, kind := range kinds {
 		was, err := os.ReadFile(s.path(strings.TrimSuffix(kind+"s", "hs") + map[bool]string{true: "hes"}[kind == "batch"] + ".json"))
 		if err != nil {
 			s.t.Fatal(err)
@@ -172,7 +178,9 @@ func (s *stored) checkSubset(at string, was, is any) {
 	case map[string]any:
 		is, _ := is.(map[string]any)
 		for key, value := range was {
-			s.checkSubset(at+" "+key, value, is[key])
+			if key != "duration_seconds" { // it grows while a run is unfinished
+				s.checkSubset(at+" "+key, value, is[key])
+			}
 		}
 	case []any:
 		is, _ := is.([]any)

@@ -13,17 +13,22 @@ import (
 	"testing"
 )
 
-// TestLevel5IsFrozen replays histories that version 0.3.0 recorded, and expects the same outcome of every entry. They come
+func TestLevel5IsFrozen(t *testing.T) { replayHistories(t, "testdata/level5.log.gz") }
+
+func TestLevel6IsFrozen(t *testing.T) { replayHistories(t, "testdata/level6.log.gz") }
+
+// replayHistories replays histories that a release recorded, and expects the same outcome of every entry. They come
 // from its own tests and from random commands, selected to cover the branches of Apply. If the test fails, the change needs a new feature
-// level. Do not record the file again: members of version 0.3.0 apply these entries the old way.
+// level. Do not record the file again: members of that release apply these entries the old way.
 //
 // The file has three kinds of lines:
 //
 //	history NAME                  starts an empty machine
 //	limit NAME VALUE...           calls the Tighten method of that name
 //	entry TERM INDEX HEX OUTCOME  applies an entry; see recordedHistory.apply for the outcome
-func TestLevel5IsFrozen(t *testing.T) {
-	histories := strings.Split(string(readGzip(t, "testdata/level5.log.gz")), "history ")[1:]
+func replayHistories(t *testing.T, path string) {
+	t.Helper()
+	histories := strings.Split(string(readGzip(t, path)), "history ")[1:]
 	if len(histories) < 50 {
 		t.Fatalf("got %d histories, want at least 50", len(histories))
 	}
@@ -112,6 +117,8 @@ func (h *recordedHistory) setLimit(fields []string) error {
 	switch fields[0] {
 	case "Tighten":
 		h.machine.Tighten()
+	case "TightenAudit":
+		h.machine.TightenAudit(values[0])
 	case "TightenEviction":
 		h.machine.TightenEviction(values[0])
 	case "TightenHeldBytes":
