@@ -126,7 +126,7 @@ func (e *endpoint) setClient() error {
 	case e.credentials.UsesTLS() && e.url.Scheme != "https":
 		return errors.New("a CA or client certificate requires an https URL")
 	case e.Client == nil:
-		e.Client = &http.Client{Transport: e.credentials.Transport(outbound.Config{KeepAlive: true, MaxIdle: maxIdle, HTTP2: true})}
+		e.Client = &http.Client{Transport: e.credentials.Transport(outbound.Config{KeepAlive: true, MaxIdle: maxIdle, HTTP2: true, Gzip: true})}
 	}
 	if e.Client.CheckRedirect == nil {
 		caller := *e.Client
