@@ -1,6 +1,7 @@
 package disktest
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -69,7 +70,14 @@ func (d *Disk) Remount(t testing.TB) {
 	if err := syscall.Unmount(d.Dir, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.mount(); err != nil {
+	// A mount namespace that another process has created in the meantime keeps the failed file system alive, and mount would reuse it.
+	// A copy of the image gets a loop device of its own.
+	old := d.image
+	d.image = filepath.Join(t.TempDir(), "image")
+	if out, err := exec.Command("cp", "--sparse=always", old, d.image).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if err := errors.Join(os.Remove(old), d.mount()); err != nil {
 		t.Fatal(err)
 	}
 }
