@@ -3,6 +3,7 @@ package webhook
 import (
 	"bytes"
 	"cmp"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -126,7 +127,7 @@ func (e *endpoint) setClient() error {
 	case e.credentials.UsesTLS() && e.url.Scheme != "https":
 		return errors.New("a CA or client certificate requires an https URL")
 	case e.Client == nil:
-		e.Client = &http.Client{Transport: e.credentials.Transport(outbound.Config{KeepAlive: true, MaxIdle: maxIdle, HTTP2: true, Gzip: true})}
+		e.Client = &http.Client{Transport: e.credentials.Transport(outbound.Config{KeepAlive: true, MaxIdle: maxIdle, HTTP2: true})}
 	}
 	if e.Client.CheckRedirect == nil {
 		caller := *e.Client
@@ -165,6 +166,10 @@ func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, er
 	if err != nil {
 		return observeError(ctx, err, false), fmt.Errorf("webhook: %w", err)
 	}
+	decode := req.Header.Get("Accept-Encoding") == ""
+	if decode {
+		req.Header.Set("Accept-Encoding", "gzip")
+	}
 	resp, err := e.Client.Do(req)
 	if err != nil {
 		err = outbound.WithoutURL(err)
@@ -178,12 +183,28 @@ func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, er
 		_, _ = io.CopyN(io.Discard, resp.Body, drainBytes) // allows the connection to be reused
 		_ = resp.Body.Close()
 	}()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, worker.ResultLimit+1))
+	body, err := readBody(resp, decode)
 	if err != nil {
 		return observation{}, fmt.Errorf("webhook: reading the answer: %w", err)
 	}
 	hide := func(text string) string { return redact(text, e.url, e.Header, added) }
 	return e.observeStatus(resp.StatusCode), e.outcome(t, resp, body, hide)
+}
+
+// readBody reads enough of a response to tell whether it exceeds worker.ResultLimit, and decompresses it if decode is set. It returns
+// invalid gzip data unchanged, because an error would repeat a task that has succeeded.
+func readBody(resp *http.Response, decode bool) ([]byte, error) {
+	const limit = worker.ResultLimit + 1
+	if !decode || !strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
+		return io.ReadAll(io.LimitReader(resp.Body, limit))
+	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, 2*limit)) // compression can enlarge data
+	if z, err := gzip.NewReader(bytes.NewReader(body)); err == nil {
+		if plain, err := io.ReadAll(io.LimitReader(z, limit)); err == nil {
+			body, resp.ContentLength = plain, -1
+		}
+	}
+	return body, err
 }
 
 func (c Config) setHeader(h http.Header, t *worker.RawTask) {

@@ -1,6 +1,7 @@
 package webhook_test
 
 import (
+	"compress/gzip"
 	"context"
 	"errors"
 	"io"
@@ -190,6 +191,23 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 	} {
 		if _, err := webhook.Handler(config); err == nil {
 			t.Errorf("%+v was accepted, want an error", config)
+		}
+	}
+}
+
+// TestCompressedResponse checks that a 2xx response completes the task, also if its body is not valid gzip data.
+func TestCompressedResponse(t *testing.T) {
+	var packed strings.Builder
+	z := gzip.NewWriter(&packed)
+	_, _ = io.WriteString(z, "paid")
+	_ = z.Close()
+	for body, want := range map[string]string{packed.String(): "paid", "Notice" + packed.String(): "Notice" + packed.String()} {
+		h := serve(t, webhook.Config{}, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Encoding", "gzip")
+			_, _ = io.WriteString(w, body)
+		})
+		if r := workertest.RunRaw(t, h, "job", nil); r.Kind != worker.Completed || string(r.Outcome.Result) != want {
+			t.Errorf("got %v with %q, want a completed task with %q", r.Kind, r.Outcome.Result, want)
 		}
 	}
 }

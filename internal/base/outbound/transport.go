@@ -36,15 +36,13 @@ type Config struct {
 	MaxIdle int
 	// HTTP2 uses HTTP/2 if an HTTPS server offers it.
 	HTTP2 bool
-	// Gzip requests compressed responses and decompresses them.
-	Gzip bool
 	// CheckAddress can refuse the IP address of a destination. It is optional, and does not apply to the proxy's own address.
 	CheckAddress func(netip.Addr) error
 	// Outage records network errors and server errors (5xx). It is optional.
 	Outage *Outage
 }
 
-// Transport is an http.RoundTripper for one service.
+// Transport is an http.RoundTripper for one service. It does not decompress responses.
 type Transport struct {
 	config Config
 	proxy  func(*url.URL) (*url.URL, error)
@@ -137,7 +135,7 @@ func (t *Transport) newBase(config *tls.Config) *http.Transport {
 		ForceAttemptHTTP2:   t.config.HTTP2,
 		TLSHandshakeTimeout: ConnectTimeout,
 		DisableKeepAlives:   !t.config.KeepAlive,
-		DisableCompression:  !t.config.Gzip,
+		DisableCompression:  true,
 		MaxIdleConnsPerHost: cmp.Or(t.config.MaxIdle, 16),
 		IdleConnTimeout:     time.Minute,
 	}
