@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// level5Server reports feature level 5, and implements nothing else.
+// level5Server reports feature level 5 and a time that is ahead, and implements nothing else.
 type level5Server struct {
 	rowlockv1.UnimplementedClusterServiceServer
 }
@@ -22,8 +22,12 @@ func (level5Server) GetStatus(context.Context, *rowlockv1.GetStatusRequest) (*ro
 	return &rowlockv1.GetStatusResponse{FeatureLevel: 5}, nil
 }
 
+func (level5Server) RewindTime(context.Context, *rowlockv1.RewindTimeRequest) (*rowlockv1.RewindTimeResponse, error) {
+	return &rowlockv1.RewindTimeResponse{Ahead: true}, nil
+}
+
 // TestOlderServerGetsNoFieldsThatItIgnores checks that requests are not sent if a server would cancel at once, repeat later steps, drop a
-// message or list all tasks instead.
+// message or list all tasks instead. A rewind of the time only gets a warning.
 func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 	t.Parallel()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -40,6 +44,9 @@ func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 		if code != cli.ExitRefused || !strings.Contains(stderr, want) {
 			t.Errorf("%s: got exit code %d and %q, want %d and %q", line, code, stderr, cli.ExitRefused, want)
 		}
+	}
+	if code, _, stderr := run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run"); code != 0 || !strings.Contains(stderr, "tasks early") {
+		t.Errorf("rewind-time: got exit code %d and %q, want 0 and a warning", code, stderr)
 	}
 	c, err := client.New(client.Config{Addrs: []string{listener.Addr().String()}})
 	if err != nil {

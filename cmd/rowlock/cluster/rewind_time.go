@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // maxLocalOffset is how far the servers' clocks may be from the local one before a rewind needs --force.
@@ -75,6 +76,10 @@ if the time is not ahead.`,
 				return err
 			}
 			v := newTimeRewind(resp, "would be set back")
+			if resp.GetAhead() && c.RequireFeatureLevel(ctx, task.LevelJumps, "a rewind") != nil {
+				fmt.Fprintf(p.Stderr, "Warning: below feature level %d, a rewind can run rescheduled and snoozed tasks early. "+
+					"First upgrade all members and remove --max-feature-level.\n", task.LevelJumps)
+			}
 			if *dryRun || !resp.GetAhead() {
 				return out.Print(v, v.table)
 			}
