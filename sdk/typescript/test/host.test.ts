@@ -29,6 +29,12 @@ describe("a signal in the middle of a task", { timeout: 240_000, concurrency: tr
     assert.deepEqual([t.state, t.attempt], ["completed", 1]);
   }
 
+  it("allows exitTimeout for the cleanup although a handler is still running", async () => {
+    const { program, exit } = await start("stuck");
+    program.kill("SIGTERM");
+    assert.deepEqual(await exit, [7, null]);
+  });
+
   for (const [queue, signal] of [
     ["server-term", "SIGTERM"],
     ["server-hup", "SIGHUP"],

@@ -50,7 +50,7 @@ export interface WorkerConfig {
   stopOn?: readonly NodeJS.Signals[] | undefined;
   /**
    * How long the process may continue once a signal that it does not listen to has stopped the worker.
-   * Default: `Infinity` if the program awaits `run`, otherwise 8 s.
+   * Default: 2 s if a handler is still running, `Infinity` if the program awaits `run`, otherwise 8 s.
    */
   exitTimeout?: Duration | undefined;
 }

@@ -302,12 +302,13 @@ export class Worker extends EventEmitter<WorkerEvents> {
 
   /** Ends the process, which was told to terminate, unless the handlers return or the process exits by itself first. */
   #exitSoon(): void {
+    const delay = Math.min(this.#settings.exitTimeout ?? EXIT_DELAY, LONGEST_TIMER);
     setTimeout(() => {
       if (!this.#dispatcher.hasHandlers) return;
       if (shutdown().hasWorkers) return this.#exitSoon();
       this.#warn("exiting, because handlers of released tasks are still running");
       process.exit();
-    }, EXIT_DELAY).unref();
+    }, delay).unref();
   }
 
   #allowCleanup(): Promise<void> {

@@ -30,6 +30,12 @@ const hosts = {
     server.close();
     console.log("cleaned up");
   },
+  // The task never finishes.
+  async stuck() {
+    await client.worker(hold, { queues: queue, gracePeriod: 1, exitTimeout: "10m" }).run();
+    await pause(2_500); // fixed wait: longer than the default for a handler that is still running
+    process.exit(7);
+  },
   async awaiting() {
     listen();
     await worker.run();
