@@ -150,7 +150,8 @@ class Attempt:
 
 def begin(task: RunningTask) -> Attempt | None:
     """Start to observe an attempt, or return None if nothing does."""
-    active = [_span, *observers] if "opentelemetry.trace" in sys.modules else observers
+    traced = "opentelemetry.trace" in sys.modules or "opentelemetry.baggage" in sys.modules
+    active = [_span, *observers] if traced else observers
     return Attempt(task, active) if active else None
 
 

@@ -130,6 +130,18 @@ class OpenTelemetry(Case):
             got = [(s.status.status_code.name, len(s.events)) for s in spans.get_finished_spans()]
             self.assertEqual(got, [(status, int(status == "ERROR")) for status in want])
 
+    def test_baggage_arrives_in_a_program_without_spans(self):
+        program = f"""
+import rowlock
+from opentelemetry import baggage
+@rowlock.task
+def show(): print(baggage.get_baggage("tenant"))
+show.options(queue="{self.queue}", labels={{"baggage": "tenant=7"}}).enqueue()
+rowlock.Worker([show], queues=["{self.queue}"], max_tasks=1).run()
+"""
+        environment = {"ROWLOCK_URL": self.server.address, "PYTHONPATH": str(Path(rowlock.__file__).parents[1])}
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", program], env=environment, timeout=120), b"7\n")
+
 
 class Sentry(Case):
     def setUp(self):
