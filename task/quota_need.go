@@ -385,8 +385,7 @@ func (m *Machine) JournalBytes(queue string) uint64 {
 	return 0
 }
 
-// FullestQuota returns the limit on memory or payloads that a queue's tasks are closest to or furthest beyond. It returns false if
-// there is no such limit.
+// FullestQuota returns the queue's memory or payload limit with the highest percentage used, or false if it has no such limit.
 func (m *Machine) FullestQuota(queue string) (fullest QuotaError, ok bool) {
 	q := m.queueNames[queue]
 	if q == nil {

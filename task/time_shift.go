@@ -6,8 +6,8 @@ package task
 type shift struct {
 	to Time     // the real time when the rewind began
 	by Duration // how far the state time was ahead
-	// floor is the corrected time of the latest jump, or to if none is recorded. It is 0 below LevelJumps, where only the times after to
-	// are corrected.
+	// floor is the latest jump's corrected time. Without a recorded jump, it equals shift.to. Below LevelJumps it is 0, and only times
+	// after shift.to are corrected.
 	floor Time
 }
 
