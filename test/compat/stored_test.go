@@ -178,7 +178,7 @@ func (s *stored) checkSubset(at string, was, is any) {
 	case map[string]any:
 		is, _ := is.(map[string]any)
 		for key, value := range was {
-			if key != "duration_seconds" { // it grows while a run is unfinished
+			if key != "health" { // it is not stored, and depends on the time and on whether the cluster is suspended
 				s.checkSubset(at+" "+key, value, is[key])
 			}
 		}

@@ -55,7 +55,8 @@ func TestFailingEndpointSpendsNoAttempts(t *testing.T) {
 		ids = append(ids, enqueue(t, c, "q", "", client.MaxAttempts(1)))
 	}
 	endpoint.Listener.Close()
-	w := work(t, n, "--queues", "q", "--name", "w", "--concurrency", "4", "--http", "http://"+addr+"/run?code=hunter2")
+	w := work(t, n, "--queues", "q", "--name", "w", "--concurrency", "4", "--http", "http://"+addr+"/run?code=hunter2",
+		"--http-busy-status", "404", "--snooze", "100ms")
 	explain := []string{"task", "explain", ids[len(ids)-1]}
 	awaitOutput(t, n, explain, "are paused", "connection refused")
 	kill(t, n.Process)
@@ -81,7 +82,6 @@ func TestFailingEndpointSpendsNoAttempts(t *testing.T) {
 	}
 }
 
-// TestOnlyTaskWith404IsADeadLetter also checks that --until-empty waits for the postponed task.
 func TestOnlyTaskWith404IsADeadLetter(t *testing.T) {
 	t.Parallel()
 	endpoint := httptest.NewServer(http.NotFoundHandler())
