@@ -144,7 +144,7 @@ func TestHTTPWorkerUsesMutualTLS(t *testing.T) {
 	defer endpoint.Close()
 	n := serve(t, t.TempDir(), nil)
 	c := connect(t, n)
-	id := enqueue(t, c, "q", "", client.MaxAttempts(1))
+	id := enqueue(t, c, "q", "") // a connection reset can overtake the TLS 1.3 alert, which uses an attempt
 	work(t, n, "--queues", "q", "--http", endpoint.URL, "--http-header-file", put("headers", []byte("X-Key: k")),
 		"--http-ca-file", put("ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: endpoint.Certificate().Raw})),
 		"--http-client-cert", put("cert", rejected.Cert), "--http-client-key", put("key", rejected.Key))
