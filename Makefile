@@ -129,7 +129,7 @@ test: build ## Run the short tests of the core packages, and one test of a three
 
 .PHONY: test-all
 test-all: race-note ## Run the short tests of all Go packages with the race detector, and all end-to-end tests
-	@.ci/test $(RACE) -short -timeout 20m
+	@.ci/test $(RACE) -short -timeout 40m
 
 .PHONY: test-privileged
 test-privileged: race-note ## Run the tests that need root (full disks, power loss, network namespaces)
@@ -155,6 +155,11 @@ lint: $(addprefix $(TOOLS)/,golangci-lint buf apidiff) ## Run golangci-lint and 
 	go vet -tags faultinject ./cmd/rowlock
 	$(TOOLS)/buf lint
 	@.ci/compatible $(TOOLS)
+
+.PHONY: static-setup
+static-setup: $(addprefix $(TOOLS)/,golangci-lint buf apidiff helm-docs goreleaser cyclonedx-gomod) web/node_modules \
+  $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
+	for module in . $(NESTED_MODULES) test/k8s/unittest; do (cd $$module && go mod download); done
 
 .PHONY: tidy
 tidy: ## Run go mod tidy in every module

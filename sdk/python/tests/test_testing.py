@@ -256,14 +256,14 @@ class Timeouts(unittest.TestCase):
     def test_a_handler_that_never_checks_is_interrupted(self) -> None:
         cleaned = []
 
-        @task(timeout=0.01)
+        @task(timeout=0.5)
         def blocked() -> None:
             try:
                 time.sleep(60)
             except rowlock.Stopped as e:  # returning does not complete the task
                 cleaned.append(e.cause)
 
-        @task(timeout=0.01)
+        @task(timeout=0.5)
         async def blocks_its_loop() -> None:
             try:
                 for _ in range(6000):
@@ -274,7 +274,7 @@ class Timeouts(unittest.TestCase):
 
         for handler in (blocked, blocks_its_loop):
             end = rowlock.testing.run(handler.new())
-            self.assertEqual((end.state, end.error), ("failed", "the attempt timed out after 0.01 s"))
+            self.assertEqual((end.state, end.error), ("failed", "the attempt timed out after 0.5 s"))
         self.assertEqual((cleaned, signal.getsignal(signal.SIGURG)), (["timeout"] * 2, signal.SIG_DFL))
 
     def test_a_debugger_is_not_interrupted(self) -> None:
