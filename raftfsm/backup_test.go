@@ -142,9 +142,9 @@ func TestBackupWithoutMajority(t *testing.T) {
 // TestBackupRequiresSpace checks that a backup fails before writing anything if the disk has no space for the copy.
 func TestBackupRequiresSpace(t *testing.T) {
 	c := testConfig(t, t.TempDir())
-	m := startReady(t, c)
+	// Proposals keep the room that Open gave them.
+	m := startReady(t, c, func(n *Node) { n.space = disk.NewRoom(c.DataDir, 1<<62, time.Now) })
 	propose(t, m.Node, enqueue("mail", 1))
-	m.space = disk.NewRoom(c.DataDir, 1<<62, time.Now)
 	if _, err := m.Backup(t.Context()); !errors.Is(err, store.ErrNoSpace) {
 		t.Errorf("backup: got %v, want store.ErrNoSpace", err)
 	}

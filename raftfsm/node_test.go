@@ -75,12 +75,16 @@ func testConfig(t testing.TB, dir string) Config {
 	}
 }
 
-// start opens and runs a node, and stops it at the end of the test.
-func start(t testing.TB, c Config) *member {
+// start opens and runs a node, and stops it at the end of the test. The prepare functions may replace parts of the node before it runs. A
+// later write would race with the node's goroutines.
+func start(t testing.TB, c Config, prepare ...func(*Node)) *member {
 	t.Helper()
 	n, err := Open(c)
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, f := range prepare {
+		f(n)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &member{Node: n, stop: cancel, done: make(chan struct{})}
@@ -106,9 +110,9 @@ func start(t testing.TB, c Config) *member {
 }
 
 // startReady is like start, but also waits until the node is ready.
-func startReady(t testing.TB, c Config) *member {
+func startReady(t testing.TB, c Config, prepare ...func(*Node)) *member {
 	t.Helper()
-	m := start(t, c)
+	m := start(t, c, prepare...)
 	wait(t, m.Ready())
 	return m
 }

@@ -14,9 +14,8 @@ import (
 
 // TestBackupIsPaced checks that reading a backup waits for the pacer, and fails when the context is cancelled.
 func TestBackupIsPaced(t *testing.T) {
-	m := startReady(t, testConfig(t, t.TempDir()))
+	m := startReady(t, testConfig(t, t.TempDir()), slowPacer)
 	fillSmall(t, m)
-	m.pacer = slowPacer()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	b, err := m.Backup(ctx)
@@ -37,11 +36,10 @@ func TestBackupIsPaced(t *testing.T) {
 
 // TestCheckIsPaced checks that the state copy for Check waits for the pacer.
 func TestCheckIsPaced(t *testing.T) {
-	m := startReady(t, testConfig(t, t.TempDir()))
+	m := startReady(t, testConfig(t, t.TempDir()), slowPacer)
 	for range 20 { // the pacer is charged per megabyte
 		fillSmall(t, m)
 	}
-	m.pacer = slowPacer()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	done := make(chan error, 1)
@@ -63,16 +61,15 @@ func TestCheckIsPaced(t *testing.T) {
 
 // TestArchiveFullBackupIsPaced checks that the archiver's full backup waits for the pacer.
 func TestArchiveFullBackupIsPaced(t *testing.T) {
-	c := testConfig(t, t.TempDir())
-	m := startReady(t, c)
-	fillSmall(t, m)
 	to, err := bucket.Open(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
 	reached := make(chan struct{})
-	m.config.Archive = &ArchiveConfig{Bucket: &watchedBucket{Bucket: to, reached: reached}}
-	m.pacer = slowPacer()
+	m := startReady(t, testConfig(t, t.TempDir()), slowPacer, func(n *Node) { // Open would also start an archiver
+		n.config.Archive = &ArchiveConfig{Bucket: &watchedBucket{Bucket: to, reached: reached}}
+	})
+	fillSmall(t, m)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	go func() {
@@ -134,9 +131,9 @@ func TestBackupRateConfig(t *testing.T) {
 	}
 }
 
-// slowPacer returns a pacer that permits the first chunk and almost nothing after it. A small state fits in the first chunk of the on-disk
-// copy, so only reading the backup blocks.
-func slowPacer() *disk.Pacer { return disk.NewPacer(1, nil) }
+// slowPacer gives a node a pacer that permits the first chunk and almost nothing after it. A small state fits in the first chunk of the
+// on-disk copy, so only reading the backup blocks.
+func slowPacer(n *Node) { n.pacer = disk.NewPacer(1, nil) }
 
 // fillSmall adds about 300 KB to the state.
 func fillSmall(t *testing.T, m *member) {
