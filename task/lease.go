@@ -307,8 +307,12 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 	if m.level >= LevelStepRules {
 		l.FeatureLevel = m.level
 	}
+	backoff := m.queueOf(r).settings.Backoff
 	if r.cold != 0 {
 		c := m.coldOf(r)
+		if !c.backoff.IsZero() {
+			backoff = c.backoff
+		}
 		l.FairKey, l.TraceContext = strings.Clone(c.fairKey), strings.Clone(c.trace)
 		l.Labels = cloneLabels(c.labels)
 		l.Schedule, l.NominalTime = strings.Clone(c.tick.schedule), c.tick.nominal
@@ -316,9 +320,15 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		st := c.stepState()
 		l.KeyPrefix, l.CancelRequested = strings.Clone(st.keyPrefix), st.cancel.requested()
 		l.MaxAttempts = lastAttempt(s.maxAttempts, st.baseline)
+		if m.level >= LevelRun {
+			l.AttemptBaseline = l.MaxAttempts - s.maxAttempts
+		}
 		if c.journal.get(journalCount) > 0 || len(st.iterations) > 0 {
 			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, c.journal.leasePageBytes()))
 		}
+	}
+	if m.level >= LevelRun && !backoff.IsZero() {
+		l.Backoff = new(backoff) // its delays are never modified
 	}
 	return l
 }

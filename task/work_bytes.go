@@ -86,6 +86,9 @@ func (l *Leased) Size() int {
 	if l.Journal != nil {
 		n += l.Journal.Size()
 	}
+	if l.Backoff != nil {
+		n += 8 * len(l.Backoff.Delays)
+	}
 	for i := range l.Parents {
 		n += len(l.Parents[i].Result) + len(l.Parents[i].Ref) + 32
 	}
