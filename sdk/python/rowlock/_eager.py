@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextvars
 import logging
+import os
 import threading
 import time
 from collections import defaultdict
@@ -29,9 +30,8 @@ class _Tasks(Memory):
     """The test double, made safe for threads. Its lock is free while a handler runs, when the double expects other calls."""
 
     def __init__(self) -> None:
-        super().__init__()
+        super().__init__(step_as_run=os.environ.get("ROWLOCK_STEP_AS_RUN", "") in ("1", "true"))
         self._mutex = threading.Lock()
-        self._advanced_at = time.monotonic()
         self._ticking = False
         self._times: defaultdict[str, dict[str, str]] = defaultdict(dict)  # of attempts, which the double does not record
         _trace.observers.append(self._observe)
@@ -49,8 +49,9 @@ class _Tasks(Memory):
         return time.time()  # the double adds what `advance` has skipped, which is also real time here
 
     def _catch_up(self) -> None:
-        before, self._advanced_at = self._advanced_at, time.monotonic()
-        self.advance(self._advanced_at - before)
+        clock = self._journals.clock
+        before, clock.began = clock.began, time.monotonic()
+        self.advance(clock.began - before)
 
     def run_ready(self) -> None:
         """Run the tasks that are ready in this thread, and leave those that wait for a time to a background thread."""

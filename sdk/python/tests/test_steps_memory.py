@@ -122,7 +122,7 @@ class JournalCache(unittest.TestCase):
 
 
 def replayed(error):
-    return failures.replay("pay", failures.summary(error), detail=details.encode(error))
+    return details.replay("pay", failures.summary(error), detail=details.encode(error))
 
 
 class Values(unittest.TestCase):
@@ -161,7 +161,7 @@ class Values(unittest.TestCase):
         ]
         for _ in range(200):
             error = r.choice(makers)("".join(r.choices(["a", ": ", ".", "\n", "é"], k=r.randrange(5))))
-            replayed = failures.replay("pay", failures.summary(error))
+            replayed = details.replay("pay", failures.summary(error))
             self.assertIsInstance(replayed, type(error))
             self.assertEqual(
                 (str(replayed), replayed.name, failures.summary(replayed)), (str(error), "pay", failures.summary(error))
@@ -224,7 +224,7 @@ class Values(unittest.TestCase):
             _ = error.response
         for name in ("this.Error", "os.system", "SystemExit"):
             detail = json.dumps({"type": name, "message": "x", "bases": ["LookupError"], "fields": {"code": 7}}).encode()
-            error = failures.replay("pay", "", detail=detail)
+            error = details.replay("pay", "", detail=detail)
             self.assertEqual((isinstance(error, StepFailed), isinstance(error, LookupError), error.code), (True, True, 7))
         self.assertNotIn("this", sys.modules)
 
@@ -234,10 +234,10 @@ class Values(unittest.TestCase):
 
         texts = [failures.summary(e) for e in (LocalError("x"), RetryAfter(1))]
         for text in (*texts, "", "exit status 1", "os.system: x", "SystemExit: 1", "ExceptionGroup: x", "gone.Error: x"):
-            replayed = failures.replay("pay", text)
+            replayed = details.replay("pay", text)
             self.assertEqual((type(replayed), str(replayed)), (StepFailed, text))
         with self.assertRaisesRegex(AttributeError, "catch the error inside the step"):
-            _ = failures.replay("pay", failures.summary(DeclinedError(402, "x"))).code
+            _ = details.replay("pay", failures.summary(DeclinedError(402, "x"))).code
 
     def test_return_types(self):
         class Biller:

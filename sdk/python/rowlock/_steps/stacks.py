@@ -1,7 +1,6 @@
 """Inspects threads and asyncio tasks, because Python has no API that says what they wait for.
 
-If an interpreter differs, a branch seems to be running, which delays a suspension, or it seems not to have joined another, which
-leaves the decision about a failure to the next attempt.
+If an interpreter differs, a branch seems to be running, which delays a suspension.
 """
 
 from __future__ import annotations
@@ -30,14 +29,14 @@ def members(e: BaseException) -> Sequence[BaseException]:
     return getattr(e, "exceptions", ()) if isinstance(e, getattr(builtins, "BaseExceptionGroup", ())) else ()
 
 
-def causes(error: BaseException | None, context: bool = False) -> list[BaseException]:
-    """Return an exception with its causes and members, and optionally the exceptions during which they were raised."""
+def causes(error: BaseException | None) -> list[BaseException]:
+    """Return an exception with its causes and members."""
     found: dict[int, BaseException] = {}
     queue = [error]
     while queue:
         if (e := queue.pop()) is not None and id(e) not in found:
             found[id(e)] = e
-            queue += [e.__cause__, e.__context__ if context else None, *members(e)]
+            queue += [e.__cause__, *members(e)]
     return list(found.values())
 
 
