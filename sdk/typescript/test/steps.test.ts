@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { describe, it, type TestContext } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
 import {
   type Client,
   handle,
@@ -412,6 +413,21 @@ describe("steps in tests", () => {
       (await client.enqueued(double)).map((t) => t.reason),
       [undefined, "parent_cancelled"],
     );
+  });
+
+  it("replay a signal after the step during which it arrived", async (t) => {
+    t.mock.method(Date, "now", () => 1e12); // the step then seems to have begun before all other events
+    const client = new TestClient();
+    const winners: unknown[] = [];
+    const type = task("unseen", async (_, { id }) => {
+      const stop = await steps.signal("stop");
+      const work = () => client.signal(id, "stop", "signal").then(() => pause(5, "step"));
+      winners.push(await Promise.race([stop.result(), steps.run("work", work)]));
+      await steps.sleep("resume", "1h");
+    });
+    await client.enqueue(type);
+    await client.run(type, { scheduled: true });
+    assert.deepEqual(winners, ["step", "step"]);
   });
 
   it("restart the losers of a race that is retried", async () => {
