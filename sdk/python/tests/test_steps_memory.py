@@ -16,7 +16,7 @@ import rowlock.testing
 from rowlock import Permanent, RetryAfter, SignalTimeout, StepFailed, steps, task
 from rowlock._steps import cache, details, failures
 from rowlock._values import stored
-from tests.step_rules import Rules
+from tests.step_rules import Effects, Rules
 from tests.step_scenarios import NOON, DeclinedError, Invoice, Scenarios, double, waits_forever
 
 
@@ -73,6 +73,21 @@ class InMemory(Scenarios, Rules, unittest.TestCase):
         self.assertEqual(rowlock.testing.run(review.new(), signals={"approval": "yes"}).result, b'"yes 4"')
         self.assertEqual(rowlock.testing.run(review.new(), id="0000000000002", attempt=3).result, b'"expired"')
         self.assertEqual(rowlock.testing.run(waits_forever.new()).state, "suspended")
+
+    def test_step_as_run(self):
+        effect = Effects()
+
+        @task
+        def unchanged():
+            try:
+                steps.step("capture", effect, "capture", 1)
+            finally:
+                steps.step("release", effect, "release")
+
+        self.assertEqual(rowlock.testing.run(unchanged.new(), step_as_run=True).state, "completed")
+        effect.clear()
+        with rowlock.testing.memory(step_as_run=True):
+            self.assertEqual((unchanged.enqueue().result(), effect), (None, ["capture", "capture", "release"]))
 
     def test_a_span_for_each_executed_step(self):
         from opentelemetry import trace

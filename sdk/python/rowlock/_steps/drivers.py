@@ -69,7 +69,8 @@ def run(operation: Operation[T]) -> T:
             if isinstance(wait, Future):
                 result = wait.result()
             elif wait and wait.seconds:
-                concurrent.futures.wait([wait.until], wait.seconds)
+                with suppress(concurrent.futures.TimeoutError):
+                    wait.until.result(wait.seconds)
 
 
 async def arun(operation: Operation[T]) -> T:

@@ -113,7 +113,7 @@ class MemoryJournal:
         """End a pending entry. The caller calls `update` afterwards."""
         event, at = next(self._clock.events), min(self._clock.now, entry.get("due", math.inf))
         provisional = state in ("failed", "timed_out") and entry["kind"] != "step"
-        entry |= {"state": state, "ended": (at, event), "finished_at": self._clock.stamp(at - self._clock.now)}
+        entry |= {"state": state, "ended": (at, event), "finished_at": min(self._clock.stamp(), entry.get("deadline", "~"))}
         entry |= {"provisional": provisional, **fields}
         if state == "done" and entry.get("position") and entry["kind"] != "checkpoint" and not entry["name"].endswith(SUFFIX):
             self.progressed |= not self.repeats or entry["kind"] == "signal"

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from rowlock import records
 from rowlock._exchange import Message
-from rowlock._steps import retries
+from rowlock._steps import retries, stacks
 from rowlock._steps.drivers import Event, Operation, Pause, caller, new_future
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ Place = tuple[str, float]
 NEVER = "~"  # sorts after every time
 SHORTEST_HOLD, LONGEST_HOLD = 1.0, 30.0  # seconds without progress of the replay
 POLL = 0.01  # seconds between looks at the branches
-POLLS = 100  # in one attempt, for which recorded results wait for threads that are running
+POLLS = 100  # how often in one attempt a recorded result checks for running threads, and waits for them
 LOOP_TURNS = 32  # of an event loop, for which a result waits for a handler that keeps it busy
 
 
@@ -126,13 +126,14 @@ class Order:
         self._writers: OrderedDict[object, int] = OrderedDict()  # callers that expect a result, with sequence numbers
         self._sequence = itertools.count()
         self._admission: Future[bool] | None = None  # new work shares one place in the queue
+        self._gathered: dict[object, list[Message]] = {}  # so do the recorded values of one `gather`
         self._recorded: list[Message] = []  # the entries that the attempt started with
         self._highest = 0  # of their numbers
         self._newest = ""  # the time of the latest result of a step in this attempt
         self._last: Message = {"number": 0, "kind": "step"}  # the latest result that was delivered
         self._receiver, self._delivered_at = journal.branches.root, 0.0
         self._followed = True  # the handler has since made a call that began after that result
-        self._expired, self._polls = 0, POLLS
+        self._expired, self._polls = 0, itertools.repeat(True, POLLS)
 
     def load(self, entries: list[Message]) -> None:
         """Take the recorded entries, in the order of their numbers."""
@@ -177,7 +178,10 @@ class Order:
             self.queue[0][2].wake()
 
     def takes_next(self, entry: Message) -> bool:
-        """Deliver an entry at once, and return True, if the caller's branch also received the entry before it."""
+        """Report whether a recorded value needs no turn of its own, as when the caller also received the entry before it."""
+        if self._gathered and (group := self._gathered.get(stacks.gather_of(caller()))):
+            group.append(entry)
+            return True
         if self.queue or entry["number"] != self._last["number"] + 1 or self._journal.branches.here() is not self._receiver:
             return False
         self._last, self._followed = entry, False
@@ -186,6 +190,13 @@ class Order:
     def deliver(self, entries: Sequence[Message], result: Operation[Any] | None = None, deadline: str = NEVER) -> Operation[Any]:
         """Return a result when it is the turn of the last of its entries."""
         journal = self._journal
+        recorded = len(entries) == 1 and entries[0]["state"] == "done" and entries[0]["number"] <= self._highest
+        if recorded and (gather := stacks.gather_of(caller())) and gather not in self._gathered:
+            entries = self._gathered[gather] = [entries[0]]
+            try:
+                yield None  # its other calls start in this turn of the loop
+            finally:
+                del self._gathered[gather]
         place, entry = max(((self._place(e, deadline), e) for e in entries), key=itemgetter(0), default=(("", 0), self._last))
         if entry["kind"] == "step" and entry["number"] > self._highest:
             self._newest = max(self._newest, place[0])
@@ -265,8 +276,7 @@ class Order:
             return 0.0
         if entry["number"] > self._highest:
             previous, began = last, 0.0
-        elif self._polls and branches.running():
-            self._polls -= 1
+        elif next(self._polls, False) and branches.running():
             return POLL
         else:
             previous = max(last, self._places[bisect.bisect_left(self._places, place) - 1])

@@ -14,6 +14,7 @@ import traceback
 import types
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from contextvars import Context
 from typing import Any
 
@@ -62,6 +63,15 @@ def task_joins(task: asyncio.Task[Any], waits: Callable[[Context], bool]) -> boo
         if _place(frame) in _ASYNC_JOINS and (frame.f_code.co_name != "wait_for" or not hasattr(coroutine, "cr_frame")):
             return True
     return False
+
+
+def gather_of(task: Any) -> object:
+    """Identify the `gather` that created a task for a call of `rowlock.steps`. The handler cannot see when such a task succeeds."""
+    with suppress(AttributeError, TypeError, ValueError):
+        if not task._log_destroy_pending and _place(task.get_coro().cr_frame)[0] == "rowlock.steps":
+            [(callback, _)] = task._callbacks
+            return callback
+    return None
 
 
 def thread_joins(frame: types.FrameType | None) -> str:
