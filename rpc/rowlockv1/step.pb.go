@@ -124,7 +124,7 @@ type JournalWrite struct {
 	// For a sleep, when it ends, instead of seconds. It may be in the past.
 	Until *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=until,proto3" json:"until,omitempty"`
 	// For a step that has not started, deliver the task's graceful cancellation in its place. If the cancellation has been delivered
-	// already, nothing is written and the result has no entry.
+	// already, nothing is written and the result has no entry; see stopped.
 	Interrupt bool `protobuf:"varint,22,opt,name=interrupt,proto3" json:"interrupt,omitempty"`
 	// With error or interrupt: the handler sees only the step's final failure, and marks its cleanups with a shield. The failure does not
 	// delay a graceful cancellation, and only the failure of a step without this field delays the step's interruption.

@@ -194,6 +194,7 @@ type workerFlags struct {
 	sendOutput  bool
 	keys        cli.PayloadKeys // for an embedded worker only; 'rowlock worker' uses cli.ClientFlags
 	maxTasks    int
+	stepAsRun   bool
 	kinds       []string
 	concurrency int
 	exec        string
@@ -221,6 +222,7 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "http-busy-status")
 	addCredentialFlags(flags, &f.credentials, "http", "--http requests")
 	flags.BoolVar(&f.refusePlain, "refuse-plain-payloads", false, "with --payload-keys, dead-letter tasks that have unencrypted payloads")
+	flags.BoolVar(&f.stepAsRun, "step-as-run", false, "treat the deprecated 'rowlock step run' as 'rowlock step exec'")
 	flags.BoolVar(&f.sendOutput, "send-output", true, "send program stderr to the servers for 'rowlock task logs'")
 	flags.StringVar(&f.pool, "pool", "", "worker pool that tasks can require")
 	flags.StringVar(&f.name, "name", "", "worker ID shown to operators (default: host name and process ID)")
@@ -261,6 +263,7 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 	config := worker.Config{
 		Concurrency: f.concurrency, Name: f.name, Pool: f.pool, Labels: f.labels, GracePeriod: f.grace,
 		UntilEmpty: f.untilEmpty, MaxTasks: f.maxTasks, RefusePlain: f.refusePlain, NoOutput: !f.sendOutput, Logger: logger,
+		StepAsRun: f.stepAsRun,
 	}
 	if config.Name == "" {
 		host, err := os.Hostname()
