@@ -38,8 +38,8 @@ export class Flow {
   readonly order = new Order(() => this.#checkSoon());
   readonly journal: Journal;
   readonly failures = new StepFailures(this);
-  /** The steps in progress. Each function signals a graceful cancellation, with true if it has been delivered. */
-  readonly steps = new Set<(isDelivered: boolean) => void>();
+  /** The steps in progress that have not been stopped. */
+  readonly steps = new Set<{ stop(isDelivered: boolean): void }>();
   /** The calls of `shield` in progress. They delay that cancellation. */
   shields = 0;
   /** Whether the attempt has started anything that is not recorded. */
@@ -223,10 +223,10 @@ export class Flow {
     return [...new Set([...this.#waits].flatMap(([w, watched]) => [...w.entries, ...watched.map((e) => e.number)]))];
   }
 
-  /** Tells the running steps about a requested cancellation. */
+  /** Tells the steps in progress about a cancellation. After a failure of `steps.step`, they may be its compensation. */
   signalSteps(isDelivered = false): void {
-    if (this.#isCancelled || this.shields > 0 || !this.journal.canStopSteps) return;
-    if (isDelivered || this.journal.isCancelRequested) for (const signal of this.steps) signal(isDelivered);
+    if (this.#isCancelled || this.shields > 0 || this.failures.count > 0 || !this.journal.canStopSteps) return;
+    if (isDelivered || this.journal.isCancelRequested) for (const step of this.steps) step.stop(isDelivered);
   }
 
   /** Throws the task's graceful cancellation, in the turn of the entry that it has interrupted. */

@@ -86,9 +86,8 @@ export class EntryHandle {
       journal.dependOn(failure);
       throw failureOf(failure);
     }
-    const results = await flow.deliver(last, EntryHandle.#read(flow, handles));
     for (const e of entries) journal.receive(e);
-    return results;
+    return flow.deliver(last, EntryHandle.#read(flow, handles));
   }
 
   static async #read({ journal }: Flow, handles: EntryHandle[]): Promise<unknown[]> {

@@ -142,14 +142,14 @@ export class Order {
   }
 
   /** Delivers nothing until a request has ended, because it may return a result of any time. */
-  async during<T>(request: Promise<T>): Promise<T> {
+  during<T>(request: Promise<T>): Promise<T> {
     this.#reads++;
-    try {
-      return await request;
-    } finally {
+    const end = (): void => {
       this.#reads--;
       this.onChange();
-    }
+    };
+    request.then(end, end);
+    return request;
   }
 
   /** Notes that a step is being written, and returns the function to call afterwards. Responses can overtake each other. */

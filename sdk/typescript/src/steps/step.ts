@@ -67,6 +67,14 @@ class StepCall {
     return entry && !sleep ? this.#replayFailure(entry).then(() => this.#run()) : this.#run(entry && sleep);
   }
 
+  /** Signals a graceful cancellation. Until it has been delivered, only a running function is affected. */
+  stop(isDelivered: boolean): void {
+    if (!(this.#isRunning || isDelivered) || (!this.isRun && this.#journal.hasFailedWait)) return;
+    this.flow.steps.delete(this);
+    this.#isStopped = true;
+    this.#controller.abort(new TaskCancelled());
+  }
+
   async #value(entry: Entry): Promise<unknown> {
     const bytes = await this.#journal.open(entry);
     return entry.value_omitted ? decodeRecorded(bytes) : recordedValue(entry);
@@ -101,14 +109,7 @@ class StepCall {
       journal.release("step", name);
       throw new Permanent(`step "${name}" needs a function, as in () => work()`);
     }
-    const onCancel = (isDelivered: boolean): void => {
-      // After a failure of `steps.step`, any step may be a compensation. That call is also protected after other failures.
-      if (flow.failures.count > 0 || (!this.isRun && journal.hasFailedWait) || !(this.#isRunning || isDelivered))
-        return;
-      this.#isStopped = true;
-      this.#controller.abort(new TaskCancelled());
-    };
-    flow.steps.add(onCancel);
+    flow.steps.add(this);
     try {
       for (let hasFailed = false; ; hasFailed = true) {
         // The function of `steps.step` may have consumed what it captured, so it is called again only in a new attempt.
@@ -145,7 +146,7 @@ class StepCall {
         return decodeRecorded(value);
       }
     } finally {
-      flow.steps.delete(onCancel);
+      flow.steps.delete(this);
     }
   }
 
@@ -195,7 +196,11 @@ class StepCall {
         reject(error);
         this.#controller.abort(error);
       });
-      void call.then(resolve, reject).then(cancel);
+      const end = (settle: (result: unknown) => void) => (result: unknown) => {
+        cancel();
+        settle(result);
+      };
+      call.then(end(resolve), end(reject));
     });
   }
 
