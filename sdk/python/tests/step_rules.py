@@ -22,6 +22,7 @@ from rowlock import (
     steps,
     task,
 )
+from rowlock._steps.journal import Journal
 from tests.conformance import LONGEST
 from tests.step_scenarios import double, fail
 
@@ -171,6 +172,10 @@ class RunRules:
             await eventually(lambda: name == "fast" or effect)
             return name
 
+        def job(name, started):
+            started.wait(LONGEST)
+            return steps.run(name, lambda: asyncio.run(quote(name)))
+
         async def in_tasks():
             # A gather is as late as its latest result.
             both = asyncio.gather(steps.arun("early", int), steps.arun("slow", quote, "slow"))
@@ -183,7 +188,8 @@ class RunRules:
         def buys(threads: bool):
             if threads:
                 with ThreadPoolExecutor(2) as pool:
-                    futures = [submit(pool, steps.run, n, lambda n=n: asyncio.run(quote(n))) for n in ("slow", "fast")]
+                    started = threading.Barrier(2)
+                    futures = [submit(pool, job, name, started) for name in ("slow", "fast")]
                     effect(next(as_completed(futures)).result())
             else:
                 asyncio.run(in_tasks())
@@ -198,8 +204,6 @@ class RunRules:
         winners = []
 
         async def work():
-            await eventually(lambda: "stop" in self.states(current_task().id))
-            await asyncio.sleep(0.01)
             self.client.signal(current_task().id, "stop")
             await asyncio.sleep(0.01)
 
@@ -211,7 +215,10 @@ class RunRules:
             winners.append([t.done() for t in tasks])
             await asyncio.gather(*tasks)
 
-        self.assertEqual((self.result(self.begin(stoppable)), winners), (None, [[False, True]] * 2))
+        # A slow write makes the recorded start of a step late.
+        write = Journal.step_write
+        with mock.patch.object(Journal, "step_write", lambda *args, **fields: write(*args, **fields | {"seconds": LONGEST})):
+            self.assertEqual((self.result(self.begin(stoppable)), winners), (None, [[False, True]] * 2))
 
     def test_deadlines_pass_while_a_step_runs(self):
         effect = Effects()
@@ -234,7 +241,6 @@ class RunRules:
         winners = []
 
         async def work():
-            await eventually(lambda: "limit" in self.states(current_task().id))
             await asyncio.sleep(0.2)
 
         @task

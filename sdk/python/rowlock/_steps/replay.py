@@ -280,7 +280,8 @@ class Order:
             return POLL
         else:
             previous = max(last, self._places[bisect.bisect_left(self._places, place) - 1])
-        if self._followed and previous == last:
+        in_sequence = stamp(entry, "started_at") >= previous[0] and branches.here() is self._receiver
+        if in_sequence or (self._followed and previous == last):
             self._expired = 0
             return 0.0
         limit = min(gap(previous[0], place[0]), branches.settling_time() / (1 + self._expired))
