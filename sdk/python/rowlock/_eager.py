@@ -32,6 +32,7 @@ class _Tasks(Memory):
     def __init__(self) -> None:
         super().__init__(step_as_run=os.environ.get("ROWLOCK_STEP_AS_RUN", "") in ("1", "true"))
         self._mutex = threading.Lock()
+        self._advanced_at = time.monotonic()
         self._ticking = False
         self._times: defaultdict[str, dict[str, str]] = defaultdict(dict)  # of attempts, which the double does not record
         _trace.observers.append(self._observe)
@@ -49,9 +50,9 @@ class _Tasks(Memory):
         return time.time()  # the double adds what `advance` has skipped, which is also real time here
 
     def _catch_up(self) -> None:
-        clock = self._journals.clock
-        before, clock.began = clock.began, time.monotonic()
-        self.advance(clock.began - before)
+        before, self._advanced_at = self._advanced_at, time.monotonic()
+        self._journals.clock.began = self._advanced_at  # or timestamps would count this time twice
+        self.advance(self._advanced_at - before)
 
     def run_ready(self) -> None:
         """Run the tasks that are ready in this thread, and leave those that wait for a time to a background thread."""
