@@ -307,11 +307,13 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 	if m.level >= LevelStepRules {
 		l.FeatureLevel = m.level
 	}
-	backoff := m.queueOf(r).settings.Backoff
+	if m.level >= LevelRun {
+		l.Backoff = m.queueOf(r).settings.Backoff
+	}
 	if r.cold != 0 {
 		c := m.coldOf(r)
-		if !c.backoff.IsZero() {
-			backoff = c.backoff
+		if m.level >= LevelRun && !c.backoff.IsZero() {
+			l.Backoff = c.backoff
 		}
 		l.FairKey, l.TraceContext = strings.Clone(c.fairKey), strings.Clone(c.trace)
 		l.Labels = cloneLabels(c.labels)
@@ -326,9 +328,6 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		if c.journal.get(journalCount) > 0 || len(st.iterations) > 0 {
 			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, c.journal.leasePageBytes()))
 		}
-	}
-	if m.level >= LevelRun && !backoff.IsZero() {
-		l.Backoff = new(backoff) // its delays are never modified
 	}
 	return l
 }

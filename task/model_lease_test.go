@@ -321,10 +321,10 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 	if m.level >= task.LevelStepRules {
 		level = m.level
 	}
-	var backoff *task.Backoff
+	var backoff task.Backoff
 	for _, b := range []task.Backoff{m.queueOf(&modelTask{Task: t}).Settings.Backoff, t.Backoff} {
 		if m.level >= task.LevelRun && !b.IsZero() {
-			backoff = &b
+			backoff = b
 		}
 	}
 	return task.Leased{

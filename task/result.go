@@ -56,8 +56,8 @@ type Leased struct {
 	StepPause       Duration // set by the leader if the task must not start steps, because memory is nearly full
 
 	// From LevelRun, steps take their default attempts and backoff from these fields.
-	AttemptBaseline uint16   // see Task.AttemptBaseline
-	Backoff         *Backoff // nil for the default
+	AttemptBaseline uint16  // see Task.AttemptBaseline
+	Backoff         Backoff // zero for the default; its delays must not be modified
 }
 
 // Revoked is a lease that ended without an outcome from its worker.

@@ -82,12 +82,9 @@ func SizeOfAll(tasks []Task) (n int) {
 
 // Size approximates the bytes of the payload, journal, labels and parent results that a worker receives.
 func (l *Leased) Size() int {
-	n := len(l.Payload) + l.Unread
+	n := len(l.Payload) + l.Unread + 8*len(l.Backoff.Delays)
 	if l.Journal != nil {
 		n += l.Journal.Size()
-	}
-	if l.Backoff != nil {
-		n += 8 * len(l.Backoff.Delays)
 	}
 	for i := range l.Parents {
 		n += len(l.Parents[i].Result) + len(l.Parents[i].Ref) + 32

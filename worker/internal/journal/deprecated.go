@@ -13,8 +13,20 @@ import (
 // undecided reports whether later work alone does not make the failure stand.
 func (f *failure) undecided() bool { return f.ofStep() && !f.ofRun }
 
-// settle writes the open failures of Step. owner is the scope whose own goroutine starts an operation, or nil. The failures that this
-// goroutine has received stand, because an experiment would block it.
+// blocksScope reports whether the caller is the scope's own goroutine, or the only job of a script. An experiment would then reach nothing.
+func (c *stepCall) blocksScope() bool {
+	patience := patienceOf(c.ctx)
+	if patience == nil {
+		return c.isOwner(c.ctx)
+	}
+	c.journal.mu.Lock()
+	alone := c.active == 1
+	c.journal.mu.Unlock()
+	return alone && patience() == 0
+}
+
+// settle writes the open failures of Step. owner is the scope whose own goroutine or script starts an operation, or nil. The failures that
+// have blocked it stand.
 func (j *Journal) settle(owner *scope, retried key) error {
 	j.settling.Lock()
 	defer j.settling.Unlock()

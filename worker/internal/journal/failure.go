@@ -22,7 +22,7 @@ type failure struct {
 	ofRun bool
 
 	// The remaining fields are for Step.
-	owner     *scope // set if its own goroutine got the error
+	owner     *scope // the scope that the call has blocked, if any
 	delivered time.Time
 	unwritten *failedRun // nil once the journal has the failure; guarded by Journal.settling
 }

@@ -184,7 +184,11 @@ func enter(ctx context.Context, retried key) (*scope, error) {
 		return nil, err
 	}
 	if unsettled {
-		if err := j.settle(s.ifOwner(ctx), retried); err != nil {
+		var owner *scope
+		if patienceOf(ctx) != nil || s.isOwner(ctx) {
+			owner = s
+		}
+		if err := j.settle(owner, retried); err != nil {
 			s.leave()
 			return nil, err
 		}

@@ -88,7 +88,7 @@ func (s *scope) takeTurn(ctx context.Context, slots ...*slot) {
 		slot.taken = slot != next.slot
 	}
 	j.awaitTimers(ctx, next.ended)
-	if len(t.waiting) == 0 && t.delay(&next) == 0 || s == &j.root && s.ifOwner(ctx) != nil {
+	if len(t.waiting) == 0 && t.delay(&next) == 0 || s == &j.root && s.isOwner(ctx) {
 		t.give(&next)
 		j.giveTurns()
 		return

@@ -50,7 +50,7 @@ var errRetryDue = errors.New("the step runs again")
 // command has consumed its input.
 func (c *stepCall) awaitRetry(backoff *slot) error {
 	var due time.Time
-	if c.Run && c.ctx.Value(patienceKey{}) == nil {
+	if c.Run && patienceOf(c.ctx) == nil {
 		due = deadlineOf(backoff)
 	}
 	if err := c.waitFor(c.ctx, due, backoff); err != nil {

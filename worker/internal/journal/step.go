@@ -195,7 +195,9 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 // deliver notes a failure that the handler is about to see, and returns its error. Unless it is final, the step can be called again.
 func (c *stepCall) deliver(f *failure, final bool) error {
 	j := c.journal
-	f.slot, f.owner, f.delivered = c.slot, c.ifOwner(c.ctx), time.Now()
+	if f.slot, f.delivered = c.slot, time.Now(); !f.ofRun && c.blocksScope() {
+		f.owner = c.scope
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.sawStepFailure = j.sawStepFailure || !f.ofRun

@@ -46,12 +46,14 @@ func CurrentGoroutine() Goroutine {
 	return Goroutine(id)
 }
 
-// ifOwner returns s if the caller is its own goroutine, and otherwise nil.
-func (s *scope) ifOwner(ctx context.Context) *scope {
-	if ctx.Value(patienceKey{}) != nil || CurrentGoroutine() != s.owner {
-		return nil
-	}
-	return s
+// patienceOf returns nil unless the caller is a command of a script.
+func patienceOf(ctx context.Context) Patience {
+	p, _ := ctx.Value(patienceKey{}).(Patience)
+	return p
+}
+
+func (s *scope) isOwner(ctx context.Context) bool {
+	return patienceOf(ctx) == nil && CurrentGoroutine() == s.owner
 }
 
 // wait is a request to suspend until all of some entries are ready, or the first.
@@ -114,7 +116,7 @@ var yield = wait{numbers: []uint32{math.MaxUint32}}
 // or seem to be done, so that a wait does not starve them or hide their errors. It returns nil if the wait ends meanwhile. The caller has
 // entered an operation.
 func (s *scope) suspend(ctx context.Context, w wait) error {
-	j, owner := s.journal, s.ifOwner(ctx) != nil
+	j, owner := s.journal, s.isOwner(ctx)
 	w.forked = !owner
 	j.mu.Lock()
 	s.parked, j.waits[&w], w.inShield = append(s.parked, &w), true, j.shields > 0
@@ -156,11 +158,11 @@ func (s *scope) unpark() {
 // the wait has ended.
 func (s *scope) park(ctx context.Context, w *wait, owner bool) bool {
 	j, begin := s.journal, time.Now()
-	patience, _ := ctx.Value(patienceKey{}).(Patience)
+	patience := patienceOf(ctx)
+	shared := !owner && patience == nil // other goroutines are known to exist
 	if patience == nil {
 		patience = func() time.Duration { return 0 }
 	}
-	shared := !owner && ctx.Value(patienceKey{}) == nil // other goroutines are known to exist
 	for idleSince, started, refreshed := begin, -1, (time.Time{}); ctx.Err() == nil; {
 		j.mu.Lock()
 		busy, over, changes := s.active > len(s.parked), s.refusal() != nil, j.changes()
