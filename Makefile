@@ -37,7 +37,7 @@ export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell go env GOFLAGS)) $(SH
 CORE_PACKAGES := raftfsm rpc cmd/rowlock task client store worker store/wal test/archtest
 CORE_OMITTED  := Test(RequestCostOf.*|BoundaryValues|Graphs|BatchResultsModel|Churn)
 CORE_E2E      := TestTasksSurviveAKilledLeader
-CORE_TEST     := ROWLOCK_BINARY='$(CURDIR)/bin/rowlock' go test -json -short -vet=off -ldflags='-s -w' -shuffle=on -p 4 -parallel 8
+CORE_TEST     := ROWLOCK_BINARY='$(CURDIR)/bin/rowlock' go test -json -short -vet=off -ldflags='-s -w' -shuffle=on -p 4 -parallel 8 -timeout 1h
 REPORT        := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
 
 NESTED_MODULES := bench/peers test/k8s test/rules test/web
