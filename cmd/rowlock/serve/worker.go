@@ -230,7 +230,8 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.grace, "grace-period", 20*time.Second, "time allowed for running tasks to finish at shutdown")
 	flags.DurationVar(&f.snooze, "snooze", 30*time.Second, "default snooze time for exit code 75, or 429 and 503 without Retry-After")
 	flags.DurationVar(&f.busyFor, "busy-for", 24*time.Hour, "with --http, task age after which 429 and 503 count as failed attempts")
-	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period", "snooze", "busy-for")
+	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period",
+		"snooze", "busy-for", "step-as-run")
 }
 
 // completeCrontab checks --crontab, and defaults to the queue and kind that 'schedule import' uses.
