@@ -200,7 +200,7 @@ func (in interpreter) any(ctx context.Context, o op) error {
 		if branch[0].Op == "step" {
 			losers.Go(run)
 		} else {
-			go run() //nolint:errcheck // only the winner's error matters
+			go run()
 		}
 	}
 	first := <-ended
