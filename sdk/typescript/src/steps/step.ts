@@ -214,7 +214,8 @@ class StepCall {
     const { flow, name, isRun } = this;
     const journal = this.#journal;
     if (journal.store.stopped) journal.abort(error);
-    if (this.#isStopped) await this.#interrupt(seconds);
+    // The error of a `steps.step` that has not asked for its signal is its own failure.
+    if (this.#isStopped && (isRun || this.#signal)) await this.#interrupt(seconds);
     const failure = failed(error);
     if (failure.kind !== "failed") {
       journal.release("step", name);
