@@ -14,7 +14,6 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/worker"
-	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // Journal is the journal of one task, with a simulated clock. Pass it to several runs with UseJournal to test retries and deploys. It is
@@ -29,8 +28,6 @@ type Journal struct {
 	children  []*spawn
 	// suspension is what the last attempt waits for, if its run ended before the task could continue.
 	suspension *pb.Suspension
-	// attempt is the view of the latest attempt, if any.
-	attempt    *journal.Journal
 	cancelling bool // a graceful cancellation waits to be delivered
 }
 
@@ -104,9 +101,7 @@ func (j *Journal) cancel(grace time.Duration) {
 	m.last = m.page()
 	m.apply(&task.Cancel{IDs: []task.ID{m.id}, Grace: grace.Microseconds()})
 	if grace > 0 {
-		if j.cancelling = !j.interrupted(); j.cancelling && j.attempt != nil {
-			j.attempt.RequestCancellation()
-		}
+		j.cancelling = !j.interrupted()
 		j.events = append(j.events, event{m.elapsed + grace, func() { j.cancel(0) }})
 	}
 }
@@ -149,16 +144,16 @@ func (j *Journal) Elapsed() time.Duration {
 }
 
 // lease starts an attempt. It returns nil if the task has been cancelled.
-func (j *Journal) lease(t *worker.RawTask, backoff *pb.Backoff, attempt *journal.Journal) *pb.LeasedTask {
+func (j *Journal) lease(t *worker.RawTask) *pb.LeasedTask {
 	m := j.lock()
 	defer j.mu.Unlock()
-	j.taskID, j.attempt = t.ID, attempt
+	j.taskID = t.ID
 	if j.resume(); !m.live() {
 		return nil
 	}
 	return &pb.LeasedTask{
 		Id: t.ID, Queue: t.Queue, Token: t.Token, TimeoutSeconds: t.Timeout.Seconds(), FeatureLevel: m.FeatureLevel(),
-		KeyPrefix: j.keyPrefix, CancelRequested: j.cancelling, MaxAttempts: uint32(max(t.MaxAttempts, 0)), Backoff: backoff,
+		KeyPrefix: j.keyPrefix, CancelRequested: j.cancelling,
 		Journal: j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
 	}
 }

@@ -29,7 +29,6 @@ type Op string
 
 // The operations. All but Save are named after their commands.
 const (
-	Exec       Op = "exec"
 	Run        Op = "run"
 	Checkpoint Op = "checkpoint"
 	Save       Op = "save"
@@ -57,10 +56,9 @@ type Request struct {
 	Keep     bool          `json:"keep,omitempty"`
 	Shield   bool          `json:"shield,omitempty"`
 	Retries  *Retries      `json:"retries,omitempty"`
-	Final    []int         `json:"final,omitempty"` // the exit codes that end a step's attempts
 }
 
-// Retries is the retry policy of a step. For Exec, the task provides the attempts or the backoff if they are zero.
+// Retries is the retry policy of a step.
 type Retries struct {
 	MaxAttempts int             `json:"max_attempts"`
 	Initial     time.Duration   `json:"initial,omitempty"`

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextvars
 import logging
-import os
 import threading
 import time
 from collections import defaultdict
@@ -30,7 +29,7 @@ class _Tasks(Memory):
     """The test double, made safe for threads. Its lock is free while a handler runs, when the double expects other calls."""
 
     def __init__(self) -> None:
-        super().__init__(step_as_run=os.environ.get("ROWLOCK_STEP_AS_RUN", "") in ("1", "true"))
+        super().__init__()
         self._mutex = threading.Lock()
         self._advanced_at = time.monotonic()
         self._ticking = False
@@ -51,7 +50,6 @@ class _Tasks(Memory):
 
     def _catch_up(self) -> None:
         before, self._advanced_at = self._advanced_at, time.monotonic()
-        self._journals.clock.began = self._advanced_at  # or timestamps would count this time twice
         self.advance(self._advanced_at - before)
 
     def run_ready(self) -> None:

@@ -46,9 +46,6 @@ class InProcessExecutor:
     def stop(self, lease: Lease) -> None:
         self.runner.stop(lease.token, lease.cause)
 
-    def cancel(self, lease: Lease) -> None:
-        self.runner.cancel(lease.token)
-
     def force(self, lease: Lease) -> None:
         self.runner.force(lease.token)
 
