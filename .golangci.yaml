@@ -97,6 +97,8 @@ linters:
       - {linters: [forbidigo], path: '((^|/)main|_test)\.go$', text: 'only main exits'}
       # An unchecked error in a test fails it soon enough.
       - {linters: [errcheck, bodyclose], path: '_test\.go$'}
+      # Deprecated steps must keep working.
+      - {linters: [staticcheck], path: '_test\.go$', text: 'SA1019: .*steps\.(Step|Do) '}
       # The T of rapid has no TempDir: each round cleans up after itself.
       - {linters: [usetesting], source: 'os\.MkdirTemp', path: 'store/model_test\.go$'}
 

@@ -49,6 +49,7 @@ type Step struct {
 	Keep          bool   `json:"keep,omitempty"`
 	MessageDigest uint64 `json:"message_digest,omitempty,string"`
 	Starts        bool   `json:"starts,omitempty"`
+	Run           bool   `json:"run,omitempty"`
 	// ValueErr is set if Value could not be decoded. The value is then returned as stored.
 	ValueErr error `json:"-"`
 }
@@ -70,7 +71,7 @@ func StepOf(e *rowlockv1.JournalEntry) Step {
 		ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(), Position: int(e.GetPosition()),
 		ErrorDetail: e.GetErrorDetail(), Provisional: e.GetProvisional(), Reopened: e.GetReopened(), Interrupted: e.GetInterrupted(),
 		Mailbox: e.GetMailbox(), Confirmed: e.GetConfirmed(), ByOperator: e.GetByOperator(), Keep: e.GetKeep(),
-		MessageDigest: e.GetMessageDigest(), Starts: e.GetStarts(),
+		MessageDigest: e.GetMessageDigest(), Starts: e.GetStarts(), Run: e.GetRun(),
 	}
 	for _, number := range e.GetCandidates() {
 		s.Candidates = append(s.Candidates, int(number))
@@ -87,7 +88,7 @@ func (s Step) proto() *rowlockv1.JournalEntry {
 		ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited, Position: bounded(s.Position),
 		ErrorDetail: s.ErrorDetail, Provisional: s.Provisional, Reopened: s.Reopened, Interrupted: s.Interrupted, Mailbox: s.Mailbox,
 		Confirmed: unlessZero(s.Confirmed), ByOperator: unlessZero(s.ByOperator), Keep: unlessZero(s.Keep),
-		MessageDigest: unlessZero(s.MessageDigest), Starts: unlessZero(s.Starts),
+		MessageDigest: unlessZero(s.MessageDigest), Starts: unlessZero(s.Starts), Run: unlessZero(s.Run),
 	}
 	for _, number := range s.Candidates {
 		e.Candidates = append(e.Candidates, bounded(number))

@@ -149,7 +149,7 @@ func standing(f *task.StandingFailure) string {
 // stepNotes returns the reasons that a task's graceful cancellation and mailboxes add in any state.
 func stepNotes(t *task.Task) (out []*pb.Reason) {
 	if c := t.Cancellation; c.Reason != task.NoReason && !t.State.Finished() {
-		text := "is being cancelled, and its handler will be told at its next step or wait, but not at a step that follows a failure"
+		text := "is being cancelled, and its handler will be told at a step or wait outside a shield or a compensation"
 		if c.Delivered != 0 {
 			text = "is being cancelled, and its handler has not finished compensating"
 		}

@@ -32,7 +32,9 @@ func (m *Machine) finishOne(o *Outcome) Item {
 		m.revoke(r, o.Revoke)
 		m.confirmStepFailures(s, r)
 	}
-	if o.Kind != OutcomeComplete && m.cancelIfStopping(s, r) {
+	givesUp := o.Kind == OutcomeFail || o.Kind == OutcomeFailPermanent || o.Kind == OutcomeSnooze
+	if o.Kind != OutcomeComplete && m.cancelIfStopping(s, r) ||
+		givesUp && m.cancelIfUncompensated(s, r, o.Kind == OutcomeFailPermanent || o.Kind == OutcomeFail && m.isLastAttempt(r)) {
 		return Item{ID: o.ID, State: Cancelled}
 	}
 	switch o.Kind {
@@ -74,6 +76,10 @@ func (m *Machine) complete(s slot, r *record, result []byte) State {
 // heldUnder reports whether the task is running under the given token.
 func (m *Machine) heldUnder(r *record, token uint64) bool {
 	return r.state == Running && m.tasks.extra(r).token == token
+}
+
+func (m *Machine) isLastAttempt(r *record) bool {
+	return int(m.tasks.extra(r).failures)+1 >= int(m.tasks.shape(r).maxAttempts)
 }
 
 // fail records a failed attempt. The task is retried after its backoff, which is at least minDelay, or becomes a dead letter.
@@ -124,7 +130,7 @@ func (m *Machine) snooze(s slot, r *record, d Duration) {
 
 func (m *Machine) timedOut(s slot, r *record) {
 	m.revoke(r, RevokedTimeout)
-	if m.cancelIfStopping(s, r) {
+	if m.cancelIfStopping(s, r) || m.cancelIfUncompensated(s, r, m.isLastAttempt(r)) {
 		return
 	}
 	m.confirmStepFailures(s, r)

@@ -50,13 +50,24 @@ func (m *Machine) cancelTasks(c *Cancel) Result {
 // requestCancellation records a graceful cancellation. A second request can only bring the deadline forward.
 func (m *Machine) requestCancellation(s slot, r *record, why Reason, at Time) {
 	st := m.stepStateOf(r)
-	if r.state == DeadLetter || !m.inProgress(r) || st.cancel.At != 0 && st.cancel.At <= at {
+	x := m.tasks.extra(r)
+	mayHaveWorked := m.inProgress(r) || m.level >= LevelRun && x.started != 0
+	if r.state == DeadLetter || !mayHaveWorked || st.cancel.At != 0 && st.cancel.At <= at {
 		return
 	}
 	m.touch(s, r)
+	if r.state == Running && st.cancel.Reason == NoReason && m.level >= LevelRun {
+		st.unaware = x.token
+		m.effects.Cancelling = append(m.effects.Cancelling, StopRequest{m.sessions.all[r.owner].id, LeaseRef{ID: r.id, Token: x.token}})
+	}
 	st.cancel.Reason, st.cancel.At = first(st.cancel.Reason, why), at
 	m.setStepState(r, &st)
 	m.armCancellation(r.id, st.cancel)
+}
+
+// Cancelling returns a session's leases whose graceful cancellations wait to be delivered.
+func (m *Machine) Cancelling(session uint64) []LeaseRef {
+	return m.leasesWhere(session, func(r *record) bool { return m.level >= LevelRun && m.stepStateOf(r).cancel.requested() })
 }
 
 func (m *Machine) armCancellation(id ID, c Cancellation) {
@@ -105,8 +116,8 @@ func (m *Machine) setShielded(r *record, shielded bool) {
 
 // mayBeCompensating reports whether the handler's next steps may be its reaction to a failure: it has not saved a checkpoint, or begun and
 // completed a sleep or a wait for a signal, since then. A cancellation in place of such a step would skip the compensation. Failures with
-// the sorted numbers are ignored.
-func (j journal) mayBeCompensating(ignored []uint32) bool {
+// the sorted numbers are ignored, and so are those of JournalWrite.Run. If the next step has Run, only the failures of steps count.
+func (j journal) mayBeCompensating(ignored []uint32, run bool) bool {
 	var reached uint32
 	var started Time
 	for _, e := range j.all() {
@@ -117,9 +128,9 @@ func (j journal) mayBeCompensating(ignored []uint32) bool {
 	retrying := j.retrying()
 	for _, e := range j.all() {
 		switch {
-		case !e.failed() || contains(ignored, e.number()):
+		case !e.failed() || contains(ignored, e.number()) || e.failedInRun():
 		case e.kind() != EntryStep: // its number is from before the failure
-			if e.ended() >= started {
+			if e.ended() >= started && !run {
 				return true
 			}
 		case e.number() > reached && !retrying[string(e.name())]:
@@ -131,16 +142,18 @@ func (j journal) mayBeCompensating(ignored []uint32) bool {
 
 // interruptsStep reports whether a cancellation is to be delivered in place of the step that c writes.
 func (m *Machine) interruptsStep(r *record, c *change) bool {
-	return m.stepStateOf(r).cancel.requested() && !m.journalOf(r).mayBeCompensating(c.forget)
+	cancel := m.stepStateOf(r).cancel
+	return c.Stopped && cancel.Reason != NoReason || cancel.requested() && !m.journalOf(r).mayBeCompensating(c.forget, c.Run)
 }
 
 // interruptible returns those of the pending entries to which a cancellation may be delivered.
 func (j journal) interruptible(numbers []uint32) []uint32 {
-	if !j.mayBeCompensating(nil) {
+	if !j.mayBeCompensating(nil, false) {
 		return numbers
 	}
 	slices.Sort(numbers)
-	_, sleeps := j.retriedSteps(numbers)
+	all := j.mayBeCompensating(nil, true)
+	_, sleeps := j.retriedSteps(numbers, func(step entry) bool { return all || !step.failedInRun() })
 	return slices.DeleteFunc(numbers, func(n uint32) bool { return contains(sleeps, n) })
 }
 
@@ -154,7 +167,7 @@ func (t *Task) Interrupted() []JournalEntry {
 func (m *Machine) interrupt(s slot, r *record, numbers []uint32) {
 	slices.Sort(numbers)
 	j, deadline := m.journalOf(r), m.stepStateOf(r).cancel.At
-	steps, sleeps := j.retriedSteps(numbers)
+	steps, sleeps := j.retriedSteps(numbers, func(entry) bool { return true })
 	for offset := journalHeader; offset < len(j); offset += len(j.at(offset)) {
 		if e := j.at(offset); contains(steps, e.number()) || contains(numbers, e.number()) && !contains(sleeps, e.number()) {
 			m.abandonGracefully(r, e, deadline)
@@ -167,8 +180,8 @@ func (m *Machine) interrupt(s slot, r *record, numbers []uint32) {
 	m.noteDelivery(r)
 }
 
-// retriedSteps returns the sorted numbers of the failed steps whose retry sleeps are among the given entries, and of those sleeps.
-func (j journal) retriedSteps(sorted []uint32) (steps, sleeps []uint32) {
+// retriedSteps returns the sorted numbers of the selected failed steps whose retry sleeps are among the given entries, and of those sleeps.
+func (j journal) retriedSteps(sorted []uint32, selects func(entry) bool) (steps, sleeps []uint32) {
 	waits := map[string]uint32{}
 	for _, e := range j.all() {
 		if name, ok := bytes.CutSuffix(e.name(), []byte(retrySuffix)); ok && e.kind() == EntrySleep && contains(sorted, e.number()) {
@@ -176,7 +189,7 @@ func (j journal) retriedSteps(sorted []uint32) (steps, sleeps []uint32) {
 		}
 	}
 	for _, e := range j.all() {
-		if sleep := waits[string(e.name())]; sleep != 0 && e.kind() == EntryStep && e.state() == EntryFailed {
+		if sleep := waits[string(e.name())]; sleep != 0 && e.kind() == EntryStep && e.state() == EntryFailed && selects(e) {
 			steps, sleeps = append(steps, e.number()), append(sleeps, sleep)
 		}
 	}
@@ -185,9 +198,10 @@ func (j journal) retriedSteps(sorted []uint32) (steps, sleeps []uint32) {
 }
 
 func (m *Machine) noteDelivery(r *record) {
-	st := m.stepStateOf(r)
-	st.cancel.Delivered = m.journalOf(r).deliveryPoint()
-	m.setStepState(r, &st)
+	if st := m.stepStateOf(r); st.cancel.Delivered == 0 {
+		st.cancel.Delivered = m.journalOf(r).deliveryPoint()
+		m.setStepState(r, &st)
+	}
 }
 
 // abandonGracefully is abandon, but gives the child until a deadline to compensate. A deadline of 0 gives it no time.
@@ -225,6 +239,18 @@ func (m *Machine) nothingToCompensate(r *record) Reason {
 		return c.Reason
 	}
 	return NoReason
+}
+
+// cancelIfUncompensated is called when an attempt fails or snoozes. It cancels a task that has a requested cancellation and no recorded
+// work, and reports whether it did. If the attempt began before the request, it may have had an effect that the handler can compensate,
+// so the task runs again unless the failure is final.
+func (m *Machine) cancelIfUncompensated(s slot, r *record, final bool) bool {
+	why := m.nothingToCompensate(r)
+	if why == NoReason || !final && m.stepStateOf(r).unaware == m.tasks.extra(r).token {
+		return false
+	}
+	m.toFinished(s, r, Cancelled, why, nil)
+	return true
 }
 
 // delayWithinGrace shortens a backoff or snooze that would leave too little time to deliver a requested cancellation.

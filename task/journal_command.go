@@ -37,6 +37,11 @@ type JournalWrite struct {
 	Keep             bool     // a race does not cancel its losers
 	Until            Time     // the end of a sleep, instead of Duration
 	Interrupt        bool     // deliver the task's graceful cancellation in place of a step
+
+	// Run and Stopped require LevelRun. From that level, Interrupt also interrupts the entries in Cancel instead of cancelling them.
+
+	Run     bool // the handler sees only the step's final failure; see journal.mayBeCompensating
+	Stopped bool // the step was running, so Interrupt applies even if the cancellation has been delivered
 }
 
 // MaxErrorDetail is the size of the detail of a step's error.
@@ -52,7 +57,7 @@ type WriteNotes struct {
 // UsesStepRules reports whether the write requires LevelStepRules.
 func (w *JournalWrite) UsesStepRules() bool {
 	return w.ConfirmsFailures || w.Kind > EntryChild || w.Reopen != ReopenNever || w.Keep || w.Until != 0 || w.Interrupt ||
-		len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
+		w.Run || w.Stopped || len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
 }
 
 func (c *WriteJournal) usesStepRules() bool {
@@ -67,8 +72,12 @@ func (c *WriteJournal) usesStepRules() bool {
 func (c *WriteJournal) level() uint32 {
 	level := stepLevel(c.usesStepRules())
 	for i := range c.Writes {
-		if child := c.Writes[i].Child; child != nil {
-			level = max(level, child.level())
+		w := &c.Writes[i]
+		if w.Run || w.Stopped {
+			level = max(level, LevelRun)
+		}
+		if w.Child != nil {
+			level = max(level, w.Child.level())
 		}
 	}
 	return level
@@ -159,7 +168,7 @@ func (c *WriteJournal) encode(b []byte) []byte {
 		w := &c.Writes[i]
 		b = appendNumbers(appendNumbers(append(appendBytes(b, w.Detail), byte(w.Reopen)), w.Confirm), w.Candidates)
 		b = appendInt(appendBytes(appendBytes(b, w.ForgetPrefix), w.Mailbox), w.Until)
-		b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt)
+		b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped)
 	}
 	return b
 }
@@ -203,7 +212,7 @@ func (c *WriteJournal) decode(r *reader) {
 		w := &c.Writes[i]
 		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenByOperator))), r.numbers(), r.numbers()
 		w.ForgetPrefix, w.Mailbox, w.Until = r.string(), r.string(), r.int()
-		r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt)
+		r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped)
 	}
 }
 
@@ -298,7 +307,7 @@ func (t *NewTask) usesStepRules() bool {
 
 func (e *JournalEntry) usesStepRules() bool {
 	return e.Kind > EntryChild || e.DetailLen != 0 || e.Mailbox != "" || len(e.Candidates) > 0 || e.Digest != 0 ||
-		e.Provisional || e.ByOperator || e.Reopened || e.Confirmed || e.Interrupted || e.Keep || e.Starts
+		e.Provisional || e.ByOperator || e.Reopened || e.Confirmed || e.Interrupted || e.Keep || e.Starts || e.Run
 }
 
 // appendStepRules encodes the fields of a new task and of its entries that LevelStepRules adds.
@@ -306,7 +315,7 @@ func (t *NewTask) appendStepRules(b []byte) []byte {
 	for i := range t.Steps {
 		e := &t.Steps[i]
 		b = appendUint(appendNumbers(appendBytes(appendUint(b, uint64(e.DetailLen)), e.Mailbox), e.Candidates), e.Digest)
-		b = appendFlags(b, e.Provisional, e.ByOperator, e.Reopened, e.Confirmed, e.Interrupted, e.Keep, e.Starts)
+		b = appendFlags(b, e.Provisional, e.ByOperator, e.Reopened, e.Confirmed, e.Interrupted, e.Keep, e.Starts, e.Run)
 	}
 	if b = appendBool(b, t.Inherits != nil); t.Inherits != nil {
 		b = t.Inherits.append(b)
@@ -318,7 +327,7 @@ func (t *NewTask) readStepRules(r *reader) {
 	for i := range t.Steps {
 		e := &t.Steps[i]
 		e.DetailLen, e.Mailbox, e.Candidates, e.Digest = r.number(), r.string(), r.numbers(), r.uint()
-		r.flags(&e.Provisional, &e.ByOperator, &e.Reopened, &e.Confirmed, &e.Interrupted, &e.Keep, &e.Starts)
+		r.flags(&e.Provisional, &e.ByOperator, &e.Reopened, &e.Confirmed, &e.Interrupted, &e.Keep, &e.Starts, &e.Run)
 	}
 	if r.bool() {
 		t.Inherits = new(Inheritance)

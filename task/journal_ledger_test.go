@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ruleModel applies random commands at LevelStepRules, and checks the rules of ADR 24 against a ledger and the previous journals.
+// ruleModel applies random commands at LevelStepRules or LevelRun, and checks the rules of ADR 24 against a ledger and the previous journals.
 type ruleModel struct {
 	*journalModel
 	journals map[task.ID][]task.JournalEntry // as of the previous command
@@ -156,6 +156,9 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 		if w.Interrupt = m.oneIn(5); !w.Interrupt && m.oneIn(2) {
 			w.Failed, w.Value, w.Detail, w.Reopen = true, []byte("no"), m.value(), task.Reopen(m.random.IntN(3))
 		}
+		if m.group.replicas[0].machine.FeatureLevel() >= task.LevelRun {
+			w.Run, w.Stopped = (w.Interrupt || w.Failed) && m.oneIn(2), w.Interrupt && m.oneIn(2)
+		}
 	case task.EntrySleep:
 		w.Duration, w.Name = task.Duration(m.random.IntN(4))*second, w.Name+strings.Repeat(" (retry)", m.random.IntN(2))
 	case task.EntrySignal:
@@ -178,7 +181,7 @@ func (m *ruleModel) write() {
 	w := m.randomWrite()
 	code := m.step(&task.WriteJournal{Writes: []task.JournalWrite{w}}, func(id task.ID, e *task.JournalEntry) bool {
 		returned := e.Kind == task.EntrySignal && e.State == task.EntryDone && slices.Contains(w.Cancel, e.Number)
-		return id == w.ID && (slices.Contains(w.Forget, e.Number) && !returned || w.Interrupt && e.Name == w.Name && mayInterrupt(id, e))
+		return id == w.ID && (slices.Contains(w.Forget, e.Number) && !returned || w.Interrupt && (e.Name == w.Name || len(w.Cancel) > 0) && mayInterrupt(id, e))
 	}).Items[0].Code
 	m.observed["write: "+code.Error()]++
 }
@@ -265,7 +268,7 @@ func TestStepRulesModel(t *testing.T) {
 					r.tighten()
 				}
 			}
-			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules})
+			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules + uint32(seed/2%2)})
 			m.worker = uint64(m.apply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q"}}}).Items[0].ID)
 			m.lease()
 			actions := []func(){m.lease, m.lease, m.finish, m.send, m.send, m.settle, m.repair}
@@ -313,6 +316,11 @@ func TestStepRuleCommandsRoundTrip(t *testing.T) {
 			&task.Rewind{Name: m.name(), Only: true, Child: task.EndedChild{ID: task.ID(r.Uint64()), State: task.Completed, Result: m.name()}},
 			&task.Cancel{IDs: []task.ID{1}, Grace: 1 + r.Int64N(hour)},
 		}
+		level7 := len(commands)
+		commands = append(commands,
+			&task.WriteJournal{Writes: []task.JournalWrite{{Run: true, Stopped: m.oneIn(2)}}},
+			&task.WriteJournal{Writes: []task.JournalWrite{{Stopped: true}}},
+			&task.Enqueue{Tasks: []task.NewTask{{Queue: m.name(), Steps: []task.JournalEntry{{Name: m.name(), Run: true}}}}})
 		_, entry := (&group{}).encode(commands)
 		_, decoded, err := task.ReadEntry(entry)
 		same(t, "decode", err, nil)
@@ -324,7 +332,7 @@ func TestStepRuleCommandsRoundTrip(t *testing.T) {
 		decoded[3].(*task.Signal).Start = &start
 		for i, c := range commands {
 			same(t, "command", decoded[i], c)
-			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepRules)
+			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepRules+uint32(btoi(i >= level7)))
 		}
 	}
 }

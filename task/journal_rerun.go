@@ -65,11 +65,11 @@ func (t *Task) continuedCancellation(name string, removed []JournalEntry) Cancel
 }
 
 // undoneWithCancellation returns the sorted numbers of the entries that the cancellation of a task ended, or whose children it cancelled.
-// It ignores those with a number below from.
+// If from is not 0, the cancellation continues, so it returns only the children from that number on.
 func (j journal) undoneWithCancellation(from uint32) []uint32 {
 	ended := j.numbers(func(e entry) bool {
 		cancelledChild := e.kind() == EntryChild && (e.state() == EntryPending || j.provisional(e) && e.mark() == unmarked)
-		return e.number() >= from && (e.mark() == markInterrupted || cancelledChild)
+		return from == 0 && e.mark() == markInterrupted || e.number() >= from && cancelledChild
 	})
 	return union(ended, j.numbers(func(e entry) bool {
 		return e.isOpenRace() && slices.ContainsFunc(e.candidates(), func(n uint32) bool { return contains(ended, n) })
@@ -80,7 +80,8 @@ func (j journal) undoneWithCancellation(from uint32) []uint32 {
 // delivered, or "".
 func (t *Task) Compensation() string {
 	for _, e := range t.journal.all() {
-		if from := t.Cancellation.Delivered; from != 0 && e.position() >= from && (e.kind() == EntryStep || e.kind() == EntryChild) {
+		works := (e.kind() == EntryStep || e.kind() == EntryChild) && e.mark() != markInterrupted
+		if from := t.Cancellation.Delivered; from != 0 && e.position() >= from && works {
 			return string(e.name())
 		}
 	}

@@ -2,20 +2,54 @@ package task
 
 import "math"
 
-// recipient returns the ID of the task that a signal is addressed to, or 0 if no task holds its unique key.
+// recipient returns the ID of the task that a signal is addressed to, or 0 if no task holds or keeps its unique key.
 func (m *Machine) recipient(c *Signal) ID {
-	if q := m.queueNames[c.Queue]; c.ID == 0 && q != nil {
-		key := makeUniqueKey(q.number, c.UniqueKey)
-		if e := m.unique[key]; e.until > m.now || m.hasKey(e.holder, key) {
-			return e.holder
-		}
+	q := m.queueNames[c.Queue]
+	if c.ID != 0 || q == nil {
+		return c.ID
 	}
-	return c.ID
+	key := makeUniqueKey(q.number, c.UniqueKey)
+	if id := m.holderOf(key); id != 0 {
+		return id
+	}
+	if id := m.keptKeys[key]; id != 0 && (c.Start == nil || !m.isOtherKind(m.tasks.at(m.index.get(id)), c.Start)) {
+		return id
+	}
+	return 0
+}
+
+// holderOf returns the task that has taken a key, or 0.
+func (m *Machine) holderOf(key uniqueKey) ID {
+	if e := m.unique[key]; e.until > m.now || m.hasKey(e.holder, key) {
+		return e.holder
+	}
+	return 0
 }
 
 // KeyHolder returns the task that receives the signals for a unique key, or 0.
 func (m *Machine) KeyHolder(queue, key string) ID {
 	return m.recipient(&Signal{Queue: queue, UniqueKey: key})
+}
+
+// keepKey lets a task that is becoming a dead letter continue to receive the messages for its unique key, if it has a journal. A message
+// would otherwise start a second task without the first one's state. An enqueue may still take the key.
+func (m *Machine) keepKey(r *record) {
+	if m.level < LevelRun || r.flags&flagUnique == 0 || r.flags&flagJournal == 0 {
+		return
+	}
+	key, st := makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey), m.stepStateOf(r)
+	m.keptKeys[key], st.keptKey = r.id, key[:]
+	m.setStepState(r, &st)
+}
+
+// dropKeptKey undoes keepKey.
+func (m *Machine) dropKeptKey(s slot, r *record) {
+	if st := m.stepStateOf(r); len(st.keptKey) > 0 {
+		m.touch(s, r)
+		delete(m.keptKeys, uniqueKey(st.keptKey))
+		st.keptKey = nil
+		m.setStepState(r, &st)
+	}
 }
 
 func (m *Machine) signal(c *Signal) Result {

@@ -11,6 +11,9 @@ import (
 // docs/adr/0024-rules-for-failures-in-durable-steps.md.
 const LevelStepRules = level6
 
+// LevelRun is the feature level that introduces JournalWrite.Run, the interruption of running steps, and the keys of dead letters.
+const LevelRun = level7
+
 // stepState is what a task remembers about its steps besides the journal. It is a cold field that is decoded only when it is needed.
 // Its strings and slices alias the encoding.
 type stepState struct {
@@ -26,6 +29,10 @@ type stepState struct {
 	compensated bool   // the handler has completed after the cancellation was delivered
 	// If the current run was started for messages, held is their number and heldUpTo is their highest origin.
 	held, heldUpTo uint32
+
+	// These fields require LevelRun, and are encoded only if one is set.
+	unaware uint64 // the token of the lease during which the cancellation was requested
+	keptKey []byte // the uniqueKey under which a dead letter receives messages
 }
 
 // emptyStepState is the encoding of the zero value, which is never stored.
@@ -34,15 +41,23 @@ var emptyStepState = new(stepState).append(nil)
 func (st *stepState) append(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
 	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
-	return appendBool(appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded), st.compensated)
+	b = appendBool(appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded), st.compensated)
+	if st.unaware == 0 && len(st.keptKey) == 0 {
+		return b
+	}
+	return appendBytes(appendUint(b, st.unaware), st.keptKey)
 }
 
 func (r *reader) stepState() stepState {
-	return stepState{
+	st := stepState{
 		keyPrefix: r.string(), iterations: r.bytes(), replaced: r.bytes(), digests: r.bytes(), cancel: r.cancellation(),
 		baseline: uint16(r.uintMax(math.MaxUint16)), undone: r.bool(), repeats: r.bool(), held: r.number(), heldUpTo: r.number(),
 		shielded: r.bool(), compensated: r.bool(),
 	}
+	if len(r.b) > 0 {
+		st.unaware, st.keptKey = r.uint(), r.bytes()
+	}
+	return st
 }
 
 // stepState decodes the field, which validStepState has accepted or the machine has encoded.
@@ -63,7 +78,8 @@ func validStepState(b []byte) bool {
 	}
 	r := reader{b: b}
 	st := r.stepState()
-	return r.done() == nil && st.iterations.valid() && st.replaced.valid() && len(st.digests)%digestSize == 0
+	return r.done() == nil && st.iterations.valid() && st.replaced.valid() && len(st.digests)%digestSize == 0 &&
+		(len(st.keptKey) == 0 || len(st.keptKey) == len(uniqueKey{}))
 }
 
 func (m *Machine) stepStateOf(r *record) stepState {

@@ -43,6 +43,7 @@ type JournalEntry struct {
 	Starts      bool   // the message was sent with Signal.Start
 	Candidates  []uint32
 	Keep        bool // the race does not cancel its losers
+	Run         bool // the failure was written with JournalWrite.Run; requires LevelRun
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number
@@ -66,8 +67,8 @@ func (e *JournalEntry) ref() uint64 {
 	case EntryRace:
 		return uint64(b2i(e.Keep))
 	}
-	if e.DetailLen != 0 {
-		return uint64(e.DetailLen)
+	if e.DetailLen != 0 || e.Run {
+		return uint64(e.DetailLen) | uint64(b2i(e.Run))*refRun
 	}
 	return e.Revision
 }
@@ -141,7 +142,7 @@ func (j journal) view(e entry) JournalEntry {
 		out.Revision = e.ref()
 	}
 	if e.failed() {
-		out.DetailLen, out.Provisional = uint32(e.detailLen()), j.provisional(e)
+		out.DetailLen, out.Provisional, out.Run = uint32(e.detailLen()), j.provisional(e), e.failedInRun()
 		out.Confirmed = !out.Provisional && (e.kind() != EntryStep || e.mark() != unmarked)
 		out.ByOperator = out.Provisional && e.mark() == markByOperator
 		out.Reopened = out.Provisional && e.kind() == EntryStep && e.has(entryReopened)

@@ -64,11 +64,15 @@ func (m *Machine) interruptWait(s slot, r *record, sorted []uint32) bool {
 }
 
 // toInterrupt returns the entries that get a requested cancellation if the task waits for those with the sorted numbers.
-func (m *Machine) toInterrupt(r *record, sorted []uint32) (numbers []uint32) {
+func (m *Machine) toInterrupt(r *record, sorted []uint32) []uint32 {
 	if !m.stepStateOf(r).cancel.requested() {
 		return nil
 	}
-	j := m.journalOf(r)
+	return m.journalOf(r).interruptibleOf(sorted)
+}
+
+// interruptibleOf is interruptible for the entries with the sorted numbers, or for all, and for the candidates of their races.
+func (j journal) interruptibleOf(sorted []uint32) (numbers []uint32) {
 	for e := range j.withCandidates(func(e entry) bool { return len(sorted) == 0 || contains(sorted, e.number()) }) {
 		numbers = append(numbers, e.number())
 	}

@@ -43,6 +43,7 @@ func (m *Machine) writeJournal(c *WriteJournal, want bool) Result {
 // change is a write together with what it finds in the journal.
 type change struct {
 	*JournalWrite
+	waits    []uint32 // sorted numbers of the entries that an interruption includes
 	forget   []uint32 // sorted numbers of the entries to remove
 	confirm  []entry  // valid until the journal changes
 	old      entry    // the entry with the same kind and name, unless it is forgotten; likewise
@@ -52,11 +53,16 @@ type change struct {
 
 // write applies one write of the lease holder, and returns its entry.
 func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
-	if !w.valid() || m.level < LevelStepRules && w.UsesStepRules() {
+	if !w.valid() || m.level < LevelStepRules && w.UsesStepRules() || m.level < LevelRun && (w.Run || w.Stopped) {
 		return nil, Invalid
 	}
 	j := m.journalOf(r)
 	c := change{JournalWrite: w, forget: slices.Sorted(slices.Values(w.Forget))}
+	if w.Interrupt && m.level >= LevelRun {
+		alone := *w
+		alone.Cancel = nil
+		c.JournalWrite, c.waits = &alone, slices.Sorted(slices.Values(w.Cancel))
+	}
 	var ok bool
 	if c.confirm, ok = j.toConfirm(w.Confirm); !ok {
 		return nil, JournalChanged
@@ -158,7 +164,7 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	case e.isProgress(e.state()) || e.child() != 0:
 		m.noteProgress(s, r, c.Kind)
 	}
-	return m.followUp(s, r, c.JournalWrite, offset), OK
+	return m.followUp(s, r, c, offset), OK
 }
 
 // admitEntry checks that a new entry fits, and spawns its child.
@@ -183,8 +189,12 @@ func (m *Machine) admitEntry(r *record, c *change) (child Item, code Code) {
 }
 
 // followUp applies the consequences of the new entry at an offset, and returns the entry as it is afterwards.
-func (m *Machine) followUp(s slot, r *record, w *JournalWrite, offset int) entry {
+func (m *Machine) followUp(s slot, r *record, w *change, offset int) entry {
 	switch {
+	case len(w.waits) > 0:
+		m.interrupt(s, r, m.journalOf(r).interruptibleOf(w.waits))
+		_, e := m.journalOf(r).named(w.Kind, w.Name)
+		return e
 	case w.Interrupt:
 		m.noteDelivery(r)
 	case w.Kind == EntryRace:
@@ -214,7 +224,8 @@ func (w *JournalWrite) validRules() bool {
 	return w.Kind != EntryMessage && (len(w.Candidates) > 0) == (w.Kind == EntryRace) && len(w.Candidates) <= MaxJournalEntries &&
 		(len(w.Detail) == 0 || failure && len(w.Value) > 0 && len(w.Value)+len(w.Detail) <= MaxEntryValue) &&
 		(w.Reopen == ReopenNever || failure) && (w.Mailbox == "" || w.Kind == EntrySignal) && (w.Until == 0 || w.Kind == EntrySleep) &&
-		(!w.Interrupt || w.Kind == EntryStep && !w.Failed) && max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName
+		(!w.Interrupt || w.Kind == EntryStep && !w.Failed) && (!w.Stopped || w.Interrupt) && (!w.Run || failure || w.Interrupt) &&
+		max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName
 }
 
 // extension returns the extension of the entry that w adds to j.
@@ -272,7 +283,8 @@ func (m *Machine) addEntry(r *record, w *JournalWrite, revision uint64, child It
 	case EntryStep:
 		started = max(m.now-w.Duration, m.tasks.extra(r).started)
 		if w.Failed {
-			state, mark, ref, value = EntryFailed, w.failureMark(), uint64(len(w.Detail)), append(slices.Clip(value), w.Detail...)
+			state, mark, value = EntryFailed, w.failureMark(), append(slices.Clip(value), w.Detail...)
+			ref = uint64(len(w.Detail)) | uint64(b2i(w.Run))*refRun
 		} else if w.Interrupt {
 			state, mark, value = EntryCancelled, markInterrupted, nil
 		}

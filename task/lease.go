@@ -307,8 +307,14 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 	if m.level >= LevelStepRules {
 		l.FeatureLevel = m.level
 	}
+	if m.level >= LevelRun {
+		l.Backoff = m.queueOf(r).settings.Backoff
+	}
 	if r.cold != 0 {
 		c := m.coldOf(r)
+		if m.level >= LevelRun && !c.backoff.IsZero() {
+			l.Backoff = c.backoff
+		}
 		l.FairKey, l.TraceContext = strings.Clone(c.fairKey), strings.Clone(c.trace)
 		l.Labels = cloneLabels(c.labels)
 		l.Schedule, l.NominalTime = strings.Clone(c.tick.schedule), c.tick.nominal
@@ -316,6 +322,9 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		st := c.stepState()
 		l.KeyPrefix, l.CancelRequested = strings.Clone(st.keyPrefix), st.cancel.requested()
 		l.MaxAttempts = lastAttempt(s.maxAttempts, st.baseline)
+		if m.level >= LevelRun {
+			l.AttemptBaseline = l.MaxAttempts - s.maxAttempts
+		}
 		if c.journal.get(journalCount) > 0 || len(st.iterations) > 0 {
 			l.Journal = new(m.workerPage(r, func(entry) bool { return false }, 0, c.journal.leasePageBytes()))
 		}

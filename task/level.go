@@ -151,6 +151,8 @@ func levelOf(tasks []NewTask) uint32 {
 // level returns the lowest feature level that supports all of t's options.
 func (t *NewTask) level() uint32 {
 	switch {
+	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Run }):
+		return LevelRun
 	case t.usesStepRules():
 		return LevelStepRules
 	case len(t.Steps) > 0 || t.SpawnedBy != 0 || t.AddedBy != (LeaseRef{}):

@@ -277,6 +277,11 @@ func (l *Loader) enter(s slot, r *record, t *storedTask) error {
 		c := m.coldOf(r)
 		m.takeKey(m.queueOf(r), makeUniqueKey(t.queue, c.uniqueKey), r.id, c.windowEnd(r.enqueued)-m.now)
 	}
+	if r.state == DeadLetter && r.flags&flagJournal != 0 {
+		if key := m.stepStateOf(r).keptKey; len(key) > 0 {
+			m.keptKeys[uniqueKey(key)] = r.id
+		}
+	}
 	if r.flags&flagHolds != 0 {
 		g := m.singletonFor(m.queueOf(r), m.keysOf(r).singleton)
 		if g == nil || g.holder != 0 {

@@ -321,11 +321,17 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 	if m.level >= task.LevelStepRules {
 		level = m.level
 	}
+	var backoff task.Backoff
+	for _, b := range []task.Backoff{m.queueOf(&modelTask{Task: t}).Settings.Backoff, t.Backoff} {
+		if m.level >= task.LevelRun && !b.IsZero() {
+			backoff = b
+		}
+	}
 	return task.Leased{
 		ID: t.ID, Token: t.Token, Queue: t.Queue, Kind: t.Kind, Payload: t.Payload, PayloadOnDisk: t.PayloadOnDisk,
 		Attempt: t.Attempt, MaxAttempts: t.MaxAttempts, Priority: t.Priority, WorkerDeaths: t.WorkerDeaths, Redelivered: again,
 		Timeout: t.Timeout, EnqueuedAt: t.EnqueuedAt, FairKey: t.FairKey, Labels: t.Labels, TraceContext: t.TraceContext, Schedule: t.Schedule, NominalTime: t.NominalTime,
 		Parents: m.outcomes(t),
-		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level,
+		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level, Backoff: backoff,
 	}
 }

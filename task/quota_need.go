@@ -69,7 +69,8 @@ func (m *Machine) KeyDecides(d *QuotaNeed, _ *QuotaError) bool {
 	if t == nil || t.UniqueKey == "" || t.RetryOf != 0 || t.UniqueMode != UniqueReject && t.UniqueMode != UniqueReturn {
 		return false
 	}
-	return m.KeyHolder(t.Queue, t.UniqueKey) != 0
+	q := m.queueNames[t.Queue]
+	return q != nil && m.holderOf(makeUniqueKey(q.number, t.UniqueKey)) != 0
 }
 
 // AwaitsChild reports whether a live task has a child that has not ended.

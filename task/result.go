@@ -54,6 +54,10 @@ type Leased struct {
 	KeyPrefix       string   // see Task.KeyPrefix
 	CancelRequested bool     // a graceful cancellation waits to be delivered
 	StepPause       Duration // set by the leader if the task must not start steps, because memory is nearly full
+
+	// From LevelRun, steps take their default attempts and backoff from these fields.
+	AttemptBaseline uint16  // see Task.AttemptBaseline
+	Backoff         Backoff // zero for the default; its delays must not be modified
 }
 
 // Revoked is a lease that ended without an outcome from its worker.
@@ -103,6 +107,8 @@ type Effects struct {
 	Revoked []Revoked
 	// Stopping lists the leases whose workers are asked to stop. Each lease remains valid until its attempt ends.
 	Stopping []StopRequest
+	// Cancelling lists the leases whose tasks were cancelled gracefully.
+	Cancelling []StopRequest
 	// Closed lists the sessions that ended.
 	Closed []uint64
 	// Drained lists the sessions that started draining.

@@ -137,14 +137,14 @@ func (m *Machine) isStopping(r *record) bool {
 }
 
 // cancelIfStopping is called when an attempt ends without success. It cancels the task if it was asked to stop, its batch or workflow is
-// being cancelled, or a graceful cancellation finds no recorded work. It reports whether it did.
+// being cancelled, or, below LevelRun, a graceful cancellation finds no recorded work. It reports whether it did.
 func (m *Machine) cancelIfStopping(s slot, r *record) bool {
 	switch {
 	case m.isStopping(r):
 		m.supersede(s, r)
 	case m.sweeping() && m.isBeingCancelled(r):
 		m.toFinished(s, r, Cancelled, ReasonCancelled, nil)
-	case m.nothingToCompensate(r) != NoReason:
+	case m.level < LevelRun && m.nothingToCompensate(r) != NoReason:
 		m.toFinished(s, r, Cancelled, m.nothingToCompensate(r), nil)
 	default:
 		return false
@@ -153,14 +153,16 @@ func (m *Machine) cancelIfStopping(s slot, r *record) bool {
 }
 
 // Stopping returns a session's leases whose tasks have been asked to stop, by ascending token.
-func (m *Machine) Stopping(session uint64) []LeaseRef {
+func (m *Machine) Stopping(session uint64) []LeaseRef { return m.leasesWhere(session, m.isStopping) }
+
+func (m *Machine) leasesWhere(session uint64, selects func(*record) bool) []LeaseRef {
 	var out []LeaseRef
 	s, ok := m.sessions.get(session)
 	if !ok {
 		return nil
 	}
 	for i := s.head; i != 0; i = m.tasks.at(i).next {
-		if r := m.tasks.at(i); m.isStopping(r) {
+		if r := m.tasks.at(i); selects(r) {
 			out = append(out, LeaseRef{ID: r.id, Token: m.tasks.extra(r).token})
 		}
 	}

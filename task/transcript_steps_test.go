@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// TestStepTranscripts runs the transcripts in testdata/steps at LevelStepRules. Each line is one entry, followed by a restart from
+// TestStepTranscripts runs the transcripts in testdata/steps from LevelStepRules. Each line is one entry, followed by a restart from
 // the disk. Writes and outcomes name a task and use its last lease, and they refer to entries by name. The word "old" makes a write that of
 // a worker that does not confirm failures. A value that ends in "+" is too large to be inline.
 func TestStepTranscripts(t *testing.T) {
@@ -67,6 +67,12 @@ func (s *stepStage) execute(a *arguments) {
 			Queue: "q", MaxAttempts: uint16(a.number("attempts")), Timeout: a.duration("timeout"), UniqueKey: a.value("key"),
 			Backoff: task.Backoff{Delays: []task.Duration{a.duration("backoff")}},
 		})
+	case a.verb == "level":
+		s.apply(&task.RaiseFeatureLevel{Level: uint32(a.parseNumber(a.word()))})
+	case a.verb == "notices":
+		for _, l := range s.machine().Cancelling(1) {
+			s.printf("the worker of task %d is told", l.ID)
+		}
 	case a.verb == "lease":
 		s.leaseLine()
 	case a.verb == "send":
@@ -93,6 +99,8 @@ func (s *stepStage) repairLine(a *arguments) {
 		s.change(a, &task.Retry{IDs: []task.ID{id}})
 	case "cancel":
 		s.change(a, &task.Cancel{IDs: []task.ID{id}, Grace: a.duration("grace")})
+	case "delete":
+		s.change(a, &task.Delete{IDs: []task.ID{id}})
 	case "reschedule":
 		s.change(a, &task.Reschedule{ID: id, Priority: task.KeepPriority})
 	case "rewind":
@@ -154,6 +162,7 @@ func (s *stepStage) writeLine(a *arguments) {
 	w := task.JournalWrite{
 		ID: l.ID, Token: l.Token, Kind: task.EntryKind(slices.Index(entryKindNames, a.verb)), ConfirmsFailures: !a.flag("old"),
 		Keep: a.flag("keep"), Interrupt: a.flag("interrupt"), Failed: a.has("error"), Duration: a.duration("for"), Until: a.time("until"),
+		Run: a.flag("run"), Stopped: a.flag("stopped"),
 		Mailbox: a.value("mailbox"), ForgetPrefix: a.value("prefix"), Detail: stepValue(a.value("detail")),
 		Reopen: task.Reopen(slices.Index([]string{"", "retry", "operator"}, a.value("reopen"))),
 		Forget: s.numbers(l.ID, a.list("forget")), Cancel: s.numbers(l.ID, a.list("cancel")), Confirm: s.numbers(l.ID, a.list("confirm")),
@@ -252,7 +261,7 @@ func describeEntry(e *task.JournalEntry) string {
 	}{
 		{text > 0, short(e.Value[:text])}, {text < len(e.Value), "detail=" + short(e.Value[text:])}, {e.Omitted, "omitted"},
 		{e.OnDisk, "on-disk"}, {e.Provisional, "provisional"}, {e.Reopened, "reopened"}, {e.Confirmed, "confirmed"},
-		{e.Interrupted, "interrupted"},
+		{e.Interrupted, "interrupted"}, {e.Run, "run"},
 	} {
 		if part.set {
 			words = append(words, part.word)

@@ -44,6 +44,9 @@ func (m *Machine) transit(s slot, r *record, to State) {
 	if from == Running && q.live[Running] == uint64(q.settings.MaxRunning) && q.live[Pending] > 0 {
 		m.announce(q) // the queue drops below MaxRunning
 	}
+	if from == DeadLetter {
+		m.dropKeptKey(s, r)
+	}
 	m.releaseSingleton(r, to)
 	q.live[from]--
 	q.live[to]++
@@ -68,6 +71,7 @@ func (m *Machine) transit(s slot, r *record, to State) {
 			break
 		}
 		q.deadLettered++
+		m.keepKey(r)
 		m.releaseUnique(r)
 		m.parentEnded(r.id, false)
 		m.leaveSchedule(r, to)

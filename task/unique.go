@@ -69,6 +69,10 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item
 
 // takeKey makes the task id the holder of a key in q.
 func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
+	if dead := m.keptKeys[key]; dead != 0 && !m.loading {
+		s := m.index.get(dead)
+		m.dropKeptKey(s, m.tasks.at(s))
+	}
 	e := uniqueEntry{holder: id}
 	if window > 0 {
 		e.until = after(m.now, window)

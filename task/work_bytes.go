@@ -82,7 +82,7 @@ func SizeOfAll(tasks []Task) (n int) {
 
 // Size approximates the bytes of the payload, journal, labels and parent results that a worker receives.
 func (l *Leased) Size() int {
-	n := len(l.Payload) + l.Unread
+	n := len(l.Payload) + l.Unread + 8*len(l.Backoff.Delays)
 	if l.Journal != nil {
 		n += l.Journal.Size()
 	}

@@ -50,6 +50,8 @@ type Config struct {
 	// RefusePlain dead-letters tasks whose payload or parent result was not encoded by the client's codec, and so came from a sender
 	// without the keys. Empty data is accepted.
 	RefusePlain bool
+	// StepAsRun gives the deprecated steps.Step and steps.Do, and 'rowlock step run', the rules of steps.Run.
+	StepAsRun bool
 	// NoOutput disables sending Task.Output and Task.Logger output to the servers.
 	NoOutput bool
 	// Logger receives messages about lost connections and leases, failed tasks and rejected outcomes, as well as what handlers write to

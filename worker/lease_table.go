@@ -408,6 +408,18 @@ func (lt *leaseTable) stop(requests []*rowlockv1.StopRequest) {
 	}
 }
 
+// requestCancellations passes graceful cancellations to the steps of their attempts.
+func (lt *leaseTable) requestCancellations(leases []*rowlockv1.HeldLease) {
+	for _, held := range leases {
+		lt.mu.Lock()
+		l := lt.leases[held.GetToken()]
+		lt.mu.Unlock()
+		if l != nil {
+			l.journal.RequestCancellation()
+		}
+	}
+}
+
 // fifo is a queue of leases in arrival order. It is a ring buffer that grows by doubling.
 type fifo struct {
 	ring  []*lease // its length is a power of two

@@ -229,6 +229,7 @@ func (k *link) handleResponse(m *rowlockv1.WorkResponse) {
 	k.table.revoke(m.GetRevoked())
 	k.table.receive(m.GetTasks(), time.Now())
 	k.table.stop(m.GetStopping()) // after receive, because a request may refer to a task in this message
+	k.table.requestCancellations(m.GetCancelling())
 	if m.GetDrain() {
 		k.drain()
 	}

@@ -8,7 +8,7 @@ set -eu
 order=$(cat)
 record='echo "$ROWLOCK_IDEMPOTENCY_KEY $0" >>approval.log'
 
-rowlock step run ask -- sh -c "$record" "asked about order $order"
+rowlock step exec ask -- sh -c "$record" "asked about order $order"
 
 approved=$(rowlock step wait approval --timeout 3d) || {
   code=$?
@@ -21,5 +21,5 @@ if [ "$approved" != true ]; then
   exit
 fi
 
-rowlock step run pay -- sh -c "$record" "paid order $order"
+rowlock step exec pay -- sh -c "$record" "paid order $order"
 echo '"paid"'

@@ -7,7 +7,7 @@ set -eu
 url=$(cat)
 
 # Simulates a site of 13 pages: each has three links, down to a depth of two.
-links=$(rowlock step run fetch -- sh -c '
+links=$(rowlock step exec fetch -- sh -c '
   sleep 0.2
   echo "$ROWLOCK_IDEMPOTENCY_KEY fetched $0" >>crawl.log
   case $0 in */*/*) ;; *) echo "$0/a $0/b $0/c" ;; esac' "$url")

@@ -51,6 +51,7 @@ type Step struct {
 	Starts        bool     `json:"starts,omitempty"`
 	Candidates    []uint32 `json:"candidates,omitempty"`
 	Keep          bool     `json:"keep,omitempty"`
+	Run           bool     `json:"run,omitempty"`
 }
 
 // NewSteps converts the entries of a journal.
@@ -65,7 +66,7 @@ func NewSteps(j *rowlockv1.Journal) []Step {
 			ChildID: e.GetChildId(), Revision: e.GetRevision(), Awaited: e.GetAwaited(), Position: e.GetPosition(),
 			ErrorDetail: e.GetErrorDetail(), Provisional: e.GetProvisional(), ByOperator: e.GetByOperator(), Reopened: e.GetReopened(),
 			Confirmed: e.GetConfirmed(), Interrupted: e.GetInterrupted(), Mailbox: e.GetMailbox(), MessageDigest: e.GetMessageDigest(),
-			Starts: e.GetStarts(), Candidates: e.GetCandidates(), Keep: e.GetKeep(),
+			Starts: e.GetStarts(), Candidates: e.GetCandidates(), Keep: e.GetKeep(), Run: e.GetRun(),
 		}
 	}
 	return steps
@@ -114,7 +115,7 @@ func (j *Journal) proto() (*rowlockv1.Journal, error) {
 			ChildId: s.ChildID, Revision: s.Revision, Awaited: s.Awaited, Position: s.Position,
 			ErrorDetail: s.ErrorDetail, Provisional: s.Provisional, ByOperator: ifSet(s.ByOperator), Reopened: s.Reopened,
 			Confirmed: ifSet(s.Confirmed), Interrupted: s.Interrupted, Mailbox: s.Mailbox, MessageDigest: ifSet(s.MessageDigest),
-			Starts: ifSet(s.Starts), Candidates: s.Candidates, Keep: ifSet(s.Keep),
+			Starts: ifSet(s.Starts), Candidates: s.Candidates, Keep: ifSet(s.Keep), Run: ifSet(s.Run),
 		})
 	}
 	return p, nil

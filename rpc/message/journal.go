@@ -62,7 +62,7 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 		StartedAt: Timestamp(e.StartedAt), FinishedAt: Timestamp(e.FinishedAt), Deadline: Timestamp(e.Deadline), Position: e.Position,
 		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
 		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep),
-		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts),
+		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts), Run: ifSet(e.Run),
 	}
 	switch {
 	case e.State != task.EntryFailed:
@@ -155,6 +155,7 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	w.Detail, w.Confirm, w.ConfirmsFailures = in.GetErrorDetail(), in.GetConfirm(), in.GetConfirmsFailures()
 	w.ForgetPrefix = in.GetForgetPrefix()
 	w.Mailbox, w.Candidates, w.Keep, w.Interrupt = in.GetMailbox(), in.GetCandidates(), in.GetKeep(), in.GetInterrupt()
+	w.Run, w.Stopped = in.GetRun(), in.GetStopped()
 	reopen := slices.Index(reopens[:], in.GetReopen())
 	switch w.Reopen = task.Reopen(max(reopen, 0)); {
 	case w.Kind == task.EntryMessage:
@@ -169,6 +170,8 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 		return fault.Invalid("candidates is required for the kind race; candidates and keep are not allowed for other kinds")
 	case w.Interrupt && (w.Kind != task.EntryStep || w.Failed || len(w.Value) > 0):
 		return fault.Invalid("interrupt applies only to a step without a value or error")
+	case w.Stopped && !w.Interrupt, w.Run && !w.Interrupt && !w.Failed:
+		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
 	case w.Mailbox != "" && (w.Kind != task.EntrySignal || CheckEntryName(w.Mailbox) != nil):
 		return fault.Invalid("mailbox applies only to a signal, and has up to %d bytes without control characters", task.MaxEntryName)
 	case in.GetUntil() == nil:
@@ -186,11 +189,13 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 
 // LimitWrite refuses a write that needs a higher feature level than the cluster's. Confirmations are not needed below that level.
 func LimitWrite(w *task.JournalWrite, level uint32) error {
-	if level >= task.LevelStepRules {
-		return nil
+	w.ConfirmsFailures = w.ConfirmsFailures && level >= task.LevelStepRules
+	required := task.LevelStepRules
+	if w.Run || w.Stopped {
+		required = task.LevelRun
 	}
-	if w.ConfirmsFailures = false; w.UsesStepRules() {
-		return fault.Invalid("the write has a field that requires feature level %d: finish upgrading all members", task.LevelStepRules)
+	if level < required && w.UsesStepRules() {
+		return fault.Invalid("the write has a field that requires feature level %d: finish upgrading all members", required)
 	}
 	return nil
 }

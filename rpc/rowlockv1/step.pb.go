@@ -124,8 +124,13 @@ type JournalWrite struct {
 	// For a sleep, when it ends, instead of seconds. It may be in the past.
 	Until *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=until,proto3" json:"until,omitempty"`
 	// For a step that has not started, deliver the task's graceful cancellation in its place. If the cancellation has been delivered
-	// already, nothing is written and the result has no entry.
-	Interrupt     bool `protobuf:"varint,22,opt,name=interrupt,proto3" json:"interrupt,omitempty"`
+	// already, nothing is written and the result has no entry; see stopped.
+	Interrupt bool `protobuf:"varint,22,opt,name=interrupt,proto3" json:"interrupt,omitempty"`
+	// With error or interrupt: the handler sees only the step's final failure, and marks its cleanups with a shield. The failure does not
+	// delay a graceful cancellation, and only the failure of a step without this field delays the step's interruption.
+	Run bool `protobuf:"varint,23,opt,name=run,proto3" json:"run,omitempty"`
+	// With interrupt: the step had started, and the cancellation has stopped it. It is recorded even if the cancellation has been delivered.
+	Stopped       bool `protobuf:"varint,24,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,6 +315,20 @@ func (x *JournalWrite) GetUntil() *timestamppb.Timestamp {
 func (x *JournalWrite) GetInterrupt() bool {
 	if x != nil {
 		return x.Interrupt
+	}
+	return false
+}
+
+func (x *JournalWrite) GetRun() bool {
+	if x != nil {
+		return x.Run
+	}
+	return false
+}
+
+func (x *JournalWrite) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
 	}
 	return false
 }
@@ -1194,7 +1213,7 @@ var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\x92\x06\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xbe\x06\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -1221,7 +1240,9 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"candidates\x12\x12\n" +
 	"\x04keep\x18\x14 \x01(\bR\x04keep\x120\n" +
 	"\x05until\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x1c\n" +
-	"\tinterrupt\x18\x16 \x01(\bR\tinterrupt\"2\n" +
+	"\tinterrupt\x18\x16 \x01(\bR\tinterrupt\x12\x10\n" +
+	"\x03run\x18\x17 \x01(\bR\x03run\x12\x18\n" +
+	"\astopped\x18\x18 \x01(\bR\astopped\"2\n" +
 	"\x06Reopen\x12\t\n" +
 	"\x05never\x10\x00\x12\f\n" +
 	"\bby_retry\x10\x01\x12\x0f\n" +

@@ -2814,7 +2814,7 @@ type CancelTasksRequest struct {
 	// Up to 1,000.
 	Ids       []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
 	RequestId string   `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Cancels gracefully: a task that is running or has recorded steps gets this long to compensate. It requires feature level 6.
+	// Cancels gracefully: a task that has ever started gets this long to compensate. It requires feature level 6.
 	GraceSeconds  float64 `protobuf:"fixed64,3,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

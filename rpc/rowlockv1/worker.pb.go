@@ -806,7 +806,9 @@ type WorkResponse struct {
 	// An operator is draining the worker. It receives no more tasks, and should finish its tasks and send goodbye.
 	Drain bool `protobuf:"varint,7,opt,name=drain,proto3" json:"drain,omitempty"`
 	// Attempts that should end soon. Their leases last until they do. Repeated with each heartbeat.
-	Stopping      []*StopRequest `protobuf:"bytes,8,rep,name=stopping,proto3" json:"stopping,omitempty"`
+	Stopping []*StopRequest `protobuf:"bytes,8,rep,name=stopping,proto3" json:"stopping,omitempty"`
+	// Attempts for which a graceful cancellation waits to be delivered; see JournalWrite.stopped. Repeated with each heartbeat.
+	Cancelling    []*HeldLease `protobuf:"bytes,9,rep,name=cancelling,proto3" json:"cancelling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -893,6 +895,13 @@ func (x *WorkResponse) GetDrain() bool {
 func (x *WorkResponse) GetStopping() []*StopRequest {
 	if x != nil {
 		return x.Stopping
+	}
+	return nil
+}
+
+func (x *WorkResponse) GetCancelling() []*HeldLease {
+	if x != nil {
+		return x.Cancelling
 	}
 	return nil
 }
@@ -1055,7 +1064,11 @@ type LeasedTask struct {
 	// A graceful cancellation waits to be delivered. See JournalWrite.interrupt.
 	CancelRequested bool `protobuf:"varint,21,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
 	// Memory is nearly full. When the handler reaches a step that is not recorded, the worker snoozes the task for this long instead.
-	PauseSeconds  float64 `protobuf:"fixed64,22,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
+	PauseSeconds float64 `protobuf:"fixed64,22,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
+	// The attempts before the task's last progress, which max_attempts includes. Set from feature level 7, unless it is 0.
+	AttemptBaseline *uint32 `protobuf:"varint,23,opt,name=attempt_baseline,json=attemptBaseline,proto3,oneof" json:"attempt_baseline,omitempty"`
+	// The backoff of the task or its queue. Set from feature level 7, unless it is the default.
+	Backoff       *Backoff `protobuf:"bytes,24,opt,name=backoff,proto3" json:"backoff,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1242,6 +1255,20 @@ func (x *LeasedTask) GetPauseSeconds() float64 {
 		return x.PauseSeconds
 	}
 	return 0
+}
+
+func (x *LeasedTask) GetAttemptBaseline() uint32 {
+	if x != nil && x.AttemptBaseline != nil {
+		return *x.AttemptBaseline
+	}
+	return 0
+}
+
+func (x *LeasedTask) GetBackoff() *Backoff {
+	if x != nil {
+		return x.Backoff
+	}
+	return nil
 }
 
 // Related describes the schedule, parents and batch of a task.
@@ -2147,7 +2174,9 @@ type HeartbeatResponse struct {
 	// An operator is draining the worker. It receives no more tasks, and should finish its tasks and close the session.
 	Draining bool `protobuf:"varint,3,opt,name=draining,proto3" json:"draining,omitempty"`
 	// Attempts that should end soon. Their leases last until they have an outcome.
-	Stopping      []*StopRequest `protobuf:"bytes,4,rep,name=stopping,proto3" json:"stopping,omitempty"`
+	Stopping []*StopRequest `protobuf:"bytes,4,rep,name=stopping,proto3" json:"stopping,omitempty"`
+	// Attempts for which a graceful cancellation waits to be delivered; see JournalWrite.stopped.
+	Cancelling    []*HeldLease `protobuf:"bytes,5,rep,name=cancelling,proto3" json:"cancelling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2206,6 +2235,13 @@ func (x *HeartbeatResponse) GetDraining() bool {
 func (x *HeartbeatResponse) GetStopping() []*StopRequest {
 	if x != nil {
 		return x.Stopping
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetCancelling() []*HeldLease {
+	if x != nil {
+		return x.Cancelling
 	}
 	return nil
 }
@@ -3156,7 +3192,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\aFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
 	"\tpermanent\x18\x02 \x01(\bR\tpermanent\x12.\n" +
-	"\x13retry_after_seconds\x18\x03 \x01(\x01R\x11retryAfterSeconds\"\xd6\x02\n" +
+	"\x13retry_after_seconds\x18\x03 \x01(\x01R\x11retryAfterSeconds\"\x8d\x03\n" +
 	"\fWorkResponse\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x13.rowlock.v1.WelcomeR\awelcome\x12,\n" +
 	"\x05tasks\x18\x02 \x03(\v2\x16.rowlock.v1.LeasedTaskR\x05tasks\x12\x14\n" +
@@ -3165,7 +3201,10 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\arevoked\x18\x05 \x03(\v2\x16.rowlock.v1.RevocationR\arevoked\x12'\n" +
 	"\x04beat\x18\x06 \x01(\v2\x13.rowlock.v1.BeatAckR\x04beat\x12\x14\n" +
 	"\x05drain\x18\a \x01(\bR\x05drain\x123\n" +
-	"\bstopping\x18\b \x03(\v2\x17.rowlock.v1.StopRequestR\bstopping\"<\n" +
+	"\bstopping\x18\b \x03(\v2\x17.rowlock.v1.StopRequestR\bstopping\x125\n" +
+	"\n" +
+	"cancelling\x18\t \x03(\v2\x15.rowlock.v1.HeldLeaseR\n" +
+	"cancelling\"<\n" +
 	"\vStopRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\"x\n" +
@@ -3175,7 +3214,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x02 \x01(\x01R\n" +
 	"ttlSeconds\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x17\n" +
-	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xe0\x06\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xd4\a\n" +
 	"\n" +
 	"LeasedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3202,10 +3241,13 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\n" +
 	"key_prefix\x18\x14 \x01(\tR\tkeyPrefix\x12)\n" +
 	"\x10cancel_requested\x18\x15 \x01(\bR\x0fcancelRequested\x12#\n" +
-	"\rpause_seconds\x18\x16 \x01(\x01R\fpauseSeconds\x1a9\n" +
+	"\rpause_seconds\x18\x16 \x01(\x01R\fpauseSeconds\x12.\n" +
+	"\x10attempt_baseline\x18\x17 \x01(\rH\x00R\x0fattemptBaseline\x88\x01\x01\x12-\n" +
+	"\abackoff\x18\x18 \x01(\v2\x13.rowlock.v1.BackoffR\abackoff\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x13\n" +
+	"\x11_attempt_baseline\"\xed\x01\n" +
 	"\aRelated\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x129\n" +
 	"\n" +
@@ -3280,13 +3322,16 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12)\n" +
 	"\x04held\x18\x02 \x03(\v2\x15.rowlock.v1.HeldLeaseR\x04held\x125\n" +
-	"\bprogress\x18\x03 \x03(\v2\x19.rowlock.v1.LeaseProgressR\bprogress\"\xb7\x01\n" +
+	"\bprogress\x18\x03 \x03(\v2\x19.rowlock.v1.LeaseProgressR\bprogress\"\xee\x01\n" +
 	"\x11HeartbeatResponse\x12\x1f\n" +
 	"\vttl_seconds\x18\x01 \x01(\x01R\n" +
 	"ttlSeconds\x120\n" +
 	"\arevoked\x18\x02 \x03(\v2\x16.rowlock.v1.RevocationR\arevoked\x12\x1a\n" +
 	"\bdraining\x18\x03 \x01(\bR\bdraining\x123\n" +
-	"\bstopping\x18\x04 \x03(\v2\x17.rowlock.v1.StopRequestR\bstopping\"\x91\x01\n" +
+	"\bstopping\x18\x04 \x03(\v2\x17.rowlock.v1.StopRequestR\bstopping\x125\n" +
+	"\n" +
+	"cancelling\x18\x05 \x03(\v2\x15.rowlock.v1.HeldLeaseR\n" +
+	"cancelling\"\x91\x01\n" +
 	"\x0fCompleteRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x16\n" +
@@ -3421,10 +3466,11 @@ var file_rpc_rowlockv1_worker_proto_goTypes = []any{
 	(*Suspension)(nil),            // 48: rowlock.v1.Suspension
 	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
 	(*Journal)(nil),               // 50: rowlock.v1.Journal
-	(Task_State)(0),               // 51: rowlock.v1.Task.State
-	(*Status)(nil),                // 52: rowlock.v1.Status
-	(*WorkerOutcomes)(nil),        // 53: rowlock.v1.WorkerOutcomes
-	(*Task)(nil),                  // 54: rowlock.v1.Task
+	(*Backoff)(nil),               // 51: rowlock.v1.Backoff
+	(Task_State)(0),               // 52: rowlock.v1.Task.State
+	(*Status)(nil),                // 53: rowlock.v1.Status
+	(*WorkerOutcomes)(nil),        // 54: rowlock.v1.WorkerOutcomes
+	(*Task)(nil),                  // 55: rowlock.v1.Task
 }
 var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	0,  // 0: rowlock.v1.WorkerInfo.queues:type_name -> rowlock.v1.QueueWeight
@@ -3445,72 +3491,75 @@ var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	16, // 15: rowlock.v1.WorkResponse.revoked:type_name -> rowlock.v1.Revocation
 	17, // 16: rowlock.v1.WorkResponse.beat:type_name -> rowlock.v1.BeatAck
 	10, // 17: rowlock.v1.WorkResponse.stopping:type_name -> rowlock.v1.StopRequest
-	49, // 18: rowlock.v1.LeasedTask.enqueued_at:type_name -> google.protobuf.Timestamp
-	46, // 19: rowlock.v1.LeasedTask.labels:type_name -> rowlock.v1.LeasedTask.LabelsEntry
-	13, // 20: rowlock.v1.LeasedTask.related:type_name -> rowlock.v1.Related
-	47, // 21: rowlock.v1.LeasedTask.payload_json:type_name -> google.protobuf.Value
-	50, // 22: rowlock.v1.LeasedTask.journal:type_name -> rowlock.v1.Journal
-	49, // 23: rowlock.v1.Related.nominal_at:type_name -> google.protobuf.Timestamp
-	14, // 24: rowlock.v1.Related.parents:type_name -> rowlock.v1.ParentOutcome
-	51, // 25: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
-	47, // 26: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
-	52, // 27: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
-	1,  // 28: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
-	7,  // 29: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
-	15, // 30: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
-	12, // 31: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	12, // 32: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	4,  // 33: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
-	6,  // 34: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
-	16, // 35: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
-	10, // 36: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
-	47, // 37: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
-	8,  // 38: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
-	51, // 39: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
-	38, // 40: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
-	1,  // 41: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
-	49, // 42: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
-	49, // 43: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
-	49, // 44: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
-	53, // 45: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
-	49, // 46: rowlock.v1.Worker.paused_since:type_name -> google.protobuf.Timestamp
-	38, // 47: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	54, // 48: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
-	38, // 49: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	38, // 50: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	2,  // 51: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
-	18, // 52: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
-	20, // 53: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
-	22, // 54: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
-	24, // 55: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
-	26, // 56: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
-	28, // 57: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
-	30, // 58: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
-	32, // 59: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
-	34, // 60: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
-	36, // 61: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
-	39, // 62: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
-	41, // 63: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
-	43, // 64: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
-	9,  // 65: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
-	19, // 66: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
-	21, // 67: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
-	23, // 68: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
-	25, // 69: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
-	27, // 70: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
-	29, // 71: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
-	31, // 72: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
-	33, // 73: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
-	35, // 74: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
-	37, // 75: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
-	40, // 76: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
-	42, // 77: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
-	44, // 78: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
-	65, // [65:79] is the sub-list for method output_type
-	51, // [51:65] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	4,  // 18: rowlock.v1.WorkResponse.cancelling:type_name -> rowlock.v1.HeldLease
+	49, // 19: rowlock.v1.LeasedTask.enqueued_at:type_name -> google.protobuf.Timestamp
+	46, // 20: rowlock.v1.LeasedTask.labels:type_name -> rowlock.v1.LeasedTask.LabelsEntry
+	13, // 21: rowlock.v1.LeasedTask.related:type_name -> rowlock.v1.Related
+	47, // 22: rowlock.v1.LeasedTask.payload_json:type_name -> google.protobuf.Value
+	50, // 23: rowlock.v1.LeasedTask.journal:type_name -> rowlock.v1.Journal
+	51, // 24: rowlock.v1.LeasedTask.backoff:type_name -> rowlock.v1.Backoff
+	49, // 25: rowlock.v1.Related.nominal_at:type_name -> google.protobuf.Timestamp
+	14, // 26: rowlock.v1.Related.parents:type_name -> rowlock.v1.ParentOutcome
+	52, // 27: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
+	47, // 28: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
+	53, // 29: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
+	1,  // 30: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
+	7,  // 31: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
+	15, // 32: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
+	12, // 33: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	12, // 34: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	4,  // 35: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
+	6,  // 36: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
+	16, // 37: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
+	10, // 38: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
+	4,  // 39: rowlock.v1.HeartbeatResponse.cancelling:type_name -> rowlock.v1.HeldLease
+	47, // 40: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
+	8,  // 41: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
+	52, // 42: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
+	38, // 43: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
+	1,  // 44: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
+	49, // 45: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
+	49, // 46: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
+	49, // 47: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
+	54, // 48: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
+	49, // 49: rowlock.v1.Worker.paused_since:type_name -> google.protobuf.Timestamp
+	38, // 50: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	55, // 51: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
+	38, // 52: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	38, // 53: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	2,  // 54: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
+	18, // 55: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
+	20, // 56: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
+	22, // 57: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
+	24, // 58: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
+	26, // 59: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
+	28, // 60: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
+	30, // 61: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
+	32, // 62: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
+	34, // 63: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
+	36, // 64: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
+	39, // 65: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
+	41, // 66: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
+	43, // 67: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
+	9,  // 68: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
+	19, // 69: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
+	21, // 70: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
+	23, // 71: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
+	25, // 72: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
+	27, // 73: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
+	29, // 74: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
+	31, // 75: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
+	33, // 76: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
+	35, // 77: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
+	37, // 78: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
+	40, // 79: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
+	42, // 80: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
+	44, // 81: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
+	68, // [68:82] is the sub-list for method output_type
+	54, // [54:68] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_worker_proto_init() }
@@ -3531,6 +3580,7 @@ func file_rpc_rowlockv1_worker_proto_init() {
 		(*Outcome_Crashed)(nil),
 		(*Outcome_Suspended)(nil),
 	}
+	file_rpc_rowlockv1_worker_proto_msgTypes[12].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[19].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[23].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[25].OneofWrappers = []any{}

@@ -196,10 +196,14 @@ func (s *Service) renewalError(err error) error {
 	return err
 }
 
-// stopping returns the session's leases whose attempts have been asked to stop.
-func (s *Service) stopping(session uint64) (leases []task.LeaseRef) {
-	s.node.Machine(func(m *task.Machine) { leases = m.Stopping(session) })
-	return leases
+// stopping returns the session's leases whose attempts have been asked to stop, and those that are being cancelled gracefully.
+func (s *Service) stopping(session uint64) (stopping, cancelling []task.LeaseRef) {
+	s.node.Machine(func(m *task.Machine) { stopping, cancelling = m.Stopping(session), m.Cancelling(session) })
+	return stopping, cancelling
+}
+
+func cancelNotice(l task.LeaseRef) *pb.HeldLease {
+	return &pb.HeldLease{TaskId: l.ID.String(), Token: l.Token}
 }
 
 func stopRequest(l task.LeaseRef) *pb.StopRequest {

@@ -37,13 +37,14 @@ type batch struct {
 	refused    []*pb.Refusal
 	revoked    []*pb.Revocation
 	stopping   []*pb.StopRequest
+	cancelling []*pb.HeldLease
 	beat       *pb.BeatAck
 	drain      bool
 	unresolved []task.Outcome // outcomes that the state machine rejected, but that may be duplicates; see resolveOutcomes
 }
 
 func (b *batch) empty() bool {
-	return b.welcome == nil && b.beat == nil && !b.drain && len(b.tasks)+len(b.stopping)+b.responses() == 0
+	return b.welcome == nil && b.beat == nil && !b.drain && len(b.tasks)+len(b.stopping)+len(b.cancelling)+b.responses() == 0
 }
 
 func (b *batch) responses() int {

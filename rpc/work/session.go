@@ -151,8 +151,12 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	}
 	out := &pb.HeartbeatResponse{TtlSeconds: s.node.Sessions().TTL().Seconds()}
 	s.node.Machine(func(m *task.Machine) { out.Draining = m.SessionDrains(req.GetSessionId()) })
-	for _, l := range s.stopping(req.GetSessionId()) {
+	stopping, cancelling := s.stopping(req.GetSessionId())
+	for _, l := range stopping {
 		out.Stopping = append(out.Stopping, stopRequest(l))
+	}
+	for _, l := range cancelling {
+		out.Cancelling = append(out.Cancelling, cancelNotice(l))
 	}
 	out.Revoked = s.revocations(ctx, req.GetSessionId(), foreign)
 	return out, nil

@@ -45,12 +45,13 @@ func (d *inDriver) do(ctx context.Context, a action) (r reply, err error) {
 
 // inWorkertest is a task in the Go SDK's test double. That runs single attempts, so this type retries them, without a limit.
 type inWorkertest struct {
-	t       *testing.T
-	job     job
-	timeout int
-	journal workertest.Journal
-	last    reply
-	skips   bool // the next run may skip time
+	t        *testing.T
+	job      job
+	timeout  int
+	attempts int
+	journal  workertest.Journal
+	last     reply
+	skips    bool // the next run may skip time
 }
 
 func (w *inWorkertest) do(_ context.Context, a action) (r reply, err error) {
@@ -99,7 +100,7 @@ func (w *inWorkertest) run() {
 	payload, _ := json.Marshal(w.job)
 	options := []workertest.Option{
 		workertest.UseJournal(&w.journal), workertest.ChildFunc(jobKind, interpret),
-		workertest.Task(func(t *worker.RawTask) { t.Timeout = ms(w.timeout) }),
+		workertest.Task(func(t *worker.RawTask) { t.Timeout, t.MaxAttempts = ms(w.timeout), cmp.Or(w.attempts, defaultAttempts) }),
 	}
 	if !w.skips {
 		options = append(options, workertest.StopAtSuspension())

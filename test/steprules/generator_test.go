@@ -4,6 +4,7 @@ package steprules
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 )
@@ -66,7 +67,29 @@ func generate(seed uint64) plan {
 	for range 3 {
 		p.Repairs = append(p.Repairs, pick(g, "retry", "retry", "only_step", "from_step"))
 	}
+	if seed%2 == 0 {
+		g.useRun(p.Handler)
+	}
 	return p
+}
+
+// useRun changes the steps of a handler to run, and limits some of its fan-outs.
+func (g *generator) useRun(handler []op) {
+	for i := range handler {
+		o := &handler[i]
+		if o.Run = o.Op == "step"; o.Run {
+			o.Final = g.chance(40)
+		}
+		if len(o.Branches) > 2 && g.chance(70) {
+			o.Limit = 2
+		}
+		for _, winner := range slices.Sorted(maps.Keys(o.Then)) {
+			g.useRun(o.Then[winner])
+		}
+		for _, block := range slices.Concat([][]op{o.Do, o.Handle, o.Finally}, o.Branches) {
+			g.useRun(block)
+		}
+	}
 }
 
 func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }

@@ -36,6 +36,13 @@ type scriptedError struct{ Code string }
 
 func (e *scriptedError) Error() string { return "the provider says " + e.Code }
 
+func (e *scriptedError) ErrorCode() string { return e.Code }
+
+func isScripted(err error) bool {
+	_, ok := errors.AsType[*scriptedError](err)
+	return ok
+}
+
 // interpreter runs a handler in Go.
 type interpreter struct {
 	job
@@ -74,8 +81,8 @@ func codeOf(err error) string {
 	if _, ok := errors.AsType[*steps.ChildFailedError](err); ok {
 		return childDied
 	}
-	if _, ok := errors.AsType[*steps.StepFailedError](err); ok {
-		return lost
+	if e, ok := errors.AsType[*steps.StepFailedError](err); ok {
+		return cmp.Or(e.Code, lost)
 	}
 	return other
 }
@@ -101,6 +108,10 @@ func (in interpreter) run(ctx context.Context, o op) error {
 		return steps.Shield(ctx, func() error { return in.block(ctx, o.Do) })
 	case "loop":
 		return in.loop(ctx, o)
+	case "any":
+		return in.any(ctx, o)
+	case "status":
+		return in.status(ctx, o)
 	}
 	label := cmp.Or(o.Name, strings.Join(o.Of, ",")) + in.Suffix
 	value, err := in.durable(ctx, o, label)
@@ -128,11 +139,7 @@ func (in interpreter) durable(ctx context.Context, o op, label string) (string, 
 	}
 	switch o.Op {
 	case "step":
-		options := []steps.StepOption{steps.Timeout(ms(o.Timeout))}
-		if o.Attempts > 0 {
-			options = append(options, steps.MaxAttempts(o.Attempts), steps.Backoff(quickRetries))
-		}
-		return steps.Step(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, options...)
+		return in.step(ctx, o, label)
 	case "sleep":
 		due := time.UnixMilli(in.Started + int64(o.MS))
 		switch o.Until {
@@ -157,6 +164,66 @@ func (in interpreter) durable(ctx context.Context, o op, label string) (string, 
 		return in.race(ctx, o)
 	}
 	return "", worker.Permanent(fmt.Errorf("unknown op %q", o.Op))
+}
+
+func (in interpreter) step(ctx context.Context, o op, label string) (string, error) {
+	call, options := steps.Run[string], []steps.StepOption{steps.Timeout(ms(o.Timeout))}
+	if o.Attempts > 0 {
+		options = append(options, steps.MaxAttempts(o.Attempts))
+	}
+	if o.Final {
+		options = append(options, steps.FinalIf(isScripted))
+	}
+	if !o.Run {
+		call = steps.Step[string]
+	}
+	if !o.Run && o.Attempts > 0 {
+		options = append(options, steps.Backoff(quickRetries))
+	}
+	return call(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, options...)
+}
+
+// any races goroutines through a channel.
+func (in interpreter) any(ctx context.Context, o op) error {
+	type ending struct {
+		name string
+		err  error
+	}
+	ended := make(chan ending, len(o.Branches))
+	var losers errgroup.Group
+	for _, branch := range o.Branches {
+		run := func() error {
+			err := in.block(ctx, branch)
+			ended <- ending{branch[0].Name, err}
+			return err
+		}
+		if branch[0].Op == "step" {
+			losers.Go(run)
+		} else {
+			go run()
+		}
+	}
+	first := <-ended
+	if first.err != nil {
+		return first.err
+	}
+	in.note("got", o.Name, first.name)
+	if err := in.block(ctx, o.Then[first.name]); err != nil {
+		return err
+	}
+	return losers.Wait()
+}
+
+func (in interpreter) status(ctx context.Context, o op) error {
+	cursor, open := in.handles.Load(o.Name)
+	if !open {
+		var err error
+		if cursor, err = steps.Checkpoint(ctx, o.Name, ""); err != nil {
+			return err
+		}
+		in.handles.Store(o.Name, cursor)
+	}
+	return cursor.(*steps.Cursor[string]).Save(ctx, o.Value)
 }
 
 func handlesOf[H any](in interpreter, o op) (handles []H) {
@@ -233,8 +300,12 @@ func (in interpreter) try(ctx context.Context, o op) (err error) {
 }
 
 func (in interpreter) parallel(ctx context.Context, o op) error {
-	if o.FailFast {
-		group, ctx := errgroup.WithContext(ctx)
+	if o.FailFast || o.Limit > 0 {
+		group := &errgroup.Group{}
+		if o.FailFast {
+			group, ctx = errgroup.WithContext(ctx)
+		}
+		group.SetLimit(cmp.Or(o.Limit, -1))
 		for _, branch := range o.Branches {
 			group.Go(func() error { return in.block(ctx, branch) })
 		}

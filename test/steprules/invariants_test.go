@@ -14,6 +14,7 @@ const (
 	outOfOrder   = "a step ran after the work that follows it"
 	replayDiffer = "a replay differs from the first run"
 	notRetried   = "a failure that nothing depends on was not retried"
+	notFinal     = "the handler saw a failure of run that was not final"
 	keyChanged   = "an idempotency key changed"
 	keyShared    = "two effects share an idempotency key"
 	mailboxOrder = "the messages were not received once and in order"
@@ -33,6 +34,7 @@ type checker struct {
 	values   map[string]string         // what the handler got, by label
 	failures map[string]string         // the code with which the last call of a step failed
 	keys     map[string]string         // by label
+	calls    map[string]int            // likewise
 	called   []string                  // labels, since the operator last named one
 	named    bool                      // the operator has repaired a step
 	rewinds  []func(label string) bool // report what each --from-step has named
@@ -43,6 +45,7 @@ func violations(program []op, text string) []string {
 	c := &checker{
 		places: places(program), events: parse(text), killed: map[string]bool{}, recorded: map[string]int{},
 		returned: map[string]int{}, values: map[string]string{}, failures: map[string]string{}, keys: map[string]string{},
+		calls: map[string]int{},
 	}
 	c.findKilled()
 	handlers := map[string]func(int, event){
@@ -105,6 +108,7 @@ func (c *checker) call(line int, e event) {
 		}
 	}
 	c.called = append(c.called, e.label)
+	c.calls[e.label]++
 	delete(c.failures, e.label)
 	for label, key := range c.keys {
 		if label == e.label && key != e.value {
@@ -144,7 +148,10 @@ func (c *checker) threw(line int, e event) {
 			c.report(line, falseWinner, "%s threw %s", e.label, e.value)
 		}
 	case p.Op != "step", e.value == cancelled, e.value == other:
-	case e.value == timedOut && (p.Timeout > 0 || p.Attempts > 0):
+	case p.Run && p.Attempts == 0 && !p.Final && (e.value == busy || e.value == declined) && c.calls[e.label] == 1 &&
+		!c.isBranchError(line, e):
+		c.report(line, notFinal, "%s threw %s", e.label, e.value)
+	case e.value == timedOut && (p.Timeout > 0 || p.Attempts > 0 || p.Run):
 	case (e.value == lost || e.value == timedOut) && slices.ContainsFunc(p.path, failsFast): // the step was cancelled
 	case c.isBranchError(line, e):
 	case e.value != c.failures[e.label]:
@@ -227,12 +234,12 @@ func (c *checker) ended(line int, end event) {
 func (c *checker) isFinal(e event) bool {
 	p, _ := c.find(e.label)
 	if e.value == other || e.value == lost {
-		return p.Attempts > 0 && p.guarded()
+		return (p.Attempts > 0 || p.Run) && p.guarded()
 	}
 	if p.swallows(e.value) {
 		return false
 	}
-	return p.Op != "step" || e.value == fatal || e.value == cancelled || p.Attempts > 0 || p.guarded()
+	return p.Op != "step" || e.value == fatal || e.value == cancelled || p.Attempts > 0 || p.Run || p.guarded()
 }
 
 // checkMailboxes requires that the messages that the handler has got are the first that were accepted.

@@ -16,6 +16,10 @@ type op struct {
 	MS       int             `json:"ms,omitempty"`
 	Size     int             `json:"size,omitempty"`
 	Attempts int             `json:"attempts,omitempty"`
+	Run      bool            `json:"run,omitempty"`
+	Final    bool            `json:"final,omitempty"`
+	Limit    int             `json:"limit,omitempty"`
+	Value    string          `json:"value,omitempty"`
 	Timeout  int             `json:"timeout,omitempty"`
 	Until    string          `json:"until,omitempty"`
 	Mailbox  string          `json:"mailbox,omitempty"`

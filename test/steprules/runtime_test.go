@@ -216,7 +216,7 @@ func (r *runtime) prepare(t *testing.T, w *workers, queue string, handler []op, 
 	case r.driver != "":
 		out.target = &inDriver{r.driver, j, s}
 	case r.simulated:
-		out.target = &inWorkertest{t: t, job: j, timeout: s.Timeout}
+		out.target = &inWorkertest{t: t, job: j, timeout: s.Timeout, attempts: s.MaxAttempts}
 	default:
 		w.serve(t, l)
 		queue = w.prefix + queue

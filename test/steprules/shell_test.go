@@ -61,6 +61,8 @@ func (s *script) block(ops []op) {
 			s.line("SHIELD=true")
 			s.block(o.Do)
 			s.line("SHIELD=false")
+		case "status":
+			s.line("rowlock step checkpoint %s --save %s || exit", o.Name, o.Value)
 		case "loop":
 			s.line("n=$(rowlock step checkpoint %s --initial 0) || exit\nwhile ((n < %d)); do\nSUFFIX='#'$n", o.Name, o.Times)
 			s.block(o.Do)
@@ -95,11 +97,21 @@ func (s *script) arguments(o op) string {
 		flags += fmt.Sprintf(" --timeout %dms", o.Timeout)
 	}
 	if o.Attempts > 0 {
-		flags += fmt.Sprintf(" --max-attempts %d --retry-delays %v", o.Attempts, retryDelay)
+		flags += fmt.Sprintf(" --max-attempts %d", o.Attempts)
+	}
+	if o.Final {
+		flags += " --final " + exitCodes[busy] + "," + exitCodes[declined]
+	}
+	command := "exec"
+	if !o.Run {
+		command = "run"
+	}
+	if !o.Run && o.Attempts > 0 {
+		flags += fmt.Sprintf(" --retry-delays %v", retryDelay)
 	}
 	switch due := s.Started + int64(o.MS); {
 	case o.Op == "step":
-		return fmt.Sprintf(`run %s%s -- bash -c 'effect "$@"' - %[1]s$SUFFIX %[3]v %q %d %s`,
+		return command + fmt.Sprintf(` %s%s -- bash -c 'effect "$@"' - %[1]s$SUFFIX %[3]v %q %d %s`,
 			o.Name, flags, seconds(o.MS), o.After, o.Size, strings.Join(codes(o.Calls), " "))
 	case o.Until == "date":
 		return fmt.Sprintf("sleep %s --until %s", o.Name, time.UnixMilli(due).UTC().Format(time.RFC3339Nano))
@@ -154,8 +166,17 @@ func (s *script) try(o op) {
 // parallel fails fast only if that ends the script, because a script has no other ordinary way to cancel a job.
 func (s *script) parallel(o op) {
 	s.line("pids=()")
-	for _, branch := range o.Branches {
-		s.subshell(branch, "& pids+=($!)")
+	jobs := min(cmp.Or(o.Limit, len(o.Branches)), len(o.Branches))
+	for job := range jobs {
+		if o.Limit == 0 {
+			s.subshell(o.Branches[job], "& pids+=($!)")
+			continue
+		}
+		s.line("(\ncode=0")
+		for i := job; i < len(o.Branches); i += jobs {
+			s.subshell(o.Branches[i], "|| code=$((code ? code : $?))")
+		}
+		s.line("exit $code\n) & pids+=($!)")
 	}
 	if o.FailFast && s.tries == 0 {
 		s.line(`for _ in "${pids[@]}"; do wait -n || exit; done`)

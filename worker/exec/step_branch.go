@@ -20,9 +20,6 @@ type process struct {
 	stdin, stdout string // such as /dev/null or pipe:[123]
 }
 
-// background reports whether the process belongs to a background job, for which a shell replaces the standard input.
-func (p *process) background() bool { return p.stdin == os.DevNull }
-
 // processes are by ID.
 type processes map[int]*process
 
@@ -34,7 +31,7 @@ func (all processes) ancestry(pid int) (line []*process) {
 	return line
 }
 
-// jobs tracks the step commands of a script, to tell its branches apart.
+// jobs tracks the step commands of a script, to tell whether its other jobs are still working.
 type jobs struct {
 	mu       sync.Mutex // guards what follows
 	leader   int        // of the script's process group
@@ -75,7 +72,7 @@ func (j *jobs) snapshot() (all processes, commands []int) {
 	return all, commands
 }
 
-// command is one 'rowlock step' process. It implements journal.Caller.
+// command is one 'rowlock step' process.
 type command struct {
 	*jobs
 	pid int // 0 if unknown
@@ -87,45 +84,8 @@ func (c *command) leave() {
 	delete(c.commands, c.pid)
 }
 
-// Mark returns, for each process that exists now, whether it is waiting for the command: its ancestors, up to the background job if it is
-// in one.
-func (c *command) Mark() any {
-	all, _ := c.snapshot()
-	line := all.ancestry(c.pid)
-	if len(line) == 0 {
-		return nil
-	}
-	waiting := map[int]bool{}
-	for pid := range all {
-		waiting[pid] = false
-	}
-	for i, p := range line {
-		if i > 0 && line[i-1].background() && !p.background() {
-			break
-		}
-		waiting[p.pid] = true
-	}
-	return waiting
-}
-
-// Follows reports whether the command was started, after the mark, by a process that had been waiting for the marked command.
-func (c *command) Follows(mark any) bool {
-	waiting, _ := mark.(map[int]bool)
-	for pid := c.pid; len(waiting) > 0; {
-		if follows, existed := waiting[pid]; existed {
-			return follows
-		}
-		p := readProcess(pid)
-		if p == nil {
-			break
-		}
-		pid = p.parent
-	}
-	return true
-}
-
-// Patience looks twice, because a snapshot is not atomic and can miss a job that is between two programs.
-func (c *command) Patience() time.Duration {
+// patience implements journal.Patience. It looks twice, because a snapshot is not atomic and can miss a job that is between two programs.
+func (c *command) patience() time.Duration {
 	for range 2 {
 		if c.working() {
 			return jobGrace
@@ -163,15 +123,15 @@ func piped(from, to *process) bool {
 	return from.stdout == to.stdin && strings.HasPrefix(to.stdin, "pipe:")
 }
 
-// killChildren kills the program that a 'rowlock step run' is running, with its descendants.
-func (c *command) killChildren() {
+// signalChildren sends a signal to the program that a step command is running, and to its descendants.
+func (c *command) signalChildren(signal os.Signal) {
 	all, _ := c.snapshot()
 	for pid := range all {
 		if pid == c.pid || !slices.Contains(all.ancestry(pid), all[c.pid]) {
 			continue
 		}
 		if p, err := os.FindProcess(pid); err == nil {
-			_ = p.Kill() // fails only if it has exited
+			_ = p.Signal(signal) // fails only if it has exited
 			_ = p.Release()
 		}
 	}

@@ -26,26 +26,23 @@ func (e *commandError) Error() string {
 	return fmt.Sprintf("%s: exit status %d: %s", e.Program, e.Code, e.Cause)
 }
 
+// ErrorCode gives the final failure of 'rowlock step exec' its code.
+func (e *commandError) ErrorCode() string { return strconv.Itoa(e.Code) }
+
 // recordedCode finds the exit code in a failure of which only the message was recorded.
 var recordedCode = regexp.MustCompile(`: exit status (\d+)(?:$|: )`)
 
 // reported is an error that a step command has returned to the script.
 type reported struct {
-	err      error
-	mark     any
-	followed bool // its branch has continued to another step command
+	err  error
+	kept bool // the script may still exit because of it after further step commands
 }
 
-// begin notes which errors the script has passed when it starts a command.
-func (s *script) begin(c *command) {
+// begin forgets the errors that the script has passed when it starts a command.
+func (s *script) begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, r := range s.errors {
-		if !r.followed && c.Follows(r.mark) {
-			s.errors[i] = reported{err: r.err, followed: true}
-		}
-	}
-	s.errors = slices.DeleteFunc(s.errors, func(r reported) bool { return r.followed && !distinctive(r.err) })
+	s.errors = slices.DeleteFunc(s.errors, func(r reported) bool { return !r.kept })
 }
 
 // distinctive reports whether a script that exits with an error's code, as after a trap, is unlikely to have it from another program.
@@ -55,14 +52,13 @@ func distinctive(err error) bool {
 }
 
 // response converts the result of a command, and remembers its error for blame. ran means that it has run a program.
-func (s *script) response(c *command, req stepsocket.Request, ran bool, output []byte, err error) stepsocket.Response {
+func (s *script) response(req stepsocket.Request, ran bool, output []byte, err error) stepsocket.Response {
 	if err == nil {
 		return stepsocket.Response{Output: output}
 	}
-	mark := c.Mark()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.errors = append(s.errors, reported{err: err, mark: mark})
+	s.errors = append(s.errors, reported{err, req.Op == stepsocket.Exec || distinctive(err)})
 	resp := stepsocket.Response{Code: exitCode(err), Error: err.Error()}
 	_, named := errors.AsType[*steps.StepFailedError](err)
 	switch _, exited := errors.AsType[*commandError](err); {
@@ -85,11 +81,13 @@ func exitCode(err error) int {
 	if failed, ok := errors.AsType[*commandError](err); ok && failed.Code != 0 {
 		return failed.Code
 	}
-	if replayed, ok := errors.AsType[*steps.StepFailedError](err); ok {
-		if match := recordedCode.FindStringSubmatch(replayed.Message); match != nil {
-			if code, err := strconv.Atoi(match[1]); err == nil && code > 0 && code < 256 {
-				return code
-			}
+	if failed, ok := errors.AsType[*steps.StepFailedError](err); ok {
+		text := failed.Code
+		if match := recordedCode.FindStringSubmatch(failed.Message); text == "" && match != nil {
+			text = match[1]
+		}
+		if code, err := strconv.Atoi(text); err == nil && code > 0 && code < 256 {
+			return code
 		}
 	}
 	if _, ok := errors.AsType[*steps.ChildFailedError](err); ok {

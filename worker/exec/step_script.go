@@ -28,7 +28,7 @@ type script struct {
 	errors  []reported
 }
 
-// runCommand asks 'rowlock step run' to run its command, and stops it when ctx times out.
+// runCommand asks 'rowlock step exec' or 'run' to run its command, and stops it when ctx times out.
 type runCommand func(ctx context.Context, idempotencyKey string) (stepsocket.Outcome, error)
 
 // do performs a command and returns its output.
@@ -49,7 +49,7 @@ func (s *script) do(ctx context.Context, req stepsocket.Request, run runCommand)
 
 func (s *script) perform(ctx context.Context, req stepsocket.Request, run runCommand) ([]byte, error) {
 	switch req.Op {
-	case stepsocket.Run:
+	case stepsocket.Exec, stepsocket.Run:
 		return runStep(ctx, req, run)
 	case stepsocket.Checkpoint, stepsocket.Save:
 		return s.checkpoint(ctx, req)
@@ -76,18 +76,25 @@ func (s *script) perform(ctx context.Context, req stepsocket.Request, run runCom
 
 func runStep(ctx context.Context, req stepsocket.Request, run runCommand) ([]byte, error) {
 	name, r, options := req.Name, req.Retries, []steps.StepOption{steps.Timeout(req.Duration)}
-	if r != nil {
-		backoff := client.BackoffPolicy{Initial: r.Initial, Maximum: r.Maximum, Multiplier: r.Multiplier, Delays: r.Delays}
-		options = append(options, steps.MaxAttempts(r.MaxAttempts), steps.Backoff(backoff))
+	if r != nil && r.MaxAttempts > 0 {
+		options = append(options, steps.MaxAttempts(r.MaxAttempts))
 	}
-	return steps.Step(ctx, name, func(ctx context.Context) ([]byte, error) {
+	if r != nil && (r.Initial != 0 || r.Maximum != 0 || r.Multiplier != 0 || len(r.Delays) > 0) {
+		backoff := client.BackoffPolicy{Initial: r.Initial, Maximum: r.Maximum, Multiplier: r.Multiplier, Delays: r.Delays}
+		options = append(options, steps.Backoff(backoff))
+	}
+	step := steps.Run[[]byte]
+	if req.Op == stepsocket.Run {
+		step = steps.Step[[]byte] //nolint:staticcheck // it implements the deprecated command
+	}
+	return step(ctx, name, func(ctx context.Context) ([]byte, error) {
 		outcome, err := run(ctx, steps.IdempotencyKey(ctx, name))
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			return nil, errors.New("its command was killed")
 		case err != nil:
-			return nil, fmt.Errorf("'rowlock step run' ended before its command: %w", err)
-		case outcome.Code == ExitPermanent && r != nil:
+			return nil, fmt.Errorf("'rowlock step %s' ended before its command: %w", req.Op, err)
+		case outcome.Code == ExitPermanent && (r != nil || req.Op == stepsocket.Exec), slices.Contains(req.Final, outcome.Code):
 			return nil, worker.Permanent(&commandError{outcome.Program, outcome.Code, outcome.Cause})
 		case outcome.Code != 0:
 			return nil, &commandError{outcome.Program, outcome.Code, outcome.Cause}

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
@@ -103,10 +104,14 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	}
 	c := &connection{command: s.jobs.enter(peerOf(conn)), out: out, outcome: make(chan stepsocket.Outcome, 1)}
 	defer c.leave()
-	ctx, cancel := context.WithCancelCause(journal.WithCaller(ctx, c.command))
+	ctx, cancel := context.WithCancelCause(journal.WithPatience(ctx, c.patience))
 	defer cancel(nil)
 	s.serving.Go(func() { c.read(in, cancel) })
-	s.script.begin(c.command)
+	s.script.begin()
+	if req.Op == stepsocket.Run && journal.From(ctx).StepAsRun() {
+		req.Op = stepsocket.Exec
+	}
+	c.stoppable = req.Op == stepsocket.Exec
 	output, err := s.script.do(ctx, req, c.run)
 	if journal.Pauses(err) {
 		// The command stays blocked until it is killed, so that the script cannot continue after it.
@@ -115,7 +120,7 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 		<-s.closed.Done()
 		return
 	}
-	_ = c.send(s.script.response(c.command, req, c.ran.Load(), output, err)) // fails if the command was killed
+	_ = c.send(s.script.response(req, c.ran.Load(), output, err)) // fails if the command was killed
 }
 
 // connection is a step command that is waiting for its response.
@@ -123,6 +128,8 @@ type connection struct {
 	*command
 	outcome chan stepsocket.Outcome // closed if the command ends without one
 	ran     atomic.Bool
+	// stoppable means that a graceful cancellation sends SIGTERM to the program.
+	stoppable bool
 
 	sending sync.Mutex // guards out, which an abandoned run may still use
 	out     *json.Encoder
@@ -163,8 +170,11 @@ func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, e
 			return outcome, errCommandEnded
 		case <-done:
 			if done = nil; errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				c.killChildren()
+				c.signalChildren(os.Kill)
 				return stepsocket.Outcome{}, ctx.Err()
+			}
+			if c.stoppable && errors.Is(context.Cause(ctx), journal.ErrTaskCancelled) {
+				c.signalChildren(syscall.SIGTERM)
 			}
 		}
 	}

@@ -1,14 +1,14 @@
 // Package steps lets a task resume where it stopped, wait without holding a worker, and fan out to children.
 //
 //	func refund(ctx context.Context, t *worker.Task[Refund]) error {
-//		if err := steps.Do(ctx, "ask", askManager); err != nil {
+//		if err := steps.Exec(ctx, "ask", askManager); err != nil {
 //			return err
 //		}
 //		approved, err := steps.Wait[bool](ctx, "approval", 72*time.Hour)
 //		if err != nil || !approved {
 //			return err
 //		}
-//		return steps.Do(ctx, "pay", pay)
+//		return steps.Exec(ctx, "pay", pay)
 //	}
 //
 // A task has a journal of named entries. Each attempt runs the handler from the top, and calls whose entry exists return the recorded
@@ -26,17 +26,11 @@
 // counted. Ignoring the error does not help: all later calls return it too, and the task suspends whatever the handler returns.
 //
 // Steps and waits can run in concurrent goroutines. A wait then blocks until the others have been outside this package for half a second.
-// [Parallel] knows its branches, so it needs no such delay.
+// [Parallel] knows its branches, so it needs no such delay. Results return in their recorded order.
 //
 // # Errors
 //
-// A step's error is returned unchanged. If the handler returns it, the retry runs the step again. If the handler calls this package
-// because of it, the failure stands: every later attempt gets the error again, and returning it fails the task permanently. errors.Is and
-// errors.As work on a replayed error, with the exported fields that JSON can encode; type assertions do not. A failed step may be tried
-// again under the same name.
-//
-// With [MaxAttempts], a step retries by itself, and the handler sees only its final failure. Use it for any step whose failure the handler
-// compensates.
+// A step retries by itself, and the handler sees only its final failure: a [StepFailedError] that is the same at every replay.
 //
 // Problems with the journal itself, such as a duplicate name or a value that is too large, fail the attempt even if the handler ignores
 // the error. So does a call that is interrupted because the attempt was cancelled, as at a shutdown: all later calls, including

@@ -20,7 +20,7 @@ func Example() {
 	defer c.Close()
 	w, _ := worker.New(c, worker.Config{})
 	worker.Handle(w, func(ctx context.Context, t *worker.Task[Refund]) error {
-		amount, err := steps.Step(ctx, "quote", func(context.Context) (int, error) {
+		amount, err := steps.Run(ctx, "quote", func(context.Context) (int, error) {
 			fmt.Println("quoting order", t.Args.Order)
 			return 25, nil
 		})

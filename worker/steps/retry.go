@@ -10,57 +10,87 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// StepOption configures Step and Do.
+// StepOption configures a step.
 type StepOption func(*stepOptions)
 
 type stepOptions struct {
 	retries
-	retried bool // MaxAttempts or Backoff was passed
-	timeout time.Duration
+	limited, delayed bool // MaxAttempts and Backoff were passed
+	timeout          time.Duration
 }
 
 type retries struct {
 	maxAttempts int
 	backoff     client.BackoffPolicy
+	final       []func(error) bool
 }
 
 // Timeout limits each run of a step's function. After d, its context is done, and the step fails with ErrStepTimeout. A function that
 // ignores its context is left running. 0 is unlimited.
 func Timeout(d time.Duration) StepOption { return func(o *stepOptions) { o.timeout = d } }
 
-// MaxAttempts gives a step n attempts of its own, which do not count towards the task's. The task is suspended between them. After the
-// last one, or after a worker.Permanent error, the failure is final: this and every later attempt of the task get the same
-// *StepFailedError. worker.RetryAfter extends a delay, and worker.Snooze is returned unchanged. An attempt that would outlast the task's
-// timeout fails with ErrStepTimeout shortly before it.
+// MaxAttempts gives a step n attempts, instead of as many as its task has. They do not count towards the task's.
 func MaxAttempts(n int) StepOption {
-	return func(o *stepOptions) { o.maxAttempts, o.retried = n, true }
+	return func(o *stepOptions) { o.maxAttempts, o.limited = n, true }
 }
 
-// Backoff sets the delays of a step with MaxAttempts. The default is 1 s, doubling up to 1 h.
+// Backoff sets the delays between a step's attempts, instead of the task's.
 func Backoff(p client.BackoffPolicy) StepOption {
 	p.Delays = slices.Clone(p.Delays)
-	return func(o *stepOptions) { o.backoff, o.retried = p, true }
+	return func(o *stepOptions) { o.backoff, o.delayed = p, true }
 }
 
-func optionsOf(options []StepOption) (out journal.Options) {
-	if len(options) == 0 {
+// Final ends a step's attempts at an error that matches one of the targets, as by errors.Is.
+func Final(targets ...error) StepOption {
+	return FinalIf(func(err error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	})
+}
+
+// FinalIf ends a step's attempts at an error for which isFinal returns true.
+func FinalIf(isFinal func(error) bool) StepOption {
+	return func(o *stepOptions) { o.final = append(o.final, isFinal) }
+}
+
+// inherit sets the options that were not passed to those of the task.
+func (o *stepOptions) inherit(t *rowlockv1.LeasedTask) {
+	if !o.limited {
+		o.maxAttempts = max(int(t.GetMaxAttempts()-t.GetAttemptBaseline()), 1)
+	}
+	if b := t.GetBackoff(); !o.delayed && b != nil {
+		seconds := func(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+		o.backoff.Initial, o.backoff.Maximum = seconds(b.GetInitialSeconds()), seconds(b.GetMaximumSeconds())
+		o.backoff.Multiplier = b.GetMultiplier()
+		for _, s := range b.GetDelaysSeconds() {
+			o.backoff.Delays = append(o.backoff.Delays, seconds(s))
+		}
+	}
+}
+
+func optionsOf(ctx context.Context, run bool, options []StepOption) (out journal.Options) {
+	j := journal.From(ctx)
+	if out.Run = j != nil && run || j.StepAsRun(); !out.Run && len(options) == 0 {
 		return out
 	}
 	o := &stepOptions{}
 	for _, option := range options {
 		option(o)
 	}
-	if out.Timeout = o.timeout; o.retried {
+	if out.Run {
+		o.inherit(j.Task())
+	}
+	if out.Timeout = o.timeout; out.Run || o.limited || o.delayed {
 		out.Policy = o.decide
 	}
 	switch b := o.backoff; {
 	case o.timeout < 0:
 		out.Invalid = errors.New("the timeout is negative")
-	case o.retried && o.maxAttempts < 1:
+	case out.Policy != nil && o.maxAttempts < 1:
 		out.Invalid = errors.New("retries require MaxAttempts of at least 1")
 	case b.Multiplier != 0 && !(b.Multiplier >= 1), slices.Min(append([]time.Duration{b.Initial, b.Maximum}, b.Delays...)) < 0:
 		out.Invalid = errors.New("a backoff requires a multiplier of at least 1, and durations that are not negative")
@@ -71,7 +101,8 @@ func optionsOf(options []StepOption) (out journal.Options) {
 func (r *retries) decide(attempt int, err error) (bool, time.Duration) {
 	// The error means what it would mean if a handler returned it.
 	outcome := worker.Try(context.Background(), func(context.Context, *worker.RawTask) error { return err }, &worker.RawTask{}, nil)
-	if outcome.Kind == worker.FailedForGood || attempt >= r.maxAttempts {
+	if outcome.Kind == worker.FailedForGood || attempt >= r.maxAttempts ||
+		slices.ContainsFunc(r.final, func(isFinal func(error) bool) bool { return isFinal(err) }) {
 		return false, 0
 	}
 	return true, max(r.delay(attempt), outcome.Delay)

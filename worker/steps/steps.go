@@ -23,25 +23,56 @@ var (
 	ErrCancelled = journal.ErrLoser
 	// ErrStepTimeout means that the function of a step exceeded its Timeout.
 	ErrStepTimeout = journal.ErrStepTimeout
-	// ErrTaskCancelled is a graceful cancellation. One step or wait returns it, at every replay, and later calls work normally so that the
-	// handler can compensate. The handler should then return it. See client.Client.CancelGracefully.
+	// ErrTaskCancelled is a graceful cancellation. The steps and waits in progress return it, or else the next one, also at every replay.
+	// Later calls work normally, so that the handler can compensate and then return it. See client.Client.CancelGracefully.
 	ErrTaskCancelled = journal.ErrTaskCancelled
 )
 
 type (
-	// StepFailedError is the final failure of a step with MaxAttempts. It has the step's Name and the error's Message, and wraps the
-	// error. If the handler returns it, the task fails permanently. It also replays a failure that was recorded below feature level 6.
+	// StepFailedError is the final failure of a step. If the handler returns it, the task fails permanently. From Run, it is plain data that
+	// is the same at every replay, and it wraps no error except ErrStepTimeout:
+	//   - Name is the step's name, and Message is the error's text.
+	//   - Type is the first exported type in the error's chain, such as "net.OpError".
+	//   - Code is the result of the method ErrorCode() string, if an error in the chain has it.
+	//   - Details is the JSON of the result of the method ErrorDetails() any, likewise. It is empty if that exceeds 16 KiB.
 	StepFailedError = journal.StepFailedError
 	// ChildFailedError means that a child was dead-lettered, cancelled or deleted. It has the child's Name, task ID and error Message. If
 	// the handler returns it, the task fails permanently.
 	ChildFailedError = journal.ChildFailedError
 )
 
-// Step returns the recorded value of the named step. If there is none, it runs fn and returns once its value is durable. fn runs at least
+// Run returns the recorded value of the named step. If there is none, it runs fn and returns once its value is durable. fn runs at least
 // once, and never again after that. The value is always decoded from its encoding, so the first run and a replay return the same. fn must
 // not call functions of this package, except IdempotencyKey.
+//
+// If fn fails, the step is retried with the task's attempts and backoff. Run returns a *StepFailedError only if the error is
+// worker.Permanent, is listed with Final or FinalIf, or has used up the attempts. worker.RetryAfter extends a delay, and worker.Snooze is
+// returned unchanged. An attempt that would outlast the task's timeout fails shortly before it.
+func Run[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
+	return step(ctx, name, fn, optionsOf(ctx, true, options))
+}
+
+// Exec is Run for a function without a value.
+func Exec(ctx context.Context, name string, fn func(context.Context) error, options ...StepOption) error {
+	return do(ctx, name, fn, optionsOf(ctx, true, options))
+}
+
+// Step is like Run, but returns every error of fn unless it has MaxAttempts. The reference for durable steps has its rules.
+//
+// Deprecated: Use Run, whose failures do not depend on what the handler does next.
 func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (T, error) {
-	data, err := journal.Step(ctx, name, optionsOf(options), func(ctx context.Context) ([]byte, error) {
+	return step(ctx, name, fn, optionsOf(ctx, false, options))
+}
+
+// Do is Step for a function without a value.
+//
+// Deprecated: Use Exec.
+func Do(ctx context.Context, name string, fn func(context.Context) error, options ...StepOption) error {
+	return do(ctx, name, fn, optionsOf(ctx, false, options))
+}
+
+func step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), o journal.Options) (T, error) {
+	data, err := journal.Step(ctx, name, o, func(ctx context.Context) ([]byte, error) {
 		value, err := fn(ctx)
 		if err != nil {
 			return nil, err
@@ -51,14 +82,13 @@ func Step[T any](ctx context.Context, name string, fn func(context.Context) (T, 
 	return decode[T](ctx, name, data, err)
 }
 
-// Do is Step for a function without a value.
-func Do(ctx context.Context, name string, fn func(context.Context) error, options ...StepOption) error {
-	_, err := journal.Step(ctx, name, optionsOf(options), func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
+func do(ctx context.Context, name string, fn func(context.Context) error, o journal.Options) error {
+	_, err := journal.Step(ctx, name, o, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
 	return err
 }
 
-// RegisterSentinels is needed only for sentinels that an error matches through its own Is method instead of wrapping them. It makes
-// errors.Is give the same result for a replay of that error. The sentinels of packages context, io/fs and client are registered.
+// RegisterSentinels is needed only by Step, for sentinels that an error matches through its own Is method instead of wrapping them.
+// It makes errors.Is give the same result for a replay. The sentinels of packages context, io/fs and client are registered.
 func RegisterSentinels(sentinels ...error) { errorrecord.Register(sentinels...) }
 
 // Shield runs fn, which may use steps and waits, and delivers no graceful cancellation to the task meanwhile. Use it for a cleanup, whose
@@ -109,6 +139,7 @@ func Checkpoint[T any](ctx context.Context, name string, initial T) (*Cursor[T],
 func (c *Cursor[T]) Value() T {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.checkpoint.NoteRead()
 	return c.value
 }
 
@@ -125,7 +156,8 @@ func Forget(prefix string) SaveOption {
 }
 
 // Save overwrites the value, and returns once it is durable. Call it after the work that the value covers. If ctx is done, as at a
-// shutdown, Save still tries to write, and then returns the context's error.
+// shutdown, Save still tries to write, and then returns the context's error. If the handler has not called Value, a replay does not repeat
+// the saves of earlier attempts.
 func (c *Cursor[T]) Save(ctx context.Context, value T, options ...SaveOption) error {
 	var o saveOptions
 	for _, option := range options {

@@ -75,7 +75,7 @@ func (j *Journal) start(s *spawn) {
 	raw.ID = s.id
 	applyOptions(&raw, s.task)
 	s.journal.keyPrefix = j.replacedChild(j.machine.childLeases[s.standIn].KeyPrefix)
-	s.started, s.run = true, &execution{task: &raw, journal: &s.journal}
+	s.started, s.run = true, &execution{task: &raw, journal: &s.journal, backoff: s.task.GetBackoff()}
 	s.wake = j.machine.elapsed + time.Duration(s.task.GetDelaySeconds()*float64(time.Second))
 	if at := s.task.GetRunAt(); at != nil {
 		s.wake = max(s.wake, at.AsTime().Sub(j.machine.start))

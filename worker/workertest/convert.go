@@ -39,7 +39,7 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		Duration: task.Duration(math.Round(in.GetSeconds() * 1e6)), Revision: in.GetRevision(), Forget: in.GetForget(), Cancel: in.GetCancel(),
 		Detail: in.GetErrorDetail(), Reopen: reopens[in.GetReopen()], Confirm: in.GetConfirm(), ConfirmsFailures: in.GetConfirmsFailures(),
 		ForgetPrefix: in.GetForgetPrefix(), Mailbox: in.GetMailbox(), Candidates: in.GetCandidates(), Keep: in.GetKeep(),
-		Interrupt: in.GetInterrupt(),
+		Interrupt: in.GetInterrupt(), Run: in.GetRun(), Stopped: in.GetStopped(),
 	}
 	if in.GetError() != "" {
 		w.Failed, w.Value = true, []byte(in.GetError())
@@ -88,6 +88,9 @@ func (j *Journal) view(e *task.JournalEntry) *pb.JournalEntry {
 		Number: e.Number, Position: e.Position, Kind: kinds[e.Kind], Name: e.Name, State: states[e.State], Revision: e.Revision,
 		StartedAt: stamp(e.StartedAt), FinishedAt: stamp(e.FinishedAt), Deadline: stamp(e.Deadline),
 		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
+	}
+	if e.Run {
+		out.Run = new(true)
 	}
 	if text := len(e.Value) - int(e.DetailLen); e.State != task.EntryFailed {
 		out.Value, out.ValueBytes, out.ValueOmitted = e.Value, e.ValueLen, e.Omitted

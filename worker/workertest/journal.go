@@ -14,6 +14,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 // Journal is the journal of one task, with a simulated clock. Pass it to several runs with UseJournal to test retries and deploys. It is
@@ -28,6 +29,8 @@ type Journal struct {
 	children  []*spawn
 	// suspension is what the last attempt waits for, if its run ended before the task could continue.
 	suspension *pb.Suspension
+	// attempt is the view of the latest attempt, if any.
+	attempt    *journal.Journal
 	cancelling bool // a graceful cancellation waits to be delivered
 }
 
@@ -101,7 +104,9 @@ func (j *Journal) cancel(grace time.Duration) {
 	m.last = m.page()
 	m.apply(&task.Cancel{IDs: []task.ID{m.id}, Grace: grace.Microseconds()})
 	if grace > 0 {
-		j.cancelling = !j.interrupted()
+		if j.cancelling = !j.interrupted(); j.cancelling && j.attempt != nil {
+			j.attempt.RequestCancellation()
+		}
 		j.events = append(j.events, event{m.elapsed + grace, func() { j.cancel(0) }})
 	}
 }
@@ -144,16 +149,16 @@ func (j *Journal) Elapsed() time.Duration {
 }
 
 // lease starts an attempt. It returns nil if the task has been cancelled.
-func (j *Journal) lease(t *worker.RawTask) *pb.LeasedTask {
+func (j *Journal) lease(t *worker.RawTask, backoff *pb.Backoff, attempt *journal.Journal) *pb.LeasedTask {
 	m := j.lock()
 	defer j.mu.Unlock()
-	j.taskID = t.ID
+	j.taskID, j.attempt = t.ID, attempt
 	if j.resume(); !m.live() {
 		return nil
 	}
 	return &pb.LeasedTask{
 		Id: t.ID, Queue: t.Queue, Token: t.Token, TimeoutSeconds: t.Timeout.Seconds(), FeatureLevel: m.FeatureLevel(),
-		KeyPrefix: j.keyPrefix, CancelRequested: j.cancelling,
+		KeyPrefix: j.keyPrefix, CancelRequested: j.cancelling, MaxAttempts: uint32(max(t.MaxAttempts, 0)), Backoff: backoff,
 		Journal: j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/keyring"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/internal/journal"
@@ -55,6 +56,9 @@ func SendAfter(d time.Duration, mailbox string, payload any) Option {
 func CancelAfter(d, grace time.Duration) Option {
 	return func(a *attempt) { a.cancellation = &cancellation{d, grace} }
 }
+
+// StepAsRun is worker.Config.StepAsRun.
+func StepAsRun() Option { return func(a *attempt) { a.stepAsRun = true } }
 
 // StopAtSuspension ends the run at the first suspension, without skipping time or running children.
 func StopAtSuspension() Option { return func(a *attempt) { a.once = true } }
@@ -105,6 +109,7 @@ func (a *attempt) prepare(tb TB) {
 type execution struct {
 	task     *worker.RawTask
 	journal  *Journal
+	backoff  *pb.Backoff
 	progress func(int, string)
 	resumes  int
 	waiting  bool // its last attempt was suspended
@@ -126,13 +131,13 @@ func (a *attempt) run(tb TB, handler worker.HandlerFunc, e *execution, limit tim
 			e.task.Token++
 		}
 		t, view := *e.task, &journal.Journal{}
-		lease := j.lease(&t)
+		lease := j.lease(&t, e.backoff, view)
 		if lease == nil {
 			return worker.Outcome{Kind: worker.Suspended}, never
 		}
 		ctx := view.Start(a.ctx, journal.Attempt{
 			Task: lease, Store: store{j}, Codec: &keyring.Keyring{}, TraceContext: &t.TraceContext, Cancel: func(error) {},
-			Goroutine: goroutine, Patience: patience,
+			Goroutine: goroutine, Patience: patience, StepAsRun: a.stepAsRun,
 		})
 		outcome := worker.Try(ctx, handler, &t, e.progress)
 		if j.finish(outcome, view.Suspension); view.Restarted() {

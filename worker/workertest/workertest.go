@@ -51,6 +51,8 @@ type attempt struct {
 	signals      []signal
 	children     map[string]worker.HandlerFunc
 	once         bool
+	stepAsRun    bool
+	backoff      *pb.Backoff
 	cancellation *cancellation
 }
 
@@ -89,7 +91,10 @@ func Run[A client.Args](tb TB, handler func(context.Context, *worker.Task[A]) er
 			o(request)
 		}
 	}
-	own := Task(func(t *worker.RawTask) { applyOptions(t, request) })
+	own := func(a *attempt) {
+		applyOptions(&a.task, request)
+		a.backoff = request.GetBackoff()
+	}
 	return RunRaw(tb, worker.Typed(handler), args.Kind(), payload, append([]Option{own}, options...)...)
 }
 
@@ -102,7 +107,7 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 		o(&a)
 	}
 	a.prepare(tb)
-	outcome, _ := a.run(tb, handler, &execution{task: &a.task, journal: a.journal, progress: record.take}, never)
+	outcome, _ := a.run(tb, handler, &execution{task: &a.task, journal: a.journal, backoff: a.backoff, progress: record.take}, never)
 	steps, cancelled := a.journal.result(outcome)
 	return Result{
 		Outcome: outcome, Progress: record.taken(), Steps: steps, Cancelled: cancelled, Elapsed: a.journal.Elapsed(),

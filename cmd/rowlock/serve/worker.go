@@ -194,6 +194,7 @@ type workerFlags struct {
 	sendOutput  bool
 	keys        cli.PayloadKeys // for an embedded worker only; 'rowlock worker' uses cli.ClientFlags
 	maxTasks    int
+	stepAsRun   bool
 	kinds       []string
 	concurrency int
 	exec        string
@@ -221,6 +222,7 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "http-busy-status")
 	addCredentialFlags(flags, &f.credentials, "http", "--http requests")
 	flags.BoolVar(&f.refusePlain, "refuse-plain-payloads", false, "with --payload-keys, dead-letter tasks that have unencrypted payloads")
+	flags.BoolVar(&f.stepAsRun, "step-as-run", false, "treat the deprecated 'rowlock step run' as 'rowlock step exec'")
 	flags.BoolVar(&f.sendOutput, "send-output", true, "send program stderr to the servers for 'rowlock task logs'")
 	flags.StringVar(&f.pool, "pool", "", "worker pool that tasks can require")
 	flags.StringVar(&f.name, "name", "", "worker ID shown to operators (default: host name and process ID)")
@@ -228,7 +230,8 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.grace, "grace-period", 20*time.Second, "time allowed for running tasks to finish at shutdown")
 	flags.DurationVar(&f.snooze, "snooze", 30*time.Second, "default snooze time for exit code 75, or 429 and 503 without Retry-After")
 	flags.DurationVar(&f.busyFor, "busy-for", 24*time.Hour, "with --http, task age after which 429 and 503 count as failed attempts")
-	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period", "snooze", "busy-for")
+	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period",
+		"snooze", "busy-for", "step-as-run")
 }
 
 // completeCrontab checks --crontab, and defaults to the queue and kind that 'schedule import' uses.
@@ -261,6 +264,7 @@ func (f *workerFlags) config(logger *slog.Logger) (worker.Config, worker.Handler
 	config := worker.Config{
 		Concurrency: f.concurrency, Name: f.name, Pool: f.pool, Labels: f.labels, GracePeriod: f.grace,
 		UntilEmpty: f.untilEmpty, MaxTasks: f.maxTasks, RefusePlain: f.refusePlain, NoOutput: !f.sendOutput, Logger: logger,
+		StepAsRun: f.stepAsRun,
 	}
 	if config.Name == "" {
 		host, err := os.Hostname()

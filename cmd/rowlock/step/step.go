@@ -2,6 +2,7 @@
 package step
 
 import (
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,8 +33,8 @@ Exit codes:
   123    a child failed
   124    a step or wait timed out, or 'step first' cancelled the timer or signal
   125    the journal could not be used, for example because a name was used twice
-  other  the exit code of the command of 'step run'`,
-		Example: `  rowlock step run ask -- ./ask-manager
+  other  the exit code of the command of 'step exec'`,
+		Example: `  rowlock step exec ask -- ./ask-manager
   rowlock step wait approval --timeout 3d`,
 		// The commands have no settings, and the arguments of a step's command must not be trimmed.
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -47,7 +48,7 @@ Exit codes:
 	}
 	cmd.PersistentFlags().Bool(shieldFlag, false, "do not let a graceful cancellation interrupt this command; for cleanup")
 	cmd.AddCommand(
-		runCommand(p), checkpointCommand(p),
+		execCommand(p), runCommand(p), checkpointCommand(p),
 		timeCommand(p, stepsocket.Sleep, "Suspend the task for a duration, counted from the first call"),
 		signalCommand(p, stepsocket.Wait, "Suspend the task until a signal arrives, and print its payload"),
 		signalCommand(p, stepsocket.Receive, "Suspend the task until a mailbox has a message, and print the oldest"),
@@ -61,51 +62,69 @@ Exit codes:
 
 const shieldFlag = "shield"
 
-func runCommand(p *cli.Program) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "run NAME -- COMMAND [ARG…]",
-		Short: "Run a command once, and print its recorded output",
-		Long: `Run a command once, and print its recorded output.
+func execCommand(p *cli.Program) *cobra.Command {
+	cmd := stepCommand(p, stepsocket.Exec, "the task's")
+	cmd.Short = "Run a command until it succeeds, and print its recorded output"
+	cmd.Long = `Run a command until it succeeds, and print its recorded output.
 
 If the command exits with code 0, its stdout (up to 1 MiB) is recorded and printed, and it never runs again.
 It runs again if the worker dies before that, so pass ROWLOCK_IDEMPOTENCY_KEY to other systems.
 
+A failed command is retried with the task's attempts and backoff. After the last attempt, or if it exits with
+100 or a code of --final, the failure is final: this and all later attempts of the task get that exit code.
+A graceful cancellation sends the command SIGTERM.`
+	cmd.Example = `  invoice=$(rowlock step exec invoice -- ./create-invoice "$order")
+  rowlock step exec pay --final 3 -- sh -c './pay --key "$ROWLOCK_IDEMPOTENCY_KEY"'`
+	cmd.Flags().IntSlice(finalFlag, nil, "exit codes that are not retried")
+	return cmd
+}
+
+func runCommand(p *cli.Program) *cobra.Command {
+	cmd := stepCommand(p, stepsocket.Run, "retry with the task")
+	cmd.Short = "Like 'step exec', but show the script every failure (deprecated)"
+	cmd.Long = `Like 'step exec', but show the script every failure. It is deprecated.
+
 If the command fails, 'step run' exits with the same code. If the script then fails too, the retry runs the
 command again. If the script continues to another step command because of it, the failure stands, and later
-attempts get the same exit code.
+attempts get the same exit code. With --max-attempts, the script sees only the final failure.`
+	cmd.Example = `  rowlock step run ship --max-attempts 5 -- ./ship "$order"`
+	return cmd
+}
 
-With --max-attempts, the step retries by itself, and the task is suspended in between. The default backoff is
-1s, doubling up to 1h. After the last attempt, or if the command exits with code 100, the failure is final:
-this and all later attempts of the task get that exit code.`,
-		Example: `  invoice=$(rowlock step run invoice -- ./create-invoice "$order")
-  rowlock step run pay -- sh -c './pay --key "$ROWLOCK_IDEMPOTENCY_KEY"'
-  rowlock step run ship --max-attempts 5 -- ./ship "$order"`,
-	}
-	attempts := cmd.Flags().Uint32("max-attempts", 0, "attempts before the step's failure is final (default: retry with the task)")
+const finalFlag = "final"
+
+// stepCommand returns a command that runs a program as a step.
+func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobra.Command {
+	cmd := &cobra.Command{Use: string(op) + " NAME -- COMMAND [ARG…]"}
+	attempts := cmd.Flags().Uint32("max-attempts", 0, "attempts before the step's failure is final (default: "+defaultAttempts+")")
 	timeout := cmd.Flags().Duration("timeout", 0, "kill the command after this time, and fail with exit code 124 (default: no limit)")
 	var backoff cli.BackoffFlags
 	backoff.Add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
-			return cli.Usagef("want 'rowlock step run NAME -- COMMAND [ARG…]'")
+			return cli.Usagef("want 'rowlock step %s'", cmd.Use)
 		}
-		retries, err := retriesOf(cmd.Flags(), int(*attempts), &backoff)
+		retries, err := retriesOf(cmd.Flags(), int(*attempts), op == stepsocket.Run, &backoff)
 		if err != nil {
 			return err
 		}
-		req := stepsocket.Request{Op: stepsocket.Run, Name: args[0], Retries: retries, Duration: *timeout}
+		req := stepsocket.Request{Op: op, Name: args[0], Retries: retries, Duration: *timeout}
+		req.Final, _ = cmd.Flags().GetIntSlice(finalFlag) // 'step run' has none
+		if slices.ContainsFunc(req.Final, func(code int) bool { return code < 1 || code > 255 }) {
+			return cli.Usagef("--final takes exit codes from 1 to 255")
+		}
 		return call(cmd, p, req, args[1:]...)
 	}
 	return cmd
 }
 
-// retriesOf returns the retry policy of 'step run', or nil if it has none.
-func retriesOf(flags *pflag.FlagSet, attempts int, backoff *cli.BackoffFlags) (*stepsocket.Retries, error) {
+// retriesOf returns the retry policy that the flags give, or nil.
+func retriesOf(flags *pflag.FlagSet, attempts int, needsAttempts bool, backoff *cli.BackoffFlags) (*stepsocket.Retries, error) {
 	b, err := backoff.Value(flags)
-	switch {
-	case err != nil, b == nil && !flags.Changed("max-attempts"):
+	switch limited := flags.Changed("max-attempts"); {
+	case err != nil, b == nil && !limited:
 		return nil, err
-	case attempts < 1:
+	case attempts < 1 && (limited || needsAttempts):
 		return nil, cli.Usagef("retries require --max-attempts of at least 1")
 	}
 	duration := func(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

@@ -108,8 +108,9 @@ func cancelCommand(p *cli.Program) *cobra.Command {
 Specify task IDs, or select tasks with flags. A selection starts a bulk operation, which continues if this
 command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
 
-With --grace, a task that is running or has recorded steps gets that long to compensate: its handler receives
-the cancellation as an error from its current wait or its next step. Other tasks are cancelled at once.
+With --grace, a task that has ever started gets that long to compensate: its handler runs, and receives the
+cancellation as an error from a step or wait. A handler without steps runs to its end. Other tasks are
+cancelled at once.
 A second --grace can only shorten the period. Without --grace, a compensation is stopped too, and
 'rowlock task retry' continues it.`,
 		Example: `  rowlock task cancel 000000000001A

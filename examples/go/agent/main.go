@@ -51,7 +51,7 @@ var errRejected = errors.New("the user rejected the room")
 
 // answer handles one message.
 func answer(ctx context.Context, turn int, city string) error {
-	room, err := steps.Step(ctx, "turn/plan", func(ctx context.Context) (string, error) {
+	room, err := steps.Run(ctx, "turn/plan", func(ctx context.Context) (string, error) {
 		fmt.Println(steps.IdempotencyKey(ctx, "turn/plan"), "planning", city)
 		time.Sleep(200 * time.Millisecond) // a call to a language model
 		return "Hotel " + city, nil
@@ -90,7 +90,7 @@ func bookIfApproved(ctx context.Context, turn int, room string) error {
 // callHotel stands for a request to a hotel's API, which uses the idempotency key to ignore a repeated request.
 func callHotel(ctx context.Context, action, room string) error {
 	name := "turn/" + action
-	return steps.Do(ctx, name, func(ctx context.Context) error {
+	return steps.Exec(ctx, name, func(ctx context.Context) error {
 		if action == "book" && room == "Hotel Atlantis" {
 			return worker.Permanent(errors.New("the hotel is closed"))
 		}

@@ -23,7 +23,7 @@ type refundArgs struct{ Order int }
 func (refundArgs) Kind() string { return "refund" }
 
 func refund(ctx context.Context, t *worker.Task[refundArgs]) error {
-	if err := steps.Do(ctx, "ask", func(ctx context.Context) error {
+	if err := steps.Exec(ctx, "ask", func(ctx context.Context) error {
 		_, err := fmt.Println(steps.IdempotencyKey(ctx, "ask"), "asked about order", t.Args.Order)
 		return err
 	}); err != nil {
@@ -38,7 +38,7 @@ func refund(ctx context.Context, t *worker.Task[refundArgs]) error {
 	case !decision.Approved:
 		return t.SetResult("rejected")
 	}
-	if err := steps.Do(ctx, "pay", func(ctx context.Context) error {
+	if err := steps.Exec(ctx, "pay", func(ctx context.Context) error {
 		_, err := fmt.Println(steps.IdempotencyKey(ctx, "pay"), "paid order", t.Args.Order)
 		return err
 	}); err != nil {

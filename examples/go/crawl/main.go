@@ -22,7 +22,7 @@ type page struct{ URL string }
 func (page) Kind() string { return "crawl" }
 
 func crawl(ctx context.Context, t *worker.Task[page]) error {
-	links, err := steps.Step(ctx, "fetch", func(ctx context.Context) ([]string, error) { return fetchLinks(ctx, t.Args.URL) })
+	links, err := steps.Run(ctx, "fetch", func(ctx context.Context) ([]string, error) { return fetchLinks(ctx, t.Args.URL) })
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ type Op string
 
 // The operations. All but Save are named after their commands.
 const (
+	Exec       Op = "exec"
 	Run        Op = "run"
 	Checkpoint Op = "checkpoint"
 	Save       Op = "save"
@@ -56,9 +57,10 @@ type Request struct {
 	Keep     bool          `json:"keep,omitempty"`
 	Shield   bool          `json:"shield,omitempty"`
 	Retries  *Retries      `json:"retries,omitempty"`
+	Final    []int         `json:"final,omitempty"` // the exit codes that end a step's attempts
 }
 
-// Retries is the retry policy of a step.
+// Retries is the retry policy of a step. For Exec, the task provides the attempts or the backoff if they are zero.
 type Retries struct {
 	MaxAttempts int             `json:"max_attempts"`
 	Initial     time.Duration   `json:"initial,omitempty"`

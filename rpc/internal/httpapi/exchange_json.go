@@ -85,6 +85,12 @@ func (e *jsonWriter) task(t *pb.LeasedTask) {
 	e.bool(`,"cancel_requested":`, t.GetCancelRequested())
 	e.raw(`,"pause_seconds":`)
 	e.b = strconv.AppendFloat(e.b, t.GetPauseSeconds(), 'f', -1, 64)
+	if t.AttemptBaseline != nil {
+		e.uint(`,"attempt_baseline":`, t.GetAttemptBaseline())
+	}
+	if t.GetBackoff() != nil {
+		e.message(`,"backoff":`, t.GetBackoff())
+	}
 	e.raw("}")
 }
 

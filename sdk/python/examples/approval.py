@@ -12,13 +12,13 @@ class Approval:
 
 @task(queue="refunds")
 def refund_order(order: int) -> str:
-    steps.step("ask", lambda: print(f"ask about order {order}", flush=True))
+    steps.run("ask", lambda: print(f"ask about order {order}", flush=True))
     try:
         approval = steps.wait("approval", timeout="3d", into=Approval)  # occupies no worker
     except SignalTimeout:
         return "expired"
     steps.sleep("grace period", "1s")
-    steps.step("pay", lambda: print(f"pay {steps.idempotency_key('pay')}", flush=True))
+    steps.run("pay", lambda: print(f"pay {steps.idempotency_key('pay')}", flush=True))
     return f"approved by {approval.by}"
 
 

@@ -16,7 +16,7 @@ async def fetch_links(url: str) -> list[str]:
 
 @task(queue="pages")
 async def crawl(url: str) -> int:
-    links = await steps.astep("fetch", fetch_links, url)
+    links = await steps.arun("fetch", fetch_links, url)
     children = await steps.aspawn_many({link: crawl.new(link) for link in links}, into=int)
     return 1 + sum(await steps.aall(children))
 

@@ -186,12 +186,19 @@ def _add_worker_options(worker: argparse._ActionsContainer) -> None:
     worker.add_argument("--max-t", "--max-ta", "--max-tas", "--max-task", dest="max_tasks", type=count, help=argparse.SUPPRESS)
     worker.add_argument("--pr", dest="processes", type=processes, default=argparse.SUPPRESS, help=argparse.SUPPRESS)
     worker.add_argument("--c", dest="concurrency", type=int, help=argparse.SUPPRESS)
+    worker.add_argument("--st", dest="stop_timeout", type=duration, help=argparse.SUPPRESS)
     worker.add_argument("--s", dest="send_output", type=boolean, help=argparse.SUPPRESS)
     worker.add_argument(
         "--refuse-plain-payloads",
         action="store_true",
         default=os.environ.get("ROWLOCK_REFUSE_PLAIN_PAYLOADS", "") in ("1", "true"),
         help="dead-letter tasks whose payload is not encrypted (env ROWLOCK_REFUSE_PLAIN_PAYLOADS)",
+    )
+    worker.add_argument(
+        "--step-as-run",
+        action="store_true",
+        default=os.environ.get("ROWLOCK_STEP_AS_RUN", "") in ("1", "true"),
+        help="treat the deprecated steps.step as steps.run (env ROWLOCK_STEP_AS_RUN)",
     )
     worker.add_argument("--until-empty", action="store_true", help="exit when no task that it could run is pending")
     worker.add_argument("--reload", action="store_true", help="restart when a Python file below this directory changes")
@@ -202,6 +209,8 @@ def _resolve(options: argparse.Namespace) -> None:
     options.settings = {name: value for name, *_ in SETTINGS if (value := getattr(options, name)) is not None}
     if options.until_empty:
         options.settings["until_empty"] = True
+    if options.step_as_run:
+        options.settings["step_as_run"] = True
     if options.refuse_plain_payloads:
         options.settings["refuse_plain"] = True
     options.fallback_settings = {"grace_period": RELOAD_GRACE_PERIOD} if options.reload else {}

@@ -118,6 +118,8 @@ def _obey(worker: Worker, runner: Runner, channel: Channel, signals: StopSignals
                     runner.accept(*values)
                 elif kind == "stop":
                     runner.stop(*values)
+                elif kind == "cancel":
+                    runner.cancel(*values)
                 elif kind == "force":
                     runner.force(*values)
                 elif kind == "abandon":

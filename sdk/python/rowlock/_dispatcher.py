@@ -69,6 +69,9 @@ class Executor(Protocol):
     def stop(self, lease: Lease) -> None:
         """Ask the handler to stop, for `lease.cause`."""
 
+    def cancel(self, lease: Lease) -> None:
+        """Tell the handler that a graceful cancellation waits to be delivered."""
+
     def force(self, lease: Lease) -> None:
         """Raise an exception in a handler that ignored the request to stop."""
 
@@ -347,6 +350,10 @@ class Dispatcher:
             self._request_stop(lease, cause)
         else:
             self._finish(lease, released=True)
+
+    def on_cancelling(self, lease: Lease) -> None:
+        if self._running.get(lease.task_id) is lease:
+            self._executor.cancel(lease)
 
     def on_refused(self, lease: Lease, outcome: Message, error: errors.RowlockError) -> None:
         if is_unacceptable(error):

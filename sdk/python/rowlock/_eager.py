@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextvars
 import logging
+import os
 import threading
 import time
 from collections import defaultdict
@@ -29,7 +30,7 @@ class _Tasks(Memory):
     """The test double, made safe for threads. Its lock is free while a handler runs, when the double expects other calls."""
 
     def __init__(self) -> None:
-        super().__init__()
+        super().__init__(step_as_run=os.environ.get("ROWLOCK_STEP_AS_RUN", "") in ("1", "true"))
         self._mutex = threading.Lock()
         self._advanced_at = time.monotonic()
         self._ticking = False
@@ -50,6 +51,7 @@ class _Tasks(Memory):
 
     def _catch_up(self) -> None:
         before, self._advanced_at = self._advanced_at, time.monotonic()
+        self._journals.clock.began = self._advanced_at  # or timestamps would count this time twice
         self.advance(self._advanced_at - before)
 
     def run_ready(self) -> None:

@@ -46,6 +46,9 @@ class InProcessExecutor:
     def stop(self, lease: Lease) -> None:
         self.runner.stop(lease.token, lease.cause)
 
+    def cancel(self, lease: Lease) -> None:
+        self.runner.cancel(lease.token)
+
     def force(self, lease: Lease) -> None:
         self.runner.force(lease.token)
 

@@ -17,7 +17,7 @@ _NESTED = dict.fromkeys(("tasks", "task", "start", "child", "on_success", "on_de
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",
     "dependencies": "task_id ref when",
     "writes": """task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep
-        cancel confirm confirms_failures forget forget_prefix interrupt""",
+        cancel confirm confirms_failures forget forget_prefix interrupt run stopped""",
 }
 
 # Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from revision on.

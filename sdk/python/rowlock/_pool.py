@@ -1,6 +1,6 @@
 """The executor of the worker command: child processes that are replaced when they crash, hang or reach a limit.
 
-Messages are tuples. To a child (see `_child`): configure, announce, run, stop, force, abandon, report, exit.
+Messages are tuples. To a child (see `_child`): configure, announce, run, stop, cancel, force, abandon, report, exit.
 From a child: started, template, ready, outcome, progress, abandoned, interrupted, retire, shutdown.
 """
 
@@ -235,6 +235,9 @@ class ProcessPool:
 
     def stop(self, lease: Lease) -> None:
         self._owners[lease.token].messages.append(("stop", lease.token, lease.cause))
+
+    def cancel(self, lease: Lease) -> None:
+        self._owners[lease.token].messages.append(("cancel", lease.token))
 
     def force(self, lease: Lease) -> None:
         self._owners[lease.token].messages.append(("force", lease.token))

@@ -47,6 +47,7 @@ class Application:
     on_stop: Sequence[Hook]
     refuse_plain: bool
     send_output: bool
+    step_as_run: bool
 
 
 @dataclass(slots=True)
@@ -103,7 +104,7 @@ class Runner:
         self._output: Output | None = None
         self._capture = Capture()
         self._codec_may_block = type(app.client.codec) is not Keyring
-        self._store = Store(app.client, self._decrypt)
+        self._store = Store(app.client, app.step_as_run, self._decrypt)
         self.lend_thread = self._threads.lend_thread
 
     def __enter__(self) -> Runner:
@@ -162,6 +163,11 @@ class Runner:
         """Ask a handler to stop."""
         if attempt := self._attempts.get(token):
             attempt.running._end(cause)
+
+    def cancel(self, token: str) -> None:
+        """Tell a handler that a graceful cancellation waits to be delivered."""
+        if attempt := self._attempts.get(token):
+            attempt.running._cancel()
 
     def force(self, token: str) -> None:
         """Have `interrupt` stop a handler that has ignored `stop`."""

@@ -81,6 +81,9 @@ class Listener(Protocol):
     def on_revoked(self, lease: Lease, cause: str) -> None:
         """Stop the handler of a lease."""
 
+    def on_cancelling(self, lease: Lease) -> None:
+        """Tell the handler of a lease that a graceful cancellation waits to be delivered."""
+
     def on_refused(self, lease: Lease, outcome: Message, error: errors.RowlockError) -> None:
         """Handle an outcome that the servers did not accept."""
 
@@ -389,6 +392,9 @@ class Session:
         for stopping in response.get("stopping", ()):
             if lease := held.get(str(stopping["token"])):
                 self._loop.post(self._listener.on_revoked, lease, "superseded")
+        for cancelling in response.get("cancelling", ()):
+            if lease := held.get(str(cancelling["token"])):
+                self._loop.post(self._listener.on_cancelling, lease)
         if response.get("draining"):
             self._loop.post(self._listener.on_drain)
 

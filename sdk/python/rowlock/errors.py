@@ -256,10 +256,18 @@ class Suspended(BaseException):
 
 
 class StepFailed(Exception):
-    """The final failure of a step with `max_attempts`. Its cause is the step's error, and it is also `Permanent`.
+    """The final failure of a step. Its data is the same on the first run and on every replay, and it has no cause.
 
-    If possible, it is an instance of that error's class too. It also stands in for an error that a replay cannot rebuild.
+    Unless the handler catches it, the task becomes a dead letter.
     """
+
+    message: str
+    error_type: str
+    """The class name of the step's error, or of the cause of a `Permanent`."""
+    code: str
+    """The error's `code` attribute if that is a string or an integer, `timeout` for a `StepTimeout`, and otherwise empty."""
+    details: Any
+    """The error's `details` attribute if that is JSON, and otherwise None."""
 
     def __init__(self, message: str = "", *, name: str = "") -> None:
         super().__init__(message)

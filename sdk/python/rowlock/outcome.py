@@ -263,17 +263,13 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
 def why_no_retry(running: RunningTask, e: BaseException) -> str:
     """Explain why an exception that is not `Permanent` ends the task, or return an empty string."""
     journal, test = running._journal, running._retry_test
-    if reason := vars(e).get(NO_RETRY) or (journal and journal.dependence.why_no_retry(e)):
+    if reason := vars(e).get(NO_RETRY) or (journal and journal.failures.why_no_retry(e)):
         return str(reason)
     # Timeouts, shutdowns and problems with the journal are not errors of the handler.
     if test is None or running.stopped or (journal and journal.broken is e) or isinstance(e, (Permanent, Snooze, Stopped)):
         return ""
-
-    def is_listed(error: BaseException) -> bool:
-        return isinstance(error, RetryAfter) or test(error) or (bool(group := members(error)) and all(map(is_listed, group)))
-
     try:
-        return "" if is_listed(e) else "it is not retried, because retry_on does not include it"
+        return "" if running._retries(e) else "it is not retried, because retry_on does not include it"
     except Exception:
         log.exception("retry_on of %s failed, so the task is retried", running.kind)
         return ""

@@ -13,12 +13,14 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from rowlock import _fork, _values
-from rowlock.errors import Duration, StepTimeout, Stopped, seconds
+from rowlock._steps.stacks import members
+from rowlock.errors import Duration, RetryAfter, Stopped, seconds
 
 if TYPE_CHECKING:
     from rowlock._steps.branches import Branches
     from rowlock._steps.journal import Journal
     from rowlock._steps.store import Store
+    from rowlock._steps.timeouts import Limit
 
 
 @dataclass(frozen=True)
@@ -72,7 +74,7 @@ class RunningTask:
     callback: str = ""
 
     def __post_init__(self) -> None:
-        self._stop: threading.Event | None = None  # created by `sleep`, because most handlers never need it
+        self._changed: threading.Condition | None = None  # created by `sleep`, because most handlers never need it
         self._cause = ""
         self._told: Callable[[], BaseException | None] | None = None  # a weak reference to the latest `Stopped` that it got
         self._interrupted = False  # an exception was raised in the handler at an arbitrary point
@@ -93,6 +95,12 @@ class RunningTask:
         # Attempts that ended in a worker death do not count against max_attempts.
         return (1 if self._restarted else self.attempt - self.worker_deaths) >= self.max_attempts
 
+    def _retries(self, error: BaseException) -> bool:
+        """Report whether `retry_on` includes an error."""
+        if self._retry_test is None or isinstance(error, RetryAfter) or self._retry_test(error):
+            return True
+        return bool(group := members(error)) and all(map(self._retries, group))
+
     def _wait_for_worker(self, requirement: str) -> float:
         """Report that only another worker can run the task, and return its snooze, which is longer the older it is."""
         age = time.time() - self.enqueued_at.timestamp() if self.enqueued_at else 0.0
@@ -105,19 +113,21 @@ class RunningTask:
         return self._cause
 
     def check(self) -> None:
-        """Raise `Stopped` if the handler must stop. Call it in long loops; async handlers are cancelled automatically."""
+        """Raise `Stopped` if the handler or its step must stop. Call it in long loops; async code is cancelled automatically."""
         if self._cause:
             raise self._tell(Stopped(self._cause))
-        if (limit := _step_limit.get()) and time.monotonic() >= limit[0]:
-            raise StepTimeout(limit[1])
+        if (limit := _step_limit.get()) and (limit.cancelled or time.monotonic() >= limit.deadline):
+            raise limit.error()
 
     def sleep(self, duration: Duration) -> None:
-        """Sleep, but raise `Stopped` as soon as the handler must stop."""
+        """Sleep, but raise `Stopped` as soon as the handler or its step must stop."""
         with _sleep_lock:
-            stop = self._stop = self._stop or threading.Event()
+            changed = self._changed = self._changed or threading.Condition()
         self.check()
         limit = _step_limit.get()
-        stop.wait(min(seconds(duration), limit[0] - time.monotonic()) if limit else seconds(duration))
+        left = min(seconds(duration), limit.deadline - time.monotonic() if limit else math.inf)
+        with changed:
+            changed.wait_for(lambda: self._cause or (limit and limit.cancelled), left)
         self.check()
 
     def progress(self, percent: int, message: str = "") -> None:
@@ -149,12 +159,22 @@ class RunningTask:
         self._told = weakref.ref(error)
         return error
 
+    def _wake(self) -> None:
+        if (changed := self._changed) is not None:
+            with changed:
+                changed.notify_all()
+
+    def _cancel(self) -> None:
+        """Note that a graceful cancellation waits to be delivered."""
+        self._lease["cancel_requested"] = True
+        if (journal := self._journal) is not None:
+            journal.request_cancellation()
+
     def _end(self, cause: str) -> None:
         """Ask the handler to stop."""
         if not self._cause:
             self._cause = cause
-            if self._stop is not None:
-                self._stop.set()
+            self._wake()
             if (tell := self._tell_stop) is not None:
                 tell()
             if (journal := self._journal) is not None:
@@ -163,7 +183,7 @@ class RunningTask:
 
 _sleep_lock = _fork.Lock()
 _current: ContextVar[RunningTask | None] = ContextVar("rowlock_task", default=None)
-_step_limit: ContextVar[tuple[float, str] | None] = ContextVar("rowlock_step_limit", default=None)  # a deadline and its message
+_step_limit: ContextVar[Limit | None] = ContextVar("rowlock_step_limit", default=None)  # of the step whose function is running
 
 
 def current_task() -> RunningTask:

@@ -2,12 +2,12 @@
 
     @task
     def refund(order: int) -> None:
-        steps.step("ask", ask_manager, order)
+        steps.run("ask", ask_manager, order)
         if steps.wait("approval", timeout="3d")["approved"]:
-            steps.step("pay", pay, order, steps.idempotency_key("pay"))
+            steps.run("pay", pay, order, steps.idempotency_key("pay"))
 
 Every attempt starts at the top of the handler and finds recorded work by name. A call that has to wait raises `Suspended`, and
-the handler runs again when it can continue. Async handlers use `astep`, `asleep`, `await_signal` and so on.
+the handler runs again when it can continue. Async handlers use `arun`, `asleep`, `await_signal` and so on.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from rowlock._steps.drivers import Operation
 from rowlock._steps.drivers import arun as _arun
 from rowlock._steps.drivers import run as _run
 from rowlock._steps.journal import Journal, current
-from rowlock._steps.waiting import suspend
+from rowlock._steps.replay import NEVER, stamp
 from rowlock._values import stored
 from rowlock.errors import ChildFailed, Duration, SignalTimeout, StepFailed, StepTimeout, Suspended, TaskCancelled
 from rowlock.options import BackoffPolicy, NewTask
@@ -44,15 +44,15 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Child", "ChildFailed", "Cursor", "Handle", "SignalTimeout", "StepFailed", "StepTimeout", "Suspended", "TaskCancelled",
-    "aall", "acheckpoint", "afirst", "all", "areceive", "asignal", "asleep", "asleep_until", "aspawn", "aspawn_many", "astep",
-    "atimer", "atimer_until", "await_signal", "checkpoint", "first", "idempotency_key", "receive", "shield", "signal",
-    "sleep", "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
+    "aall", "acheckpoint", "afirst", "all", "areceive", "arun", "asignal", "asleep", "asleep_until", "aspawn", "aspawn_many",
+    "astep", "atimer", "atimer_until", "await_signal", "checkpoint", "first", "idempotency_key", "receive", "run", "shield",
+    "signal", "sleep", "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
 ]  # fmt: skip
 
 P = ParamSpec("P")
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
-# If this matched coroutines too, mypy would find the overloads of `astep` ambiguous and infer Any.
+# If this matched coroutines too, mypy would find the overloads of `arun` ambiguous and infer Any.
 Plain = TypeVar("Plain", bound="str | float | Collection[Any] | None")
 H = TypeVar("H", bound="Handle[Any]")
 _Backoff = BackoffPolicy | Sequence[Duration]
@@ -63,33 +63,68 @@ _SHORTEST_TIMEOUT = 0.001  # to the server, 0 means no timeout
 def _blocking(journal: Journal | None = None) -> Journal:
     """Return the journal for a blocking call."""
     if asyncio._get_running_loop() is not None:
-        raise errors.Permanent("this call would block the event loop: use its async form, such as astep, asleep or await_signal")
+        raise errors.Permanent("this call would block the event loop: use its async form, such as arun, asleep or await_signal")
     return journal or current()
 
 
 # Steps
 
 
-def step(
-    name: str, fn: Callable[[Unpack[Args]], T], /, *args: Unpack[Args],
-    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None, timeout: Duration | None = None,
+def run(
+    name: str, fn: Callable[..., T], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
 ) -> T:  # fmt: skip
-    """Return the recorded value of a step, or call `fn(*args)` and return its value once that is durable.
+    """Return the recorded value of a step, or call `fn(*args, **kwargs)` and return its value once that is durable.
 
     The value's type is `into`, or else the return annotation of `fn`. Without either, as for a lambda, it must be a JSON value.
     A step runs at least once: it runs again if the worker dies before the value is recorded.
 
-    `max_attempts` gives the step attempts of its own, and the task is suspended between them for `backoff` (by default 1 s,
-    doubling up to 1 h). After the last one, or after `Permanent`, this and every later attempt of the task raise `StepFailed`.
+    A failed step is retried with `max_attempts` and `backoff`, which default to those of the task. The call raises `StepFailed`
+    when the attempts are used up, when the error is `Permanent`, or when the error or one of its causes has a type in `final`.
 
-    After `timeout`, the step fails with `StepTimeout`. A function with a timeout runs in its own thread, which is then abandoned.
+    After `timeout`, an attempt fails with `StepTimeout`. A function with a timeout runs in its own thread, which is abandoned.
     """
-    journal, hint = _blocking(), stored.return_type(fn) if into is None else into
+    return cast("T", _step(name, partial(fn, *args, **kwargs), into, max_attempts, backoff, timeout, final or ()))
+
+
+@overload
+async def arun(
+    name: str, fn: Callable[..., Awaitable[T]], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
+) -> T: ...  # fmt: skip
+@overload
+async def arun(
+    name: str, fn: Callable[..., Plain], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
+) -> Plain: ...  # fmt: skip
+async def arun(
+    name: str, fn: Callable[..., Any], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
+) -> Any:  # fmt: skip
+    """Like `run`, for asyncio. A function that is not async runs on the event loop. A timeout cancels an async function."""
+    return await _astep(name, partial(fn, *args, **kwargs), into, max_attempts, backoff, timeout, final or ())
+
+
+def _step(name: str, call: partial[Any], into: Any, *options: Any) -> Any:
+    journal, hint = _blocking(), stored.return_type(call.func) if into is None else into
     if entry := journal.replayed("step", name):
-        return cast("T", _run(journal.value(entry, hint)))
-    call = execution.Step(journal, name, hint, max_attempts, backoff, timeout)
-    entry = call.run(partial(fn, *args))
-    return cast("T", call.value if entry is None else _run(suspend(journal, [entry], first=False)))
+        return _run(journal.value(entry, hint))
+    return execution.Step(journal, name, hint, *options).run(call)
+
+
+async def _astep(name: str, call: partial[Any], into: Any, *options: Any) -> Any:
+    journal, hint = current(), stored.return_type(call.func) if into is None else into
+    if not journal.store.codec_may_block and (entry := journal.replayed("step", name)):
+        return _run(journal.value(entry, hint))
+    return await execution.Step(journal, name, hint, *options).arun(call)
+
+
+def step(
+    name: str, fn: Callable[[Unpack[Args]], T], /, *args: Unpack[Args],
+    into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None, timeout: Duration | None = None,
+) -> T:  # fmt: skip
+    """Run a step whose handler gets every error, unless it has `max_attempts`. Deprecated: use `run`."""
+    return cast("T", _step(name, partial(fn, *args), into, max_attempts, backoff, timeout, None))
 
 
 @overload
@@ -106,13 +141,8 @@ async def astep(
     name: str, fn: Callable[[Unpack[Args]], Any], /, *args: Unpack[Args],
     into: Any = None, max_attempts: int | None = None, backoff: _Backoff | None = None, timeout: Duration | None = None,
 ) -> Any:  # fmt: skip
-    """Like `step`, for asyncio. A function that is not async runs on the event loop. A timeout cancels an async function."""
-    journal, hint = current(), stored.return_type(fn) if into is None else into
-    if not journal.store.codec_may_block and (entry := journal.replayed("step", name)):
-        return _run(journal.value(entry, hint))
-    call = execution.Step(journal, name, hint, max_attempts, backoff, timeout)
-    entry = await call.arun(partial(fn, *args))
-    return call.value if entry is None else await _arun(suspend(journal, [entry], first=False))
+    """Like `step`, for asyncio. Deprecated: use `arun`."""
+    return await _astep(name, partial(fn, *args), into, max_attempts, backoff, timeout, None)
 
 
 @contextmanager
@@ -126,6 +156,7 @@ def shield() -> Iterator[None]:
     finally:
         with journal.lock:
             journal.shields -= 1
+            journal.request_cancellation(journal.cancel_requested)
 
 
 def idempotency_key(name: str) -> str:
@@ -145,17 +176,31 @@ class Cursor(Generic[T]):
 
     def __init__(self, journal: Journal, name: str, value: T, hint: Any, revision: int, data: bytes | None = None) -> None:
         self.name = name
-        self.value = value
-        """The last saved value, or the initial one."""
-        self._journal, self._hint = journal, hint
+        self._journal, self._hint, self._value = journal, hint, value
         self._sent = self._saved = revision
         self._data = data  # of the revision that was sent last
+        self._repeats = revision  # the saves that may repeat those of earlier attempts, unless the recorded value is read
+        self._held: bytes | None = None
+
+    @property
+    def value(self) -> T:
+        """The last saved value, or the initial one."""
+        if self._held is None:
+            self._repeats = 0
+        return self._value
+
+    @value.setter
+    def value(self, value: T) -> None:
+        self._value = value
 
     def save(self, value: T, *, forget: str | None = None) -> None:
         """Store a value, and return when it is durable. Then raise `Stopped` if the handler must stop.
 
         `forget` removes, in the same write, the entries whose names start with that prefix, so that the names can be used again.
         It keeps this checkpoint, and loses no signal or message that the handler has not read.
+
+        A handler that does not read the recorded value repeats its saves in a replay. They are not written again: only the last
+        one is, if it differs, when the handler starts something new, suspends or completes.
         """
         journal = _blocking(self._journal)
         if _django.open_transactions():
@@ -173,18 +218,32 @@ class Cursor(Generic[T]):
         journal = self._journal
         with journal.operation():
             data = journal.encode("checkpoint", self.name, value, self._hint)
-            # An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
-            revision = self._sent = self._sent + (data != self._data)
-            self._data = data
             yield from journal.prepare(f"checkpoint {self.name!r}")
-            yield from journal.dependence.settle(recording=True)
-            write = (yield from journal.seal("checkpoint", self.name, data)) | {"revision": revision}
-            if forget is not None:
-                write |= journal.forgetting(forget, keep=("checkpoint", self.name))
-            yield from journal.write([write])
-            if revision > self._saved:
-                self._saved, self.value = revision, stored.decode(data, self._hint)
+            if forget is None and not journal.began and (self._repeats or data == self._held):
+                self._repeats -= data != self._held
+                self._held, self._value = data, stored.decode(data, self._hint)
+                with journal.lock:
+                    journal.held.pop(self.name, None)
+                    if data != self._data:
+                        journal.held[self.name] = partial(self._write, data, None)
+            else:
+                yield from journal.begin()
+                yield from self._write(data, forget)
         journal.check()
+
+    def _write(self, data: bytes, forget: str | None) -> Operation[None]:
+        journal = self._journal
+        # An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
+        revision = self._sent = self._sent + (data != self._data)
+        self._data = data
+        yield from journal.failures.settle(new=True)
+        value = yield from journal.seal("checkpoint", self.name, data)
+        write = {"kind": "checkpoint", "name": self.name, "value": value, "revision": revision}
+        if forget is not None:
+            write |= journal.forgetting(forget, keep=("checkpoint", self.name))
+        yield from journal.write([write])
+        if revision > self._saved:
+            self._saved, self._value = revision, stored.decode(data, self._hint)
 
 
 @overload
@@ -260,9 +319,7 @@ class Handle(Generic[T_co]):
             failure = SignalTimeout(f"the signal {self.name!r} did not arrive in time", name=self.name)
         else:
             raise errors.Permanent(f"the {self.kind} {self.name!r} was cancelled by first(): pass keep=True to wait for it later")
-        if entry.get("provisional"):  # no recorded work has followed it, so it must not overtake an earlier failure
-            yield from self._journal.replay.pass_barrier()
-        self._journal.dependence.deliver(entry, failure)
+        self._journal.failures.deliver(entry, failure)
         raise failure
 
 
@@ -288,18 +345,26 @@ async def aall(handles: Iterable[Handle[T]]) -> list[T]:
 
 
 def _all(journal: Journal, handles: Sequence[Handle[T]]) -> Operation[list[T]]:
-    with journal.operation():
-        journal.running.check()
-        yield from journal.prepare(f"the wait for {getattr(handles[0], 'name', '')!r}" if handles else "a wait")
-        pending = _pending(handles)
-        if interrupted := next((h._entry for h in handles if h._entry.get("interrupted")), None):
-            raise journal.interruption(interrupted)
-        if not pending:
-            results = []
-            for handle in handles:
-                results.append((yield from handle._value()))
-            return results
-    return cast("list[T]", (yield from suspend(journal, pending, first=False)))
+    def values() -> Operation[list[T]]:
+        results = []
+        for handle in handles:
+            results.append((yield from handle._value()))
+        return results
+
+    while True:
+        with journal.operation():
+            journal.running.check()
+            yield from journal.prepare(f"the wait for {getattr(handles[0], 'name', '')!r}" if handles else "a wait")
+            pending, entries = _pending(handles), [h._entry for h in handles]
+            if interrupted := next((e for e in entries if e.get("interrupted")), None):
+                yield from journal.interruption(interrupted)
+            if not pending:
+                if any(
+                    e.get("provisional") for e in entries
+                ):  # no work has followed it, so it must not overtake an earlier failure
+                    yield from journal.replay.pass_barrier()
+                return cast("list[T]", (yield from journal.order.deliver(entries, values())))
+        yield from journal.waits.wait(pending)
 
 
 def first(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
@@ -317,31 +382,35 @@ async def afirst(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
 def _first(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H]:
     if not handles:
         raise errors.Permanent(f"first({name!r}) needs at least one handle")
-    with journal.operation():
-        journal.running.check()
-        yield from journal.prepare(f"first({name!r})")
-        pending = _pending(handles)
-        if ("step", name) in journal.entries or (journal.level < 6 and ("race", name) not in journal.entries):
-            if winner := (yield from _first_as_step(journal, name, handles, keep)):
+    while True:
+        with journal.operation():
+            journal.running.check()
+            yield from journal.prepare(f"first({name!r})")
+            kind, pending = "step", _pending(handles)
+            if (kind, name) in journal.entries or (journal.level < 6 and ("race", name) not in journal.entries):
+                if winner := (yield from _first_as_step(journal, name, handles, keep)):
+                    return winner
+            elif (race := (yield from _race(journal, name, handles, keep)))["state"] == "done":
+                winner = _winner(name, handles, json.loads(b64decode(race["value"])))
+                _pending(handles)
+                deadline = min(stamp(h._entry, "deadline") or NEVER for h in handles)
+                yield from journal.order.deliver([race], None, deadline)
                 return winner
-        elif (race := (yield from _race(journal, name, handles, keep)))["state"] == "done":
-            return _winner(name, handles, json.loads(b64decode(race["value"])))
-        else:
-            pending = [race]
-    return cast("H", (yield from suspend(journal, pending, first=True)))
+            else:
+                kind, pending = "race", [race]
+        yield from journal.waits.wait(pending, True, _pending(handles))
+        journal.release(kind, name)
 
 
 def _race(journal: Journal, name: str, handles: Sequence[Handle[Any]], keep: bool) -> Operation[Message]:
     """Return the entry of a race, which the server decides."""
     if (race := journal.claim("race", name)) is None:
         _check_candidates(name, handles)
-        yield from journal.dependence.settle(recording=True)
+        yield from journal.begin()
         numbers = list(dict.fromkeys(h._entry["number"] for h in handles))
-        [race] = yield from journal.write([{"kind": "race", "name": name, "candidates": numbers, "keep": keep}])
-        for h in handles:
-            h._entry = journal.entries.get((h.kind, h.name), h._entry)
+        race = yield from journal.write_result({"kind": "race", "name": name, "candidates": numbers, "keep": keep})
     if race.get("interrupted"):
-        raise journal.interruption(race)
+        yield from journal.interruption(race)
     if race["state"] == "cancelled":
         raise _all_cancelled(name)
     return race
@@ -350,7 +419,7 @@ def _race(journal: Journal, name: str, handles: Sequence[Handle[Any]], keep: boo
 def _first_as_step(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H | None]:
     """Decide a race without the server, as feature level 5 requires."""
     if (entry := journal.claim("step", name)) is not None and entry["state"] == "done":
-        return _winner(name, handles, (yield from journal.value(entry, Any)))
+        return _winner(name, handles, (yield from journal.order.deliver([entry], journal.value(entry, Any))))
     _check_candidates(name, handles)
     if not (ready := [h for h in handles if h._entry["state"] != "pending" and not _is_cancelled(h)]):
         return None
@@ -383,9 +452,13 @@ def _winner(name: str, handles: Sequence[H], recorded: Any) -> H:
 
 
 def _pending(handles: Sequence[Handle[Any]]) -> list[Message]:
+    """Update handles from the journal, and return the entries that are pending."""
     for handle in handles:
         if not isinstance(handle, Handle):
             raise errors.Permanent(f"expected a handle from timer, signal or spawn, not {type(handle).__name__}")
+        with handle._journal.lock:
+            if handle._journal.holds(handle._entry):
+                handle._entry = handle._journal.entries[handle.kind, handle.name]
     return [handle._entry for handle in handles if handle._entry["state"] == "pending"]
 
 

@@ -6,7 +6,7 @@
         tasks.run()
 
 There are no delays: retries run immediately, and waiting for a task runs it, skipping its sleeps and timing out its waits.
-A call or field that is not modelled raises `NotImplementedError`.
+The backoff of a step is such a sleep. A call or field that is not modelled raises `NotImplementedError`.
 """
 
 from __future__ import annotations
@@ -51,18 +51,20 @@ def run(
     """Run one attempt as a worker would: `run(send_mail.new(to="ada"), attempt=3).state == "completed"`.
 
     The fields are those of `RunningTask`, which the handler sees in `current_task()`. `on_progress` is called with the percent
-    and message of each progress report, and `on_output` with the text that the handler writes to its task.
+    and message of each progress report, and `on_output` with the text that the handler writes to its task. `step_as_run` is the
+    setting of `Worker`.
 
     When the handler waits, its children run, time is skipped, and it resumes. `signals` has the payloads of the signals that have
     arrived, by name. A wait for another signal times out, and without a timeout the state is `suspended`.
     """
     note, out = fields.pop("on_progress", None), fields.pop("on_output", None)
-    m = Memory()
+    m = Memory(step_as_run=fields.pop("step_as_run", False))
+    message = new.message(m.client.codec)
     # The task's other options decide whether and when an attempt starts.
-    options = {k: v for k, v in new.message(m.client.codec).items() if k in _SEEN_BY_HANDLERS}
+    options = {k: v for k, v in message.items() if k in _SEEN_BY_HANDLERS}
     fields = {"id": "0000000000001", "kind": new.kind, "payload": new.data(), "max_attempts": 25, **options, **fields}
     t = m._tasks[fields["id"]] = _Stored(fields["id"], {"kind": new.kind, "queue": fields.get("queue", "default")})
-    t.journal_fields = m._journals.view
+    t.journal_fields, t.message["backoff"] = m._journals.view, message.get("backoff")
     for name, payload in (signals or {}).items():
         m.client.signal(t.id, name, payload)
     m._handlers[new.kind] = handler = handler or _handler(new.kind)
@@ -84,13 +86,13 @@ def _handler(kind: str) -> Task[..., Any, Any]:
 
 
 @contextmanager
-def memory(*, allow_failures: bool = False) -> Iterator[Memory]:
+def memory(*, allow_failures: bool = False, step_as_run: bool = False) -> Iterator[Memory]:
     """Replace the default client with an in-memory one for the duration of the block.
 
     If a handler raised an exception on its last attempt and the test never checked the outcome of that task, leaving the block
-    raises `AssertionError`. `allow_failures` disables this check.
+    raises `AssertionError`. `allow_failures` disables this check. `step_as_run` is the setting of `Worker`.
     """
-    m = Memory()
+    m = Memory(step_as_run=step_as_run)
     before = use_client(m.client)
     try:
         yield m
@@ -124,6 +126,8 @@ class _Stored:
     """When its delay ends, on the clock of the journals."""
     place: int = 0
     """Orders the tasks that become ready at the same time."""
+    running: RunningTask | None = None
+    """Its latest attempt."""
     holds: bool = False
     """It is ordered and has started, so it keeps its singleton key until it ends."""
     enqueued: float = 0.0
@@ -171,7 +175,7 @@ class _Stored:
 class Memory:
     """Tasks that were enqueued in memory. `client` is a `Client` for programs that pass one around."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, step_as_run: bool = False) -> None:
         self.client = Client(caller=self)
         self._tasks: dict[str, _Stored] = {}
         self._answers: dict[str, Any] = {}
@@ -180,7 +184,7 @@ class Memory:
         self._now = datetime.now(timezone.utc)
         self._handlers: dict[str, Task[..., Any, Any]] = {}
         self._journals = Journals(self._now, self._spawn, self._cancel_child)
-        self._store = Store(self.client, simulated=True)
+        self._store = Store(self.client, step_as_run, clock=lambda: self._journals.clock.stamp()[:-1])
         self._finished = self._skips = 0
         self._holders: dict[tuple[str, str], _Stored] = {}  # the last task that took each unique key
         self._workflows: dict[str, str] = {}  # their names
@@ -313,8 +317,9 @@ class Memory:
             t.state = "scheduled" if t.reason == "sleeping" else "blocked" if t.reason else "pending"
 
     def _attempt(self, t: _Stored, handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
-        t.state, t.reason = "running", ""
+        t.state, t.reason, t.running = "running", "", running
         running._store, running._lease = self._store, self._journals.lease(t.id)
+        running._lease |= {"attempt_baseline": t.baseline, "backoff": t.message.get("backoff")}
         running._deadline = now() + (running.timeout_seconds or math.inf)
         end = _memory_attempts.run(handler, running)
         if end.suspension is not None and t.state == "running":
@@ -346,13 +351,17 @@ class Memory:
         running.enqueued_at = self._now
         running.parents = [self._parent(d) for d in message.get("dependencies", ())]
         running._note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
+        aware = self._journals.of(t.id).cancel_requested
         end = self._attempt(t, self._handlers.get(running.kind) or _handler(running.kind), running)
         if t.state != "running":  # it is suspended, or its handler has cancelled it
             return
         self._note_progress(t)
         j = self._journals.of(t.id)
+        exhausted = end.state == "permanent" or (end.state == "failed" and t.attempt - t.baseline >= message["max_attempts"])
         if end.state == "completed":
             self._complete(t, end.result)
+        elif j.cancel_requested and end.state != "released" and (aware or exhausted) and not self._has_recorded(t):
+            self._end(t, "cancelled", t.more.pop("cancel_reason"))
         elif end.state in ("snoozed", "released"):
             t.state, t.attempt = "scheduled" if end.state == "snoozed" else "pending", t.attempt - 1
             t.due = self._journals.clock.now + end.delay
@@ -362,7 +371,7 @@ class Memory:
             cause = "permanent" if end.state == "permanent" else "failed"
             t.errors.append({"attempt": t.attempt, "cause": cause, "message": end.error})
             j.reopen_steps(("by_retry",))
-            if cause == "permanent" or t.attempt - t.baseline >= message["max_attempts"]:
+            if exhausted:
                 t.unchecked = None if isinstance(end.exception, errors.Permanent) else end.exception
                 self._end(t, "dead_letter", "failed" if cause == "permanent" else "attempts_exhausted")
             else:
@@ -382,19 +391,24 @@ class Memory:
             self._end(t, state)
 
     def _has_work(self, t: _Stored) -> bool:
-        return t.state == "running" or any(e.get("position") for e in self._journals.of(t.id).entries.values())
+        return t.state == "running" or self._has_recorded(t)
+
+    def _has_recorded(self, t: _Stored) -> bool:
+        return any(e.get("position") for e in self._journals.of(t.id).entries.values())
 
     def _cancel(self, t: _Stored, reason: str, deadline: float) -> None:
         """Cancel a task. If it has started and there is time until the deadline, let it compensate."""
         j = self._journals.of(t.id)
         if deadline > self._journals.clock.now and t.state == "dead_letter" and j.delivered and reason == "cancelled":
             return  # its compensation has failed
-        if deadline <= self._journals.clock.now or not self._has_work(t) or t.state == "dead_letter":
+        if deadline <= self._journals.clock.now or not (t.running or self._has_work(t)) or t.state == "dead_letter":
             j.delivered = 0
             self._end(t, "cancelled", reason)
             return
         j.cancel_at = min(j.cancel_at, deadline)
         t.more.setdefault("cancel_reason", reason)
+        if t.state == "running" and t.running and j.cancel_requested:
+            t.running._cancel()
         if t.state == "scheduled" and t.reason not in _SUSPENDED:
             t.state = "pending"
         self._resume(t)
@@ -664,6 +678,9 @@ class Memory:
             if "start" in body and holder.state not in ENDED and holder.message["kind"] != body["start"]["kind"]:
                 raise errors.from_status(_taken(holder), existing_id=holder.id)
             ident = holder.id
+        kept = self._holders.get((body.get("queue", ""), body.get("unique_key", "")))  # a dead letter keeps its key for messages
+        if not ident and kept and kept.state == "dead_letter" and self._journals.of(kept.id).last:
+            ident = kept.id if body.get("start", kept.message)["kind"] == kept.message["kind"] else ""
         if started := not ident and "start" in body:
             self._admit(start := body["start"] | {"queue": body["queue"], "unique_key": body["unique_key"]})
             ident = self._add(start).id

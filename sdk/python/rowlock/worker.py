@@ -65,6 +65,7 @@ class Worker:
         prefetch: bool = True,
         forward_signals: bool = False,
         cleanup_timeout: Duration | None = None,
+        step_as_run: bool = False,
     ) -> None:
         """Validate the settings. Nothing is sent before `run`.
 
@@ -85,6 +86,7 @@ class Worker:
         - `max_stuck`: `run` stops and raises `RowlockError` when more handlers than this are stuck after a timeout.
         - `prefetch`: lease about 20 ms of work in advance while tasks finish quickly.
         - `forward_signals`: after a signal has stopped the worker, `run` calls the program's own handler for it.
+        - `step_as_run`: treat every call of the deprecated `steps.step` as one of `steps.run`.
         """
         self.handlers = _kinds.handlers(tasks)
         if not self.handlers:
@@ -112,6 +114,7 @@ class Worker:
         self.max_stuck = max_stuck
         self.prefetch = prefetch
         self.forward_signals = forward_signals
+        self.step_as_run = step_as_run
         self.ready = threading.Event()
         """Set when the servers know the worker."""
         self.drained = False
@@ -185,7 +188,16 @@ class Worker:
 
     def _application(self) -> Application:
         client = self.client or default_client()
-        return Application(self.handlers, client, self.middleware, self.on_start, self.on_stop, self.refuse_plain, self.send_output)
+        return Application(
+            self.handlers,
+            client,
+            self.middleware,
+            self.on_start,
+            self.on_stop,
+            self.refuse_plain,
+            self.send_output,
+            self.step_as_run,
+        )
 
 
 def default_name() -> str:

@@ -5,12 +5,24 @@ import contextvars
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import nullcontext, suppress
 from datetime import datetime, timedelta, timezone
 from unittest import mock
 
-from rowlock import Permanent, StepFailed, StepTimeout, TaskCancelled, TaskFailedError, current_task, steps, task
+from rowlock import (
+    ChildFailed,
+    Permanent,
+    Snooze,
+    StepFailed,
+    StepTimeout,
+    TaskCancelled,
+    TaskFailedError,
+    current_task,
+    steps,
+    task,
+)
+from rowlock._steps.journal import Journal
 from tests.conformance import LONGEST
 from tests.step_scenarios import double, fail
 
@@ -27,7 +39,343 @@ def submit(pool, function, *arguments):
     return pool.submit(contextvars.copy_context().run, function, *arguments)
 
 
-class Rules:
+class ApiError(Exception):
+    code, details = 402, {"reason": ("funds",)}
+
+
+def throw(error, cause=None):
+    raise error from cause
+
+
+async def eventually(condition):
+    while not condition():  # noqa: ASYNC110
+        await asyncio.sleep(0.002)
+
+
+class RunRules:
+    """Those of `steps.run`, of faithful replays and of cancellations."""
+
+    def test_run_has_the_attempts_of_its_task_after_progress(self):
+        effect = Effects()
+
+        @task
+        def persists():
+            if current_task().attempt == 1:
+                raise ConnectionError
+            steps.run("a", effect, name="a", failures=2)
+            steps.sleep("nap", 0.01)
+            steps.run("b", effect, "b", 3)
+
+        ident = self.begin(persists, max_attempts=3)
+        with self.assertRaisesRegex(TaskFailedError, "step 'b' failed: ConnectionError: b"):
+            self.result(ident)
+        self.client.retry(ident)
+        self.assertEqual((self.result(ident), effect), (None, [*"aaabbbb"]))
+
+    def test_run_has_the_backoff_of_its_task(self):
+        @task
+        def backs_off(options):
+            steps.run("a", fail, **options)
+
+        for options, seconds in (({"max_attempts": 2}, 7200), ({"backoff": ["1h"]}, 3600)):
+            self.until(ident := self.begin(backs_off, options, max_attempts=2, backoff=["2h"]), "sleeping")
+            [sleep] = [s for s in self.client.steps(ident) if s.kind == "sleep"]
+            self.assertAlmostEqual((sleep.deadline - sleep.started_at).total_seconds(), seconds, delta=60)
+
+    def test_a_final_failure_is_the_same_plain_data_in_every_attempt(self):
+        seen, effect = [], Effects()
+        errors = {
+            "listed": (ApiError("no funds"), None),
+            "cause": (RuntimeError("wrapped"), ApiError()),
+            "permanent": (Permanent(), ApiError("closed")),
+            "excluded": (KeyError("k"), None),
+            "large": (ApiError("\U0001f600" * 9000), None),
+        }
+        errors["large"][0].details = object()
+
+        @task(retry_on=lambda e: not isinstance(e, KeyError))
+        async def declines():
+            seen.append(found := {})
+            for name in (*errors, "slow"):
+                try:
+                    if name == "slow":
+                        await steps.arun(name, asyncio.sleep, LONGEST, timeout=0.01, max_attempts=1)
+                    await steps.arun(name, lambda name=name: effect(name) or throw(*errors[name]), final=(ApiError,))
+                except StepFailed as e:
+                    found[e.name] = (e.error_type, e.message[:8], e.code, e.details, e.__cause__ or e.__context__, str(e), type(e))
+            await steps.asleep("nap", 0.01)
+
+        self.result(self.begin(declines, max_attempts=3))
+        self.assertEqual((effect, seen[0]), (list(errors), seen[1]))
+        self.assertEqual(
+            [found[:5] for found in seen[0].values()],
+            [
+                ("ApiError", "no funds", "402", {"reason": ["funds"]}, None),
+                ("RuntimeError", "wrapped", "", None, None),
+                ("ApiError", "closed", "402", {"reason": ["funds"]}, None),
+                ("KeyError", "'k'", "", None, None),
+                ("ApiError", "\U0001f600" * 8, "402", None, None),
+                ("StepTimeout", "step 'sl", "timeout", None, None),
+            ],
+        )
+
+    def test_run_converts_the_failure_that_step_recorded(self):
+        calls = [steps.run, steps.step]
+
+        @task
+        def migrates():
+            try:
+                calls.pop()("pay", throw, OSError(5, "broken"))
+            except Exception as e:
+                steps.sleep("deploy", 0.01)
+                return [e.error_type, e.code, e.__cause__]
+
+        self.assertEqual(self.result(self.begin(migrates)), ["OSError", "5", None])
+
+    def test_a_failure_of_run_stands_once_any_branch_starts_something_new(self):
+        effect = Effects()
+
+        @task
+        async def branches_off():
+            pay = asyncio.create_task(steps.arun("pay", effect, "pay", 1, max_attempts=1))
+            await eventually(pay.done)
+            await asyncio.create_task(steps.atimer("other", "1h"))
+            await pay
+
+        ident = self.begin(branches_off)
+        for _ in range(2):
+            self.assertEqual((self.client.wait(ident, LONGEST).state, effect), ("dead_letter", ["pay"]))
+            self.client.retry(ident)
+        self.client.wait(ident, LONGEST)
+
+    def test_a_run_that_the_handler_cancelled_does_not_run_again(self):
+        effect = Effects()
+
+        async def slow():
+            effect("slow")
+            await asyncio.sleep(LONGEST)
+
+        @task
+        async def hedges():
+            loser = asyncio.create_task(steps.arun("slow", slow))
+            await steps.arun("fast", eventually, lambda: effect)
+            loser.cancel()
+            await asyncio.wait([loser])
+            await steps.asleep("nap", 0.01)
+
+        self.assertEqual((self.result(self.begin(hedges)), effect), (None, ["slow"]))
+
+    def test_a_race_of_steps_has_the_same_winner_in_a_replay(self):
+        effect = Effects()
+
+        async def quote(name):
+            await eventually(lambda: name == "fast" or effect)
+            return name
+
+        def job(name, started):
+            started.wait(LONGEST)
+            return steps.run(name, lambda: asyncio.run(quote(name)))
+
+        async def in_tasks():
+            # A gather is as late as its latest result.
+            both = asyncio.gather(steps.arun("early", int), steps.arun("slow", quote, "slow"))
+            fast = asyncio.create_task(steps.arun("fast", quote, "fast"))
+            done, _ = await asyncio.wait([both, fast], return_when=asyncio.FIRST_COMPLETED)
+            effect("slow" if both in done else "fast")
+            await both
+
+        @task
+        def buys(threads: bool):
+            if threads:
+                with ThreadPoolExecutor(2) as pool:
+                    started = threading.Barrier(2)
+                    futures = [submit(pool, job, name, started) for name in ("slow", "fast")]
+                    effect(next(as_completed(futures)).result())
+            else:
+                asyncio.run(in_tasks())
+            steps.sleep("delivery", 0.01)
+
+        for threads in (False, True):
+            effect.clear()
+            with self.subTest(threads=threads), mock.patch.multiple("rowlock._steps.replay", POLLS=10_000):
+                self.assertEqual((self.result(self.begin(buys, threads)), effect), (None, ["fast"] * 2))
+
+    def test_a_signal_that_arrives_during_a_step_follows_it(self):
+        winners = []
+
+        async def work():
+            self.client.signal(current_task().id, "stop")
+            await asyncio.sleep(0.01)
+
+        @task
+        async def stoppable():
+            stop = await steps.asignal("stop")
+            tasks = [asyncio.create_task(stop.aresult()), asyncio.create_task(steps.arun("work", work))]
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            winners.append([t.done() for t in tasks])
+            await asyncio.gather(*tasks)
+
+        # A slow write makes the recorded start of a step late.
+        write = Journal.step_write
+        with mock.patch.object(Journal, "step_write", lambda *args, **fields: write(*args, **fields | {"seconds": LONGEST})):
+            self.assertEqual((self.result(self.begin(stoppable)), winners), (None, [[False, True]] * 2))
+
+    def test_deadlines_pass_while_a_step_runs(self):
+        effect = Effects()
+
+        async def waits():
+            await steps.asleep("sleep", 0.01)
+            with suppress(steps.SignalTimeout):
+                await steps.await_signal("signal", 0.01)
+            await steps.afirst("race", [await steps.asignal("never"), await steps.atimer("timer", 0.05)])
+            await steps.arun("retried", effect, "retried", 1, max_attempts=2, backoff=[0.01])
+
+        @task
+        async def overlaps():
+            effect("start")
+            await asyncio.gather(steps.arun("long", eventually, lambda: effect.count("retried") == 2), waits())
+
+        self.assertEqual((self.result(self.begin(overlaps)), effect), (None, ["start", "retried", "retried"]))
+
+    def test_a_timer_that_is_due_precedes_a_step_whatever_the_clock_of_the_worker(self):
+        winners = []
+
+        async def work():
+            await asyncio.sleep(0.2)
+
+        @task
+        async def limited():
+            limit = await steps.atimer("limit", 0.05)
+            with mock.patch.object(current_task()._store, "now", return_value="2000-01-01T00:00:00"):
+                tasks = [asyncio.create_task(limit.aresult()), asyncio.create_task(steps.arun("work", work))]
+                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+                winners.append([t.done() for t in tasks])
+                await asyncio.gather(*tasks)
+            await steps.asleep("nap", 0.01)
+
+        self.assertEqual((self.result(self.begin(limited)), winners), (None, [[True, False]] * 2))
+
+    def test_repeated_saves_are_not_progress_and_do_not_move_the_value_back(self):
+        shown = []
+
+        def ship():
+            shown.extend((s.decode(), s.revision) for s in self.client.steps(current_task().id) if s.name == "stage")
+            if len(shown) < 3:
+                raise ConnectionError
+
+        @task
+        def stages():
+            stage = steps.checkpoint("stage", "new")
+            for value in ("charging", "charging", "packing", "shipping"):
+                stage.save(value)
+                self.assertEqual(stage.value, value)
+            steps.run("ship", ship)
+            stage.save("done")
+
+        ident = self.begin(stages, max_attempts=3)
+        self.result(ident)
+        self.assertEqual((shown, self.client.steps(ident)[-1].decode()), ([("shipping", 3)] * 3, "done"))
+
+    def test_a_held_save_that_differs_is_written(self):
+        values = [3, 2, 1]
+
+        @task
+        def counts():
+            steps.checkpoint("n", 0).save(values.pop())
+            steps.wait("a")
+            if values:
+                steps.wait("b")
+
+        ident = self.begin(counts)
+        for name, value in (("a", 1), ("b", 2), ("", 3)):
+            if name:
+                self.until(ident, "waiting_for_signal", lambda name=name: name in self.states(ident))
+            else:
+                self.result(ident)
+            self.assertEqual([s.decode() for s in self.client.steps(ident) if s.name == "n"], [value])
+            if name:
+                self.client.signal(ident, name)
+
+    def test_a_cancellation_stops_running_steps_and_waits_after_caught_failures(self):
+        effect = Effects()
+
+        async def hang(name):
+            effect(name)
+            await asyncio.sleep(10 * LONGEST)
+
+        async def cancel():
+            await eventually(lambda: len(effect) == 2 and current_task()._journal.waits.all)
+            self.client.cancel(current_task().id, grace="1h")
+
+        @task
+        async def trains():
+            with suppress(ChildFailed):
+                await (await steps.aspawn("child", double, -1)).aresult()
+            with suppress(StepFailed):
+                await steps.arun("logo", fail, max_attempts=1)
+            never = await steps.asignal("never")
+            calls = (
+                steps.arun("async", hang, "async"),
+                asyncio.to_thread(steps.run, "sync", lambda: effect("sync") or current_task().sleep(10 * LONGEST)),
+                never.aresult(),
+            )
+            canceller = asyncio.create_task(cancel())
+            results = await asyncio.gather(*calls, return_exceptions=True)
+            canceller.cancel()
+            await steps.arun("release", effect, str([type(r).__name__ for r in results]))
+
+        self.assertEqual(self.client.wait(self.begin(trains), LONGEST).state, "cancelled")
+        self.assertEqual((sorted(effect[:2]), effect[2:]), (["async", "sync"], [str(["TaskCancelled"] * 3)]))
+
+    def test_a_cancellation_lets_protected_steps_finish(self):
+        effect = Effects()
+
+        async def work(how):
+            self.client.cancel(current_task().id, grace="1h")
+            await eventually(lambda: current_task()._journal.cancel_requested)
+            await asyncio.sleep(0.02)
+            effect(how)
+
+        @task
+        async def protected(how: str):
+            with suppress(ValueError):
+                await steps.astep("before", fail if how == "compensation" else int)
+            with steps.shield() if how == "shield" else nullcontext():
+                await (steps.astep if how == "astep" else steps.arun)("work", work, how)
+
+        for how in ("shield", "compensation", "astep"):
+            self.result(self.begin(protected, how))
+        self.assertEqual(effect, ["shield", "compensation", "astep"])
+
+    def test_a_dead_letter_keeps_its_key_for_messages(self):
+        @task
+        def basket():
+            steps.receive("first", "items")
+            raise Permanent("the prices are unavailable")
+
+        self.result(self.begin(double, 1, handlers=[basket]))
+        start = basket.options(queue=self.queue, unique="basket").new()
+        ident = self.client.send(None, "items", 1, start=start).task_id
+        self.client.wait(ident, LONGEST)
+        self.assertEqual(self.client.send(None, "items", 2, start=start).task_id, ident)
+
+    def test_a_first_step_is_compensated(self):
+        effect = Effects()
+
+        @task
+        def charges():
+            try:
+                steps.step("charge", throw, Snooze("1h"))
+            except TaskCancelled:
+                steps.run("refund", effect, "refund")
+
+        ident = self.begin(charges)
+        self.until(ident, mock.ANY, lambda: self.client.get(ident).state == "scheduled")
+        self.client.cancel(ident, grace="1h")
+        self.assertEqual((self.client.wait(ident, LONGEST).state, effect), ("cancelled", ["refund"]))
+
+
+class Rules(RunRules):
     """Requires what `Scenarios` does, and its methods."""
 
     def test_a_failure_stands_once_finally_has_recorded_work(self):
@@ -41,11 +389,32 @@ class Rules:
                 steps.step("release", effect, "release")
 
         ident = self.begin(capture, max_attempts=3)
-        with self.assertRaisesRegex(TaskFailedError, f"(?s)step 'release' .*in effect.*retry {ident} --only-step capture"):
+        with self.assertRaisesRegex(
+            TaskFailedError, f"(?s)step 'release' .*in effect.*steps.run.*step_as_run.*retry {ident} --only-step capture"
+        ):
             self.result(ident)
         self.assertEqual((effect, len(self.client.get(ident).errors)), (["capture", "release"], 1))
         self.client.retry_only_step(ident, "capture")
         self.assertEqual((self.result(ident), effect), (None, ["capture", "release", "capture"]))
+
+    def test_a_failure_stands_if_its_compensation_is_snoozed(self):
+        effect = Effects()
+
+        def refund():
+            effect("refund")
+            if effect.count("refund") == 1:
+                raise Snooze(0.01)
+
+        @task
+        async def snoozes():
+            pay = asyncio.create_task(steps.astep("pay", effect, "pay", 1))
+            await asyncio.gather(pay, return_exceptions=True)
+            if effect.count("refund") == 1 and current_task().attempt == 1:
+                raise ConnectionError  # reopens the failure, unless it stands
+            if pay.exception():
+                await steps.astep("refund", refund)
+
+        self.assertEqual((self.result(self.begin(snoozes, max_attempts=2)), effect), (None, ["pay", "refund", "refund"]))
 
     def test_a_suspension_runs_no_step_in_finally(self):
         effect = Effects()

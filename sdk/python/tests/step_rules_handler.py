@@ -36,7 +36,7 @@ def code_of(e: BaseException) -> str:
         return code_of(members[0])
     if isinstance(e, steps.TaskCancelled):
         return "cancelled"
-    if isinstance(e, ProviderError):
+    if isinstance(e, ProviderError) or (isinstance(e, steps.StepFailed) and "error_type" in vars(e)):
         return e.code
     if isinstance(e, (steps.StepTimeout, steps.SignalTimeout)):
         return "timeout"
@@ -54,6 +54,7 @@ class Attempt:
     started: int
     actor: str = field(default_factory=lambda: secrets.token_hex(3))
     handles: dict[str, steps.Handle[Any]] = field(default_factory=dict)
+    statuses: dict[str, steps.Cursor[Any]] = field(default_factory=dict)
 
     def note(self, *words: str) -> None:
         with open(self.ledger, "a") as f:
@@ -127,6 +128,8 @@ def timeout_of(op: Op) -> float | None:
 
 
 def step_options(op: Op) -> dict[str, Any]:
+    if op.get("run"):
+        return {"timeout": timeout_of(op), "max_attempts": op.get("attempts"), "final": ProviderError if op.get("final") else ()}
     return {"timeout": timeout_of(op)} | ({"max_attempts": op["attempts"], "backoff": DELAYS} if "attempts" in op else {})
 
 
@@ -138,7 +141,7 @@ class Sync(Attempt):
     def durable(self, op: Op) -> None:
         with self.noting_errors(op):
             if op["op"] == "step":
-                value = steps.step(op["name"], self.effect, op, **step_options(op))
+                value = (steps.run if op.get("run") else steps.step)(op["name"], self.effect, op, **step_options(op))
             else:
                 function, args, options = self.arguments(op)
                 value = getattr(steps, function)(*args, **options)
@@ -167,12 +170,26 @@ class Sync(Attempt):
 
     def run_parallel(self, op: Op) -> None:
         """Threads cannot be cancelled, so even a group that fails fast waits for them when it leaves the pool."""
-        with ThreadPoolExecutor() as pool:
+        with ThreadPoolExecutor(op.get("limit", len(op["branches"]))) as pool:
             futures = [pool.submit(contextvars.copy_context().run, self.block, branch) for branch in op["branches"]]
             for future in as_completed(futures) if op.get("fail_fast") else ():
                 future.result()
         for future in futures:
             future.result()
+
+    def run_any(self, op: Op) -> None:
+        pool = ThreadPoolExecutor(len(op["branches"]))
+        futures = {pool.submit(contextvars.copy_context().run, self.block, branch): branch[0] for branch in op["branches"]}
+        pool.shutdown(wait=False)
+        (first := next(as_completed(futures))).result()
+        self.block(self.got(op, futures[first]["name"]))
+        for future in [f for f, branch in futures.items() if branch["op"] == "step"]:
+            future.result()
+
+    def run_status(self, op: Op) -> None:
+        if op["name"] not in self.statuses:
+            self.statuses[op["name"]] = steps.checkpoint(op["name"], "")
+        self.statuses[op["name"]].save(op["value"])
 
     def run_shield(self, op: Op) -> None:
         with steps.shield():
@@ -193,7 +210,7 @@ class Async(Attempt):
     async def durable(self, op: Op) -> None:
         with self.noting_errors(op):
             if op["op"] == "step":
-                value = await steps.astep(op["name"], self.effect, op, **step_options(op))
+                value = await (steps.arun if op.get("run") else steps.astep)(op["name"], self.effect, op, **step_options(op))
             else:
                 function, args, options = self.arguments(op)
                 value = await getattr(steps, f"a{function}")(*args, **options)
@@ -221,16 +238,35 @@ class Async(Attempt):
             await self.block(op.get("finally", []))
 
     async def run_parallel(self, op: Op) -> None:
+        slots = asyncio.Semaphore(op.get("limit", len(op["branches"])))
+
+        async def limited(branch: list[Op]) -> None:
+            async with slots:
+                await self.block(branch)
+
         if not op.get("fail_fast"):
-            for result in await asyncio.gather(*map(self.block, op["branches"]), return_exceptions=True):
+            for result in await asyncio.gather(*map(limited, op["branches"]), return_exceptions=True):
                 if isinstance(result, BaseException):
                     raise result
         elif sys.version_info >= (3, 11):
             async with asyncio.TaskGroup() as group:
                 for branch in op["branches"]:
-                    group.create_task(self.block(branch))
+                    group.create_task(limited(branch))
         else:
             raise Permanent("TaskGroup requires Python 3.11")
+
+    async def run_any(self, op: Op) -> None:
+        tasks = {asyncio.create_task(self.block(branch)): branch[0] for branch in op["branches"]}
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        (first := done.pop()).result()
+        await self.block(self.got(op, tasks[first]["name"]))
+        for task in [t for t, branch in tasks.items() if branch["op"] == "step"]:
+            await task
+
+    async def run_status(self, op: Op) -> None:
+        if op["name"] not in self.statuses:
+            self.statuses[op["name"]] = await steps.acheckpoint(op["name"], "")
+        await self.statuses[op["name"]].asave(op["value"])
 
     async def run_shield(self, op: Op) -> None:
         with steps.shield():
@@ -243,14 +279,14 @@ class Async(Attempt):
             await n.asave(n.value + 1, forget=op["name"] + "/")
 
 
-def handle(ledger: str, task: str, suffix: str, started: int, do: list[Op]) -> str:
+def handle(ledger: str, task: str, suffix: str, started: int, do: list[Op], step_as_run: bool = False) -> str:
     attempt = Sync(ledger, suffix, started)
     attempt.note("begin", task)
     attempt.block(do)
     return "done"
 
 
-async def ahandle(ledger: str, task: str, suffix: str, started: int, do: list[Op]) -> str:
+async def ahandle(ledger: str, task: str, suffix: str, started: int, do: list[Op], step_as_run: bool = False) -> str:
     attempt = Async(ledger, suffix, started)
     attempt.note("begin", task)
     await attempt.block(do)

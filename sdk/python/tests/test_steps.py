@@ -27,7 +27,7 @@ from rowlock.keyring import Keyring
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.server import BINARY
-from tests.step_rules import Rules
+from tests.step_rules import ApiError, Rules, throw
 from tests.step_scenarios import NOON, Scenarios, double, fail, make_invoice, waits_forever
 
 CRASHING_APP = """
@@ -64,6 +64,27 @@ def guilty():
             f.write(str(os.getpid()))
         os.rename("pid", "crashed")
         os._exit(1)
+"""
+
+MIGRATED_APP = """
+from rowlock import current_task, steps, task
+
+def note(name):
+    with open("runs", "a") as f:
+        print(name, file=f)
+
+def train():
+    note("train")
+    if open("runs").read() == "train\\n":
+        raise ConnectionError
+    current_task().sleep(600)
+
+@task
+def job():
+    try:
+        steps.step("train", train)
+    finally:
+        steps.step("release", note, "release")
 """
 
 
@@ -521,6 +542,36 @@ class Steps(Scenarios, Rules, CommandTest):
             return child.result()
 
         self.assertEqual(self.result(self.begin(fetches)), 42)
+
+    def test_step_as_run_and_cancellations_reach_worker_processes(self):
+        (self.directory / "app.py").write_text(MIGRATED_APP)
+        receipt = self.client.enqueue("job", queue=self.queue, backoff=[0.01])
+        self.worker("--step-as-run", target="app")
+        eventually("the step is retried", lambda: self.lines("runs") == ["train"] * 2)
+        self.client.cancel(receipt.id, grace="1h")
+        self.assertEqual((receipt.wait(LONGEST).state, self.lines("runs")), ("cancelled", ["train", "train", "release"]))
+
+    def test_run_below_feature_level_7(self):
+        fields, accept, seen = set(), Runner.accept, []
+
+        def note_fields(path, body):
+            if path == "/v1/journals:write":
+                fields.update(*json.loads(body)["writes"])
+
+        @task
+        def oldest():
+            try:
+                steps.run("pay", throw, ApiError("no funds"))
+            except StepFailed as e:
+                seen.append((e.error_type, e.message, e.code))
+            steps.sleep("nap", 0.01)
+
+        self.start(oldest, client=self.through(note_fields))
+        for level, code in ((5, ""), (6, "402")):
+            seen.clear()
+            with mock.patch.object(Runner, "accept", lambda r, task, level=level: accept(r, task | {"feature_level": level})):
+                self.result(self.begin(oldest, max_attempts=2))
+            self.assertEqual((seen, "run" in fields), ([("ApiError", "no funds", code)] * 2, False))
 
     def test_a_step_is_not_repeated_when_another_task_crashes_its_process(self):
         (self.directory / "app.py").write_text(CRASHING_APP)

@@ -16,7 +16,7 @@ import rowlock.testing
 from rowlock import Permanent, RetryAfter, SignalTimeout, StepFailed, steps, task
 from rowlock._steps import cache, details, failures
 from rowlock._values import stored
-from tests.step_rules import Rules
+from tests.step_rules import Effects, Rules
 from tests.step_scenarios import NOON, DeclinedError, Invoice, Scenarios, double, waits_forever
 
 
@@ -74,6 +74,21 @@ class InMemory(Scenarios, Rules, unittest.TestCase):
         self.assertEqual(rowlock.testing.run(review.new(), id="0000000000002", attempt=3).result, b'"expired"')
         self.assertEqual(rowlock.testing.run(waits_forever.new()).state, "suspended")
 
+    def test_step_as_run(self):
+        effect = Effects()
+
+        @task
+        def unchanged():
+            try:
+                steps.step("capture", effect, "capture", 1)
+            finally:
+                steps.step("release", effect, "release")
+
+        self.assertEqual(rowlock.testing.run(unchanged.new(), step_as_run=True).state, "completed")
+        effect.clear()
+        with rowlock.testing.memory(step_as_run=True):
+            self.assertEqual((unchanged.enqueue().result(), effect), (None, ["capture", "capture", "release"]))
+
     def test_a_span_for_each_executed_step(self):
         from opentelemetry import trace
         from opentelemetry.sdk.trace import TracerProvider
@@ -122,7 +137,7 @@ class JournalCache(unittest.TestCase):
 
 
 def replayed(error):
-    return failures.replay("pay", failures.summary(error), detail=details.encode(error))
+    return details.replay("pay", failures.summary(error), detail=details.encode(error))
 
 
 class Values(unittest.TestCase):
@@ -161,7 +176,7 @@ class Values(unittest.TestCase):
         ]
         for _ in range(200):
             error = r.choice(makers)("".join(r.choices(["a", ": ", ".", "\n", "é"], k=r.randrange(5))))
-            replayed = failures.replay("pay", failures.summary(error))
+            replayed = details.replay("pay", failures.summary(error))
             self.assertIsInstance(replayed, type(error))
             self.assertEqual(
                 (str(replayed), replayed.name, failures.summary(replayed)), (str(error), "pay", failures.summary(error))
@@ -224,7 +239,7 @@ class Values(unittest.TestCase):
             _ = error.response
         for name in ("this.Error", "os.system", "SystemExit"):
             detail = json.dumps({"type": name, "message": "x", "bases": ["LookupError"], "fields": {"code": 7}}).encode()
-            error = failures.replay("pay", "", detail=detail)
+            error = details.replay("pay", "", detail=detail)
             self.assertEqual((isinstance(error, StepFailed), isinstance(error, LookupError), error.code), (True, True, 7))
         self.assertNotIn("this", sys.modules)
 
@@ -234,10 +249,10 @@ class Values(unittest.TestCase):
 
         texts = [failures.summary(e) for e in (LocalError("x"), RetryAfter(1))]
         for text in (*texts, "", "exit status 1", "os.system: x", "SystemExit: 1", "ExceptionGroup: x", "gone.Error: x"):
-            replayed = failures.replay("pay", text)
+            replayed = details.replay("pay", text)
             self.assertEqual((type(replayed), str(replayed)), (StepFailed, text))
         with self.assertRaisesRegex(AttributeError, "catch the error inside the step"):
-            _ = failures.replay("pay", failures.summary(DeclinedError(402, "x"))).code
+            _ = details.replay("pay", failures.summary(DeclinedError(402, "x"))).code
 
     def test_return_types(self):
         class Biller:

@@ -2,12 +2,12 @@
 import { Client, SignalTimeout, steps, task } from "@rowlock/sdk";
 
 const refund = task("refund", { queue: "refunds" }, async ({ order }: { order: number }) => {
-  await steps.step("ask", () => console.error(`ask about order ${order}`));
+  await steps.run("ask", () => console.error(`ask about order ${order}`));
   try {
     // While it waits, the task occupies no worker.
     const { by } = await steps.wait<{ by: string }>("approval", "3d");
     await steps.sleep("grace period", "1s");
-    await steps.step("pay", (idempotencyKey) => console.error(`pay ${idempotencyKey}`));
+    await steps.run("pay", (idempotencyKey) => console.error(`pay ${idempotencyKey}`));
     return `approved by ${by}`;
   } catch (e) {
     if (e instanceof SignalTimeout) return "expired";

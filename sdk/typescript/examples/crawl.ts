@@ -10,7 +10,7 @@ async function fetchLinks(url: string): Promise<string[]> {
 
 const crawl = task<string, number>("crawl", { queue: "pages" });
 const crawler = handle(crawl, async (url) => {
-  const links = await steps.step("fetch", () => fetchLinks(url));
+  const links = await steps.run("fetch", () => fetchLinks(url));
   const counts = await steps.all(links.map((link) => steps.spawn(link, crawl, link)));
   return counts.reduce((sum, count) => sum + count, 1);
 });

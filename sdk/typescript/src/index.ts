@@ -32,12 +32,13 @@ export {
   type ScheduleTick,
   schedule,
 } from "./schedules.js";
+export type { Checkpoint } from "./steps/checkpoint.js";
 export { ChildFailed, SignalTimeout, StepFailed, StepTimeout, Suspended, TaskCancelled } from "./steps/errors.js";
 export type { Child, Handle } from "./steps/handles.js";
 export type { StepInfo } from "./steps/info.js";
 export type { Recipient, SendOptions, SendReceipt } from "./steps/messages.js";
-export type { StepOptions } from "./steps/options.js";
-export { type Checkpoint, type SignalOptions, type Steps, steps } from "./steps/steps.js";
+export type { RunOptions, StepOptions } from "./steps/options.js";
+export { type SignalOptions, type Steps, steps } from "./steps/steps.js";
 export { type HandledTask, type Handler, handle, type NewTask, type TaskConfig, type TaskType, task } from "./task.js";
 export type { StandardSchema } from "./values/schema.js";
 export type { TaskEvent, WatchQuery } from "./watch.js";

@@ -5,11 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, it, type TestContext } from "node:test";
 import { type Client, keyringOf, sandboxed } from "@rowlock/sdk";
-import { TestClient } from "@rowlock/sdk/testing";
+import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
 import { Server } from "./server.js";
-import handler, { scenarios, type } from "./step-scenarios.js";
+import handler, { AS_RUN, scenarios, type } from "./step-scenarios.js";
 
 const codec = keyringOf(
   "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c",
@@ -30,13 +30,27 @@ async function begin(client: Client, scenario: string, queue: string): Promise<{
   return { id, log };
 }
 
+async function cancelIfDue(client: Client, scenario: string, id: string, log: string): Promise<void> {
+  const effect = scenarios[scenario]?.cancelAfter;
+  if (!effect) return;
+  await until(() => readFileSync(log, "utf8").includes(effect));
+  await client.cancel(id, { grace: "1h" });
+}
+
 async function check(client: Client, scenario: string, id: string, log: string): Promise<void> {
-  const { result, error, ran = [], failures = error ? 1 : 0, journal } = scenarios[scenario] ?? assert.fail();
+  const {
+    result,
+    error,
+    ran = [],
+    failures = error ? 1 : 0,
+    journal,
+    cancelAfter,
+  } = scenarios[scenario] ?? assert.fail();
   const t = await client.wait(id);
   const messages = t.errors.map((e) => e.message).join("\n");
   assert.deepEqual(
     [t.state, t.errors.length, t.result],
-    [error ? "dead_letter" : "completed", failures, result],
+    [error ? "dead_letter" : cancelAfter ? "cancelled" : "completed", failures, result],
     messages || undefined,
   );
   if (error) assert.match(messages, error);
@@ -49,12 +63,12 @@ describe("steps in the test client", () => {
     it(scenario, async () => {
       const client = new TestClient();
       const { id, log } = await begin(client, scenario, "q");
-      await client.run(handler);
+      await Promise.all([client.run(handler), cancelIfDue(client, scenario, id, log)]);
       client.advance(1); // a backoff
       await client.run(handler);
       for (const [name, payload] of Object.entries(late)) await client.signal(id, name, payload);
       await client.run(handler, { scheduled: true });
-      assert.match((await client.get(id)).state, /completed|dead_letter/);
+      assert.match((await client.get(id)).state, /completed|cancelled|dead_letter/);
       await check(client, scenario, id, log);
     });
   }
@@ -81,6 +95,7 @@ describe("steps in a worker", { timeout: 240_000 }, () => {
         await t.test(name, { timeout: 60_000 }, async () => {
           if (late) await until(async () => (await client.get(id)).reason);
           for (const [signal, payload] of Object.entries(late ?? {})) await client.signal(id, signal, payload);
+          await cancelIfDue(client, name, id, log);
           await check(client, name, id, log);
         });
       }
@@ -96,6 +111,23 @@ describe("steps in a worker", { timeout: 240_000 }, () => {
 
   it("in a sandbox, with encryption", (t) =>
     runAll(t, server.client({ codec }), "sandbox", sandboxed(type, new URL("./step-scenarios.js", import.meta.url))));
+
+  it("treats every step as run with stepAsRun, also in a sandbox and in the test doubles", async (t) => {
+    const results: unknown[] = [];
+    for (const tasks of [handler, sandboxed(type, new URL("./step-scenarios.js", import.meta.url))]) {
+      const client = server.client();
+      const worker = client.worker(tasks, { queues: "as-run", stopOn: [], stepAsRun: true });
+      const working = worker.run();
+      t.after(() => client.close());
+      results.push(await client.result((await begin(client, AS_RUN, "as-run")).id));
+      await Promise.all([worker.stop(), working]);
+    }
+    const double = new TestClient();
+    const { log } = await begin(double, AS_RUN, "q");
+    results.push((await double.run(handler, { scheduled: true, stepAsRun: true }))[0]?.result);
+    results.push((await runTask(handler, { scenario: AS_RUN, log }, { stepAsRun: true })).result);
+    assert.deepEqual(results, Array(4).fill("RangeError"));
+  });
 
   it("without the exchange route, when responses are lost", async (t) => {
     const seen = new Set<string>();

@@ -5,6 +5,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import {
   type Client,
   Permanent,
+  Snooze,
   StepFailed,
   StepTimeout,
   steps,
@@ -16,6 +17,7 @@ import { TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
 import { Server } from "./server.js";
+import { limiter } from "./step-rules-handler.js";
 
 type Types = Parameters<Client["worker"]>[0];
 /** Runs tasks until one has a state or reason. */
@@ -74,6 +76,100 @@ for (const [place, connect] of Object.entries({
       assert.deepEqual(paid, [0, 1, 2, 0]);
     });
 
+    test("a retry repeats a failure of run unless new work has followed it", async (t, client, queue) => {
+      const effects: string[] = [];
+      const type = task("saga", { queue }, async (compensates: boolean) => {
+        try {
+          await steps.run("ship", () => Promise.reject(new Permanent(String(effects.push("ship")))));
+        } finally {
+          if (compensates) await steps.timer("refund", "1h");
+        }
+      });
+      const run = work(t, client, type, queue);
+      for (const compensates of [true, false]) {
+        const { id } = await client.enqueue(type, compensates);
+        await run(id, "dead_letter");
+        await client.retry(id);
+        await run(id, "dead_letter");
+        assert.equal(effects.splice(0).length, compensates ? 1 : 2);
+      }
+    });
+
+    for (const [call, limit] of [
+      ["run", 2],
+      ["step", 2],
+      ["step", 1],
+    ] as const) {
+      test(`a failure of ${call} is retried under a limit of ${limit}`, async (t, client, queue) => {
+        const calls: number[] = [];
+        const upload = (n: number) => assert.ok(calls.push(n) !== 2);
+        const type = task("upload", { queue, backoff: { delays: [1] } }, () => {
+          const limited = limiter(limit);
+          return Promise.all([1, 2, 3, 4].map((n) => limited(() => steps[call](`upload/${n}`, () => upload(n)))));
+        });
+        await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
+        assert.deepEqual(calls.sort(), [1, 2, 2, 3, 4]);
+      });
+    }
+
+    test("a failure of step stands once its compensation has snoozed", async (t, client, queue) => {
+      const effects: string[] = [];
+      let runs = 0;
+      const type = task("snooze", { queue, backoff: { delays: [1] } }, async () => {
+        if (++runs === 2) assert.fail();
+        const refund = () => (effects.push("refund") === 2 ? Promise.reject(new Snooze(1)) : undefined);
+        await steps.step("ship", () => assert.ok(effects.push("ship") > 1)).catch(() => steps.step("refund", refund));
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
+      assert.deepEqual(effects, ["ship", "refund", "refund"]);
+    });
+
+    test("a shield delays the signal to a running step until it closes", async (t, client, queue) => {
+      const seen: boolean[] = [];
+      const type = task("shield", { queue }, async (_, { id }) => {
+        let signal: AbortSignal | undefined;
+        const hang = () => {
+          signal = steps.abortSignal();
+          return pause(600_000, undefined, { signal });
+        };
+        const cleanup = async () => {
+          await steps.run("cancel", () => client.cancel(id, { grace: "1h" }).then(() => {}));
+          seen.push(signal?.aborted === true);
+        };
+        await Promise.all([steps.run("hang", hang), steps.shield(cleanup)]);
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
+      assert.deepEqual(seen, [false]);
+    });
+
+    test("a graceful cancellation interrupts all steps that start together", async (t, client, queue) => {
+      const effects: string[] = [];
+      const type = task("together", { queue }, async (_, { id }) => {
+        await steps.run("cancel", () => client.cancel(id, { grace: "1h" }).then(() => {}));
+        await Promise.allSettled(["a", "b", "c"].map((name) => steps.run(name, () => effects.push(name))));
+        await steps.run("undo", () => effects.push("undo"));
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
+      assert.deepEqual(effects, ["undo"]);
+    });
+
+    test("a task that has had a lease compensates its first step", async (t, client, queue) => {
+      const effects: string[] = [];
+      const type = task("first", { queue, backoff: { delays: ["1h"] } }, () =>
+        steps
+          .step("charge", () => assert.fail())
+          .catch((e) =>
+            e instanceof TaskCancelled ? steps.run("refund", () => effects.push("refund")) : assert.fail(),
+          ),
+      );
+      const run = work(t, client, type, queue);
+      const { id } = await client.enqueue(type);
+      await run(id, "scheduled");
+      await client.cancel(id, { grace: "1h" });
+      await run(id, "cancelled");
+      assert.deepEqual(effects, ["refund"]);
+    });
+
     test("a repair repeats only the named step, with the same key", async (t, client, queue) => {
       const keys: string[] = [];
       const type = task("only", { queue }, async () => {
@@ -114,10 +210,14 @@ for (const [place, connect] of Object.entries({
         const flight = pause(50).then(() => steps.step("flight", () => assert.fail()));
         await Promise.all([hotel, flight]).catch(() => stop.abort());
         await steps.step("refund", () => effects.push("refund"));
-        await steps.sleep("settle", 20);
+        await steps.wait("settled");
         await hotel.catch(() => {});
       });
-      await work(t, client, type, queue)((await client.enqueue(type)).id, "completed");
+      const run = work(t, client, type, queue);
+      const { id } = await client.enqueue(type);
+      await run(id, "waiting_for_signal");
+      await client.signal(id, "settled");
+      await run(id, "completed");
       assert.deepEqual([effects, runs > 1], [["refund"], true]);
     });
 
@@ -203,11 +303,13 @@ for (const [place, connect] of Object.entries({
     test("a graceful cancellation does not replace a compensation", async (t, client, queue) => {
       const effects: string[] = [];
       const type = task("order", { queue }, async (_, { id }) => {
-        const ship = () => client.cancel(id, { grace: "1h" }).then(() => Promise.reject(new Error("no truck")));
         const refund = () => assert.ok(effects.push("refund") > 1);
         await steps
-          .step("ship", ship, { maxAttempts: 1 })
-          .catch(() => steps.step("refund", refund, { maxAttempts: 2, backoff: { delays: [50] } }));
+          .step("ship", () => assert.fail(), { maxAttempts: 1 })
+          .catch(async () => {
+            await client.cancel(id, { grace: "1h" });
+            await steps.step("refund", refund, { maxAttempts: 2, backoff: { delays: [50] } });
+          });
         await (await steps.checkpoint("refunded", false)).save(true);
         await steps.step("more", () => effects.push("more"));
       });
@@ -295,12 +397,15 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
       return response;
     });
     const seen: unknown[] = [];
+    const failures: string[] = [];
     const type = task("old", { queue: "old" }, async () => {
+      const final = await steps.run("final", () => assert.fail("no"), { maxAttempts: 1 }).catch((e) => e);
+      failures.push([final.message, final.errorType, final.code].join());
       const e = await steps.step("card", () => assert.fail()).catch((e) => e);
       const winner = await steps.first("race", [steps.signal("no"), steps.timer("past", new Date(0))]);
       await (await steps.checkpoint("n", 0)).save(1, { forget: "other/" });
       await steps.sleep("resume", 50);
-      seen.push(e instanceof StepFailed, winner.name);
+      seen.push(e instanceof StepFailed && failures.every((text) => text === "no,,"), winner.name);
       await steps.receive("item", "items");
     });
     const run = work(t, client, type, "old");
@@ -308,7 +413,7 @@ describe("a worker", { timeout: 240_000, concurrency: true }, () => {
     await until(() => seen.length > 0);
     const { errors } = await run(id, "scheduled");
     assert.deepEqual([seen.slice(0, 2), errors], [[true, "past"], []]);
-    assert.doesNotMatch(writes.join(), /confirm|reopen|error_detail|forget_prefix|candidates|until|mailbox/);
+    assert.doesNotMatch(writes.join(), /"run"|confirm|reopen|error_detail|forget_prefix|candidates|until|mailbox/);
 
     const saga = task("old-saga", { queue: "old-saga" }, () =>
       steps.step("ship", () => assert.fail()).finally(() => steps.step("refund", () => 1)),

@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto";
 import { appendFileSync, readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import {
+  type Checkpoint,
   ChildFailed,
   type Handle,
   Permanent,
@@ -22,6 +23,10 @@ interface Op {
   ms?: number;
   size?: number;
   attempts?: number;
+  run?: boolean;
+  final?: boolean;
+  limit?: number;
+  value?: unknown;
   timeout?: number;
   until?: "date" | "difference";
   mailbox?: string;
@@ -50,6 +55,7 @@ export interface Job {
 interface Scope extends Job {
   actor: string;
   handles: Map<string, Handle>;
+  statuses: Map<string, Promise<Checkpoint<unknown>>>;
   signal?: AbortSignal | undefined;
 }
 
@@ -62,6 +68,8 @@ class ProviderError extends Error {
 }
 
 function codeOf(error: unknown): string {
+  if (error instanceof StepFailed && error.errorType)
+    return error.errorType === "AbortError" || error.errorType === "DOMException" ? "other" : error.code;
   for (let e = error; e instanceof Error && e.name !== "AbortError"; e = e.cause) {
     if (e instanceof TaskCancelled) return "cancelled";
     if (e instanceof ProviderError) return e.code;
@@ -99,8 +107,10 @@ async function durable(s: Scope, op: Op, label: string): Promise<unknown> {
   const keep = (handle: Handle): void => void s.handles.set(name, handle);
   switch (op.until ?? op.op) {
     case "step": {
-      const retries = op.attempts ? { maxAttempts: op.attempts, backoff } : {};
-      return steps.step(name, (key) => effect(s, op, label, key), { timeout, signal: s.signal, ...retries });
+      const fn = (key: string) => effect(s, op, label, key);
+      const options = { timeout, signal: s.signal, maxAttempts: op.attempts };
+      if (op.run) return steps.run(name, fn, { ...options, final: op.final ? [ProviderError] : [] });
+      return steps.step(name, fn, { ...options, ...(op.attempts && { backoff }) });
     }
     case "sleep":
       return steps.sleep(name, ms);
@@ -152,19 +162,50 @@ async function attempt(s: Scope, op: Op): Promise<void> {
   }
 }
 
-async function parallel(s: Scope, { branches = [], fail_fast }: Op): Promise<void> {
+/** Returns a function that runs a limited number of calls at once, like the usual packages. */
+export function limiter(free: number): <T>(call: () => Promise<T>) => Promise<T> {
+  const waiting: (() => void)[] = [];
+  return async (call) => {
+    if (free > 0) free--;
+    else await new Promise<void>((go) => waiting.push(go));
+    try {
+      return await call();
+    } finally {
+      if (waiting.length > 0) waiting.shift()?.();
+      else free++;
+    }
+  };
+}
+
+async function parallel(s: Scope, { branches = [], fail_fast, limit }: Op): Promise<void> {
+  const limited = limiter(limit || branches.length);
+  const start = (scope: Scope) => branches.map((branch) => limited(() => block(scope, branch)));
   if (!fail_fast) {
-    for (const result of await Promise.allSettled(branches.map((branch) => block(s, branch))))
-      if (result.status === "rejected") throw result.reason;
+    for (const result of await Promise.allSettled(start(s))) if (result.status === "rejected") throw result.reason;
     return;
   }
   const controller = new AbortController();
   const signal = s.signal ? AbortSignal.any([s.signal, controller.signal]) : controller.signal;
   try {
-    await Promise.all(branches.map((branch) => block({ ...s, signal }, branch)));
+    await Promise.all(start({ ...s, signal }));
   } finally {
     controller.abort();
   }
+}
+
+async function any(s: Scope, { name = "", branches = [], then }: Op): Promise<void> {
+  const ops = branches.flat();
+  const runs = ops.map((op) => noted(s, op).then(() => op.name ?? ""));
+  const winner = await Promise.race(runs);
+  note(s, "got", `${name}${s.suffix}`, winner);
+  await block(s, then?.[winner]);
+  await Promise.all(runs.filter((_, i) => ops[i]?.op === "step"));
+}
+
+async function status(s: Scope, { name = "", value }: Op): Promise<void> {
+  const checkpoint = s.statuses.get(name) ?? steps.checkpoint<unknown>(name, null);
+  s.statuses.set(name, checkpoint);
+  await (await checkpoint).save(value);
 }
 
 async function loop(s: Scope, { name = "", times = 0, do: body }: Op): Promise<void> {
@@ -180,12 +221,12 @@ async function block(s: Scope, ops: Op[] = []): Promise<void> {
     if (op.op !== "step") s.signal?.throwIfAborted();
     if (op.op === "pause") await pause(s, op, s.signal);
     else if (op.op === "shield") await steps.shield(() => block(s, op.do));
-    else await ({ try: attempt, parallel, loop }[op.op] ?? noted)(s, op);
+    else await ({ try: attempt, parallel, loop, any, status }[op.op] ?? noted)(s, op);
   }
 }
 
 export const job = task("job", async (payload: Job) => {
-  const scope: Scope = { ...payload, actor: randomBytes(3).toString("hex"), handles: new Map() };
+  const scope: Scope = { ...payload, actor: randomBytes(3).toString("hex"), handles: new Map(), statuses: new Map() };
   note(scope, "begin", payload.task);
   await block(scope, payload.do);
   return "done";

@@ -12,6 +12,7 @@ import {
   StepFailed,
   StepTimeout,
   steps,
+  TaskCancelled,
   task,
 } from "@rowlock/sdk";
 import { z } from "zod";
@@ -24,6 +25,8 @@ interface Scenario {
   late?: Record<string, unknown>;
   /** Messages that are sent before the task starts, by mailbox. */
   messages?: Record<string, unknown[]>;
+  /** The task is cancelled gracefully after this side effect. */
+  cancelAfter?: string;
   /** Either the result, or the error of the dead letter. */
   result?: unknown;
   error?: RegExp;
@@ -43,6 +46,16 @@ const resume = (name = "resume") => steps.sleep(name, 1);
 const fail = (message: string): never => {
   throw new RangeError(message);
 };
+/** Returns a promise, and the function that resolves it. */
+function gate(): [Promise<void>, () => void] {
+  let open = (): void => {};
+  const opened = new Promise<void>((resolve) => {
+    open = resolve;
+  });
+  return [opened, open];
+}
+const dataOf = (e: StepFailed): string =>
+  JSON.stringify([e instanceof StepFailed, e.step, e.message, e.errorType, e.code, e.details, "cause" in e]);
 const SHARED = new Error("timed out");
 
 class PaymentError extends Error {
@@ -71,6 +84,154 @@ const VALUES = [
 ];
 
 export const scenarios: Record<string, Scenario> = {
+  "run has the attempts of its task, and hides the errors before the last": {
+    async handler(ran) {
+      try {
+        await steps.run("capture", () => fail(ran("capture", "no bank")));
+      } finally {
+        await steps.run("release", () => ran("release"));
+      }
+    },
+    error: /no bank: step "capture" is not retried/,
+    ran: ["capture", "capture", "capture", "release"],
+  },
+  "the failures of the task before its progress add no attempts to run": {
+    async handler(ran, t) {
+      if (t.attempt < 3) fail("early");
+      await steps.run("a", () => {});
+      await resume();
+      await steps.run("b", () => fail(ran("b", "no")), { backoff: { delays: [2] } }).catch(() => {});
+    },
+    ran: ["b", "b", "b"],
+    failures: 2,
+  },
+  "a failure of run is the same plain data in every attempt": {
+    async handler(ran) {
+      const declined = Object.assign(new Declined("declined"), { details: { retry: [false] } });
+      const odd = Object.assign(new TypeError("odd"), { code: 402, details: new Map() });
+      const calls = [
+        () => steps.run("listed", () => Promise.reject(declined), { final: [PaymentError] }),
+        () => steps.run("cause", () => Promise.reject(new Error("x", { cause: declined })), { final: [Declined] }),
+        () => steps.run("permanent", () => Promise.reject(new Permanent(odd))),
+        () => steps.run("slow", () => new Promise(() => {}), { timeout: 20, maxAttempts: 1 }),
+      ];
+      for (const call of calls) ran(await call().then(String, dataOf));
+      await steps.wait("go");
+    },
+    late: { go: 1 },
+    ran: Array(2)
+      .fill([
+        '[true,"listed","declined","Declined","card_declined",{"retry":[false]},false]',
+        '[true,"cause","x","Error","",null,false]',
+        '[true,"permanent","odd","TypeError","402",null,false]',
+        '[true,"slow","step \\"slow\\" timed out after 0.02 s","StepTimeout","timeout",null,false]',
+      ])
+      .flat(),
+  },
+  "a large failure of run loses its details, and then the end of its message": {
+    async handler() {
+      const large = Object.assign(new Error("m".repeat(1e5)), { code: "large", details: "d".repeat(1e5) });
+      const e = await steps.run("a", () => Promise.reject(large), { maxAttempts: 1 }).catch((e) => e);
+      return [e.code, e.details, e.message.length > 1000];
+    },
+    result: ["large", null, true],
+  },
+  "run retries an abort that is not its own, and stops at its signal": {
+    async handler(ran) {
+      await steps.step("other", () => fail("no")).catch(() => {});
+      const stop = new AbortController();
+      const work = (_?: unknown): void => {
+        ran("work");
+        AbortSignal.abort().throwIfAborted();
+      };
+      await steps.run("foreign", work, { maxAttempts: 2 }).catch(() => {});
+      return steps.run("own", () => work(stop.abort()), { signal: stop.signal }).catch((e) => e.step);
+    },
+    result: "own",
+    ran: ["work", "work", "work"],
+  },
+  "a replay has the winner of a race of steps, however deeply it is wrapped": {
+    async handler(ran) {
+      const [hasWinner, open] = gate();
+      const wrap = async <T>(result: Promise<T>): Promise<T> => await result;
+      const winners: string[] = [];
+      for (const order of ["first", "last"]) {
+        const slow = () => steps.run(`slow/${order}`, () => hasWinner.then(() => "slow"));
+        const fast = () => wrap(wrap(wrap(steps.run(`fast/${order}`, () => "fast"))));
+        winners.push(await Promise.any(order === "first" ? [fast(), slow()] : [slow(), fast()]));
+      }
+      open();
+      ran(winners.join());
+      await steps.wait("go");
+    },
+    late: { go: 1 },
+    ran: ["fast,fast", "fast,fast"],
+  },
+  "timers, timeouts, races and retries end while a step runs": {
+    async handler(ran) {
+      const [isLate, open] = gate();
+      const long = steps.run("long", () => isLate.then(() => "long"));
+      let calls = 0;
+      const others = async (): Promise<string> => {
+        await steps.sleep("nap", 20);
+        await steps.wait("never", 20).catch(() => {});
+        await steps.run("flaky", () => assert.ok(++calls > 1));
+        return (await steps.first("race", [steps.signal("no"), steps.timer("timer", 20)])).name;
+      };
+      ran(await Promise.race([long, others()]));
+      open();
+      await long;
+      await steps.wait("go");
+    },
+    late: { go: 1 },
+    ran: ["timer", "timer"],
+  },
+  "a timer that has expired precedes the result of a step": {
+    async handler(ran) {
+      const timer = await steps.timer("limit", 50);
+      // The worker's own timer cannot fire, because the step blocks the thread.
+      const block = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
+      const winner = await Promise.race([timer.result().then(() => "timer"), steps.run("work", block)]);
+      ran(String(winner));
+      await steps.wait("go");
+    },
+    late: { go: 1 },
+    ran: ["timer", "timer"],
+  },
+  "a replayed status is not progress, and does not move back": {
+    async handler(ran) {
+      const stage = await steps.checkpoint("stage", "new");
+      await stage.save("charging");
+      await steps.run("charge", () => {});
+      await stage.save("shipping");
+      fail(ran(stage.value, "no address"));
+    },
+    error: /no address/,
+    ran: ["shipping", "shipping", "shipping"],
+    failures: 3,
+  },
+  "a held status that differs is written before new work": {
+    async handler(_ran, t) {
+      const stage = await steps.checkpoint("stage", "new");
+      if (t.attempt === 3) return stage.value;
+      await stage.save(`attempt ${t.attempt}`);
+      await steps.run(`work/${t.attempt}`, () => {});
+      return fail("again");
+    },
+    result: "attempt 2",
+    failures: 2,
+  },
+  "a graceful cancellation stops the running steps, but not the cleanup": {
+    async handler(ran) {
+      await steps.run("logo", () => fail("no logo"), { maxAttempts: 1 }).catch(() => {});
+      const train = () => pause(600_000, ran("train"), { signal: steps.abortSignal() });
+      const ends = await Promise.allSettled([steps.wait("never"), steps.run("a", train), steps.run("b", train)]);
+      assert.ok(ends.every((end) => end.status === "rejected" && end.reason instanceof TaskCancelled));
+      await steps.run("release", () => ran(`release ${steps.abortSignal().aborted}`));
+    },
+    cancelAfter: "train\ntrain",
+    ran: ["train", "train", "release false"],
+  },
   "a loop that forgets its iterations outlives maxAttempts": {
     async handler(_ran, t) {
       const cursor = await steps.checkpoint("cursor", 0);
@@ -331,8 +492,10 @@ export const scenarios: Record<string, Scenario> = {
         throw new Error("wrapped", { cause: new AggregateError([cause]) });
       }
     },
-    error: /step "a b" is not retried, because sleep "cleanup" followed .* in effect .* --only-step 'a b'\): wrapped/,
+    error:
+      /step "a b" is not retried, because sleep "cleanup" followed .* in effect .*steps.run.*stepAsRun.* --only-step 'a b'\): wrapped/,
     ran: ["a"],
+    failures: 2,
   },
   "a failure stands after a cleanup that follows it later": {
     async handler(ran) {
@@ -569,6 +732,11 @@ export const scenarios: Record<string, Scenario> = {
   },
 };
 
+/** The scenario that needs the worker option `stepAsRun`. */
+export const AS_RUN = "a step before a cleanup is retried";
+const asRun: Scenario["handler"] = (ran) =>
+  steps.step("capture", () => fail(ran("capture", "no"))).catch((e) => e.errorType);
+
 function sizeOf(value: unknown): unknown {
   return typeof value === "string" ? value.length : value;
 }
@@ -579,7 +747,7 @@ export default handle(type, (payload, t) => {
       appendFileSync(payload.log, `${tag}\n`);
       return value as T;
     };
-    return scenarios[payload.scenario]?.handler(ran, t);
+    return (payload.scenario === AS_RUN ? asRun : scenarios[payload.scenario]?.handler)?.(ran, t);
   }
   if (payload.child === "fail") throw new Permanent("no such page");
   if (payload.child === "hang") return steps.wait("never");

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { describe, it, type TestContext } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
 import {
   type Client,
   handle,
@@ -20,6 +21,7 @@ import {
   type WorkerConfig,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
+import { transformSync } from "esbuild";
 import fc from "fast-check";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
@@ -414,6 +416,21 @@ describe("steps in tests", () => {
     );
   });
 
+  it("replay a signal after the step during which it arrived", async (t) => {
+    t.mock.method(Date, "now", () => 1e12); // the step then seems to have begun before all other events
+    const client = new TestClient();
+    const winners: unknown[] = [];
+    const type = task("unseen", async (_, { id }) => {
+      const stop = await steps.signal("stop");
+      const work = () => client.signal(id, "stop", "signal").then(() => pause(5, "step"));
+      winners.push(await Promise.race([stop.result(), steps.run("work", work)]));
+      await steps.sleep("resume", "1h");
+    });
+    await client.enqueue(type);
+    await client.run(type, { scheduled: true });
+    assert.deepEqual([winners.length > 1, winners.includes("signal")], [true, false]);
+  });
+
   it("restart the losers of a race that is retried", async () => {
     const race = task("race", async () => {
       const handles = [await steps.timer("reminder", "1d"), await steps.signal("approval")];
@@ -434,8 +451,10 @@ describe("steps in tests", () => {
     const code = /### Retries and compensation.*?```ts\n(.*?)```/s.exec(guide)?.[1] ?? assert.fail("no example");
     const calls: string[] = [];
     const ship = () => assert.ok(calls.push("ship") > 6, "no carrier");
-    const given = { steps, StepFailed, order: 7, ship, refund: () => calls.push("refund") };
-    const example = new Function(...Object.keys(given), `return async () => { ${code} }`)(...Object.values(given));
+    const refund = () => calls.push("refund");
+    const given = { steps, StepFailed, NoSuchAddress: RangeError, order: 7, charge: () => {}, ship, refund };
+    const source = transformSync(`async () => { ${code} }`, { loader: "ts", treeShaking: false }).code;
+    const example = new Function(...Object.keys(given), `return ${source}`)(...Object.values(given));
     const order = task("order", example as () => Promise<void>);
     const client = new TestClient();
     const { id } = await client.enqueue(order);

@@ -43,13 +43,17 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 	defer j.mu.Unlock()
 	for _, r := range results {
 		if e := r.GetEntry(); e != nil {
-			j.slotOf(keyOf(e)).current.Store(e)
+			s := j.slotOf(keyOf(e))
+			s.current.Store(e)
+			s.ended, s.after = time.Time{}, nil
 			j.recorded = j.recorded || !r.GetExisting()
 			if j.level6() && !r.GetExisting() && (e.GetState() == pb.JournalEntry_done || e.GetKind() == pb.JournalEntry_child) {
 				j.progressed.Store(true)
 			}
 		}
-		j.cancelRequested = j.cancelRequested || r.GetCancelRequested()
+		if r.GetCancelRequested() {
+			j.noteCancellation()
+		}
 		j.pause = max(j.pause, duration(r.GetPauseSeconds()))
 	}
 	return results, nil
@@ -92,6 +96,7 @@ func (j *Journal) removed(slots []*slot, written key) {
 	for _, s := range slots {
 		if s.key != written {
 			j.reach(s)
+			s.endContext()
 			delete(j.slots, s.key)
 		}
 	}

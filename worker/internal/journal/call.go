@@ -136,9 +136,9 @@ func (e ending) propagate() {
 	}
 }
 
-// shield returns a context for a step that follows ctx, but ignores a cancellation with the cause ErrSuspended. An errgroup cancels its
+// detach returns a context for a step that follows ctx, but ignores a cancellation with the cause ErrSuspended. An errgroup cancels its
 // context with that cause when another of its goroutines suspends the task, and the running step must still finish.
-func (j *Journal) shield(ctx context.Context) (context.Context, func()) {
+func (j *Journal) detach(ctx context.Context) (context.Context, func()) {
 	if ctx.Done() == nil || ctx.Done() == j.ctx.Done() {
 		return ctx, func() {}
 	}

@@ -15,8 +15,52 @@ import (
 // Checkpoint is an entry that can be overwritten.
 type Checkpoint struct {
 	key    key
-	saving sync.Mutex // orders the revisions, and guards value
-	value  []byte     // the last saved value, decoded
+	saving sync.Mutex // orders the revisions, and guards what follows
+	value  []byte     // the last written value, decoded
+	// replays is the number of saves that may still repeat those of earlier attempts. held is the last of them, if holds is set.
+	replays uint64
+	held    []byte
+	holds   bool
+}
+
+// NoteRead is called when the handler reads the value. If that is the recorded one, its saves continue from there instead of repeating.
+func (c *Checkpoint) NoteRead() {
+	c.saving.Lock()
+	defer c.saving.Unlock()
+	if !c.holds {
+		c.replays = 0
+	}
+}
+
+// hold keeps a save in memory if it may repeat an earlier one, and reports whether it did. Writing it would move the value back, and count
+// as progress. The caller holds saving.
+func (c *Checkpoint) hold(j *Journal, value []byte) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if c.replays == 0 || j.working {
+		return false
+	}
+	if !c.holds {
+		j.held = append(j.held, c)
+	}
+	c.replays, c.held, c.holds = c.replays-1, value, true
+	return true
+}
+
+// saveHeld ends the replay of saves, and writes the held values that differ from the recorded ones.
+func (j *Journal) saveHeld() (err error) {
+	j.mu.Lock()
+	held := j.held
+	j.held, j.working = nil, true
+	j.mu.Unlock()
+	for _, c := range held {
+		c.saving.Lock()
+		if c.holds && err == nil && !bytes.Equal(c.held, c.value) {
+			err = c.write(j, c.held, nil)
+		}
+		c.saving.Unlock()
+	}
+	return err
 }
 
 // OpenCheckpoint returns a checkpoint, its value, and whether it was ever saved.
@@ -31,6 +75,7 @@ func OpenCheckpoint(ctx context.Context, name string) (c *Checkpoint, value []by
 	if slot.entry() == nil {
 		return c, nil, false, err
 	}
+	c.replays = slot.entry().GetRevision()
 	c.value, err = s.journal.value(slot.entry())
 	return c, c.value, true, err
 }
@@ -44,13 +89,28 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	}
 	j := s.journal
 	defer s.leave()
-	w, err := j.valueWrite(c.key, value)
-	if err != nil {
+	c.saving.Lock()
+	held := len(prefixes) == 0 && ctx.Err() == nil && c.hold(j, value)
+	c.holds = held
+	c.saving.Unlock()
+	if held {
+		return nil
+	}
+	if err := j.beforeRecord(true); err != nil {
 		return err
 	}
 	c.saving.Lock()
 	defer c.saving.Unlock()
-	if err := j.beforeRecord(); err != nil {
+	if err := c.write(j, value, prefixes); err != nil || ctx.Err() == nil {
+		return err
+	}
+	return j.interrupted(interruption(ctx))
+}
+
+// write writes a value. The caller holds saving.
+func (c *Checkpoint) write(j *Journal, value []byte, prefixes []string) error {
+	w, err := j.valueWrite(c.key, value)
+	if err != nil {
 		return err
 	}
 	recorded, old := j.lookup(c.key).entry(), j.prepareForget(w, prefixes)
@@ -71,10 +131,7 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	if c.value = value; changed && len(old) > 0 {
 		j.restarted.Store(true)
 	}
-	if ctx.Err() == nil {
-		return nil
-	}
-	return j.interrupted(interruption(ctx))
+	return nil
 }
 
 // Restarted reports whether a checkpoint has restarted the count of attempts, which makes this attempt the first.

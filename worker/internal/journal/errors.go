@@ -23,15 +23,16 @@ var (
 	errChanged  = errors.New("steps: a repair has changed the journal, so the task starts again")
 )
 
-// StepFailedError is the final failure of a step with its own attempts, or a failure that was recorded without its type.
+// StepFailedError is the final failure of a step, or a failure that was recorded without its type. Package steps describes its fields.
 type StepFailedError struct {
-	Name, Message string
-	cause         error
+	Name, Message       string
+	Type, Code, Details string
+	cause               error
 }
 
 func (e *StepFailedError) Error() string { return fmt.Sprintf("step %q failed: %s", e.Name, e.Message) }
 
-// Unwrap returns the error of the step's function, or nil if only its message was recorded.
+// Unwrap returns ErrStepTimeout or nil for Run. For Step, it returns the function's error if more than its message was recorded.
 func (e *StepFailedError) Unwrap() error { return e.cause }
 
 // ChildFailedError is the result of a child that was dead-lettered, cancelled or deleted.

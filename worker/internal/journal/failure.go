@@ -2,94 +2,96 @@ package journal
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/client"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
 // failure is a failed step, a failed child or a timeout that the handler has seen in this attempt. It is open while a retry could undo it.
-//
-// Invariant: an operation starts only after all failures of steps are in the journal, and those that it evidently follows stand.
+// Unless it is from Step, it stands once the handler starts anything new.
 type failure struct {
-	slot      *slot
-	err       error      // as the handler got it
-	mark      any        // where the handler got it; see Caller
+	slot  *slot
+	err   error // as the handler got it
+	ofRun bool
+
+	// The remaining fields are for Step.
+	owner     *scope // the scope that the call has blocked, if any
+	delivered time.Time
 	unwritten *failedRun // nil once the journal has the failure; guarded by Journal.settling
 }
 
 func (f *failure) ofStep() bool { return f.slot.kind == pb.JournalEntry_step }
 
-// settle writes the open failures of steps, and makes those stand that the caller follows. caller is nil if no operation starts.
-func (j *Journal) settle(caller Caller, retried key) error {
-	j.settling.Lock()
-	defer j.settling.Unlock()
-	j.mu.Lock()
-	open := slices.DeleteFunc(slices.Clone(j.open), func(f *failure) bool { return !f.ofStep() || f.slot.key == retried })
-	follows := make([]bool, len(open))
-	for i, f := range open {
-		follows[i] = caller != nil && caller.Follows(f.mark)
+// detail is the error_detail of a failed step.
+type detail struct {
+	errorrecord.Record
+	// Failure takes the place of Record for Run.
+	Failure *plainFailure `json:"failure,omitempty"`
+	// Cancelled means that the handler cancelled the step.
+	Cancelled bool `json:"cancelled,omitempty"`
+	// Calls is how often the handler has called the step.
+	Calls int `json:"calls,omitempty"`
+	// Elapsed is the time in seconds from the start of the step to the write, which can be long after its end.
+	Elapsed float64 `json:"elapsed,omitempty"`
+}
+
+// failedRun is a run of a step's function that returned an error.
+type failedRun struct {
+	detail  detail
+	message string
+	begin   time.Time
+	took    time.Duration
+	snoozed bool // the error asks for a snooze
+}
+
+// newRun describes the error at once, because the handler may modify it.
+func newRun(err error, begin time.Time) *failedRun {
+	record, snoozed := errorrecord.Of(err)
+	return &failedRun{detail: detail{Record: *record}, message: record.Message, begin: begin, took: time.Since(begin), snoozed: snoozed}
+}
+
+// failureWrite returns the write that records a failed run.
+func (j *Journal) failureWrite(k key, run *failedRun, reopen pb.JournalWrite_Reopen) (*pb.JournalWrite, error) {
+	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Error: run.message, Seconds: run.took.Seconds()}
+	if !j.level6() {
+		return w, nil
 	}
-	j.mu.Unlock()
-	var confirmed []*slot
-	for i, f := range open {
+	w.Run = run.detail.Failure != nil && j.level7()
+	w.Reopen, run.detail.Elapsed = reopen, time.Since(run.begin).Round(time.Millisecond).Seconds()
+	subject := client.EntrySubject(&pb.JournalEntry{Kind: k.kind, Name: k.name})
+	for round := 0; ; round++ {
+		data, err := json.Marshal(&run.detail)
+		if err == nil {
+			data, err = j.attempt.Codec.Encode(context.WithoutCancel(j.ctx), subject, data)
+		}
 		switch {
-		case f.unwritten == nil && follows[i]:
-			confirmed = append(confirmed, f.slot)
-		case f.unwritten == nil, f.unwritten.snoozed && !follows[i]: // the snooze may still end the attempt
-		default:
-			if err := j.writeFailure(f, follows[i]); err != nil {
-				return err
-			}
+		case err != nil:
+			return nil, j.fail(fmt.Errorf("encoding the error of %s: %w", k, err))
+		case len(data) <= maxDetailBytes:
+			w.ErrorDetail = data
+			return w, nil
+		case run.detail.Failure != nil && round < 2:
+			run.detail.Failure.shrink()
+		case !run.detail.Shrink(round):
+			return w, nil
 		}
 	}
-	return j.confirm(confirmed...)
 }
 
-// writePossibleCompensations ends a failed attempt. Its last failures stay unwritten, so that the retry runs those steps, unless the
-// journal has a provisional failure. They may then be its compensations, and the retry's experiment needs their entries.
-func (j *Journal) writePossibleCompensations() error {
-	j.settling.Lock()
-	defer j.settling.Unlock()
-	undecided := false
-	j.mu.Lock()
-	open := slices.Clone(j.open)
-	for _, s := range j.slots {
-		undecided = undecided || s.kind == pb.JournalEntry_step && s.entry().GetProvisional()
+// detailOf returns the detail of a failed step. It is zero if there is none, and partial if another SDK wrote it.
+func (j *Journal) detailOf(e *pb.JournalEntry) (d detail, _ error) {
+	data, err := j.decode(e, e.GetErrorDetail())
+	if len(data) > 0 {
+		_ = json.Unmarshal(data, &d)
 	}
-	j.mu.Unlock()
-	for _, f := range open {
-		if undecided && f.unwritten != nil && !f.unwritten.snoozed && f.slot.entry() == nil {
-			if err := j.writeFailure(f, false); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// writeFailure writes an open failure, in place of any earlier one of the step. The caller holds settling.
-func (j *Journal) writeFailure(f *failure, stands bool) error {
-	backoff, old := j.lookup(retryKey(f.slot.name)), f.slot.entry()
-	reopen := pb.JournalWrite_by_retry
-	if stands || old != nil && backoff == nil && !old.GetProvisional() {
-		reopen = pb.JournalWrite_never
-	}
-	w, err := j.failureWrite(f.slot.key, f.unwritten, reopen)
-	if err != nil {
-		return err
-	}
-	if !f.unwritten.detail.Cancelled { // otherwise the step has no attempts of its own, and the sleep is the handler's
-		backoff = nil
-	}
-	if _, err := j.write(w, f.slot, backoff); err != nil {
-		return err
-	}
-	if f.unwritten = nil; !f.slot.entry().GetProvisional() {
-		j.stand(f.slot)
-	}
-	return nil
+	return d, err
 }
 
 // confirm makes recorded failures stand.
@@ -124,57 +126,53 @@ func (j *Journal) stand(s *slot) {
 	})
 }
 
-// supersede drops the failure of a step that the handler calls again.
-func (j *Journal) supersede(s *slot) {
-	if s.failures == 0 {
-		return
-	}
-	j.settling.Lock()
-	defer j.settling.Unlock()
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	own := func(f *failure) bool { return f.slot == s }
-	j.open, j.standing = slices.DeleteFunc(j.open, own), slices.DeleteFunc(j.standing, own)
-}
-
 // deliverHandle notes that the handler learns of a child's failure or a timeout. The caller holds mu.
 func (j *Journal) deliverHandle(h *slot, err error) {
+	j.sawOtherFailure = j.sawOtherFailure || h.entry().GetState() != pb.JournalEntry_cancelled
 	if h.entry().GetProvisional() && j.slots[h.key] == h && !slices.ContainsFunc(j.open, func(f *failure) bool { return f.slot == h }) {
 		j.open = append(j.open, &failure{slot: h, err: err})
 	}
 }
 
-// beforeRecord must precede each new entry and each effect. It confirms the failures of children and the timeouts that the handler has
-// seen, which a repair could otherwise undo.
-func (j *Journal) beforeRecord() error {
+// confirmWhere makes the selected open failures stand.
+func (j *Journal) confirmWhere(selects func(*failure) bool) error {
 	j.settling.Lock()
 	defer j.settling.Unlock()
-	var seen []*slot
+	var selected []*slot
 	j.mu.Lock()
 	for _, f := range j.open {
-		if !f.ofStep() {
-			seen = append(seen, f.slot)
+		if selects(f) {
+			selected = append(selected, f.slot)
 		}
 	}
 	j.mu.Unlock()
-	return j.confirm(seen...)
+	return j.confirm(selected...)
+}
+
+// beforeRecord must precede each new entry and each effect. It confirms the failures that the handler has seen, which a repair could
+// otherwise undo. The next attempt of a step is not new, so it leaves the failures of other steps open.
+func (j *Journal) beforeRecord(isNew bool) error {
+	if err := j.confirmWhere(func(f *failure) bool { return !f.ofStep() || f.ofRun && isNew }); err != nil {
+		return err
+	}
+	return j.saveHeld()
 }
 
 // beforeEntry is beforeRecord for an entry that must not be created after ctx is done.
-func (s *scope) beforeEntry(ctx context.Context) error {
+func (s *scope) beforeEntry(ctx context.Context, isNew bool) error {
 	if ctx.Err() != nil {
 		return s.journal.interrupted(interruption(ctx))
 	}
-	return s.journal.beforeRecord()
+	return s.journal.beforeRecord(isNew)
 }
 
 // beforeWork must precede a step's function and a spawn.
-func (s *scope) beforeWork(ctx context.Context) error {
+func (s *scope) beforeWork(ctx context.Context, isNew bool) error {
 	if err := s.awaitBarrier(ctx); err != nil {
 		return err
 	}
 	if err := s.awaitReaction(ctx); err != nil {
 		return err
 	}
-	return s.beforeEntry(ctx)
+	return s.beforeEntry(ctx, isNew)
 }

@@ -68,7 +68,7 @@ func start(ctx context.Context, k key, fill func(*Journal, *pb.JournalWrite) err
 	}
 	w := &pb.JournalWrite{Kind: k.kind, Name: k.name}
 	if err = fill(j, w); err == nil {
-		err = s.beforeEntry(ctx)
+		err = s.beforeEntry(ctx, true)
 	}
 	if err == nil {
 		_, err = j.write(w)
@@ -89,9 +89,24 @@ func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	if err := s.journal.cancellationAt(handles); err != nil {
 		return nil, err
 	}
-	if numbers := pendingNumbers(handles); len(numbers) > 0 {
-		return nil, s.suspend(ctx, wait{numbers: numbers})
+	slots := make([]*slot, len(handles))
+	var due time.Time
+	timed := true
+	for i, h := range handles {
+		if slots[i] = h.slot; pending(h.Entry()) {
+			d := deadlineOf(h.slot)
+			if timed = timed && !d.IsZero() && h.slot.kind != pb.JournalEntry_child; d.After(due) {
+				due = d
+			}
+		}
 	}
+	if !timed {
+		due = time.Time{}
+	}
+	if err := s.waitFor(ctx, due, slots...); err != nil {
+		return nil, err
+	}
+	s.takeTurn(ctx, slots...)
 	values := make([][]byte, len(handles))
 	for i, h := range handles {
 		s.passed()

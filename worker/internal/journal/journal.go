@@ -52,6 +52,8 @@ type Attempt struct {
 	Goroutine Goroutine
 	// Patience, if not 0, limits the time for which an operation waits for other branches that are not in an operation.
 	Patience time.Duration
+	// StepAsRun gives every Step the rules of Run.
+	StepAsRun bool
 }
 
 // Journal is one attempt's view of its task's journal. It allocates nothing until the first operation.
@@ -71,7 +73,12 @@ type Journal struct {
 	loaded     []slot // the entries that the attempt started with, by number
 	iterations map[string]uint32
 	replay     replay
-	open       []*failure // the delivered failures that do not stand yet
+	turns      turns
+	running    map[*stepCall]bool // the steps whose functions are running or about to
+	waits      map[*wait]bool     // those that are parked, or have suspended their scopes
+	held       []*Checkpoint      // those with a value that is not written yet
+	working    bool               // the attempt has started something new
+	open       []*failure         // the delivered failures that do not stand yet
 	standing   []*failure
 
 	recorded        bool          // the attempt has recorded work
@@ -79,6 +86,8 @@ type Journal struct {
 	cancelRequested bool          // a graceful cancellation waits to be delivered
 	cancelDelivered bool
 	shields         int // calls of Shield in progress
+	// The handler has received a failure of Step, or a failed child or timeout, and may be compensating.
+	sawStepFailure, sawOtherFailure bool
 
 	active     int           // operations in progress
 	changed    chan struct{} // see changes
@@ -109,7 +118,9 @@ type scopeKey struct{}
 // Start prepares a zero Journal, and returns the context for the handler.
 func (j *Journal) Start(ctx context.Context, attempt Attempt) context.Context {
 	j.attempt, j.ctx, j.root.journal, j.root.owner = attempt, ctx, j, attempt.Goroutine
-	j.cancelRequested, j.pause = attempt.Task.GetCancelRequested(), duration(attempt.Task.GetPauseSeconds())
+	if j.pause = duration(attempt.Task.GetPauseSeconds()); attempt.Task.GetCancelRequested() {
+		j.RequestCancellation()
+	}
 	if timeout := j.timeout(); timeout > 0 {
 		j.deadline = time.Now().Add(timeout)
 	}
@@ -127,12 +138,18 @@ func From(ctx context.Context) *Journal {
 // Task returns the task as it was leased.
 func (j *Journal) Task() *pb.LeasedTask { return j.attempt.Task }
 
+// StepAsRun reports whether every Step has the rules of Run. j may be nil.
+func (j *Journal) StepAsRun() bool { return j != nil && j.attempt.StepAsRun }
+
 func (j *Journal) timeout() time.Duration { return duration(j.attempt.Task.GetTimeoutSeconds()) }
 
 func duration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }
 
 // level6 reports whether the servers know provisional failures, races and mailboxes.
 func (j *Journal) level6() bool { return j.attempt.Task.GetFeatureLevel() >= 6 }
+
+// level7 reports whether the servers know the failures of Run, and interrupt running steps.
+func (j *Journal) level7() bool { return j.attempt.Task.GetFeatureLevel() >= 7 }
 
 // patience limits a wait for other branches, so that it does not make the attempt time out.
 func (j *Journal) patience(d time.Duration) time.Duration {
@@ -167,7 +184,11 @@ func enter(ctx context.Context, retried key) (*scope, error) {
 		return nil, err
 	}
 	if unsettled {
-		if err := j.settle(s.caller(ctx), retried); err != nil {
+		var owner *scope
+		if patienceOf(ctx) != nil || s.isOwner(ctx) {
+			owner = s
+		}
+		if err := j.settle(owner, retried); err != nil {
 			s.leave()
 			return nil, err
 		}

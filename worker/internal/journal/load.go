@@ -26,7 +26,9 @@ func (j *Journal) load() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.loaded, j.slots, j.iterations = loaded, slots, iterations
+	j.running, j.waits = map[*stepCall]bool{}, map[*wait]bool{}
 	j.replay.barrier = j.firstFailure()
+	orderResults(loaded)
 }
 
 // readAll returns all entries by number. It reads only those that differ from the worker's cached copy.

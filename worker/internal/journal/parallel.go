@@ -68,7 +68,7 @@ func Parallel(ctx context.Context, branches []func(context.Context) error) error
 			panic(v) // in the handler's goroutine, where it fails the attempt instead of ending the process
 		}
 	}
-	return s.join(ctx, g, scopes, errors.Join(errs...))
+	return s.join(ctx, scopes, errors.Join(errs...))
 }
 
 // end is called when a branch has returned err. It returns nil if the branch is suspended instead.
@@ -91,25 +91,20 @@ func (s *scope) end(err error) error {
 	return err
 }
 
-// join takes over the open failures and the waits of branches that have returned.
-func (s *scope) join(ctx context.Context, g *group, branches []scope, err error) error {
-	j, caller := s.journal, s.caller(ctx)
+// join takes over the waits of branches that have returned.
+func (s *scope) join(ctx context.Context, branches []scope, err error) error {
+	j := s.journal
 	var waits []wait
 	j.mu.Lock()
 	for i := range branches {
 		waits = append(waits, branches[i].waits...)
 		s.resumed = s.resumed || branches[i].resumed
 	}
-	for _, f := range j.open {
-		if m, ok := f.mark.(*goroutineCaller); ok && m.scope.group == g {
-			f.mark = caller
-		}
-	}
 	j.mu.Unlock()
 	if err != nil || len(waits) == 0 {
 		return err
 	}
-	if err := j.settle(caller, key{}); err != nil {
+	if err := j.settle(nil, key{}); err != nil {
 		return err
 	}
 	return s.suspend(ctx, combine(waits))

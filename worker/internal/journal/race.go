@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
+	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -30,22 +31,34 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 	if err == nil && race.entry() == nil {
 		err = s.startRace(ctx, k, handles, keep)
 	}
+	if err == nil {
+		err = s.waitFor(ctx, firstDeadline(handles), race)
+	}
 	switch e := race.entry(); {
 	case err != nil:
 		return 0, err
 	case e.GetInterrupted():
 		return 0, j.deliverCancellation(k)
-	case pending(e):
-		return 0, s.suspend(ctx, wait{numbers: []uint32{e.GetNumber()}})
 	case e.GetState() == pb.JournalEntry_cancelled:
 		return 0, j.noCandidates(name, handles)
 	}
 	i, err := j.recordedWinner(race.entry(), handles)
 	if err == nil {
+		s.takeTurn(ctx, race, handles[i].slot)
 		s.passed()
 		j.give(failureOf(handles[i].Entry()), handles[i])
 	}
 	return i, err
+}
+
+// firstDeadline returns the earliest deadline of the pending sleeps and signals, or zero.
+func firstDeadline(handles []Handle) (first time.Time) {
+	for _, h := range handles {
+		if d := deadlineOf(h.slot); pending(h.Entry()) && !d.IsZero() && (first.IsZero() || d.Before(first)) {
+			first = d
+		}
+	}
+	return first
 }
 
 func cancelled(h Handle) bool { return h.Entry().GetState() == pb.JournalEntry_cancelled }
@@ -67,26 +80,32 @@ func (s *scope) startRace(ctx context.Context, k key, handles []Handle, keep boo
 	case !slices.ContainsFunc(handles, func(h Handle) bool { return !cancelled(h) }):
 		return j.noCandidates(k.name, handles)
 	}
-	if err := s.beforeEntry(ctx); err != nil {
+	if err := s.beforeEntry(ctx, true); err != nil {
 		return err
 	}
 	if k.kind == pb.JournalEntry_step {
 		return s.decideLocally(ctx, k, handles, keep)
 	}
-	w, byNumber := &pb.JournalWrite{Kind: k.kind, Name: k.name, Keep: keep}, map[uint32]*slot{}
+	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Keep: keep}
+	listed := map[uint32]bool{}
 	for _, h := range handles {
-		if n := h.Entry().GetNumber(); byNumber[n] == nil {
-			w.Candidates, byNumber[n] = append(w.Candidates, n), h.slot
+		if n := h.Entry().GetNumber(); !listed[n] {
+			w.Candidates, listed[n] = append(w.Candidates, n), true
 		}
 	}
 	result, err := j.write(w)
+	j.updateCandidates(result)
+	return err
+}
+
+// updateCandidates applies the result of a race's write to its candidates.
+func (j *Journal) updateCandidates(result *pb.JournalWriteResult) {
 	for _, e := range result.GetCandidates() {
 		// A result omits the values of losers, which a handle that had ended already has.
-		if slot := byNumber[e.GetNumber()]; slot != nil && slot.entry().GetState() != e.GetState() {
+		if slot := j.lookup(keyOf(e)); slot != nil && slot.entry().GetState() != e.GetState() {
 			slot.current.Store(e)
 		}
 	}
-	return err
 }
 
 func (s *scope) decideLocally(ctx context.Context, k key, handles []Handle, keep bool) error {

@@ -111,37 +111,6 @@ func (j *Journal) await(ctx context.Context, w *replayWatch) bool {
 	}
 }
 
-// experiment decides whether a reopened step runs again. It holds the call, so the handler does not see the failure. If the handler reaches
-// all later entries anyway, none of them depends on it. Otherwise the failure stands.
-func (c *stepCall) experiment(e *pb.JournalEntry, d detail) (runs bool, err error) {
-	j := c.journal
-	j.hold(1)
-	defer j.hold(-1)
-	later, saved := j.unreached(e)
-	reached := !saved && j.await(c.ctx, &replayWatch{failure: e, detail: d, later: later})
-	switch err := c.mayContinue(); {
-	case err != nil:
-		return false, err
-	case c.ctx.Err() != nil: // the handler has cancelled the branch, which says nothing about the failure
-		return false, nil
-	case !reached:
-		return false, j.confirm(c.slot)
-	}
-	if _, err := j.write(&pb.JournalWrite{Forget: []uint32{e.GetNumber()}}); err != nil {
-		return false, err
-	}
-	c.slot.current.Store(nil)
-	return true, nil
-}
-
-func (j *Journal) hold(calls int) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.replay.held += calls
-	j.replay.progress++
-	j.notify()
-}
-
 // mayContinue returns an error if the attempt has ended while an operation waited.
 func (s *scope) mayContinue() error {
 	j := s.journal

@@ -1,8 +1,15 @@
 package journal
 
 import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"reflect"
+	"strings"
 	"time"
+	"unicode"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
@@ -36,17 +43,21 @@ func (c *stepCall) backoff() *slot {
 	return s
 }
 
-// awaitRetry returns nil if the step is due to run again.
-func (c *stepCall) awaitRetry(backoff *pb.JournalEntry) error {
-	if pending(backoff) {
-		return c.suspend(c.ctx, wait{numbers: []uint32{backoff.GetNumber()}})
+// errRetryDue means that a step's backoff has ended during the attempt.
+var errRetryDue = errors.New("the step runs again")
+
+// awaitRetry returns nil if the step is due to run again. Only Run calls its function twice in one attempt, and not for a script, whose
+// command has consumed its input.
+func (c *stepCall) awaitRetry(backoff *slot) error {
+	var due time.Time
+	if c.Run && patienceOf(c.ctx) == nil {
+		due = deadlineOf(backoff)
+	}
+	if err := c.waitFor(c.ctx, due, backoff); err != nil {
+		return err
 	}
 	c.passed()
 	return nil
-}
-
-func finalFailure(e *pb.JournalEntry, cause error) error {
-	return &permanentError{&StepFailedError{Name: e.GetName(), Message: e.GetError(), cause: cause}}
 }
 
 // failAttempt records the error of a step that has a policy, and returns the error for the handler. late means that the task's timeout is
@@ -64,21 +75,28 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	// The sleep comes first, because a failure without it is final.
 	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: retryKey(k.name).name}
 	sleep.Seconds = min(max(delay, time.Millisecond), maxDuration).Seconds()
-	result, err := j.write(sleep, c.backoff())
-	if err != nil {
+	if _, err := j.write(sleep, c.backoff()); err != nil {
 		return err
 	}
 	message := errorrecord.Message(fmt.Sprintf(attemptPrefix, failures+1) + run.message)
-	if _, err := j.write(&pb.JournalWrite{Kind: k.kind, Name: k.name, Error: message, Seconds: run.took.Seconds()}, c.slot); err != nil {
+	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Error: message, Seconds: run.took.Seconds(), Run: c.Run && j.level7()}
+	if _, err := j.write(w, c.slot); err != nil {
 		return err
 	}
-	return c.suspend(c.ctx, wait{numbers: []uint32{result.GetEntry().GetNumber()}})
+	return cmp.Or(c.awaitRetry(c.backoff()), errRetryDue)
 }
 
 // giveUp records the final failure of a step.
 func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 	j := c.journal
-	w, err := j.failureWrite(c.slot.key, run, pb.JournalWrite_by_operator)
+	reopen := pb.JournalWrite_by_operator
+	if run.detail.Cancelled { // the handler may fail for another reason, and its retry needs the step
+		reopen = pb.JournalWrite_by_retry
+	}
+	if c.Run {
+		run.detail.Record, run.detail.Failure = errorrecord.Record{}, plainFailureOf(cause)
+	}
+	w, err := j.failureWrite(c.slot.key, run, reopen)
 	if err != nil {
 		return err
 	}
@@ -88,5 +106,70 @@ func (c *stepCall) giveUp(cause error, run *failedRun, late bool) error {
 	if late { // the replay delivers the failure, with a whole timeout for the compensation
 		return c.suspend(c.ctx, yield)
 	}
-	return c.deliver(&failure{err: finalFailure(c.slot.entry(), cause)}, true)
+	e := c.slot.entry()
+	c.takeTurn(c.ctx, c.slot)
+	if !c.Run {
+		return c.deliver(&failure{err: finalFailure(e, cause)}, true)
+	}
+	d, err := j.detailOf(e) // as a replay does, so that both return the same
+	if err != nil {
+		return err
+	}
+	return c.deliverRun(e, d)
+}
+
+// plainFailure is all that the handler learns about the final failure of Run, besides its message. All SDKs use this form.
+type plainFailure struct {
+	Type    string          `json:"type"`
+	Code    string          `json:"code"`
+	Details json.RawMessage `json:"details,omitempty"`
+}
+
+// The type and code of a step's timeout.
+const timeoutType, timeoutCode = "StepTimeout", "timeout"
+
+func plainFailureOf(err error) (f *plainFailure) {
+	f = &plainFailure{}
+	defer func() { _ = recover() }() // the error's methods are the program's code
+	if errors.Is(err, ErrStepTimeout) {
+		return &plainFailure{Type: timeoutType, Code: timeoutCode}
+	}
+	for e := err; e != nil && f.Type == ""; e = errors.Unwrap(e) {
+		if t := reflect.Indirect(reflect.ValueOf(e)).Type(); strings.IndexFunc(t.Name(), unicode.IsUpper) == 0 {
+			f.Type = t.String()
+		}
+	}
+	var coded interface{ ErrorCode() string }
+	if errors.As(err, &coded) {
+		f.Code = coded.ErrorCode()
+	}
+	var detailed interface{ ErrorDetails() any }
+	if errors.As(err, &detailed) {
+		f.Details, _ = json.Marshal(detailed.ErrorDetails()) // nil unless they are JSON
+	}
+	return f
+}
+
+// shrink removes the details, or else the code.
+func (f *plainFailure) shrink() {
+	if f.Details == nil {
+		f.Code = ""
+	}
+	f.Details = nil
+}
+
+// deliverRun returns the error for the recorded failure of Run.
+func (c *stepCall) deliverRun(e *pb.JournalEntry, d detail) error {
+	f := cmp.Or(d.Failure, &plainFailure{Type: d.Type})
+	failed := &StepFailedError{Name: e.GetName(), Message: e.GetError(), Type: f.Type, Code: f.Code}
+	if string(f.Details) != "null" {
+		failed.Details = string(f.Details)
+	}
+	var err error = &permanentError{failed}
+	if d.Cancelled {
+		err = fmt.Errorf("%s: %w", c.slot.key, context.Canceled)
+	} else if f.Type == timeoutType {
+		failed.cause = ErrStepTimeout
+	}
+	return c.deliver(&failure{err: err, ofRun: true}, true)
 }

@@ -1,9 +1,11 @@
 package journal
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -29,6 +31,18 @@ type slot struct {
 	reached  bool
 	given    bool // the handler has received the signal
 	failures int  // how many calls of the step have failed in this attempt, including replays
+
+	stop  context.CancelCauseFunc // see startRunning
+	after *slot                   // the recorded result that arrived just before this one, if this one was in progress then
+	ended time.Time               // its place in the order of results; zero unless the attempt started with the result
+	taken bool                    // the handler has received the result
+}
+
+// endContext cancels the context of the step's last function. The caller holds mu.
+func (s *slot) endContext() {
+	if s.stop != nil {
+		s.stop(nil)
+	}
 }
 
 // entry returns nil if the name has no entry. s may be nil.
@@ -56,6 +70,7 @@ func (j *Journal) claim(k key) (*slot, error) {
 	twice := s.used
 	s.used = true
 	j.reach(s)
+	j.noteCall(s)
 	j.mu.Unlock()
 	switch {
 	case s.entry() == nil && !validName(k.name):

@@ -54,7 +54,7 @@ func Spawn(ctx context.Context, children []Child) ([]Handle, error) {
 // enqueue writes children. It leaves a refusal such as a closed batch to the handler, which may try again.
 func (s *scope) enqueue(ctx context.Context, writes []*pb.JournalWrite) error {
 	j := s.journal
-	if err := s.beforeWork(ctx); err != nil {
+	if err := s.beforeWork(ctx, true); err != nil {
 		return err
 	}
 	results, err := j.send(writes)

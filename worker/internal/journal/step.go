@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 // Options configure a step.
 type Options struct {
+	Run     bool          // the handler sees only the final failure, as plain data; it requires Policy
 	Policy  Policy        // nil for a step without its own attempts
 	Timeout time.Duration // for one run of the function; 0 is unlimited
 	Invalid error         // what is wrong with the options; it matters only if the step has to run
@@ -22,6 +24,7 @@ type stepCall struct {
 	Options
 	ctx  context.Context
 	slot *slot
+	stop context.CancelCauseFunc // cancels the context of the function
 }
 
 // Step returns the recorded value of a step, or runs fn and records its value.
@@ -38,18 +41,19 @@ func Step(ctx context.Context, name string, o Options, fn Func) ([]byte, error) 
 		return nil, err
 	}
 	if e := slot.entry(); e.GetState() == pb.JournalEntry_done {
+		s.takeTurn(ctx, slot)
 		return j.value(e)
 	}
-	c := &stepCall{s, o, ctx, slot}
+	c := &stepCall{scope: s, Options: o, ctx: ctx, slot: slot}
 	j.supersede(slot)
 	if err := c.replayFailure(); err != nil {
 		return nil, err
 	}
-	if err := c.admit(); err != nil {
-		j.release(slot)
-		return nil, err
+	for {
+		if value, err := c.run(fn); err != errRetryDue { //nolint:errorlint // it is never wrapped
+			return value, err
+		}
 	}
-	return c.run(fn)
 }
 
 // replayFailure returns the recorded error of a step, or nil if the step has to run.
@@ -57,39 +61,45 @@ func (c *stepCall) replayFailure() error {
 	j, e, backoff := c.journal, c.slot.entry(), c.backoff()
 	switch {
 	case e.GetInterrupted() || backoff.entry().GetInterrupted():
+		c.takeTurn(c.ctx, c.slot)
 		return j.deliverCancellation(c.slot.key)
 	case e == nil:
 		return nil
 	case backoff != nil:
-		return c.awaitRetry(backoff.entry())
+		return c.awaitRetry(backoff)
+	case c.Run && e.GetRun() && e.GetReopened(): // it would stand if the handler had started anything after receiving it
+		return c.reopen()
 	}
 	d, err := j.detailOf(e)
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case !c.Run || !e.GetRun():
+		return c.replayStep(e, d)
 	}
-	// A handler that calls a failed step again runs it again, but not those calls that an earlier attempt has made.
-	if c.slot.failures >= max(d.Calls, 1) {
-		return nil
-	}
-	if e.GetReopened() {
-		if runs, err := c.experiment(e, d); runs || err != nil {
-			return err
-		}
-	}
+	c.awaitFailure(e, d)
+	return c.deliverRun(e, d)
+}
+
+// awaitFailure returns when a recorded failure is due.
+func (c *stepCall) awaitFailure(e *pb.JournalEntry, d detail) {
 	if d.Cancelled {
 		c.awaitCancellation(e, d)
 	}
-	final := c.Policy != nil && !d.Cancelled
-	if err = d.rebuild(e); final {
-		err = finalFailure(e, err)
-	} else if err == nil {
-		err = &StepFailedError{Name: e.GetName(), Message: e.GetError()}
-	}
-	return c.deliver(&failure{err: err}, final)
+	c.takeTurn(c.ctx, c.slot)
 }
 
-// admit returns nil if the step's function may start.
-func (c *stepCall) admit() error {
+// reopen removes the recorded failure, so that the step runs again.
+func (c *stepCall) reopen() error {
+	_, err := c.journal.write(&pb.JournalWrite{Forget: []uint32{c.slot.entry().GetNumber()}})
+	if err == nil {
+		c.slot.current.Store(nil)
+	}
+	return err
+}
+
+// admit returns nil if the step's function may start with the given context.
+func (c *stepCall) admit(inner context.Context) error {
 	j, k := c.journal, c.slot.key
 	switch limit := maxNameBytes - len(RetrySuffix); {
 	case c.Invalid != nil:
@@ -97,20 +107,15 @@ func (c *stepCall) admit() error {
 	case c.Policy != nil && len(k.name) > limit:
 		return j.fail(permanentf("%s has retries, so its name is limited to %d bytes", k, limit))
 	}
-	if err := c.beforeWork(c.ctx); err != nil {
+	if err := c.beforeWork(c.ctx, c.backoff() == nil); err != nil {
 		return err
 	}
 	j.mu.Lock()
 	pause, cancelled, recorded := j.pause, j.cancelRequested && j.shields == 0, j.recorded
-	j.cancelRequested = j.cancelRequested && !cancelled
 	j.mu.Unlock()
-	if cancelled {
-		result, err := j.write(&pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true}, c.slot, c.backoff())
-		if err != nil {
+	if stopped := isStopped(inner); cancelled || stopped {
+		if err := c.interrupt(stopped); err != nil {
 			return err
-		}
-		if result.GetEntry().GetInterrupted() {
-			return j.deliverCancellation(k)
 		}
 	}
 	switch {
@@ -122,13 +127,23 @@ func (c *stepCall) admit() error {
 	return nil
 }
 
-// run runs the function of an admitted step, and records its value.
+// run makes one attempt of a step, and records its value.
 func (c *stepCall) run(fn Func) ([]byte, error) {
 	j, k := c.journal, c.slot.key
-	inner, stop := j.shield(context.WithValue(c.ctx, scopeKey{}, &scope{journal: j, step: k.name}))
-	defer stop()
+	detached, release := j.detach(context.WithValue(c.ctx, scopeKey{}, &scope{journal: j, step: k.name}))
+	defer release()
+	inner := c.startRunning(detached)
+	defer c.endRunning()
+	if err := c.admit(inner); err != nil {
+		j.release(c.slot)
+		return nil, err
+	}
 	limit, begin := j.limitOf(c.Options), time.Now()
 	value, timedOut, err := j.call(inner, limit, intercepted(c.ctx, k.name, fn))
+	c.endRunning()
+	if err != nil && isStopped(inner) && j.ctx.Err() == nil {
+		return nil, cmp.Or(c.interrupt(true), err)
+	}
 	if err != nil {
 		return nil, c.failed(err, begin, errors.Is(inner.Err(), context.Canceled), timedOut && limit.ofTask)
 	}
@@ -140,6 +155,7 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	if _, err := j.write(w, c.slot, c.backoff()); err != nil {
 		return nil, err
 	}
+	c.takeTurn(c.ctx, c.slot)
 	return value, nil
 }
 
@@ -159,10 +175,17 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	}
 	run := newRun(err, begin)
 	run.detail.Cancelled, run.detail.Calls = cancelled, c.slot.failures+1
-	if c.Policy == nil || cancelled {
-		return c.deliver(&failure{err: err, unwritten: run}, false)
+	if run.snoozed {
+		if err := j.confirmBefore(begin); err != nil {
+			return err
+		}
 	}
-	if run.snoozed { // it is not an attempt of the step
+	switch {
+	case c.Run && cancelled:
+		return c.giveUp(err, run, false)
+	case c.Policy == nil || cancelled:
+		return c.deliver(&failure{err: err, unwritten: run}, false)
+	case run.snoozed: // it is not an attempt of the step
 		j.release(c.slot)
 		return err
 	}
@@ -172,9 +195,12 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 // deliver notes a failure that the handler is about to see, and returns its error. Unless it is final, the step can be called again.
 func (c *stepCall) deliver(f *failure, final bool) error {
 	j := c.journal
-	f.slot, f.mark = c.slot, c.caller(c.ctx).Mark()
+	if f.slot, f.delivered = c.slot, time.Now(); !f.ofRun && c.blocksScope() {
+		f.owner = c.scope
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.sawStepFailure = j.sawStepFailure || !f.ofRun
 	c.slot.used, c.slot.failures = final, c.slot.failures+1
 	if f.unwritten != nil || c.slot.entry().GetProvisional() || c.slot.entry().GetReopened() {
 		j.open = append(j.open, f)
@@ -182,12 +208,4 @@ func (c *stepCall) deliver(f *failure, final bool) error {
 		j.standing = append(j.standing, f)
 	}
 	return f.err
-}
-
-// deliverCancellation returns the error for an entry at which the handler receives a graceful cancellation.
-func (j *Journal) deliverCancellation(k key) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.cancelDelivered = true
-	return fmt.Errorf("%s: %w", k, ErrTaskCancelled)
 }

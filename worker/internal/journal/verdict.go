@@ -126,6 +126,9 @@ func (j *Journal) explainStanding(err error) error {
 	advice := fmt.Sprintf("%s is not retried, because %s followed its failure and stays in effect; enqueue a new task to start over, "+
 		"or, only if that work undid no earlier step, use: rowlock task retry %s %s %s",
 		f.slot.key, work, j.attempt.Task.GetId(), flag, shellWord(f.slot.name))
+	if !IsPermanent(f.err) {
+		advice += "; to retry such a step first, use steps.Run or 'rowlock step exec', or set the worker's StepAsRun or --step-as-run"
+	}
 	return permanentf("%.3000w (%s)", err, advice)
 }
 
@@ -192,6 +195,7 @@ func (j *Journal) Finish(err error) {
 	}
 	switch v = j.Verdict(err); {
 	case v.Ending == Suspended, v.Ending == Cancelled, v.Ending == Returned && v.Err == nil:
+		_ = j.saveHeld() // an error becomes the verdict
 		j.writeLast(func() error { return j.settle(nil, key{}) })
 	case v.Ending == Returned && j.ctx.Err() == nil && !newRun(v.Err, time.Now()).snoozed:
 		j.writeLast(j.writePossibleCompensations)

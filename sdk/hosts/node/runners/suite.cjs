@@ -36,7 +36,7 @@ module.exports = function suite({ test, expect, advance, sdk, testing }) {
 
   test("the fake date does not expire the session, and steps suspend and resume", async () => {
     const slow = task("slow", { queue }, async (_, t) => {
-      await steps.step("wait", async () => {
+      await steps.run("wait", async () => {
         t.progress(1);
         while (!(await rowlock.get(t.id)).progress); // until a heartbeat has been sent
         t.signal.throwIfAborted();

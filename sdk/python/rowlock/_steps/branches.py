@@ -1,4 +1,4 @@
-"""Follows the threads and asyncio tasks of a handler: which are running, and which have evidently seen an error."""
+"""Follows the threads and asyncio tasks of a handler, to tell whether any of them is running."""
 
 from __future__ import annotations
 
@@ -25,34 +25,16 @@ in_step: ContextVar[tuple[Branches, str] | None] = ContextVar("rowlock_step", de
 class Branch:
     """An asyncio task, or one job of a thread. A thread that a task starts, as `to_thread` does, belongs to that task."""
 
-    __slots__ = ("future", "parent", "seen", "task", "thread", "waiting")
-
-    def __init__(self, parent: Branch | None, seen: frozenset[Delivery] = frozenset()) -> None:
-        self.parent, self.seen = parent, seen
-        self.task: weakref.ref[asyncio.Task[Any]] | None = None
-        self.thread = 0
-        self.future: asyncio.Task[Any] | Future[Any] | None = None  # once the branch has used the journal
-        self.waiting = 0
-
-
-class Delivery:
-    """An error that was raised in a branch."""
-
-    def __init__(self, branch: Branch, error: BaseException, awaited: bool) -> None:
-        self.branch, self.error = branch, error
-        self.awaited = awaited
-        """The branch is a thread, and its parent was waiting for threads to end."""
-        self.followed = False
-        """An operation has evidently followed the error."""
+    task: weakref.ref[asyncio.Task[Any]] | None = None
+    thread = waiting = 0
+    future: asyncio.Task[Any] | Future[Any] | None = None  # once the branch has used the journal
 
 
 class Branches:
     """The branches of one attempt. Entering it makes the caller the first."""
 
     def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
-        self.root = Branch(None)
-        self.deliveries: list[Delivery] = []
-        """Those that no operation has followed."""
+        self.root, self.owner = Branch(), task or threading.get_ident()
         self._tasks: dict[int, Branch] = {}
         self._used: list[Branch] = []  # the branches other than the root that have used the journal
         self._waiting_threads: list[int] = []
@@ -72,65 +54,44 @@ class Branches:
 
     def here(self) -> Branch:
         """Return the caller's branch."""
-        known = _here.get()
-        inherited = known[1] if known and known[0] is self else self.root
         if (loop := asyncio._get_running_loop()) is not None and (task := asyncio.current_task(loop)) is not None:
-            branch = self._tasks.get(id(task)) or self._adopt(task, inherited)
+            branch = self._tasks.get(id(task)) or self._adopt(task)
             if branch.future is None and branch is not self.root:
                 self._use(branch, task)
             return branch
-        thread = threading.get_ident()
-        if thread == self.root.thread:
-            self._used = [b for b in self._used if b.task or not (b.future and b.future.done())]  # it may have read their errors
+        if (thread := threading.get_ident()) == self.root.thread:
             return self.root
-        if inherited.task is not None or inherited.thread == thread:
-            return inherited
-        own = {d for d in self.deliveries if d.branch is inherited}
-        branch = Branch(inherited, inherited.seen | own)
+        if (known := _here.get()) is None or known[0] is not self:
+            known = self, self.root
+        if known[1].task is not None or known[1].thread == thread:
+            return known[1]
+        branch = Branch()
         branch.thread = thread
         self._use(branch, stacks.job(threading.current_thread(), sys._getframe())[1])
         _here.set((self, branch))
         return branch
 
+    def enter(self) -> None:
+        """Note the start of an operation. The handler's own thread may have read the errors of the jobs that have ended."""
+        if self.here() is self.root and self.root.thread and self._used:
+            self._used = [b for b in self._used if b.task or not (b.future and b.future.done())]
+
     def _use(self, branch: Branch, future: asyncio.Task[Any] | Future[Any] | None) -> None:
         branch.future, self._concurrent = future, True
         self._used.append(branch)
 
-    def _adopt(self, task: asyncio.Task[Any], parent: Branch) -> Branch:
+    def _adopt(self, task: asyncio.Task[Any]) -> Branch:
         """Add a task whose creation was not seen, such as one of a loop that a sync handler runs."""
         watch(task.get_loop())
+        parent = known[1] if (known := _here.get()) and known[0] is self else self.root
         for other in asyncio.all_tasks() if threading.get_ident() == parent.thread else [task]:
             if id(other) not in self._tasks:
-                self._add(Branch(parent, self._seen_by(parent)), other)
+                self._add(Branch(), other)
         return self._tasks[id(task)]
 
     def _add(self, branch: Branch, task: asyncio.Task[Any]) -> None:
         tasks, key = self._tasks, id(task)
         branch.task, tasks[key] = weakref.ref(task, lambda _: tasks.pop(key, None)), branch
-
-    # Errors
-
-    def deliver(self, error: BaseException) -> Delivery:
-        """Note an error that is about to be raised in the caller."""
-        branch = self.here()
-        parent = branch.parent if branch.task is None else None
-        delivery = Delivery(branch, error, bool(parent and stacks.thread_joins(sys._current_frames().get(parent.thread))))
-        self.deliveries.append(delivery)
-        return delivery
-
-    def follow(self) -> None:
-        """Mark the errors that the caller's next operation evidently follows."""
-        branch = self.here()
-        if self.deliveries:
-            for delivery in self._seen_by(branch):
-                delivery.followed = True
-            self.deliveries = [d for d in self.deliveries if not d.followed]
-
-    def _seen_by(self, caller: Branch) -> frozenset[Delivery]:
-        if not self.deliveries:
-            return frozenset()
-        handled = {id(e) for e in stacks.causes(sys.exc_info()[1], context=True)}
-        return frozenset(d for d in list(self.deliveries) if d in caller.seen or id(d.error) in handled or _joined(caller, d))
 
     def uncaught(self) -> Iterator[BaseException]:
         """Yield the errors that have ended a branch, and that the handler can only get after a wait."""
@@ -140,8 +101,6 @@ class Branches:
             unread = future and future.done() and (branch.task or blocked) and not stacks.was_retrieved(future)
             if future and unread and (error := future.exception()):
                 yield error
-
-    # Activity
 
     @contextmanager
     def waiting(self) -> Iterator[None]:
@@ -154,6 +113,14 @@ class Branches:
         finally:
             branch.waiting -= 1
             self._waiting_threads.remove(thread)
+
+    def reacting(self) -> bool:
+        """Report whether the caller's event loop may have callbacks of this handler that are ready to run."""
+        loop: Any = asyncio._get_running_loop()
+        try:
+            return loop is not None and any(h._context.get(_here, (None,))[0] is self for h in loop._ready)
+        except (AttributeError, RuntimeError):  # it is another kind of loop, or a thread has added a callback
+            return True
 
     def running(self) -> bool:
         """Report whether a branch neither waits nor has ended."""
@@ -190,19 +157,6 @@ def _other_threads() -> list[threading.Thread]:
     return [t for t in threading.enumerate() if not t.name.startswith("rowlock")]
 
 
-def _joined(caller: Branch, delivery: Delivery) -> bool:
-    """Report whether the caller is the branch of an error, or an ancestor that has waited for that branch to end."""
-    branch: Branch | None = delivery.branch
-    while branch is not None and branch is not caller:
-        if branch.task is None:
-            if not delivery.awaited:
-                return False
-        elif (task := branch.task()) is not None and not (task.done() and stacks.was_retrieved(task)):
-            return False
-        branch = branch.parent
-    return branch is caller
-
-
 class _Factory:
     """A task factory that adds the tasks that a handler creates to its branches."""
 
@@ -212,9 +166,7 @@ class _Factory:
     def __call__(self, loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> Any:
         if (known := _here.get()) is None or in_step.get():
             return self._inner(loop, coroutine, **options)
-        branches = known[0]
-        parent = branches._tasks.get(id(asyncio.current_task(loop)), known[1])
-        branch = Branch(parent, branches._seen_by(parent))
+        branches, branch = known[0], Branch()
         token = _here.set((branches, branch))
         try:
             task = self._inner(loop, coroutine, **options)

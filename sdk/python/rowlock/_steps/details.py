@@ -1,4 +1,4 @@
-"""Converts an exception to JSON and back, so that a replay raises what the first run raised.
+"""Converts an exception to JSON and back for `steps.step`, which is deprecated. Its behaviour is frozen.
 
 Classes are looked up among those that are loaded. Nothing is imported, and no constructor runs.
 """
@@ -20,11 +20,9 @@ from typing import Any, NoReturn
 from uuid import UUID
 
 from rowlock import _text
+from rowlock._steps.failures import MAX_DETAIL, FinalFailure, message_of, path_of
 from rowlock._steps.stacks import members
-from rowlock.errors import StepFailed
-
-MAX_STORED = 16 << 10
-MAX_DETAIL = MAX_STORED - 512  # leaves room for encryption
+from rowlock.errors import RetryAfter, Snooze, StepFailed, Stopped
 
 Detail = dict[str, Any]
 
@@ -38,18 +36,6 @@ _AS_TEXT: dict[str, tuple[type, Callable[[Any], str], Callable[[str], Any]]] = {
     "date": (date, date.isoformat, date.fromisoformat),
 }
 _COLLECTIONS: dict[str, type] = {"tuple": tuple, "set": set, "frozenset": frozenset}
-
-
-def path_of(cls: type) -> str:
-    """Return the name of a class, as a traceback shows it."""
-    return cls.__qualname__ if cls.__module__ == "builtins" else f"{cls.__module__}.{cls.__qualname__}"
-
-
-def message_of(e: BaseException) -> str:
-    """Return the message of an exception, even if its own __str__ fails."""
-    with suppress(Exception):
-        return str(e)
-    return ""
 
 
 def find(path: str) -> Any:
@@ -147,6 +133,45 @@ def _pack(value: Any, depth: int) -> Any:
 
 
 # Decoding
+
+
+def replay(name: str, recorded: str, final: bool = False, detail: bytes = b"") -> Exception:
+    """Return the exception for a recorded failure: the original, or if it is final, a `StepFailed` that the original caused."""
+    try:
+        described = json.loads(detail)
+        original = rebuild(described, name)
+    except Exception:  # there is no detail, or another SDK wrote it
+        return _step_failed(name, recorded, final)
+    if not final:
+        return original
+    error = _step_failed(name, recorded, final)
+    args = error.args
+    restore_fields(error, described)
+    error.args, error.name, error.__cause__ = args, name, original
+    return error
+
+
+def _step_failed(name: str, recorded: str, final: bool) -> StepFailed:
+    """Return a `StepFailed` that, if possible, is also an instance of the original class."""
+    path, _, text = recorded.partition(": ")
+    base = FinalFailure if final else StepFailed
+    with suppress(Exception):  # the class is gone, is final, or cannot be created without its arguments
+        if "<locals>" not in path:
+            cls = _replay_class(base, find(path))
+            error: StepFailed = cls.__new__(cls)
+            error.args, error.name = (text,), name
+            return error
+    return base(recorded, name=name)
+
+
+@functools.lru_cache(256)
+def _replay_class(base: type, original: type) -> Any:
+    if not issubclass(original, Exception) or issubclass(original, (RetryAfter, Snooze, Stopped)):  # workers read their attributes
+        raise TypeError(original)
+    names = {"__module__": original.__module__, "__qualname__": original.__qualname__}
+    # The original's own methods may need the attributes that its __init__ sets.
+    methods = {"__str__": Exception.__str__, "__repr__": Exception.__repr__, "__getattr__": not_recorded}
+    return type(original.__name__, (base, original), names | methods | {"__new__": original.__new__})
 
 
 def rebuild(detail: Detail, step: str) -> Exception:

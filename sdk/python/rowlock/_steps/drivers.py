@@ -1,16 +1,17 @@
 """Runs operations, which are written once for blocking and asyncio callers.
 
-An operation is a generator. It yields a future to wait for, or a `Pause`. A future's result may be an exception, which the driver
-raises in the generator.
+An operation is a generator. It yields a future to wait for, a `Pause`, or None for one turn of the event loop. A future's result
+may be an exception, which the driver raises in the generator.
 """
 
 from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import threading
 from collections.abc import Generator
 from concurrent.futures import Future
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any, NamedTuple, TypeVar, cast
 
 T = TypeVar("T")
@@ -22,10 +23,10 @@ class Pause(NamedTuple):
     """Waits for at most `seconds`, and then lets other asyncio tasks run."""
 
     until: Future[Any]
-    seconds: float | None
+    seconds: float
 
 
-Operation = Generator["Future[Any] | Pause", Any, T]
+Operation = Generator["Future[Any] | Pause | None", Any, T]
 
 
 def new_future() -> Future[Any]:
@@ -33,6 +34,26 @@ def new_future() -> Future[Any]:
     future: Future[Any] = Future()
     future.set_running_or_notify_cancel()
     return future
+
+
+class Event:
+    """Wakes the operations that wait for something. The journal's lock guards it."""
+
+    _future: Future[Any] | None = None
+
+    def future(self) -> Future[Any]:
+        self._future = self._future or new_future()
+        return self._future
+
+    def wake(self) -> None:
+        if (future := self._future) is not None:
+            self._future = None
+            future.set_result(None)
+
+
+def caller() -> object:
+    """Return the current asyncio task, or else the ID of the thread."""
+    return ((loop := asyncio._get_running_loop()) and asyncio.current_task(loop)) or threading.get_ident()
 
 
 def run(operation: Operation[T]) -> T:
@@ -47,8 +68,9 @@ def run(operation: Operation[T]) -> T:
             result = None
             if isinstance(wait, Future):
                 result = wait.result()
-            elif wait.seconds != 0:
-                concurrent.futures.wait([wait.until], wait.seconds)
+            elif wait and wait.seconds:
+                with suppress(concurrent.futures.TimeoutError):
+                    wait.until.result(wait.seconds)
 
 
 async def arun(operation: Operation[T]) -> T:
@@ -63,19 +85,35 @@ async def arun(operation: Operation[T]) -> T:
             result = None
             try:
                 if isinstance(wait, Future):
-                    result = wait.result() if wait.done() else await asyncio.wrap_future(wait)
-                else:
-                    await _pause(wait)
+                    await _wait(wait)
+                    result = wait.result()
+                    continue
+                if wait and wait.seconds:
+                    await _wait(*wait)
+                for _ in range(LOOP_TURNS if wait else 1):
+                    await asyncio.sleep(0)
             except asyncio.CancelledError as e:
                 result = e
 
 
-async def _pause(pause: Pause) -> None:
-    if pause.seconds != 0:
-        waiter = asyncio.wrap_future(pause.until)
-        try:
-            await asyncio.wait([waiter], timeout=pause.seconds)
-        finally:
-            waiter.cancel()
-    for _ in range(LOOP_TURNS):
-        await asyncio.sleep(0)
+async def _wait(future: Future[Any], seconds: float = 0.0) -> None:
+    """Wait for a future. Unlike `asyncio.wrap_future`, this makes no system call if the loop's own thread sets the result."""
+    if future.done():
+        return
+    loop = asyncio.get_running_loop()
+    waiter = loop.create_future()
+
+    def wake(_: object = None) -> None:
+        if asyncio._get_running_loop() is not loop:
+            with suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(wake)
+        elif not waiter.done():
+            waiter.set_result(None)
+
+    future.add_done_callback(wake)
+    timer = seconds and loop.call_later(seconds, wake)
+    try:
+        await waiter
+    finally:
+        if timer:
+            timer.cancel()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import logging
 import math
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -13,136 +14,150 @@ from typing import Any
 
 from rowlock import _django, _trace, errors
 from rowlock._exchange import Message
-from rowlock._steps import details, drivers, failures, retries, timeouts
+from rowlock._steps import deprecated, details, drivers, failures, retries, stacks
 from rowlock._steps.branches import in_step
 from rowlock._steps.drivers import Operation
+from rowlock._steps.failures import Failure
 from rowlock._steps.journal import MAX_NAME, Journal
-from rowlock._values import stored
+from rowlock._steps.timeouts import Limit
 from rowlock.errors import Duration
 from rowlock.options import BackoffPolicy
+from rowlock.running import _step_limit
+
+log = logging.getLogger("rowlock.worker")
 
 # A step with its own attempts times out before its task does: by this share of the task's timeout, and at most these seconds.
 MARGIN, LONGEST_MARGIN = 0.1, 2.0
 
+Final = type[BaseException] | tuple[type[BaseException], ...]
+
 
 class Step:
-    """`run` and `arun` return None and set `value`, or return an entry on which the task must suspend."""
+    """A call of `steps.run`, or of `steps.step` if `final` is None."""
 
     def __init__(
-        self, journal: Journal, name: str, hint: Any,
-        max_attempts: int | None, backoff: BackoffPolicy | Sequence[Duration] | None, timeout: Duration | None,
+        self, journal: Journal, name: str, hint: Any, max_attempts: int | None,
+        backoff: BackoffPolicy | Sequence[Duration] | None, timeout: Duration | None, final: Final | None,
     ) -> None:  # fmt: skip
-        self.value: Any = None
-        self._journal, self._name, self._hint = journal, name, hint
+        self._journal, self._name, self._hint, self._final = journal, name, hint, final or ()
         self._options = max_attempts, backoff, timeout
-        self._has_attempts = max_attempts is not None or backoff is not None
+        self._is_run = final is not None or journal.store.step_as_run
+        self._has_attempts = self._is_run or max_attempts is not None or backoff is not None
         self._policy: retries.Policy | None = None
         self._timeout = math.inf
-        self._margin = 0.0  # set if the task's timeout limits the step
-        self._started = 0.0
+        self._margin = self._started = 0.0  # the margin is set if the task's timeout limits the step
+        self._value: Any = None
+        self._error: Exception | None = None
+        self._stopped = False  # the error followed a graceful cancellation
+        self._wait: Message | None = None  # the entry to wait for before the step begins again
 
-    def run(self, function: Callable[[], Any]) -> Message | None:
+    def run(self, function: Callable[[], Any]) -> Any:
         """Perform the step, blocking."""
-        journal = self._journal
-        with journal.operation(self._name):
-            if (entry := drivers.run(self._begin())) is not None:
-                return drivers.run(self._replay(entry))
-            try:
-                with self._executing():
-                    value = self._call(function)
-            except retries.AttemptError as attempt:
-                error = attempt.error
-            else:
-                if inspect.iscoroutine(value):
-                    value.close()
-                    raise errors.Permanent(f"the function of step {self._name!r} is async: use astep")
-                return drivers.run(self._succeed(value))
-            return drivers.run(self._fail_attempt(error))
+        while True:
+            with self._journal.operation(self._name):
+                if drivers.run(self._begin()):
+                    with self._executing() as limit:
+                        self._value = self._call(function, limit)
+                    if inspect.iscoroutine(self._value):
+                        self._value.close()
+                        raise errors.Permanent(
+                            f"the function of step {self._name!r} is async: use {'arun' if self._is_run else 'astep'}"
+                        )
+                    drivers.run(self._end())
+            if self._wait is None:
+                return self._value
+            drivers.run(self._journal.waits.wait([self._wait], timed=self._is_run))
 
-    async def arun(self, function: Callable[[], Any]) -> Message | None:
+    async def arun(self, function: Callable[[], Any]) -> Any:
         """Perform the step in asyncio."""
-        with self._journal.operation(self._name):
-            if (entry := await drivers.arun(self._begin())) is not None:
-                return await drivers.arun(self._replay(entry))
-            try:
-                with self._executing(), timeouts.cancelling(self._name, self._timeout):
-                    value = function()
-                    if inspect.isawaitable(value):
-                        value = await value
-            except retries.AttemptError as attempt:
-                error = attempt.error
-            else:
-                return await drivers.arun(self._succeed(value))
-            return await drivers.arun(self._fail_attempt(error))
+        while True:
+            with self._journal.operation(self._name):
+                if await drivers.arun(self._begin()):
+                    with self._executing() as limit, limit.cancelling():
+                        value = function()
+                        self._value = await value if inspect.isawaitable(value) else value
+                    await drivers.arun(self._end())
+            if self._wait is None:
+                return self._value
+            await drivers.arun(self._journal.waits.wait([self._wait], timed=self._is_run))
 
     # Before the function
 
-    def _begin(self) -> Operation[Message | None]:
-        """Claim the step. Return None if its function must run, and otherwise the entry to replay or to wait for."""
+    def _begin(self) -> Operation[bool]:
+        """Claim the step, and report whether its function must run. Otherwise set its value or its wait, or raise its failure."""
         journal, name = self._journal, self._name
         journal.running.check()
         yield from journal.prepare(f"step {name!r}", retried=name)
-        entry = journal.claim("step", name)
+        entry = journal.claim("step", name) if self._wait is None else journal.entries.get(("step", name))
+        backoff, self._wait = entry and journal.entries.get(("sleep", name + retries.SUFFIX)), None
         try:
-            if entry is not None and (entry := (yield from self._recorded(entry))) is not None:
-                return entry
-            return (yield from self._start())
-        except BaseException:
-            journal.release("step", name)
+            if entry and (entry.get("interrupted") or (backoff and backoff.get("interrupted"))):
+                yield from journal.interruption(entry)
+            if entry and entry["state"] == "done":
+                self._value = yield from journal.order.deliver([entry], journal.value(entry, self._hint))
+                return False
+            if entry and not (backoff and self._has_attempts):
+                yield from self._replay_failure(entry)
+            self._wait = backoff if backoff and self._has_attempts and backoff["state"] == "pending" else None
+            self._wait = self._wait or (yield from self._start(new=not backoff))
+        except BaseException as e:
+            if not (self._is_run and isinstance(e, failures.FinalFailure)):  # the first run keeps the name too
+                journal.release("step", name)
             raise
+        return self._wait is None
 
-    def _recorded(self, entry: Message) -> Operation[Message | None]:
-        """Return the entry that takes the place of running the function, if any, or raise the recorded failure."""
-        journal = self._journal
-        backoff = journal.entries.get(("sleep", self._name + retries.SUFFIX))
-        if entry.get("interrupted") or (backoff and backoff.get("interrupted")):
-            raise journal.interruption(entry)
-        if entry["state"] == "done":
-            return entry
-        if backoff is not None and self._has_attempts:
-            return backoff if backoff["state"] == "pending" else None
-        seen = journal.dependence.seen.get(("step", self._name))
+    def _replay_failure(self, entry: Message) -> Operation[None]:
+        """Raise a recorded failure, unless the function must run again."""
+        seen = self._journal.failures.seen.get(("step", self._name))
         if seen is not None and not isinstance(seen.error, failures.FinalFailure):  # the handler has its own retry loop
-            return None
+            return
         stands = seen is not None and seen.stands
+        reopened = entry.get("reopened") and not stands
+        if not (reopened and entry.get("run")):
+            yield from self._raise(entry, bool(reopened), stands)
+
+    def _raise(
+        self, entry: Message, reopened: bool = False, stands: bool = False, cause: Exception | None = None
+    ) -> Operation[None]:
+        """Raise the failure of an entry in its turn. Return if it was reopened and no work depends on it."""
+        journal, name, text = self._journal, self._name, entry.get("error", "")
+        is_deprecated = not self._is_run or (journal.level >= 7 and not entry.get("run"))
+        error: Exception
+
+        def rebuild() -> Operation[Exception]:
+            detail = details.encode(cause) if cause else (yield from journal.data(entry, "error_detail"))
+            return failures.decode(name, text, detail) if self._is_run else details.replay(name, text, self._has_attempts, detail)
+
         try:
-            if entry.get("reopened") and not stands:
-                if (yield from journal.replay.is_independent(entry)):
-                    yield from journal.write([{"forget": [entry["number"]]}])
-                    return None
-                yield from journal.write([{"confirm": [entry["number"]]}])
-                stands = True
-            error = yield from self._recorded_error(entry)
+            if reopened and (yield from deprecated.is_independent(journal, entry)):
+                return
+            stands |= reopened
+            if text.partition(":")[0] == failures.path_of(asyncio.CancelledError):
+                yield from journal.replay.await_cancellation(entry)
+                error = failures.NotCancelledAgain(f"the handler cancelled step {name!r} in an earlier attempt", name=name)
+            else:
+                error = yield from journal.order.deliver([entry], rebuild())
         except asyncio.CancelledError as e:
             if not journal.running.stopped:
-                journal.dependence.deliver(entry, e, stands)
+                journal.failures.deliver(entry, e, is_deprecated, stands)
             raise
-        journal.dependence.deliver(entry, error, stands)
+        journal.failures.deliver(entry, error, is_deprecated, stands)
+        if cause is not None:
+            raise error from cause
         raise error
 
-    def _recorded_error(self, entry: Message) -> Operation[Exception]:
-        text = entry.get("error", "")
-        if text.partition(":")[0] == failures.CANCELLED:
-            yield from self._journal.replay.await_cancellation(entry)
-            return failures.not_cancelled_again(self._name)
-        return failures.replay(self._name, text, self._has_attempts, (yield from self._journal.data(entry, "error_detail")))
-
-    def _start(self) -> Operation[Message | None]:
+    def _start(self, new: bool) -> Operation[Message | None]:
         """Return None once the function may start, or an entry on which to yield."""
-        journal, name = self._journal, self._name
+        journal = self._journal
         self._validate()
-        with journal.lock:
-            journal.dependence.drop(("step", name))
+        journal.failures.drop(("step", self._name))
         yield from journal.replay.pass_barrier()
         if self._policy and journal.recorded and journal.time_left() < journal.running.timeout_seconds / 2:
             return journal.recorded  # the next attempt has the whole timeout
-        yield from journal.dependence.settle(recording=True)
+        yield from journal.begin() if new else journal.order.admit()
+        yield from journal.failures.settle()
         if journal.cancel_requested and not journal.shields:
-            [entry] = yield from journal.write(
-                [{"kind": "step", "name": name, "interrupt": True, "forget": journal.remains_of(name)}]
-            )
-            if entry and entry.get("interrupted"):
-                raise journal.interruption(entry)
+            yield from self._interrupt()
         if journal.pause:
             raise errors.Snooze(journal.pause)
         if journal.broken is not None:
@@ -155,33 +170,38 @@ class Step:
 
     def _validate(self) -> None:
         name, (max_attempts, backoff, timeout) = self._name, self._options
-        self._policy = retries.policy(name, max_attempts, backoff)
+        self._policy = retries.policy(name, max_attempts, backoff, self._journal.running if self._is_run else None)
         if self._policy and len(name.encode()) > (limit := MAX_NAME - len(retries.SUFFIX)):
             raise errors.Permanent(f"step {name!r} has retries, so its name is limited to {limit} bytes")
         try:
+            isinstance(None, self._final)  # refuses anything but classes
             self._timeout = math.inf if timeout is None else errors.seconds(timeout)
-        except errors.InvalidError as e:
-            raise errors.Permanent(f"step {name!r}: invalid timeout: {e}") from None
+        except (errors.InvalidError, TypeError) as e:
+            raise errors.Permanent(f"step {name!r}: invalid {'final' if isinstance(e, TypeError) else 'timeout'}: {e}") from None
         if not self._timeout > 0:
             raise errors.Permanent(f"step {name!r}: the timeout must be positive")
 
-    def _replay(self, entry: Message) -> Operation[Message | None]:
-        if (entry["kind"], entry["name"]) != ("step", self._name):
-            return entry
-        self.value = yield from self._journal.value(entry, self._hint)
-        return None
+    def _interrupt(self, **fields: Any) -> Operation[None]:
+        """Raise the graceful cancellation at this step, if the server records it here."""
+        journal = self._journal
+        if journal.level >= 7 and not journal.shields and not journal.cancelled:
+            fields["cancel"] = journal.waits.interrupt()
+        entry = yield from journal.write_result(journal.step_write(self._name, self._is_run, interrupt=True, **fields))
+        if entry and entry.get("interrupted"):
+            journal.request_cancellation()  # stops the other steps, unless the handler may be cleaning up already
+            yield from journal.interruption(entry)
+        journal.order.release()
 
     # The function
 
-    def _call(self, function: Callable[[], Any]) -> Any:
+    def _call(self, function: Callable[[], Any], limit: Limit) -> Any:
         if self._options[2] is not None:
-            return timeouts.in_thread(self._name, self._timeout, partial(_django.in_own_thread, function))
+            return limit.in_thread(partial(_django.in_own_thread, function))
+        if self._margin:  # the function stays in the handler's thread, whose connections it may use
+            limit.give_up = self._give_up
+            self._journal.limits.watch(self._timeout + self._margin / 4)
         with _django.refusing_uncommitted_writes(self._uncommitted):
-            if not self._margin:
-                return function()
-            # The function stays in the handler's thread, whose connections it may use.
-            with timeouts.watching(self._name, self._timeout, self._margin / 4, self._give_up):
-                return function()
+            return function()
 
     def _uncommitted(self) -> Exception:
         return self._journal.fail(
@@ -194,58 +214,93 @@ class Step:
     def _give_up(self, error: Exception) -> None:
         """Count the attempt of a function that blocks the handler's thread, and suspend the task in the handler's place."""
         journal = self._journal
-        entry = drivers.run(self._fail_attempt(error))
-        with journal.lock:
-            journal.suspension = journal.suspension or journal.shielding({"entries": [entry["number"]], "first": True})
-        journal.store.suspend(journal.running.id, journal.running.token, journal.suspension)
+        journal.suspend([drivers.run(self._record_failure(error))], first=True)
+        journal.store.suspend(journal.running.id, journal.running.token, journal.suspension or {})
         journal.running._end("lease_lost")
 
     @contextmanager
-    def _executing(self) -> Iterator[None]:
-        """Surround the function, and note its error. With a policy, raise `AttemptError` instead."""
-        journal, name = self._journal, self._name
-        self._started, token = time.monotonic(), in_step.set((journal.branches, name))
+    def _executing(self) -> Iterator[Limit]:
+        """Surround the function. Keep its error for `_end`, unless the handler gets it unchanged."""
+        journal, name, limit = self._journal, self._name, Limit(self._name, self._timeout, not self._is_run)
+        self._started, self._error, tokens = time.monotonic(), None, (in_step.set((journal.branches, name)), _step_limit.set(limit))
+        with journal.lock:
+            journal.limits.running.add(limit)
+            journal.unrecorded[name] = [f for f in journal.failures.undecided.values() if f.deprecated]
         try:
-            with _trace.step_span(journal.running, name):
-                yield
+            try:
+                with _trace.step_span(journal.running, name):
+                    yield limit
+            finally:
+                in_step.reset(tokens[0])
+                _step_limit.reset(tokens[1])
+                with journal.lock:
+                    journal.limits.running.remove(limit)
+                if limit.abandoned_by:
+                    limit.abandoned_by.join()
+                    raise errors.Stopped("timeout")
         except BaseException as e:
-            failed = isinstance(e, (Exception, asyncio.CancelledError)) and not isinstance(e, (errors.Stopped, errors.Snooze))
-            failed = failed and not journal.running.stopped and e is not journal.broken
-            if failed and self._policy and isinstance(e, Exception):
-                raise retries.AttemptError(e) from None
+            ours = not journal.running.stopped and e is not journal.broken
+            failed = (
+                ours and isinstance(e, (Exception, asyncio.CancelledError)) and not isinstance(e, (errors.Stopped, errors.Snooze))
+            )
+            self._stopped = ours and limit.told
+            if isinstance(e, Exception) and (self._stopped or (failed and self._policy)):
+                self._error = e
+                return
             if failed:
-                journal.dependence.failed(name, e, time.monotonic() - self._started)
+                journal.failures.add(self._failure(e))
             journal.release("step", name)
             raise
-        finally:
-            in_step.reset(token)
+
+    def _failure(self, error: BaseException) -> Failure:
+        detail = (failures if self._is_run else details).encode(error)  # now, because the handler may change the error
+        return Failure(("step", self._name), error, not self._is_run, seconds=time.monotonic() - self._started, detail=detail)
 
     # After the function
 
-    def _succeed(self, value: Any) -> Operation[None]:
-        data = self._journal.encode("step", self._name, value, self._hint)
-        self.value = yield from record(self._journal, self._name, data, self._hint, seconds=time.monotonic() - self._started)
+    def _end(self) -> Operation[None]:
+        """Record the end of the function. Set the step's value or its wait, or raise its final failure."""
+        journal, error, seconds = self._journal, self._error, time.monotonic() - self._started
+        if error is None:
+            data = journal.encode("step", self._name, self._value, self._hint)
+            self._value = yield from record(journal, self._name, data, self._hint, seconds=seconds)
+            return
+        if self._stopped:
+            yield from self._interrupt(stopped=True, seconds=seconds)
+            raise error
+        entry = yield from self._record_failure(error)
+        # After a timeout, the next attempt raises the final failure, and has the whole timeout to compensate.
+        if entry["kind"] == "step" and not (self._margin and seconds >= self._timeout - self._margin / 4):
+            yield from self._raise(entry, cause=None if self._is_run else error)
+        self._wait = entry
 
-    def _fail_attempt(self, error: Exception) -> Operation[Message]:
-        """Record the failure of a step that has a policy. Return the entry to suspend on, or raise the final failure."""
-        journal, name, seconds = self._journal, self._name, time.monotonic() - self._started
-        assert self._policy is not None
+    def _record_failure(self, error: Exception) -> Operation[Message]:
+        """Return the sleep before the step's next attempt, or the entry of its final failure."""
+        journal, name, failure, policy = self._journal, self._name, self._failure(error), self._policy
+        assert policy is not None
         number = retries.failures_in(journal.entries.get(("step", name), {}).get("error", "")) + 1
-        if (delay := self._policy.delay(number, error)) is not None:
-            # The sleep comes first, because a failure without it is final.
-            sleep = {"kind": "sleep", "name": name + retries.SUFFIX, "seconds": delay}
-            [backoff] = yield from journal.write([sleep | {"forget": self._number_of("sleep", name + retries.SUFFIX)}])
-            write = {"kind": "step", "name": name, "error": failures.summary(error, retries.prefix(number)), "seconds": seconds}
-            yield from journal.write([write | {"forget": self._number_of("step", name)}])
-            return backoff
-        detail = details.encode(error)
-        write = yield from journal.with_codec(partial(journal.dependence.describe, name, error, detail, seconds, "by_operator"))
-        [entry] = yield from journal.write([write | {"forget": journal.remains_of(name)}])
-        if self._margin and seconds >= self._timeout - self._margin / 4:
-            return entry  # the next attempt raises the failure, and has the whole timeout to compensate
-        final = failures.replay(name, failures.summary(error), True, detail)
-        journal.dependence.deliver(entry, final)
-        raise final from error
+        if self._is_run:  # the handler never gets the traceback
+            log.warning(
+                "step %r of task %s failed, attempt %d of %d", name, journal.running.id, number, policy.max_attempts, exc_info=error
+            )
+        if (delay := policy.delay(number, error)) is None or self._is_final(error):
+            write = yield from journal.with_codec(partial(journal.failures.describe, failure, "by_operator"))
+            return (yield from journal.write_result(write))
+        # The sleep comes first, because a failure without it is final.
+        sleep = {"kind": "sleep", "name": name + retries.SUFFIX, "seconds": delay}
+        [backoff] = yield from journal.write([sleep | {"forget": self._number_of("sleep", name + retries.SUFFIX)}])
+        write = journal.step_write(
+            name, self._is_run, error=failures.summary(error, retries.prefix(number)), seconds=failure.seconds
+        )
+        yield from journal.write([write | {"forget": self._number_of("step", name)}])
+        return backoff
+
+    def _is_final(self, error: Exception) -> bool:
+        """Report whether the call lists an error as final, or uses the attempts of a task whose `retry_on` excludes it."""
+        excluded = (
+            self._options[0] is None and not isinstance(error, errors.StepTimeout) and not self._journal.running._retries(error)
+        )
+        return excluded or any(isinstance(e, self._final) for e in stacks.causes(error))
 
     def _number_of(self, kind: str, name: str) -> list[int]:
         return [entry["number"]] if (entry := self._journal.entries.get((kind, name))) else []
@@ -254,13 +309,10 @@ class Step:
 def record(journal: Journal, name: str, data: bytes, hint: Any, **fields: Any) -> Operation[Any]:
     """Record a step's value, and return the value that a replay will return."""
     try:
-        write = (yield from journal.seal("step", name, data)) | fields
-        entry = None
+        sealed, entry = (yield from journal.seal("step", name, data)), None
         while entry is None or entry["state"] == "failed":  # another branch may be recording the previous failure
-            [entry] = yield from journal.write([write | {"forget": journal.remains_of(name)}])
+            entry = yield from journal.write_result(journal.step_write(name, False, value=sealed, **fields))
     except BaseException:
         journal.release("step", name)
         raise
-    if entry["value"] == write["value"]:
-        return stored.decode(data, hint)
-    return (yield from journal.value(entry, hint))
+    return (yield from journal.order.deliver([entry], journal.value(entry, hint, data if entry["value"] == sealed else None)))

@@ -1,76 +1,211 @@
-"""Records the error of a step, and restores it so that the same `except` clause catches it in later attempts."""
+"""The failures that a handler receives. One stands as soon as the handler starts anything new, in any branch."""
 
 from __future__ import annotations
 
 import asyncio
-import functools
 import json
+import shlex
+from base64 import b64encode
+from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from rowlock import _text
-from rowlock._steps import details
-from rowlock.errors import Permanent, RetryAfter, Snooze, StepFailed, Stopped
+from rowlock._exchange import Message
+from rowlock._steps import drivers, retries, stacks
+from rowlock._steps.drivers import Operation
+from rowlock.errors import Permanent, StepFailed, StepTimeout, Stopped
+
+if TYPE_CHECKING:
+    from rowlock._steps.journal import Journal, Key
 
 MAX_ERROR = 4 << 10
-CANCELLED = details.path_of(asyncio.CancelledError)
-"""The start of the error of a step that the handler cancelled."""
+MAX_STORED = 16 << 10
+MAX_DETAIL = MAX_STORED - 512  # leaves room for encryption
 
 
 class FinalFailure(StepFailed, Permanent):
-    """The failure of a step with `max_attempts`, which every attempt of the task replays."""
+    """The failure of a step that is not retried, which every attempt of the task replays."""
+
+
+class NotCancelledAgain(StepFailed, asyncio.TimeoutError):
+    """The error of a step that the handler once cancelled, and now does not. Most often, `wait_for` did that."""
 
 
 class JournalChanged(Stopped):
     """A repair has undone a failure that the handler has seen. The task is released, and starts again."""
 
 
+def path_of(cls: type) -> str:
+    """Return the name of a class, as a traceback shows it."""
+    return cls.__qualname__ if cls.__module__ == "builtins" else f"{cls.__module__}.{cls.__qualname__}"
+
+
+def message_of(e: BaseException) -> str:
+    """Return the message of an exception, even if its own __str__ fails."""
+    with suppress(Exception):
+        return str(e)
+    return ""
+
+
 def summary(e: BaseException, prefix: str = "") -> str:
     """Return the last line of an exception's traceback, such as `shop.errors.Declined: no funds`."""
-    text, path = details.message_of(e), details.path_of(type(e))
+    text, path = message_of(e), path_of(type(e))
     return _text.truncate(prefix + (f"{path}: {text}" if text else path), MAX_ERROR)
 
 
-def replay(name: str, recorded: str, final: bool = False, detail: bytes = b"") -> Exception:
-    """Return the exception for a recorded failure: the original, or if it is final, a `StepFailed` that the original caused."""
-    try:
+def encode(error: BaseException) -> bytes:
+    """Return the plain data of an error, in at most `MAX_DETAIL` bytes."""
+    e: Any = error.__cause__ or error if type(error) is Permanent else error
+    failure = {"type": type(e).__name__[:200], "message": message_of(error) or message_of(e), "code": "", "details": None}
+    with suppress(Exception):
+        if isinstance(code := "timeout" if isinstance(e, StepTimeout) else e.code, (str, int)) and type(code) is not bool:
+            failure["code"] = (str.__str__(code) if isinstance(code, str) else str(int(code)))[:200]
+    with suppress(Exception):
+        if len(data := json.dumps({"failure": failure | {"details": e.details}}, allow_nan=False)) <= MAX_DETAIL:
+            return data.encode()
+    while len(data := json.dumps({"failure": failure})) > MAX_DETAIL:
+        failure["message"] = (text := str(failure["message"]))[: len(text) // 2]
+    return data.encode()
+
+
+def decode(name: str, recorded: str, detail: bytes) -> StepFailed:
+    """Return the error of `steps.run` for a recorded failure. The detail may be that of `steps.step`, or be missing."""
+    path, _, text = recorded.partition(": ")
+    failure: Any = {"type": path, "message": text} if text or " " not in path else {"message": recorded}
+    with suppress(Exception):
         described = json.loads(detail)
-        original = details.rebuild(described, name)
-    except Exception:  # there is no detail, or another SDK wrote it
-        return _step_failed(name, recorded, final)
-    if not final:
-        return original
-    error = _step_failed(name, recorded, final)
-    args = error.args
-    details.restore_fields(error, described)
-    error.args, error.name, error.__cause__ = args, name, original
+        failure |= described.get("failure", described)
+    kind, message = str(failure.get("type", "")).rpartition(".")[2], str(failure["message"])
+    error = FinalFailure(": ".join(filter(None, (f"step {name!r} failed", kind, message))), name=name)
+    error.message, error.error_type = message, kind
+    error.code, error.details = str(failure.get("code", "timeout" if kind == "StepTimeout" else "")), failure.get("details")
     return error
 
 
-def not_cancelled_again(name: str) -> Exception:
-    """Return the error of a step that the handler once cancelled, and now does not. Most often, `wait_for` did that."""
-    text = f"the handler cancelled step {name!r} in an earlier attempt"
-    return _step_failed(name, f"{details.path_of(asyncio.TimeoutError)}: {text}", False)
+@dataclass(eq=False)
+class Failure:
+    """The error of a step, child or wait that was raised in the handler."""
+
+    key: Key
+    error: BaseException
+    deprecated: bool = False
+    """The rules of `steps.step` decide whether it stands."""
+    number: int = 0
+    """That of its entry, or 0 while it is not recorded."""
+    stands: bool = False
+    seconds: float = 0.0
+    detail: bytes = b""
+    receiver: object = None
+    """The thread or asyncio task that received it."""
+    followed_by: str = ""
+    """The operation that makes a deprecated failure stand."""
 
 
-def _step_failed(name: str, recorded: str, final: bool) -> StepFailed:
-    """Return a `StepFailed` that, if possible, is also an instance of the original class."""
-    path, _, text = recorded.partition(": ")
-    base = FinalFailure if final else StepFailed
-    with suppress(Exception):  # the class is gone, is final, or cannot be created without its arguments
-        if "<locals>" not in path:
-            cls = _replay_class(base, details.find(path))
-            error: StepFailed = cls.__new__(cls)
-            error.args, error.name = (text,), name
-            return error
-    return base(recorded, name=name)
+class Failures:
+    """The failures that one attempt has seen. The journal's lock guards it."""
 
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
+        self.seen: dict[Key, Failure] = {}
+        self.undecided: dict[Key, Failure] = {}
+        """Those that do not stand."""
+        self._writing: Future[Any] | None = None
 
-@functools.lru_cache(256)
-def _replay_class(base: type, original: type) -> Any:
-    if not issubclass(original, Exception) or issubclass(original, (RetryAfter, Snooze, Stopped)):  # workers read their attributes
-        raise TypeError(original)
-    names = {"__module__": original.__module__, "__qualname__": original.__qualname__}
-    # The original's own methods may need the attributes that its __init__ sets.
-    methods = {"__str__": Exception.__str__, "__repr__": Exception.__repr__, "__getattr__": details.not_recorded}
-    return type(original.__name__, (base, original), names | methods | {"__new__": original.__new__})
+    def add(self, failure: Failure) -> None:
+        """Note a failure that is raised in the caller. One without an entry is recorded only if the attempt continues."""
+        with self._journal.lock:
+            self.drop(failure.key)
+            self.seen[failure.key], failure.receiver = failure, drivers.caller()
+            if not failure.stands:
+                self.undecided[failure.key] = failure
+
+    def deliver(self, entry: Message, error: BaseException, deprecated: bool = False, stands: bool = False) -> None:
+        """Note that the failure of an entry is raised in the caller."""
+        if (key := (entry["kind"], entry["name"])) not in self.seen or key[0] == "step":
+            self.add(Failure(key, error, deprecated, entry["number"], stands or not entry.get("provisional")))
+
+    def drop(self, key: Key) -> None:
+        """Forget a failure, because its step runs again or its entry is removed."""
+        with self._journal.lock:
+            self.seen.pop(key, None)
+            self.undecided.pop(key, None)
+
+    def settle(self, new: bool = False, retried: str = "") -> Operation[None]:
+        """Make durable what the next operation may depend on. `new` means that it will add an entry."""
+        return self.write(
+            lambda f: bool(not f.number or f.followed_by or (new and not f.deprecated)) and f.key != ("step", retried)
+        )
+
+    def write(self, is_due: Callable[[Failure], bool]) -> Operation[None]:
+        """Record the selected failures, and confirm those that are still selected when they have an entry."""
+        journal = self._journal
+        while self.undecided or self._writing:
+            with journal.lock:
+                due = []
+                if self._writing is None:
+                    due = [f for f in self.undecided.values() if is_due(f)]
+                    if not due:
+                        return
+                    self._writing = journal.request()
+                writing = self._writing
+            if due:  # in the background, because other branches rely on it even if the caller is cancelled
+                journal.store.submit(partial(drivers.run, self._record(due)), partial(self._recorded, writing))
+            yield writing
+
+    def _recorded(self, writing: Future[Any], result: Any) -> None:
+        with self._journal.lock:
+            self._writing = None
+            if isinstance(result, Exception):
+                self._journal.fail(result)
+            self._journal.resolve(writing, result)
+
+    def _record(self, due: list[Failure]) -> Operation[None]:
+        new, confirmed = [f for f in due if not f.number], [f for f in due if f.number]
+        writes = [self.describe(f, "never" if f.followed_by else "by_retry") for f in new]
+        if confirmed:
+            writes.append({"confirm": [f.number for f in confirmed]})
+        entries = yield from self._journal.write(writes)
+        with self._journal.lock:
+            for f, entry in zip(new, entries, strict=False):
+                f.number, f.stands = entry["number"], not entry.get("provisional")
+            for f in confirmed:
+                f.stands = True
+            self.undecided = {key: f for key, f in self.undecided.items() if not f.stands}
+
+    def describe(self, f: Failure, reopen: str) -> Message:
+        """Return the write that records a step's failure. It uses the codec."""
+        journal, name = self._journal, f.key[1]
+        write = journal.step_write(name, not f.deprecated, error=summary(f.error), seconds=f.seconds)
+        if journal.level >= 6:
+            write["reopen"] = reopen
+            if len(sealed := journal.store.codec.encode(f"step:{name}", f.detail)) <= MAX_STORED:
+                write["error_detail"] = b64encode(sealed).decode()
+        return write
+
+    def standing_cause(self, error: BaseException) -> Failure | None:
+        """Return the step whose standing failure is an error or caused it."""
+        causes = {id(e) for e in stacks.causes(error)}
+        return next((f for f in list(self.seen.values()) if f.stands and f.key[0] == "step" and id(f.error) in causes), None)
+
+    def why_no_retry(self, error: BaseException) -> str:
+        """Explain why a retry would end with the same error, or return an empty string if it may not."""
+        journal = self._journal
+        with journal.lock:
+            if (cause := self.standing_cause(error)) is None or any(f.key[0] == "step" for f in self.undecided.values()):
+                return ""
+            if any(key[0] == "step" and e.get("provisional") and key not in self.seen for key, e in journal.entries.items()):
+                return ""
+            name = cause.key[1]
+            later = (e for e in journal.entries.values() if e["number"] > cause.number and e["name"] != name + retries.SUFFIX)
+            last = max(later, key=lambda e: e["number"], default=None)  # earlier entries may belong to other branches
+            work = cause.followed_by or (f"{last['kind']} {last['name']!r}" if last else "other work")
+        advice = " To retry a step before the handler sees its error, use steps.run, or the worker setting step_as_run."
+        return (
+            f"step {name!r} is not retried, because {work} followed its failure and stays in effect.{advice * cause.deprecated} "
+            "Enqueue a new task to start over, or, only if that work undid no earlier step, use: "
+            f"rowlock task retry {journal.running.id} {'--only-step' if journal.level >= 6 else '--from-step'} {shlex.quote(name)}"
+        )

@@ -10,16 +10,18 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, NoReturn, TypeVar, cast
 
 from rowlock import _fork, errors
 from rowlock._exchange import Message
-from rowlock._steps import drivers, failures, retries, stacks
+from rowlock._steps import deprecated, drivers, retries, stacks
 from rowlock._steps.branches import Branches, in_step
-from rowlock._steps.dependence import Dependence
-from rowlock._steps.drivers import Operation
-from rowlock._steps.replay import Replay
+from rowlock._steps.drivers import Event, Operation
+from rowlock._steps.failures import Failure, Failures, JournalChanged
+from rowlock._steps.replay import Order, Replay
 from rowlock._steps.store import Store, Write
+from rowlock._steps.timeouts import Limits
+from rowlock._steps.waiting import Waits
 from rowlock._values import stored
 from rowlock.keyring import UnreadableError
 from rowlock.running import RunningTask, _current, now
@@ -52,21 +54,6 @@ def current() -> Journal:
     return running._journal
 
 
-class _Event:
-    """Wakes the operations that wait for something. The journal's lock guards it."""
-
-    _future: Future[Any] | None = None
-
-    def future(self) -> Future[Any]:
-        self._future = self._future or drivers.new_future()
-        return self._future
-
-    def wake(self) -> None:
-        if (future := self._future) is not None:
-            self._future = None
-            future.set_result(None)
-
-
 class Journal:
     """Safe for use by many threads and event loops. Entries are replaced and never changed, because the cache shares them."""
 
@@ -76,8 +63,8 @@ class Journal:
         self.lock = threading.RLock()
         self.entries: dict[Key, Message] = {}
         self.branches = running._branches or Branches()
-        self.dependence = Dependence(self)
-        self.replay = Replay(self, {})
+        self.failures, self.replay, self.order = Failures(self), Replay(self, {}), Order(self)
+        self.waits, self.limits = Waits(self), Limits(self)
         self.suspension: Message | None = None
         """Once it is set, it is the outcome of the attempt."""
         self.unwinding: BaseException | None = None
@@ -95,12 +82,17 @@ class Journal:
         """The last finished entry that this attempt has recorded."""
         self.given: set[int] = set()
         """The signals whose payloads the handler has."""
-        self.waits: dict[object, tuple[list[int], bool]] = {}
+        self.unrecorded: dict[str, list[Failure]] = {}
+        """The steps that have started and have no record, with the undecided failures of `steps.step` that preceded them."""
+        self.began = False
+        """The attempt has started something new."""
+        self.held: dict[str, Callable[[], Operation[None]]] = {}
+        """The writes of checkpoints whose saves may repeat those of an earlier attempt."""
         self.active = 0
         """The number of operations, without those that wait for entries."""
         self.changes = 0
         """How often `active` has changed."""
-        self.idle, self.progressed, self.wait_ended = _Event(), _Event(), _Event()
+        self.idle, self.progressed = Event(), Event()
         self._lease = lease
         self._page: Message | None = lease.get("journal") or {}  # until all pages are loaded
         self._iterations: dict[str, int] = dict(self._page.get("iterations") or {})
@@ -131,7 +123,7 @@ class Journal:
                 if self.running.stopped:  # an async handler is cancelled
                     self.fail(errors.Stopped(self.running.stopped))
             elif not isinstance(e, catchable) and not (self._closed and isinstance(e, errors.Stopped)):
-                own = self.dependence.seen.get(("step", step)) if isinstance(step, str) else None
+                own = self.failures.seen.get(("step", step)) if isinstance(step, str) else None
                 if own is None or own.error is not e:
                     self.fail(e)
             raise
@@ -139,8 +131,10 @@ class Journal:
             with self.lock:
                 self.active -= 1
                 self.changes += 1
+                self.order.release()
                 if not self.active:
                     self.idle.wake()
+                    self.waits.wake()
 
     def fail(self, error: Exception) -> Exception:
         """End the attempt with an error even if the handler catches it, and return the error.
@@ -158,9 +152,16 @@ class Journal:
         if self.running.stopped:
             raise self.fail(errors.Stopped(self.running.stopped))
 
-    def shielding(self, suspension: Message) -> Message:
-        """Return a suspension that a graceful cancellation does not interrupt if a `shield` block is open."""
-        return suspension | {"shielded": True} if self.shields and self.level >= 6 else suspension
+    def suspend(self, entries: Sequence[Message], first: bool) -> None:
+        """End the attempt with a suspension, which a graceful cancellation does not interrupt if a `shield` block is open."""
+        with self.lock:
+            shielded = {"shielded": True} if self.shields and self.level >= 6 else {}
+            self.suspension = self.suspension or {"entries": sorted({e["number"] for e in entries}), "first": first, **shielded}
+            self._wake_all()
+
+    def has_ended(self) -> bool:
+        """Report whether the handler can start no more work."""
+        return bool(self.suspension or self.broken or self._closed or self.running.stopped)
 
     def check_open(self) -> None:
         """Raise unless an operation may start."""
@@ -183,23 +184,38 @@ class Journal:
 
     def prepare(self, operation: str, retried: str = "") -> Operation[None]:
         """Load the journal, and record the failures that an operation may depend on."""
-        self.dependence.follow(operation)
+        with self.lock:
+            self.branches.enter()
+        deprecated.follow(self, operation)
         if self._page is not None:
             yield from self.load()
-        yield from self.dependence.settle(retried=retried)
+        yield from self.failures.settle(retried=retried)
+
+    def begin(self) -> Operation[None]:
+        """Prepare for something new: deliver the results that are due, and make what the handler has seen and saved durable."""
+        yield from self.order.admit()
+        self.began = True
+        yield from self._flush()
+        yield from self.failures.settle(new=True)
+
+    def _flush(self) -> Operation[None]:
+        with self.lock:
+            held, self.held = self.held, {}
+        for write in held.values():
+            yield from write()
 
     def replayed(self, kind: str, name: str) -> Message | None:
         """Claim and return an entry that is done, if that needs no operation. A resume spends most of its time here."""
-        if self._page is not None or self.dependence.undecided or in_step.get() or type(name) is not str:
+        if self._page is not None or self.failures.undecided or in_step.get() or type(name) is not str:
             return None
         key = kind, name
         with self.lock:
             entry = self.entries.get(key)
             if entry is None or entry["state"] != "done" or key in self._claimed or self.running.stopped:
                 return None
+            if (kind == "signal" and not entry.get("position")) or not self.order.takes_next(entry):
+                return None
             if kind == "signal":
-                if not entry.get("position"):
-                    return None
                 self.given.add(entry["number"])
             self.check_open()
             self.changes += 1
@@ -242,7 +258,8 @@ class Journal:
                     writes = yield from self.with_codec(lambda: [{"kind": kind, "name": n, **fields(n)} for n in missing])
                     if kind == "child":
                         yield from self.replay.pass_barrier()
-                    yield from self.dependence.settle(recording=True)
+                    yield from self.begin()
+                    self.order.expect(drivers.caller())
                     entries.update(zip(missing, (yield from self.write(writes)), strict=True))
             except BaseException:
                 for name in entries:
@@ -264,10 +281,20 @@ class Journal:
             entries.append((yield future))
         return entries
 
-    def remains_of(self, step: str) -> list[int]:
-        """Return the numbers of a step's recorded failure and of the sleep before its retry."""
-        entries = self.entries.get(("step", step)), self.entries.get(("sleep", step + retries.SUFFIX))
-        return [e["number"] for e in entries if e is not None and (e["kind"] == "sleep" or e["state"] == "failed")]
+    def write_result(self, write: Message) -> Operation[Message]:
+        """Make a write whose entry the handler gets in its turn."""
+        self.order.expect(drivers.caller())
+        return (yield from self.write([write]))[0]
+
+    def step_write(self, name: str, run: bool, **fields: Any) -> Message:
+        """Return a write for a step, which replaces its recorded failure and the sleep before its retry."""
+        entries = self.entries.get(("step", name)), self.entries.get(("sleep", name + retries.SUFFIX))
+        forget = [e["number"] for e in entries if e is not None and (e["kind"] == "sleep" or e["state"] == "failed")]
+        return {"kind": "step", "name": name, "forget": forget, **fields} | ({"run": True} if run and self.level >= 7 else {})
+
+    def holds(self, entry: Message) -> bool:
+        """Report whether an entry has not been forgotten."""
+        return bool(self.entries.get((entry["kind"], entry["name"]), {}).get("number") == entry["number"])
 
     def forgetting(self, prefix: str, keep: Key) -> Message:
         """Return the fields of a write that removes the entries with a prefix, and loses no signal."""
@@ -291,10 +318,20 @@ class Journal:
             iteration = max((n for prefix, n in self._iterations.items() if name.startswith(prefix)), default=0)
         return f"{self._lease.get('key_prefix') or self.running.id}{f'.{iteration}' if iteration else ''}/{name}"
 
-    def interruption(self, entry: Message) -> Exception:
-        """Return the error for the entry at which a graceful cancellation is delivered."""
-        self.cancelled = True
-        return errors.TaskCancelled(f"the task was cancelled at {entry['kind']} {entry['name']!r}")
+    # Graceful cancellation
+
+    def request_cancellation(self, requested: bool = True) -> None:
+        """Note whether a cancellation waits to be delivered, and if so, stop the running steps."""
+        with self.lock:
+            self.cancel_requested = requested and not self.cancelled
+            if self.cancel_requested:
+                self.limits.cancel()
+
+    def interruption(self, entry: Message) -> Operation[NoReturn]:
+        """Raise the cancellation in the turn of the entry at which it is delivered."""
+        self.cancelled, self.cancel_requested = True, False
+        yield from self.order.deliver([entry])
+        raise errors.TaskCancelled(f"the task was cancelled at {entry['kind']} {entry['name']!r}")
 
     # Values
 
@@ -312,16 +349,16 @@ class Journal:
             )
         return data
 
-    def seal(self, kind: str, name: str, data: bytes) -> Operation[Message]:
-        """Return the write that stores encoded data."""
+    def seal(self, kind: str, name: str, data: bytes) -> Operation[str]:
+        """Return the value of a write that stores encoded data."""
         if data:
             data = yield from self.with_codec(partial(self.store.codec.encode, f"{kind}:{name}", data))
-        return {"kind": kind, "name": name, "value": b64encode(data).decode()}
+        return b64encode(data).decode()
 
-    def value(self, entry: Message, hint: Any) -> Operation[Any]:
-        """Return the decoded value of an entry that is done."""
+    def value(self, entry: Message, hint: Any, data: bytes | None = None) -> Operation[Any]:
+        """Return the decoded value of an entry that is done. The caller may know its `data`."""
         try:
-            return self.decode(entry, (yield from self.data(entry)), hint)
+            return self.decode(entry, (yield from self.data(entry)) if data is None else data, hint)
         except Exception as e:
             self.fail(e)
             raise
@@ -359,24 +396,31 @@ class Journal:
         with self.lock:
             self._closed = True
             self._wake_all()
-            idle = self.idle.future() if self.active and not self.running.stopped else None
-        while idle is not None:
-            yield idle
+        while True:
             with self.lock:
-                idle = self.idle.future() if self.active and not self.running.stopped else None
+                if not self.active or self.running.stopped:
+                    break
+                idle = self.idle.future()
+            yield idle
         with self.lock:
             requests = list(self._requests)
+            if self.limits.timer:
+                self.limits.timer.cancel()
         for request in requests:
             with suppress(Exception):
                 yield request
         if self.unwinding is not None and any(e is self.unwinding for e in stacks.causes(error)):
             self.suspension = None  # the handler was only waiting for its threads before raising this
         broken = self.broken
+        if ends_well := self.suspension is not None or (broken is None and (error is None or self.is_cancellation(error))):
+            yield from self._flush()
         with suppress(Exception):  # nothing depends on these failures yet, so the next attempt may run their steps
-            if self.suspension is not None or (broken is None and (error is None or self.is_cancellation(error))):
-                yield from self.dependence.settle()
-            elif not self.running.stopped and not isinstance(broken or error, (errors.Snooze, failures.JournalChanged)):
-                yield from self.dependence.record_possible_compensations()
+            if ends_well:
+                yield from self.failures.settle()
+            if not isinstance(broken or error, JournalChanged):
+                yield from deprecated.finish(
+                    self, not (ends_well or self.running.stopped or isinstance(broken or error, errors.Snooze))
+                )
         self.broken = broken
         cancelled = self.running.stopped and isinstance(error, asyncio.CancelledError)
         if self.broken is not None and self.broken is not error and not cancelled:
@@ -398,7 +442,7 @@ class Journal:
                     self.resolve(future, errors.Stopped(self.running.stopped))
 
     def _wake_all(self) -> None:
-        for event in (self.idle, self.progressed, self.wait_ended):
+        for event in (self.idle, self.progressed, *self.waits.all, *filter(None, (ticket[2] for ticket in self.order.queue))):
             event.wake()
 
     # Requests
@@ -430,7 +474,7 @@ class Journal:
         """Stop the handler if an error shows that the lease is lost."""
         reason = e.reason if isinstance(e, errors.RowlockError) else ""
         if reason == "journal_changed":
-            return failures.JournalChanged(reason)
+            return JournalChanged(reason)
         if reason not in ("stale_token", "not_found"):
             return e
         self.running._end("lease_lost")
@@ -469,6 +513,7 @@ class Journal:
         self.entries = {(e["kind"], e["name"]): e for e in page.get("entries") or ()}
         self._iterations |= page.get("iterations") or {}
         self.replay = Replay(self, self.entries)
+        self.order.load(page.get("entries") or [])
         self._page = None
 
     def _written(self, write: Message, future: Future[Any], result: Any) -> None:
@@ -477,7 +522,7 @@ class Journal:
             self.resolve(future, self._as_stop(result))
             return
         with self.lock:
-            self.cancel_requested = bool(result.get("cancel_requested"))
+            self.request_cancellation(bool(result.get("cancel_requested")))
             self.pause = result.get("pause_seconds") or self.pause
             if "forget_prefix" in write:
                 self._iterations[write["forget_prefix"]] = result.get("iteration", 0)
@@ -500,12 +545,15 @@ class Journal:
             self.replay.unreached.pop(key, None)
             if write.get("kind") == "checkpoint":
                 self._claimed.discard(key)
-                self.dependence.drop(key)
+                self.failures.drop(key)
         self.progressed.wake()
 
     def _store(self, entry: Message, write: Message, result: Message) -> Message:
         key = entry["kind"], entry["name"]
         known = self.entries.get(key, {})
+        if key[0] == "step":
+            self.unrecorded.pop(key[1], None)
+            entry |= {field: write[field] for field in ("error", "error_detail") if field in write}
         if entry.get("value_omitted") and key[0] != "child":
             entry["value"] = write.get("value") or known.get("value")
             if not entry["value"] and key[0] == "signal" and entry["state"] == "done":

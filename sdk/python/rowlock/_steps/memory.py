@@ -45,7 +45,7 @@ class Journals:
         entries, j = [e for e in self.page(task_id) if e["kind"] != "message"], self._journals[task_id]
         j.awaited = []
         journal = {"entries": entries, "iterations": j.iterations}
-        return {"journal": journal, "feature_level": 6, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
+        return {"journal": journal, "feature_level": 7, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
 
     # Writes
 
@@ -57,7 +57,11 @@ class Journals:
             if any(e["state"] in ("pending", "done") for e in confirmed):
                 return {"error": {"code": 9, "reason": "journal_changed", "message": "a repair has changed the journal"}}
             j.confirm(confirmed)
-            if w.get("interrupt") and (not j.cancel_requested or j.may_be_compensating(w.get("forget", ()))):
+            if (
+                w.get("interrupt")
+                and not w.get("stopped")
+                and (not j.cancel_requested or j.may_be_compensating("run" in w, w.get("forget", ())))
+            ):
                 return {"cancel_requested": j.cancel_requested}
             result = self._apply(j, w)
             j.update()
@@ -72,7 +76,7 @@ class Journals:
     def _apply(self, j: MemoryJournal, w: Message) -> Message:
         key = w.get("kind", ""), w.get("name", "")
         position = j.entries.get(key, {}).get("position", 0)
-        for e in j.numbered(w.get("cancel", ())):
+        for e in j.numbered(() if w.get("interrupt") else w.get("cancel", ())):
             if e["kind"] == "signal" and e["state"] == "done":
                 j.take_back(e)
             j.abandon([e])
@@ -89,6 +93,10 @@ class Journals:
         elif old is not None and (key[0] != "checkpoint" or w["revision"] <= old["revision"]):
             if key[0] == "checkpoint" and forgotten and not j.repeats:
                 j.repeats, j.progressed = True, False
+            if old["state"] == "pending":  # a worker asks again at a deadline, and real time passes while a step runs
+                for e in [old, *j.numbered(old.get("candidates", ()))]:
+                    if "due" in e and e["deadline"] <= self.clock.stamp():
+                        e["due"] = min(e["due"], self.clock.now)
             if not position:
                 old["position"] = j.last = j.last + 1
             return {"entry": old, "existing": True}
@@ -103,8 +111,10 @@ class Journals:
     def _fill(self, j: MemoryJournal, entry: Message, w: Message) -> None:
         kind, now = entry["kind"], self.clock.now
         entry |= {field: w[field] for field in ("mailbox", "candidates", "keep") if field in w}
+        if kind == "step":
+            entry["started_at"] = self.clock.stamp(-w.get("seconds", 0.0))
         if w.get("interrupt"):
-            j.interrupt([entry])
+            j.interrupt([entry, *(e for e in j.numbered(w.get("cancel", ())) if e["state"] == "pending")])
         elif kind == "child":
             result = self._spawn(w["task_id"], w["child"])
             if "error" in result:
@@ -117,13 +127,16 @@ class Journals:
                 key = j.key_prefix or w["task_id"], iteration, w["name"]
                 self.of(result["task_id"]).key_prefix = self._child_prefixes.setdefault(key, result["task_id"])
         elif kind in ("step", "checkpoint"):
-            fields = {field: w[field] for field in ("value", "error", "error_detail", "reopen", "revision") if field in w}
+            fields = {field: w[field] for field in ("value", "error", "error_detail", "reopen", "revision", "run") if field in w}
             j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)
             if kind == "checkpoint":
                 j.progressed, j.repeats = True, False
         elif kind == "sleep" or w.get("seconds"):
             due = (datetime.fromisoformat(w["until"]) - self.clock.start).total_seconds() if "until" in w else now + w["seconds"]
-            entry |= {"due": max(due, now), "deadline": self.clock.text(max(due, now))}
+            entry |= {
+                "due": max(due, now),
+                "deadline": self.clock.text(max(due, now)) if "until" in w else self.clock.stamp(w["seconds"]),
+            }
 
     def _refusal(self, j: MemoryJournal, w: Message) -> Message | None:
         child = w.get("child", {})

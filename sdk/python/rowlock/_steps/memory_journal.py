@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import math
+import time
 from base64 import b64encode
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -19,18 +20,23 @@ _CONTENT = ("value", "origin", "starts")  # the fields that move with a message
 
 
 class Clock:
-    """Time that only tests move."""
+    """Time that only tests move. Timestamps also include the real time that handlers take, which orders their results."""
 
     def __init__(self, start: datetime) -> None:
         self.start = start
         self.now = 0.0
         """Seconds since the start."""
+        self.began = time.monotonic()
         self.events = itertools.count(1)
         """Orders what happens at the same time."""
 
     def text(self, seconds: float) -> str:
         """Return a timestamp of the API."""
         return (self.start + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+
+    def stamp(self, seconds: float = 0.0) -> str:
+        """Return the timestamp of an entry, for a time relative to now."""
+        return self.text(self.now + time.monotonic() - self.began + seconds)
 
 
 def is_unreceived(e: Message) -> bool:
@@ -88,7 +94,7 @@ class MemoryJournal:
         self.last += 1
         entry = {"number": self.last, "kind": kind, "name": name, "state": "pending", "begun": next(self._clock.events)}
         self.entries[kind, str(self.last) if kind == "message" else name] = entry
-        entry["started_at"] = self._clock.text(self._clock.now)
+        entry["started_at"] = self._clock.stamp()
         if kind != "child":
             self._open.append(entry)
         return entry
@@ -107,7 +113,7 @@ class MemoryJournal:
         """End a pending entry. The caller calls `update` afterwards."""
         event, at = next(self._clock.events), min(self._clock.now, entry.get("due", math.inf))
         provisional = state in ("failed", "timed_out") and entry["kind"] != "step"
-        entry |= {"state": state, "ended": (at, event), "finished_at": self._clock.text(at + event / 1e6)}
+        entry |= {"state": state, "ended": (at, event), "finished_at": min(self._clock.stamp(), entry.get("deadline", "~"))}
         entry |= {"provisional": provisional, **fields}
         if state == "done" and entry.get("position") and entry["kind"] != "checkpoint" and not entry["name"].endswith(SUFFIX):
             self.progressed |= not self.repeats or entry["kind"] == "signal"
@@ -198,8 +204,8 @@ class MemoryJournal:
         if sum(e["kind"] == "step" and bool(e.get("provisional")) for e in self.entries.values()) == 1:
             self.remove(e for e in reopened if e["number"] == latest)
 
-    def may_be_compensating(self, ignored: Iterable[int] = ()) -> bool:
-        """Report whether no checkpoint, and no sleep or signal that ended well, has followed some failure."""
+    def may_be_compensating(self, run: bool, ignored: Iterable[int] = ()) -> bool:
+        """Report whether no checkpoint, and no sleep or signal that ended well, has followed a failure that protects a step."""
         entries, ignored = self.entries.values(), set(ignored)
         done = [e for e in entries if e["state"] == "done" and e.get("position") and not _is_backoff(e)]
         passed = [e for e in done if e["kind"] in ("checkpoint", "sleep", "signal")]
@@ -208,23 +214,25 @@ class MemoryJournal:
         return any(
             e["number"] > reached and ("sleep", e["name"] + SUFFIX) not in self.entries
             if e["kind"] == "step"
-            else e["ended"][1] > begun
+            else e["ended"][1] > begun and not run
             for e in entries
-            if e["state"] in ("failed", "timed_out") and e["number"] not in ignored
+            if e["state"] in ("failed", "timed_out") and e["number"] not in ignored and not e.get("run")
         )
 
     def interruptible(self) -> list[Message]:
         """Return the watched entries to which a cancellation may be delivered."""
-        compensating = self.may_be_compensating()
-        return [e for e in self.watched() if not (compensating and _is_backoff(e))]
+        protected = [self.may_be_compensating(run) for run in (False, True)]
+        return [e for e in self.watched() if not ((step := self._retried(e)) and protected[step.get("run", False)])]
+
+    def _retried(self, entry: Message) -> Message | None:
+        return self.entries.get(("step", entry["name"].removesuffix(SUFFIX))) if _is_backoff(entry) else None
 
     def interrupt(self, entries: list[Message]) -> None:
         """Deliver the graceful cancellation to entries. A step that waits for its retry takes the place of its sleep."""
         for entry in entries:
-            step = self.entries.get(("step", entry["name"].removesuffix(SUFFIX)))
-            if entry["kind"] == "sleep" and entry["name"].endswith(SUFFIX) and step is not None:
+            if step := self._retried(entry):
                 self.remove([entry])
                 step |= {"state": "cancelled", "interrupted": True}
             self.abandon([entry], gracefully=True)
             entry["interrupted"] = True
-        self.delivered = self.last + 1
+        self.delivered = self.delivered or self.last + 1

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from rowlock import errors
 from rowlock.errors import Duration
 from rowlock.options import BackoffPolicy, _backoff
+from rowlock.running import RunningTask
 
 SUFFIX = " (retry)"
 SHORTEST_DELAY, LONGEST_DELAY = 0.001, 100 * 365 * 86400.0
@@ -58,24 +59,23 @@ class Policy:
         return min(grown, self.maximum_seconds or 3600.0) * random.uniform(0.5, 1)
 
 
-def policy(name: str, max_attempts: int | None, backoff: BackoffPolicy | Sequence[Duration] | None) -> Policy | None:
-    """Validate the options of a step. Return None if it has no retries of its own."""
+def policy(
+    name: str, max_attempts: int | None, backoff: BackoffPolicy | Sequence[Duration] | None, task: RunningTask | None
+) -> Policy | None:
+    """Validate the options of a step, whose defaults are those of `task`. Without a task or options, the step has no retries."""
+    if task and max_attempts is None:
+        max_attempts = max(task.max_attempts - task._lease.get("attempt_baseline", 0), 1)
     if max_attempts is None and backoff is None:
         return None
+    inherited = task._lease.get("backoff") if task and backoff is None else None
     if not isinstance(max_attempts, int) or max_attempts < 1:
         raise errors.Permanent(f"step {name!r}: retries require max_attempts of at least 1")
     try:
-        p = Policy(max_attempts, **_backoff(backoff or {}))
+        fields = inherited or _backoff(backoff or {})
+        p = Policy(max_attempts, **{name: fields[name] for name in Policy.__annotations__ if name in fields})
         durations = (p.initial_seconds, p.maximum_seconds, *p.delays_seconds)
         if (p.multiplier == 0 or p.multiplier >= 1) and all(d >= 0 for d in durations):
             return p
     except (errors.InvalidError, TypeError) as e:
         raise errors.Permanent(f"step {name!r}: invalid backoff: {e}") from None
     raise errors.Permanent(f"step {name!r}: a backoff requires a multiplier of at least 1, and durations that are not negative")
-
-
-class AttemptError(Exception):
-    """Carries the error of a step's function to the code that records it. Handlers never see it."""
-
-    def __init__(self, error: Exception) -> None:
-        self.error = error

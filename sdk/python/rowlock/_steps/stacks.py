@@ -1,7 +1,6 @@
 """Inspects threads and asyncio tasks, because Python has no API that says what they wait for.
 
-If an interpreter differs, a branch seems to be running, which delays a suspension, or it seems not to have joined another, which
-leaves the decision about a failure to the next attempt.
+If an interpreter differs, a branch seems to be running, which delays a suspension.
 """
 
 from __future__ import annotations
@@ -15,6 +14,7 @@ import traceback
 import types
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from contextvars import Context
 from typing import Any
 
@@ -30,14 +30,14 @@ def members(e: BaseException) -> Sequence[BaseException]:
     return getattr(e, "exceptions", ()) if isinstance(e, getattr(builtins, "BaseExceptionGroup", ())) else ()
 
 
-def causes(error: BaseException | None, context: bool = False) -> list[BaseException]:
-    """Return an exception with its causes and members, and optionally the exceptions during which they were raised."""
+def causes(error: BaseException | None) -> list[BaseException]:
+    """Return an exception with its causes and members."""
     found: dict[int, BaseException] = {}
     queue = [error]
     while queue:
         if (e := queue.pop()) is not None and id(e) not in found:
             found[id(e)] = e
-            queue += [e.__cause__, e.__context__ if context else None, *members(e)]
+            queue += [e.__cause__, *members(e)]
     return list(found.values())
 
 
@@ -63,6 +63,15 @@ def task_joins(task: asyncio.Task[Any], waits: Callable[[Context], bool]) -> boo
         if _place(frame) in _ASYNC_JOINS and (frame.f_code.co_name != "wait_for" or not hasattr(coroutine, "cr_frame")):
             return True
     return False
+
+
+def gather_of(task: Any) -> object:
+    """Identify the `gather` that created a task for a call of `rowlock.steps`. The handler cannot see when such a task succeeds."""
+    with suppress(AttributeError, TypeError, ValueError):
+        if not task._log_destroy_pending and _place(task.get_coro().cr_frame)[0] == "rowlock.steps":
+            [(callback, _)] = task._callbacks
+            return callback
+    return None
 
 
 def thread_joins(frame: types.FrameType | None) -> str:

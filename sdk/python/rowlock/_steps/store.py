@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from typing import Any
 
 from rowlock import errors
@@ -56,16 +57,24 @@ class _Retries:
 
 
 class Store:
-    """Retries each request for as long as its attempt wants it. With `simulated`, requests run in the caller's thread."""
+    """Retries each request for as long as its attempt wants it. With a simulated `clock`, requests run in the caller's thread."""
 
-    def __init__(self, client: Client, decrypt: Callable[[str, bytes], bytes] | None = None, simulated: bool = False) -> None:
-        self.simulated = simulated
+    def __init__(
+        self,
+        client: Client,
+        step_as_run: bool,
+        decrypt: Callable[[str, bytes], bytes] | None = None,
+        clock: Callable[[], str] | None = None,
+    ) -> None:
+        self.step_as_run, self.simulated = step_as_run, clock is not None
+        self.now = clock or (lambda: datetime.now(timezone.utc).isoformat()[:-6])
+        """Estimates the time of the servers, in UTC and without a zone."""
         self.cache = Cache()
         self.codec = client.codec
         self.decrypt = decrypt or client.codec.decode
         self.codec_may_block = type(client.codec) is not Keyring
         self._client = client
-        self._threads = None if simulated else ThreadPool("rowlock-journal")
+        self._threads = None if clock else ThreadPool("rowlock-journal")
         self._lock = threading.Lock()
         self._queue: deque[tuple[Write, int]] = deque()  # with their sizes
         self._senders = 0

@@ -1,4 +1,7 @@
-"""Limits how long the function of a step runs. Python can cancel a coroutine, but can only stop waiting for a thread."""
+"""Stops the function of a step at its timeout, or for a graceful cancellation.
+
+Python can cancel a coroutine. A blocking function stops when it calls `check` or `sleep` of its task, or it is abandoned.
+"""
 
 from __future__ import annotations
 
@@ -11,86 +14,126 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rowlock import errors
 from rowlock._steps import drivers
-from rowlock.running import _step_limit
+
+if TYPE_CHECKING:
+    from rowlock._steps.journal import Journal
 
 log = logging.getLogger("rowlock.worker")
 
 
-def _error(name: str, seconds: float) -> errors.StepTimeout:
-    return errors.StepTimeout(f"step {name!r} timed out after {seconds:.3g} s")
+class Limit:
+    """The conditions that stop one call of a step's function."""
 
+    def __init__(self, name: str, seconds: float, deprecated: bool) -> None:
+        self.name, self.deprecated = name, deprecated
+        self._seconds, self.deadline = seconds, time.monotonic() + seconds
+        self.cancelled = False
+        self.told = False
+        """The function has been told of the cancellation, so its error is not a failure."""
+        self.on_cancel: Callable[[], object] = int
+        self.give_up: Callable[[Exception], None] | None = None
+        """Ends the attempt in place of a function that blocks the handler's thread."""
+        self.abandoned_by: threading.Thread | None = None
 
-@contextmanager
-def cancelling(name: str, seconds: float) -> Iterator[None]:
-    """Cancel the current asyncio task at the timeout, and raise `StepTimeout` in place of that cancellation."""
-    task = asyncio.current_task()
-    if seconds == math.inf or task is None:
-        yield
-        return
-    expired: list[bool] = []
-    timer = task.get_loop().call_later(seconds, lambda: expired.append(task.cancel()))
-    pending = getattr(task, "cancelling", int)()  # Python 3.10 does not count cancellations
-    try:
+    def error(self) -> Exception:
+        """Return the error with which the function ends."""
+        self.told = self.cancelled
+        return errors.Stopped("cancelled") if self.told else self.timeout()
+
+    def timeout(self) -> Exception:
+        """Return the error of the timeout."""
+        return errors.StepTimeout(f"step {self.name!r} timed out after {self._seconds:.3g} s")
+
+    @contextmanager
+    def cancelling(self) -> Iterator[None]:
+        """Cancel the current asyncio task at the limit, and raise `error` in place of that cancellation."""
+        task: Any = asyncio.current_task()
+        loop, reasons, inside = task.get_loop(), list[Exception](), True
+
+        def cancel() -> None:
+            if inside and not reasons:
+                reasons.append(self.timeout() if self.deprecated else self.error())
+                task.cancel()
+
+        if not self.deprecated:  # the coroutine of `astep` finishes, unless it calls `check`
+            self.on_cancel = lambda: loop.call_soon_threadsafe(cancel)
+        if self.cancelled:
+            self.on_cancel()
+        timer = loop.call_later(self._seconds, cancel) if self._seconds < math.inf else None
+        pending = getattr(task, "cancelling", int)()  # Python 3.10 does not count cancellations
         try:
-            yield
-        finally:
-            timer.cancel()
-            only_ours = bool(expired) and getattr(task, "uncancel", int)() <= pending
-    except asyncio.CancelledError:
-        if only_ours:
-            raise _error(name, seconds) from None
-        raise
+            try:
+                yield
+            finally:
+                inside = False
+                if timer:
+                    timer.cancel()
+                only_ours = reasons and getattr(task, "uncancel", int)() <= pending
+        except asyncio.CancelledError:
+            if only_ours:
+                raise reasons[0] from None
+            raise
+
+    def in_thread(self, function: Callable[[], Any]) -> Any:
+        """Call a function in a new thread, and abandon it at the timeout."""
+        future = drivers.new_future()
+
+        def call() -> None:
+            try:
+                future.set_result((function(), None))
+            except BaseException as e:
+                future.set_result((None, e))
+
+        threading.Thread(target=contextvars.copy_context().run, args=[call], name="rowlock-step", daemon=True).start()
+        if not concurrent.futures.wait([future], min(self._seconds, threading.TIMEOUT_MAX)).done:
+            raise self.timeout()
+        value, raised = future.result()
+        if raised is not None:
+            raise raised
+        return value
 
 
-def in_thread(name: str, seconds: float, function: Callable[[], Any]) -> Any:
-    """Call a function in a new thread, and abandon it at the timeout."""
-    future, error, deadline = drivers.new_future(), _error(name, seconds), time.monotonic() + seconds
+class Limits:
+    """Those of the functions that one attempt is running. The journal's lock guards it."""
 
-    def call() -> None:
-        _step_limit.set((deadline, error.args[0]))
-        try:
-            future.set_result((function(), None))
-        except BaseException as e:
-            future.set_result((None, e))
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
+        self.running: set[Limit] = set()
+        self.timer: threading.Timer | None = None
 
-    threading.Thread(target=contextvars.copy_context().run, args=[call], name="rowlock-step", daemon=True).start()
-    if not concurrent.futures.wait([future], min(seconds, threading.TIMEOUT_MAX)).done:
-        raise error
-    value, raised = future.result()
-    if raised is not None:
-        raise raised
-    return value
+    def cancel(self) -> None:
+        """Stop the functions for a cancellation, unless they are shielded or may be compensating a failure of `steps.step`."""
+        journal = self._journal
+        seen = journal.failures.seen.values()
+        if journal.shields or journal.level < 7 or any(f.deprecated for f in seen):
+            return
+        protected = any(f.key[0] != "step" for f in seen)
+        for limit in self.running:
+            if not limit.cancelled and not (limit.deprecated and protected):
+                limit.cancelled = True
+                limit.on_cancel()
+        journal.running._wake()
 
+    def watch(self, seconds: float) -> None:
+        """Call `give_up` of the running functions after a time. They share a timer, because the task's timeout limits them all."""
+        with self._journal.lock:
+            if self.timer is None:
+                self.timer = threading.Timer(seconds, self._expire)
+                self.timer.name, self.timer.daemon = "rowlock-step-timeout", True
+                self.timer.start()
 
-@contextmanager
-def watching(name: str, seconds: float, grace: float, give_up: Callable[[Exception], None]) -> Iterator[None]:
-    """Let `check` and `sleep` raise `StepTimeout` at the timeout. If the block outlasts the grace, call `give_up` in a thread."""
-    decided, error = threading.Lock(), _error(name, seconds)
-    expired: list[bool] = []
-
-    def expire() -> None:
-        with decided:
-            if not timer.finished.is_set():
-                expired.append(True)
-                log.warning("%s and still blocks its thread, so the task gives up its lease", error)
-                try:
-                    give_up(error)
-                except Exception as e:  # the task's own timeout follows
-                    log.warning("cannot record that %s: %s", error, e)
-
-    timer = threading.Timer(seconds + grace, expire)
-    timer.name, timer.daemon = "rowlock-step-timeout", True
-    token = _step_limit.set((time.monotonic() + seconds, error.args[0]))
-    timer.start()
-    try:
-        yield
-    finally:
-        _step_limit.reset(token)
-        with decided:
-            timer.cancel()
-        if expired:
-            raise errors.Stopped("timeout")
+    def _expire(self) -> None:
+        with self._journal.lock:
+            self.timer, blocked = None, [(limit, limit.give_up) for limit in self.running if limit.give_up]
+            for limit, _ in blocked:
+                limit.abandoned_by = threading.current_thread()
+        for limit, give_up in blocked:
+            log.warning("%s and still blocks its thread, so the task gives up its lease", error := limit.timeout())
+            try:
+                give_up(error)
+            except Exception as e:  # the task's own timeout follows
+                log.warning("cannot record that %s: %s", error, e)

@@ -1,79 +1,148 @@
-"""Suspends a task once all branches of its handler wait or have ended."""
+"""Suspends a task once all branches of its handler wait or have ended. Until then, it ends the waits whose deadlines pass."""
 
 from __future__ import annotations
 
+import heapq
+import itertools
 import time
+from collections import OrderedDict
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from rowlock import errors
 from rowlock._exchange import Message
 from rowlock._steps import stacks
-from rowlock._steps.drivers import Operation, Pause
-from rowlock._steps.journal import Journal
+from rowlock._steps.drivers import Event, Operation, Pause, caller
+from rowlock._steps.replay import NEVER, POLL, gap, stamp
+
+if TYPE_CHECKING:
+    from rowlock._steps.journal import Journal
 
 LINGER = 5.0  # seconds without an operation after which a branch that is still running counts as background activity
-POLL = 0.01  # seconds between looks at such a branch
+REFRESH_INTERVAL = 0.1  # seconds between requests for an entry that is pending after its deadline
 
 
-def suspend(journal: Journal, entries: Sequence[Message], first: bool) -> Operation[Any]:
-    """Raise `Suspended` once the other branches of the handler can make no progress either."""
-    me = object()
-    with journal.branches.waiting():
+class _Wait(Event):
+    def __init__(self, entries: Sequence[Message], first: bool, candidates: Sequence[Message]) -> None:
+        self.entries, self.first, self.caller = entries, first, caller()
+        self.watched = [e for e in (*entries, *candidates) if e["state"] == "pending"]
+        self.deadline = (min if first else max)((stamp(e, "deadline") or NEVER for e in self.watched), default=NEVER)
+        self.due = False
+
+
+class Waits:
+    """The waits of one attempt. The oldest decides for all. The journal's lock guards it."""
+
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
+        self.all: OrderedDict[_Wait, None] = OrderedDict()
+        self._timers: list[tuple[str, int, _Wait]] = []  # a heap
+        self._sequence = itertools.count()
+        self._refresh_at = self._patient_until = 0.0
+        self._changes, self._quiet = -1, False
+
+    def wait(
+        self, entries: Sequence[Message], first: bool = False, candidates: Sequence[Message] = (), timed: bool = True
+    ) -> Operation[None]:
+        """Raise `Suspended` once no branch can make progress. A `timed` wait returns if a deadline ends an entry before that."""
+        journal, me = self._journal, _Wait(entries, first, candidates)
         with journal.lock:
-            journal.waits[me] = ([entry["number"] for entry in entries], first)
+            self.all[me] = None
+            if timed:
+                self._arm(me)
         try:
-            while True:  # the oldest wait decides for all
-                with journal.lock:
-                    journal.check_open()
-                    journal.check()
-                    if next(iter(journal.waits)) is me:
-                        break
-                    turn = journal.wait_ended.future()
-                yield turn
-            yield from _decide(journal)
+            with journal.branches.waiting():
+                while True:
+                    with journal.lock:
+                        journal.check_open()
+                        journal.check()
+                        woken = me.future()
+                        pause = None if me.due else Pause(woken, self._decide()) if next(iter(self.all)) is me else woken
+                    if pause is not None:
+                        yield pause
+                    elif (yield from self._read(me)):
+                        return
+        except BaseException:
+            journal.order.release()
+            raise
         finally:
             with journal.lock:
-                del journal.waits[me]
-                journal.wait_ended.wake()
+                del self.all[me]
+                journal.changes += 1
+                self.wake()
 
+    def wake(self) -> None:
+        """Let the oldest wait decide again."""
+        if self.all:
+            next(iter(self.all)).wake()
 
-def _decide(journal: Journal) -> Operation[None]:
-    changes, quiet, patient_until = -1, False, 0.0
-    while True:
+    def interrupt(self) -> list[int]:
+        """Return the entries that a cancellation interrupts. They are not refreshed, because it removes the sleeps of retries."""
+        with self._journal.lock:
+            self._timers.clear()
+            return sorted({e["number"] for wait in self.all if not wait.due for e in wait.watched})
+
+    # Deadlines
+
+    def _arm(self, wait: _Wait) -> None:
+        if wait.deadline != NEVER:
+            heapq.heappush(self._timers, (wait.deadline, next(self._sequence), wait))
+            if self._timers[0][2] is wait:
+                self.wake()
+
+    def refresh(self, until: str) -> bool:
+        """Have the waits with deadlines up to a time read their entries again, and report whether there are any."""
+        found = False
+        while self._timers and self._timers[0][0] <= until:
+            if (wait := heapq.heappop(self._timers)[2]) in self.all:
+                found = wait.due = True
+                self._journal.order.expect(wait.caller)
+                wait.wake()
+        return found
+
+    def _read(self, wait: _Wait) -> Operation[bool]:
+        """Repeat the writes of a wait's entries, and report whether one has ended."""
+        journal = self._journal
+        old = [e for e in wait.entries if (e.get("deadline") or e["kind"] == "race") and journal.holds(e)]
+        new = yield from journal.write([{f: e[f] for f in ("kind", "name", "mailbox", "candidates") if e.get(f)} for e in old])
         with journal.lock:
             journal.check_open()
-            journal.check()
-            if changes != journal.changes:
-                changes, quiet = journal.changes, False
-                patient_until = time.monotonic() + min(LINGER, journal.time_left() / 3)
-            if journal.active:
-                seconds = None
-            elif time.monotonic() < patient_until and journal.branches.running():
-                seconds, quiet = POLL, False
-            elif not quiet:
-                seconds, quiet = journal.branches.settling_time(), True
-            else:
-                _fail_if_uncaught(journal)
-                if thread := journal.branches.root.thread:
-                    journal.unwinding = None if journal.branches.root.waiting else stacks.handled_in(thread)
-                journal.suspension = journal.shielding(_combine(list(journal.waits.values())))
-                raise errors.Suspended
-            pause = Pause(journal.idle.future(), seconds)
-        yield pause
+            if any(n["number"] == e["number"] and n["state"] != "pending" for e, n in zip(old, new, strict=True)):
+                return True
+            wait.due, self._refresh_at = False, time.monotonic() + REFRESH_INTERVAL
+            journal.order.release()
+            self._arm(wait)
+        return False
 
+    # The suspension
 
-def _fail_if_uncaught(journal: Journal) -> None:
-    """Retry a branch that has failed, because the wait may depend on it. If no retry can, the handler gets the error later."""
-    for error in () if journal.running._is_last_attempt() else journal.branches.uncaught():
-        retryable = not isinstance(error, (errors.Permanent, errors.TaskCancelled)) and not journal.dependence.standing_cause(error)
-        if retryable and isinstance(error, Exception):
-            raise journal.fail(error)
+    def _decide(self) -> float:
+        """Raise `Suspended`, or return the seconds until the next decision."""
+        journal, now = self._journal, time.monotonic()
+        if self._changes != journal.changes:
+            self._changes, self._quiet = journal.changes, False
+            self._patient_until = now + min(LINGER, journal.time_left() / 3)
+        if journal.active or (now < self._patient_until and journal.branches.running()):
+            self._quiet = False
+            if now >= self._refresh_at:
+                self.refresh(journal.store.now())
+            seconds = max(gap(journal.store.now(), self._timers[0][0]), self._refresh_at - now) if self._timers else LINGER
+            return min(seconds, LINGER if journal.active else POLL)
+        if not self._quiet:
+            self._quiet = True
+            return journal.branches.settling_time()
+        self._fail_if_uncaught()
+        if thread := journal.branches.root.thread:
+            journal.unwinding = None if journal.branches.root.waiting else stacks.handled_in(thread)
+        # A branch that waits for all of its entries cannot continue before any one of them is ready.
+        first = len(self.all) > 1 or next(iter(self.all)).first
+        journal.suspend([e for w in self.all for e in (w.entries[-1:] if first and not w.first else w.entries)], first)
+        raise errors.Suspended
 
-
-def _combine(waits: list[tuple[list[int], bool]]) -> Message:
-    """Return a suspension that ends no later than when one of the branches can continue."""
-    if len(waits) == 1:
-        return {"entries": waits[0][0], "first": waits[0][1]}
-    # A branch that waits for all of its entries cannot continue before any one of them is ready.
-    return {"entries": sorted({n for numbers, first in waits for n in (numbers if first else numbers[-1:])}), "first": True}
+    def _fail_if_uncaught(self) -> None:
+        """Retry a branch that has failed, because a wait may depend on it. If no retry can, the handler gets the error later."""
+        journal = self._journal
+        for error in () if journal.running._is_last_attempt() else journal.branches.uncaught():
+            final = isinstance(error, (errors.Permanent, errors.TaskCancelled)) or journal.failures.standing_cause(error)
+            if not final and isinstance(error, Exception):
+                raise journal.fail(error)

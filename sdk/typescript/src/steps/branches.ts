@@ -62,6 +62,8 @@ export function retainZones(): void {
 export class Branches {
   /** Called when a branch continues. */
   onChange: (() => void) | undefined;
+  /** How often a branch has continued. */
+  continuations = 0;
   /** The origin of promises that only depend on others. */
   readonly #derived: Origin = { owner: this };
   /** The continuations of promises that may be external. */
@@ -94,12 +96,12 @@ export class Branches {
   }
 
   /** Calls a function whose promises the SDK settles. */
-  lend<A, T>(create: (argument: A) => T, argument: A): T {
+  lend<T>(create: () => T): T {
     const outer = lender;
     lender = this;
     this.#captures = 0;
     try {
-      return create(argument);
+      return create();
     } finally {
       lender = outer;
     }
@@ -146,6 +148,7 @@ export class Branches {
     before(promise: Marked): void {
       const owner = promise[ORIGIN]?.owner;
       if (!owner || owner.#isClosed) return;
+      owner.continuations++;
       owner.#previous = undefined;
       owner.#unexplained = promise;
       owner.#remove(promise);
@@ -177,7 +180,7 @@ export class Branches {
     try {
       const probe = new Branches();
       branches = probe;
-      const pending = probe.lend(() => new Promise<void>(() => {}), undefined);
+      const pending = probe.lend(() => new Promise<void>(() => {}));
       zone.run(probe, () => void (async () => await pending)().then(() => {}));
       if (probe.running()) return false;
       zone.run(probe, () => void new Promise(() => {}).then(() => {}));

@@ -1,17 +1,12 @@
-// Records a step's error, and rebuilds it for a replay. This format is stored in journals: extend it, but never change it.
+// Records an error of the deprecated `steps.step`, and rebuilds it for a replay. This format is stored in journals, and is frozen.
 import { EventEmitter } from "node:events";
 import { types } from "node:util";
 import { PartialError, RowlockError } from "../errors.js";
 import { decodeRecorded, encodeRecorded } from "../values/recorded.js";
 import { truncate } from "../values/text.js";
 import { OUTCOME, Permanent, RetryAfter, Stopped } from "../worker/outcome.js";
-import { adopt, adoptLater, classNames, type ErrorClass } from "./error-classes.js";
-import { StepTimeout } from "./errors.js";
-
-/** The server's limit. */
-export const MAX_DETAIL = 16 << 10;
-/** Leaves room for encryption. */
-const MAX_PLAIN = MAX_DETAIL - 512;
+import { CLASSES, StepTimeout } from "./errors.js";
+import { MAX_PLAIN_DETAIL } from "./store.js";
 
 interface Detail {
   /** The error's name. */
@@ -34,7 +29,7 @@ interface Detail {
 
 /** Limits that are tried in turn until an error fits. */
 const LIMITS = [
-  { depth: 12, width: 1000, text: MAX_PLAIN },
+  { depth: 12, width: 1000, text: MAX_PLAIN_DETAIL },
   { depth: 5, width: 50, text: 2000 },
   { depth: 3, width: 30, text: 300 },
   { depth: 1, width: 20, text: 200 },
@@ -56,7 +51,7 @@ export function encodeError(error: unknown, calls = 1): Uint8Array {
     try {
       const detail = new Describer(limits).error(error, limits.depth);
       const bytes = encodeRecorded(calls > 1 ? { ...detail, calls } : detail, "an error", POLICY);
-      if (bytes.length <= MAX_PLAIN) return bytes;
+      if (bytes.length <= MAX_PLAIN_DETAIL) return bytes;
     } catch {} // a getter threw
   }
   return new Uint8Array();
@@ -159,4 +154,47 @@ function rebuild(detail: Detail, known: readonly ErrorClass[]): unknown {
   for (const [key, cause] of Object.entries(causes)) define(key, rebuild(cause, known));
   error.stack = `${type}: ${message}\n    (replayed from the journal)`;
   return error;
+}
+
+// Gives a rebuilt error the class of the original. A journal has only the names of classes, and a worker that has never seen the error
+// thrown must take the same path as one that has. So the class is taken from the handler's own `instanceof` test: subclasses of Error
+// inherit its Symbol.hasInstance, which is defined when the first error of an unknown class is rebuilt. It changes no other result.
+
+/** A class of errors. Its constructor is never called. */
+export type ErrorClass = { readonly prototype: object };
+
+const MAX_CLASSES = 16;
+
+/** Returns the names of the classes that an object inherits from, the most specific first, without Error and Object. */
+function classNames(value: object): string[] {
+  const names: string[] = [];
+  for (let p = Object.getPrototypeOf(value); p && names.length < MAX_CLASSES; p = Object.getPrototypeOf(p)) {
+    const name = Object.hasOwn(p, "constructor") ? String(p.constructor?.name) : "Object";
+    if (name !== "Error" && name !== "Object") names.push(name);
+  }
+  return names;
+}
+
+/** Makes an error an instance of a class if the original was one, and reports whether it was. `recorded` is from `classNames`. */
+function adopt(error: object, recorded: readonly string[], { prototype }: ErrorClass): boolean {
+  const names = classNames(Object.create(prototype));
+  const offset = recorded.length - names.length;
+  if (names.length === 0 || !names.every((name, i) => name === recorded[offset + i])) return false;
+  if (names.length > classNames(error).length) Reflect.setPrototypeOf(error, prototype);
+  return true;
+}
+
+/** Lets `instanceof` adopt the recorded classes that an error still lacks. */
+function adoptLater(error: object, recorded: readonly string[]): void {
+  if (classNames(error).length >= recorded.length) return;
+  Object.defineProperty(error, CLASSES, { value: recorded });
+  const inherited = Error[Symbol.hasInstance];
+  if (CLASSES in inherited) return;
+  function hasInstance(this: ErrorClass, value: unknown): boolean {
+    if (inherited.call(this, value)) return true;
+    if (typeof value !== "object" || value === null || !Object.hasOwn(value, CLASSES)) return false;
+    return adopt(value, (value as { [CLASSES]: string[] })[CLASSES], this);
+  }
+  const value = Object.assign(hasInstance, { [CLASSES]: true });
+  Reflect.defineProperty(Error, Symbol.hasInstance, { value, configurable: true });
 }

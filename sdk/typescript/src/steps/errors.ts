@@ -1,4 +1,11 @@
-import { Permanent, VERDICT } from "../worker/outcome.js";
+import { contentOf } from "../values/json.js";
+import { encodePayload } from "../values/payload.js";
+import { truncate } from "../values/text.js";
+import { chainOf, OUTCOME, Permanent, textOf, VERDICT } from "../worker/outcome.js";
+import { MAX_PLAIN_DETAIL } from "./store.js";
+
+/** @internal The key of the names of a rebuilt error's classes. It is shared by all copies of this package in a process. */
+export const CLASSES = Symbol.for("rowlock.errorClasses");
 
 // Sandboxes throw these errors from their own copy of this package, so `instanceof` checks a brand.
 const BRAND = Symbol.for("rowlock.stepError");
@@ -11,14 +18,20 @@ function brand(type: abstract new (...args: never[]) => Error, name: string): vo
 }
 
 /**
- * The final failure of a step with `maxAttempts`. Its cause is the step's error. Unless it is caught, the task becomes a dead letter. It
- * also replays a failure that was recorded without its error's details.
+ * The final failure of a step. It has the message and some plain data of the last error, and is the same in every replay. Unless it is
+ * caught, the task becomes a dead letter.
  */
 export class StepFailed extends Error {
   static {
     brand(StepFailed, "StepFailed");
   }
   override readonly name: string = "StepFailed";
+  /** The name of the error's class. */
+  readonly errorType: string = "";
+  /** The error's `code` if that is a string or an integer, or `timeout` if the step has timed out. */
+  readonly code: string = "";
+  /** The error's `details` if they are JSON. */
+  readonly details: unknown = null;
 
   constructor(
     readonly step: string,
@@ -32,8 +45,34 @@ export class StepFailed extends Error {
 /** @internal Returns the final failure of a step with its own attempts. */
 export function finalFailure(step: string, message: string, original: { cause: unknown } | undefined): StepFailed {
   const verdict = new Permanent(`step ${JSON.stringify(step)} is not retried`);
-  const error = new StepFailed(step, message, original ?? { cause: verdict });
-  return original ? Object.defineProperty(error, VERDICT, { value: verdict }) : error;
+  return Object.defineProperty(new StepFailed(step, message, original), VERDICT, { value: verdict });
+}
+
+/** @internal Returns the `error_detail` of `steps.run`. All SDKs use this form. */
+export function encodeFailure(thrown: unknown): Uint8Array {
+  const failure = { type: "", message: "", code: "", details: null as unknown };
+  try {
+    const chain = chainOf(thrown).map(Object);
+    const error = chain.find((e) => e[OUTCOME] !== "permanent") ?? chain.at(-1);
+    const code = error instanceof StepTimeout ? "timeout" : error.code;
+    failure.message = textOf(error, "message");
+    failure.type = String(error[CLASSES]?.[0] ?? error.constructor?.name ?? "").slice(0, 256);
+    if (typeof code === "string" || Number.isInteger(code)) failure.code = String(code).slice(0, 256);
+    const { bytes, hints, change } = encodePayload(error.details ?? null, "details");
+    if (!hints && !change) failure.details = JSON.parse(Buffer.from(bytes).toString());
+  } catch {} // a getter threw, or the details are not data
+  for (let limit = MAX_PLAIN_DETAIL; ; limit >>= 1) {
+    const bytes = Buffer.from(JSON.stringify({ failure }));
+    if (bytes.length <= MAX_PLAIN_DETAIL) return bytes;
+    if (failure.details === null) failure.message = truncate(failure.message, limit);
+    failure.details = null;
+  }
+}
+
+/** @internal Returns the error that an `error_detail` describes. Without one, only the entry's error is known. */
+export function decodeFailure(step: string, error: string, detail: Uint8Array): StepFailed {
+  const { type = "", message = error, code = "", details = null } = Object(Object(contentOf(detail)).failure);
+  return Object.assign(finalFailure(step, message, undefined), { errorType: type, code, details });
 }
 
 /** A step's function did not return within the step's `timeout`, or before the task's. */

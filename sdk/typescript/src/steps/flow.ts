@@ -3,11 +3,10 @@ import { inSpan } from "../trace.js";
 import { causesOf, Permanent, waitForKey } from "../worker/outcome.js";
 import type { RunningTask } from "../worker/running.js";
 import { Branches, type StepZone, zone } from "./branches.js";
+import { StepFailures } from "./deprecated.js";
 import { TaskCancelled } from "./errors.js";
-import { StepFailures } from "./failures.js";
-import { Holds, LONGEST_HOLD, type Purpose } from "./holds.js";
 import { type Interruption, Journal, Postponed } from "./journal.js";
-import type { Goal } from "./replay.js";
+import { deadlineOf, Order } from "./order.js";
 import type { Entry, JournalStore, Suspension } from "./store.js";
 
 /** The attempt, as its flow sees it. */
@@ -15,43 +14,59 @@ export interface FlowOwner {
   readonly task: RunningTask;
   /** Undefined if the handler's branches are unknown. */
   readonly branches: Branches | undefined;
-  /** The longest time for which a branch of this handler has outlasted a suspension, in milliseconds. */
-  lateness: number;
+  /** `lateness` is the longest time for which a branch of this handler has outlasted a suspension, in milliseconds. */
+  readonly habits: { lateness: number };
   /** Stops waiting for the handler or middleware, which will never return. */
   abandon(): void;
 }
 
 /** How long a branch may run outside steps before the task is suspended regardless, in milliseconds. */
 const BRANCH_PATIENCE = 10_000;
+const LONGEST_PATIENCE = 30_000;
 /** How long every suspension is delayed if the branches are unknown. */
 const BLIND_PATIENCE = 250;
-/** The same, while a step's error may still be on its way out of the handler. */
+/** The same, while a step's error may still be on its way out of the handler, or the handler may be reacting to one. */
 const BLIND_ERROR_PATIENCE = 5_000;
+/** How soon a wait is refreshed again if its deadline has not passed on the server. */
+const REFRESH_INTERVAL = 100;
 
 /**
- * Schedules the journal operations of one attempt. An operation that has to wait never resolves, so no catch or finally block can
- * interfere. Once all branches of the handler have finished or are waiting, the attempt is suspended.
+ * Schedules the journal operations of one attempt. An operation that has to wait resolves only if its deadline passes first, so no catch
+ * or finally block can interfere. Once all branches of the handler have finished or are waiting, the attempt is suspended.
  */
 export class Flow {
+  readonly order = new Order(() => this.#checkSoon());
   readonly journal: Journal;
-  readonly failures: StepFailures;
+  readonly failures = new StepFailures(this);
+  /** The steps in progress that have not been stopped. */
+  readonly steps = new Set<{ stop(isDelivered: boolean): void }>();
+  /** The calls of `shield` in progress. They delay that cancellation. */
+  shields = 0;
+  /** Whether the attempt has started anything that is not recorded. */
+  hasStarted = false;
+  /** Each function writes the last save of a checkpoint that has only been replayed so far. */
+  readonly heldSaves = new Map<string, () => unknown>();
   #interruption: Interruption | undefined;
-  readonly #waits: Suspension[] = [];
-  /** The earliest deadline of the awaited entries, by `Date.now`. */
-  #due = Number.POSITIVE_INFINITY;
-  readonly #holds: Holds;
-  /** Operations that are neither finished, held nor waiting. */
+  /** With the entries whose ends can end each wait. */
+  readonly #waits = new Map<Suspension, Entry[]>();
+  /** Operations that are neither finished nor parked. */
   #active = 0;
+  /** The writes that must precede all further work. */
+  #preparation: Promise<unknown> | undefined;
   #isCheckScheduled = false;
-  #hasReplayProgressed = false;
-  /** Suspends the task although a branch may be running. */
+  /** Stops waiting for a branch that may be running. */
   #patience: NodeJS.Timeout | undefined;
+  #alarm: NodeJS.Timeout | undefined;
   /** When the last operation ended or began to wait, by `performance.now`. */
   #idleSince = 0;
+  /** The branches' `continuations` when the last result was delivered without a turn. */
+  #skippedAt: number | undefined;
   /** The result of all replays without a value. Creating promises is most of a replay's cost. */
   #nothing: Promise<unknown> | undefined;
   #isCancelled = false;
   #closed = false;
+  /** Work that waits for its turn no longer starts. After the handler's error, it would make that error's cause stand. */
+  #isAbandoned = false;
   #isSuspended = false;
   #onIdle: (() => void) | undefined;
 
@@ -59,59 +74,56 @@ export class Flow {
     readonly owner: FlowOwner,
     store: JournalStore,
   ) {
-    this.journal = new Journal(store);
-    this.failures = new StepFailures(this.journal, owner.task.id);
-    // With known branches, a hold ends as soon as none is running, so it can afford a longer bound.
-    const limit = (bound: number): number => this.#within(owner.branches ? Math.max(bound, BRANCH_PATIENCE) : bound);
-    this.#holds = new Holds(limit, () => this.#enter());
+    this.journal = new Journal(store, this.order, () => this.signalSteps());
     if (owner.branches) owner.branches.onChange = () => this.#checkSoon();
   }
 
   /** Whether an operation that only replays an entry may skip `run`. */
   get canReplay(): boolean {
-    return this.journal.isLoaded && !this.#closed && !this.journal.problem && !this.failures.isPending && !this.#step();
+    return this.journal.isLoaded && !this.#closed && !this.journal.problem && !this.#isWaiting && !this.step;
   }
 
-  /** Whether the attempt is ending. */
-  get isClosed(): boolean {
-    return this.#closed;
+  /** The call of the step whose function is running. */
+  get step(): StepZone | undefined {
+    const current = zone.getStore();
+    return !(current instanceof Branches) && current?.flow === this ? current : undefined;
   }
 
-  /** The signal of the step whose function is calling. */
-  get stepSignal(): AbortSignal | undefined {
-    return this.#step()?.signal();
-  }
-
-  /** Returns the result of a replayed operation. */
-  replayed(value: unknown): Promise<unknown> {
-    if (value === undefined && this.#nothing !== undefined) return this.#nothing;
-    const promise = this.owner.branches ? this.owner.branches.lend(resolved, value) : resolved(value);
-    if (value === undefined) this.#nothing = promise;
-    return promise;
-  }
-
-  /** Runs an operation. `step` is its name if it is a step. */
-  run<T>(operation: () => Promise<T>, step?: string): Promise<T> {
-    const outer = this.#step();
-    if (outer) {
-      const why = "a recorded step does not run again, so move the call out of its function";
-      return Promise.reject(new Permanent(`step ${JSON.stringify(outer.name)} uses the journal: ${why}`));
+  /** Returns the value of a replayed entry, in its turn. */
+  replayed(entry: Entry, value: unknown): Promise<unknown> {
+    const { order, owner } = this;
+    const lend = (create: () => Promise<unknown>): Promise<unknown> => owner.branches?.lend(create) ?? create();
+    if (!this.#skipsTurn(entry)) {
+      return lend(
+        () => new Promise((resolve) => order.result(order.timeOf(entry), entry.number, () => resolve(value))),
+      );
     }
-    const result = zone.run(undefined, () => this.#run(operation, step));
+    if (value !== undefined) return lend(() => Promise.resolve(value));
+    this.#nothing ??= lend(() => Promise.resolve());
+    return this.#nothing;
+  }
+
+  /** Runs an operation. */
+  run<T>(operation: () => Promise<T>): Promise<T> {
+    if (this.step) {
+      const why = "a recorded step does not run again, so move the call out of its function";
+      return Promise.reject(new Permanent(`step ${JSON.stringify(this.step.name)} uses the journal: ${why}`));
+    }
+    const result = zone.run(undefined, () => this.#run(operation));
     return this.owner.branches?.own(result) ?? result;
   }
 
-  async #run<T>(operation: () => Promise<T>, step: string | undefined): Promise<T> {
+  async #run<T>(operation: () => Promise<T>): Promise<T> {
     if (this.#closed) {
       if (this.#isSuspended) this.#noteLateBranch();
       this.owner.abandon();
       return never();
     }
     if (this.journal.problem) throw this.journal.problem.error;
-    this.#enter();
+    this.#active++;
+    this.#renewPatience();
     try {
       if (!this.journal.isLoaded) await this.journal.load();
-      if (this.failures.isPending) await this.failures.record(step);
       return await operation();
     } catch (e) {
       if (!(e instanceof Postponed)) throw e;
@@ -133,107 +145,155 @@ export class Flow {
     }
   }
 
-  /**
-   * Throws a step's error, within an operation. It happens in a macrotask of its own, in which therefore only code runs that follows from
-   * the error. `note` is called first.
-   */
-  fail(step: string, error: unknown, note: () => void): Promise<never> {
-    this.#enter();
-    return new Promise((_, reject) => {
-      setImmediate(() => {
-        note();
-        this.failures.current = step;
-        reject(error);
+  /** Sets the calling operation aside. `queue` receives the function that continues it. */
+  park(queue: (go: () => void) => unknown): Promise<void> {
+    return new Promise((resolve) => {
+      queue(() => {
+        this.#active++;
+        resolve();
       });
-      setImmediate(() => {
-        this.failures.current = undefined;
-        this.#leave();
-      });
+      this.#leave();
     });
   }
 
-  /** Throws the task's graceful cancellation. */
-  cancel(): never {
+  /** Resolves, within an operation, when the handler may be given an entry's result, or else a result that is not recorded. */
+  turn(entry?: Entry, time = entry ? this.order.timeOf(entry) : Infinity): Promise<void> {
+    return this.park((go) => this.order.result(time, entry?.number ?? Infinity, go));
+  }
+
+  /** Settles like the read of an entry's result, but in its turn. */
+  async deliver<T>(entry: Entry, read: Promise<T>): Promise<T> {
+    const skipsTurn = this.#skipsTurn(entry);
+    try {
+      return await this.order.during(read);
+    } finally {
+      if (!skipsTurn) await this.turn(entry);
+    }
+  }
+
+  /** Like `prepare`, for a step or child, which also waits for the results that are due. */
+  admit(isNew = true): Promise<unknown> | undefined {
+    if (this.order.canStart) return this.prepare(isNew);
+    return this.park((go) => this.order.start(() => this.#isAbandoned || go())).then(() => this.prepare(isNew));
+  }
+
+  /** Writes what the operation that is about to start may depend on. A step's next attempt is not new, so it confirms no failure. */
+  prepare(isNew = true): Promise<unknown> | undefined {
+    const { failures, journal } = this;
+    this.hasStarted = true;
+    if (failures.open.size > 0) this.#precede(() => failures.record());
+    if (isNew && journal.unconfirmed.size > 0) this.#precede(() => journal.confirm([...journal.unconfirmed]));
+    if (this.heldSaves.size > 0) this.#precede(() => this.#writeSaves());
+    return this.#preparation;
+  }
+
+  /** Writes the failures that the handler has seen before a step's result, so that a replay has them in the same order. */
+  recordEarlier(): Promise<unknown> | undefined {
+    if (this.#closed || !this.journal.hasRules) return undefined; // they would stand
+    if (this.failures.open.size > 0) this.#precede(() => this.failures.record());
+    return this.#preparation;
+  }
+
+  /**
+   * Waits, within an operation, for the first or all of some entries. It resolves if one has changed at a deadline of the `watched`
+   * entries before the attempt is suspended.
+   */
+  async wait(pending: Entry[], first: boolean, watched = pending): Promise<void> {
+    const { journal } = this;
+    const lost = pending.find((e) => !journal.has(e));
+    if (lost) {
+      const what = `${lost.kind} ${JSON.stringify(lost.name)}`;
+      throw new Permanent(`${what} cannot be awaited, because a checkpoint has forgotten it`);
+    }
+    const wait = { entries: [...new Set(pending.map((e) => e.number))], first };
+    this.#waits.set(wait, watched);
+    const deadlines = watched.map((e) => (e.state === "pending" ? deadlineOf(e) : Infinity));
+    let due = first || watched.length === 0 ? Math.min(...deadlines) : Math.max(...deadlines);
+    for (let hasEnded = false; !hasEnded || this.#closed; due = Math.max(due, journal.now) + REFRESH_INTERVAL) {
+      await this.park((go) => this.#closed || this.order.alarm(due, go));
+      hasEnded = await journal.refresh(pending);
+    }
+    this.#waits.delete(wait);
+    this.#renewPatience();
+  }
+
+  /** Returns the numbers of the entries that a graceful cancellation interrupts together with a step. */
+  interruptible(): number[] {
+    if (this.shields > 0) return [];
+    return [...new Set([...this.#waits].flatMap(([w, watched]) => [...w.entries, ...watched.map((e) => e.number)]))];
+  }
+
+  /** Tells the steps in progress about a cancellation. After a failure of `steps.step`, they may be its compensation. */
+  signalSteps(isDelivered = false): void {
+    if (this.#isCancelled || this.shields > 0 || this.failures.count > 0 || !this.journal.canStopSteps) return;
+    if (isDelivered || this.journal.isCancelRequested) for (const step of this.steps) step.stop(isDelivered);
+  }
+
+  /** Throws the task's graceful cancellation, in the turn of the entry that it has interrupted. */
+  async cancel(entry: Entry): Promise<never> {
+    await this.turn(entry);
+    this.signalSteps(true);
     this.#isCancelled = true;
     throw new TaskCancelled();
-  }
-
-  /** Holds an operation until the replay has met a goal or makes no more progress, and reports whether it was met. */
-  hold(purpose: Purpose, goal: Goal): Promise<boolean> {
-    const isMet = this.#closed ? never() : this.#holds.add(purpose, goal);
-    this.journal.replay.onProgress ??= () => this.#replayProgressed();
-    this.#replayProgressed();
-    this.#leave();
-    return isMet;
-  }
-
-  /** Resolves, within an operation, when it may start work that is not recorded yet. */
-  async admit(): Promise<void> {
-    await this.passBarrier();
-    if (this.journal.hasUnconfirmed) await this.journal.confirm();
-  }
-
-  /** Resolves, within an operation, when the handler has replayed its reaction to the recorded failures. */
-  async passBarrier(): Promise<void> {
-    const { replay } = this.journal;
-    const goal = replay.barrier();
-    if (!goal) return;
-    await this.hold("barrier", goal); // even a goal that is met waits for the microtasks, in which an error may still travel
-    replay.passBarrier();
-  }
-
-  /** Waits, within an operation, for the first or all of some entries. The attempt ends instead of continuing. */
-  wait(pending: Entry[], first: boolean): Promise<never> {
-    for (const e of pending) {
-      if (e.state !== "pending") this.#due = 0;
-      else if (e.deadline) this.#due = Math.min(this.#due, Date.parse(e.deadline));
-      if (this.journal.has(e)) continue;
-      throw new Permanent(
-        `${e.kind} ${JSON.stringify(e.name)} cannot be awaited, because a checkpoint has forgotten it`,
-      );
-    }
-    this.#waits.push({ entries: [...new Set(pending.map((e) => e.number))], first });
-    this.#leave();
-    return never();
   }
 
   /** Ends the attempt with an outcome. Running steps still finish. */
   interrupt(outcome: Interruption): void {
     if (this.#closed) return;
-    this.#stop();
+    this.#stop(true);
     this.#interruption = outcome;
     this.owner.abandon();
   }
 
   /**
-   * Lets the running steps finish and records the failures that must be kept. `thrown` holds the handler's error. It returns or throws
-   * what replaces the handler's own outcome, if anything does.
+   * Lets the running steps finish and writes what must be kept. `thrown` holds the handler's error. It returns or throws what replaces
+   * the handler's own outcome, if anything does.
    */
   async close(thrown: { error: unknown } | undefined): Promise<Interruption | "cancelled" | undefined> {
     const { failures, journal } = this;
-    this.#stop();
-    if (this.#active > 0) {
+    this.#stop(thrown !== undefined);
+    if (this.#active > 0 || !this.order.isEmpty) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;
       });
     }
     const isCancelled = this.#isCancelled && [...causesOf(thrown?.error)].some((e) => e instanceof TaskCancelled);
     const hasFailed = thrown && !this.#interruption && !isCancelled;
+    const isSuspended = this.#interruption?.kind === "suspended";
     try {
-      await (hasFailed ? failures.recordLast(thrown.error) : failures.record());
+      await failures.close(hasFailed ? thrown : undefined);
+      if (isSuspended || !(this.#interruption || hasFailed || journal.problem)) await this.#writeSaves();
     } catch (e) {
       // Other errors are the journal's problem. A task that has completed does not need the record.
       if (e instanceof Postponed && (this.#interruption || hasFailed)) return this.#outcomeOf(e);
     }
     if (journal.problem) throw journal.problem.error;
-    this.#isSuspended = this.#interruption?.kind === "suspended";
+    this.#isSuspended = isSuspended;
     if (hasFailed) throw failures.conclude(thrown.error);
     return this.#interruption ?? (isCancelled ? "cancelled" : undefined);
   }
 
-  #step(): StepZone | undefined {
-    const current = zone.getStore();
-    return !(current instanceof Branches) && current?.flow === this ? current : undefined;
+  /** Reports whether a recorded result needs no turn. Calls that the handler makes together are concurrent, whatever their times say. */
+  #skipsTurn(entry: Entry): boolean {
+    const now = this.owner.branches?.continuations;
+    if (now === this.#skippedAt || !this.order.skipRecorded(entry)) return false;
+    this.#skippedAt = now;
+    return true;
+  }
+
+  /** Adds writes that must precede all further work. After an error, that work fails too. */
+  #precede(write: () => Promise<unknown>): void {
+    const done = Promise.resolve(this.#preparation).then(async () => {
+      await write();
+      if (this.#preparation === done) this.#preparation = undefined;
+    });
+    this.#preparation = done;
+  }
+
+  #writeSaves(): Promise<unknown> {
+    const writes = [...this.heldSaves.values()].map((write) => write());
+    this.heldSaves.clear();
+    return Promise.all(writes);
   }
 
   #outcomeOf({ message, outcome }: Postponed): Interruption {
@@ -241,72 +301,86 @@ export class Flow {
     return outcome ?? waitForKey(this.owner.task.enqueuedAt);
   }
 
-  #stop(): void {
+  #stop(isAbandoned: boolean): void {
     this.#closed = true;
-    this.#holds.close();
-    clearTimeout(this.#patience);
+    this.#isAbandoned ||= isAbandoned;
+    this.order.dropAlarms();
+    this.#renewPatience();
+    clearTimeout(this.#alarm);
+    this.#checkSoon();
   }
 
-  #enter(): void {
-    this.#active++;
+  #renewPatience(): void {
     clearTimeout(this.#patience);
     this.#patience = undefined;
   }
 
   #leave(): void {
-    if (--this.#active > 0) return;
-    if (this.#waits.length > 0) this.#idleSince = performance.now();
-    if (this.#closed) this.#onIdle?.();
-    else this.#checkSoon();
-  }
-
-  #replayProgressed(): void {
-    this.#hasReplayProgressed = true;
+    if (--this.#active === 0 && this.#waits.size > 0) this.#idleSince = performance.now();
     this.#checkSoon();
   }
 
-  /** The check waits for the microtasks, in which other branches may start operations. */
-  #checkSoon(): void {
-    if (this.#isCheckScheduled || (this.#waits.length === 0 && this.#holds.isEmpty)) return;
+  /** Whether a call waits for the handler to reach other entries. */
+  get #isWaiting(): boolean {
+    return this.#patience !== undefined || this.failures.experiments.length > 0;
+  }
+
+  /** The check waits for the microtasks, in which the handler reacts to a result and its branches start operations. */
+  #checkSoon(isForced = false): void {
+    if (this.#isCheckScheduled) return;
+    if (!(isForced || this.#onIdle || this.#waits.size > 0 || !this.order.isEmpty || this.#isWaiting)) return;
     this.#isCheckScheduled = true;
     zone.run(undefined, setImmediate, () => {
       this.#isCheckScheduled = false;
-      if (!this.#closed) this.#check();
+      this.#check();
     });
   }
 
   #check(): void {
+    const { order, failures } = this;
     const { branches } = this.owner;
-    if (this.#hasReplayProgressed) this.#holds.update();
-    this.#hasReplayProgressed = false;
-    if (this.#active > 0) return;
-    const isIdle = branches !== undefined && branches.running() === undefined;
-    if (!this.#holds.isEmpty) {
-      if (isIdle) this.#holds.giveUp();
-    } else if (this.#waits.length === 0) return;
-    else if (isIdle) this.#suspend();
-    else this.#patience ??= setTimeout(() => this.#suspend(), this.#within(this.#delay()));
+    if (this.#closed) failures.experiments = [];
+    if (order.advance() || failures.advance()) {
+      this.#checkSoon(true);
+      this.#renewPatience();
+      return;
+    }
+    const isHeld = !order.isEmpty || failures.experiments.length > 0;
+    if (this.#active === 0 && (isHeld || this.#waits.size > 0 || this.#closed)) {
+      if (this.#closed || (branches && branches.running() === undefined)) this.#giveUp();
+      else this.#patience ??= setTimeout(() => this.#giveUp(), this.#delay(isHeld));
+    }
+    clearTimeout(this.#alarm);
+    const due = order.nextAlarm;
+    if (due) this.#alarm = setTimeout(() => order.ring(due), Math.min(due - this.journal.now, 2 ** 31 - 1));
   }
 
-  /** Returns how long to wait for branches that may be running. */
-  #delay(): number {
-    const { hasOpen } = this.failures;
-    const learned = Math.min(2 * this.owner.lateness, LONGEST_HOLD);
-    if (this.owner.branches) return hasOpen ? LONGEST_HOLD : Math.max(BRANCH_PATIENCE, learned);
-    if (hasOpen) return Math.max(BLIND_ERROR_PATIENCE, learned);
-    return Math.min(Math.max(BLIND_PATIENCE, learned), this.#due - Date.now());
+  /** Stops waiting for the handler's branches: it continues a call that is held for them, or else suspends the attempt. */
+  #giveUp(): void {
+    this.#renewPatience();
+    this.#isAbandoned ||= this.#closed;
+    if (this.failures.experiments.length > 0) this.failures.giveUp();
+    else if (!this.order.isEmpty) this.order.giveUp();
+    else if (!this.#closed) this.#suspend();
+    else this.#onIdle?.();
+    if (this.#isWaiting || !this.order.isEmpty) this.#checkSoon();
+  }
+
+  /** Returns how long to wait for branches that may be running. It is at most a third of the attempt's remaining time. */
+  #delay(isHeld: boolean): number {
+    const hasOpen = this.failures.open.size > 0;
+    const blind = hasOpen || isHeld ? BLIND_ERROR_PATIENCE : BLIND_PATIENCE;
+    const usual = this.owner.branches ? (hasOpen ? LONGEST_PATIENCE : BRANCH_PATIENCE) : blind;
+    const left = this.journal.store.deadline - performance.now();
+    return Math.max(Math.min(Math.max(usual, 2 * this.owner.habits.lateness), LONGEST_PATIENCE, left / 3), 0);
   }
 
   /** Makes later suspensions of the handler wait for a branch that this one has cut off. */
   #noteLateBranch(): void {
-    this.owner.lateness = Math.max(this.owner.lateness, performance.now() - this.#idleSince);
+    const { habits } = this.owner;
+    habits.lateness = Math.max(habits.lateness, performance.now() - this.#idleSince);
     const advice = "it continues when the task resumes, so move its slow work into a step";
     this.journal.store.warn("late branch", `a branch reached a step after the task was suspended: ${advice}`);
-  }
-
-  /** Limits a delay to a third of the attempt's remaining time. */
-  #within(delay: number): number {
-    return Math.max(Math.min(delay, (this.journal.store.deadline - performance.now()) / 3), 0);
   }
 
   #suspend(): void {
@@ -315,8 +389,8 @@ export class Flow {
       const advice = "end that work before the wait, or move it into a step";
       this.journal.store.warn("branch", `a suspension was delayed by a branch that still awaits ${awaited}: ${advice}`);
     }
-    const isShielded = this.journal.shields > 0 && this.journal.hasRules;
-    this.interrupt({ kind: "suspended", ...merge(this.#waits), ...(isShielded && { shielded: true }) });
+    const isShielded = this.shields > 0 && this.journal.hasRules;
+    this.interrupt({ kind: "suspended", ...merge([...this.#waits.keys()]), ...(isShielded && { shielded: true }) });
   }
 }
 
@@ -325,10 +399,6 @@ function merge(waits: Suspension[]): Suspension {
   if (waits.length === 1) return waits[0] as Suspension;
   // A branch that needs all of its entries cannot continue before any one of them is ready.
   return { entries: [...new Set(waits.flatMap((w) => (w.first ? w.entries : w.entries.slice(-1))))], first: true };
-}
-
-function resolved<T>(value: T): Promise<T> {
-  return Promise.resolve(value);
 }
 
 /** Each promise is new, so that the abandoned handler can be garbage collected. */

@@ -3,6 +3,7 @@ import { decodeRecorded } from "../values/recorded.js";
 import { Permanent } from "../worker/outcome.js";
 import { ChildFailed, SignalTimeout } from "./errors.js";
 import type { Flow } from "./flow.js";
+import { deadlineOf } from "./order.js";
 import type { Entry } from "./store.js";
 
 /** A timer, signal or child that a handler can wait for. */
@@ -37,7 +38,7 @@ export class EntryHandle {
   readonly name: string;
   readonly id: string;
   readonly #flow: Flow;
-  #entry: Entry;
+  #last: Entry;
   readonly #decode: (bytes: Uint8Array) => unknown;
 
   constructor(flow: Flow, entry: Entry, decode: (bytes: Uint8Array) => unknown) {
@@ -45,8 +46,15 @@ export class EntryHandle {
     this.name = entry.name;
     this.id = entry.child_id ?? "";
     this.#flow = flow;
-    this.#entry = entry;
+    this.#last = entry;
     this.#decode = decode;
+  }
+
+  /** The entry as the attempt last saw it. */
+  get #entry(): Entry {
+    const { journal } = this.#flow;
+    if (journal.has(this.#last)) this.#last = journal.get(this.kind, this.name) as Entry;
+    return this.#last;
   }
 
   result(): Promise<unknown> {
@@ -64,19 +72,25 @@ export class EntryHandle {
   }
 
   static async #results(flow: Flow, handles: EntryHandle[]): Promise<unknown[]> {
-    const { journal } = flow;
+    const { journal, order } = flow;
     const entries = handles.map((h) => h.#entry);
-    if (entries.some((e) => e.interrupted)) flow.cancel();
-    const pending = entries.filter((e) => e.state === "pending");
-    if (pending.length > 0) return flow.wait(pending, false);
+    const interrupted = entries.find((e) => e.interrupted);
+    if (interrupted) return flow.cancel(interrupted);
+    const pending = entries.filter(isPending);
+    if (pending.length > 0) return flow.wait(pending, false).then(() => EntryHandle.#results(flow, handles));
+    if (entries.length === 0) return [];
+    const last = entries.reduce((a, b) => (order.timeOf(b) < order.timeOf(a) ? a : b));
     const failure = entries.find((e) => e.state !== "done");
     if (failure) {
-      // No recorded work has followed a provisional failure, so it must not overtake the failures that work has followed.
-      if (failure.provisional) await flow.passBarrier();
+      await flow.turn(last);
       journal.dependOn(failure);
       throw failureOf(failure);
     }
     for (const e of entries) journal.receive(e);
+    return flow.deliver(last, EntryHandle.#read(flow, handles));
+  }
+
+  static async #read({ journal }: Flow, handles: EntryHandle[]): Promise<unknown[]> {
     const results: unknown[] = [];
     for (let from = 0; from < handles.length; from += MAX_READS) {
       const part = handles.slice(from, from + MAX_READS);
@@ -93,15 +107,21 @@ export class EntryHandle {
       const { journal } = flow;
       const handles = EntryHandle.#checked(flow, list);
       // A race is recorded as a step if the worker has decided it, so the two kinds share their names.
-      let race = journal.claim("step", name) ?? journal.get("race", name);
-      if (race) journal.replay.reach(race);
-      else race = await EntryHandle.#race(flow, name, handles, keep);
-      if (race.interrupted) flow.cancel();
-      if (race.state === "pending") return flow.wait([race], false);
+      const recorded = (): Entry | undefined => journal.get("step", name) ?? journal.get("race", name);
+      journal.claim("step", name);
+      let race = recorded();
+      if (race) flow.order.reach(race);
+      while (!race || race.state === "pending") {
+        const entries = handles.map((h) => h.#entry);
+        if (race) await flow.wait([race], true, entries.filter(isPending));
+        else await startRace(flow, name, entries, keep);
+        race = recorded();
+      }
+      if (race.interrupted) return flow.cancel(race);
       const value =
         race.kind === "race"
           ? contentOf(Buffer.from(race.value ?? "", "base64"))
-          : decodeRecorded(await journal.open(race));
+          : decodeRecorded(await flow.order.during(journal.open(race)));
       const was = value as { kind?: string; name?: string } | null | undefined;
       const winner = handles.find((h) => h.kind === was?.kind && h.name === was.name);
       if (!winner) {
@@ -109,33 +129,19 @@ export class EntryHandle {
           race.state === "done" ? "has recorded a winner that is not among its handles" : `is ${race.state}`;
         throw new Permanent(`first(${JSON.stringify(name)}) ${problem}: rename it`);
       }
+      // An attempt learns the winner at the first deadline at the latest.
+      const candidates = new Set(race.candidates);
+      const deadlines = handles
+        .map((h) => h.#entry)
+        .filter((e) => candidates.has(e.number))
+        .map(deadlineOf);
+      const time = flow.order.timeOf(isPending(winner.#entry) ? race : winner.#entry);
+      await flow.turn(winner.#entry, Math.min(time, ...deadlines));
       // The handler acts on the winner even if it never asks for its result.
       journal.receive(winner.#entry);
       journal.dependOn(winner.#entry);
       return winner;
     });
-  }
-
-  /** Starts a race, and returns its entry. */
-  static async #race(flow: Flow, name: string, handles: EntryHandle[], keep: boolean): Promise<Entry> {
-    const { journal } = flow;
-    const call = `first(${JSON.stringify(name)})`;
-    const entries = handles.map((h) => h.#entry);
-    if (entries.length === 0) throw new Permanent(`${call} needs at least one handle`);
-    const live = entries.filter((e) => e.state !== "cancelled");
-    if (live.length === 0 && entries.some((e) => e.interrupted)) flow.cancel();
-    if (live.length === 0) throw new Permanent(`${call} has only cancelled handles: ${KEEP}`);
-    if (!journal.hasRules || !live.every((e) => journal.has(e))) return decideLocally(flow, name, live, keep);
-    const candidates = [...new Set(live.map((e) => e.number))];
-    const result = await journal.apply({ kind: "race", name, candidates, keep });
-    const updates = new Map(result.candidates?.map((e) => [e.number, e]));
-    for (const h of handles) {
-      const now = updates.get(h.#entry.number);
-      if (!now || now.state === h.#entry.state) continue;
-      h.#entry = { ...now, value_omitted: now.value_omitted || (!now.value && (now.value_bytes ?? 0) > 0) };
-      journal.put(h.#entry);
-    }
-    return result.entry as Entry;
   }
 
   static #checked(flow: Flow, list: readonly unknown[]): EntryHandle[] {
@@ -144,27 +150,33 @@ export class EntryHandle {
   }
 }
 
-/** Decides a race from the attempt's copy of the journal, because the server cannot, and records it as a step. */
-async function decideLocally(flow: Flow, name: string, entries: Entry[], keep: boolean): Promise<Entry> {
-  const pending = entries.filter((e) => e.state === "pending");
-  const ready = entries.filter((e) => e.state !== "pending");
-  if (ready.length === 0) return flow.wait(pending, true);
-  const winner = ready.reduce((a, b) => (finishTime(b) < finishTime(a) ? b : a));
+/** Writes a race. If the server cannot decide it, this waits for the candidates, and records the winner as a step. */
+async function startRace(flow: Flow, name: string, entries: Entry[], keep: boolean): Promise<unknown> {
+  const { journal, order } = flow;
+  const call = `first(${JSON.stringify(name)})`;
+  if (entries.length === 0) throw new Permanent(`${call} needs at least one handle`);
+  const live = entries.filter((e) => e.state !== "cancelled");
+  const interrupted = entries.find((e) => e.interrupted);
+  if (live.length === 0 && interrupted) return flow.cancel(interrupted);
+  if (live.length === 0) throw new Permanent(`${call} has only cancelled handles: ${KEEP}`);
+  const isLocal = !journal.hasRules || !live.every((e) => journal.has(e));
+  const ready = live.filter((e) => !isPending(e));
+  if (isLocal && ready.length === 0) return flow.wait(live, true);
+  await flow.prepare();
+  if (!isLocal) return journal.write({ kind: "race", name, candidates: [...new Set(live.map((e) => e.number))], keep });
+  const winner = ready.reduce((a, b) => (order.timeOf(b) < order.timeOf(a) ? b : a));
   // The losers stay pending in this attempt, because one may have become ready before it was cancelled.
-  const cancel = keep ? undefined : pending.map((e) => e.number);
-  const value = flow.journal.encode("step", name, { kind: winner.kind, name: winner.name });
-  await flow.journal.confirm();
-  return { ...(await flow.journal.write({ kind: "step", name, value, cancel })), plain: value };
+  const cancel = keep ? undefined : live.filter(isPending).map((e) => e.number);
+  const value = journal.encode("step", name, { kind: winner.kind, name: winner.name });
+  return journal.put({ ...(await journal.write({ kind: "step", name, value, cancel })), plain: value });
+}
+
+function isPending(entry: Entry): boolean {
+  return entry.state === "pending";
 }
 
 function failureOf({ kind, name, state, child_id = "", error }: Entry): Error {
   if (kind === "child") return new ChildFailed(name, child_id, error || state);
   if (state === "timed_out") return new SignalTimeout(name);
   return new Permanent(`${kind} ${JSON.stringify(name)} was cancelled: ${KEEP}`);
-}
-
-/** Returns a time that sorts as text. A Date would lose the nanoseconds. */
-function finishTime({ finished_at }: Entry): string {
-  const [seconds = "", fraction = ""] = (finished_at ?? "").replace("Z", "").split(".");
-  return seconds + fraction.padEnd(9, "0");
 }

@@ -1,13 +1,14 @@
 import { isOverload, RowlockError } from "../errors.js";
 import { decodeRecorded, encodeRecorded } from "../values/recorded.js";
 import { type Outcome, Permanent, Stopped } from "../worker/outcome.js";
-import { Replay } from "./replay.js";
+import { type Order, parseTime } from "./order.js";
 import {
   type Entry,
   type JournalStore,
   type Page,
   type Requests,
   RULES_LEVEL,
+  RUN_LEVEL,
   type StepKind,
   type Write,
   type Written,
@@ -46,29 +47,47 @@ interface Slot {
 export class Journal {
   /** Whether the cluster has the feature level for provisional failures, races and mailboxes. */
   readonly hasRules: boolean;
-  replay = new Replay([]);
+  /** Whether it has the level for stopping a running step. */
+  readonly canStopSteps: boolean;
   isLoaded = false;
   /** A graceful cancellation waits to be delivered. */
-  isCancelRequested = false;
-  /** The calls of `shield` in progress. They delay that cancellation. */
-  shields = 0;
+  isCancelRequested: boolean;
+  /** The handler has been given a failed child or a timeout. */
+  hasFailedWait = false;
   /** If it is not 0, the task must snooze for this many milliseconds instead of starting a step. */
-  pause = 0;
+  pause: number;
   /** The last entry that this attempt has recorded and that is not pending. */
   lastFinished: Entry | undefined;
   /** The failures that the handler has seen, and that must be confirmed before it records more. */
-  readonly #unconfirmed = new Set<Entry>();
+  readonly unconfirmed = new Set<Entry>();
   readonly #slots = new Map<StepKind, Map<string, Slot>>();
   #iterations = new Map<string, number>();
   #problem: { error: unknown } | undefined;
   #loading: Promise<void> | undefined;
+  /** How far the server's clock is ahead, in milliseconds. */
+  #skew = 0;
+  /** A refresh would create an entry that another write has removed, so the two never overlap. */
+  #refreshed: Promise<unknown> | undefined;
+  #removals = 0;
 
-  constructor(readonly store: JournalStore) {
+  constructor(
+    readonly store: JournalStore,
+    private readonly order: Order,
+    private readonly onCancelling: () => void,
+  ) {
     const { terms } = store;
     this.hasRules = (terms.feature_level ?? 0) >= RULES_LEVEL;
-    this.#note(terms);
+    this.canStopSteps = (terms.feature_level ?? 0) >= RUN_LEVEL;
+    terms.onCancelling = () => this.#note({ cancel_requested: true });
+    this.isCancelRequested = terms.cancel_requested === true;
+    this.pause = (terms.pause_seconds ?? 0) * 1000;
     this.#iterations = new Map(Object.entries(terms.journal?.iterations ?? {}));
     if (!terms.journal?.more) this.#fill(terms.journal ?? {});
+  }
+
+  /** An estimate of the time on the server. */
+  get now(): number {
+    return Date.now() + this.#skew;
   }
 
   /** The first error that `abort` has thrown. */
@@ -128,7 +147,7 @@ export class Journal {
       this.abort(new Permanent(`the ${kind} name ${JSON.stringify(name)} is used twice in one attempt: ${advice}`));
     }
     slot.isUsed = true;
-    if (slot.entry) this.replay.reach(slot.entry);
+    if (slot.entry) this.order.reach(slot.entry);
     return slot.entry;
   }
 
@@ -137,7 +156,7 @@ export class Journal {
     const slot = this.#slots.get(kind)?.get(name);
     if (!slot?.entry || slot.isUsed || !test(slot.entry)) return undefined;
     slot.isUsed = true;
-    this.replay.reach(slot.entry);
+    this.order.reach(slot.entry);
     return slot.entry;
   }
 
@@ -160,51 +179,65 @@ export class Journal {
     if (slot?.entry?.number === entry.number) slot.isReceived = true;
   }
 
-  /** Notes that work may depend on a failure. The next `confirm`, or write of anything but a step, makes it stand. */
+  /** Notes that the handler has been given a result. If it is a failure, it must be confirmed before any new work. */
   dependOn(entry: Entry): void {
-    if (entry.provisional || entry.reopened) this.#unconfirmed.add(entry);
+    if (entry.kind !== "step" && (entry.state === "failed" || entry.state === "timed_out")) this.hasFailedWait = true;
+    if (entry.provisional) this.unconfirmed.add(entry);
   }
 
-  get hasUnconfirmed(): boolean {
-    return this.#unconfirmed.size > 0;
+  /** Makes failures stand. */
+  async confirm(failures: Entry[]): Promise<void> {
+    const confirm = failures.filter((e) => this.has(e)).map((e) => e.number);
+    if (confirm.length > 0) await this.write({ confirm });
+    for (const e of failures) {
+      this.unconfirmed.delete(e);
+      if (this.has(e)) this.put({ ...e, provisional: false, reopened: false });
+    }
   }
 
-  async confirm(): Promise<void> {
-    if ([...this.#unconfirmed].some((e) => this.has(e))) await this.write({});
-    else this.#unconfirmed.clear();
+  /** Repeats the writes of pending entries, which returns their current state, and reports whether one has ended. */
+  async refresh(entries: Entry[]): Promise<boolean> {
+    const live = entries.filter((e) => e.kind !== "child" && this.has(e) && this.#removals === 0);
+    const writes = Promise.all(live.map(({ kind, name, candidates }) => this.write({ kind, name, candidates })));
+    this.#refreshed = Promise.allSettled([this.#refreshed, writes]).then(() => {});
+    return (await writes).some((e) => e.state !== "pending");
   }
 
   /** Writes an entry, and removes others in the same write. */
   async write(write: Write, forget: Entry[] = []): Promise<Entry> {
-    return (await this.apply(write, forget)).entry as Entry;
-  }
-
-  /** Like `write`, but returns the whole result. */
-  async apply(write: Write, forget: Entry[] = []): Promise<Written> {
-    // A step has confirmed what it depends on before it started, and its record must not be refused for another branch's failure.
-    const confirm = write.kind === "step" ? [] : [...this.#unconfirmed].filter((e) => this.has(e));
-    if (confirm.length > 0) write.confirm = confirm.map((e) => e.number);
+    const { kind, forget_prefix: prefix } = write;
     if (forget.length > 0) write.forget = forget.map((e) => e.number);
-    write.isProgress ??=
-      this.hasRules && (write.kind === "child" || (write.kind === "step" && write.value !== undefined));
+    write.isProgress ??= this.hasRules && (kind === "child" || (kind === "step" && write.value !== undefined));
+    const isWait = kind === "sleep" || kind === "signal" || kind === "race";
+    const done = kind === "step" ? this.order.write() : undefined;
+    const removals = Number(prefix !== undefined || write.interrupt === true);
+    this.#removals += removals;
     let result: Written;
     try {
-      result = await this.store.write(write);
+      if (removals) await this.#refreshed;
+      const request = this.store.write(write);
+      result = await (isWait ? this.order.during(request) : request);
     } catch (e) {
       this.#raise(e);
+    } finally {
+      this.#removals -= removals;
+      done?.();
     }
-    const { entry } = result;
-    this.#note(result);
-    for (const e of confirm) {
-      if (this.#unconfirmed.delete(e) && this.has(e)) this.put({ ...e, provisional: false, reopened: false });
-    }
+    const { entry, iteration, candidates = [] } = result;
+    if (iteration && prefix !== undefined) this.#iterations.set(prefix, iteration);
     for (const e of entry || !write.interrupt ? forget : []) {
-      this.replay.remove(e);
+      this.order.reach(e);
       if (this.has(e)) this.#slot(e.kind, e.name).entry = undefined;
+    }
+    for (const e of candidates) {
+      if (!this.has(e) || this.get(e.kind, e.name)?.state === e.state) continue;
+      this.put({ ...e, value_omitted: e.value_omitted || (!e.value && (e.value_bytes ?? 0) > 0) });
     }
     if (entry) this.put(entry);
     if (entry && entry.state !== "pending") this.lastFinished = entry;
-    return result;
+    else if (entry?.deadline && !result.existing) this.#skew = parseTime(entry.started_at) - Date.now();
+    this.#note(result);
+    return entry as Entry;
   }
 
   /** Saves a checkpoint and forgets the entries with a prefix, except signals that this attempt has not waited for. */
@@ -230,8 +263,7 @@ export class Journal {
     write.forget_prefix = prefix;
     write.isProgress ||= changed && forget.length > 0;
     write.undoesProgress = !changed && forget.length > 0;
-    const { iteration } = await this.apply(write, forget);
-    if (iteration) this.#iterations.set(prefix, iteration);
+    await this.write(write, forget);
     for (const [kind, key] of names) this.#slots.get(kind)?.delete(key);
   }
 
@@ -279,13 +311,14 @@ export class Journal {
   #fill({ entries = [], iterations = {} }: Page): void {
     for (const e of entries) this.put(e);
     for (const [prefix, n] of Object.entries(iterations)) this.#iterations.set(prefix, n);
-    this.replay = new Replay(entries);
+    this.order.load(entries);
     this.isLoaded = true;
   }
 
   #note({ cancel_requested = false, pause_seconds = 0 }: Requests): void {
     this.isCancelRequested = cancel_requested;
     this.pause ||= pause_seconds * 1000;
+    if (cancel_requested) this.onCancelling();
   }
 
   /** Converts an error of the store to what the handler receives. */

@@ -9,29 +9,18 @@ import { checkSize } from "../values/size.js";
 import type { StopCause } from "../worker/outcome.js";
 import { decodeStored, type LeasedTask } from "../worker/running.js";
 import type { JournalCache } from "./cache.js";
-import { MAX_DETAIL } from "./error-detail.js";
 import {
   type Entry,
   type JournalStore,
+  MAX_DETAIL,
   type Page,
   RULES_LEVEL,
+  RUN_LEVEL,
   type Terms,
   type Write,
   type Written,
 } from "./store.js";
 import { type Holder, type JournalWriter, leaseLost, pause } from "./writer.js";
-
-/** The fields of a write that are sent as they are from `RULES_LEVEL`. */
-const RULES_FIELDS = [
-  "reopen",
-  "confirm",
-  "forget_prefix",
-  "mailbox",
-  "candidates",
-  "keep",
-  "until",
-  "interrupt",
-] as const;
 
 /** What the journals of a worker's tasks share. */
 export interface JournalAccess {
@@ -127,27 +116,15 @@ export class LeaseStore implements JournalStore {
   /** Converts a write to the API's form, without the fields that the cluster's feature level lacks. */
   #message(write: Write, encoded: Uint8Array | undefined): object {
     const { id: task_id, token, feature_level = 0 } = this.lease.given;
-    const { kind, name = "", error, seconds, revision, child, forget, cancel } = write;
-    if (encoded && write.value) checkSize(encoded, `the value of ${kind} "${name}"`);
-    const value = encoded && write.value ? base64(encoded) : undefined;
-    const message: Record<string, unknown> = {
-      task_id,
-      token,
-      kind,
-      name,
-      value,
-      error,
-      seconds,
-      revision,
-      child,
-      forget,
-      cancel,
-    };
+    const { kind, name = "", error, seconds, revision, child, forget, cancel, ...rest } = write;
+    const { value: plain, error_detail: _, isProgress: _p, undoesProgress: _u, run, stopped, ...rules } = rest;
+    if (encoded && plain) checkSize(encoded, `the value of ${kind} "${name}"`);
+    const value = encoded && plain && base64(encoded);
+    const message = { task_id, token, kind, name, value, error, seconds, revision, child, forget, cancel };
     if (feature_level < RULES_LEVEL) return message;
-    message.confirms_failures = true;
-    if (encoded && !write.value && encoded.length <= MAX_DETAIL) message.error_detail = base64(encoded);
-    for (const field of RULES_FIELDS) if (write[field] !== undefined) message[field] = write[field];
-    return message;
+    const error_detail = encoded && !plain && encoded.length <= MAX_DETAIL ? base64(encoded) : undefined;
+    Object.assign(message, rules, { confirms_failures: true, error_detail });
+    return feature_level < RUN_LEVEL ? message : Object.assign(message, run && { run }, stopped && { stopped });
   }
 
   #read(after: number, since?: string): Promise<Page> {

@@ -3,22 +3,30 @@ import { messageOf } from "../errors.js";
 import { type ApiBackoff, apiBackoff, type Backoff } from "../options.js";
 import { optionCheck } from "../unknown-options.js";
 import { Permanent } from "../worker/outcome.js";
-import type { ErrorClass } from "./error-classes.js";
-import { type Journal, MAX_NAME } from "./journal.js";
-import { RETRY_SUFFIX } from "./replay.js";
+import type { ErrorClass } from "./error-detail.js";
+import type { Flow } from "./flow.js";
+import { MAX_NAME } from "./journal.js";
+import { RETRY_SUFFIX } from "./store.js";
 
-/** The options of a step. */
-export interface StepOptions {
-  /**
-   * Gives the step attempts of its own, which do not count towards the task's. The task is suspended between them. After the last one, or
-   * after `Permanent`, this and every later attempt of the task throw `StepFailed`.
-   */
+/** The options of `steps.run`. */
+export interface RunOptions {
+  /** The step's attempts, which do not count towards the task's. The task is suspended between them. Default: the task's limit. */
   maxAttempts?: number | undefined;
-  /** The delays between those attempts. Default: 1 s, doubling up to 1 h. */
+  /** The delays between those attempts. Default: the task's backoff. */
   backoff?: Backoff | undefined;
-  /** Limits each call of the function. It then fails with `StepTimeout`, and `steps.abortSignal()` is aborted. */
+  /** Limits each attempt. It then fails with the code `timeout`, and `steps.abortSignal()` is aborted. */
   timeout?: Duration | undefined;
   /** Cancels the step: once it is aborted, the step does not start or retry, and `steps.abortSignal()` is aborted. */
+  signal?: AbortSignal | undefined;
+  /** The classes of errors that are not retried, also as the cause of another error. */
+  final?: readonly (abstract new (...args: never[]) => unknown)[] | undefined;
+}
+
+/** The options of the deprecated `steps.step`. It has attempts of its own only with `maxAttempts`, and the default backoff. */
+export interface StepOptions {
+  maxAttempts?: number | undefined;
+  backoff?: Backoff | undefined;
+  timeout?: Duration | undefined;
   signal?: AbortSignal | undefined;
   /** Error classes to restore in a replay. Only those that are not written as `class … extends Error` must be listed. */
   errors?: readonly ErrorClass[] | undefined;
@@ -32,25 +40,27 @@ export interface StepPolicy {
   timeout: number;
 }
 
-const checkOptions = optionCheck<StepOptions>(
+const checkOptions = optionCheck<RunOptions & StepOptions>(
   "a step",
-  { maxAttempts: true, backoff: true, timeout: true, signal: true, errors: true },
+  { maxAttempts: true, backoff: true, timeout: true, signal: true, final: true, errors: true },
   { attempts: "use maxAttempts", retries: "use maxAttempts" },
 );
 
 /** Validates the options of a step that is about to run. */
-export function policyOf(journal: Journal, name: string, options: StepOptions): StepPolicy {
+export function policyOf({ journal, owner }: Flow, name: string, options: RunOptions, isRun: boolean): StepPolicy {
   try {
     checkOptions(options, console);
     const timeout = options.timeout === undefined ? 0 : milliseconds(options.timeout, "timeout");
-    if (options.maxAttempts === undefined && options.backoff === undefined) return { timeout };
-    const { maxAttempts = 0 } = options;
-    const backoff = apiBackoff(options.backoff) ?? {};
+    if (!isRun && options.maxAttempts === undefined && options.backoff === undefined) return { timeout };
+    const { terms } = journal.store;
+    const { maxAttempts = isRun ? Math.max(owner.task.maxAttempts - (terms.attempt_baseline ?? 0), 1) : 0 } = options;
+    const backoff = apiBackoff(options.backoff);
     const limit = MAX_NAME - RETRY_SUFFIX.length;
     if (!Number.isInteger(maxAttempts) || maxAttempts < 1) throw new Error("retries require maxAttempts of at least 1");
-    if (!((backoff.multiplier ?? 1) >= 1)) throw new Error("a backoff requires a multiplier of at least 1");
+    if (!((backoff?.multiplier ?? 1) >= 1)) throw new Error("a backoff requires a multiplier of at least 1");
     if (Buffer.byteLength(name) > limit) throw new Error(`with retries, the name is limited to ${limit} bytes`);
-    return { retries: { maxAttempts, backoff }, timeout };
+    if (options.final?.some((type) => !type?.prototype)) throw new Error("final must be a list of error classes");
+    return { retries: { maxAttempts, backoff: backoff ?? ((isRun && terms.backoff) || {}) }, timeout };
   } catch (e) {
     return journal.abort(new Permanent(`step ${JSON.stringify(name)}: ${messageOf(e)}`));
   }

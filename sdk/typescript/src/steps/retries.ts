@@ -2,10 +2,8 @@
 // RETRY_SUFFIX. The write that records the value or the final failure removes the sleep. All SDKs use this form.
 import type { ApiBackoff } from "../options.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
-import type { Failure } from "../worker/outcome.js";
 import type { Journal } from "./journal.js";
-import { RETRY_SUFFIX } from "./replay.js";
-import type { Entry } from "./store.js";
+import { type Entry, RETRY_SUFFIX, type Write } from "./store.js";
 
 /** In seconds. */
 const SHORTEST_DELAY = 0.001;
@@ -30,9 +28,9 @@ export function attemptOf(journal: Journal, name: string): number {
 export async function scheduleRetry(
   journal: Journal,
   name: string,
+  failure: Write,
   backoff: ApiBackoff,
-  { message, retryAfter }: Failure,
-  seconds: number,
+  retryAfter: number,
 ): Promise<Entry> {
   const attempt = attemptOf(journal, name);
   const delay = Math.min(Math.max(delayAfter(attempt, backoff), retryAfter / 1000, SHORTEST_DELAY), LONGEST_DELAY);
@@ -40,15 +38,15 @@ export async function scheduleRetry(
   // The sleep comes first, because a failure without it is final.
   const old = retrySleep(journal, name);
   const sleep = await journal.write({ kind: "sleep", name: name + RETRY_SUFFIX, seconds: delay }, old && [old]);
-  const error = truncate(`attempt ${attempt} failed: ${message || "failed"}`, MAX_MESSAGE);
-  await journal.write({ kind: "step", name, error, seconds }, previous && [previous]);
+  const error = truncate(`attempt ${attempt} failed: ${failure.error}`, MAX_MESSAGE);
+  await journal.write({ ...failure, error }, previous && [previous]);
   return sleep;
 }
 
 /** Returns the seconds to wait after a number of failures, as the server computes them for tasks. */
 function delayAfter(failures: number, backoff: ApiBackoff): number {
-  const { initial_seconds, maximum_seconds, multiplier = 2, delays_seconds = [] } = backoff;
+  const { initial_seconds, maximum_seconds, multiplier, delays_seconds = [] } = backoff;
   if (delays_seconds.length > 0) return delays_seconds[Math.min(failures, delays_seconds.length) - 1] ?? 0;
-  const limited = Math.min((initial_seconds || 1) * multiplier ** (failures - 1), maximum_seconds || 3600);
+  const limited = Math.min((initial_seconds || 1) * (multiplier || 2) ** (failures - 1), maximum_seconds || 3600);
   return (limited * (1 + Math.random())) / 2;
 }

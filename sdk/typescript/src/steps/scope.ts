@@ -27,35 +27,27 @@ export class Scope implements FlowOwner {
   readonly branches: Branches | undefined;
   /** The handler and middleware calls that have not returned, the innermost last. */
   readonly #calls: ((value: unknown) => void)[] = [];
-  readonly #habits: Habits;
+  readonly habits: Habits;
 
   constructor(
     readonly task: RunningTask,
     handler: object,
   ) {
     const known = habits.get(handler);
-    this.#habits = known ?? { watched: TRIAL_ATTEMPTS, lateness: 0 };
-    if (!known) habits.set(handler, this.#habits);
-    if (this.#habits.watched > 0) {
-      this.#habits.watched--;
+    this.habits = known ?? { watched: TRIAL_ATTEMPTS, lateness: 0 };
+    if (!known) habits.set(handler, this.habits);
+    if (this.habits.watched > 0) {
+      this.habits.watched--;
       this.branches = Branches.watch();
     }
     (task as { [SCOPE]?: Scope })[SCOPE] = this;
-  }
-
-  get lateness(): number {
-    return this.#habits.lateness;
-  }
-
-  set lateness(ms: number) {
-    this.#habits.lateness = ms;
   }
 
   start(): Flow {
     if (!this.flow) {
       retainZones();
       this.flow = new Flow(this, surroundingsOf(this.task).journal());
-      this.#habits.watched = Number.POSITIVE_INFINITY;
+      this.habits.watched = Number.POSITIVE_INFINITY;
     }
     return this.flow;
   }

@@ -1,12 +1,13 @@
 import { afterHandlerTime, performance } from "../clock.js";
 import { decodeRecorded } from "../values/recorded.js";
-import { chainOf, type Failure, failed, Permanent } from "../worker/outcome.js";
-import { decodeError } from "./error-detail.js";
-import { finalFailure, StepFailed, StepTimeout } from "./errors.js";
-import { failureFields } from "./failures.js";
+import { MAX_MESSAGE, truncate } from "../values/text.js";
+import { chainOf, failed, Permanent, traceOf } from "../worker/outcome.js";
+import { isAbort } from "./deprecated.js";
+import { decodeError, encodeError } from "./error-detail.js";
+import { decodeFailure, encodeFailure, finalFailure, StepFailed, StepTimeout, TaskCancelled } from "./errors.js";
 import type { Flow } from "./flow.js";
 import { isOpen, type Journal, Postponed, recordedValue } from "./journal.js";
-import { policyOf, type StepOptions, type StepPolicy } from "./options.js";
+import { policyOf, type RunOptions, type StepOptions, type StepPolicy } from "./options.js";
 import { attemptOf, entriesOf, retrySleep, scheduleRetry } from "./retries.js";
 import type { Entry, Write } from "./store.js";
 
@@ -14,148 +15,159 @@ import type { Entry, Write } from "./store.js";
 const MAX_MARGIN = 2_000;
 const LONGEST_TIMER = 2 ** 31 - 1;
 
+type StepFunction = (key: string) => unknown;
+type Options = RunOptions & StepOptions;
+
 /** Returns the idempotency key of a step. */
 export function keyOf({ journal, owner }: Flow, name: string): string {
   const iteration = journal.iteration(String(name));
   return `${journal.store.terms.key_prefix || owner.task.id}${iteration ? `.${iteration}` : ""}/${name}`;
 }
 
-/** Returns the recorded value of a step, or runs its function. */
-export function step(flow: Flow, name: string, fn: (key: string) => unknown, options?: StepOptions): Promise<unknown> {
-  const { journal } = flow;
-  const entry = flow.canReplay && journal.claimIf("step", name, (e) => isOpen(e) && !journal.replay.isEarly(e));
-  if (entry) return flow.replayed(recordedValue(entry));
-  return flow.run(() => new StepCall(flow, name, fn, options ?? {}).result(), name);
+/** Returns the recorded value of a step, or runs its function. `isRun` is false for the deprecated `steps.step`. */
+export function step(flow: Flow, isRun: boolean, name: string, fn: StepFunction, options?: Options): Promise<unknown> {
+  const entry = flow.canReplay && flow.journal.claimIf("step", name, isOpen);
+  if (entry) return flow.replayed(entry, recordedValue(entry));
+  return flow.run(() => new StepCall(flow, isRun, name, fn, options ?? {}).result());
 }
 
 /** One call of a step. Its methods run within the step's operation. */
 class StepCall {
   readonly #journal: Journal;
   readonly #hasRetries: boolean;
-  /** Aborted when the step times out. Created on first use. */
-  #timeout: AbortController | undefined;
+  /** Stops the running function. Created on first use. */
+  #stop: AbortController | undefined;
   #signal: AbortSignal | undefined;
+  #isRunning = false;
+  /** The step has been signalled for a graceful cancellation. */
+  #isStopped = false;
   /** The function did not end before the task's timeout. */
   #isOutOfTime = false;
 
   constructor(
     private readonly flow: Flow,
+    private readonly isRun: boolean,
     private readonly name: string,
-    private readonly fn: (key: string) => unknown,
-    private readonly options: StepOptions,
+    private readonly fn: StepFunction,
+    private readonly options: Options,
   ) {
     this.#journal = flow.journal;
-    this.#hasRetries = options.maxAttempts !== undefined || options.backoff !== undefined;
+    this.#hasRetries = isRun || options.maxAttempts !== undefined || options.backoff !== undefined;
   }
 
   result(): Promise<unknown> {
-    const entry = this.#journal.claim("step", this.name);
-    const sleep = retrySleep(this.#journal, this.name);
-    return entry || sleep ? this.#resume(entry, sleep) : this.#run();
+    const { flow, name } = this;
+    const entry = this.#journal.claim("step", name);
+    const sleep = retrySleep(this.#journal, name);
+    flow.failures.open.delete(name);
+    if (sleep) flow.order.reach(sleep);
+    const interrupted = entry?.interrupted ? entry : sleep?.interrupted && sleep;
+    if (interrupted) return flow.cancel(interrupted);
+    if (entry?.state === "done") return flow.deliver(entry, this.#value(entry));
+    return entry && !sleep ? this.#replayFailure(entry).then(() => this.#run()) : this.#run(entry && sleep);
   }
 
-  /** Continues a step that has been recorded. */
-  async #resume(entry: Entry | undefined, sleep: Entry | undefined): Promise<unknown> {
-    if (sleep) this.#journal.replay.reach(sleep);
-    if (entry?.interrupted || sleep?.interrupted) this.flow.cancel();
-    if (entry?.state === "done") {
-      await this.#awaitTurn(entry);
-      return entry.value_omitted ? decodeRecorded(await this.#journal.open(entry)) : this.#value(entry);
-    }
-    if (entry && !sleep) await this.#replayFailure(entry);
-    else if (entry && sleep?.state === "pending" && !this.options.signal?.aborted) await this.flow.wait([sleep], false);
-    return await this.#run();
+  /** Signals a graceful cancellation. Until it has been delivered, only a running function is affected. */
+  stop(isDelivered: boolean): void {
+    if (!(this.#isRunning || isDelivered) || (!this.isRun && this.#journal.hasFailedWait)) return;
+    this.flow.steps.delete(this);
+    this.#isStopped = true;
+    this.#controller.abort(new TaskCancelled());
   }
 
   async #value(entry: Entry): Promise<unknown> {
-    await this.#journal.open(entry);
-    return recordedValue(entry);
-  }
-
-  async #awaitTurn(entry: Entry): Promise<void> {
-    const { replay } = this.#journal;
-    if (replay.isEarly(entry) && !(await this.flow.hold("turn", replay.turn(entry)))) replay.abandonTurns();
-  }
-
-  /** Lets the failure that aborted this step reach the handler first, as it did before. */
-  async #awaitAbort(entry: Entry): Promise<void> {
-    const { signal } = this.options;
-    if (!signal || signal.aborted) return;
-    const progress = (): void => this.#journal.replay.onProgress?.();
-    signal.addEventListener("abort", progress);
-    await this.flow.hold("aborted", { failure: entry, next: () => (signal.aborted ? undefined : entry) });
-    signal.removeEventListener("abort", progress);
+    const bytes = await this.#journal.open(entry);
+    return entry.value_omitted ? decodeRecorded(bytes) : recordedValue(entry);
   }
 
   /** Throws a recorded failure, unless the step is to run again. */
   async #replayFailure(entry: Entry): Promise<void> {
     const { flow, name } = this;
-    const journal = this.#journal;
-    const detail = decodeError(await journal.openDetail(entry), this.options.errors);
-    if (entry.reopened) {
-      const { signal } = this.options;
-      const goal = journal.replay.experiment(entry);
-      const purpose = signal && isAbort(detail?.error) ? "aborted" : "experiment";
-      if (goal && (!goal.next() || (await flow.hold(purpose, goal))) && !signal?.aborted)
-        return void (await journal.write({}, [entry]));
-      journal.dependOn(entry);
-      await journal.confirm();
-    }
+    if (entry.reopened && entry.run) return;
+    const bytes = await flow.order.during(this.#journal.openDetail(entry));
+    const detail = decodeError(bytes, this.options.errors);
+    if (entry.reopened && (await flow.failures.isRepeated(entry, detail?.error, this.options.signal))) return;
     // A handler that calls a failed step again gets the failures that it got before, and then a new call.
     if (!this.#hasRetries && flow.failures.calls(name) >= (detail?.calls ?? 1)) return;
-    if (isAbort(detail?.error)) await this.#awaitAbort(entry);
-    await this.#awaitTurn(entry);
     const message = entry.error ?? "";
-    let error = detail ? detail.error : new StepFailed(name, message);
-    if (this.#hasRetries) error = finalFailure(name, message, detail && { cause: error });
-    await this.#throw(error, () => {
-      flow.failures.add(name, error);
-      journal.replay.remove(entry);
-    });
+    await flow.turn(entry);
+    if (this.isRun || entry.run) {
+      this.#journal.dependOn(entry);
+      throw decodeFailure(name, message, detail ? encodeFailure(detail.error) : bytes);
+    }
+    if (this.#hasRetries) this.#throw(finalFailure(name, message, detail && { cause: detail.error }));
+    this.#throw(detail ? detail.error : new StepFailed(name, message));
   }
 
-  async #run(): Promise<unknown> {
+  /** Calls the function until the step has a result. `sleep` precedes its next attempt. */
+  async #run(sleep?: Entry): Promise<unknown> {
     const { flow, name } = this;
     const journal = this.#journal;
-    const policy = policyOf(journal, name, this.options);
+    const { signal } = this.options;
+    const policy = policyOf(flow, name, this.options, this.isRun);
     if (typeof this.fn !== "function") {
       journal.release("step", name);
       throw new Permanent(`step "${name}" needs a function, as in () => work()`);
     }
-    if (journal.hasUnconfirmed || journal.replay.barrier()) await flow.admit();
-    journal.throwIfStopped();
-    if (journal.isCancelRequested && journal.shields === 0) await this.#deliverCancellation();
-    if (journal.pause > 0) throw new Postponed("waiting for memory", { kind: "snoozed", delay: journal.pause });
-    if (policy.retries && journal.store.deadline - performance.now() < flow.owner.task.timeout / 2) await this.#yield();
-    const start = performance.now();
-    const failuresBefore = flow.failures.count;
-    let result: unknown;
+    flow.steps.add(this);
     try {
-      this.options.signal?.throwIfAborted();
-      result = await this.#call(policy);
-    } catch (e) {
-      // An abort that follows no other failure is more likely to be the function's own time limit.
-      const isCancelled = this.options.signal?.aborted || (flow.failures.count > failuresBefore && isAbort(e));
-      return await this.#fail(e, policy, secondsSince(start), isCancelled);
+      for (let hasFailed = false; ; hasFailed = true) {
+        // The function of `steps.step` may have consumed what it captured, so it is called again only in a new attempt.
+        const isWaiting = sleep?.state === "pending" || (!this.isRun && hasFailed);
+        if (sleep && isWaiting && !signal?.aborted && !this.#isStopped)
+          await flow.wait([sleep], false, this.isRun ? [sleep] : []);
+        const admitted = flow.admit(!sleep);
+        if (admitted !== undefined) await admitted;
+        journal.throwIfStopped();
+        if (!this.#isStopped && journal.isCancelRequested && flow.shields === 0) await this.#interrupt();
+        if (this.#isStopped) await this.#interrupt();
+        if (journal.pause > 0) throw new Postponed("waiting for memory", { kind: "snoozed", delay: journal.pause });
+        if (policy.retries && journal.store.deadline - performance.now() < flow.owner.task.timeout / 2)
+          await this.#yield();
+        const start = performance.now();
+        const failuresBefore = flow.failures.count;
+        let result: unknown;
+        try {
+          signal?.throwIfAborted();
+          if (failuresBefore > 0) flow.failures.followers.add(name);
+          this.#isRunning = true;
+          result = await this.#call(policy);
+        } catch (e) {
+          this.#isRunning = false;
+          const isAborted = signal?.aborted || (!this.isRun && flow.failures.count > failuresBefore && isAbort(e));
+          sleep = await this.#fail(e, policy, secondsSince(start), isAborted);
+          this.#stop = this.#signal = undefined;
+          continue;
+        }
+        this.#isRunning = false;
+        const value = journal.encode("step", name, result);
+        const entry = await this.#record({ value, seconds: secondsSince(start) });
+        if (!flow.order.skipWritten(entry)) await flow.turn(entry);
+        return decodeRecorded(value);
+      }
+    } finally {
+      flow.steps.delete(this);
     }
-    const value = journal.encode("step", name, result);
-    await this.#record({ kind: "step", name, value, seconds: secondsSince(start) });
-    return decodeRecorded(value);
   }
 
-  /** Writes the step's value or final failure. */
-  #record(write: Write): Promise<unknown> {
-    const { failures, isClosed } = this.flow;
-    const apply = (): Promise<unknown> => this.#journal.apply(write, entriesOf(this.#journal, this.name));
-    return failures.isPending && !isClosed ? failures.recordEarlier().then(apply) : apply();
+  /** Writes the step's entry in place of those of its earlier attempts. */
+  #record(fields: Write): Promise<Entry> {
+    const { name } = this;
+    const write = (): Promise<Entry> =>
+      this.#journal.write({ kind: "step", name, ...fields }, entriesOf(this.#journal, name));
+    return this.flow.recordEarlier()?.then(write) ?? write();
   }
 
-  async #deliverCancellation(): Promise<void> {
-    const entry = await this.#journal.write(
-      { kind: "step", name: this.name, interrupt: true },
-      entriesOf(this.#journal, this.name),
-    );
-    if (entry?.interrupted) this.flow.cancel();
+  /** Throws a graceful cancellation, unless the server refuses to interrupt the step. */
+  async #interrupt(seconds = 0): Promise<void> {
+    const { flow } = this;
+    const cancel = this.#journal.canStopSteps ? flow.interruptible() : [];
+    const entry = await this.#record({ interrupt: true, stopped: this.#isStopped, run: this.isRun, cancel, seconds });
+    if (entry?.interrupted) {
+      if (cancel.length > 0) flow.order.dropAlarms();
+      await flow.cancel(entry);
+    }
+    await flow.admit(false); // the cancellation may have been delivered to a concurrent step
   }
 
   /** Continues in a new attempt, which has a new timeout, if this one has recorded anything. */
@@ -168,75 +180,74 @@ class StepCall {
   #call({ timeout, retries }: StepPolicy): Promise<unknown> {
     const { flow, name } = this;
     const margin = Math.min(flow.owner.task.timeout / 10, MAX_MARGIN);
-    const left = retries ? this.#journal.store.deadline - margin - performance.now() : Number.POSITIVE_INFINITY;
+    const left = retries ? this.#journal.store.deadline - margin - performance.now() : Infinity;
     const limit = Math.max(Math.min(timeout || left, left), 0);
-    const call = flow.call(
-      name,
-      () => this.#abortSignal(),
-      () => this.fn(keyOf(flow, name)),
-    );
+    const signal = (): AbortSignal => {
+      const signals = [flow.owner.task.signal, this.#controller.signal, this.options.signal ?? []];
+      this.#signal ??= AbortSignal.any(signals.flat());
+      return this.#signal;
+    };
+    const call = flow.call(name, signal, () => this.fn(keyOf(flow, name)));
     if (limit > LONGEST_TIMER) return call;
     return new Promise((resolve, reject) => {
       const cancel = afterHandlerTime(limit, () => {
         const error = new StepTimeout(name, limit);
         this.#isOutOfTime = limit >= left;
         reject(error);
-        this.#timeout ??= new AbortController();
-        this.#timeout.abort(error);
+        this.#controller.abort(error);
       });
-      void call.then(resolve, reject).finally(cancel);
+      const end = (settle: (result: unknown) => void) => (result: unknown) => {
+        cancel();
+        settle(result);
+      };
+      call.then(end(resolve), end(reject));
     });
   }
 
-  #abortSignal(): AbortSignal {
-    this.#timeout ??= new AbortController();
-    const { signal } = this.options;
-    this.#signal ??= AbortSignal.any([this.flow.owner.task.signal, this.#timeout.signal, ...(signal ? [signal] : [])]);
-    return this.#signal;
+  get #controller(): AbortController {
+    this.#stop ??= new AbortController();
+    return this.#stop;
   }
 
-  /** Handles the error of the function. An interruption or a snooze is not a failure of the step. */
-  async #fail(error: unknown, { retries }: StepPolicy, seconds: number, isCancelled: boolean): Promise<never> {
-    const { flow, name } = this;
-    if (this.#journal.store.stopped) this.#journal.abort(error);
+  /** Handles the error of the function, and returns the sleep until the next attempt. A shutdown or a snooze is not a failure. */
+  async #fail(error: unknown, { retries }: StepPolicy, seconds: number, isAborted: boolean): Promise<Entry> {
+    const { flow, name, isRun } = this;
+    const journal = this.#journal;
+    if (journal.store.stopped) journal.abort(error);
+    // The error of a `steps.step` that has not asked for its signal is its own failure.
+    if (this.#isStopped && (isRun || this.#signal)) await this.#interrupt(seconds);
     const failure = failed(error);
     if (failure.kind !== "failed") {
-      this.#journal.release("step", name);
+      journal.release("step", name);
       throw error;
     }
-    if (!retries || isCancelled) {
-      const write = failureFields(failure, seconds, flow.failures.calls(name) + 1);
-      const thrown = retries ? finalFailure(name, write.error, { cause: error }) : error;
-      // A replay can abort a step that has a signal before it starts. Any other must never run again if the handler goes on.
-      const isFinal = isCancelled && !this.options.signal;
-      return this.#throw(thrown, () => flow.failures.add(name, thrown, write, isFinal));
+    const message = truncate(failure.message, MAX_MESSAGE) || "failed";
+    const write: Write = { kind: "step", name, error: message, seconds, run: isRun };
+    if (!isRun && (!retries || isAborted)) {
+      write.error_detail = encodeError(error, flow.failures.calls(name) + 1);
+      await flow.turn();
+      this.#throw(retries ? finalFailure(name, message, { cause: error }) : error, write);
     }
-    if (failure.permanent || attemptOf(this.#journal, name) >= retries.maxAttempts) {
-      return this.#failFinally(failure, seconds);
+    const isListed = isRun && this.options.final?.some((type) => chainOf(error).some((e) => e instanceof type));
+    if (retries && !failure.permanent && !isListed && !isAborted && attemptOf(journal, name) < retries.maxAttempts) {
+      return scheduleRetry(journal, name, write, retries.backoff, failure.retryAfter);
     }
-    return flow.wait([await scheduleRetry(this.#journal, name, retries.backoff, failure, seconds)], false);
-  }
-
-  async #failFinally(failure: Failure, seconds: number): Promise<never> {
-    const { flow, name } = this;
-    const fields = failureFields(failure, seconds);
-    await this.#record({ ...fields, name, reopen: "by_operator" });
+    write.error_detail = isRun ? encodeFailure(error) : encodeError(error);
+    // An aborted step has attempts left, so it runs again if the handler fails without acting on its error.
+    const entry = await this.#record({ ...write, reopen: isAborted ? "by_retry" : "by_operator" });
+    if (isRun) flow.owner.task.output(`${traceOf(error)}\n`);
     if (this.#isOutOfTime) await this.#yield();
-    const error = finalFailure(name, fields.error, { cause: failure.error });
-    return this.#throw(error, () => flow.failures.add(name, error));
+    if (isRun) return this.#replayFailure(entry) as Promise<never>;
+    await flow.turn(entry);
+    this.#throw(finalFailure(name, message, { cause: error }));
   }
 
-  /** Gives the handler an error, after which it may call a plain step again. */
-  #throw(error: unknown, note: () => void): Promise<never> {
-    return this.flow.fail(this.name, error, () => {
-      if (!this.#hasRetries) this.#journal.release("step", this.name);
-      note();
-    });
+  /** Gives the handler an error of `steps.step`, after which it may call a step without its own attempts again. */
+  #throw(error: unknown, write?: Write): never {
+    if (!this.#hasRetries) this.#journal.release("step", this.name);
+    this.flow.failures.add(this.name, error, write);
+    throw error;
   }
-}
-
-function isAbort(error: unknown): boolean {
-  return chainOf(error).some((e) => (e as Error | undefined)?.name === "AbortError");
 }
 
 function secondsSince(start: number): number {

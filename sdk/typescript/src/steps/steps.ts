@@ -6,29 +6,16 @@ import { type AnyTaskType, type NewTask, type PayloadArgs, type TaskType, task }
 import { currentTrace } from "../trace.js";
 import { checkShape, checkUnused, optionCheck } from "../unknown-options.js";
 import { contentOf } from "../values/json.js";
-import { decodeRecorded } from "../values/recorded.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "../values/schema.js";
 import { Permanent } from "../worker/outcome.js";
+import { type Checkpoint, checkpoint } from "./checkpoint.js";
 import type { Flow } from "./flow.js";
 import { type Child, EntryHandle, type Handle, type Handles, type Results } from "./handles.js";
 import { isOpen, Postponed } from "./journal.js";
-import type { StepOptions } from "./options.js";
+import type { RunOptions, StepOptions } from "./options.js";
 import { flowOf } from "./scope.js";
 import { keyOf, step } from "./step.js";
 import type { Entry, StepKind, Write } from "./store.js";
-
-/** A value that a handler can overwrite, such as the position of a long loop. */
-export interface Checkpoint<T> {
-  /** The last value that was saved, or the initial one. */
-  readonly value: T;
-  /**
-   * Resolves when the value is durable. If the handler has been told to stop, it saves the value and then throws `Stopped`.
-   *
-   * `forget` removes the entries whose names start with a prefix, so that an endless loop stays within the journal's limits and can reuse
-   * the names. It keeps this checkpoint, and signals that this attempt has not waited for.
-   */
-  save(value: T, options?: { forget?: string | undefined }): Promise<void>;
-}
 
 /** How to wait for a signal. */
 export interface SignalOptions<Payload> {
@@ -42,17 +29,25 @@ export interface SignalOptions<Payload> {
  * The durable steps of the task whose handler is calling. The handler starts from the top at each attempt, and finds recorded work by its
  * name. Each name can be used once per attempt and kind.
  *
- * A call that has to wait never returns: the task is suspended, and the handler starts again when it can continue.
+ * A call that has to wait may never return: the task is suspended, and the handler starts again when it can continue.
  */
 export interface Steps {
   /**
    * Returns the recorded value of a step, or runs `fn` and resolves when its value is durable. `fn` runs at least once, and never again
    * once it is recorded. It receives the step's idempotency key.
+   *
+   * A step that fails is retried. It throws `StepFailed` once its error is `Permanent` or `final`, or it has used up its attempts.
+   */
+  run<T>(name: string, fn: (idempotencyKey: string) => T, options?: RunOptions): Promise<Awaited<T>>;
+  /**
+   * Like `run`, but without `maxAttempts` it throws every error of `fn` to the handler.
+   *
+   * @deprecated Use `run`, or the worker option `stepAsRun`.
    */
   step<T>(name: string, fn: (idempotencyKey: string) => T, options?: StepOptions): Promise<Awaited<T>>;
   /** Returns a key for systems that deduplicate requests. It is the same in every attempt of a step, and new in each iteration of a loop. */
   idempotencyKey(name: string): string;
-  /** In a step's function, returns a signal that is aborted with the step's `timeout` or `signal`, or with the task's. */
+  /** In a step's function, returns a signal that is aborted by the step's `timeout` or `signal`, a cancellation, or the task's signal. */
   abortSignal(): AbortSignal;
   /** Loads a checkpoint. */
   checkpoint<T>(name: string, initial: T): Promise<Checkpoint<T>>;
@@ -102,37 +97,9 @@ export interface Steps {
 }
 
 const checkSignal = optionCheck<SignalOptions<unknown>>("a signal", { timeout: true, schema: true });
-const checkSave = optionCheck("save", { forget: true });
 const checkFirst = optionCheck("first", { keep: true });
 
 const nothing = (): void => {};
-
-function checkpoint(flow: Flow, name: string, initial: unknown): Promise<Checkpoint<unknown>> {
-  const { journal } = flow;
-  return flow.run(async () => {
-    const entry = journal.claim("checkpoint", name);
-    let revision = Number(entry?.revision ?? 0);
-    let saved = revision;
-    let sent: Uint8Array | undefined = entry && new Uint8Array(await journal.open(entry));
-    const cursor = {
-      value: decodeRecorded(sent ?? journal.encode("checkpoint", name, initial)),
-      async save(next: unknown, options: { forget?: string | undefined } = {}): Promise<void> {
-        checkSave(options, console);
-        const value = journal.encode("checkpoint", name, next);
-        // An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
-        const own = sent && Buffer.compare(sent, value) === 0 ? revision : ++revision;
-        sent = value;
-        await flow.run(async () => {
-          await journal.save(name, value, own, options.forget);
-          if (options.forget !== undefined) flow.failures.forget(options.forget);
-          if (own > saved) [saved, cursor.value] = [own, decodeRecorded(value)];
-          journal.throwIfStopped();
-        });
-      },
-    };
-    return cursor;
-  });
-}
 
 /** Returns an entry, within an operation. `fields` is called only if the entry has to be written. */
 async function reach(flow: Flow, kind: StepKind, name: string, fields: () => Write | Promise<Write>): Promise<Entry> {
@@ -142,9 +109,8 @@ async function reach(flow: Flow, kind: StepKind, name: string, fields: () => Wri
   if (entry && (kind !== "signal" || entry.position)) return entry;
   try {
     const write = { kind, name, ...(await fields()) };
-    if (kind === "child" && journal.replay.barrier()) await flow.admit();
-    const written = await journal.write(write);
-    return entry?.number === written.number && entry.state === written.state ? entry : written;
+    await (kind === "child" ? flow.admit() : flow.prepare());
+    return await journal.write(write);
   } catch (e) {
     journal.release(kind, name);
     throw e;
@@ -177,7 +143,8 @@ async function timer(flow: Flow, name: string, end: Duration | Date): Promise<En
 }
 
 function sleep(flow: Flow, name: string, end: Duration | Date): Promise<unknown> {
-  if (flow.canReplay && flow.journal.claimIf("sleep", name, isOpen)) return flow.replayed(undefined);
+  const entry = flow.canReplay && flow.journal.claimIf("sleep", name, isOpen);
+  if (entry) return flow.replayed(entry, undefined);
   return flow.run(async () => EntryHandle.resultOf(await timer(flow, name, end)));
 }
 
@@ -211,7 +178,7 @@ function wait(flow: Flow, name: string, timeout: Timeout, from?: { mailbox: stri
   if (!entry) return flow.run(async () => EntryHandle.resultOf(await signal(flow, name, timeout, from)));
   journal.receive(entry);
   const value = entry.plain && contentOf(entry.plain);
-  return flow.replayed(types.isUint8Array(value) ? new Uint8Array(value) : value);
+  return flow.replayed(entry, types.isUint8Array(value) ? new Uint8Array(value) : value);
 }
 
 /** Returns the task that the arguments of `spawn` describe. Options follow either a task, or a type and a payload. */
@@ -262,11 +229,14 @@ function inFlow<A extends unknown[]>(
   };
 }
 
+type StepArguments = [name: string, fn: () => unknown, options?: StepOptions];
+
 /** Durable steps, for use in handlers. */
 export const steps = {
-  step: inFlow(step),
+  run: inFlow((flow, ...args: StepArguments) => step(flow, true, ...args)),
+  step: inFlow((flow, ...args: StepArguments) => step(flow, flow.journal.store.terms.stepAsRun === true, ...args)),
   idempotencyKey: (name: string) => keyOf(flowOf(), name),
-  abortSignal: () => flowOf().stepSignal ?? flowOf().owner.task.signal,
+  abortSignal: () => flowOf().step?.signal() ?? flowOf().owner.task.signal,
   checkpoint: inFlow(checkpoint),
   sleep: inFlow(sleep),
   sleepUntil: inFlow((flow, name: string, time: Date) => sleep(flow, name, new Date(time))),
@@ -283,12 +253,13 @@ export const steps = {
     checkFirst(options, console);
     return EntryHandle.first(flow, name, await Promise.all(handles), options.keep === true);
   }),
-  shield: inFlow(async ({ journal }, fn: () => unknown) => {
-    journal.shields++;
+  shield: inFlow(async (flow, fn: () => unknown) => {
+    flow.shields++;
     try {
       return await fn();
     } finally {
-      journal.shields--;
+      flow.shields--;
+      flow.signalSteps();
     }
   }),
 } satisfies Record<keyof Steps, unknown> as unknown as Steps;

@@ -1,7 +1,11 @@
 // The interface between an attempt's steps and the place where its journal is kept. Its messages are in the API's form.
+import type { ApiBackoff } from "../options.js";
 import type { NewTask } from "../task.js";
 import type { ValuePolicy } from "../values/policy.js";
 import type { StopCause } from "../worker/outcome.js";
+
+/** The end of the name of the sleep that exists while a step waits for its own retry. */
+export const RETRY_SUFFIX = " (retry)";
 
 export type StepKind = "step" | "checkpoint" | "sleep" | "signal" | "child" | "race" | "message";
 export type StepState = "pending" | "done" | "failed" | "timed_out" | "cancelled";
@@ -25,6 +29,8 @@ export interface Entry {
   provisional?: boolean;
   /** A retry wants the failed step to run again, unless later entries depend on the failure. */
   reopened?: boolean;
+  /** The failure is that of `steps.run`. */
+  run?: boolean;
   /** It delivers a graceful cancellation. */
   interrupted?: boolean;
   mailbox?: string;
@@ -38,6 +44,8 @@ export interface Entry {
   plain?: Uint8Array;
   /** The decoded value of a step, if it is immutable. It is not part of the API. */
   constant?: { value: unknown };
+  /** Its parsed times. They are not part of the API. */
+  span?: { start: number; end: number };
 }
 
 /** A part of a journal, ordered by entry number. */
@@ -52,6 +60,12 @@ export interface Page {
 
 /** The feature level that the fields of `Write` after `cancel` require. */
 export const RULES_LEVEL = 6;
+/** The feature level that `run` and `stopped` require. */
+export const RUN_LEVEL = 7;
+
+/** The server's limit for `error_detail`, and the limit that leaves room for encryption. */
+export const MAX_DETAIL = 16 << 10;
+export const MAX_PLAIN_DETAIL = MAX_DETAIL - 512;
 
 /** An atomic change of a journal. It has no kind if it only forgets or confirms entries. */
 export interface Write {
@@ -76,10 +90,12 @@ export interface Write {
   confirm?: number[];
   forget_prefix?: string;
   mailbox?: string;
-  candidates?: number[];
+  candidates?: number[] | undefined;
   keep?: boolean;
   until?: string;
   interrupt?: boolean;
+  run?: boolean;
+  stopped?: boolean;
 }
 
 /** What the server asks of an attempt, in a lease or a write's result. */
@@ -102,6 +118,18 @@ export interface Terms extends Requests {
   journal?: Page | null | undefined;
   feature_level?: number | undefined;
   key_prefix?: string | undefined;
+  attempt_baseline?: number | undefined;
+  backoff?: ApiBackoff | null | undefined;
+  /** As in `WorkerConfig`. It is not part of the API. */
+  stepAsRun?: boolean | undefined;
+  /** Called by `noteCancelling`. It is not part of the API. */
+  onCancelling?: () => void;
+}
+
+/** Tells an attempt that a graceful cancellation waits to be delivered. */
+export function noteCancelling(terms: Terms): void {
+  terms.cancel_requested = true;
+  terms.onCancelling?.();
 }
 
 /** The entries that a task waits for: the first of them, or all. */
@@ -119,7 +147,7 @@ export interface JournalStore extends ValuePolicy {
   readonly deadline: number;
   /** Why the handler was told to stop, if it was. */
   readonly stopped: StopCause | undefined;
-  /** Returns the whole journal. Its entries are shared with later attempts, so only `plain` and `constant` may be set. */
+  /** Returns the whole journal. Its entries are shared with later attempts, so only `plain`, `constant` and `span` may be set. */
   load(): Promise<Page>;
   /** Resolves when the write is durable. */
   write(write: Write): Promise<Written>;

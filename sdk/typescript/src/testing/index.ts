@@ -14,7 +14,7 @@ import { stringify } from "../values/json.js";
 import { decodePayload, encodePayload } from "../values/payload.js";
 import { snapshot } from "../values/policy.js";
 import { decodeResult } from "../values/schema.js";
-import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
+import { attempt, type Settled } from "../worker/attempt.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
 import type { ThreadData } from "../worker/messages.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
@@ -22,7 +22,7 @@ import { type RunningTask, runningTask } from "../worker/running.js";
 import { inProcess } from "../worker/sandbox.js";
 import type { Worker, WorkerConfig } from "../worker/worker.js";
 import { aroundMatchers, hasMatcher, matches } from "./matching.js";
-import { Memory, type Stored } from "./memory.js";
+import { Memory, type RunSettings, type Stored } from "./memory.js";
 
 const MAX_RESUMES = 10_000;
 
@@ -94,12 +94,9 @@ export class TestClient extends Client {
    * Runs the due tasks and any that they enqueue, one at a time, and returns their final states. With `scheduled`, it advances
    * the clock to run delayed tasks and retries too, and to end sleeps and time out waits.
    */
-  async run(
-    tasks: AnyHandledTask | readonly AnyHandledTask[],
-    { scheduled = false, middleware = [] }: { scheduled?: boolean; middleware?: readonly WorkerMiddleware[] } = {},
-  ): Promise<TaskInfo[]> {
+  async run(tasks: AnyHandledTask | readonly AnyHandledTask[], settings: RunSettings = {}): Promise<TaskInfo[]> {
     const list = (Array.isArray(tasks) ? tasks : [tasks]) as AnyHandledTask[];
-    const ran = await this.#memory.run(this.encoding, list, scheduled, middleware);
+    const ran = await this.#memory.run(this.encoding, list, settings);
     return Promise.all([...new Set(ran)].map((id) => this.get(id)));
   }
 
@@ -159,6 +156,8 @@ export type AttemptOptions = Partial<
   messages?: Readonly<Record<string, readonly unknown[]>>;
   /** The handlers of its children, if they are of other kinds. */
   children?: readonly AnyHandledTask[];
+  /** As in `WorkerConfig`. */
+  stepAsRun?: boolean;
 };
 
 /**
@@ -172,7 +171,7 @@ export async function runTask<Input, Payload, Result>(
     : [payload: Input, options?: AttemptOptions]
 ): Promise<Attempt<Result>> {
   if (typeof type?.handler !== "function") throw new RowlockError("invalid", "runTask takes a task with a handler");
-  const { stop, signals = {}, messages = {}, children = [], ...changes } = options;
+  const { stop, signals = {}, messages = {}, children = [], stepAsRun, ...changes } = options;
   const done: Attempt<Result> = { outcome: "completed", progress: [], log: [], output: [] };
   const { bytes, hints } = encodePayload(payload, "the payload");
   const memory = new Memory(loggerOf({ logger: null }));
@@ -205,7 +204,7 @@ export async function runTask<Input, Payload, Result>(
     labels: { ...labels, ...(hints && hintLabels(hints, labels)) },
   };
   const run = async (): Promise<Settled> => {
-    const { journal } = memory.start(stored, client.encoding, stop);
+    const { journal } = memory.start(stored, client.encoding, stepAsRun, stop);
     const task = await runningTask(PLAIN, given, {
       signal: stop ? AbortSignal.abort(new Stopped(stop)) : new AbortController().signal,
       log: (level, message) => void done.log.push({ level, message }),
@@ -219,7 +218,7 @@ export async function runTask<Input, Payload, Result>(
   for (let resumes = 0; o.kind === "suspended"; resumes++) {
     if (resumes >= MAX_RESUMES) throw new Error(`stopped after 10,000 resumes: does ${type.kind} loop endlessly?`);
     memory.settle(stored, o);
-    await memory.run(client.encoding, [...children, type], true, [], stored);
+    await memory.run(client.encoding, [...children, type], { scheduled: true, stepAsRun }, stored);
     if (stored.state !== "pending") break;
     o = await run();
   }

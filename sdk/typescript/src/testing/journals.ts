@@ -1,14 +1,16 @@
 import { errorOf, RowlockError } from "../errors.js";
-import { RETRY_SUFFIX } from "../steps/replay.js";
+import { hasEnded } from "../info.js";
 import {
   type Page,
-  RULES_LEVEL,
+  RETRY_SUFFIX,
+  RUN_LEVEL,
   type StepKind,
   type Suspension,
   type Terms,
   type Write,
   type Written,
 } from "../steps/store.js";
+import type { Outcome } from "../worker/outcome.js";
 import type { ApiNewTask, Stored } from "./memory.js";
 import { confirmSteps, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
 import { type Item, isBackoff, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
@@ -31,6 +33,8 @@ export interface JournalHost {
   spawn(child: ApiNewTask): Stored | undefined;
   cancel(task: Stored, reason: string): void;
   retry(task: Stored): void;
+  /** Tells a running attempt about its graceful cancellation. */
+  notify(task: Stored): void;
 }
 
 /** A task's journal, and the state that goes with it. */
@@ -44,6 +48,8 @@ interface State {
   /** A checkpoint has forgotten entries without a new value, so only a signal is progress. */
   repeats?: boolean;
   suspension?: { entries: Item[]; first: boolean; shielded: boolean } | undefined;
+  /** Whether the last lease began after the request of a graceful cancellation; undefined if the task has never had one. */
+  isLeasedToCancel?: boolean;
   /** A graceful cancellation. */
   cancellation?: { reason: string; isDelivered: boolean; isCompensated?: boolean };
   /** The unreceived messages for which the task was started again. */
@@ -77,14 +83,16 @@ export class Journals {
 
   /** Returns the fields of a new lease. */
   lease(t: Stored): Terms & { max_attempts: number } {
-    const state = this.#states.get(t.id);
-    const entries = state?.journal.items.filter((e) => e.kind !== "message").map(view) ?? [];
+    const state = this.#state(t);
+    const entries = state.journal.items.filter((e) => e.kind !== "message").map(view);
+    state.isLeasedToCancel = state.cancellation?.isDelivered === false;
     return {
-      journal: { entries, iterations: Object.fromEntries(state?.journal.iterations ?? []) },
-      feature_level: RULES_LEVEL,
-      key_prefix: state?.keyPrefix,
-      cancel_requested: state?.cancellation?.isDelivered === false,
-      max_attempts: t.max_attempts + (state?.baseline ?? 0),
+      journal: { entries, iterations: Object.fromEntries(state.journal.iterations) },
+      feature_level: RUN_LEVEL,
+      key_prefix: state.keyPrefix,
+      cancel_requested: state.isLeasedToCancel,
+      max_attempts: t.max_attempts + state.baseline,
+      attempt_baseline: state.baseline,
     };
   }
 
@@ -136,14 +144,17 @@ export class Journals {
     t.reason = has("signal") ? "waiting_for_signal" : has("child") ? "waiting_for_children" : "sleeping";
     t.state = t.reason === "sleeping" ? "scheduled" : "blocked";
     this.#update(t);
-    this.#interrupt(t);
+    this.#interruptWait(t);
   }
 
-  /** Notes the outcome of an attempt that is neither complete nor suspended. */
-  attempted(t: Stored, outcome: "failed" | "snoozed" | "released"): void {
-    const journal = this.#states.get(t.id)?.journal;
-    if (journal && outcome === "failed") reopenSteps(journal, "retry");
-    if (journal && outcome === "released") confirmSteps(journal);
+  /** Notes the outcome of an attempt that is neither complete nor suspended. It cancels a task that has nothing to compensate. */
+  attempted(t: Stored, o: Outcome): void {
+    const { journal, cancellation, isLeasedToCancel } = this.#state(t);
+    const isFinal = o.kind === "failed" && (o.permanent || t.retry_count + 1 >= t.max_attempts);
+    if (o.kind === "released") confirmSteps(journal);
+    else if (cancellation && (isLeasedToCancel || isFinal) && !journal.items.some((e) => e.position)) {
+      this.host.cancel(t, cancellation.reason);
+    } else if (o.kind === "failed") reopenSteps(journal, "retry");
   }
 
   /** Returns what becomes of a task whose handler has returned. With `pending`, it runs again for the messages that are left. */
@@ -164,16 +175,16 @@ export class Journals {
 
   /** Cancels a task, after a grace period in milliseconds if it may have something to compensate. */
   cancel(t: Stored, reason: string, grace: number): void {
-    const hasFailedToCompensate = t.state === "dead_letter" && this.#states.get(t.id)?.cancellation?.isDelivered;
-    if (grace > 0 && reason === "cancelled" && hasFailedToCompensate) return;
-    if (grace <= 0 || !this.hasWork(t) || isFinished(t) || t.state === "dead_letter") {
+    const state = this.#state(t);
+    if (grace > 0 && reason === "cancelled" && t.state === "dead_letter" && state.cancellation?.isDelivered) return;
+    if (grace <= 0 || (state.isLeasedToCancel === undefined && !this.hasWork(t)) || hasEnded(t.state)) {
       this.host.cancel(t, reason);
       return;
     }
-    const state = this.#state(t);
     state.cancellation ??= { reason, isDelivered: false };
     t.cancel_at = new Date(Math.min(this.host.now() + grace, deadlineOf(t))).toISOString();
-    if (state.suspension) this.#interrupt(t);
+    if (state.suspension) this.#interruptWait(t);
+    else if (t.state === "running" && !state.cancellation.isDelivered) this.host.notify(t);
     else if (t.state === "scheduled") this.#resume(t);
   }
 
@@ -305,11 +316,13 @@ export class Journals {
       throw refuse("a repair has undone the failure", "journal_changed");
     }
     for (const e of confirmed) Object.assign(e, { provisional: false, reopened: false });
-    if (w.interrupt && (cancellation?.isDelivered !== false || journal.mayBeCompensating(w.forget))) return {};
+    const isDue = (): boolean => !cancellation?.isDelivered && !journal.mayBeCompensating(w.run, w.forget);
+    if (w.interrupt && !(cancellation && (w.stopped || isDue()))) return {};
     const previous = w.kind && journal.find(w.kind, w.name);
     const isNewValue = w.kind === "checkpoint" && (w.revision ?? 0) > Number(previous?.revision ?? 0);
     const forgotten = journal.numbered(w.forget);
-    for (const e of journal.numbered(w.cancel)) e.state === "pending" ? journal.cancel(e) : journal.takeBack(e);
+    if (w.interrupt) this.#interrupt(t, journal.watched(journal.numbered(w.cancel)));
+    else for (const e of journal.numbered(w.cancel)) e.state === "pending" ? journal.cancel(e) : journal.takeBack(e);
     journal.remove(isNewValue && previous ? [...forgotten, previous] : forgotten);
     const iteration = w.forget_prefix !== undefined && forgotten.length > 0 ? journal.iterate(w.forget_prefix) : 0;
     if (isNewValue && forgotten.length > 0) [t.attempt, t.retry_count, state.baseline] = [1, 0, 0];
@@ -319,7 +332,7 @@ export class Journals {
     }
     if (!w.kind) return {};
     const existing = journal.find(w.kind, w.name);
-    const entry = existing ?? journal.add(w.kind, w.name);
+    const entry = existing ?? journal.add(w.kind, w.name, w.kind === "step" ? w.seconds : 0);
     entry.position ||= previous?.position || (existing ? ++journal.last : entry.number);
     if (!existing) this.#fill(t, entry, w);
     journal.settle();
@@ -330,11 +343,12 @@ export class Journals {
   /** Sets the fields of a new entry. */
   #fill(t: Stored, entry: Item, w: ApiWrite): void {
     const { journal, cancellation } = this.#state(t);
-    const { kind, value = "", error, error_detail = "", seconds = 0, reopen = "never" } = w;
+    const { kind, value = "", error, error_detail = "", seconds = 0, reopen = "never", run = false } = w;
     if (w.interrupt && cancellation) {
       journal.finish(entry, "cancelled", { interrupted: true });
       cancellation.isDelivered = true;
-    } else if (error) journal.finish(entry, "failed", { error, error_detail, reopen, provisional: reopen !== "never" });
+    } else if (error)
+      journal.finish(entry, "failed", { error, error_detail, reopen, run, provisional: reopen !== "never" });
     else if (kind === "step") journal.finish(entry, "done", { value });
     else if (kind === "checkpoint") journal.finish(entry, "done", { value, revision: String(w.revision) });
     else if (kind === "race") Object.assign(entry, { candidates: w.candidates, keep: w.keep });
@@ -362,21 +376,26 @@ export class Journals {
   }
 
   /** Delivers a requested cancellation to the entries that a suspended task waits for. */
-  #interrupt(t: Stored): void {
+  #interruptWait(t: Stored): void {
     const { journal, suspension, cancellation } = this.#state(t);
     if (!suspension || suspension.shielded || cancellation?.isDelivered !== false) return;
-    const isCompensating = journal.mayBeCompensating();
-    const entries = journal.watched(suspension.entries).filter((e) => !(isCompensating && isBackoff(e)));
+    const isProtected = (e: Item): boolean => isBackoff(e) && journal.mayBeCompensating(stepOf(journal, e)?.run);
+    const entries = journal.watched(suspension.entries).filter((e) => !isProtected(e));
     if (entries.length === 0) return;
     cancellation.isDelivered = true;
+    this.#interrupt(t, entries);
+    this.#resume(t);
+  }
+
+  #interrupt(t: Stored, entries: Item[]): void {
+    const { journal } = this.#state(t);
     for (const e of entries) {
-      const step = isBackoff(e) ? journal.find("step", e.name.slice(0, -RETRY_SUFFIX.length)) : undefined;
+      const step = stepOf(journal, e);
       if (step) journal.remove([e]);
       journal.finish(step ?? e, "cancelled", { interrupted: true });
       const child = this.host.find(e.child_id ?? "");
       if (child) this.cancel(child, "parent_cancelled", deadlineOf(t) - this.host.now());
     }
-    this.#resume(t);
   }
 
   /** Brings a task up to date with its journal. */
@@ -399,6 +418,11 @@ export class Journals {
       run_at: new Date(this.host.now()).toISOString(),
     });
   }
+}
+
+/** Returns the step that waits for a retry sleep. */
+function stepOf(journal: TaskJournal, sleep: Item): Item | undefined {
+  return isBackoff(sleep) ? journal.find("step", sleep.name.slice(0, -RETRY_SUFFIX.length)) : undefined;
 }
 
 /** Returns the end of a task's grace period, or Infinity. */

@@ -8,7 +8,7 @@ import { hasEnded, type State } from "../info.js";
 import type { Call, Caller, Logger } from "../link.js";
 import { JournalCache } from "../steps/cache.js";
 import { LeaseStore } from "../steps/lease-store.js";
-import type { JournalStore } from "../steps/store.js";
+import { type JournalStore, noteCancelling } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
@@ -101,6 +101,14 @@ interface Batch {
   activeAt: number;
 }
 
+/** How `TestClient.run` runs tasks. */
+export interface RunSettings {
+  scheduled?: boolean;
+  middleware?: readonly WorkerMiddleware[];
+  /** As in `WorkerConfig`. */
+  stepAsRun?: boolean | undefined;
+}
+
 type Answer = (match: string[], body: Record<string, unknown>, query: URLSearchParams, call: Call) => unknown;
 
 const refuse = (code: number, message: string, reason: string): RowlockError => errorOf({ code, message, reason });
@@ -129,7 +137,7 @@ export class Memory implements Caller {
   readonly #answers = new Map<string, unknown>(); // by request_id
   readonly #keys = new UniqueKeys();
   readonly #dispatch = new Dispatch();
-  readonly #running = new Map<Stored, AbortController>();
+  readonly #running = new Map<Stored, Started>();
   readonly #journals = new Journals({
     find: (id) => this.tasks.get(id),
     now: () => this.now,
@@ -142,6 +150,10 @@ export class Memory implements Caller {
     },
     cancel: (t, reason) => this.#end(t, "cancelled", reason),
     retry: (t) => this.#retry(t),
+    notify: (t) => {
+      const given = this.#running.get(t)?.given ?? {};
+      void sleep(0).then(() => noteCancelling(given)); // like a heartbeat, it follows the response to the request
+    },
   });
   readonly sessions = new Sessions({
     next: (accepts) => this.#due(accepts, false),
@@ -413,7 +425,7 @@ export class Memory implements Caller {
     const isDiscarded = t.state === "dead_letter" && (reason === "cancelled" || reason === "parent_cancelled");
     if (hasEnded(t.state) && !isDiscarded) throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
     Object.assign(t, { state, reason, finished_at: new Date(this.now).toISOString() });
-    this.#running.get(t)?.abort(new Stopped("cancelled"));
+    this.#running.get(t)?.stop.abort(new Stopped("cancelled"));
     this.#dispatch.ended(t);
     this.#journals.ended(t);
     for (const child of this.tasks.values()) if (child.state === "blocked") this.#place(child);
@@ -441,13 +453,15 @@ export class Memory implements Caller {
 
   #delete(t: Stored): void {
     if (!hasEnded(t.state)) this.#end(t, "cancelled", "cancelled");
+    if (t.state === "dead_letter") t.state = "cancelled"; // frees its key
     this.tasks.delete(t.id);
     this.#journals.delete(t.id);
   }
 
   #signal({ task_id, queue = "", unique_key = "", name = "", payload = "", message_id, start }: ApiSignal): object {
     this.#journals.expire();
-    const found = task_id ? this.#task(task_id) : this.#keys.holder({ queue, unique_key }, this.now);
+    const keeps = (dead: Stored): boolean => this.#journals.hasWork(dead) && (!start || start.kind === dead.kind);
+    const found = task_id ? this.#task(task_id) : this.#keys.holder({ queue, unique_key }, this.now, keeps);
     if (found && start && !hasEnded(found.state) && found.kind !== start.kind) throw taken(found);
     const t = found ?? (start && this.#accept({ ...start, queue, unique_key }).task);
     if (!t) throw refuse(5, `no task in queue ${queue} has the unique key ${unique_key}`, "not_found");
@@ -723,14 +737,14 @@ export class Memory implements Caller {
       related: { schedule, nominal_at, batch_id, callback_of, callback, parents } as object,
     };
     const stop = new AbortController();
-    this.#running.set(t, stop);
+    this.#running.set(t, { given, stop });
     return { given, stop };
   }
 
   /** Starts an attempt that runs without a worker, and so needs its own access to the journal. */
-  start(t: Stored, encoding: Encoding, stopped?: StopCause): Started & { journal: JournalStore } {
+  start(t: Stored, encoding: Encoding, stepAsRun?: boolean, stopped?: StopCause): Started & { journal: JournalStore } {
     const started = this.#lease(t);
-    const { given } = started;
+    const given = Object.assign(started.given, { stepAsRun });
     const access = {
       link: this,
       writer: new JournalWriter(this),
@@ -747,8 +761,7 @@ export class Memory implements Caller {
   async run(
     encoding: Encoding,
     types: readonly AnyHandledTask[],
-    later: boolean,
-    middleware: readonly WorkerMiddleware[],
+    { scheduled: later = false, middleware, stepAsRun }: RunSettings,
     until?: Stored,
   ): Promise<string[]> {
     const { codec } = encoding;
@@ -760,7 +773,7 @@ export class Memory implements Caller {
       if (ran.length >= 10_000)
         throw new Error(`stopped after 10,000 attempts: is ${t.kind} enqueued or snoozed endlessly?`);
       ran.push(t.id);
-      const { journal, given, stop } = this.start(t, encoding);
+      const { journal, given, stop } = this.start(t, encoding, stepAsRun);
       const task = await runningTask(codec, given, {
         signal: stop.signal,
         log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),
@@ -780,10 +793,10 @@ export class Memory implements Caller {
   /** Records the outcome of an attempt. */
   settle(t: Stored, o: Settled): void {
     this.#running.delete(t);
-    if (hasEnded(t.state)) return; // it was cancelled while it ran
+    if (t.state === "running" && o.kind !== "completed" && o.kind !== "suspended") this.#journals.attempted(t, o);
+    if (hasEnded(t.state)) return; // it was cancelled
     const later = (ms: number): void =>
       void Object.assign(t, { run_at: new Date(this.now + ms).toISOString(), state: ms > 0 ? "scheduled" : "pending" });
-    if (o.kind !== "completed" && o.kind !== "suspended") this.#journals.attempted(t, o.kind);
     if (o.kind === "completed") this.#complete(t, o.bytes);
     else if (o.kind === "failed") {
       t.retry_count++;

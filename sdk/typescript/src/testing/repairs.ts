@@ -1,5 +1,5 @@
 // What retries and an operator's repairs do to a journal of the test client.
-import { RETRY_SUFFIX } from "../steps/replay.js";
+import { RETRY_SUFFIX } from "../steps/store.js";
 import { type Item, isUnreceived, type TaskJournal } from "./task-journal.js";
 
 /** Reopens the provisional failures of steps. One that no entry follows is removed, unless it may compensate another. */

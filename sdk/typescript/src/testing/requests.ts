@@ -22,7 +22,7 @@ const NESTED: Record<string, string> = {
   backoff: "initial_seconds maximum_seconds multiplier delays_seconds",
   dependencies: "task_id ref when",
   writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
-    confirms_failures forget forget_prefix interrupt`,
+    confirms_failures forget forget_prefix interrupt run stopped`,
 };
 
 /** Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from `revision` on. */

@@ -105,7 +105,8 @@ export class Sessions {
         // The response with this lease may still be on its way to the worker.
         void sleep(0).then(() => session.listener?.revoked([{ token, reason: "cancelled" }]));
       });
-      tasks.push(given);
+      tasks.push({ ...given });
+      given.onCancelling = () => session.listener?.cancelling([token]);
     }
     return tasks;
   }

@@ -1,6 +1,5 @@
 import { errorOf } from "../errors.js";
-import { RETRY_SUFFIX } from "../steps/replay.js";
-import type { Entry, StepKind, StepState } from "../steps/store.js";
+import { type Entry, RETRY_SUFFIX, type StepKind, type StepState } from "../steps/store.js";
 
 /** A signal or message that a task has accepted. */
 export interface Message {
@@ -52,6 +51,8 @@ export class TaskJournal {
   iterations = new Map<string, number>();
   messageIds: string[] = [];
   #order = 0;
+  /** The time of the last event, in microseconds. */
+  #clock = 0;
 
   constructor(private readonly events: JournalEvents) {}
 
@@ -61,8 +62,8 @@ export class TaskJournal {
     [this.last, this.#order, this.iterations] = [other.last, other.#order, new Map(other.iterations)];
   }
 
-  /** Whether no checkpoint, and no sleep or signal that ended well, has followed some failure. */
-  mayBeCompensating(ignored: readonly number[] = []): boolean {
+  /** Whether no checkpoint, and no sleep or signal that ended well, has followed some failure that protects a step. */
+  mayBeCompensating(isRun: boolean | undefined, ignored: readonly number[] = []): boolean {
     let [reached, begun] = [0, 0];
     for (const e of this.items) {
       if (e.state !== "done" || !e.position || isBackoff(e)) continue;
@@ -70,8 +71,8 @@ export class TaskJournal {
       [reached, begun] = [Math.max(reached, e.number, e.position), Math.max(begun, e.begun ?? 0)];
     }
     return this.items.some((e) => {
-      if ((e.state !== "failed" && e.state !== "timed_out") || ignored.includes(e.number)) return false;
-      if (e.kind !== "step") return (e.order ?? 0) > begun;
+      if ((e.state !== "failed" && e.state !== "timed_out") || e.run || ignored.includes(e.number)) return false;
+      if (e.kind !== "step") return !isRun && (e.order ?? 0) > begun;
       return e.number > reached && !this.find("sleep", e.name + RETRY_SUFFIX);
     });
   }
@@ -92,11 +93,11 @@ export class TaskJournal {
     return [...new Set([...pending, ...candidates.filter((e) => e.state === "pending")])];
   }
 
-  add(kind: StepKind, name: string): Item {
+  add(kind: StepKind, name: string, seconds = 0): Item {
     if (this.items.length >= MAX_ENTRIES) {
       throw errorOf({ code: 9, message: `the journal has ${MAX_ENTRIES} entries`, reason: "journal_full" });
     }
-    const item: Item = { number: ++this.last, kind, name, state: "pending", started_at: this.#time() };
+    const item: Item = { number: ++this.last, kind, name, state: "pending", started_at: this.#time(seconds) };
     item.begun = this.#order;
     this.items.push(item);
     return item;
@@ -111,8 +112,7 @@ export class TaskJournal {
   finish(item: Item, state: StepState, fields: Partial<Item> = {}): void {
     const provisional = item.kind !== "step" && (state === "failed" || state === "timed_out");
     Object.assign(item, { state, provisional, finished_at: this.#time(), order: ++this.#order, ...fields });
-    const isRetrySleep = item.kind === "sleep" && item.name.endsWith(RETRY_SUFFIX);
-    if (state === "done" && item.position && item.kind !== "race" && !isRetrySleep) this.events.progress(item.kind);
+    if (state === "done" && item.position && item.kind !== "race" && !isBackoff(item)) this.events.progress(item.kind);
   }
 
   /** Cancels a pending entry, and the task of a pending or failed child. */
@@ -197,8 +197,11 @@ export class TaskJournal {
     return true;
   }
 
-  #time(): string {
-    return new Date(this.events.now()).toISOString();
+  /** Returns the time some seconds ago. No two events have the same time, because handlers get their results in that order. */
+  #time(ago = 0): string {
+    this.#clock = Math.max(this.events.now() * 1000, this.#clock + 1);
+    const time = Math.round(this.#clock - ago * 1e6);
+    return new Date(time / 1000).toISOString().replace("Z", `${String(time % 1000).padStart(3, "0")}Z`);
   }
 }
 

@@ -13,10 +13,11 @@ export class UniqueKeys {
     this.#entries.clear();
   }
 
-  /** Returns the task that has the same key, which may have ended within its window. */
-  holder(t: Keyed, now: number): Stored | undefined {
+  /** Returns the task that has the same key, which may have ended within its window. A dead letter has it only if `keeps` says so. */
+  holder(t: Keyed, now: number, keeps?: (deadLetter: Stored) => boolean): Stored | undefined {
     const e = t.unique_key ? this.#entries.get(nameOf(t)) : undefined;
-    return e && (!hasEnded(e.holder.state) || e.until > now) ? e.holder : undefined;
+    const isDead = e?.holder.state === "dead_letter" && keeps?.(e.holder);
+    return e && (!hasEnded(e.holder.state) || e.until > now || isDead) ? e.holder : undefined;
   }
 
   take(holder: Stored): void {

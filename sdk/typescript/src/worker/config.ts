@@ -44,6 +44,8 @@ export interface WorkerConfig {
   captureConsole?: boolean | undefined;
   /** Dead-letters tasks whose payload is not encrypted. */
   refusePlain?: boolean | undefined;
+  /** Treats every call of the deprecated `steps.step` as `steps.run`. */
+  stepAsRun?: boolean | undefined;
   /** Stops the worker when it is aborted. */
   signal?: AbortSignal | undefined;
   /** The process signals that stop the worker. Default: SIGTERM, SIGINT, and SIGHUP unless the application listens to it. */
@@ -74,6 +76,7 @@ const checkOptions = optionCheck<WorkerConfig>(
     schedules: true,
     captureConsole: true,
     refusePlain: true,
+    stepAsRun: true,
     signal: true,
     stopOn: true,
     exitTimeout: true,

@@ -30,6 +30,7 @@ interface Entry extends HeldLease {
 interface HeartbeatResponse {
   revoked: { token: string; reason: string }[];
   stopping: { token: string }[];
+  cancelling?: { token: string }[];
   draining: boolean;
 }
 
@@ -90,6 +91,7 @@ async function beat(): Promise<void> {
     for (const r of revoked) (leases.get(r.token) as Entry).revoked = true;
     if (revoked.length > 0) tell({ revoked });
     if (response.stopping.length > 0) tell({ stopping: response.stopping.map((s) => s.token) });
+    if (response.cancelling?.length) tell({ cancelling: response.cancelling.map((c) => c.token) });
     if (response.draining) tell({ draining: true });
   } catch (e) {
     if (RowlockError.is(e) && e.reason === "unknown_session") {

@@ -7,6 +7,7 @@ import { heartbeatProgram } from "./programs.js";
 export interface HeartbeatListener {
   revoked(leases: { token: string; reason: string }[]): void;
   stopping(tokens: string[]): void;
+  cancelling(tokens: string[]): void;
   draining(): void;
   ended(): void;
   expired(): void;
@@ -47,6 +48,7 @@ export class Heartbeats {
     thread.on("message", (m: FromThread) => {
       if ("revoked" in m) listener.revoked(m.revoked);
       else if ("stopping" in m) listener.stopping(m.stopping);
+      else if ("cancelling" in m) listener.cancelling(m.cancelling);
       else if ("draining" in m) listener.draining();
       else if ("ended" in m) listener.ended();
       else if ("expired" in m) listener.expired();

@@ -42,6 +42,8 @@ export type FromThread =
   | { revoked: { token: string; reason: string }[] }
   /** The server asks these attempts to stop. */
   | { stopping: string[] }
+  /** These attempts have a graceful cancellation to deliver. */
+  | { cancelling: string[] }
   | { draining: true }
   /** The server no longer knows the session. */
   | { ended: true }

@@ -11,7 +11,7 @@ import { type NewTask, task } from "../task.js";
 import { decodePayload, type Encoded } from "../values/payload.js";
 import { snapshot } from "../values/policy.js";
 import type { StopCause } from "./outcome.js";
-import { stoppedBy } from "./running.js";
+import { type LeasedTask, stoppedBy } from "./running.js";
 
 type Call =
   | { load: true }
@@ -39,9 +39,8 @@ export interface JournalData extends Pick<JournalStore, "terms" | "strictValues"
 
 /** Returns what a sandbox needs to know of a store. */
 export function journalData({ terms, strictValues, deadline }: JournalStore): JournalData {
-  const { journal, feature_level, key_prefix, cancel_requested, pause_seconds } = terms;
-  const timeLeft = deadline - performance.now();
-  return { terms: { journal, feature_level, key_prefix, cancel_requested, pause_seconds }, strictValues, timeLeft };
+  const { payload: _p, related: _r, onCancelling: _o, ...data } = terms as LeasedTask;
+  return { terms: data, strictValues, timeLeft: deadline - performance.now() };
 }
 
 let lastId = 0;

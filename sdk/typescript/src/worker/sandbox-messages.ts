@@ -9,6 +9,7 @@ export type ToSandbox =
   | { load: { module: string; kind: string; needsSchemas: boolean; captureConsole: boolean } }
   | { run: TaskData; hints: Hints | undefined; journal: JournalData }
   | { response: JournalResponse }
+  | { cancelling: true }
   | { stop: StopCause };
 
 /** An error's essentials, outermost first. Structured clone would drop the name of a custom error. */

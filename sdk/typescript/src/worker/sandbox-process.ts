@@ -3,6 +3,7 @@ import { types } from "node:util";
 import { Worker as Thread } from "node:worker_threads";
 import { PLAIN } from "../codec.js";
 import { isError } from "../errors.js";
+import { noteCancelling } from "../steps/store.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt } from "./attempt.js";
 import { chainOf, failed, Stopped, textOf } from "./outcome.js";
@@ -75,6 +76,7 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
 async function receive(m: ToSandbox): Promise<void> {
   if ("run" in m) await run(m);
   else if ("response" in m) store?.receive(m.response);
+  else if ("cancelling" in m) noteCancelling(store?.terms ?? {});
   else if ("stop" in m) controller?.abort(new Stopped(m.stop));
   else {
     if (m.load.captureConsole) captureConsole();

@@ -264,6 +264,7 @@ class Sandbox {
         const store = surroundingsOf(task).journal();
         const journal = journalData(store);
         this.#current = { task, store, resolve };
+        store.terms.onCancelling = () => this.#current?.store === store && this.#send({ cancelling: true });
         this.#listens = false;
         this.#send({ run: Object.fromEntries(Object.entries(data)) as typeof data, hints: hintsOf(task), journal });
       });

@@ -3,6 +3,7 @@ import { url as inspectorUrl } from "node:inspector";
 import type { Client } from "../client.js";
 import { performance, setImmediate, wallClock } from "../clock.js";
 import { messageOf, RowlockError } from "../errors.js";
+import { noteCancelling } from "../steps/store.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Settled } from "./attempt.js";
 import type { Settings } from "./config.js";
@@ -95,6 +96,9 @@ export class Session {
       },
       stopping: (tokens) => {
         for (const lease of tokens.flatMap((token) => session.leases.get(token) ?? [])) owner.stop(lease, "superseded");
+      },
+      cancelling: (tokens) => {
+        for (const lease of tokens.flatMap((token) => session.leases.get(token) ?? [])) noteCancelling(lease.given);
       },
       draining: () => owner.drain(),
       ended: () => session.#end("the session has expired or was evicted"),

@@ -12,7 +12,7 @@ export const codeOf = (e: unknown) => RowlockError.is(e) && !RowlockError.is(e, 
 // Steps infer their types.
 type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 export const flow = task("flow", async () => {
-  const value = await steps.step("a", async () => ({ at: new Date() }));
+  const value = await steps.run("a", async () => ({ at: new Date() }));
   const cursor = await steps.checkpoint("cursor", 0);
   await cursor.save(1);
   // @ts-expect-error: the cursor is a number

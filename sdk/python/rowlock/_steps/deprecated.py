@@ -1,0 +1,58 @@
+"""Decides which failures of `steps.step` stand. That function is deprecated, and its behaviour is frozen.
+
+Its handler sees errors that a retry may undo, so a failure is recorded as provisional before any further operation. It stands at
+once only if the handler's own thread or asyncio task received it and continues. Otherwise the retry decides by experiment.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rowlock._exchange import Message
+from rowlock._steps.drivers import Operation, caller
+from rowlock._steps.replay import after
+
+if TYPE_CHECKING:
+    from rowlock._steps.journal import Journal
+
+
+def follow(journal: Journal, operation: str) -> None:
+    """Note the start of an operation in the caller."""
+    if journal.failures.undecided and (me := caller()) == journal.branches.owner:
+        with journal.lock:
+            for failure in journal.failures.undecided.values():
+                if failure.deprecated and failure.receiver == me:
+                    failure.followed_by = failure.followed_by or operation
+
+
+def is_independent(journal: Journal, failure: Message) -> Operation[bool]:
+    """Run the experiment: forget a reopened failure if the handler reaches all later entries without it, or else confirm it."""
+    replay = journal.replay
+    with journal.lock:
+        saved = any(e["kind"] == "checkpoint" for e in after(failure, journal.entries.values()))
+        later = after(failure, replay.unreached.values())
+        replay.experiments += 1
+    try:
+        independent = not saved and (yield from replay.hold(failure, later))
+    finally:
+        with journal.lock:
+            replay.experiments -= 1
+    yield from journal.write([{"forget" if independent else "confirm": [failure["number"]]}])
+    return independent
+
+
+def finish(journal: Journal, failed: bool) -> Operation[None]:
+    """End an attempt, so that the experiment overlooks no compensation.
+
+    While the journal has a provisional failure, a failed attempt records its last failures too. A step that has started and
+    still has no record makes the failures that preceded it stand.
+    """
+    failures, entries = journal.failures, journal.entries
+    with journal.lock:
+        standing = {key for key, f in failures.seen.items() if f.stands}
+        undecided = any(key[0] == "step" and e.get("provisional") and key not in standing for key, e in entries.items())
+    if failed and undecided:
+        yield from failures.write(lambda f: not f.number and f.key not in entries)
+    with journal.lock:
+        preceding = {f for before in journal.unrecorded.values() for f in before if f.number}
+    yield from failures.write(preceding.__contains__)

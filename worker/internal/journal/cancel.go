@@ -1,0 +1,123 @@
+package journal
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// errStopped is the cause with which a graceful cancellation cancels the context of a running step.
+var errStopped = fmt.Errorf("%w", ErrTaskCancelled)
+
+func isStopped(ctx context.Context) bool { return context.Cause(ctx) == errStopped } //nolint:errorlint // a wrapped one is the handler's
+
+// Shield runs fn, and delivers no graceful cancellation to the task meanwhile, even if fn suspends it.
+func Shield(ctx context.Context, fn func() error) error {
+	s, ok := ctx.Value(scopeKey{}).(*scope)
+	if !ok {
+		return errNoTask
+	}
+	j := s.journal
+	j.mu.Lock()
+	j.shields++
+	j.mu.Unlock()
+	defer func() {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		j.shields--
+		for i := range s.waits { // fn has returned only because the scope is suspended
+			s.waits[i].shielded = true
+		}
+		if j.cancelRequested && !j.cancelDelivered {
+			j.stopRunning()
+		}
+	}()
+	return fn()
+}
+
+// RequestCancellation tells the attempt that a graceful cancellation waits to be delivered. It may be called before Start.
+func (j *Journal) RequestCancellation() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.noteCancellation()
+}
+
+// noteCancellation implements RequestCancellation. The caller holds mu.
+func (j *Journal) noteCancellation() {
+	if !j.cancelDelivered {
+		j.cancelRequested = true
+		j.stopRunning()
+	}
+}
+
+// stopRunning cancels the contexts of the running steps, unless they may be compensations. The caller holds mu.
+func (j *Journal) stopRunning() {
+	if len(j.running) == 0 || !j.level7() || j.shields > 0 || j.sawStepFailure {
+		return
+	}
+	for c := range j.running {
+		if c.Run || !j.sawOtherFailure {
+			c.stop(errStopped)
+		}
+	}
+}
+
+// startRunning returns the context for the step's function. It outlives the step, as the handler's context does, until the step's entry is
+// forgotten.
+func (c *stepCall) startRunning(ctx context.Context) context.Context {
+	j := c.journal
+	ctx, stop := context.WithCancelCause(ctx)
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	c.slot.endContext()
+	c.stop, c.slot.stop, j.running[c] = stop, stop, true
+	return ctx
+}
+
+func (c *stepCall) endRunning() {
+	c.journal.mu.Lock()
+	defer c.journal.mu.Unlock()
+	delete(c.journal.running, c)
+}
+
+// interrupt delivers the cancellation to the step and to the other branches. Unless the step was stopped, the servers may decline, and
+// interrupt then returns nil.
+func (c *stepCall) interrupt(stopped bool) error {
+	j, k := c.journal, c.slot.key
+	w, backoff := &pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true, Stopped: stopped, Run: c.Run && j.level7()}, c.backoff()
+	j.settling.Lock() // a refresh would write an interrupted step's sleep again
+	defer j.settling.Unlock()
+	j.mu.Lock()
+	var waits []*wait
+	for other := range j.waits {
+		if j.level7() && !other.inShield {
+			waits, w.Cancel = append(waits, other), append(w.Cancel, other.numbers...)
+		}
+	}
+	j.mu.Unlock()
+	slices.Sort(w.Cancel)
+	result, err := j.write(w, c.slot, backoff)
+	if err != nil || !result.GetEntry().GetInterrupted() {
+		return err
+	}
+	j.mu.Lock()
+	for _, other := range waits { // the task resumes at once, and the replay delivers the cancellation there
+		other.due = time.Time{}
+	}
+	if !j.cancelDelivered {
+		j.stopRunning()
+	}
+	j.mu.Unlock()
+	return j.deliverCancellation(k)
+}
+
+// deliverCancellation returns the error for an entry at which the handler receives a graceful cancellation.
+func (j *Journal) deliverCancellation(k key) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.cancelRequested, j.cancelDelivered = false, true
+	return fmt.Errorf("%s: %w", k, ErrTaskCancelled)
+}
