@@ -20,12 +20,15 @@ from rowlock import _channel, errors
 from rowlock._http import Transport
 from rowlock.client import Client
 
+START_TIMEOUT = 30.0  # seconds after which the worker starts although the helper is not ready
+
 
 class HeartbeatProcess:
     """The worker's side. Any thread may record changes; `flush` sends them."""
 
     def __init__(self, transport: Transport) -> None:
         self._process, self._channel = _channel.spawn(__name__, flags=["-S"])
+        self._channel.receive(START_TIMEOUT)  # the first handler's lease could expire while the helper is still starting
         self._changes: deque[tuple[Any, ...]] = deque([("config", transport.config)])
         self._interval = 1.0
         self._flush_at = 0.0
@@ -75,6 +78,7 @@ def main(fd: int) -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # a service manager signals every process; the worker still needs this one
     channel = _channel.Channel(socket.socket(fileno=fd))
+    channel.send("ready")
     transport: Transport | None = None
     session, ttl = "", 30.0
     held: dict[str, str] = {}

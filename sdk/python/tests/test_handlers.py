@@ -49,8 +49,13 @@ def wrapped():
 """
 
 LOCK_APP = """
-import ctypes
+import ctypes, pathlib, sys
 from rowlock import task
+
+slow = pathlib.Path("slow-python").absolute()  # the heartbeat process takes longer than the session's TTL to start
+slow.write_text(f'#!/bin/sh\\nsleep 6\\nexec "{sys.executable}" "$@"')
+slow.chmod(0o700)
+sys.executable = str(slow)
 
 @task
 def hold():
