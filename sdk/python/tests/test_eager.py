@@ -103,7 +103,9 @@ class Eager(unittest.TestCase):
             return steps.spawn("child", note, n).result()
 
         with ThreadPoolExecutor(4) as pool:
-            self.assertEqual(list(pool.map(lambda n: meet.enqueue(n).result(), range(20))), list(range(20)))
+            for first in range(0, 20, 4):  # a thread may run another's task, so overlapping rounds could leave the barrier short
+                numbers = list(range(first, first + 4))
+                self.assertEqual(list(pool.map(lambda n: meet.enqueue(n).result(), numbers)), numbers)
         self.assertEqual(sorted(ran), list(range(20)))
 
     def test_waits_take_real_time(self):
