@@ -19,8 +19,13 @@ var (
 func TestRules(t *testing.T) {
 	scenarios, site := loadScenarios(t), newSite(t)
 	var runtimes sync.WaitGroup
+	slots := make(chan struct{}, runtimesAtOnce)
 	for _, name := range runtimeNames {
-		runtimes.Go(func() { t.Run(name, func(t *testing.T) { site.runtime(t, name).test(t, scenarios) }) })
+		slots <- struct{}{}
+		runtimes.Go(func() {
+			defer func() { <-slots }()
+			t.Run(name, func(t *testing.T) { site.runtime(t, name).test(t, scenarios) })
+		})
 	}
 	runtimes.Wait()
 }
@@ -47,8 +52,8 @@ func (r *runtime) test(t *testing.T, scenarios []scenario) {
 	running.Wait()
 }
 
-// errStall marks an outcome that the rules allow if the machine stalls: a failure stands because a replay was too slow, or an attempt times
-// out before its step's timeout is recorded.
+// errStall marks an outcome that the rules allow if the machine stalls: a failure stands because a replay was too slow, an attempt times
+// out before its step's timeout is recorded, or a timer fires before a short step ends.
 var errStall = errors.New("wrong, unless the machine has stalled")
 
 // tolerateStalls plays a run up to three times while it ends with errStall. Any other violation fails at once.

@@ -31,6 +31,7 @@ const (
 	defaultAttempts = 25
 	// runsAtOnce limits the runs of one runtime. Its workers have room for their children too.
 	runsAtOnce, workerSlots = 12, 64
+	runtimesAtOnce          = 3
 )
 
 var runtimeNames = []string{

@@ -18,6 +18,7 @@ type scenario struct {
 	Name     string            `json:"name"`
 	Shows    string            `json:"shows"`
 	NotOn    map[string]string `json:"not_on"` // the reasons, by runtime or "doubles"
+	Timed    bool              `json:"timed"`  // the expected outcome requires a step to end before a timer
 	Handler  []op              `json:"handler"`
 	Operator []action          `json:"operator"`
 	State    string            `json:"state"`
@@ -66,7 +67,7 @@ func (s scenario) play(t *testing.T, rt *runtime) error {
 	if err == nil {
 		err = s.compare(last, parse(r.ledger.text()))
 	}
-	if err != nil && (s.Timeout > 0 || s.Error == "" && strings.Contains(last.Error, "is not retried")) {
+	if err != nil && (s.Timed || s.Timeout > 0 || s.Error == "" && strings.Contains(last.Error, "is not retried")) {
 		err = fmt.Errorf("%w: %w", errStall, err)
 	}
 	if err = r.verdict(s.Handler, err); err != nil {

@@ -48,6 +48,23 @@ func (j *Journal) settle(owner *scope, retried key) error {
 	return j.confirm(confirmed...)
 }
 
+// recordBeforeWaits writes a step's first failure at once if another goroutine waits. In a replay, a wait that ends before the write precedes
+// the failure.
+func (c *stepCall) recordBeforeWaits() error {
+	j := c.journal
+	j.mu.Lock()
+	races := len(c.parked) > 0 && c.refusal() == nil
+	j.mu.Unlock()
+	if !races || !j.level6() || c.slot.entry() != nil {
+		return nil
+	}
+	if err := j.settle(nil, key{}); err != nil {
+		return err
+	}
+	c.takeTurn(c.ctx, c.slot)
+	return nil
+}
+
 // writePossibleCompensations ends a failed attempt. Its last failures stay unwritten, so that the retry runs those steps, unless the
 // journal has a provisional failure. They may then be its compensations, and the retry's experiment needs their entries.
 func (j *Journal) writePossibleCompensations() error {

@@ -184,7 +184,11 @@ func (c *stepCall) failed(err error, begin time.Time, cancelled, late bool) erro
 	case c.Run && cancelled:
 		return c.giveUp(err, run, false)
 	case c.Policy == nil || cancelled:
-		return c.deliver(&failure{err: err, unwritten: run}, false)
+		err = c.deliver(&failure{err: err, unwritten: run}, false)
+		if cancelled || run.snoozed {
+			return err
+		}
+		return cmp.Or(c.recordBeforeWaits(), err)
 	case run.snoozed: // it is not an attempt of the step
 		j.release(c.slot)
 		return err

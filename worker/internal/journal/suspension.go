@@ -87,6 +87,9 @@ func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) erro
 	if len(w.numbers) == 0 {
 		return nil
 	}
+	if err := s.journal.settle(nil, key{}); err != nil { // a Step may have failed while the entries were written
+		return err
+	}
 	return s.suspend(ctx, w)
 }
 

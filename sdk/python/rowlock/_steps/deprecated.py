@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from rowlock._exchange import Message
 from rowlock._steps.drivers import Operation, caller
+from rowlock._steps.failures import Failure
 from rowlock._steps.replay import after
 
 if TYPE_CHECKING:
@@ -23,6 +24,18 @@ def follow(journal: Journal, operation: str) -> None:
             for failure in journal.failures.undecided.values():
                 if failure.deprecated and failure.receiver == me:
                     failure.followed_by = failure.followed_by or operation
+
+
+def raise_recorded(journal: Journal, failure: Failure) -> Operation[None]:
+    """Record a step's first failure, and then raise it. In a replay, a wait that ends before the write precedes the failure."""
+    journal.failures.add(failure)
+    journal.release(*failure.key)
+    if journal.level >= 6 and failure.key not in journal.entries and not journal.has_ended():
+        journal.order.expect(caller())
+        yield from journal.failures.write(lambda f: not f.number)
+        if entry := journal.entries.get(failure.key):
+            yield from journal.order.deliver([entry])
+    raise failure.error
 
 
 def is_independent(journal: Journal, failure: Message) -> Operation[bool]:

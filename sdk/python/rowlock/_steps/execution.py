@@ -244,7 +244,7 @@ class Step:
                 ours and isinstance(e, (Exception, asyncio.CancelledError)) and not isinstance(e, (errors.Stopped, errors.Snooze))
             )
             self._stopped = ours and limit.told
-            if isinstance(e, Exception) and (self._stopped or (failed and self._policy)):
+            if isinstance(e, Exception) and (self._stopped or (failed and (self._policy or journal.waits.all))):
                 self._error = e
                 return
             if failed:
@@ -268,6 +268,8 @@ class Step:
         if self._stopped:
             yield from self._interrupt(stopped=True, seconds=seconds)
             raise error
+        if self._policy is None:
+            yield from deprecated.raise_recorded(journal, self._failure(error))
         entry = yield from self._record_failure(error)
         # After a timeout, the next attempt raises the final failure, and has the whole timeout to compensate.
         if entry["kind"] == "step" and not (self._margin and seconds >= self._timeout - self._margin / 4):

@@ -48,6 +48,15 @@ export class StepFailures {
       for (const name of names.keys()) if (name.startsWith(prefix)) names.delete(name);
   }
 
+  /** Writes a step's first failure before the handler gets it. In a replay, a wait that ends before the write precedes the failure. */
+  async recordFirst(name: string, write: Write): Promise<Entry | undefined> {
+    const { flow } = this;
+    if (flow.journal.get("step", name)) return undefined;
+    this.open.set(name, write);
+    await flow.recordEarlier();
+    return flow.journal.get("step", name);
+  }
+
   /** Writes the open failures. */
   async record(): Promise<void> {
     const { journal } = this.flow;

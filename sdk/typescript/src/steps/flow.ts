@@ -83,6 +83,11 @@ export class Flow {
     return this.journal.isLoaded && !this.#closed && !this.journal.problem && !this.#isWaiting && !this.step;
   }
 
+  /** Whether a branch waits for an entry. */
+  get hasWaits(): boolean {
+    return this.#waits.size > 0;
+  }
+
   /** The call of the step whose function is running. */
   get step(): StepZone | undefined {
     const current = zone.getStore();
@@ -207,6 +212,7 @@ export class Flow {
     }
     const wait = { entries: [...new Set(pending.map((e) => e.number))], first };
     this.#waits.set(wait, watched);
+    if (this.failures.open.size > 0) await this.recordEarlier();
     const deadlines = watched.map((e) => (e.state === "pending" ? deadlineOf(e) : Infinity));
     let due = first || watched.length === 0 ? Math.min(...deadlines) : Math.max(...deadlines);
     for (let hasEnded = false; !hasEnded || this.#closed; due = Math.max(due, journal.now) + REFRESH_INTERVAL) {

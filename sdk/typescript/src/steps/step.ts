@@ -226,7 +226,9 @@ class StepCall {
     if (!isRun && (!retries || isAborted)) {
       write.error_detail = encodeError(error, flow.failures.calls(name) + 1);
       await flow.turn();
-      this.#throw(retries ? finalFailure(name, message, { cause: error }) : error, write);
+      const entry = flow.hasWaits && !isAborted ? await flow.failures.recordFirst(name, write) : undefined;
+      if (entry) await flow.turn(entry);
+      this.#throw(retries ? finalFailure(name, message, { cause: error }) : error, entry ? undefined : write);
     }
     const isListed = isRun && this.options.final?.some((type) => chainOf(error).some((e) => e instanceof type));
     if (retries && !failure.permanent && !isListed && !isAborted && attemptOf(journal, name) < retries.maxAttempts) {
