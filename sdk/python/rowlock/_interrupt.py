@@ -96,10 +96,15 @@ class Handler:
 
     def interrupt(self, cleanup_timeout: float = math.inf) -> None:
         """Raise `Stopped` or `Interrupted` in the handler. While it holds either, wait up to `cleanup_timeout` in total."""
-        running, told = self.running, self.running._told
-        if told:
+        running, told, target = self.running, self.running._told, self.occupied()
+        awaiting = self.coroutine if target is None else None  # it has been cancelled once
+        if told or awaiting:
             self.cleanup_ends = min(self.cleanup_ends, now() + cleanup_timeout)
-        if now() < self.interrupt_at or (told and told() and now() < self.cleanup_ends) or (target := self.occupied()) is None:
+        if awaiting and now() >= max(self.cleanup_ends, self.interrupt_at):
+            self.interrupt_at = now() + INTERVAL
+            with suppress(RuntimeError):  # its loop has closed
+                awaiting.get_loop().call_soon_threadsafe(awaiting.cancel)
+        if now() < self.interrupt_at or (told and told() and now() < self.cleanup_ends) or target is None:
             return
         self.interrupt_at = now() + INTERVAL
         base = Interrupted if told or not running._abandoned else errors.Stopped

@@ -127,6 +127,17 @@ def collect_errors(catch_all: bool):
         record("interrupted")
 
 
+@task
+async def clean_up_forever():
+    try:
+        await asyncio.Event().wait()
+    finally:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            record("interrupted")
+
+
 def poll_forever(name):
     try:
         record("polling")

@@ -104,6 +104,13 @@ class Timeouts(CommandTest):
         self.enqueue(app.collect_errors, False, timeout=1, max_attempts=1)
         self.assertEqual(self.wait_for("interrupted"), pids)
 
+    def test_an_async_cleanup_is_interrupted_beside_a_neighbour(self):
+        self.ready_worker("--grace-period", "10m")
+        self.enqueue(app.gated, "neighbour")
+        pids = self.wait_for("neighbour")
+        self.enqueue(app.clean_up_forever, timeout=2, max_attempts=1)
+        self.assertEqual(self.wait_for("interrupted"), pids)
+
     def test_a_cancelled_handler_is_killed_after_the_grace_period(self):
         self.ready_worker("--grace-period", "100ms")
         receipt = self.enqueue(app.hang, "sleep")
