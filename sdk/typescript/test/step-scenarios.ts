@@ -92,7 +92,7 @@ export const scenarios: Record<string, Scenario> = {
         await steps.run("release", () => ran("release"));
       }
     },
-    error: /no bank: step "capture" is not retried/,
+    error: /no bank: step "capture" failed/,
     ran: ["capture", "capture", "capture", "release"],
   },
   "the failures of the task before its progress add no attempts to run": {

@@ -44,8 +44,11 @@ export class StepFailed extends Error {
 
 /** @internal Returns the final failure of a step with its own attempts. */
 export function finalFailure(step: string, message: string, original: { cause: unknown } | undefined): StepFailed {
-  const verdict = new Permanent(`step ${JSON.stringify(step)} is not retried`);
-  return Object.defineProperty(new StepFailed(step, message, original), VERDICT, { value: verdict });
+  return withVerdict(new StepFailed(step, message, original), "is not retried");
+}
+
+function withVerdict(error: StepFailed, text: string): StepFailed {
+  return Object.defineProperty(error, VERDICT, { value: new Permanent(`step ${JSON.stringify(error.step)} ${text}`) });
 }
 
 /** @internal Returns the `error_detail` of `steps.run`. All SDKs use this form. */
@@ -72,7 +75,7 @@ export function encodeFailure(thrown: unknown): Uint8Array {
 /** @internal Returns the error that an `error_detail` describes. Without one, only the entry's error is known. */
 export function decodeFailure(step: string, error: string, detail: Uint8Array): StepFailed {
   const { type = "", message = error, code = "", details = null } = Object(Object(contentOf(detail)).failure);
-  return Object.assign(finalFailure(step, message, undefined), { errorType: type, code, details });
+  return Object.assign(withVerdict(new StepFailed(step, message), "failed"), { errorType: type, code, details });
 }
 
 /** A step's function did not return within the step's `timeout`, or before the task's. */
