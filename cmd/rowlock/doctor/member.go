@@ -137,7 +137,7 @@ func (d *Doctor) measure(ctx context.Context, conn *grpc.ClientConn, m *member) 
 func (d *Doctor) version(m *member) {
 	id, v := m.status.GetNodeId(), m.status.GetVersion()
 	if v != d.Own {
-		d.add(Warning, "version", id, "use the same version as the server", "%s, but this program is %s", v, d.Own)
+		d.add(Warning, "version", id, "use the same version as the server, except during an upgrade", "%s, but this program is %s", v, d.Own)
 		return
 	}
 	d.good("version", id, "%s, feature level %d of %d", v, m.status.GetFeatureLevel(), m.status.GetSupportedLevel())

@@ -49,7 +49,8 @@ func sendCommand(p *cli.Program) *cobra.Command {
 		Long: `Send a message to a mailbox of a task, identified by its ID or by --queue and --unique-key.
 
 The handler receives each message once, in order. To make the command safe to repeat, pass --message-id. If the
-mailbox is full or the task has finished, the command exits with code 4.
+mailbox is full or the task has finished, the command exits with code 4. With --start, also pass --unique-window:
+otherwise, a message that is repeated after its task has finished starts another task.
 
 With --start, the same request enqueues the task if none holds the unique key. --start-payload, --kind and the
 other options of 'rowlock enqueue' describe that task.`,
