@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, it, type TestContext } from "node:test";
-import { type Client, keyringOf, sandboxed } from "@rowlock/sdk";
+import { type Client, keyringOf, sandboxed, steps, task } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
@@ -108,6 +108,27 @@ describe("steps in a worker", { timeout: 240_000 }, () => {
   it("in the worker's process", (t) => runAll(t, server.client(), "process"));
 
   it("in a worker of the test client", (t) => runAll(t, new TestClient(), "memory"));
+
+  it("interrupts a wait that is still being written", { timeout: 60_000 }, async (t) => {
+    const client = new TestClient();
+    t.after(() => client.close());
+    const racing = task("racing", async (_: null, { id }) => {
+      let startWait = (): void => {};
+      const wait = new Promise<void>((go) => {
+        startWait = go;
+      }).then(() => steps.wait("never"));
+      const work = async () => {
+        await client.cancel(id, { grace: "1h" });
+        startWait();
+        steps.abortSignal().throwIfAborted();
+      };
+      await Promise.allSettled([steps.run("work", work), wait]);
+    });
+    const { id } = await client.enqueue(racing, null);
+    void client.work(racing, { stopOn: [] });
+    await until(async () => (await client.get(id)).reason);
+    assert.equal((await client.get(id)).state, "cancelled");
+  });
 
   it("in a sandbox, with encryption", (t) =>
     runAll(t, server.client({ codec }), "sandbox", sandboxed(type, new URL("./step-scenarios.js", import.meta.url))));

@@ -161,6 +161,7 @@ class StepCall {
   /** Throws a graceful cancellation, unless the server refuses to interrupt the step. */
   async #interrupt(seconds = 0): Promise<void> {
     const { flow } = this;
+    if (this.#isStopped) await flow.turn(undefined, 0); // a wait that is still being written must be interrupted too
     const cancel = this.#journal.canStopSteps ? flow.interruptible() : [];
     const entry = await this.#record({ interrupt: true, stopped: this.#isStopped, run: this.isRun, cancel, seconds });
     if (entry?.interrupted) {
