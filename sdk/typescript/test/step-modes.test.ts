@@ -119,14 +119,15 @@ describe("steps in a worker", { timeout: 240_000 }, () => {
       }).then(() => steps.wait("never"));
       const work = async () => {
         await client.cancel(id, { grace: "1h" });
+        await until(() => steps.abortSignal().aborted);
         startWait();
         steps.abortSignal().throwIfAborted();
       };
-      await Promise.allSettled([steps.run("work", work), wait]);
+      await Promise.allSettled([steps.run("work", work).finally(startWait), wait]);
     });
     const { id } = await client.enqueue(racing, null);
     void client.work(racing, { stopOn: [] });
-    await until(async () => (await client.get(id)).reason);
+    await until(async () => ["blocked", "cancelled"].includes((await client.get(id)).state));
     assert.equal((await client.get(id)).state, "cancelled");
   });
 
