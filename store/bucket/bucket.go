@@ -92,17 +92,31 @@ func Open(ctx context.Context, address string) (Bucket, error) {
 	}
 }
 
+// OpenDir returns the Bucket in a directory, without accessing it. Unlike Open, it does not link the S3 client into the program.
+func OpenDir(path string) (Bucket, error) {
+	if path == "" || strings.Contains(path, "://") {
+		return nil, fmt.Errorf("%w: %q is not the path of a directory", ErrAddress, path)
+	}
+	return newDirectory(path)
+}
+
+// objectStore is implemented by *s3. A type assertion to *s3 itself would link the S3 client into programs that never call Open.
+type objectStore interface {
+	store() string
+	discard(ctx context.Context, name string) error
+}
+
 // Same reports whether a and b are the same destination. Their addresses are not enough, because String omits the endpoint.
 func Same(a, b Bucket) bool {
-	x, aIsS3 := a.(*s3)
-	y, bIsS3 := b.(*s3)
+	x, aIsS3 := a.(objectStore)
+	y, bIsS3 := b.(objectStore)
 	return a.String() == b.String() && (!aIsS3 || !bIsS3 || x.store() == y.store())
 }
 
 // Discard removes an object whose contents are also in another object. Unlike Remove, it also frees the space in a versioned bucket, if the
 // credentials and the bucket's retention settings allow that.
 func Discard(ctx context.Context, b Bucket, name string) error {
-	if s, ok := b.(*s3); ok {
+	if s, ok := b.(objectStore); ok {
 		return s.discard(ctx, name)
 	}
 	return b.Remove(ctx, name)
