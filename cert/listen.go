@@ -161,7 +161,7 @@ type serverTransport struct {
 
 // ServerHandshake implements credentials.TransportCredentials. gRPC sets the deadline for the handshake.
 func (t *serverTransport) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if c.RemoteAddr().Network() == inProcessNetwork {
+	if c.LocalAddr().Network() == inProcessNetwork {
 		return insecure.NewCredentials().ServerHandshake(c)
 	}
 	next, encrypted, err := Sniff(c)

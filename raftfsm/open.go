@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/raftfsm/calendar"
 	"github.com/rowlock/rowlock/raftfsm/clock"
 	"github.com/rowlock/rowlock/raftfsm/identity"
@@ -102,7 +103,7 @@ func (n *Node) open() error {
 		c.Logger.Info("state loaded", "index", position.Index, "live_tasks", machine.LiveTasks(), "after", time.Since(start))
 	}
 	n.replica = newReplica(machine, position, &checksums{dir: c.DataDir, metrics: n.metrics}, c.Events)
-	n.replica.logger = c.Logger
+	n.replica.logger, n.replica.onPanic = c.Logger, c.OnPanic
 	if err := n.findCluster(position); err != nil {
 		return err
 	}
@@ -244,6 +245,12 @@ func (n *Node) startRaft(machine *fsm, snaps *snapshots) (*raft.Raft, error) {
 	r, err := raft.NewRaft(rc, machine, n.log, votes, snaps, n.transport)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), n.transport.Close())
+	}
+	for _, s := range r.GetConfiguration().Configuration().Servers {
+		if c.RaftAddr == inprocess.Addr && s.ID != rc.LocalID { // the other members could not reach this one
+			err := fmt.Errorf("data directory %s belongs to a cluster with other members: start it with 'rowlock server'", c.DataDir)
+			return nil, errors.Join(err, r.Shutdown().Error())
+		}
 	}
 	votes.observe(r)
 	return r, nil

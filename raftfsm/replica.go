@@ -25,7 +25,8 @@ type replica struct {
 	applied   indexMark // applied index, which callers can wait for
 	checksums *checksums
 	logger    *slog.Logger
-	events    int // size of the machine's event buffer
+	onPanic   func(error) // see Config.OnPanic
+	events    int         // size of the machine's event buffer
 
 	timeline     atomic.Uint64 // copy of the machine's timeline, readable without mu
 	stateTime    atomic.Int64  // copy of the machine's time
@@ -96,9 +97,9 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	return out, nil
 }
 
-// crashOnPanic terminates the process if err reports a panic. The machine is then partly modified, and a read or a checkpoint would see a
-// state that no log produces. The caller's write lock must therefore never be released. That rules out a graceful shutdown, and also a
-// panic on the calling goroutine, which would run the deferred unlock.
+// crashOnPanic terminates the process, or calls onPanic, if err reports a panic. The machine is then partly modified, and a read or a
+// checkpoint would see a state that no log produces. The caller's write lock must therefore never be released. That rules out a graceful
+// shutdown, and also a panic on the calling goroutine, which would run the deferred unlock.
 func (r *replica) crashOnPanic(err error) {
 	var p *setaside.PanicError
 	if !errors.As(err, &p) {
@@ -106,7 +107,12 @@ func (r *replica) crashOnPanic(err error) {
 	}
 	remedy := "if this recurs after a restart, " + setaside.Remedy
 	r.logger.Error("cannot apply a log entry", "index", p.Index, "term", p.Term, "error", p, "remedy", remedy, "stack", p.Stack)
-	go panic(fmt.Errorf("%w: %s", p, remedy))
+	err = fmt.Errorf("%w: %s", p, remedy)
+	if r.onPanic != nil {
+		r.onPanic(err)
+	} else {
+		go panic(err)
+	}
 	select {}
 }
 

@@ -18,7 +18,7 @@ const (
 // Run runs the node until ctx is done, and then shuts it down in order. It transfers leadership, waits for the entries in flight, writes a
 // final checkpoint, stops Raft and closes the files.
 //
-// Run returns nil after a normal shutdown. If it returns an error, the process must exit. It must be called only once.
+// Run returns nil after a normal shutdown. After an error, the node cannot be used. It must be called only once.
 func (n *Node) Run(ctx context.Context) error {
 	p := &runGroups{}
 	p.flush, p.stopFlush = context.WithCancel(context.Background())
@@ -52,7 +52,7 @@ func (n *Node) Run(ctx context.Context) error {
 		n.stopping.Store(true)
 		n.proposer.close(ErrStopped)
 		n.proposer.abandon()
-		// A stalled or failed component may prevent an orderly shutdown. The process exits regardless.
+		// A stalled or failed component may prevent an orderly shutdown.
 		runWithTimeout(stopTimeout, func() { n.shutdown(p) })
 	}
 	n.metrics.unregister()

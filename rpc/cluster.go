@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/members"
@@ -115,6 +116,8 @@ func (s *clusterService) JoinCluster(ctx context.Context, req *pb.JoinClusterReq
 		return nil, fault.Invalid("member.server_id and member.address are required")
 	case req.GetClusterId() != own:
 		return nil, fault.New(codes.FailedPrecondition, "other_cluster", "this is cluster %s, not %s", own, req.GetClusterId())
+	case s.node.Status().Address == inprocess.Addr:
+		return nil, fault.Invalid("an embedded server cannot have other members: start its directory with 'rowlock server' first")
 	}
 	if err := s.node.Join(ctx, m.GetServerId(), m.GetAddress(), req.GetFeatureLevel()); err != nil {
 		return nil, err

@@ -42,7 +42,9 @@ type Config struct {
 	MetricQueues int
 	// Limits are the size limits of a request.
 	Limits message.Limits
-	// RequestMemory is the budget for requests in flight, in bytes. Default: an eighth of the Go memory limit, from 16 to 512 MiB.
+	// MemoryLimit is the member's memory in bytes, from which the limits on requests are derived. The default is the Go memory limit.
+	MemoryLimit int64
+	// RequestMemory is the budget for requests in flight, in bytes. Default: an eighth of MemoryLimit, from 16 to 512 MiB.
 	RequestMemory int64
 	// AllowedHosts are further names, as HOST or HOST:PORT, that a server without credentials accepts in the Host and Origin headers.
 	// "*" turns the check off. If HTTPAddr is not a loopback address, the headers are checked only if this is set.
@@ -97,8 +99,11 @@ func (c Config) withDefaults() (Config, error) {
 	if c.StopTimeout == 0 {
 		c.StopTimeout = 5 * time.Second
 	}
+	if c.MemoryLimit == 0 {
+		c.MemoryLimit = debug.SetMemoryLimit(-1)
+	}
 	if c.RequestMemory == 0 {
-		c.RequestMemory = intake.DefaultSize(debug.SetMemoryLimit(-1))
+		c.RequestMemory = intake.DefaultSize(c.MemoryLimit)
 	}
 	if c.MaxLag == 0 {
 		c.MaxLag = 10_000
@@ -119,7 +124,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.alertInterval = alert.LookEvery
 	}
 	if c.concurrency == (concurrencyLimits{}) {
-		c.concurrency = defaultConcurrencyLimits().within(debug.SetMemoryLimit(-1))
+		c.concurrency = defaultConcurrencyLimits().within(c.MemoryLimit)
 	}
 	c.Limits = c.Limits.WithDefaults()
 	return c, c.validate()

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/activity"
 	"github.com/rowlock/rowlock/rpc/externalscaler"
@@ -71,12 +72,14 @@ func (s *Server) advertised() string { return s.advertise(s.APIAddr()) }
 func (s *Server) advertisedHTTP() string { return s.advertise(s.HTTPAddr()) }
 
 // advertise returns the address to dial for a listener. A wildcard is not an address, and no certificate lists it, so it is replaced by
-// the host at which members reach Raft.
+// the host at which members reach Raft, if there is one.
 func (s *Server) advertise(addr string) string {
 	listening, port, err := net.SplitHostPort(addr)
 	host := s.cfg.AdvertiseHost
 	if host == "" && net.ParseIP(listening).IsUnspecified() {
-		host, _, err = net.SplitHostPort(s.cfg.Node.Status().Address)
+		if raft := s.cfg.Node.Status().Address; raft != inprocess.Addr {
+			host, _, err = net.SplitHostPort(raft)
+		}
 	}
 	if err != nil || host == "" {
 		return addr

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/activity"
 	"github.com/rowlock/rowlock/rpc/alert"
@@ -57,8 +58,9 @@ type Server struct {
 	retired atomic.Bool // see Retire
 
 	apiListener, httpListener net.Listener
-	apiConns, httpConns       *boundedListener  // the connection limiters beneath the two listeners
-	inner                     *bufconn.Listener // connects the gateway to the gRPC server in process
+	apiConns, httpConns       *boundedListener   // the connection limiters beneath the two listeners
+	inner                     *bufconn.Listener  // connects the gateway to the gRPC server in process
+	local                     inprocess.Listener // see Dial
 }
 
 // New validates the configuration and listens on both ports. The caller must call Run to serve requests and release the listeners.
@@ -141,21 +143,21 @@ func (s *Server) record(ctx context.Context, note task.AuditNote) error {
 }
 
 func (s *Server) listen() (err error) {
-	if s.apiListener, err = net.Listen("tcp", s.cfg.APIAddr); err != nil {
+	if s.apiListener, err = inprocess.Listen(net.ListenConfig{}, s.cfg.APIAddr); err != nil {
 		return fmt.Errorf("api: listen for gRPC: %w", err)
 	}
-	if s.httpListener, err = net.Listen("tcp", s.cfg.HTTPAddr); err != nil {
+	if s.httpListener, err = inprocess.Listen(net.ListenConfig{}, s.cfg.HTTPAddr); err != nil {
 		return errors.Join(fmt.Errorf("api: listen for HTTP: %w", err), s.apiListener.Close())
 	}
 	s.apiConns, s.httpConns = s.bound(s.apiListener), s.bound(s.httpListener)
 	s.apiListener, s.httpListener = s.apiConns, s.cfg.Security.Listen(s.httpConns)
-	s.inner = bufconn.Listen(innerBuffer)
+	s.inner, s.local = bufconn.Listen(innerBuffer), inprocess.NewListener()
 	return nil
 }
 
 // close releases the resources that New acquired.
 func (s *Server) close() error {
-	err := errors.Join(s.apiListener.Close(), s.httpListener.Close(), s.inner.Close())
+	err := errors.Join(s.apiListener.Close(), s.httpListener.Close(), s.inner.Close(), s.local.Close())
 	if s.http != nil {
 		err = errors.Join(err, s.http.Close())
 	}
@@ -168,6 +170,12 @@ func (s *Server) APIAddr() string { return s.apiListener.Addr().String() }
 // HTTPAddr returns the address of the HTTP listener.
 func (s *Server) HTTPAddr() string { return s.httpListener.Addr().String() }
 
+// Dial connects to the gRPC API without a port and without TLS. Tokens and limits apply as they do on the port.
+func (s *Server) Dial(ctx context.Context) (net.Conn, error) { return s.local.DialContext(ctx) }
+
+// Handler returns the HTTP routes for a server that authenticates its users itself. Every request has the rights of token.
+func (s *Server) Handler(token string) http.Handler { return s.http.Mounted(token) }
+
 // Retire makes the readiness probe and the health service report that this member is not ready, so that load balancers stop sending it
 // clients. The server continues to serve requests. Call Retire some time before cancelling Run's context.
 func (s *Server) Retire() { s.retired.Store(true) }
@@ -178,7 +186,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.metrics.unregister(s.cfg.Registerer)
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var group sync.WaitGroup
-	failed := make(chan error, 4)
+	failed := make(chan error, 5)
 	serve := func(what string, fn func() error) {
 		group.Go(func() {
 			err := fn()
@@ -199,6 +207,7 @@ func (s *Server) Run(ctx context.Context) error {
 	serve("members", func() error { return s.members.Serve(s.cfg.Node.PeerListener()) })
 	serve("gRPC", func() error { return s.grpc.Serve(s.apiListener) })
 	serve("the gateway", func() error { return s.grpc.Serve(s.inner) })
+	serve("this process", func() error { return s.grpc.Serve(s.local) })
 	serve("HTTP", func() error { return s.http.Serve(s.httpListener) })
 
 	var err error

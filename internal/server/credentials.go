@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"net"
 	"sync"
 	"time"
 
@@ -35,6 +36,12 @@ func (o memberCredentials) context(ctx context.Context) context.Context {
 		return ctx
 	}
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+o.token)
+}
+
+// Reachable reports whether other machines may reach a listen address, which then needs credentials.
+func Reachable(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	return host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
 // reloadInterval is how often a server checks whether its certificate files have changed.

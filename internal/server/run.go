@@ -29,6 +29,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer cancel()
 	defer s.watchCertificates(ctx)()
 	defer context.AfterFunc(ctx, s.api.Retire)()
+	defer s.api.Retire() // Handler outlives Run
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))

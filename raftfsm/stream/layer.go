@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 )
 
 // maxPrefaces limits the number of accepted connections that have not completed their preface.
@@ -70,25 +70,17 @@ type Config struct {
 
 // Listen returns a Layer that listens on c.Addr.
 func Listen(c Config) (*Layer, error) {
-	listen := net.ListenConfig{Control: controlSocket, KeepAliveConfig: keepAlive()}
-	l, err := listen.Listen(context.Background(), "tcp", c.Addr)
+	l, err := inprocess.Listen(net.ListenConfig{Control: controlSocket, KeepAliveConfig: keepAlive()}, c.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for members on %s: %w", c.Addr, err)
 	}
-	tcp, ok := l.Addr().(*net.TCPAddr)
-	if !ok {
-		return nil, errors.Join(fmt.Errorf("listen for members: %s is not a TCP address", l.Addr()), l.Close())
-	}
-	host := c.AdvertiseHost
-	if host == "" {
-		if tcp.IP.IsUnspecified() {
-			return nil, errors.Join(fmt.Errorf("other members cannot reach %s: set the host to advertise", tcp), l.Close())
-		}
-		host = tcp.IP.String()
+	host, port, _ := net.SplitHostPort(l.Addr().String()) // a listener's address is valid
+	if c.AdvertiseHost == "" && net.ParseIP(host).IsUnspecified() {
+		return nil, errors.Join(fmt.Errorf("other members cannot reach %s: set the host to advertise", l.Addr()), l.Close())
 	}
 	s := &Layer{
 		listener:  l,
-		advertise: memberAddr(net.JoinHostPort(host, strconv.Itoa(tcp.Port))),
+		advertise: memberAddr(net.JoinHostPort(cmp.Or(c.AdvertiseHost, host), port)),
 		logger:    c.Logger,
 		security:  c.Security,
 		accepted:  make(chan *memberConn),

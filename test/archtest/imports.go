@@ -18,15 +18,17 @@ var allowedImports = map[string][]string{
 	"input":     {},
 	"outbound":  {},
 	"timing":    {},
+	"inprocess": {},
 	"store":     {"task", "outbound"},
-	"raftfsm":   {"store", "task", "cert", "timing"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing"},
+	"raftfsm":   {"store", "task", "cert", "timing", "inprocess"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess"},
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input"},
 	"worker":    {"client", "rowlockv1", "input", "outbound"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing"},
-	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound"},
-	"examples":  {"client", "worker"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess"},
+	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess"},
+	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess"},
+	"examples":  {".", "client", "worker"},
 	"test":      {everything},
 	"bench":     {everything, "test"}, // benchmarks start servers as the end-to-end tests do
 	"deploy":    {},
@@ -57,6 +59,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/aligned" || rel == "internal/base/cpuquota" { // leaves that the server's packages share
 		return "timing"
+	}
+	if rel == "internal/base/inprocess" {
+		return "inprocess"
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line
 		return "worker"

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/manual"
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -51,7 +52,7 @@ func (d *Doctor) findMembers(ctx context.Context) {
 			d.examineMember(ctx, api)
 			self = d.memberByID(id)
 		}
-		if !d.ClientOnly {
+		if !d.ClientOnly && m.GetMember().GetAddress() != inprocess.Addr {
 			d.checkPort(ctx, "Raft", m.GetMember().GetAddress())
 		}
 		switch {

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
+	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/internal/render"
 )
 
@@ -63,6 +64,10 @@ func (d *Doctor) checkMetrics(ctx context.Context, m *member) {
 	id, addr := m.status.GetNodeId(), withPort(m.status.GetHttpAddress(), m.addr)
 	if addr == "" {
 		d.add(Unknown, "port", "HTTP of "+id, "", "the member runs an older version that does not report its address")
+		return
+	}
+	if addr == inprocess.Addr {
+		d.add(Unknown, "metrics", id, "", "the embedded server has no HTTP port")
 		return
 	}
 	if !d.checkPort(ctx, "HTTP", addr) {

@@ -2,12 +2,12 @@ package serve
 
 import (
 	"log/slog"
-	"net"
 
 	"github.com/spf13/pflag"
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/rpc/access"
 )
 
@@ -91,18 +91,11 @@ func (a *accessFlags) open(security *cert.Security) (access.Bootstrap, error) {
 // reachable returns the flag of the first listener that other machines can reach, or "" if there is none.
 func reachable(listeners []listener) string {
 	for _, l := range listeners {
-		if l.reachable() {
+		if server.Reachable(l.addr) {
 			return l.flag
 		}
 	}
 	return ""
-}
-
-// reachable reports whether other machines may reach the port.
-func (l listener) reachable() bool {
-	host, _, _ := net.SplitHostPort(l.addr)
-	ip := net.ParseIP(host)
-	return host != "localhost" && (ip == nil || !ip.IsLoopback())
 }
 
 // exposed returns an error if other machines can reach a port that is not protected. Such a server refuses to bootstrap a cluster; a

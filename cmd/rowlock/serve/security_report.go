@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/doctor"
+	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -14,7 +15,7 @@ import (
 func (s *serveFlags) securityReport(embedded *embeddedWorker) *rowlockv1.GetSecurityResponse {
 	out := &rowlockv1.GetSecurityResponse{}
 	for _, l := range s.listeners() {
-		out.Listeners = append(out.Listeners, &rowlockv1.Listener{Port: strings.TrimSuffix(l.flag, "-addr"), Address: l.addr, Reachable: l.reachable()})
+		out.Listeners = append(out.Listeners, &rowlockv1.Listener{Port: strings.TrimSuffix(l.flag, "-addr"), Address: l.addr, Reachable: server.Reachable(l.addr)})
 	}
 	secrets := append([]string{s.dataDir, s.secure.files.Key, s.access.bootstrap}, s.archive.Secrets()...)
 	secrets = append(secrets, s.backup.Secrets()...)

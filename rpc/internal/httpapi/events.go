@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -71,8 +72,8 @@ func (o *sseWriter) begin() error {
 	h := o.w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // stops nginx from buffering events
-	if err := o.control.SetReadDeadline(time.Time{}); err != nil {
+	h.Set("X-Accel-Buffering", "no")                                                                        // stops nginx from buffering events
+	if err := o.control.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) { // middleware can hide deadlines
 		return err
 	}
 	return o.write(fmt.Sprintf("retry: %d\n\n", sseRetry.Milliseconds()))
@@ -100,7 +101,7 @@ func (o *sseWriter) fail(s *status.Status) {
 }
 
 func (o *sseWriter) write(text string) error {
-	if err := o.control.SetWriteDeadline(time.Now().Add(watch.SendTimeout)); err != nil {
+	if err := o.control.SetWriteDeadline(time.Now().Add(watch.SendTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
 	if _, err := o.w.Write([]byte(text)); err != nil {

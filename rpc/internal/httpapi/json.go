@@ -155,6 +155,9 @@ type queryParser struct{ runtime.DefaultQueryParser }
 
 // Parse sets the fields of target from the query parameters.
 func (p queryParser) Parse(target proto.Message, values url.Values, filter *utilities.DoubleArray) error {
+	if target.ProtoReflect().Descriptor().ParentFile().Package() != "rowlock.v1" { // an embedding program's gateway shares the parser
+		return p.DefaultQueryParser.Parse(target, values, filter)
+	}
 	read := make(url.Values, len(values))
 	for key, texts := range values {
 		field := queryField(target.ProtoReflect().Descriptor(), strings.SplitN(key, "[", 2)[0])

@@ -78,6 +78,7 @@ type Server struct {
 	cfg       Config
 	http      *http.Server
 	gateway   *members.Lanes
+	routes    http.Handler // all routes, without the checks of the port
 	api       http.Handler // serves /v1/
 	live      *live.Hub
 	followers *slots.Pool // open live streams
@@ -154,6 +155,7 @@ func (s *Server) newHTTP() (*http.Server, error) {
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusNotFound, noSuchPath(r))
 	})
+	s.routes = mux
 	return &http.Server{
 		Handler:           echo(s.closeWhenRetired(s.requireCertificate(s.checkHosts(s.fromBrowsers(mux))))),
 		ReadHeaderTimeout: 10 * time.Second,

@@ -120,6 +120,9 @@ func (s *Server) setCookie(w http.ResponseWriter, what, value, address string, l
 	})
 }
 
+var errCrossOrigin = fault.New(codes.PermissionDenied, "cross_origin",
+	"cross-origin request refused: open the dashboard directly; a proxy without TLS must forward the Host header")
+
 // fromBrowsers rejects cross-origin requests from browsers, and converts a session cookie to an Authorization header.
 func (s *Server) fromBrowsers(next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
@@ -136,8 +139,7 @@ func (s *Server) fromBrowsers(next http.Handler) http.Handler {
 		// to requests with a session cookie.
 		if !shown && (byCookie || r.Header.Get("Sec-Fetch-Site") != "") {
 			if err := protection.Check(r); err != nil {
-				s.deny(w, r, fault.New(codes.PermissionDenied, "cross_origin",
-					"cross-origin request refused: open the dashboard directly; a proxy without TLS must forward the Host header"))
+				s.deny(w, r, errCrossOrigin)
 				return
 			}
 		}
