@@ -57,8 +57,8 @@ func TestQuickStart(t *testing.T) {
 		t.Errorf("exit code %d, error %v, stdout %q, stderr %q", code, err, stdout, stderr)
 	}
 
-	source := strings.Replace(string(program[1]), "127.0.0.1:7300", n.API, 1)
-	code, stdout, stderr, err = process.Run(limited(t), compile(t, root, source), process.Options{})
+	compiled := compile(t, root, string(program[1]))
+	code, stdout, stderr, err = process.Run(limited(t), compiled, process.Options{Dir: t.TempDir()})
 	if err != nil || code != 0 || stdout != "sent to ada@example.com\n" {
 		t.Errorf("the program: exit code %d, error %v, stdout %q, stderr %q", code, err, stdout, stderr)
 	}

@@ -9,8 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/rowlock/rowlock/test/process"
 )
 
 var readmeProgram = regexp.MustCompile("(?s)```go\n(package main\n.*?)```")
@@ -40,11 +38,6 @@ func TestInstall(t *testing.T) {
 		}
 	}
 
-	server, err := process.StartNode(t.Context(), filepath.Join(source, "bin", "rowlock"), nil, "dev", "--data-dir", t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer server.Kill()
 	program := readmeProgram.FindStringSubmatch(read(t, "README.md"))
 	if program == nil {
 		t.Fatal("the README has no Go program")
@@ -54,7 +47,7 @@ func TestInstall(t *testing.T) {
 		if err := os.RemoveAll(project); err != nil {
 			t.Fatal(err)
 		}
-		write(t, filepath.Join(project, "main.go"), []byte(strings.Replace(program[1], "127.0.0.1:7300", server.API, 1)))
+		write(t, filepath.Join(project, "main.go"), []byte(program[1]))
 		shell("(" + commands + ") >output")
 		if got, want := shell("cat output"), "sent to ada@example.com"; got != want {
 			t.Errorf("%s\ngot %q, want %q", commands, got, want)

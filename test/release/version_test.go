@@ -21,6 +21,7 @@ var update = flag.Bool("update", false, "rewrite the copies of the version")
 // versionCopies are the files whose format needs a literal version. The second group of each pattern is the version.
 var versionCopies = map[string]string{
 	".goreleaser.yaml":                   `(version_template: )(.*)`,
+	"config.go":                          `(const version = ")([^"]*)`,
 	"deploy/helm/Chart.yaml":             `(?m)^(version: |appVersion: ")([^"\n]*)`,
 	"deploy/helm/README.md":              "(`image.tag` \\| `\")([^\"]*)",
 	"deploy/helm/values.yaml":            `(?m)^(  tag: )(.*)`,

@@ -13,10 +13,10 @@ import (
 
 var shellBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
 
-// serverGuideBlocks returns the shell blocks under a heading of the servers guide.
-func serverGuideBlocks(t *testing.T, title string, want int) []string {
+// guideBlocks returns the shell blocks under a heading of a guide.
+func guideBlocks(t *testing.T, guide, title string, want int) []string {
 	t.Helper()
-	_, section, _ := strings.Cut(read(t, filepath.Join("..", "..", "docs", "guides", "servers.md")), "# "+title+"\n")
+	_, section, _ := strings.Cut(read(t, filepath.Join("..", "..", "docs", "guides", guide+".md")), "# "+title+"\n")
 	section, _, _ = strings.Cut(section, "\n##")
 	blocks := make([]string, 0, want)
 	for _, match := range shellBlock.FindAllStringSubmatch(section, -1) {
@@ -51,19 +51,21 @@ func runClusterExample(t *testing.T, commands string) {
 	}
 }
 
+// onLoopback rewrites the commands for three hosts for runClusterExample.
+var onLoopback = strings.NewReplacer(
+	"n1.example.com,n2.example.com,n3.example.com", "$apis", "$NODE.example.com", "127.0.0.1", "/var/lib/rowlock", "$NODE",
+	":7300", "${api[i]}", ":7301", "${raft[i]}", ":7302", "${http[i]}",
+)
+
 // TestFormCluster runs the three-host example on loopback. Servers on other addresses refuse to bootstrap without TLS and
 // authentication, so the test also checks that the example enables both.
 func TestFormCluster(t *testing.T) {
 	t.Parallel()
-	blocks := serverGuideBlocks(t, "Form a cluster", 3)
-	local := strings.NewReplacer(
-		"n1.example.com,n2.example.com,n3.example.com", "$apis", "$NODE.example.com", "127.0.0.1", "/var/lib/rowlock", "$NODE",
-		":7300", "${api[i]}", ":7301", "${raft[i]}", ":7302", "${http[i]}",
-	)
+	blocks := guideBlocks(t, "servers", "Form a cluster", 3)
 	runClusterExample(t, blocks[0]+`
-for i in 1 2 3; do NODE=n$i; `+strings.TrimSpace(local.Replace(blocks[1]))+` 2>$NODE.log & done
+for i in 1 2 3; do NODE=n$i; `+strings.TrimSpace(onLoopback.Replace(blocks[1]))+` 2>$NODE.log & done
 for i in 1 2 3; do await grep -w ready n$i.log || { cat n$i.log; exit 1; }; done
-`+local.Replace(blocks[2])+`
+`+onLoopback.Replace(blocks[2])+`
 status=$(curl -sS --cacert ca/ca.pem -o /dev/null -w '%{http_code}' "https://${http[1]}/v1/queues")
 [ "$status" = 401 ] || { echo "a request without a token returned $status"; exit 1; }
 kill $(jobs -p); wait`)
@@ -75,5 +77,5 @@ func TestLocalCluster(t *testing.T) {
 	runClusterExample(t, strings.NewReplacer(
 		"127.0.0.1:7310,127.0.0.1:7320,127.0.0.1:7330", "$apis",
 		"127.0.0.1:73${i}0", "${api[i]}", "127.0.0.1:73${i}1", "${raft[i]}", "127.0.0.1:73${i}2", "${http[i]}",
-	).Replace(serverGuideBlocks(t, "Three servers on one machine", 1)[0]))
+	).Replace(guideBlocks(t, "servers", "Three servers on one machine", 1)[0]))
 }

@@ -35,14 +35,22 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "rowlock")
-	build := exec.Command("go", "build", "-o", binary, "./cmd/rowlock")
-	build.Dir = filepath.Join("..", "..")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build rowlock: %v\n%s", err, out)
+	if binary, err = build(dir, "./cmd/rowlock"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return m.Run()
+}
+
+// build builds a program of the main module into dir, and returns its path.
+func build(dir, source string) (string, error) {
+	program := filepath.Join(dir, filepath.Base(source))
+	cmd := exec.Command("go", "build", "-o", program, source)
+	cmd.Dir = filepath.Join("..", "..")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build %s: %w\n%s", source, err, out)
+	}
+	return program, nil
 }
 
 func serve(t *testing.T, args ...string) *clienttest.Server {

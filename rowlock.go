@@ -1,0 +1,170 @@
+// Package rowlock runs a Rowlock server inside a Go program. It is the server of the rowlock command, with the same guarantees and data
+// directory, but it opens no port unless asked to.
+//
+//	r, err := rowlock.Open(ctx, rowlock.Config{Dir: "jobs"})
+//	if err != nil {
+//		return err
+//	}
+//	defer r.Close()
+//	w, err := worker.New(r.Client(), worker.Config{})
+//	mux.Handle("/jobs/", requireAdmin(r.Dashboard("/jobs/")))
+//
+// The server does not exit the process, handle signals, configure the Go runtime or register global metrics. It imports net/http/pprof and
+// expvar, which add routes under /debug/ to [http.DefaultServeMux], so serve the public from your own [http.ServeMux].
+//
+// To use servers in other processes, import only the packages client and worker. See docs/guides/embedding.md.
+package rowlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/server"
+	"github.com/rowlock/rowlock/store"
+)
+
+// ErrLocked means that another server is using the data directory.
+var ErrLocked = store.ErrLocked
+
+// lockRetry is the interval at which Open retries a locked directory.
+const lockRetry = 50 * time.Millisecond
+
+// Server is a running server. It is safe for concurrent use.
+type Server struct {
+	client  *client.Client
+	handler http.Handler
+	stop    context.CancelFunc
+
+	finishing sync.Once
+	done      chan struct{} // closed when err is set
+	err       error
+}
+
+// Open starts a server and returns when it accepts tasks. ctx limits only the start; the server runs until [Server.Close].
+//
+// If the directory is in use, Open waits for it until the deadline of ctx, and then returns [ErrLocked]. Without a deadline, it does not
+// wait. Open refuses a directory whose cluster has other members.
+func Open(ctx context.Context, c Config) (*Server, error) {
+	s, err := start(ctx, c)
+	_, waits := ctx.Deadline()
+	for waits && errors.Is(err, ErrLocked) {
+		select {
+		case <-ctx.Done():
+			return nil, fmt.Errorf("rowlock: %w: %w", err, ctx.Err())
+		case <-time.After(lockRetry):
+			s, err = start(ctx, c)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("rowlock: %w", err)
+	}
+	return s, nil
+}
+
+// TB is the part of [testing.TB] that OpenTest uses.
+type TB interface {
+	Helper()
+	TempDir() string
+	Cleanup(func())
+	Fatal(args ...any)
+}
+
+// OpenTest starts a server in a temporary directory, and closes it when the test ends.
+func OpenTest(t TB) *Server {
+	t.Helper()
+	s, err := Open(context.Background(), Config{Dir: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+	})
+	return s
+}
+
+// start makes one attempt to start a server.
+func start(ctx context.Context, c Config) (*Server, error) {
+	config, err := c.member(ctx)
+	if err != nil {
+		return nil, err
+	}
+	running, stop := context.WithCancel(context.Background())
+	s, ready := &Server{stop: stop, done: make(chan struct{})}, make(chan struct{})
+	config.Node.OnPanic = s.finish // Run may never return after a panic
+	config.OnReady = func(ctx context.Context, member *server.Server, _ client.Config) (err error) {
+		member.AwaitFeatures(ctx)
+		if s.client, err = member.InProcessClient(c.Client); err != nil {
+			return err
+		}
+		s.handler = member.Handler()
+		if ctx.Err() == nil {
+			close(ready)
+		}
+		<-ctx.Done()
+		return s.client.Close()
+	}
+	go func() {
+		member, err := server.New(running, config)
+		if err == nil {
+			err = member.Run(running)
+		}
+		s.finish(err)
+	}()
+	select {
+	case <-ready:
+		return s, nil
+	case <-s.done:
+		return nil, s.err
+	case <-ctx.Done():
+		return nil, errors.Join(ctx.Err(), s.Close())
+	}
+}
+
+func (s *Server) finish(err error) {
+	s.finishing.Do(func() {
+		s.stop()
+		s.err = err
+		close(s.done)
+	})
+}
+
+// Client returns the program's client, which has full access. It is closed when the server stops.
+func (s *Server) Client() *client.Client { return s.client }
+
+// Dashboard returns a handler for the dashboard, the HTTP API and the metrics under a path prefix, such as "/jobs/".
+//
+// Every request that reaches the handler has full access, so wrap it in the program's authentication. The handler refuses changes that
+// browsers send from other origins.
+func (s *Server) Dashboard(prefix string) http.Handler {
+	prefix = strings.TrimSuffix("/"+strings.Trim(prefix, "/"), "/")
+	routes := http.StripPrefix(prefix, s.handler)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == prefix { // the page's links are relative
+			http.Redirect(w, r, prefix+"/", http.StatusTemporaryRedirect)
+			return
+		}
+		routes.ServeHTTP(w, r)
+	})
+}
+
+// Done returns a channel that is closed when the server has stopped, after Close or a fatal error such as a failed disk.
+func (s *Server) Done() <-chan struct{} { return s.done }
+
+// Close stops the server, and returns the fatal error if one stopped it earlier. Stop the workers first, or their running tasks will run
+// again. Close may be called more than once.
+//
+// It releases all goroutines and files, unless the disk hangs or the state machine has panicked. The directory may then stay locked until
+// the process exits.
+func (s *Server) Close() error {
+	s.stop()
+	<-s.done
+	return s.err
+}

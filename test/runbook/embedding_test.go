@@ -1,0 +1,67 @@
+package runbook
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/test/process"
+)
+
+// killUnderLoad kills the application three times while it takes signups. The file acknowledged lists the successful ones.
+const killUnderLoad = `
+trap 'tail *.log' ERR
+start() { "$APP" >>welcomed 2>>app.log & app=$!; await curl -s "$LISTEN"; }
+signups() { local n=0; while curl -fs "$LISTEN/signup" -d "email=$1-$((++n))"; do echo "$1-$n" >>acknowledged; done; }
+for round in 1 2 3; do
+  start
+  await curl -fs -u admin:secret "$LISTEN/jobs/v1/queues"
+  for caller in a b c d; do signups $round$caller & done
+  await grep -x ${round}a-10 acknowledged
+  kill -9 $app; wait
+done
+mv jobs n1
+export ROWLOCK_SESSION_TTL=5s # releases the killed workers' tasks sooner
+`
+
+// confirmAll kills the original member, and requires the others to finish every acknowledged signup.
+const confirmAll = `
+await sh -c 'rowlock cluster members -o json | jq -e "length == 3 and all(.[]; .healthy and .role == \"voter\")"'
+rowlock cluster members
+kill -9 ${pid[1]}
+start
+while read -r email; do curl -fsS "$LISTEN/confirm" -d "email=$email"; done <acknowledged
+await sh -c 'cut -d" " -f2 welcomed >finished; ! grep -vxFf finished acknowledged'
+rowlock enqueue hello
+kill $app; wait $app
+mv n1 jobs
+ROWLOCK_ADDR= "$APP" 2>refused.log &
+await grep 'belongs to a cluster with other members' refused.log
+`
+
+// TestEmbeddedApplicationGrows kills the example application under load, and then moves it to three members as the guide describes.
+func TestEmbeddedApplicationGrows(t *testing.T) {
+	t.Parallel()
+	app, err := process.BuildTool(t.Context(), t.TempDir(), "./examples/go/embedded")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const s3Method = "minio-go/v7.(*Client)."
+	if strings.Contains(read(t, app), s3Method) || !strings.Contains(read(t, binary), s3Method) {
+		t.Error("want the S3 client in the rowlock command, but not in the application")
+	}
+	excerpt := regexp.MustCompile("(?s)```go\n(.*?)```").FindStringSubmatch(read(t, "../../docs/guides/embedding.md"))[1]
+	if !strings.Contains(strings.ReplaceAll(read(t, "../../examples/go/embedded/main.go"), "\n\t", "\n"), excerpt) {
+		t.Errorf("the example lacks the guide's code:\n%s", excerpt)
+	}
+	port, err := process.Reserve(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Release()
+	credentials, move := guideBlocks(t, "servers", "Form a cluster", 3)[0], guideBlocks(t, "embedding", "Move to a cluster", 2)
+	runClusterExample(t, "export APP='"+app+"' ADMIN_PASSWORD=secret ROWLOCK_ADDR= LISTEN="+port.Addrs[0]+killUnderLoad+credentials+`
+for i in 1 2 3; do NODE=n$i; `+strings.TrimSpace(onLoopback.Replace(move[0]))+` 2>$NODE.log & pid[i]=$!; done
+for i in 1 2 3; do await grep -w ready n$i.log; done
+`+onLoopback.Replace(move[1])+confirmAll)
+}
