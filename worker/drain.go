@@ -51,10 +51,8 @@ func (lt *leaseTable) drain() {
 func (lt *leaseTable) cancelAll(cause error) int {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
-	for _, l := range lt.leases {
-		if l.state == leaseRunning {
-			l.cancel(cause)
-		}
+	for _, l := range lt.running {
+		l.cancel(cause)
 	}
 	return lt.counts.busy
 }

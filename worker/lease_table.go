@@ -358,6 +358,14 @@ func causeOf(reason string) error {
 
 // lose removes a lease that has no outcome, and cancels its handler. The caller holds mu.
 func (lt *leaseTable) lose(l *lease, cause error) {
+	if l.state == leaseRunning {
+		l.cancel(cause)
+	}
+	lt.forget(l, cause)
+}
+
+// forget is like lose, but lets the handler continue.
+func (lt *leaseTable) forget(l *lease, cause error) {
 	lt.drop(l)
 	if errors.Is(cause, ErrLeaseLost) {
 		lt.stats.Lost++
@@ -368,7 +376,6 @@ func (lt *leaseTable) lose(l *lease, cause error) {
 		return
 	}
 	lt.counts.stray++
-	l.cancel(cause)
 	lt.wakeSender() // the capacity has dropped by one
 }
 

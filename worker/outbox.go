@@ -139,6 +139,9 @@ func (lt *leaseTable) reattach(fresh bool) {
 		switch {
 		case l.state == leaseEnded:
 			lt.out.outcomes = append(lt.out.outcomes, l)
+		case fresh && l.journal.OutlivesSession.Load():
+			lt.forget(l, ErrLeaseLost)
+			lost++
 		case fresh:
 			lt.lose(l, ErrLeaseLost)
 			lost++
@@ -168,7 +171,7 @@ func (lt *leaseTable) expire() {
 	})
 	lt.releaseQueued()
 	for _, l := range lt.leases {
-		if l.state == leaseRunning {
+		if l.state == leaseRunning && !l.journal.OutlivesSession.Load() {
 			lt.stats.Lost++
 			l.cancel(ErrLeaseLost)
 		}

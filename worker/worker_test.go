@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -15,6 +17,7 @@ import (
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/exec"
 )
 
 type count struct {
@@ -231,6 +234,44 @@ func TestSilentServerExpiresLeases(t *testing.T) {
 		Token: 1, Status: &rowlockv1.Status{Code: int32(codes.FailedPrecondition), Reason: "stale_token"},
 	}}})
 	eventually(t, "the outcome is refused", func() bool { return w.Stats().Refused == 1 && w.Stats().Lost == 1 })
+}
+
+// TestCrontabJobOutlivesItsSession checks that neither silent servers nor a new session stop an imported job.
+func TestCrontabJobOutlivesItsSession(t *testing.T) {
+	t.Parallel()
+	f, dir := startFake(t), t.TempDir()
+	job, err := exec.Handler(exec.Config{Crontab: true, Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended, started := make(chan error, 1), filepath.Join(dir, "started")
+	w := run(t, f, worker.Config{}, func(w *worker.Worker) {
+		w.HandleFunc("other", func(ctx context.Context, _ *worker.RawTask) error { <-ctx.Done(); return nil })
+		w.HandleFunc("job", func(ctx context.Context, task *worker.RawTask) error {
+			task.Payload = []byte(`{"once": true, "command": ": >started; while [ -e started ]; do sleep 0.05; done"}`)
+			ended <- errors.Join(job(ctx, task), ctx.Err())
+			return nil
+		})
+	})
+	s := f.accept(t)
+	s.welcome(session, time.Minute, false)
+	s.give("job", 1)
+	s.give("other", 2)
+	w.awaitBegun(s, 2)
+	eventually(t, "the job starts", func() bool { _, err := os.Stat(started); return err == nil })
+	s.end <- status.Error(codes.Unavailable, "broken")
+	s = f.accept(t)
+	s.silence()
+	s.welcome(session, 200*time.Millisecond, false)
+	s = f.accept(t)
+	eventually(t, "the other handler is cancelled", func() bool { return w.Stats().Completed > 0 })
+	s.welcome(session+1, time.Minute, true)
+	s.outcome(2)
+	s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{Token: 2}}})
+	os.Remove(started)
+	if err := receive(t, ended); err != nil {
+		t.Errorf("the job was stopped: %v", err)
+	}
 }
 
 // TestRevocationCancelsHandler checks that each revocation reason becomes the matching cause.

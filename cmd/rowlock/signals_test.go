@@ -152,6 +152,9 @@ func TestSystemdUnits(t *testing.T) {
 				t.Errorf("%s: %s is %q, want %s", unit, key, settings[key], want)
 			}
 		}
+		if stop := settings["[Service]TimeoutStopSec"]; strings.Contains(unit, "worker") && stop != "infinity" {
+			t.Errorf("%s: TimeoutStopSec is %q, which kills tasks within the grace period", unit, stop)
+		}
 		command := strings.Fields(settings["[Service]ExecStart"])
 		code, help, _ := run(t, "", command[1], "--help")
 		if code != cli.ExitDone {

@@ -28,7 +28,10 @@ type account struct {
 // forEntry returns the configuration that runs the crontab entry in a task's payload. Errors do not quote the command, because they are not
 // encrypted.
 func (c Config) forEntry(t *worker.RawTask) (Config, error) {
-	var entry struct{ Command, User, Dir string }
+	var entry struct {
+		Command, User, Dir string
+		Once               bool
+	}
 	if json.Unmarshal(t.Payload, &entry) != nil || strings.TrimSpace(entry.Command) == "" {
 		return c, worker.Permanent(errors.New(`the payload is not a crontab entry: want a JSON object with "command"`))
 	}
@@ -48,7 +51,7 @@ func (c Config) forEntry(t *worker.RawTask) (Config, error) {
 		}
 	}
 	c.Env = append([]string{"SHELL=/bin/sh", "HOME=" + owner.HomeDir, "LOGNAME=" + owner.Username, "USER=" + owner.Username}, c.Env...)
-	c.Command, c.Dir = entry.Command, cmp.Or(entry.Dir, c.Dir)
+	c.Command, c.Dir, c.once = entry.Command, cmp.Or(entry.Dir, c.Dir), entry.Once
 	switch {
 	case c.Dir == "" && isDir(owner.HomeDir):
 		c.Dir = owner.HomeDir

@@ -17,6 +17,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/stepsocket"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 	"github.com/rowlock/rowlock/worker/steps"
 )
 
@@ -62,6 +63,7 @@ type Config struct {
 	Logger *slog.Logger
 
 	account *account // the user of a crontab entry, unless it is the worker's
+	once    bool     // the crontab entry must not start again after an interruption
 }
 
 // Handler returns a handler that runs the command once for each attempt.
@@ -93,6 +95,9 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 			if config, err = config.forEntry(t); err != nil {
 				return err
 			}
+		}
+		if j := journal.From(ctx); j != nil && config.once {
+			j.OutlivesSession.Store(true)
 		}
 		if config.account != nil { // another user cannot open the socket
 			return config.run(ctx, t, snooze, nil)
@@ -150,6 +155,9 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 	if err != nil && ctx.Err() != nil {
 		if err = fmt.Errorf("%w: %w", context.Cause(ctx), err); errors.Is(err, steps.ErrSuspended) {
 			return err
+		}
+		if c.once && errors.Is(err, worker.ErrShutdown) { // any other error would release the task
+			return worker.Permanent(printed.failed(err))
 		}
 		return printed.failed(err)
 	}

@@ -57,11 +57,11 @@ To set the snooze time, write seconds, a duration or a date to ROWLOCK_SNOOZE_FI
 --http posts the payload to URL. A 2xx response completes the task. 429 and 503 snooze it according to
 Retry-After, for up to --busy-for. Other 4xx responses, except 408, fail permanently. Anything else is
 retried. While the endpoint cannot be reached, the worker pauses and uses no attempts. --http-secret-file
-signs requests according to the Standard Webhooks specification.
+signs requests according to the Standard Webhooks specification. Only the task's timeout limits a request.
 
 --crontab runs the commands that 'rowlock schedule import' converted, as cron would. --queues then defaults to
-cron. Anyone who can enqueue to these queues can run any command as the worker's user or, if that is root, as
-any user.
+cron, --concurrency to 256, and --grace-period to no limit. Anyone who can enqueue to these queues can run any
+command as the worker's user or, if that is root, as any user.
 
 --queues accepts patterns such as 'tenant-*', which also match queues created later. Matching queues take
 turns and share the pattern's weight. For batch or CI jobs, --until-empty and --max-tasks make the worker exit
@@ -97,7 +97,7 @@ rest without counting an attempt. A second signal stops it immediately.`,
 		if err != nil {
 			return err
 		}
-		if err := flags.completeCrontab(); err != nil {
+		if err := flags.completeCrontab(cmd.Flags()); err != nil {
 			return err
 		}
 		if len(flags.queues) == 0 {
@@ -234,8 +234,15 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 		"snooze", "busy-for", "step-as-run")
 }
 
-// completeCrontab checks --crontab, and defaults to the queue and kind that 'schedule import' uses.
-func (f *workerFlags) completeCrontab() error {
+const (
+	// unlimited stands for no time limit.
+	unlimited = 100 * 365 * 24 * time.Hour
+	// crontabConcurrency is high because cron has no limit, and a run expires if it waits for a minute.
+	crontabConcurrency = 256
+)
+
+// completeCrontab checks --crontab, and sets the defaults for the tasks of 'schedule import'.
+func (f *workerFlags) completeCrontab(flags *pflag.FlagSet) error {
 	if !f.crontab {
 		return nil
 	}
@@ -244,6 +251,12 @@ func (f *workerFlags) completeCrontab() error {
 	}
 	if len(f.queues) == 0 {
 		f.queues = []string{"cron"}
+	}
+	if !flags.Changed("grace-period") {
+		f.grace = unlimited
+	}
+	if !flags.Changed("concurrency") {
+		f.concurrency = crontabConcurrency
 	}
 	if len(f.kinds) == 0 {
 		f.kinds = []string{exec.CrontabKind}

@@ -58,6 +58,9 @@ type Attempt struct {
 
 // Journal is one attempt's view of its task's journal. It allocates nothing until the first operation.
 type Journal struct {
+	// OutlivesSession is set by a handler whose task is not leased again after a worker death. The end of the session does not cancel it.
+	OutlivesSession atomic.Bool
+
 	attempt  Attempt
 	ctx      context.Context
 	deadline time.Time // when the attempt times out; zero if never
