@@ -55,7 +55,7 @@ type Config struct {
 	PauseWorker bool
 	// MaxOutage is how long PauseWorker waits for the endpoint, after which all failures count again. The default is unlimited.
 	MaxOutage time.Duration
-	// Timeout limits each request. The default is 5 min. The task's timeout also applies.
+	// Timeout limits each request. The default is the task's timeout, which always applies, or 5 min if the task has none.
 	Timeout time.Duration
 	// Snooze is the delay for a 429 or 503 response without Retry-After. The default is 30 s.
 	Snooze time.Duration
@@ -86,9 +86,6 @@ func Handler(config Config) (worker.HandlerFunc, error) {
 		if code < 400 || code > 599 {
 			return nil, fmt.Errorf("webhook: busy status %d: want 400 to 599", code)
 		}
-	}
-	if config.Timeout == 0 {
-		config.Timeout = defaultTimeout
 	}
 	if config.Snooze == 0 {
 		config.Snooze = defaultSnooze
@@ -149,8 +146,11 @@ func (e *endpoint) call(ctx context.Context, t *worker.RawTask) error {
 
 // post sends the request. It returns what the result says about the endpoint, and the task's outcome.
 func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.Timeout)
-	defer cancel()
+	if e.Timeout > 0 || t.Timeout == 0 { // the worker enforces the task's timeout
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, cmp.Or(e.Timeout, defaultTimeout))
+		defer cancel()
+	}
 	var connecting, responded atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn:              func(string) { connecting.Store(true) },

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -209,5 +210,19 @@ func TestCompressedResponse(t *testing.T) {
 		if r := workertest.RunRaw(t, h, "job", nil); r.Kind != worker.Completed || string(r.Outcome.Result) != want {
 			t.Errorf("got %v with %q, want a completed task with %q", r.Kind, r.Outcome.Result, want)
 		}
+	}
+}
+
+func TestTaskTimeoutReplacesTheDefault(t *testing.T) {
+	var deadline time.Time
+	transport := &http.Transport{DisableKeepAlives: true, Proxy: func(r *http.Request) (*url.URL, error) {
+		deadline, _ = r.Context().Deadline()
+		return nil, nil
+	}}
+	h := serve(t, webhook.Config{Client: &http.Client{Transport: transport}}, func(http.ResponseWriter, *http.Request) {})
+	earliest := time.Now().Add(time.Hour)
+	r := workertest.RunRaw(t, h, "job", nil, workertest.Task(func(task *worker.RawTask) { task.Timeout = time.Hour }))
+	if r.Kind != worker.Completed || !deadline.IsZero() && deadline.Before(earliest) {
+		t.Errorf("got %v with the deadline %v, want no deadline before %v", r.Kind, deadline, earliest)
 	}
 }

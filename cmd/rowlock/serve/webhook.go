@@ -40,7 +40,7 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 		return nil, nil
 	}
 	config := webhook.Config{
-		URL: f.url, Snooze: f.snooze, Patience: f.busyFor,
+		URL: f.url, Snooze: f.snooze, Patience: f.busyFor, Timeout: unlimited,
 		SecretFile: c.SecretFile, HeaderFile: c.HeaderFile, CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
 		// Probes would use up --max-tasks.
 		PauseWorker: f.maxTasks == 0,
