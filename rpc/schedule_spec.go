@@ -240,6 +240,9 @@ func nextTimes(parsed *cron.Schedule, next task.Time) []*timestamppb.Timestamp {
 	return out
 }
 
+// maxListedCommand is the size in bytes up to which a list includes the payload of a crontab entry.
+const maxListedCommand = 4 << 10
+
 // viewSchedule converts a schedule to its API message. Unless whole is set, it omits the payloads and live IDs, which may be large.
 func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 	out := &pb.Schedule{
@@ -256,7 +259,7 @@ func viewSchedule(s *task.Schedule, whole bool) *pb.Schedule {
 	if parsed, err := cron.Stored(&s.Spec); err == nil {
 		out.Description = parsed.Describe() + describeLiterals(s)
 	}
-	viewTemplates(out, s, whole)
+	viewTemplates(out, s, whole || s.Group == nil && s.Template.Kind == "command" && len(s.Template.Payload) <= maxListedCommand)
 	for i, id := range s.Live {
 		if !whole {
 			break

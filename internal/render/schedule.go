@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -52,6 +53,7 @@ type Schedule struct {
 
 	DeadlineSeconds float64        `json:"deadline_seconds,omitempty"`
 	Health          ScheduleHealth `json:"health"`
+	Redacted        bool           `json:"redacted,omitempty"`
 }
 
 // Template is the task that a tick enqueues. Omitted fields use the queue's defaults.
@@ -73,6 +75,11 @@ type Template struct {
 	Labels          map[string]string `json:"labels,omitempty"`
 	TraceContext    string            `json:"trace_context,omitempty"`
 	Backoff         *Backoff          `json:"backoff,omitempty"`
+	DebounceMax     float64           `json:"debounce_max_seconds,omitempty"`
+	SingletonKey    string            `json:"singleton_key,omitempty"`
+	Ordered         bool              `json:"ordered,omitempty"`
+	StickyKey       string            `json:"sticky_key,omitempty"`
+	Require         map[string]string `json:"require,omitempty"`
 }
 
 // NewSchedule converts a schedule from the API.
@@ -87,7 +94,7 @@ func NewSchedule(s *rowlockv1.Schedule) Schedule {
 		GraceSeconds: s.GetMisfire().GetGraceSeconds(), Overlap: s.GetOverlap().String(), HistoryTicks: s.GetHistoryTicks(),
 		MaxRuns: s.GetMaxRuns(), MaxFailures: s.GetMaxFailures(), Runs: s.GetRuns(), Failures: s.GetFailures(), Ended: s.GetEnded(),
 		LiveWorkflows: s.GetLiveWorkflowIds(), LiveBatches: s.GetLiveBatchIds(), CreatedAt: stamp(s.GetCreatedAt()), UpdatedAt: stamp(s.GetUpdatedAt()),
-		DeadlineSeconds: s.GetDeadlineSeconds(), Health: newScheduleHealth(s.GetHealth()),
+		DeadlineSeconds: s.GetDeadlineSeconds(), Health: newScheduleHealth(s.GetHealth()), Redacted: s.GetRedacted(),
 	}
 	if w, b := s.GetWorkflow(), s.GetBatch(); w != nil {
 		out.Workflow = group(w.GetName(), w.GetTasks())
@@ -107,7 +114,8 @@ func template(t *rowlockv1.NewTask) Template {
 		DelaySeconds: t.GetDelaySeconds(), MaxAttempts: t.GetMaxAttempts(), MaxWorkerDeaths: t.GetMaxWorkerDeaths(),
 		TimeoutSeconds: t.GetTimeoutSeconds(), TTLSeconds: t.GetTtlSeconds(), UniqueKey: t.GetUniqueKey(),
 		UniqueWindow: t.GetUniqueWindowSeconds(), FairKey: t.GetFairKey(), Labels: t.GetLabels(), TraceContext: t.GetTraceContext(),
-		Backoff: backoff(t.GetBackoff()),
+		Backoff: backoff(t.GetBackoff()), DebounceMax: t.GetDebounceMaxSeconds(),
+		SingletonKey: t.GetSingletonKey(), Ordered: t.GetOrdered(), StickyKey: t.GetStickyKey(), Require: t.GetRequire(),
 	}
 	if out.UniqueKey != "" {
 		out.UniqueMode = t.GetUniqueMode().String()
@@ -135,12 +143,25 @@ func NewSchedules(ss []*rowlockv1.Schedule) []Schedule {
 // Schedules returns a function that adds a row for each schedule.
 func Schedules(now time.Time) func(*Table, []Schedule) {
 	return func(t *Table, page []Schedule) {
-		t.Head("name", "expression", "zone", "queue", "kind", "next", "live", "overlap", "misfire", "health", "last success")
+		t.Head("name", "expression", "zone", "queue", "kind", "next", "live", "overlap", "misfire", "health", "last success", "command")
 		for _, s := range page {
 			t.Row(s.Name, strings.Join(strings.Fields(strings.ReplaceAll(s.Expression, "\n", " ; ")), " "), s.zone(), s.queues(), orDash(s.kind()),
-				s.next(now), s.LiveTasks, hyphens(s.Overlap), s.misfire(), s.Health.short(), s.Health.successAge(now))
+				s.next(now), s.LiveTasks, hyphens(s.Overlap), s.misfire(), s.Health.short(), s.Health.successAge(now),
+				crontabCommand(s.Task.Kind, s.Task.Payload))
 		}
 	}
+}
+
+// crontabVariables matches the assignments with which each command of an imported crontab starts.
+var crontabVariables = regexp.MustCompile(`^(export \w+=('[^']*'|\\'|[^\s';])*; )+`)
+
+// crontabCommand returns the command of a crontab entry without its variables, or "" for any other task.
+func crontabCommand(kind string, payload []byte) string {
+	var entry struct{ Command string }
+	if kind != "command" || json.Unmarshal(payload, &entry) != nil {
+		return ""
+	}
+	return crontabVariables.ReplaceAllString(entry.Command, "")
 }
 
 func (s Schedule) zone() string {
@@ -205,6 +226,10 @@ func (s Schedule) Table(t *Table, now time.Time) {
 	for _, at := range s.NextTimes {
 		t.Pair("next", s.local(at, now))
 	}
+	if s.JitterSeconds > 0 {
+		t.Pair("due", s.local(s.NextDueAt, now))
+	}
+	t.Pair("stopped by", hyphens(s.Ended))
 	s.health(t, now)
 	t.Pair("deadline", seconds(s.DeadlineSeconds))
 	if s.MaxRuns > 0 {
@@ -227,7 +252,12 @@ func (s Schedule) Table(t *Table, now time.Time) {
 	if s.Workflow != nil || s.Batch != nil {
 		s.group(t)
 	} else {
-		s.task(t)
+		t.Pair("queue", s.Task.Queue)
+		t.Pair("kind", s.Task.Kind)
+		s.Task.options(t, "")
+	}
+	if s.Redacted {
+		t.Pair("payload", "[redacted]")
 	}
 	if s.Revision > 0 {
 		t.Pair("revision", fmt.Sprint(s.Revision))
@@ -236,22 +266,34 @@ func (s Schedule) Table(t *Table, now time.Time) {
 	t.Pair("updated", Clock(s.UpdatedAt, now))
 }
 
-// task adds the schedule's task template to t.
-func (s Schedule) task(t *Table) {
-	t.Pair("queue", s.Task.Queue)
-	t.Pair("kind", s.Task.Kind)
-	t.Pair("payload", Bytes(append(s.Task.Payload, s.Task.PayloadBase64...)).text(payloadShown))
-	t.Pair("priority", fmt.Sprint(s.Task.Priority))
-	t.Pair("delay", seconds(s.Task.DelaySeconds))
-	if s.Task.MaxAttempts > 0 {
-		t.Pair("max attempts", fmt.Sprint(s.Task.MaxAttempts))
+// options adds everything but the queue and kind to t.
+func (m Template) options(t *Table, indent string) {
+	pair := func(name, value string) { t.Pair(indent+name, value) }
+	pair("payload", Bytes(append(m.Payload, m.PayloadBase64...)).text(payloadShown))
+	pair("priority", fmt.Sprint(m.Priority))
+	pair("delay", seconds(m.DelaySeconds))
+	if m.MaxAttempts > 0 {
+		pair("max attempts", fmt.Sprint(m.MaxAttempts))
 	}
-	t.Pair("timeout", seconds(s.Task.TimeoutSeconds))
-	t.Pair("time to live", seconds(s.Task.TTLSeconds))
-	t.Pair("unique key", s.Task.UniqueKey)
-	t.Pair("fair key", s.Task.FairKey)
-	t.Pair("labels", labels(s.Task.Labels))
-	t.Pair("backoff", s.Task.Backoff.text())
+	if m.MaxWorkerDeaths > 0 {
+		pair("max worker deaths", fmt.Sprint(m.MaxWorkerDeaths))
+	}
+	pair("timeout", seconds(m.TimeoutSeconds))
+	pair("time to live", seconds(m.TTLSeconds))
+	pair("unique key", m.UniqueKey)
+	pair("unique mode", hyphens(m.UniqueMode))
+	pair("unique window", seconds(m.UniqueWindow))
+	pair("debounce max", seconds(m.DebounceMax))
+	pair("fair key", m.FairKey)
+	pair("singleton key", m.SingletonKey)
+	if m.Ordered {
+		pair("ordered", "yes")
+	}
+	pair("sticky key", m.StickyKey)
+	pair("requires", labels(m.Require))
+	pair("labels", labels(m.Labels))
+	pair("trace context", m.TraceContext)
+	pair("backoff", m.Backoff.text())
 }
 
 // Tick is the outcome of one tick of a schedule.

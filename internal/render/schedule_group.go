@@ -110,6 +110,8 @@ func (s Schedule) group(t *Table) {
 			}
 		}
 		t.Pair("task", text)
+		t.Pair("  on parent failure", m.OnParentFailure)
+		m.options(t, "  ")
 	}
 	if s.Batch != nil {
 		for _, c := range []struct {
@@ -118,6 +120,7 @@ func (s Schedule) group(t *Table) {
 		}{{"on success", s.Batch.OnSuccess}, {"on death", s.Batch.OnDeath}, {"on complete", s.Batch.OnComplete}} {
 			if c.task != nil {
 				t.Pair(c.name, strings.TrimSuffix(c.task.Queue+"/"+c.task.Kind, "/"))
+				c.task.options(t, "  ")
 			}
 		}
 	}

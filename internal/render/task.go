@@ -174,7 +174,10 @@ func Matches(now time.Time) func(*Table, []Task) {
 	return func(t *Table, page []Task) {
 		t.Head("id", "queue", "kind", "state", "age", "payload", "what")
 		for _, task := range page {
-			payload := Bytes(append(task.Payload, task.PayloadBase64...)).text(matchPayloadShown)
+			payload := crontabCommand(task.Kind, task.Payload)
+			if payload == "" {
+				payload = Bytes(append(task.Payload, task.PayloadBase64...)).text(matchPayloadShown)
+			}
 			t.Row(task.ID, task.Queue, orDash(task.Kind), task.State, age(task.EnqueuedAt, now), orDash(payload), task.summary(now))
 		}
 	}

@@ -1428,7 +1428,7 @@ func (x *ListSchedulesRequest) GetUnhealthy() bool {
 
 type ListSchedulesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Payloads, next_times and live_task_ids are omitted. A short page is not necessarily the last.
+	// Omits next_times, live_task_ids and payloads, except those of kind command up to 4 KiB. A short page is not necessarily the last.
 	Schedules  []*Schedule `protobuf:"bytes,1,rep,name=schedules,proto3" json:"schedules,omitempty"`
 	NextCursor string      `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
 	// Set for a stale read.

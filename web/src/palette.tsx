@@ -7,6 +7,7 @@ import { isExpression, showTasks, toSearchText } from "./filter";
 import type { Place } from "./place";
 import { useGet } from "./query";
 import { go, href } from "./route";
+import { commandOf } from "./schedule/draft";
 import { newTask } from "./task-form";
 import { taskID } from "./task-id";
 import { Combobox, type Option } from "./ui/combobox";
@@ -22,6 +23,7 @@ function Palette({ places, close }: { places: Place[]; close: () => void }) {
   const [all, once] = [{ limit: 1000 }, { paused: true, keep: 0 }];
   const queues = useGet("queues", all, { every: 30_000 }).data?.queues ?? [];
   const schedules = useGet("schedules", all, once).data?.schedules ?? [];
+  const cronJobs = schedules.map((s) => ({ id: s.name, name: commandOf(s) ?? "" })).filter((job) => job.name);
   const workflows = useGet("workflows", all, once).data;
   const batches = useGet("batches", all, once).data;
   const views = useViews();
@@ -53,6 +55,7 @@ function Palette({ places, close }: { places: Place[]; close: () => void }) {
     ...commands,
     ...group(Layers, "Queue", "queues", queues),
     ...group(CalendarClock, "Schedule", "schedules", schedules),
+    ...group(CalendarClock, "Cron job", "schedules", cronJobs),
     ...group(Workflow, "Workflow", "workflows", workflows?.workflows),
     ...group(Boxes, "Batch", "batches", batches?.batches),
   ];

@@ -8,6 +8,7 @@ import { matchesWords, useListing } from "../listing";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import { backfill } from "../schedule/backfill";
+import { commandOf } from "../schedule/draft";
 import { editSchedule, misfires, newSchedule, overlaps } from "../schedule/form";
 import { ScheduleHistory } from "../schedule/history";
 import { describe } from "../schedule/preview";
@@ -44,7 +45,8 @@ function Template({ of: s }: { of: Schedule }) {
     );
   return (
     <>
-      {s.task?.kind || "a task"} in <a href={href(["queues", s.task?.queue ?? ""])}>{s.task?.queue}</a>
+      {commandOf(s)?.replace(/^(.{120}).+/su, "$1…") || s.task?.kind || "a task"} in{" "}
+      <a href={href(["queues", s.task?.queue ?? ""])}>{s.task?.queue}</a>
     </>
   );
 }
@@ -79,7 +81,7 @@ function useSchedules(match: ((s: Schedule) => boolean) | undefined, only: boole
 function All({ route }: { route: Route }) {
   const query = route.query.get("q") ?? "";
   const match = query
-    ? (s: Schedule) => matchesWords(query, s.name, s.task?.queue, s.task?.kind, s.workflow?.name, s.batch?.name)
+    ? (s: Schedule) => matchesWords(query, s.name, s.task?.queue, s.task?.kind, commandOf(s), s.workflow?.name, s.batch?.name)
     : undefined;
   const only = route.query.get("health") === "unhealthy";
   const { items, error, known, unhealthy = 0, ...footer } = useSchedules(match, only);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Schedule } from "../schema";
 import { seeded } from "../testing";
-import { applyChanges, blank, toFields } from "./draft";
+import { applyChanges, blank, commandOf, toFields } from "./draft";
 
 const withExpression = (expression: string): Schedule => ({ ...blank, spec: { ...blank.spec, expression } });
 
@@ -20,4 +20,10 @@ test("editing the expression keeps dates that were excluded in the meantime", ()
   const opened = toFields(withExpression("0 9 * * *"));
   const saved = applyChanges(withExpression("0 9 * * *\nexcept *-12-25"), opened, { ...opened, expression: "0 10 * * *" });
   expect(saved.spec.expression).toBe("0 10 * * *\nexcept *-12-25");
+});
+
+test("a crontab entry shows its command without the variables", () => {
+  const shown = (payload: string) => commandOf({ ...blank, task: { kind: "command", payload: btoa(payload) } } as Schedule);
+  expect(shown(JSON.stringify({ command: "export A='it'\\''s; b'; export B=/bin; backup --all" }))).toBe("backup --all");
+  for (const other of ["", "null", '{"command":[]}']) expect(shown(other)).toBeUndefined();
 });

@@ -76,3 +76,13 @@ export function applyChanges(s: Schedule, from: ScheduleFields, to: ScheduleFiel
     deadline_seconds: is("deadline", Math.round(Number(to.deadline) * 60), s.deadline_seconds),
   };
 }
+
+/** The command of an imported crontab entry, without the crontab's variables. */
+export function commandOf({ task }: Schedule): string | undefined {
+  if (task?.kind !== "command") return undefined;
+  try {
+    return JSON.parse(decode(task.payload) ?? "").command.replace(/^(export \w+=('[^']*'|\\'|[^\s';\\])*; )+/, "");
+  } catch {
+    return undefined; // The payload is encrypted, redacted or not an entry.
+  }
+}
