@@ -78,7 +78,7 @@ func newApplier(p *cli.Program, cmd *cobra.Command) *applier {
 
 // apply stores the entries. empty is the path of a file without schedules, if any.
 func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry, empty string) error {
-	removed, err := reimport{p: a.p, c: c, keepSettings: a.importing}.match(ctx, entries)
+	removed, err := a.reimport(ctx, c, entries)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
@@ -219,9 +219,6 @@ func compareOne(ctx context.Context, c *cli.Connection, e entry) (applied, error
 		return result, err
 	}
 	stored := response.GetSchedule()
-	if e.keepZone && e.GetSpec().GetTimeZone() == "" {
-		e.Spec.TimeZone = stored.GetSpec().GetTimeZone()
-	}
 	if e.abridged {
 		if result.Warnings, err = keepPayloads(e, stored); err != nil {
 			return result, err

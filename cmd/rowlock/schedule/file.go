@@ -162,17 +162,22 @@ func forEachConcurrently(ctx context.Context, n int, do func(ctx context.Context
 	return calls.Wait()
 }
 
-func allNames(ctx context.Context, c *cli.Connection) (names []string, err error) {
+func listAll(ctx context.Context, c *cli.Connection, prefix string) (all []*rowlockv1.Schedule, err error) {
 	for cursor := ""; ; {
-		page, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{Limit: 1000, Cursor: cursor})
+		page, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{Limit: 1000, Cursor: cursor, Prefix: prefix})
 		if err != nil {
 			return nil, err
 		}
-		for _, s := range page.GetSchedules() {
-			names = append(names, s.GetName())
-		}
-		if cursor = page.GetNextCursor(); cursor == "" {
-			return names, nil
+		if all, cursor = append(all, page.GetSchedules()...), page.GetNextCursor(); cursor == "" {
+			return all, nil
 		}
 	}
+}
+
+func allNames(ctx context.Context, c *cli.Connection) (names []string, err error) {
+	all, err := listAll(ctx, c, "")
+	for _, s := range all {
+		names = append(names, s.GetName())
+	}
+	return names, err
 }

@@ -24,13 +24,13 @@ func importCommand(p *cli.Program) *cobra.Command {
 --apply stores the schedules. Without it, the command contacts no server and writes a file for
 'rowlock schedule apply' to stdout. Notes on what could not be converted go to stderr.
 
-A crontab entry becomes a task for 'rowlock worker --crontab', and its schedule is named after its command. If
-an earlier import stored the same command, that schedule is updated and keeps its name. Schedules whose
-commands are no longer in the crontab are reported, and --prune deletes them. Give each crontab its own
---prefix, or import them together.
+A crontab entry becomes a task for 'rowlock worker --crontab', and its schedule is named after its command.
+
+An import changes only the schedules of its own source: the same --source, --prefix and --queue. Each command
+keeps its schedule. Commands that are no longer in the crontab are reported, and --prune deletes their schedules.
 
 A CronJob becomes a task whose payload has the container's image, command, arguments and environment.`,
-		Example: `  crontab -l | rowlock schedule import - --zone Europe/Berlin --apply
+		Example: `  crontab -l | rowlock schedule import - --source "$(uname -n)" --zone Europe/Berlin --apply
   kubectl get cronjobs -o yaml | rowlock schedule import - --queue jobs > schedules.json`,
 		Args: cli.Args(1, -1),
 	}
@@ -38,17 +38,18 @@ A CronJob becomes a task whose payload has the container's image, command, argum
 	cmd.Flags().StringVar(&c.Queue, "queue", "cron", "queue of the tasks")
 	cmd.Flags().StringVar(&c.Zone, "zone", "", "time zone of entries that name none, such as Europe/Berlin (default UTC)")
 	cmd.Flags().StringVar(&c.Prefix, "prefix", "", "prefix for the schedule names")
+	cmd.Flags().StringVar(&c.Source, "source", "", "name of the host or repository that the files come from")
 	system := cmd.Flags().Bool("system", false, "crontab entries name a user, as in /etc/crontab (default: detected)")
 	a := newApplier(p, cmd)
 	cmd.Flags().BoolVar(&a.importing, "apply", false, "store the schedules instead of printing them")
-	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --apply, delete the schedules of removed crontab entries in this prefix and queue")
+	cmd.Flags().BoolVar(&a.prune, "prune", false, "with --apply, delete the schedules of removed crontab entries of this source")
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "with --apply, show the changes without applying them")
 	cmd.RunE = func(cmd *cobra.Command, paths []string) error {
 		if !a.importing && (a.prune || a.dryRun) {
 			return cli.Usagef("--prune and --dry-run require --apply")
 		}
-		if !taskfile.QueueName(c.Queue) || !taskfile.QueueName(c.Prefix+"x") {
-			return cli.Usagef("--queue and --prefix take letters, digits, '.', '_' and '-', beginning with a letter or digit")
+		if !taskfile.QueueName(c.Queue) || !taskfile.QueueName(c.Prefix+"x") || !taskfile.QueueName(c.Source+"x") {
+			return cli.Usagef("--source, --queue and --prefix take letters, digits, '.', '_' and '-', beginning with a letter or digit")
 		}
 		c.Zone, c.Certain = input.Zone(c.Zone), cmd.Flags().Changed("system")
 		for _, path := range paths {
@@ -93,9 +94,6 @@ func (a *applier) applyConverted(cmd *cobra.Command, schedules []cronfile.Schedu
 	entries, err := parseFile("-", file.Bytes())
 	if err != nil {
 		return cli.Usagef("%s; nothing was changed", err)
-	}
-	for i := range entries {
-		entries[i].keepZone = true
 	}
 	return a.connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return a.apply(ctx, c, entries, "") })
 }

@@ -27,14 +27,12 @@ const maxFile = 64 << 20
 // entry is a schedule that was read from a file.
 type entry struct {
 	*rowlockv1.PutScheduleRequest
-	// keepZone is set if a missing time zone means that of the stored schedule.
-	keepZone bool
 	// abridged is set if the entry is an API response without payloads, which may have come from a list. listed is set if it certainly came
 	// from a list.
 	abridged, listed bool
 	// morePages is set if the entry came from a list response that has a next page.
 	morePages bool
-	// importPrefix is set if 'schedule import' converted the entry from a crontab.
+	// importPrefix is set if 'schedule import' converted the entry.
 	importPrefix *string
 }
 

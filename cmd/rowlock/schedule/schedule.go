@@ -85,6 +85,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 		Args:    cli.Args(0, 0),
 	}
 	connect, out, page := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), cli.NewListing(cmd)
+	connect.PayloadKeys(cmd.Flags())
 	prefix := cmd.Flags().String("prefix", "", "filter by name prefix")
 	unhealthy := cmd.Flags().Bool("unhealthy", false, "list only schedules that are failing, overdue, blocked, stopped or without a worker")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

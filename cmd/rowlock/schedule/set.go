@@ -3,12 +3,14 @@ package schedule
 import (
 	"context"
 	"fmt"
+	"maps"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/cmd/rowlock/schedule/cronfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -87,7 +89,7 @@ func (s *schedulePut) updateTemplate(p *cli.Program, flags *pflag.FlagSet, to *r
 	}
 	t := to.GetTask()
 	for flag, reset := range map[string]func(){ // proto.Merge would add to these maps and ignore zero values.
-		"label":         func() { t.Labels = nil },
+		"label":         func() { maps.DeleteFunc(t.Labels, func(name, _ string) bool { return name != cronfile.SourceLabel }) },
 		"require":       func() { t.Require = nil },
 		"delay":         func() { t.DelaySeconds = 0 },
 		"ordered":       func() { t.Ordered = false },

@@ -20,8 +20,8 @@ type Schedule struct {
 	Misfire Misfire `json:"misfire"`
 	Overlap string  `json:"overlap"`
 	Paused  bool    `json:"paused,omitempty"`
-	// ImportPrefix marks a crontab entry. 'schedule apply' looks for its command among the stored schedules with this prefix.
-	ImportPrefix *string `json:"import_prefix,omitempty"`
+	// ImportPrefix makes 'schedule apply' treat the schedule as an import.
+	ImportPrefix string `json:"import_prefix"`
 
 	// seed, if any, replaces the name in choosing random times. Those of a crontab entry stay as earlier versions chose them.
 	seed string
@@ -42,6 +42,18 @@ type Task struct {
 	Payload        any    `json:"payload"`
 	MaxAttempts    int64  `json:"max_attempts"`
 	TimeoutSeconds int64  `json:"timeout_seconds,omitempty"`
+
+	TTLSeconds      int64             `json:"ttl_seconds,omitempty"`
+	MaxWorkerDeaths int64             `json:"max_worker_deaths,omitempty"`
+	Labels          map[string]string `json:"labels"`
+}
+
+// SourceLabel is the task label that records which import a schedule belongs to.
+const SourceLabel = "import_source"
+
+// Source returns the value of SourceLabel.
+func Source(name, prefix string) string {
+	return strings.TrimSuffix(cmp.Or(name, "default")+"/"+prefix, "/")
 }
 
 // Misfire is the policy for late ticks.
@@ -55,6 +67,7 @@ type Converter struct {
 	Queue  string
 	Zone   string // time zone of entries that do not specify one
 	Prefix string // prefix of the schedule names
+	Source string // where the files come from; may be empty
 	System bool   // crontab entries have a user before the command
 	// Certain is set if System was specified rather than detected.
 	Certain bool
@@ -111,7 +124,7 @@ func (c *Converter) note(format string, args ...any) {
 // add translates a schedule's expression, validates it and keeps the schedule.
 func (c *Converter) add(where, dialect string, s Schedule) error {
 	if s.Spec.TimeZone = cmp.Or(s.Spec.TimeZone, c.Zone); s.Spec.TimeZone == "" {
-		c.note("schedules without a time zone use UTC (with --apply, stored ones keep their zone); " +
+		c.note("schedules without a time zone use UTC (stored ones keep their zone); " +
 			"if their source ran in another zone, pass --zone")
 	}
 	expression, warnings, err := cron.Translate(dialect, s.Spec.Expression, c.Prefix+cmp.Or(s.seed, s.Name))
@@ -129,6 +142,7 @@ func (c *Converter) add(where, dialect string, s Schedule) error {
 		c.note("%s: %s", where, w)
 	}
 	s.Spec.Expression, s.Task.Queue = expression, c.Queue
+	s.ImportPrefix, s.Task.Labels = c.Prefix, map[string]string{SourceLabel: Source(c.Source, c.Prefix)}
 	c.schedules = append(c.schedules, s)
 	return nil
 }

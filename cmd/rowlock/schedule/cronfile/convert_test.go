@@ -54,14 +54,14 @@ A='x y'
 	for _, end := range []string{"\n", "\r\n", "\r"} {
 		schedules, notes := convert(t, strings.ReplaceAll(text, "\n", end))
 		expect(t, schedules,
-			`backup-78fed0|20 3 * * mon-sat||{"command":"./backup.sh  --full"}`,
-			`backup-add69f|0 0 * * *|Europe/Berlin|{"command":"cd /srv; nice python3 backup.py"}`,
-			`date-2c30f6|@weekly|Europe/Berlin|{"command":"export A='x y'; date +%F"}`)
+			`backup-78fed0|20 3 * * mon-sat||{"command":"./backup.sh  --full","once":true}`,
+			`backup-add69f|0 0 * * *|Europe/Berlin|{"command":"cd /srv; nice python3 backup.py","once":true}`,
+			`date-2c30f6|@weekly|Europe/Berlin|{"command":"export A='x y'; date +%F","once":true}`)
 		expectNotes(t, notes, "file:2: MAILTO", "file:4: skipped", "file:7: skipped", "--zone")
 	}
 	schedules, _ := convert(t, "17 * * * * root run-parts /etc/cron.hourly\n@daily app report\n")
-	expect(t, schedules, `run-parts-cron-hourly-c4cfd8|17 * * * *||{"command":"run-parts /etc/cron.hourly","user":"root"}`,
-		`report-71b27c|@daily||{"command":"report","user":"app"}`)
+	expect(t, schedules, `run-parts-cron-hourly-c4cfd8|17 * * * *||{"command":"run-parts /etc/cron.hourly","user":"root","once":true}`,
+		`report-71b27c|@daily||{"command":"report","user":"app","once":true}`)
 }
 
 // TestCommandsRunAsInCron runs converted commands in a shell, and checks that variables and standard input arrive unchanged.

@@ -20,7 +20,12 @@ type Command struct {
 	User    string `json:"user,omitempty"`
 	// Dir is the crontab's HOME, in which cron starts the command. The default is the user's home directory.
 	Dir string `json:"dir,omitempty"`
+	// Once tells the worker that the task is not started again if the worker is lost.
+	Once bool `json:"once,omitempty"`
 }
+
+// startWithin is the time to live of a run, in seconds. Cron starts a job in its minute or not at all.
+const startWithin = 60
 
 var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(.*)$`)
 
@@ -112,7 +117,7 @@ func (t *crontab) entry(where, line string) error {
 	if timeField.MatchString(rest) {
 		return errors.New("the command starts with a time field: a crontab entry has five, and no spaces within a list")
 	}
-	payload := Command{Dir: t.home}
+	payload := Command{Dir: t.home, Once: true}
 	if t.System && rest != "" {
 		var words []string
 		words, rest = cutWords(rest, 1)
@@ -138,7 +143,7 @@ func (t *crontab) entry(where, line string) error {
 	payload.Command = t.script(command, stdin)
 	return t.add(where, cron.Crontab, Schedule{
 		Name: nameOf(payload.User, command, stdin), Spec: Spec{Expression: expression, TimeZone: t.zone},
-		Task: Task{Kind: exec.CrontabKind, Payload: payload, MaxAttempts: 1}, Overlap: "allow", Misfire: Misfire{Policy: "skip"},
-		ImportPrefix: &t.Prefix, seed: positionalName(command),
+		Task:    Task{Kind: exec.CrontabKind, Payload: payload, MaxAttempts: 1, MaxWorkerDeaths: 1, TTLSeconds: startWithin},
+		Overlap: "allow", Misfire: Misfire{Policy: "skip"}, seed: positionalName(command),
 	})
 }

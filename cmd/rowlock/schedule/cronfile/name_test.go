@@ -25,25 +25,22 @@ var descriptions = map[string]string{
 	"/opt/备份":         "job",
 }
 
-func entries(t interface{ Fatal(...any) }, lines ...string) (list []Entry) {
+func entries(t interface{ Fatal(...any) }, lines ...string) []Schedule {
 	var c Converter
 	if err := c.Add("file", []byte(strings.Join(lines, "\n"))); err != nil {
 		t.Fatal(err)
 	}
 	schedules, _ := c.Result()
-	for _, s := range schedules {
-		command, _ := s.Task.Payload.(Command)
-		list = append(list, Entry{Name: s.Name, Times: s.Spec.Expression, Command: command})
-	}
-	return list
+	return schedules
 }
 
 func TestNamesSayWhatRuns(t *testing.T) {
 	for command, want := range descriptions {
 		for _, settings := range []string{"", "SHELL=/bin/bash\nA=it's; b"} {
 			e := entries(t, settings, "@daily "+command)[0]
-			if !regexp.MustCompile(`^`+want+`-[0-9a-f]{6}$`).MatchString(e.Name) || !e.Imported() {
-				t.Errorf("%s: got %s (recognized as imported: %v), want %s and a hash", command, e.Name, e.Imported(), want)
+			known := e.Task.Payload.(Command).HasName(e.Name)
+			if !regexp.MustCompile(`^`+want+`-[0-9a-f]{6}$`).MatchString(e.Name) || !known {
+				t.Errorf("%s: got %s (recognized as imported: %v), want %s and a hash", command, e.Name, known, want)
 			}
 		}
 	}
@@ -81,23 +78,6 @@ func TestUnwrapReversesScript(t *testing.T) {
 			t.Fatalf("got %q and %q, want %q and %q", gotCommand, gotStdin, command, stdin)
 		}
 	})
-}
-
-func TestStoredSchedulesKeepTheirCommands(t *testing.T) {
-	stored := entries(t, "0 1 * * * ./backup db", "0 2 * * * ./backup files", "0 3 * * * ./backup files", "0 4 * * * ./backup mail")
-	for i, name := range []string{"backup", "backup-2", "backup-3", "backup-4"} { // as version 0.3 named them
-		if stored[i].Name = name; !stored[i].Imported() {
-			t.Errorf("%s is not recognized as imported", name)
-		}
-	}
-	edited := entries(t, "A=b", "0 0 * * * ./backup", "0 0 * * * ./backup files", "0 2 * * * ./backup  files", "5 5 * * * ./backup db")
-	names, removed := Match(edited, stored)
-	if got, want := fmt.Sprint(names, removed), "[backup-5 backup-3 backup-2 backup] [backup-4]"; got != want {
-		t.Errorf("got the names and removed entries %s, want %s", got, want)
-	}
-	if stored[0].Name = "web2-backup"; stored[0].Imported() {
-		t.Error("a schedule with another prefix is recognized as imported")
-	}
 }
 
 func TestColumnOfUsersIsDetectedOrNoted(t *testing.T) {
