@@ -81,7 +81,7 @@ export function applyChanges(s: Schedule, from: ScheduleFields, to: ScheduleFiel
 export function commandOf({ task }: Schedule): string | undefined {
   if (task?.kind !== "command") return undefined;
   try {
-    return JSON.parse(decode(task.payload) ?? "").command.replace(/^(export \w+=('[^']*'|\\'|[^\s';\\])*; )+/, "");
+    return JSON.parse(decode(task.payload ?? "") ?? "").command.replace(/^(export \w+=('[^']*'|\\'|[^\s';\\])*; )+/, "");
   } catch {
     return undefined; // The payload is encrypted, redacted or not an entry.
   }
