@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -130,8 +131,9 @@ func TestRemovalKeepsMajority(t *testing.T) {
 			"remove": func(n *Node) error { return n.Remove(t.Context(), other.identity.NodeID) },
 			"demote": func(n *Node) error { return n.Demote(t.Context(), other.identity.NodeID) },
 		} {
-			if err := g.onLeader("a definite response", func(l *member) error { return change(l.Node) }); !errors.Is(err, ErrMajority) {
-				t.Errorf("%s %s: got %v, want ErrMajority", what, other.identity.NodeID, err)
+			err := g.onLeader("a definite response", func(l *member) error { return change(l.Node) })
+			if !errors.Is(err, ErrMajority) || !strings.Contains(err.Error(), "voters would be reachable") {
+				t.Errorf("%s %s: got %v, want ErrMajority because of an unreachable voter", what, other.identity.NodeID, err)
 			}
 		}
 	}
