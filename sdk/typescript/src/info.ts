@@ -133,7 +133,7 @@ export async function resultOf(codec: Codec, t: ApiTask): Promise<{ value?: unkn
 }
 
 /** The results of tasks before they were parsed, for schemas that expect bytes. */
-export const rawResults = new WeakMap<TaskInfo, Uint8Array>();
+export const rawResults: WeakMap<TaskInfo, Uint8Array> = new WeakMap();
 
 async function read(
   codec: Codec,

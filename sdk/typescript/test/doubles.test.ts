@@ -49,6 +49,32 @@ for (const [name, connect] of Object.entries(clients)) {
         await assert.rejects(client.enqueue(report, 1, { queue }), isInvalid);
     });
 
+    it("refuses a payload above 1 MiB", async () => {
+      await client.enqueue(report, new Uint8Array(1 << 20));
+      await assert.rejects(client.enqueue(report, new Uint8Array((1 << 20) + 1)), isInvalid);
+    });
+
+    it("applies the settings of a queue", async () => {
+      for (const queue of ["maxRunning", "keyMaxRunning"]) {
+        await client.queues.set(queue, { retention: "1h", rate: { tasks: 1000, per: "1s" }, ttl: 1, [queue]: 1 });
+        const defaults = { maxAttempts: 2, timeout: "1h", backoff: { delays: [1] }, ttl: undefined } as const;
+        const { settings } = await client.queues.set(queue, defaults);
+        assert.deepEqual([settings.retention, settings.rate?.tasks], [3_600_000, 1000]);
+        const seen: number[][] = [];
+        const fails = task("fails", { queue, fairKey: "ada" }, async (_: undefined, t) => {
+          seen.push([(await client.queues.set(queue, defaults)).running, t.timeout]);
+          throw new Error("broken");
+        });
+        const receipts = await client.enqueueMany([fails.of(), fails.of(undefined, { maxAttempts: 1 })]);
+        const worker = client.worker(fails);
+        void worker.run();
+        for (const receipt of receipts) await client.wait(receipt);
+        await worker.stop();
+        assert.deepEqual(seen, Array(3).fill([1, 3_600_000]), queue);
+      }
+      await assert.rejects(client.queues.set("a b", { maxRunning: 1 }), isInvalid);
+    });
+
     it("refuses a schedule with an invalid name, zone, deadline or task", async () => {
       await assert.rejects(client.schedules.put("a b", "@daily", report.of(1)), isInvalid);
       await assert.rejects(client.schedules.put("a", "@daily", report.of(1), { zone: "Mars/Gale" }), isInvalid);

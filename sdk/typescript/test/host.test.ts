@@ -124,3 +124,23 @@ describe("workers in one process", { timeout: 120_000 }, () => {
     }
   });
 });
+
+describe("the heartbeat thread", { timeout: 240_000 }, () => {
+  it("skips the preloads of NODE_OPTIONS, and reports a crash until the worker has recovered", async (t) => {
+    const { NODE_OPTIONS = "" } = process.env;
+    t.after(() => Object.assign(process.env, { NODE_OPTIONS }));
+    process.env.NODE_OPTIONS = '--require "./no such.cjs" --no-deprecation -r ./missing.cjs --require=./missing.cjs';
+    const hello = task("hello", { queue: "preloads" }, () => {});
+    const worker = client.worker(hello);
+    t.after(() => worker.stop());
+    const started = once(process, "worker");
+    void worker.run();
+    await worker.ready;
+    assert.equal(worker.healthy, true);
+    const [thread] = await started;
+    thread.postMessage(null); // it throws on a message that is not an object
+    await until(() => !worker.healthy);
+    await client.result(await client.enqueue(hello));
+    await until(() => worker.healthy);
+  });
+});

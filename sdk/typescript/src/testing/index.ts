@@ -119,7 +119,7 @@ export class TestClient extends Client {
     this.#memory.advance(milliseconds(by, "advance"));
   }
 
-  /** Removes all tasks, schedules, workflows, batches and request IDs, and resets the clock. */
+  /** Removes all tasks, queue settings, schedules, workflows, batches and request IDs, and resets the clock. */
   clear(): void {
     this.#memory.clear();
   }

@@ -79,6 +79,12 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   given: ApiNewTask;
 }
 
+/** The settings of a queue that are interpreted, in the API's form. */
+interface ApiQueueSettings extends Pick<ApiNewTask, "max_attempts" | "timeout_seconds" | "ttl_seconds" | "backoff"> {
+  max_running?: number;
+  key_max_running?: number;
+}
+
 /** A SignalTaskRequest. */
 interface ApiSignal {
   task_id?: string;
@@ -132,6 +138,7 @@ export class Memory implements Caller {
   readonly patience = { retryFor: 0, attemptTimeout: 0 };
   readonly tasks = new Map<string, Stored>();
   readonly schedules = new Map<string, Record<string, unknown>>();
+  readonly #queues = new Map<string, ApiQueueSettings>();
   readonly #workflows = new Map<string, { name: string; ids: string[] }>();
   readonly #batches = new Map<string, Batch>();
   readonly #answers = new Map<string, unknown>(); // by request_id
@@ -205,6 +212,7 @@ export class Memory implements Caller {
   clear(): void {
     for (const map of [this.tasks, this.schedules, this.#workflows, this.#batches, this.#answers, this.#journals])
       map.clear();
+    this.#queues.clear();
     this.#keys.clear();
     this.#dispatch.clear();
     this.#ahead = 0;
@@ -277,6 +285,7 @@ export class Memory implements Caller {
       ([id = ""], body, _, { signal }) => this.sessions.exchange(id, body, signal),
     ],
     ["GET /workers/([^/:]+)", "", ([id = ""]) => this.sessions.describe(id)],
+    ["PUT /queues/([^/:]+)", "settings fields", ([name = ""], body) => this.#setQueue(name, body)],
     ["POST /workflows", "name tasks", (_, { name, tasks }) => this.#graph(name as string, tasks as ApiNewTask[])],
     ["GET /workflows/([^/:]+)", "with_tasks", ([id]) => this.#workflow(id)],
     [
@@ -372,6 +381,8 @@ export class Memory implements Caller {
   /** Stores a task that was admitted. It takes its unique key. */
   #add(given: ApiNewTask): Stored {
     const { priority = 5 } = given;
+    const defaults = this.#queues.get(given.queue) ?? {};
+    const ttl = given.ttl_seconds || defaults.ttl_seconds;
     const holder = this.#keys.holder(given, this.now);
     if (holder && given.unique_mode === "replace" && !hasEnded(holder.state))
       this.#end(holder, "cancelled", "replaced");
@@ -382,7 +393,7 @@ export class Memory implements Caller {
       state: "pending",
       payload: given.payload ?? "",
       priority,
-      max_attempts: given.max_attempts ?? 25,
+      max_attempts: given.max_attempts || defaults.max_attempts || 25,
       attempt: 0,
       retry_count: 0,
       enqueued_at: new Date(this.now).toISOString(),
@@ -393,7 +404,8 @@ export class Memory implements Caller {
       dependencies: parentsOf(given),
       given,
     };
-    if (given.ttl_seconds) t.expires_at = timeOf(Math.max(this.now, Date.parse(t.run_at)) + given.ttl_seconds * 1000);
+    if (defaults.timeout_seconds) t.timeout_seconds ||= defaults.timeout_seconds;
+    if (ttl) t.expires_at = timeOf(Math.max(this.now, Date.parse(t.run_at)) + ttl * 1000);
     if (given.batch_id) this.#batch(given.batch_id).activeAt = this.now;
     this.#keys.take(t);
     Object.defineProperty(t, "given", { enumerable: false }); // keeps it out of responses
@@ -657,6 +669,29 @@ export class Memory implements Caller {
     call("on_complete");
   }
 
+  #setQueue(name: string, body: { settings?: Record<string, unknown>; fields?: string[] }): object {
+    const changes = body.fields?.map((field) => [field, body.settings?.[field] ?? null]) ?? [];
+    const settings = { ...this.#queues.get(name), ...Object.fromEntries(changes) };
+    validate({ ...settings, queue: name, kind: "" });
+    this.#queues.set(name, settings);
+    const tasks = [...this.tasks.values()].filter((t) => t.queue === name);
+    const states = ["pending", "scheduled", "blocked", "running", "dead_letter"];
+    const counts = states.map((state) => [state, tasks.filter((t) => t.state === state).length]);
+    return { queue: { name, settings, paused: false, draining: false, ...Object.fromEntries(counts) } };
+  }
+
+  /** Reports whether the concurrency limits of a task's queue let it start. */
+  #hasRoom({ queue, fair_key }: Stored): boolean {
+    const { max_running, key_max_running } = this.#queues.get(queue) ?? {};
+    const running = [...this.#running.keys()].filter((t) => t.queue === queue && t.state === "running");
+    if (max_running && running.length >= max_running) return false;
+    return !key_max_running || !fair_key || running.filter((t) => t.fair_key === fair_key).length < key_max_running;
+  }
+
+  #backoffOf(t: Stored): ApiNewTask["backoff"] {
+    return t.backoff ?? this.#queues.get(t.queue)?.backoff ?? undefined;
+  }
+
   #putSchedule(name: string, body: Record<string, unknown>): object {
     const { request_id: _, dry_run, ...rest } = body;
     validateSchedule({ ...rest, name });
@@ -709,7 +744,7 @@ export class Memory implements Caller {
     this.#journals.expire();
     this.refresh();
     const admitted = this.#dispatch.admitted([...this.tasks.values()]).filter(accepts);
-    const next = this.#dispatch.next(admitted.filter((t) => t.state === "pending"));
+    const next = this.#dispatch.next(admitted.filter((t) => t.state === "pending" && this.#hasRoom(t)));
     if (next || !later) return next;
     const at = admitted
       .filter((t) => t.state === "scheduled" && !this.#journals.isSuspended(t.id))
@@ -732,6 +767,7 @@ export class Memory implements Caller {
     const given = {
       timeout_seconds: 0,
       ...fields,
+      backoff: this.#backoffOf(t) ?? {},
       ...this.#journals.lease(t),
       token: String(++this.#lastToken),
       related: { schedule, nominal_at, batch_id, callback_of, callback, parents } as object,
@@ -808,7 +844,7 @@ export class Memory implements Caller {
       });
       if (o.permanent) this.#end(t, "dead_letter", "failed");
       else if (t.retry_count >= t.max_attempts) this.#end(t, "dead_letter", "attempts_exhausted");
-      else later(Math.max(o.retryAfter, backoff(t)));
+      else later(Math.max(o.retryAfter, backoff(t.retry_count, this.#backoffOf(t))));
     } else {
       t.attempt--;
       if (o.kind === "suspended") this.#journals.suspend(t, o);
@@ -840,7 +876,7 @@ function shown(t: Stored, query: URLSearchParams): Stored {
 }
 
 /** Returns the retry delay in milliseconds, without the server's jitter. */
-function backoff({ retry_count: failures, given: { backoff: b = {} } }: Stored): number {
+function backoff(failures: number, b: ApiNewTask["backoff"] = {}): number {
   const list = b.delays_seconds;
   if (list?.length) return (list[Math.min(failures, list.length) - 1] ?? 0) * 1000;
   return 1000 * Math.min((b.initial_seconds || 1) * (b.multiplier || 2) ** (failures - 1), b.maximum_seconds || 3600);

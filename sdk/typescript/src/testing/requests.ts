@@ -20,6 +20,9 @@ const NESTED: Record<string, string> = {
   on_death: NEW_TASK,
   on_complete: NEW_TASK,
   backoff: "initial_seconds maximum_seconds multiplier delays_seconds",
+  // The settings from `max_worker_deaths` on are only stored, so that a test neither waits for a rate nor loses its history.
+  settings: `max_attempts timeout_seconds ttl_seconds backoff max_running key_max_running max_worker_deaths rate key_rate
+    retention_seconds retention_bytes retention_tasks sticky_wait_seconds`,
   dependencies: "task_id ref when",
   writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
     confirms_failures forget forget_prefix interrupt run stopped`,
@@ -59,6 +62,7 @@ export function nameRule(what: "queue" | "schedule", name: string): Rule {
 
 /** The limits in docs/limits.md. Those of texts are in bytes. */
 const LIMITS = {
+  payload: 1 << 20,
   kind: 128,
   unique_key: 256,
   fair_key: 128,
@@ -71,7 +75,8 @@ const LIMITS = {
 function limitRules(t: ApiNewTask): Rule[] {
   return Object.entries(LIMITS).map(([field, limit]) => {
     const value: string | number = Reflect.get(t, field) ?? 0;
-    const [size, unit] = typeof value === "string" ? [Buffer.byteLength(value), " bytes"] : [value, ""];
+    const encoding = field === "payload" ? "base64" : "utf8";
+    const [size, unit] = typeof value === "string" ? [Buffer.byteLength(value, encoding), " bytes"] : [value, ""];
     return [size > limit, `${field} must be at most ${limit}${unit}, not ${size}`];
   });
 }

@@ -22,6 +22,15 @@ export type SessionHeartbeats = Pick<Heartbeats, "post" | "confirm" | "closeSess
 const STOP_TIMEOUT = 2_000;
 /** How often a token function is called for the thread. */
 const TOKEN_REFRESH = 30_000;
+/** The flags of NODE_OPTIONS that load a module. The thread keeps the others, which may configure DNS and TLS. */
+const PRELOAD = /^"?(-r|--require|--import|--(experimental-)?loader)"?$/;
+
+function withoutPreloads(options = ""): string {
+  const words = options.match(/("(\\.|[^"\\])*"|\S)+/g) ?? [];
+  return words
+    .filter((word, i) => !PRELOAD.test(word.replace(/=.*/, "")) && !PRELOAD.test(words[i - 1] ?? ""))
+    .join(" ");
+}
 
 /** Keeps a session alive from a separate thread, so that handlers which block the event loop keep their leases. */
 export class Heartbeats {
@@ -38,6 +47,7 @@ export class Heartbeats {
     const thread = new Thread(heartbeatProgram, {
       eval: true,
       execArgv: [],
+      env: { ...process.env, NODE_OPTIONS: withoutPreloads(process.env.NODE_OPTIONS) },
       workerData: data,
       name: "rowlock-heartbeats",
     });

@@ -85,7 +85,7 @@ async function receive(m: ToSandbox): Promise<void> {
   }
 }
 
-new Thread(WATCHDOG, { eval: true, execArgv: [], workerData: Number(process.env.ROWLOCK_SANDBOX_PARENT) });
+new Thread(WATCHDOG, { eval: true, execArgv: [], env: {}, workerData: Number(process.env.ROWLOCK_SANDBOX_PARENT) });
 // Process managers signal every process of a service, but it is the worker that decides when handlers stop.
 for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"]) process.on(signal, () => {});
 process.on("uncaughtException", die).on("unhandledRejection", die);

@@ -27,6 +27,7 @@ export interface SessionOwner {
   /** The server has recorded the lease's outcome, or it never will. */
   settled(lease: Lease, recorded: boolean): void;
   drain(): void;
+  heartbeatsCrashed(error: Error): void;
 }
 
 /** The limits of one request. The size leaves room under the 1 MiB that nginx accepts by default. */
@@ -103,7 +104,10 @@ export class Session {
       draining: () => owner.drain(),
       ended: () => session.#end("the session has expired or was evicted"),
       expired: () => session.#loseLeases("no heartbeat succeeded within the session TTL"),
-      broken: (e) => session.#end(`the heartbeat thread crashed (${messageOf(e)})`),
+      broken: (e) => {
+        owner.heartbeatsCrashed(e);
+        session.#end("the session has no heartbeats");
+      },
     });
     return session;
   }

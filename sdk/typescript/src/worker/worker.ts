@@ -90,6 +90,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   #rejectReady = (_: unknown): void => {};
   #run: Promise<WorkerEnd> | undefined;
   #end: WorkerEnd | undefined;
+  #isBroken = false;
   #failure: Error | undefined;
   #signalled = false;
   #isAwaited = false;
@@ -138,9 +139,12 @@ export class Worker extends EventEmitter<WorkerEvents> {
     return { ...this.#stats, running: this.#dispatcher.running.size };
   }
 
-  /** False while a handler is still running after its timeout. Use it in a liveness probe. */
+  /**
+   * False while a handler is still running after its timeout, and from a crash of the heartbeat thread until the next outcome is
+   * recorded. Use it in a liveness probe.
+   */
   get healthy(): boolean {
-    return this.#dispatcher.stuck.size === 0;
+    return this.#dispatcher.stuck.size === 0 && !this.#isBroken;
   }
 
   /** Resolves when the worker has registered with the cluster. Rejects if it is refused or stopped before that. */
@@ -230,7 +234,14 @@ export class Worker extends EventEmitter<WorkerEvents> {
       stalledSince: (time) => this.#stalledSince(time),
       accept: (leases) => this.#dispatcher.accept(leases),
       stop: (lease, why) => this.#dispatcher.stop(lease, why),
-      settled: (lease, recorded) => this.#settled(lease, recorded),
+      settled: (lease, recorded) => {
+        if (recorded) this.#isBroken = false;
+        this.#settled(lease, recorded);
+      },
+      heartbeatsCrashed: (error) => {
+        this.#isBroken = true;
+        this.#warn(`the heartbeat thread crashed, so the worker is unhealthy: ${error}`);
+      },
       drain: () => this.#finish("drained"),
     };
     while (!signal.aborted) {
