@@ -30,6 +30,8 @@ def load(options: argparse.Namespace) -> Worker:
             raise UsageError(f"{target} is a Worker, which cannot be combined with other targets")
     else:
         worker = Worker(dict.fromkeys(task for tasks in found if isinstance(tasks, list) for task in tasks))
+        if any(":" not in target for target in options.targets):
+            worker._modules_from = "the command"
     defaults = Worker(worker.handlers.values())
     limits = worker.max_running
     for name, value in options.fallback_settings.items():

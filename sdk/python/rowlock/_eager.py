@@ -7,99 +7,147 @@ import logging
 import os
 import threading
 import time
-from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime, timezone
 from typing import Any
 
-from rowlock import _fork, _trace, errors
+from rowlock import _fork, _switches, errors
+from rowlock._attempt import Attempt
 from rowlock._http import Line, Query
+from rowlock._memory import ENDED, Cluster, _Stored
 from rowlock._plan import RUN_EAGER
 from rowlock._runner import log_failure
+from rowlock.client import Client, use_client
 from rowlock.outcome import Outcome
-from rowlock.running import RunningTask, _current
-from rowlock.testing import Memory
+from rowlock.running import _current
+from rowlock.tasks import Task
 
 log = logging.getLogger("rowlock")
 
 TICK = 0.05  # seconds between checks for tasks that are due
+BACKGROUND = 0  # stands for the background thread among thread IDs
 
 
-class _Tasks(Memory):
-    """The test double, made safe for threads. Its lock is free while a handler runs, when the double expects other calls."""
+class _Tasks(Cluster):
+    """The model of the servers, in real time and safe for threads. Its mutex is free while a handler runs.
+
+    A task belongs to the thread whose call or handler made it ready, or to the background thread if time did. Only that thread
+    runs it, unless another thread waits for it.
+    """
 
     def __init__(self) -> None:
         super().__init__(step_as_run=os.environ.get("ROWLOCK_STEP_AS_RUN", "") in ("1", "true"))
         self._mutex = threading.Lock()
+        self.background = threading.RLock()  # held while the background thread runs tasks
         self._advanced_at = time.monotonic()
         self._ticking = False
-        self._times: defaultdict[str, dict[str, str]] = defaultdict(dict)  # of attempts, which the double does not record
-        _trace.observers.append(self._observe)
+        self._owners: dict[str, int] = {}  # of the pending and running tasks
 
-    def call(self, *args: Any, **kwargs: Any) -> Any:
+    def call(self, *args: Any, skip_delays: bool = False, **kwargs: Any) -> Any:
         with self._mutex:
             self._catch_up()
+            count = len(self._tasks)
             response = super().call(*args, **kwargs)
-            return response | {"task": task | self._times[task["id"]]} if (task := response.get("task")) else response
+            for t in list(self._tasks.values())[count:]:
+                if skip_delays and t.state == "scheduled":
+                    self._place(t, 0.0)
+            self._claim(self._caller())
+            return response
 
-    def _record(self, task: RunningTask, field: str) -> None:
-        self._times[task.id][field] = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    def _caller(self) -> int:
+        """Return the calling thread. An async handler or a branch acts for the thread that runs its task."""
+        task = _current.get()
+        return self._owners.get(task.id if task and task._store is self._store else "", threading.get_ident())
+
+    def _claim(self, owner: int) -> None:
+        """Give the tasks that have become ready to a thread."""
+        self._owners = {t.id: self._owners.get(t.id, owner) for t in self._tasks.values() if t.state in ("pending", "running")}
 
     def _time(self) -> float:
-        return time.time()  # the double adds what `advance` has skipped, which is also real time here
+        return time.time()  # the model adds the time of the journals' clock, which is also real time here
 
     def _catch_up(self) -> None:
         before, self._advanced_at = self._advanced_at, time.monotonic()
         self._journals.clock.began = self._advanced_at  # or timestamps would count this time twice
-        self.advance(self._advanced_at - before)
+        self._set_clock(self._journals.clock.now + max(self._advanced_at - before, 0.0))
+        self._claim(BACKGROUND)
 
-    def run_ready(self) -> None:
-        """Run the tasks that are ready in this thread, and leave those that wait for a time to a background thread."""
+    def run_ready(self, awaited: str = "", background: bool = False) -> None:
+        """Run the ready tasks of this thread and those that an awaited task needs. Leave the rest to the background thread."""
         with self._mutex:
             self._catch_up()
+            caller = BACKGROUND if background else self._caller()
+            self._owners |= dict.fromkeys(self._pending_for(awaited) if awaited else (), caller)
             try:
-                contextvars.copy_context().run(self.run)
-            except LookupError as e:
-                log.warning("eager mode cannot run a task: %s", e)
-            if not self._ticking and self._any_waiting():
-                self._ticking = True
-                threading.Thread(target=contextvars.Context().run, args=[self._tick], name="rowlock-eager", daemon=True).start()
+                while (not background or self is _tasks.get()) and self._progress(self._pending_of(caller), delayed=False):
+                    pass
+            finally:
+                self._owners |= {t.id: BACKGROUND for t in self._pending_of(caller)}
+                if not self._ticking and self._waiting():
+                    self._ticking = True
+                    threading.Thread(target=self._tick, name="rowlock-eager", daemon=True).start()
 
-    def _any_waiting(self) -> bool:
-        return bool(super().call("GET", "/v1/tasks", query={"states": ["scheduled", "blocked", "pending"]})["tasks"])
+    def _pending_of(self, owner: int) -> list[_Stored]:
+        return [t for t in self._tasks.values() if t.state == "pending" and self._owners.get(t.id) == owner]
+
+    def _pending_for(self, ident: str) -> list[str]:
+        """Return the pending tasks among a task, its descendants, their dependencies and the holders of their singleton keys."""
+        needed = {t.id for t in self._family(self._find(ident))}
+        for t in reversed(self._tasks.values()):  # tasks follow their dependencies
+            if t.id in needed:
+                needed |= {self._first_of_key(t).id, *(d["task_id"] for d in t.message.get("dependencies", ()))}
+        return [t.id for t in self._tasks.values() if t.id in needed and t.state == "pending"]
+
+    def _waiting(self) -> list[_Stored]:
+        return [t for t in self._tasks.values() if t.state not in (*ENDED, "running")]
 
     def _tick(self) -> None:
         while True:
             time.sleep(5 * TICK)
-            self.run_ready()
+            with self.background:
+                self.run_ready(background=True)
             with self._mutex:
-                if not self._any_waiting():
+                if not self._waiting():
                     self._ticking = False
                     return
 
-    @contextmanager
-    def _observe(self, task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
-        if task._store is None or task._store._client is not self.client:
-            yield lambda _: None
-            return
+    def _run(self, t: _Stored) -> None:
+        owner = self._owners.get(t.id, BACKGROUND)
+        try:
+            super()._run(t)
+        except LookupError as e:
+            log.warning("eager mode cannot run a task: %s", e)
+        self._claim(owner)
 
-        def report(end: Outcome) -> None:
-            if isinstance(end.exception, KeyboardInterrupt):
-                raise end.exception
-            if end.state in ("completed", "permanent") or (end.state == "failed" and task._is_last_attempt()):
-                self._record(task, "finished_at")
-            # Retries are immediate, so those between the first attempt and the last would only repeat the traceback.
-            if end.state == "permanent" or (end.state == "failed" and (task.attempt == 1 or task._is_last_attempt())):
-                log_failure(task, end.exception, end.state == "permanent", end.no_retry)
-
-        self._times.pop(task.id, None)
-        self._record(task, "started_at")
+    def _execute(self, attempt: Attempt, handler: Task[..., Any, Any]) -> Outcome:
+        task = attempt.running
+        self._tasks[task.id].more |= {"started_at": _timestamp(), "finished_at": None}
         self._mutex.release()
         try:
-            yield report
+            end = super()._execute(attempt, handler)
+            if isinstance(end.exception, KeyboardInterrupt):
+                raise end.exception
+            # Retries are immediate, so those between the first attempt and the last would only repeat the traceback.
+            if end.state == "permanent" or (end.state == "failed" and (task.attempt == 1 or task._is_last_attempt())):
+                attempt.context.run(log_failure, task, end.exception, end.state == "permanent", end.no_retry)
+            return end
         finally:
             self._mutex.acquire()
+
+    def _end(self, t: _Stored, state: str, reason: str = "") -> None:
+        t.more["finished_at"] = _timestamp()
+        super()._end(t, state, reason)
+
+    def discard(self) -> None:
+        """Wait for the background thread's handlers, and cancel the waiting tasks without starting their callbacks."""
+        with self.background, self._mutex:
+            for t in self._waiting():
+                t.state = t.reason = "cancelled"
+
+
+def _timestamp() -> str:
+    return datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 _tasks = _fork.PerProcess(_Tasks)
@@ -107,65 +155,66 @@ _held = contextvars.ContextVar("rowlock_eager_held", default=False)
 
 
 @contextmanager
-def held() -> Iterator[None]:
+def isolated() -> Iterator[None]:
+    """Give a block its own default client and eager tasks, which end with it. Meanwhile, no other task starts in the background."""
+    global _tasks
+    outer, inner = _tasks, _fork.PerProcess(_Tasks)
+    _tasks = inner
+    with outer.get().background:
+        before = use_client(Client() if _switches.is_on("ROWLOCK_EAGER") else None)
+    try:
+        yield
+    finally:
+        with outer.get().background:
+            _tasks = outer
+            inner.get().discard()
+            use_client(before)
+
+
+@contextmanager
+def held(client: Client) -> Iterator[None]:
     """Run the tasks that a block enqueues at its end."""
     token = _held.set(True)
     try:
         yield
     finally:
         _held.reset(token)
-        _run_unless_held(_tasks.get())
-
-
-def _run_unless_held(tasks: _Tasks) -> None:
-    if _current.get() is None and not _held.get():  # the tasks that a handler enqueues run after it
-        tasks.run_ready()
+        client.call("POST", RUN_EAGER.path)
 
 
 class Eager:
-    """Implements `Caller`. All eager clients of a process share their tasks."""
+    """Implements `Caller`. All eager clients of a process share their tasks, except those that are created in `isolated`."""
 
     def __init__(self) -> None:
+        self._tasks = _tasks
         self.codec = _tasks.get().client.codec
 
     def call(
         self, method: str, path: str, body: Any = None, *, query: Query | None = None,
         wait: float = 0.0, retry_for: float | None = None, line: Line | None = None,
     ) -> Any:  # fmt: skip
-        tasks = _tasks.get()
+        tasks, running = self._tasks.get(), _current.get()
         if path.endswith(":wait"):
             return self._wait(tasks, path.removesuffix(":wait"), wait)
         if path == "/v1/sessions":
             raise errors.InvalidError("in eager mode, tasks run where they are enqueued: unset ROWLOCK_EAGER to run a worker")
-        if path == RUN_EAGER.path:
-            return _run_unless_held(tasks)
+        # A handler's tasks run after it, and their delays apply, or a task that enqueues itself would never end.
+        in_handler, enqueues = running and running._store is tasks._store, path in ("/v1/tasks", "/v1/workflows")
         try:
-            response = tasks.call(method, path, body, query=query)
+            response = path == RUN_EAGER.path or tasks.call(method, path, body, query=query, skip_delays=enqueues and not running)
         except NotImplementedError as e:
             raise errors.InvalidError(f"eager mode: {e}") from None
-        if method == "POST" and path in ("/v1/tasks", "/v1/workflows"):
-            if _current.get() is None:  # a handler's delays apply, or a task that enqueues itself would never end
-                self._skip_delays(tasks, body["tasks"], response)
-        elif method != "GET":
-            _run_unless_held(tasks)
+        if not (method == "GET" or enqueues or in_handler or _held.get()):
+            tasks.run_ready()
         return response
 
-    def _skip_delays(self, tasks: _Tasks, messages: list[dict[str, Any]], response: Any) -> None:
-        for i, message in enumerate(messages):
-            result = response["results"][i] if "results" in response else {"task_id": response["task_ids"][message["ref"]]}
-            if message.keys() & {"delay_seconds", "run_at"} and not (result.get("error") or result.get("existing")):
-                task = tasks.call("GET", f"/v1/tasks/{result['task_id']}")["task"]
-                if task["state"] == "scheduled":
-                    tasks.call("POST", "/v1/tasks:retry", {"ids": [task["id"]]})
-
     def _wait(self, tasks: _Tasks, path: str, wait: float) -> Any:
-        """Wait in real time. The double's own wait would skip sleeps and time out signals."""
+        """Wait in real time. The model's own wait would skip sleeps and time out signals."""
         until = time.monotonic() + wait
         while True:
-            tasks.run_ready()
+            tasks.run_ready(path.rpartition("/")[2])
             task = tasks.call("GET", path)["task"]
-            done = task["state"] in ("completed", "cancelled", "dead_letter")
-            if done or time.monotonic() >= until:
+            if (done := task["state"] in ENDED) or time.monotonic() >= until:
                 return {"task": task, "done": done}
             time.sleep(TICK)
 

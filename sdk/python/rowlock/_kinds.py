@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 import logging
 import sys
-from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -55,16 +54,10 @@ def warn_of_collision(kind: str, old: Task[..., Any, Any], new: Task[..., Any, A
 
 
 def handlers(tasks: Iterable[Task[..., Any, Any]]) -> dict[str, Task[..., Any, Any]]:
-    """Return the handler of each kind and alias. A qualified task also handles its function's name, unless that is ambiguous."""
+    """Return the handler of each kind and alias."""
     found: dict[str, Task[..., Any, Any]] = {}
-    by_short_name: dict[str, dict[str, Task[..., Any, Any]]] = defaultdict(dict)
     for t in tasks:
         for kind in (t.kind, *t.aliases):
             if (other := found.setdefault(kind, t)).fn is not t.fn:
                 raise InvalidError(f"two tasks are of the kind {kind!r}, {_path(other.fn)} and {_path(t.fn)}: {ADVICE}")
-        if t._short_name:
-            by_short_name[t._short_name][t.kind] = t
-    for name, candidates in by_short_name.items():
-        if len(candidates) == 1:
-            found.setdefault(name, *candidates.values())
     return found

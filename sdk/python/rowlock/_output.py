@@ -7,6 +7,7 @@ import os
 import threading
 import time
 from base64 import b64encode
+from contextlib import suppress
 from datetime import datetime, timezone
 from typing import Any
 
@@ -152,20 +153,22 @@ class Output:
                     del self._attempts[task.token]
 
 
-class Capture(logging.Handler):
-    """Copies the log records of handlers to their tasks' output."""
+_capturing = threading.Lock()  # taken once and never released
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(message)s"))
 
-    def emit(self, record: logging.LogRecord) -> None:
-        """Write a record to the task whose handler logs it."""
-        task = _current.get()
-        if task is not None and not record.name.startswith("rowlock"):
-            try:
-                task.write(self.format(record) + "\n")
-            except Exception:
-                self.handleError(record)
-        if logging.root.handlers == [self] and logging.lastResort is not None and record.levelno >= logging.lastResort.level:
-            logging.lastResort.handle(record)  # as if this handler were not installed
+def capture_logs() -> None:
+    """Copy the log records of handlers to their tasks' output from now on.
+
+    It wraps the method that all loggers call after their level and filters. A log handler on the root logger would miss loggers
+    that do not propagate, and `dictConfig` would remove it.
+    """
+    original, formatter = logging.Logger.callHandlers, logging.Formatter("%(asctime)s %(levelname)s %(message)s")
+
+    def call_handlers(self: logging.Logger, record: logging.LogRecord) -> None:
+        original(self, record)  # first, because the filters of log handlers may redact the record
+        if (task := _current.get()) and (store := task._store) and not store.simulated and not record.name.startswith("rowlock"):
+            with suppress(Exception):  # the log handlers have reported the malformed record
+                task.write(formatter.format(record) + "\n")
+
+    if _capturing.acquire(blocking=False):
+        logging.Logger.callHandlers = call_handlers  # type: ignore[method-assign]

@@ -1,9 +1,7 @@
-"""Runs attempts in this process: decrypts the task, calls the handler, logs failures and encodes the outcome."""
+"""Runs a worker's attempts in this process, logs their failures and encodes their outcomes."""
 
 from __future__ import annotations
 
-import asyncio
-import contextvars
 import inspect
 import logging
 import math
@@ -14,14 +12,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from rowlock import _django, _text, _trace, errors, hooks, outcome, records
+from rowlock import _text, _trace, errors, outcome, records
+from rowlock._attempt import Attempt
 from rowlock._exchange import Message
-from rowlock._interrupt import Handler, Interrupted, Target
-from rowlock._output import Capture, Output
+from rowlock._output import Output, capture_logs
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, ThreadPool
 from rowlock.client import Client
-from rowlock.keyring import Keyring, UnreadableError
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware, Outcome
 from rowlock.running import RunningTask
@@ -48,11 +45,6 @@ class Application:
     refuse_plain: bool
     send_output: bool
     step_as_run: bool
-
-
-@dataclass(slots=True)
-class _Attempt(Handler):
-    token: str = ""
 
 
 def read_task(message: Message) -> RunningTask:
@@ -98,12 +90,10 @@ class Runner:
         self._app, self._on_outcome, self._on_progress = app, on_outcome, on_progress
         self._threads = ThreadPool("rowlock")
         self._async = AsyncThread()
-        self._attempts: dict[str, _Attempt] = {}
-        self._new: list[_Attempt] = []
-        self._overdue: list[_Attempt] = []
+        self._attempts: dict[str, Attempt] = {}
+        self._new: list[Attempt] = []
+        self._overdue: dict[str, Attempt] = {}
         self._output: Output | None = None
-        self._capture = Capture()
-        self._codec_may_block = type(app.client.codec) is not Keyring
         self._store = Store(app.client, app.step_as_run, self._decrypt)
         self.lend_thread = self._threads.lend_thread
 
@@ -116,7 +106,7 @@ class Runner:
             raise
         if self._app.send_output:
             self._output = Output(self._app.client)
-            logging.root.addHandler(self._capture)
+            capture_logs()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -125,7 +115,6 @@ class Runner:
                 self._call_hook(hook, STOP_HOOK_TIMEOUT)
             except Exception:
                 log.exception("a stop hook failed")
-        logging.root.removeHandler(self._capture)
         if self._output is not None:
             self._output.close()
         self._store.close()
@@ -146,18 +135,18 @@ class Runner:
         running._store, running._lease, running._deadline = self._store, message, message.get("timeout_at", math.inf)
         if self._output is not None:
             running._out = partial(self._output.write, running)
-        self._attempts[token] = attempt = _Attempt(running, token=token)
+        self._attempts[token] = attempt = Attempt(running, store=self._store, middleware=self._app.middleware)
         self._new.append(attempt)
 
     def flush(self) -> None:
-        """Start the accepted attempts, each with its own empty context."""
+        """Start the accepted attempts."""
         new, self._new = self._new, []
         for attempt in new:
             task = self._app.handlers.get(attempt.running.kind)
             if task is not None and task.is_async:
-                contextvars.Context().run(self._async.submit, self._run_async(task, attempt))
+                self._async.submit(self._run_async(task, attempt))
             else:
-                self._threads.submit(contextvars.Context().run, self._run, task, attempt, then=self._on_outcome)
+                self._threads.submit(self._run, task, attempt, then=self._on_outcome)
 
     def stop(self, token: str, cause: str) -> None:
         """Ask a handler to stop."""
@@ -172,7 +161,7 @@ class Runner:
     def force(self, token: str) -> None:
         """Have `interrupt` stop a handler that has ignored `stop`."""
         if attempt := self._attempts.get(token):
-            self._overdue.append(attempt)
+            self._overdue[token] = attempt
 
     def abandon(self, token: str) -> str:
         """Give up on a handler, which `interrupt` then stops, and return its stack."""
@@ -180,7 +169,7 @@ class Runner:
         if attempt is None:
             return ""
         attempt.running._abandoned = True
-        self._overdue.append(attempt)
+        self._overdue[token] = attempt
         frames = []
         if (target := attempt.occupied()) is not None and (frame := target.frame()):
             frames = [f for f, _ in traceback.walk_stack(frame)][::-1]
@@ -195,10 +184,12 @@ class Runner:
 
     def interrupt(self, cleanup_timeout: float) -> list[str]:
         """Raise exceptions in overdue handlers, and return the tokens of those that have got one. Call it periodically."""
-        self._overdue = [a for a in self._overdue if a.token in self._attempts]
-        for attempt in self._overdue:
+        self._overdue = {token: a for token, a in self._overdue.items() if token in self._attempts}
+        for attempt in self._overdue.values():
             attempt.interrupt(cleanup_timeout)
-        return [a.token for a in self._overdue if a.running._told or (a.coroutine is not None and a.occupied() is None)]
+        return [
+            token for token, a in self._overdue.items() if a.running._told or (a.coroutine is not None and a.occupied() is None)
+        ]
 
     def has_suspended(self, token: str) -> bool:
         """Report whether the task was suspended in the place of its handler, which can then record nothing more."""
@@ -208,69 +199,20 @@ class Runner:
     def _progress(self, token: str, percent: int, message: str) -> None:
         self._on_progress(token, percent, _text.truncate(str(message), MAX_PROGRESS))
 
-    def _run(self, task: Task[..., Any, Any] | None, attempt: _Attempt) -> Message:
+    def _run(self, task: Task[..., Any, Any] | None, attempt: Attempt) -> Message:
         running = attempt.running
         if task is None:
-            return self._conclude(attempt, _leave_to_others(running, f"with a handler for the kind {running.kind!r}"))
-        middleware, around_await = (*hooks._around, *self._app.middleware), list[Middleware]()
-        if _django.in_use():
-            middleware, around_await = (_django.connections, *middleware), [_django.async_connections]
-        target = Target()
-        try:
-            attempt.target = target
-            try:
-                end = self._prepare(running) or outcome.run(task, running, middleware, self._async, around_await)
-            finally:
-                target.close()
-        except (errors.Stopped, Interrupted) as e:  # it arrived just as the handler returned
-            target.close()
-            end = outcome.failed(running, e)
-        return self._conclude(attempt, end)
+            end = Outcome("snoozed", delay=running._wait_for_worker(f"with a handler for the kind {running.kind!r}"))
+        else:
+            end = attempt.run(task, self._async)
+        return attempt.context.run(self._conclude, running, end)
 
-    async def _run_async(self, task: Task[..., Any, Any], attempt: _Attempt) -> None:
-        running, context = attempt.running, contextvars.Context()
-
-        async def handle(middleware: Sequence[Middleware]) -> Outcome:
-            nonlocal context
-            try:
-                return await outcome.run_async(task, running, middleware)
-            finally:
-                context = contextvars.copy_context()  # error trackers read the handler's variables when its failure is logged
-
-        end = await asyncio.to_thread(self._prepare, running) if self._codec_may_block else self._prepare(running)
-        if end is None:
-            middleware = (*hooks._around, *self._app.middleware)
-            if _django.in_use():
-                middleware = (_django.async_connections, *middleware)
-            attempt.coroutine = outcome.cancellable(running, handle(middleware))
-            attempt.target = target = Target()
-            try:
-                end = await attempt.coroutine
-            except asyncio.CancelledError as e:  # before it began
-                end = outcome.failed(running, e)
-            target.close()
-        if end.state in ("completed", "suspended") and not self._codec_may_block:
-            self._on_outcome(self._conclude(attempt, end))
+    async def _run_async(self, task: Task[..., Any, Any], attempt: Attempt) -> None:
+        end = await attempt.run_async(task)
+        if end.state in ("completed", "suspended") and not self._store.codec_may_block:
+            self._on_outcome(self._conclude(attempt.running, end))
         else:  # log handlers may block
-            self._threads.submit(context.run, self._conclude, attempt, end, then=self._on_outcome)
-
-    def _prepare(self, running: RunningTask) -> Outcome | None:
-        """Decrypt the payload and the parents' results. Return an outcome if the handler must not run."""
-        try:
-            running.check()
-            if running.payload:
-                running.payload = self._decrypt(f"payload:{running.kind}", running.payload)
-            _trace.decode_baggage(running, self._app.client.codec)
-            if running.parents:
-                running.parents = [
-                    records.replace(p, result=self._decrypt(f"result:{p.task_id}", p.result)) if p.result else p
-                    for p in running.parents
-                ]
-        except UnreadableError as e:
-            return _leave_to_others(running, e.lacking)
-        except Exception as e:
-            return outcome.failed(running, e)
-        return None
+            self._threads.submit(attempt.context.run, self._conclude, attempt.running, end, then=self._on_outcome)
 
     def _decrypt(self, subject: str, data: bytes) -> bytes:
         plain = self._app.client.codec.decode(subject, data)
@@ -278,8 +220,7 @@ class Runner:
             raise errors.Permanent("this worker takes encrypted tasks only")
         return plain
 
-    def _conclude(self, attempt: _Attempt, end: Outcome) -> Message:
-        running = attempt.running
+    def _conclude(self, running: RunningTask, end: Outcome) -> Message:
         if running._interrupted and not running._abandoned and end.state != "suspended":
             end = Outcome("released")  # at a shutdown; even if it has caught the exception, its work is incomplete
         try:
@@ -300,8 +241,8 @@ class Runner:
         running._out = running._note = running._tell_stop = running._store = running._journal = running._branches = None
         if self._output is not None:
             self._output.end(running)
-        del self._attempts[attempt.token]
-        return {"task_id": running.id, "token": attempt.token, **result}
+        del self._attempts[str(running.token)]
+        return {"task_id": running.id, "token": str(running.token), **result}
 
     def _encode(self, running: RunningTask, end: Outcome) -> Message:
         if end.state == "completed":
@@ -317,8 +258,3 @@ class Runner:
         if end.state == "snoozed":
             return {"snoozed_seconds": delay}
         return {"failed": {"message": end.error, "permanent": end.state == "permanent", "retry_after_seconds": delay}}
-
-
-def _leave_to_others(running: RunningTask, requirement: str) -> Outcome:
-    """Snooze a task that only another worker can run."""
-    return Outcome("snoozed", delay=running._wait_for_worker(requirement))

@@ -55,7 +55,6 @@ class Task(Generic[P, C, R]):
         self.kind = kind or (_kinds.qualified(fn) if qualified else fn.__name__)
         self.aliases = (aliases,) if isinstance(aliases, str) else tuple(aliases or ())
         """Other kinds that workers run with this function."""
-        self._short_name = fn.__name__ if qualified and aliases is None else ""
         self._retry_test = _retry_test(retry_on)
         self.default_options = merge({}, options or {})
         self.is_async = inspect.iscoroutinefunction(fn)
@@ -146,7 +145,7 @@ def task(
 
     - `kind` identifies the task to workers in any language, and defaults to the function's name.
     - `qualified` makes that default `module.function`. ROWLOCK_QUALIFIED_KINDS=1 sets it for all tasks.
-    - `aliases` are former kinds, whose waiting tasks the function also runs. For a qualified task, the default is its plain name.
+    - `aliases` are former kinds, whose waiting tasks the function also runs.
     - `retry_on` limits retries to these exceptions and `RetryAfter`. Any other makes the task a dead letter.
 
     See `TaskOptions` for the rest.

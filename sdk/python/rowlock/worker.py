@@ -21,7 +21,7 @@ from rowlock.client import Client, default_client
 from rowlock.errors import Duration, seconds
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware
-from rowlock.tasks import Task
+from rowlock.tasks import Task, defined
 
 __all__ = ["Worker", "context_of"]
 
@@ -115,6 +115,7 @@ class Worker:
         self.prefetch = prefetch
         self.forward_signals = forward_signals
         self.step_as_run = step_as_run
+        self._modules_from = ""  # where its modules are listed, unless the program has listed the tasks themselves
         self.ready = threading.Event()
         """Set when the servers know the worker."""
         self.drained = False
@@ -156,6 +157,10 @@ class Worker:
             signals.pass_on()
 
     def _announce(self, suffix: str = "") -> None:
+        if self._modules_from and (others := [_kinds._path(t.fn) for kind, t in defined.items() if kind not in self.handlers]):
+            log.warning(
+                "imported but not served: %s. To run them here, add their modules to %s", ", ".join(others), self._modules_from
+            )
         log.info("%s serves %s: %s%s", self.name, ", ".join(self._weights()), ", ".join(self.handlers), suffix)
         self.ready.set()
 

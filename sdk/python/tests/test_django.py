@@ -102,6 +102,28 @@ class Commands(unittest.TestCase):
             results = [t.decode_result() for t in client.list(kind="confirm", states="completed")]
         self.assertEqual((results, rowlock.default_client().eager), (["confirmed to ada", "confirmed to bob"], False))
 
+    def test_eager_tasks_end_with_override_settings(self):
+        started = []
+
+        @rowlock.task
+        def background():
+            started.append(True)
+            eventually("the block is ending", lambda: not hasattr(django.conf.settings, "ROWLOCK_EAGER"))
+            background.enqueue()
+
+        @rowlock.task(unique="key", unique_for="1h")
+        def begin():
+            background.options(delay=0.01).enqueue()
+
+        for _ in range(2):
+            started.clear()
+            with override_settings(ROWLOCK_EAGER=True):
+                client = rowlock.default_client()
+                begin.enqueue()
+                eventually("a task runs in the background", lambda: started)
+            self.assertEqual(list(client.list()), [])
+        self.assertEqual(list(rowlock.default_client().list(kind="background")), [])
+
 
 class StepsInTransactions(unittest.TestCase):
     def outcome(self, handler):

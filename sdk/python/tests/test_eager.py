@@ -103,10 +103,28 @@ class Eager(unittest.TestCase):
             return steps.spawn("child", note, n).result()
 
         with ThreadPoolExecutor(4) as pool:
-            for first in range(0, 20, 4):  # a thread may run another's task, so overlapping rounds could leave the barrier short
-                numbers = list(range(first, first + 4))
-                self.assertEqual(list(pool.map(lambda n: meet.enqueue(n).result(), numbers)), numbers)
+            self.assertEqual(list(pool.map(lambda n: meet.enqueue(n).result(), range(20))), list(range(20)))
         self.assertEqual(sorted(ran), list(range(20)))
+
+    def test_a_thread_does_not_run_the_tasks_of_another(self):
+        @task
+        def where() -> None:
+            note(threading.get_ident())
+
+        async def enqueue() -> None:
+            await where.aenqueue()
+            other.submit(note.enqueue, "during").result()
+
+        @task
+        async def parent() -> None:
+            child = await steps.aspawn("child", where)
+            await steps.arun("enqueue", enqueue)
+            await child.aresult()
+
+        with ThreadPoolExecutor(1) as other, _eager.held(self.client):
+            parent.enqueue()
+            other.submit(lambda: note.enqueue("before").result()).result()
+        self.assertEqual(ran, ["before", "during", threading.get_ident(), threading.get_ident()])
 
     def test_waits_take_real_time(self):
         @task

@@ -175,3 +175,37 @@ class FromCelery(Guide):
         self.start_celery()
         waiting.get(60, interval=0.01)
         self.assertEqual(self.attempts, {"queued": 1})
+
+
+class OtherLibraries(Guide):
+    def test_rq_and_huey(self):
+        execute(blocks("docs/celery.md")[-1], names := self.module("app"))
+        self.start(names["count_words"])
+        self.assertEqual(names["count_twice"]("two words"), 2)
+        self.assertEqual([(t.state, t.max_attempts) for t in self.client.list(kind="count_words")], [("scheduled", 3)])
+
+    def test_flask(self):
+        import sqlite3
+
+        import flask
+
+        def get_db():
+            if "db" not in flask.g:
+                flask.g.db = sqlite3.connect(Path(self.server.dir, "shop.sqlite"))
+                flask.g.db.execute("CREATE TABLE IF NOT EXISTS users (id INTEGER PRIMARY KEY, email TEXT)")
+            return flask.g.db
+
+        sent, closed = [], []
+        names = self.module("app", flask=flask, get_db=get_db, deliver=lambda to, sender: sent.append((to, sender)))
+        [code] = [code for code in blocks("docs/workers.md") if "flask" in code]
+        execute(code, names)
+        self.addCleanup(hooks.remove, hooks._around[-1])
+        self.addCleanup(rowlock.use_client, self.client)
+        app = names["app"]
+        app.config["SENDER"] = "shop"
+        app.teardown_appcontext(lambda _: closed.append(flask.g.db.close()))
+        self.start(names["welcome"])
+        for client in (self.client, rowlock.Client(eager=True), rowlock.testing.Memory().client):
+            rowlock.use_client(client)
+            client.result(app.test_client().post("/users", data={"email": "ada"}).json["task"], 60)
+        self.assertEqual((sent, len(closed)), ([("ada", "shop")] * 3, 6))

@@ -33,7 +33,7 @@ class Kinds(Case):
             tasks = [
                 self.define("shop", "sweep"),
                 self.define("mail", "sweep", aliases="sweep"),
-                self.define("shop", "index"),
+                self.define("shop", "index", aliases="index"),
                 self.define("shop", "export"),
                 self.define("mail", "export"),
                 self.define("shop", "renamed", kind="new", aliases=["old"]),
@@ -44,6 +44,20 @@ class Kinds(Case):
         for kind, module in {"sweep": "mail", "index": "shop", "old": "shop", "plain": "shop", "mail.export": "mail"}.items():
             self.assertEqual(self.client.enqueue(kind, queue=self.queue).result(60), module)
         self.assertNotIn("export", Worker(tasks).handlers)
+
+    def test_a_qualified_task_leaves_its_plain_name_to_other_programs(self):
+        self.assertEqual(list(Worker([self.define("billing", "purge", qualified=True)]).handlers), ["billing.purge"])
+
+    def test_the_commands_name_imported_tasks_that_they_do_not_serve(self):
+        with tempfile.TemporaryDirectory() as directory:
+            Path(directory, "app.py").write_text("import rowlock, mail\n@rowlock.task\ndef ship(): ...")
+            Path(directory, "mail.py").write_text("import rowlock\n@rowlock.task\ndef send(): ...")
+            Path(directory, "settings.py").write_text("INSTALLED_APPS = ['rowlock.django']; ROWLOCK_IMPORTS = ['app']")
+            environment = os.environ | {"PYTHONPATH": str(Path(rowlock.__file__).parents[1]), "ROWLOCK_URL": self.server.address}
+            for arguments in ("rowlock worker app", "django rowlock_worker --settings settings"):
+                command = [sys.executable, "-m", *arguments.split(), "--until-empty", "--processes", "0"]
+                done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=120)
+                self.assertIn("imported but not served: mail.send. ", done.stderr)
 
     def test_a_script_has_the_kinds_of_its_module(self):
         with tempfile.TemporaryDirectory() as directory:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import io
 import json
 import pdb
+import random
 import re
 import signal
 import time
@@ -15,6 +17,7 @@ from contextlib import suppress
 
 import rowlock.testing
 from rowlock import ConflictError, Graph, NewBatch, NewTask, Permanent, Snooze, TaskFailedError, current_task, default_client, task
+from tests.application import Case
 from tests.server import ROOT
 
 ran: list[str] = []
@@ -155,6 +158,88 @@ class Memory(unittest.TestCase):
     def test_what_isnt_there_says_so(self) -> None:
         with self.assertRaisesRegex(NotImplementedError, "GET /v1/status is not supported in memory: test it with a server"):
             default_client().call("GET", "/v1/status")
+
+
+class LikeAServer(Case):
+    def accepted(self, call, *arguments, **options):
+        """Report whether the server and the double accept a call."""
+        answers = []
+        for client in (self.client, rowlock.testing.Memory().client):
+            try:
+                call(client)(*arguments, **options)
+                answers.append(True)
+            except rowlock.InvalidError:
+                answers.append(False)
+        return answers
+
+    def test_limits(self):
+        def text(size):
+            return "é" + "x" * (size - 2)
+
+        keys = {"unique": 256, "fair_key": 128, "singleton": 256, "sticky": 256, "trace_context": 512, "request_id": 64}
+        for limit, make in (
+            *((limit, lambda n, name=name: {name: text(n)}) for name, limit in keys.items()),
+            (1 << 20, lambda n: {"payload": bytes(n)}),
+            (128, lambda n: {"task": text(n)}),
+            (128, lambda n: {"queue": "q" * n}),
+            (10_000, lambda n: {"max_attempts": n}),
+            (32, lambda n: {"labels": {str(i): "" for i in range(n)}}),
+            (63, lambda n: {"labels": {text(n): ""}}),
+            (256, lambda n: {"require": {"key": text(n)}}),
+            (50, lambda n: {"backoff": [1] * n}),
+            (1000, lambda n: {"backoff": {"multiplier": n}}),
+        ):
+            for n in (limit, limit + 1):
+                with self.subTest(list(make(2)), n=n):
+                    self.assertEqual(self.accepted(lambda c: c.enqueue, **{"task": "x"} | make(n)), [n == limit] * 2)
+
+    def test_invalid_tasks_in_every_request(self):
+        for options in ({"queue": "a b"}, {"queue": "_a"}, {"unique": "a\n"}, {"labels": {"": "a"}}, {"timeout": 1e10}):
+            new = NewTask("x", None, options)
+            for call, *arguments in (
+                (lambda c: c.enqueue_many, [NewTask("x"), new]),
+                (lambda c: c.workflows.enqueue, Graph().add("a", new)),
+                (lambda c: c.batches.create, NewBatch(on_death=new)),
+                (lambda c: c.schedules.put, "s", "@yearly", new),
+                (lambda c: c.schedules.put, "s", "@yearly", Graph().add("a", new)),
+            ):
+                self.assertEqual(self.accepted(call, *arguments), [False, False], arguments)
+
+    def test_schedules(self):
+        def put(expression, name="s", **options):
+            return self.accepted(lambda c: c.schedules.put, name, expression, NewTask("x"), preview_only=True, **options)
+
+        for expression in ("61 * * * *", "0 24 * * *", "0 0 0 * *", "0 0 * * fry", "* * * *", "@dayly", "", "@daily\nnoon"):
+            self.assertEqual(put(expression), [False, False], expression)
+        self.assertEqual(put("@daily", "a b") + put("@daily", in_zone="Mars/Gale"), [False] * 4)
+        for expression in ("@every 90s", "H H * * *", "rate(5 minutes)", "quartz: 0 0 8 ? * 6L", "@daily\n\nexcept *-12-25"):
+            self.assertEqual(put(expression, in_zone="Europe/Berlin"), [True, True], expression)
+        rng, valid = random.Random(1), 0
+        items = [
+            *"0 7 12 23 31 59 */5 */60 1-5 5-1 1,2 1, ? L L-3 15W LW friL tue#2 &mon JAN-March 2099".split(),
+            "1, 2",
+            *"*" * 40,
+        ]
+        for _ in range(500):
+            server, double = put(expression := " ".join(rng.choices(items, k=rng.randint(5, 7))))
+            self.assertTrue(double or not server, f"only the double refuses {expression!r}")
+            valid += server
+        self.assertGreater(valid, 50)
+
+    def test_a_handler_has_its_own_context_variables(self):
+        tenant = contextvars.ContextVar("tenant", default="none")
+        tenant.set("caller")
+
+        @self.task
+        def swap() -> str:
+            before = tenant.get()
+            tenant.set("handler")
+            return before
+
+        self.start(swap)
+        for client in (self.client, rowlock.Client(eager=True), rowlock.testing.Memory().client):
+            self.assertEqual([r.result(60) for r in client.enqueue_many([swap.new()] * 2)], ["none"] * 2)
+        self.assertEqual((rowlock.testing.run(swap.new()).result, tenant.get()), (b'"none"', "caller"))
 
 
 class Fields(unittest.TestCase):

@@ -255,6 +255,21 @@ class Threads(unittest.TestCase):
             for word in words:
                 eventually(word, lambda n=attempt, w=word: w in self.client.output(receipt.id, n))  # type: ignore[misc]
 
+    def test_the_output_has_loggers_that_do_not_propagate(self) -> None:
+        @task
+        def talk() -> None:
+            log = logging.getLogger("separate")
+            log.propagate = False
+            log.addHandler(logging.NullHandler())
+            log.addFilter(lambda record: record.msg != "secret")
+            for word in ("first", "secret", "last"):
+                log.warning(word)
+
+        self.start(talk, send_output=True)
+        (receipt := self.client.enqueue(talk.new(), queue=self.queue)).result()
+        eventually("the output", lambda: "last" in self.client.output(receipt.id))
+        self.assertEqual([line.split()[-1] for line in self.client.output(receipt.id).splitlines()], ["first", "last"])
+
     def test_it_ends_when_there_is_nothing_to_do(self) -> None:
         ids = [self.client.enqueue(program.pid.new(), queue=self.queue).id for _ in range(10)]
         worker = Worker([program.pid], self.client, queues=[self.queue], until_empty=True)

@@ -21,7 +21,7 @@ from rowlock._retry import backoff, requested_pause
 from rowlock._steps.cache import Cache
 from rowlock._threads import ThreadPool
 from rowlock.client import Client
-from rowlock.keyring import Keyring
+from rowlock.keyring import Codec, Keyring
 
 SENDERS = 2  # requests in flight
 MAX_WRITES = 1000  # per request
@@ -70,8 +70,7 @@ class Store:
         self.now = clock or (lambda: datetime.now(timezone.utc).isoformat()[:-6])
         """Estimates the time of the servers, in UTC and without a zone."""
         self.cache = Cache()
-        self.codec = client.codec
-        self.decrypt = decrypt or client.codec.decode
+        self.decrypt = decrypt or (lambda subject, data: client.codec.decode(subject, data))
         self.codec_may_block = type(client.codec) is not Keyring
         self._client = client
         self._threads = None if clock else ThreadPool("rowlock-journal")
@@ -80,6 +79,11 @@ class Store:
         self._senders = 0
         self._lines: set[Line] = set()
         self._closed = threading.Event()
+
+    @property
+    def codec(self) -> Codec:
+        """The client's codec, which a test may replace."""
+        return self._client.codec
 
     def close(self) -> None:
         """Fail the remaining requests."""

@@ -23,3 +23,4 @@ def _make_worker() -> Worker:
 
 
 worker = _make_worker()
+worker._modules_from = "ROWLOCK_IMPORTS"

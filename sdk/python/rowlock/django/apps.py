@@ -1,5 +1,6 @@
 """The Django app that provides the management commands and the ROWLOCK_EAGER setting."""
 
+from contextlib import ExitStack
 from typing import Any
 
 from django.apps import AppConfig
@@ -8,15 +9,18 @@ from django.core.signals import setting_changed
 from rowlock import _switches
 from rowlock.client import Client, use_client
 
-_replaced: list[Client | None] = []
+_overrides: list[ExitStack] = []
 
 
 def _follow_override(*, setting: str, enter: bool, **_: Any) -> None:
-    """Replace the default client while `override_settings` changes ROWLOCK_EAGER."""
+    """Replace the default client and the eager tasks while `override_settings` changes ROWLOCK_EAGER."""
     if setting == "ROWLOCK_EAGER" and enter:
-        _replaced.append(use_client(None))
-    elif setting == "ROWLOCK_EAGER" and _replaced:
-        use_client(_replaced.pop())
+        from rowlock import _eager
+
+        _overrides.append(ExitStack())
+        _overrides[-1].enter_context(_eager.isolated())
+    elif setting == "ROWLOCK_EAGER" and _overrides:
+        _overrides.pop().close()
 
 
 class RowlockConfig(AppConfig):

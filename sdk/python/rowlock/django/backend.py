@@ -102,7 +102,7 @@ class RowlockBackend(BaseTaskBackend):
             return self._enqueue(client, task, args, kwargs)
         from rowlock import _eager
 
-        with _eager.held():  # task_enqueued precedes task_started
+        with _eager.held(client):  # task_enqueued precedes task_started
             result = self._enqueue(client, task, args, kwargs)
         result.refresh()
         return result

@@ -1,0 +1,128 @@
+"""One attempt of a task. Workers, `rowlock.testing` and eager mode all run their handlers through it."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+import traceback
+from collections.abc import Sequence
+from contextlib import ExitStack
+from contextvars import Context, copy_context
+from dataclasses import dataclass, field
+from typing import Any
+
+from rowlock import _django, _trace, errors, hooks, outcome, records
+from rowlock._interrupt import Handler, Interrupted, Target, signal_allowed
+from rowlock._steps.store import Store
+from rowlock._threads import AsyncThread
+from rowlock.keyring import UnreadableError
+from rowlock.outcome import Middleware, Outcome
+from rowlock.tasks import Task
+
+STOP_TIMEOUT = 1.0  # seconds from the timeout until the handler is interrupted: a worker's default
+POLL_INTERVAL = 0.1
+
+
+@dataclass(slots=True, kw_only=True)
+class Attempt(Handler):
+    """Decrypts a task, and runs its handler inside the middleware, where it can be interrupted."""
+
+    store: Store
+    middleware: Sequence[Middleware] = ()
+    context: Context = field(default_factory=Context)
+    """The handler's context variables, which start empty. Error trackers read them when its failure is logged."""
+
+    def run(self, task: Task[..., Any, Any], loop: AsyncThread | None = None) -> Outcome:
+        """Run a sync handler in this thread."""
+        middleware = (*self._for_django(_django.connections), *hooks._around, *self.middleware)
+        around_await, target = self._for_django(_django.async_connections), Target()
+        try:
+            self.target = target
+            try:
+                return self._prepare() or self.context.run(outcome.run, task, self.running, middleware, loop, around_await)
+            finally:
+                target.close()
+        except (errors.Stopped, Interrupted) as e:  # it arrived just as the handler returned
+            target.close()
+            return outcome.failed(self.running, e)
+
+    async def run_async(self, task: Task[..., Any, Any]) -> Outcome:
+        """Run an async handler on this event loop."""
+
+        async def handle() -> Outcome:
+            middleware = (*self._for_django(_django.async_connections), *hooks._around, *self.middleware)
+            try:
+                return await outcome.run_async(task, self.running, middleware)
+            finally:
+                self.context = copy_context()
+
+        if end := await asyncio.to_thread(self._prepare) if self.store.codec_may_block else self._prepare():
+            return end
+        self.coroutine = coroutine = self.context.run(outcome.cancellable, self.running, handle())
+        self.target = target = Target()
+        try:
+            return await coroutine
+        except asyncio.CancelledError as e:  # before it began
+            return outcome.failed(self.running, e)
+        finally:
+            target.close()
+            self.running._tell_stop = None
+
+    def _for_django(self, middleware: Middleware) -> list[Middleware]:
+        """Manage connections only in a worker. Elsewhere they belong to the caller, which may be in a transaction."""
+        return [middleware] if _django.in_use() and not self.store.simulated else []
+
+    def _prepare(self) -> Outcome | None:
+        """Decrypt the payload and the parents' results. Return an outcome if the handler must not run."""
+        running, decrypt = self.running, self.store.decrypt
+        try:
+            if not self.store.simulated:  # a worker may have stopped the attempt while it waited for a thread
+                running.check()
+            if running.payload:
+                running.payload = decrypt(f"payload:{running.kind}", running.payload)
+            _trace.decode_baggage(running, self.store.codec)
+            running.parents = [
+                records.replace(p, result=decrypt(f"result:{p.task_id}", p.result)) if p.result else p for p in running.parents
+            ]
+        except Exception as e:
+            if isinstance(e, UnreadableError) and not self.store.simulated:  # another worker may have the key
+                return Outcome("snoozed", delay=running._wait_for_worker(e.lacking))
+            return outcome.failed(running, e)
+        return None
+
+    def run_without_worker(self, task: Task[..., Any, Any]) -> Outcome:
+        """Run any handler and enforce its timeout. An async one gets a thread, because the caller may be running an event loop."""
+        running, ended, ends = self.running, threading.Event(), list[Outcome]()
+        with ExitStack() as stack:
+            if running.timeout_seconds:
+                stack.enter_context(signal_allowed())
+                stack.callback(ended.set)
+                threading.Thread(target=self._enforce_timeout, args=[ended], name="rowlock-timeout", daemon=True).start()
+            if task.is_async:
+                thread = threading.Thread(target=lambda: ends.append(asyncio.run(self.run_async(task))))
+                thread.start()
+                thread.join()
+            end = ends[0] if task.is_async else self.run(task)
+        if running._interrupted and end.state != "suspended":  # a worker ignores what a stuck handler returns or raises
+            return outcome.failed(
+                running, end.exception if isinstance(end.exception, errors.Stopped) else errors.Stopped("timeout")
+            )
+        return end
+
+    def _enforce_timeout(self, ended: threading.Event) -> None:
+        if ended.wait(self.running.timeout_seconds):
+            return
+        self.running._end("timeout")
+        ended.wait(STOP_TIMEOUT)
+        while not ended.wait(POLL_INTERVAL):
+            if self.target is not None and not _is_debugged(self.target):
+                self.running._abandoned = True
+                self.interrupt()
+
+
+def _is_debugged(target: Target) -> bool:
+    """Report whether a debugger may have paused the handler."""
+    frame = target.frame()
+    stack = traceback.walk_stack(frame) if frame else ()
+    return "pydevd" in sys.modules or any(f.f_globals.get("__name__") in ("bdb", "pdb") for f, _ in stack)

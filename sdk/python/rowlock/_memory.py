@@ -1,0 +1,786 @@
+"""A model of the servers, which `rowlock.testing` and eager mode share."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import math
+import re
+import time
+from base64 import b64decode, b64encode
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
+from functools import partial
+from typing import Any
+from urllib.parse import unquote
+from zoneinfo import ZoneInfo
+
+from rowlock import errors, records, tasks
+from rowlock._attempt import Attempt
+from rowlock._http import Line, Query
+from rowlock._memory_requests import SCHEDULE, check_fields, unsupported, validate, validate_request, validate_schedule
+from rowlock._plan import T
+from rowlock._steps.memory import Journals
+from rowlock._steps.store import Store
+from rowlock.client import Client
+from rowlock.outcome import Outcome
+from rowlock.records import TaskInfo
+from rowlock.running import Parent, RunningTask, now
+from rowlock.tasks import Task
+
+ENDED = ("completed", "cancelled", "dead_letter")
+_SUSPENDED = ("sleeping", "waiting_for_signal", "waiting_for_children")
+_MAX_SKIPS = 10_000  # of the clock in one call, because a handler may sleep in an endless loop
+
+
+def _handler(kind: str) -> Task[..., Any, Any]:
+    try:
+        return tasks.defined[kind]
+    except KeyError:
+        raise LookupError(f"no task of kind {kind!r} is defined: is its module imported?") from None
+
+
+@dataclass
+class _Stored:
+    """A task in memory. `message` is the enqueued task in the format of the API."""
+
+    id: str
+    message: dict[str, Any]
+    state: str = "pending"
+    attempt: int = 0
+    result: bytes = b""
+    errors: list[dict[str, Any]] = field(default_factory=list)
+    reason: str = ""
+    progress: dict[str, Any] | None = None
+    more: dict[str, Any] = field(default_factory=dict)
+    journal_fields: Callable[[str], dict[str, Any]] = lambda _: {}
+    baseline: int = 0
+    """The attempts before the last progress, which do not count."""
+    due: float = 0.0
+    """When its delay ends, on the clock of the journals."""
+    place: int = 0
+    """Orders the tasks that become ready at the same time."""
+    running: RunningTask | None = None
+    """Its latest attempt."""
+    holds: bool = False
+    """It is ordered and has started, so it keeps its singleton key until it ends."""
+    enqueued: float = 0.0
+    expires: float = math.inf
+    """When it was enqueued, and when its time to live ends, on the clock of `Cluster._time`."""
+    batches: set[str] = field(default_factory=set)
+    """Its own batch, and those in which a unique key returned it in place of a new member."""
+    unchecked: BaseException | None = None
+    """The exception of the last attempt, until the test observes that the task failed."""
+
+    def observe(self) -> dict[str, Any]:
+        """Return the view for a request that reveals the outcome."""
+        self.unchecked = None
+        return self.view()
+
+    def info(self) -> TaskInfo:
+        """Return the task for a test, which observes a failure by reading one of the fields that show it."""
+        if self.unchecked is None:
+            return records.read(TaskInfo, self.view())
+        observe = self.observe
+
+        class FailedTask(TaskInfo):
+            def __getattribute__(self, name: str) -> Any:
+                if name in ("state", "errors", "reason", "attempt", "retry_count"):
+                    observe()
+                return super().__getattribute__(name)
+
+        return FailedTask(**vars(records.read(TaskInfo, self.view())))
+
+    def view(self) -> dict[str, Any]:
+        """Return the task in the format of the API."""
+        shown = {k: v for k, v in self.message.items() if k not in ("delay_seconds", "backoff")}
+        defaults = {"priority": 5, "max_attempts": 25, "errors": self.errors, "labels": {}}
+        failed = sum(e["cause"] != "released" for e in self.errors)
+        return defaults | shown | self.more | self.journal_fields(self.id) | {
+            "id": self.id, "state": self.state, "attempt": self.attempt, "retry_count": failed,
+            "result": b64encode(self.result).decode(), "reason": self.reason, "progress": self.progress,
+        }  # fmt: skip
+
+
+class Cluster:
+    """Implements `Caller` in memory, and acts as one worker that runs tasks on request."""
+
+    def __init__(self, *, step_as_run: bool = False) -> None:
+        self.client = Client(caller=self)
+        self._tasks: dict[str, _Stored] = {}
+        self._answers: dict[str, Any] = {}
+        self._schedules: dict[str, dict[str, Any]] = {}
+        self._batches: dict[str, dict[str, Any]] = {}
+        self._now = datetime.now(timezone.utc)
+        self._handlers: dict[str, Task[..., Any, Any]] = {}
+        self._journals = Journals(self._now, self._spawn, self._cancel_child)
+        self._store = Store(self.client, step_as_run, clock=lambda: self._journals.clock.stamp()[:-1])
+        self._finished = self._skips = 0
+        self._holders: dict[tuple[str, str], _Stored] = {}  # the last task that took each unique key
+        self._workflows: dict[str, str] = {}  # their names
+        self._places = itertools.count()
+        self._next_expiry = math.inf
+
+    # Running tasks
+
+    def _time(self) -> float:
+        """Return the time for unique windows and expiry, which also pass in real time."""
+        return time.time() + self._journals.clock.now
+
+    def _expire(self) -> None:
+        if (at := self._time()) < self._next_expiry:
+            return
+        self._next_expiry = math.inf
+        for t in list(self._tasks.values()):
+            if t.state not in ENDED and t.expires <= at:
+                t.expires = math.inf
+                self._end(t, "dead_letter", "expired")
+            elif t.state not in ENDED:
+                self._next_expiry = min(self._next_expiry, t.expires)
+
+    def _set_clock(self, at: float) -> None:
+        self._journals.clock.now = at
+        self._expire()
+        for t in list(self._tasks.values()):
+            if t.state == "scheduled" and t.reason not in _SUSPENDED and t.due <= at:
+                t.state = "pending"
+            if t.state not in ENDED and self._journals.of(t.id).cancel_at <= at:
+                self._journals.of(t.id).delivered = 0  # the compensation's children are cancelled too
+                self._end(t, "cancelled", "grace_expired")
+            self._resume(t)
+
+    def _progress(self, among: list[_Stored], delayed: bool) -> bool:
+        """Run the tasks that are ready, or else skip to the next deadline. Report whether anything happened."""
+        ran = False
+        for t in _in_dispatch_order([t for t in among if t.state == "pending"]):
+            self._expire()
+            if t.state == "pending" and self._first_of_key(t) is t:
+                self._run(t)
+                self._finished += t.state in ENDED
+                ran = True
+        if ran or not delayed:
+            return ran
+        waiting = [t for t in among if t.state == "scheduled" or t.reason in _SUSPENDED]
+        deadline = min((self._journals.deadline(t.id) if t.reason in _SUSPENDED else t.due for t in waiting), default=math.inf)
+        if deadline == math.inf:
+            return False
+        self._skips += 1
+        if self._skips > _MAX_SKIPS:
+            raise RuntimeError(f"time was skipped {_MAX_SKIPS:,} times: test an endless loop with advance() and run()")
+        self._set_clock(max(deadline, self._journals.clock.now))
+        return True
+
+    def _first_of_key(self, t: _Stored) -> _Stored:
+        """Return the task that must run or end before another with the singleton key of `t` starts. It may be `t`."""
+        if not (key := t.message.get("singleton_key")):
+            return t
+        peers = [
+            p for p in self._tasks.values() if (p.message["queue"], p.message.get("singleton_key")) == (t.message["queue"], key)
+        ]
+        if busy := [p for p in peers if p.state == "running"] or [p for p in peers if p.holds]:
+            return busy[0]
+        pending = [p for p in peers if p.state == "pending"]
+        return min(pending, key=lambda p: (p.due, p.place)) if any(p.message.get("ordered") for p in pending) else t
+
+    def _place(self, t: _Stored, due: float) -> None:
+        """Make a task wait until `due`, behind the tasks that are ready by then."""
+        t.due, t.place = max(due, self._journals.clock.now), next(self._places)
+        t.state = "scheduled" if due > self._journals.clock.now else "pending"
+
+    def _family(self, t: _Stored) -> list[_Stored]:
+        """Return a task and its descendants."""
+        found = {t.id: t}
+        for other in self._tasks.values():  # children follow their parents
+            if other.more.get("spawned_by") in found:
+                found[other.id] = other
+        return list(found.values())
+
+    def _resume(self, t: _Stored) -> None:
+        """Update a suspended task from its journal."""
+        if t.reason in _SUSPENDED:
+            t.reason = self._journals.waits_for(t.id)
+            t.state = "scheduled" if t.reason == "sleeping" else "blocked" if t.reason else "pending"
+
+    def _attempt(self, t: _Stored, handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
+        t.state, t.reason, t.running = "running", "", running
+        running._store, running._lease = self._store, self._journals.lease(t.id)
+        running._lease |= {"attempt_baseline": t.baseline, "backoff": t.message.get("backoff")}
+        running._deadline = now() + (running.timeout_seconds or math.inf)
+        end = self._execute(Attempt(running, store=self._store), handler)
+        if end.suspension is not None and t.state == "running":
+            self._suspend(t.id, {"suspension": end.suspension})
+        return end
+
+    def _execute(self, attempt: Attempt, handler: Task[..., Any, Any]) -> Outcome:
+        return attempt.run_without_worker(handler)
+
+    def _suspend(self, ident: str, body: Any) -> Any:
+        t = self._tasks[ident]
+        self._journals.suspend(ident, body["suspension"])
+        t.attempt, t.reason = t.attempt - 1, "sleeping"
+        self._resume(t)
+        return {"state": t.state}
+
+    def _note_progress(self, t: _Stored) -> None:
+        """Restart the count of attempts if the task has recorded work."""
+        j = self._journals.of(t.id)
+        if j.progressed and t.message.get("max_attempts") != 1:
+            t.baseline = t.attempt - 1
+        j.progressed = False
+
+    def _run(self, t: _Stored) -> None:
+        t.state, t.attempt = "running", t.attempt + 1
+        t.expires, t.holds = math.inf, bool(t.message.get("ordered"))
+        message = {"max_attempts": 25, **t.message, **t.more, "id": t.id, "token": t.attempt, "attempt": t.attempt}
+        self._note_progress(t)
+        running = records.read(RunningTask, message | {"max_attempts": message["max_attempts"] + t.baseline})
+        running.enqueued_at = self._now
+        running.parents = [self._parent(d) for d in message.get("dependencies", ())]
+        running._note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
+        aware = self._journals.of(t.id).cancel_requested
+        end = self._attempt(t, self._handlers.get(running.kind) or _handler(running.kind), running)
+        if t.state != "running":  # it is suspended, or its handler has cancelled it
+            return
+        self._note_progress(t)
+        j = self._journals.of(t.id)
+        exhausted = end.state == "permanent" or (end.state == "failed" and t.attempt - t.baseline >= message["max_attempts"])
+        if end.state == "completed":
+            self._complete(t, end.result)
+        elif j.cancel_requested and end.state != "released" and (aware or exhausted) and not self._has_recorded(t):
+            self._end(t, "cancelled", t.more.pop("cancel_reason"))
+        elif end.state in ("snoozed", "released"):
+            t.state, t.attempt = "scheduled" if end.state == "snoozed" else "pending", t.attempt - 1
+            t.due = self._journals.clock.now + end.delay
+            if end.state == "released":
+                j.confirm(e for e in j.entries.values() if e["kind"] == "step" and not e.get("reopened"))
+        else:
+            cause = "permanent" if end.state == "permanent" else "failed"
+            t.errors.append({"attempt": t.attempt, "cause": cause, "message": end.error})
+            j.reopen_steps(("by_retry",))
+            if exhausted:
+                t.unchecked = None if isinstance(end.exception, errors.Permanent) else end.exception
+                self._end(t, "dead_letter", "failed" if cause == "permanent" else "attempts_exhausted")
+            else:
+                t.state = "pending"
+
+    def _complete(self, t: _Stored, result: bytes) -> None:
+        if self._journals.of(t.id).delivered:
+            self._end(t, "cancelled", t.more.pop("cancel_reason"))
+        elif (state := self._journals.start_again(t.id)) == "pending":
+            t.state, t.attempt, t.baseline = state, 0, 0
+        elif state == "dead_letter":
+            text = "the handler completed without receiving any of the messages for which it was started"
+            t.errors.append({"attempt": t.attempt, "cause": "permanent", "message": text})
+            self._end(t, state, "failed")
+        else:
+            t.result = result and self.client.codec.encode(f"result:{t.id}", result)
+            self._end(t, state)
+
+    def _has_work(self, t: _Stored) -> bool:
+        return t.state == "running" or self._has_recorded(t)
+
+    def _has_recorded(self, t: _Stored) -> bool:
+        return any(e.get("position") for e in self._journals.of(t.id).entries.values())
+
+    def _cancel(self, t: _Stored, reason: str, deadline: float) -> None:
+        """Cancel a task. If it has started and there is time until the deadline, let it compensate."""
+        j = self._journals.of(t.id)
+        if deadline > self._journals.clock.now and t.state == "dead_letter" and j.delivered and reason == "cancelled":
+            return  # its compensation has failed
+        if deadline <= self._journals.clock.now or not (t.running or self._has_work(t)) or t.state == "dead_letter":
+            j.delivered = 0
+            self._end(t, "cancelled", reason)
+            return
+        j.cancel_at = min(j.cancel_at, deadline)
+        t.more.setdefault("cancel_reason", reason)
+        if t.state == "running" and t.running and j.cancel_requested:
+            t.running._cancel()
+        if t.state == "scheduled" and t.reason not in _SUSPENDED:
+            t.state = "pending"
+        self._resume(t)
+
+    def _parent(self, dependency: dict[str, Any]) -> Parent:
+        p = self._tasks[dependency["task_id"]]
+        p.unchecked = None  # a dependent task handles the failure
+        return Parent(p.id, p.message.get("ref", ""), p.state, p.result)
+
+    def _end(self, t: _Stored, state: str, reason: str = "") -> None:
+        t.state, t.reason, t.holds = state, reason, False
+        error = t.errors[-1]["message"] if state == "dead_letter" and t.errors else ""
+        told = self._journals.task_ended(t.id, t.more.get("spawned_by", ""), state, b64encode(t.result).decode(), error)
+        if told and (parent := self._tasks.get(t.more["spawned_by"])):
+            t.unchecked = None  # the parent handles the failure
+            self._resume(parent)
+        for child in list(self._tasks.values()):
+            blocked = child.state == "blocked" and child.reason not in _SUSPENDED
+            if blocked and any(d["task_id"] == t.id for d in child.message.get("dependencies", ())):
+                self._unblock(child)
+        for batch in t.batches:
+            self._count(batch)
+
+    def _unblock(self, t: _Stored) -> None:
+        """Update a blocked task from the states of its parents."""
+        waits = False
+        for d in t.message.get("dependencies", ()):
+            state, when = parent.state if (parent := self._tasks.get(d["task_id"])) else "cancelled", d["when"]
+            if state not in ENDED:
+                waits = True
+            elif when == "failure" and state == "completed":
+                return self._end(t, "cancelled", "not_needed")
+            elif when == "success" and state != "completed":
+                cancel = t.message.get("on_parent_failure") == "cancel"
+                return self._end(t, "cancelled" if cancel else "dead_letter", "dependency_failed")
+        self._place(t, t.due)
+        if waits:
+            t.state = "blocked"
+        return None
+
+    # The API
+
+    def call(
+        self, method: str, path: str, body: Any = None, *, query: Query | None = None,
+        wait: float = 0.0, retry_for: float | None = None, line: Line | None = None,
+    ) -> Any:  # fmt: skip
+        """Handle a request as a server would."""
+        body = body or {}
+        name = body.get("request_id", "")
+        if name and name in self._answers:
+            return self._answers[name]
+        for pattern, (answer, fields) in self._ROUTES.items():
+            if match := re.fullmatch(pattern, f"{method} {path}"):
+                check_fields({**body, **(query or {})}, f"request_id stale {fields}", match[0])
+                validate_request(body)
+                self._expire()
+                result = answer(
+                    self, *map(unquote, match.groups()), **({"body": body} if method != "GET" else {"query": query or {}})
+                )
+                if name:
+                    self._answers[name] = result
+                return result
+        raise unsupported(f"{method} {path}")
+
+    def events(self, path: str, query: Query, line: Line) -> Iterator[tuple[str, str, str]]:
+        """Refuse to watch."""
+        raise unsupported("watching")
+
+    def close(self) -> None:
+        """Do nothing, so that the tasks can still be inspected."""
+
+    def _add(self, message: dict[str, Any], **more: Any) -> _Stored:
+        """Store a task that was admitted. It takes its unique key."""
+        if (holder := self._holder(message)) and message.get("unique_mode") == "replace" and holder.state not in ENDED:
+            self._end(holder, "cancelled", "replaced")
+        ident = next(i for n in itertools.count(len(self._tasks) + 1) if (i := f"{n:013d}") not in self._tasks)
+        t = _Stored(ident, json.loads(json.dumps(message)), more=more, journal_fields=self._journals.view, enqueued=self._time())
+        self._tasks[t.id] = t
+        self._take_key(t)
+        self._join(t, message)
+        t.due = self._journals.clock.now + message.get("delay_seconds", 0.0)
+        if "run_at" in message and (at := datetime.fromisoformat(message["run_at"])) > datetime.now(timezone.utc):
+            t.due = (at - self._now).total_seconds()
+        if ttl := message.get("ttl_seconds"):
+            t.expires = t.enqueued + max(t.due - self._journals.clock.now, 0.0) + ttl
+            self._next_expiry = min(self._next_expiry, t.expires)
+        self._unblock(t)
+        return t
+
+    def _join(self, t: _Stored, message: dict[str, Any]) -> None:
+        if (batch := self._batches.get(message.get("batch_id", ""))) and t.state not in ENDED:
+            t.batches.add(batch["id"])
+            batch["active"] = self._time()
+
+    def _take_key(self, t: _Stored) -> None:
+        if key := t.message.get("unique_key"):
+            self._holders[t.message["queue"], key] = t
+
+    def _holder(self, message: dict[str, Any]) -> _Stored | None:
+        """Return the task that has a unique key, which may have ended within its window."""
+        t = self._holders.get((message.get("queue", ""), message.get("unique_key", "")))
+        if t is None or t.state not in ENDED:
+            return t
+        window = t.message.get("unique_window_seconds")
+        return t if window and t.enqueued + window > self._time() else None
+
+    def _admit(self, message: dict[str, Any], by_member: bool = False) -> _Stored | None:
+        """Raise an error if a task cannot be enqueued. Return the holder of its unique key, if that task keeps the key."""
+        validate(message)
+        adder = self._tasks.get(message.get("added_by", {}).get("task_id"))
+        by_member = by_member or (adder is not None and adder.state == "running")
+        if (batch := message.get("batch_id")) in self._batches and self._batch(batch)["state"] != "open" and not by_member:
+            raise errors.from_status({"code": 9, "reason": "batch_closed", "message": f"batch {batch} is closed"})
+        for d in message.get("dependencies", ()):
+            if "task_id" in d and self._find(d["task_id"]).state in ("cancelled", "dead_letter") and d["when"] == "success":
+                text = f"the required parent task {d['task_id']} has failed or was cancelled"
+                raise errors.from_status({"code": 9, "reason": "dependency_failed", "message": text})
+        holder, mode = self._holder(message), message.get("unique_mode")
+        if holder is None or mode not in ("replace", "debounce"):
+            return holder
+        if holder.state in ENDED:
+            return None
+        if mode == "replace":
+            return holder if self._has_work(holder) else None
+        return holder if not self._has_work(holder) and holder.message["kind"] == message["kind"] else None
+
+    def _accept(self, message: dict[str, Any], by_member: bool = False) -> dict[str, Any]:
+        """Enqueue a task, or apply its unique mode to the holder of its key. Return an EnqueueResult."""
+        try:
+            holder = self._admit(message, by_member)
+        except errors.RowlockError as e:
+            code = {"INVALID_ARGUMENT": 3, "NOT_FOUND": 5}.get(e.status, 9)
+            return {"task_id": "", "error": {"code": code, "reason": e.reason, "message": str(e)}}
+        if holder is None:
+            return {"task_id": self._add(message).id}
+        if message.get("unique_mode") == "debounce":
+            self._debounce(holder, message)
+        elif message.get("unique_mode") != "return":
+            return {"task_id": holder.id, "existing": True, "error": _taken(holder)}
+        self._join(holder, message)
+        return {"task_id": holder.id, "existing": True}
+
+    def _debounce(self, t: _Stored, message: dict[str, Any]) -> None:
+        """Give a waiting task a new payload and labels, and postpone it together with its expiry."""
+        kept = {key: value for key, value in t.message.get("labels", {}).items() if not key.startswith("rowlock.types")}
+        t.message |= {"payload": message.get("payload", ""), "labels": dict(message.get("labels") or kept)}
+        delay = min(message["delay_seconds"], t.enqueued + (message.get("debounce_max_seconds") or math.inf) - self._time())
+        if delay > 0 or t.state != "pending":
+            t.expires += max(delay, 0.0) - max(t.due - self._journals.clock.now, 0.0)
+            self._next_expiry = min(self._next_expiry, t.expires)
+            t.due = self._journals.clock.now + delay
+            self._unblock(t)
+
+    def _enqueue(self, body: Any) -> Any:
+        return {"results": [self._accept(message) for message in body["tasks"]]}
+
+    def _find(self, ident: str) -> _Stored:
+        return _look_up(self._tasks, "task", ident)
+
+    def _get(self, ident: str, query: Query) -> Any:
+        return {"task": self._find(ident).observe()}
+
+    def _wait(self, ident: str, query: Query) -> Any:
+        self._skips = 0
+        self._finish(t := self._find(ident))
+        return {"task": t.observe(), "done": True}
+
+    def _finish(self, t: _Stored) -> None:
+        """Run a task to its end, after those that it waits for."""
+        while t.state not in ENDED:
+            if t.reason in _SUSPENDED:
+                if not self._progress(self._family(t), delayed=True):
+                    raise RuntimeError(f"task {t.id} is {t.reason} without a timeout: send the signal first, with client.signal")
+            elif t.state == "blocked":
+                for d in t.message["dependencies"]:
+                    self._wait(d["task_id"], {})
+            elif t.state == "running":
+                raise RuntimeError(f"task {t.id} waits for itself")
+            elif (first := self._first_of_key(t)) is not t:
+                self._finish(first)
+            else:
+                self._run(t)
+            self._expire()
+
+    def _list(self, query: Query) -> Any:
+        states = query.get("states") or ["scheduled", "blocked", "pending", "running", "dead_letter"]
+        same = {k: v for k, v in query.items() if k in ("queue", "kind", "batch_id") and v}
+        found = [t.observe() for t in self._tasks.values() if t.state in states]  # type: ignore[operator]
+        if name := query.get("waiting_for"):
+            found = [t for t in found if name in t["waiting_for"]]
+        if query.get("newest_first"):
+            found.reverse()
+        return {"tasks": [t for t in found if all(t.get(k) == v for k, v in same.items())]}
+
+    def _change(self, verb: str, body: Any) -> Any:
+        results: list[dict[str, Any]] = []
+        for ident in body["ids"]:
+            t = self._find(ident)
+            ended = t.state in ("completed", "cancelled")
+            if verb == "cancel" and not ended:
+                self._cancel(t, "cancelled", self._journals.clock.now + body.get("grace_seconds", 0.0))
+            elif verb == "retry" and ended:
+                results.append({"id": ident, "new_id": self._rerun(t, keep_entries=t.state == "cancelled")})
+                continue
+            elif verb == "retry" and t.reason not in _SUSPENDED:
+                self._retry(t)
+            elif verb == "delete":
+                if t.state not in ENDED:
+                    self._end(t, "cancelled", "cancelled")  # its key and its dependents no longer wait for it
+                del self._tasks[ident]
+            else:
+                results.append(
+                    {"id": ident, "error": {"code": 9, "reason": "wrong_state", "message": f"task {ident} is {t.state}"}}
+                )
+                continue
+            results.append({"id": ident})
+        return {"results": results}
+
+    def _retry(self, t: _Stored) -> None:
+        for child in self._journals.reopen(t.id) if t.state == "dead_letter" else ():
+            self._retry(self._find(child))
+        if self._holder(t.message) is None:
+            self._take_key(t)
+        t.attempt, t.baseline, t.reason = 0, 0, ""
+        self._place(t, 0.0)
+        self._next_expiry = min(self._next_expiry, t.expires)
+        if parent := self._tasks.get(t.more.get("spawned_by", "")):
+            self._resume(parent)
+
+    def _rerun(self, t: _Stored, keep_entries: bool = False) -> str:
+        if (holder := self._holder(t.message)) and holder is not t:
+            raise errors.from_status(_taken(holder), existing_id=holder.id)
+        new = self._add(t.message, retry_of=t.id)
+        self._journals.inherit(new.id, t.id, keep_entries)
+        if keep_entries and "cancel_reason" in t.more and self._journals.inherit_interruption(new.id, t.id):
+            new.more["cancel_reason"] = t.more["cancel_reason"]  # a finished compensation has removed it
+        return new.id
+
+    def _spawn(self, parent: str, message: dict[str, Any]) -> dict[str, Any]:
+        result = self._accept(message, by_member=True)
+        if "error" not in result:
+            self._tasks[result["task_id"]].more["spawned_by"] = parent
+        return result
+
+    def _cancel_child(self, ident: str, gracefully: bool) -> None:
+        if (t := self._tasks.get(ident)) is None or t.state in ("completed", "cancelled"):
+            return
+        parent = self._journals.of(t.more["spawned_by"])
+        if gracefully or not (parent.delivered and "cancel_reason" in t.more):  # otherwise it is still compensating
+            self._cancel(t, "parent_cancelled", parent.cancel_at if gracefully else 0.0)
+
+    def _write_journals(self, body: Any) -> Any:
+        return {"results": [self._write_journal(w) for w in body["writes"]]}
+
+    def _write_journal(self, w: dict[str, Any]) -> dict[str, Any]:
+        if (t := self._find(w["task_id"])).state != "running":
+            return {"error": {"code": 9, "reason": "stale_token", "message": "the task is not running"}}
+        result = self._journals.write(w)
+        if w.get("kind") == "checkpoint" and w.get("forget") and not result.get("existing"):
+            t.attempt, t.baseline = 1, 0
+        return result
+
+    def _signal(self, body: Any) -> Any:
+        ident = body.get("task_id", "")
+        if not ident and (holder := self._holder(body)):
+            if "start" in body and holder.state not in ENDED and holder.message["kind"] != body["start"]["kind"]:
+                raise errors.from_status(_taken(holder), existing_id=holder.id)
+            ident = holder.id
+        kept = self._holders.get((body.get("queue", ""), body.get("unique_key", "")))  # a dead letter keeps its key for messages
+        if not ident and kept and kept.state == "dead_letter" and self._journals.of(kept.id).last:
+            ident = kept.id if body.get("start", kept.message)["kind"] == kept.message["kind"] else ""
+        if started := not ident and "start" in body:
+            self._admit(start := body["start"] | {"queue": body["queue"], "unique_key": body["unique_key"]})
+            ident = self._add(start).id
+        t = self._find(ident or body["unique_key"])
+        response = self._journals.signal(t.id, body, t.state in ("completed", "cancelled"))
+        self._resume(t)
+        return response | {"started": started}
+
+    def _steps(self, ident: str, query: Query) -> Any:
+        entries = self._journals.page(self._find(ident).id)
+        for e in entries:
+            if e["state"] == "pending" and e["kind"] != "child" and self._find(ident).state in ("completed", "cancelled"):
+                e |= {"state": "cancelled", "awaited": False}
+            e["value_bytes"] = len(b64decode(e.get("value", "")))
+            if query.get("omit_values") and e["value_bytes"]:
+                e |= {"value": "", "value_omitted": True}
+        return {"journal": {"entries": entries}}
+
+    def _rewind(self, ident: str, body: Any) -> Any:
+        t = self._find(ident)
+        if t.state == "running":
+            raise errors.StateError(f"task {ident} is running", status="FAILED_PRECONDITION", reason="wrong_state")
+        finished = t.state in ("completed", "cancelled")
+        target = partial(self._rerun, t) if finished else lambda: ident
+        ident, children = self._journals.rewind(ident, body["name"], body.get("only", False), target)
+        for child in map(self._find, children):
+            child.more["spawned_by"] = ident
+            if child.state == "dead_letter":
+                self._retry(child)
+            elif child.state in ENDED:  # it was repaired after its parent had acted on the failure
+                self._end(child, child.state, child.reason)
+        self._retry(self._tasks[ident])
+        return {"task_id": ident}
+
+    def _graph(self, body: Any) -> Any:
+        keys = Counter((t["queue"], t["unique_key"]) for t in body["tasks"] if t.get("unique_key"))
+        if max(keys.values(), default=0) > 1 or any(t.get("unique_mode") == "debounce" for t in body["tasks"]):
+            raise errors.InvalidError("the tasks of a workflow cannot share a unique key or debounce", status="INVALID_ARGUMENT")
+        for holder in filter(None, map(self._admit, body["tasks"])):
+            raise errors.from_status(_taken(holder), existing_id=holder.id)
+        left = {t["ref"]: t for t in body["tasks"]}
+        ids: dict[str, str] = {}
+        first = f"{len(self._tasks) + 1:013d}"
+        while left:
+            ready = [t for t in left.values() if not any(d.get("ref") in left for d in t.get("dependencies", ()))]
+            if not ready:
+                raise errors.InvalidError(f"the tasks {', '.join(left)} wait for each other", status="INVALID_ARGUMENT")
+            for t in ready:
+                parents = [
+                    d if "task_id" in d else d | {"task_id": self._find(ids.get(d["ref"], d["ref"])).id}
+                    for d in t.get("dependencies", ())
+                ]
+                ids[t["ref"]] = self._add(t | {"dependencies": parents}, workflow_id=first).id
+                del left[t["ref"]]
+        self._workflows[first] = body.get("name", "")
+        return {"workflow_id": first, "task_ids": ids}
+
+    def _get_workflow(self, ident: str, query: Query) -> Any:
+        members = [t.observe() for t in self._tasks.values() if t.more.get("workflow_id") == ident]
+        counts = Counter(t["state"] if t["state"] in (*ENDED, "running") else "waiting" for t in members)
+        state = "running" if counts["waiting"] + counts["running"] else "failed" if counts["dead_letter"] else "completed"
+        shown = {
+            "id": ident,
+            "name": _look_up(self._workflows, "workflow", ident),
+            "state": state,
+            "tasks": len(members),
+            "counts": counts,
+        }
+        return {"workflow": shown, "tasks": members}
+
+    def _create_batch(self, body: Any) -> Any:
+        ident = f"{len(self._batches) + 1:013d}"
+        self._batches[ident] = body | {"id": ident, "state": "open", "called": {}, "active": self._time()}
+        return self._get_batch(ident, {})
+
+    def _batch(self, ident: str) -> dict[str, Any]:
+        b = _look_up(self._batches, "batch", ident)
+        is_idle = b["state"] == "open" and self._time() - b["active"] >= (b.get("idle_timeout_seconds") or math.inf)
+        if is_idle and all(t.state in ENDED for t in self._tasks.values() if ident in t.batches):
+            raise unsupported("a batch that is closed by its idle_timeout_seconds")
+        return b
+
+    def _get_batch(self, ident: str, query: Query) -> Any:
+        b = self._batch(ident)
+        states = [t.state for t in self._tasks.values() if ident in t.batches]
+        counts = {s: states.count(s) for s in (*ENDED, "running")}
+        shown = {"id": ident, "name": b.get("name", ""), "state": b["state"], "total": len(states), **counts}
+        for name in ("on_success", "on_death", "on_complete"):
+            if name in b:
+                state = {"state": "enqueued", "task_id": b["called"][name]} if name in b["called"] else {"state": "waiting"}
+                shown[name] = {"queue": b[name]["queue"], "kind": b[name]["kind"], **state}
+        return {"batch": shown | {"waiting": len(states) - sum(counts.values())}}
+
+    def _close_batch(self, ident: str, body: Any) -> Any:
+        if self._batch(ident)["state"] == "open":
+            self._batches[ident]["state"] = "closed"
+        self._count(ident)
+        return self._get_batch(ident, {})
+
+    def _count(self, ident: str) -> None:
+        """Enqueue the callbacks of a batch that are due."""
+        self._batches[ident]["active"] = self._time()
+        b, counts = self._batches[ident], self._get_batch(ident, {})["batch"]
+        ended = b["state"] == "closed" and not counts["waiting"] + counts["running"]
+        due = {
+            "on_death": counts["dead_letter"],
+            "on_complete": ended,
+            "on_success": ended and counts["completed"] == counts["total"],
+        }
+        if ended:
+            b["state"] = "ended"
+        for name, is_due in due.items():
+            if is_due and name in b and name not in b["called"]:
+                b["called"][name] = self._add(b[name], callback_of=ident, callback=name).id
+        if "on_death" in b:  # the callback handles the failures
+            for t in self._tasks.values():
+                if ident in t.batches:
+                    t.unchecked = None
+
+    def _put_schedule(self, name: str, body: Any) -> Any:
+        validate_schedule(name, body)
+        shown = {"name": name, "spec": body["spec"], "overlap": body.get("overlap", "skip"), "paused": body.get("paused", False)}
+        if not body.get("dry_run"):
+            self._schedules[name] = body
+        return {"schedule": shown}
+
+    def _schedule(self, name: str) -> dict[str, Any]:
+        return _look_up(self._schedules, "schedule", name)
+
+    def _get_schedule(self, name: str, query: Query) -> Any:
+        return self._put_schedule(name, self._schedule(name))
+
+    def _list_schedules(self, query: Query) -> Any:
+        names = sorted(name for name in self._schedules if name.startswith(str(query.get("prefix") or "")))
+        return {"schedules": [self._get_schedule(name, {})["schedule"] for name in names]}
+
+    def _delete_schedule(self, name: str, body: Any) -> Any:
+        self._schedule(name)
+        return self._schedules.pop(name) and {}
+
+    def _trigger(self, name: str, body: Any) -> Any:
+        s = self._schedule(name)
+        if "task" not in s:
+            raise unsupported("triggering a schedule of a workflow or batch")
+        self._apply_overlap(name, s.get("overlap", "skip"))
+        tick = self._now.replace(microsecond=0) + timedelta(seconds=len(self._tasks))
+        text, key = b64decode(s["task"].get("payload", "")).decode(), s["task"].get("unique_key", "")
+        zone = s["spec"].get("time_zone")
+        for placeholder, value in {
+            "nominal_time": tick.strftime("%Y-%m-%dT%H:%M:%SZ"), "nominal_unix": str(int(tick.timestamp())), "schedule": name,
+            "nominal_date": str((tick.astimezone(ZoneInfo(zone)) if zone and "{{nominal_date}}" in text + key else tick).date()),
+        }.items():  # fmt: skip
+            text, key = (part.replace("{{" + placeholder + "}}", value) for part in (text, key))
+        expanded = {"payload": b64encode(text.encode()).decode()} | ({"unique_key": key} if key else {})
+        if holder := self._admit(message := s["task"] | expanded):
+            raise errors.from_status(_taken(holder), existing_id=holder.id)
+        return {"task_id": self._add(message, schedule=name, nominal_at=tick.isoformat()).id}
+
+    def _apply_overlap(self, schedule: str, policy: str) -> None:
+        for t in list(self._tasks.values()):
+            if t.more.get("schedule") != schedule or t.state in ENDED or policy == "allow":
+                continue
+            if policy == "skip":
+                text = f"task {t.id} of schedule {schedule} has not finished"
+                raise errors.from_status({"code": 9, "reason": "schedule_overlap", "message": text})
+            if policy == "queue_one" or (policy == "cancel" and t.state == "running"):
+                raise unsupported(f"a tick that is held by the overlap policy {policy}")
+            self._end(t, "cancelled", "superseded")
+
+    # Each route has the fields that it models, besides request_id and stale.
+    _ROUTES: dict[str, tuple[Callable[..., Any], str]] = {  # noqa: RUF012
+        r"POST /v1/tasks": (_enqueue, "tasks first_sent_at"),
+        r"GET /v1/tasks": (_list, "queue kind states batch_id waiting_for newest_first"),
+        r"GET /v1/tasks/([^/:]+)": (_get, ""),
+        r"GET /v1/tasks/([^/:]+):wait": (_wait, "wait_seconds"),
+        r"POST /v1/tasks:(cancel|retry|delete)": (_change, "ids grace_seconds"),
+        r"POST /v1/journals:write": (_write_journals, "writes"),
+        r"POST /v1/tasks/([^/:]+):suspend": (_suspend, "suspension token"),
+        r"POST /v1/tasks:signal": (_signal, "task_id queue unique_key name payload message_id start"),
+        r"GET /v1/tasks/([^/:]+)/steps": (_steps, "omit_values"),
+        r"POST /v1/tasks/([^/:]+):rewind": (_rewind, "name only"),
+        r"POST /v1/workflows": (_graph, "name tasks"),
+        r"GET /v1/workflows/([^/:]+)": (_get_workflow, "with_tasks"),
+        r"POST /v1/batches": (_create_batch, "name on_success on_death on_complete idle_timeout_seconds"),
+        r"GET /v1/batches/([^/:]+)": (_get_batch, ""),
+        r"POST /v1/batches/([^/:]+):close": (_close_batch, ""),
+        r"PUT /v1/schedules/([^/:]+)": (_put_schedule, SCHEDULE),
+        r"GET /v1/schedules/([^/:]+)": (_get_schedule, ""),
+        r"GET /v1/schedules": (_list_schedules, "prefix"),
+        r"DELETE /v1/schedules/([^/:]+)": (_delete_schedule, ""),
+        r"POST /v1/schedules/([^/:]+):trigger": (_trigger, ""),
+    }
+
+
+def _look_up(among: dict[str, T], what: str, name: str) -> T:
+    if name not in among:
+        reason = "not_found" if what == "task" else f"no_such_{what}"
+        raise errors.NotFoundError(f"no {what} {name!r}", status="NOT_FOUND", reason=reason)
+    return among[name]
+
+
+def _taken(holder: _Stored) -> dict[str, Any]:
+    return {"code": 6, "reason": "unique_taken", "message": f"task {holder.id} has the unique key {holder.message['unique_key']!r}"}
+
+
+def _in_dispatch_order(pending: list[_Stored]) -> list[_Stored]:
+    """Sort tasks by priority. Within a priority, the fair keys take turns."""
+    turns: Counter[tuple[int, str]] = Counter()
+
+    def rank(t: _Stored) -> tuple[int, int]:
+        lane = t.message.get("priority", 5), t.message.get("fair_key", "")
+        turns[lane] += 1
+        return -lane[0], turns[lane]
+
+    ranks = {t.id: rank(t) for t in pending}
+    return sorted(pending, key=lambda t: ranks[t.id])
