@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
@@ -21,21 +22,34 @@ import (
 // finish.
 const maxRounds = 4
 
-// Enqueue adds tasks. It splits the request into parts that each fit in one log entry and are individually idempotent, and proposes them
-// concurrently.
+// Enqueue adds tasks. A retry with a request ID gets the recorded results, except for the tasks that their queue had no room for.
 func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.EnqueueResponse, error) {
 	if err := checkIdempotencyFields(req); err != nil {
 		return nil, err
 	}
-	tasks, err := s.limits.NewTasks(req.GetTasks())
+	reply, replayed, err := s.enqueueParts(ctx, req)
 	if err != nil {
 		return nil, err
 	}
+	for _, part := range replayed {
+		if err := s.enqueueRemainder(ctx, part); err != nil {
+			return nil, err
+		}
+	}
+	return &pb.EnqueueResponse{Results: reply}, nil
+}
+
+// enqueueParts splits a request into parts that each fit in one log entry and are individually idempotent, and proposes them concurrently.
+func (s *taskService) enqueueParts(ctx context.Context, req *pb.EnqueueRequest) (reply []*pb.EnqueueResult, replayed []replayedPart, _ error) {
+	tasks, err := s.limits.NewTasks(req.GetTasks())
+	if err != nil {
+		return nil, nil, err
+	}
 	if err := message.SetAddedBy(tasks, req.GetTasks(), func() uint32 { return featureLevel(s.node) }); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := s.checkRetryAge(ctx, req); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	call := enqueueCall{req: req}
 	var cs []task.Command
@@ -47,18 +61,64 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 	}
 	results, err := node.Submit(ctx, s.node, cs, false)
 	if err != nil {
-		return nil, node.OnceMore(err, req.GetRequestId() != "")
+		return nil, nil, node.OnceMore(err, req.GetRequestId() != "")
 	}
-	reply := newEnqueueReply(len(tasks))
+	reply = newEnqueueReply(len(tasks))
 	at := 0
 	for part, n := range sizes {
 		if err := s.completePart(ctx, &call, part, tasks[at:at+n], results[part], reply[at:at+n]); err != nil {
-			return nil, node.OnceMore(err, req.GetRequestId() != "")
+			return nil, nil, node.OnceMore(err, req.GetRequestId() != "")
+		}
+		if id := req.GetRequestId(); id != "" && results[part].Replayed {
+			replayed = append(replayed, replayedPart{message.RequestPart(id, part), req.GetTasks()[at : at+n], reply[at : at+n]})
 		}
 		at += n
 	}
 	message.Reuse(tasks) // all parts have been applied, so no command refers to the tasks
-	return &pb.EnqueueResponse{Results: reply}, nil
+	return reply, replayed, nil
+}
+
+// replayedPart is a part of a request whose results were recorded under a request ID.
+type replayedPart struct {
+	id    string
+	tasks []*pb.NewTask
+	reply []*pb.EnqueueResult
+}
+
+// remainder returns the tasks that their queue had no room for. Their request ID depends only on the recorded response, so every retry
+// derives the same request, and no task is enqueued twice. Every server version must derive it in the same way.
+func (p replayedPart) remainder() (rest replayedPart) {
+	recorded := []byte(p.id)
+	for i, r := range p.reply {
+		switch r.GetError().GetReason() {
+		case "queue_full", "quota_exceeded", "draining":
+			rest.tasks, rest.reply = append(rest.tasks, p.tasks[i]), append(rest.reply, r)
+		case "":
+			recorded = append(recorded, r.GetTaskId()...)
+		}
+	}
+	rest.id = fmt.Sprintf("%x", sha256.Sum256(recorded))
+	return rest
+}
+
+// enqueueRemainder enqueues the remainder of a part and updates its results. It first replays the remainders of earlier retries.
+func (s *taskService) enqueueRemainder(ctx context.Context, p replayedPart) error {
+	for p = p.remainder(); len(p.tasks) > 0; p = p.remainder() {
+		reply, replayed, err := s.enqueueParts(ctx, &pb.EnqueueRequest{Tasks: p.tasks, RequestId: p.id})
+		if _, overQuota := errors.AsType[*task.QuotaError](err); overQuota || errors.Is(err, raftfsm.ErrNoMemory) {
+			return nil // the recorded refusals stand, because an error would hide the tasks that were accepted
+		}
+		if err != nil {
+			return err
+		}
+		for i, r := range reply {
+			p.reply[i].TaskId, p.reply[i].Existing, p.reply[i].Error = r.GetTaskId(), r.GetExisting(), r.GetError()
+		}
+		if len(replayed) == 0 {
+			break
+		}
+	}
+	return nil
 }
 
 // checkIdempotencyFields validates the request ID or producer sequence. A request with neither is applied again if it is sent again.
