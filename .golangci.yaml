@@ -37,7 +37,7 @@ linters:
             - {pkg: crypto/rand, desc: "randomness travels in the command"}
         sdk:
           # Users of the SDK shouldn't have to link the server.
-          files: ["**/client/**/*.go", "**/worker/**/*.go", "!**/worker/workertest/*.go"] # workertest runs on the state machine
+          files: ["**/client/**/*.go", "**/worker/**/*.go", "!**/worker/workertest/*.go", "!**/client/clienttest/*.go"] # doubles use the server's code
           deny:
             - {pkg: github.com/rowlock/rowlock/raftfsm, desc: the SDK talks to servers by the API only}
             - {pkg: github.com/rowlock/rowlock/store, desc: the SDK talks to servers by the API only}

@@ -21,15 +21,8 @@ type batchService struct {
 }
 
 func (s *batchService) CreateBatch(ctx context.Context, req *pb.CreateBatchRequest) (*pb.CreateBatchResponse, error) {
-	if err := message.CheckLength("", "name", req.GetName(), message.MaxName); err != nil {
-		return nil, err
-	}
-	idle, err := idleTimeout(req.GetIdleTimeoutSeconds())
+	cmd, err := s.limits.NewBatch(req)
 	if err != nil {
-		return nil, err
-	}
-	cmd := &task.CreateBatch{Name: req.GetName(), IdleTimeout: idle}
-	if cmd.Callbacks, err = newCallbacks(s.limits, req); err != nil {
 		return nil, err
 	}
 	if featureLevel(s.node) >= task.LevelBatchOwner {
@@ -42,73 +35,6 @@ func (s *batchService) CreateBatch(ctx context.Context, req *pb.CreateBatchReque
 	b, err := s.read(ctx, item.ID, false)
 	return &pb.CreateBatchResponse{Batch: b}, err
 }
-
-// newCallbacks checks and converts the callbacks of a batch.
-func newCallbacks(limits message.Limits, req interface {
-	GetOnSuccess() *pb.NewTask
-	GetOnDeath() *pb.NewTask
-	GetOnComplete() *pb.NewTask
-}) (out [3]*task.NewTask, err error) {
-	size := 0
-	for k, c := range []struct {
-		field string
-		from  *pb.NewTask
-	}{
-		task.CallbackSuccess:  {"on_success", req.GetOnSuccess()},
-		task.CallbackDeath:    {"on_death", req.GetOnDeath()},
-		task.CallbackComplete: {"on_complete", req.GetOnComplete()},
-	} {
-		if c.from == nil {
-			continue
-		}
-		t := &task.NewTask{}
-		if err := newCallback(limits, t, c.from); err != nil {
-			return out, fault.Invalid("%s.%v", c.field, err)
-		}
-		out[k] = t
-		size += message.SizeOf(t)
-	}
-	if size > maxCallbackSize {
-		return out, fault.Invalid(
-			"on_success, on_death and on_complete take %d bytes, but may take at most %d together: use smaller payloads", size, maxCallbackSize)
-	}
-	return out, nil
-}
-
-// newCallback checks and converts the template of a callback.
-func newCallback(limits message.Limits, out *task.NewTask, t *pb.NewTask) error {
-	limits.PayloadBytes = min(limits.PayloadBytes, maxCallbackPayload)
-	switch {
-	case t.GetBatchId() != "":
-		return fault.Invalid("batch_id is not allowed: a callback cannot belong to a batch")
-	case len(t.GetDependsOn()) > 0:
-		return fault.Invalid("depends_on is not allowed: a callback depends only on its batch")
-	case len(t.GetDependencies()) > 0:
-		return fault.Invalid("dependencies is not allowed: a callback depends only on its batch")
-	case t.GetOnParentFailure() != pb.ParentFailure_parent_failure_default:
-		return fault.Invalid("on_parent_failure is not allowed: a callback depends only on its batch")
-	}
-	return limits.NewTask(out, t)
-}
-
-// idleTimeout validates a batch's idle timeout. Zero selects the state machine's default.
-func idleTimeout(given float64) (task.Duration, error) {
-	idle, err := message.Microseconds("", "idle_timeout_seconds", given)
-	if err != nil {
-		return 0, err
-	}
-	if least := task.Duration(1e6); idle != 0 && (idle < least || idle > task.MaxBatchIdle) {
-		return 0, fault.Invalid("idle_timeout_seconds must be 1 to %.0f (366 days), or omitted for 7 days, but is %v",
-			message.Seconds(task.MaxBatchIdle), given)
-	}
-	return idle, nil
-}
-
-const (
-	maxCallbackPayload = 16 << 10
-	// maxCallbackSize limits the total size of a batch's callbacks, as measured by SizeOf. It leaves space for their framing.
-	maxCallbackSize = task.MaxBatchCallbackBytes - 4<<10
-)
 
 func (s *batchService) GetBatch(ctx context.Context, req *pb.GetBatchRequest) (*pb.GetBatchResponse, error) {
 	id, err := message.BatchID("id", req.GetId())

@@ -150,10 +150,10 @@ func TestInvalidBatchRequestsAreRejected(t *testing.T) {
 		for i := range message.MaxLabels {
 			labels[fmt.Sprint(i)] = strings.Repeat("x", message.MaxLabelValue)
 		}
-		return &pb.NewTask{Queue: "ops", Payload: make([]byte, maxCallbackPayload), Labels: labels}
+		return &pb.NewTask{Queue: "ops", Payload: make([]byte, message.MaxCallbackPayload), Labels: labels}
 	}
 	inBatch, depends, large := ops(), ops(), ops()
-	inBatch.BatchId, depends.DependsOn, large.Payload = missingID, []string{missingID}, make([]byte, maxCallbackPayload+1)
+	inBatch.BatchId, depends.DependsOn, large.Payload = missingID, []string{missingID}, make([]byte, message.MaxCallbackPayload+1)
 	for want, req := range map[string]*pb.CreateBatchRequest{
 		"on_success.queue is required: the queue's name":   {OnSuccess: &pb.NewTask{Kind: "x"}},
 		"on_death.queue \"-\" is not a valid queue name":   {OnDeath: &pb.NewTask{Queue: "-"}},

@@ -36,7 +36,7 @@ func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest)
 	if b == nil {
 		g.Tasks, err = s.limits.NewGraph(in)
 	} else if g.Tasks, err = s.limits.NewMembers(in); err == nil {
-		g.Callbacks, err = newCallbacks(s.limits, b)
+		g.Callbacks, err = s.limits.Callbacks(b)
 	}
 	if err != nil {
 		return fault.Invalid("%s%v", holder, err)
@@ -57,7 +57,7 @@ func (s *scheduleService) group(c *task.PutSchedule, req *pb.PutScheduleRequest)
 			return fault.Invalid("%s%s.run_at is not allowed in a schedule: use delay_seconds, which counts from when the task is enqueued",
 				holder, task.CallbackKind(k))
 		}
-		if err := checkExpanded(holder+task.CallbackKind(k).String()+".", c.Name, t, maxCallbackPayload); err != nil {
+		if err := checkExpanded(holder+task.CallbackKind(k).String()+".", c.Name, t, message.MaxCallbackPayload); err != nil {
 			return err
 		}
 	}

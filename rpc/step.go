@@ -27,7 +27,7 @@ type stepService struct {
 
 // SignalTask sends a signal to a task.
 func (s *stepService) SignalTask(ctx context.Context, req *pb.SignalTaskRequest) (*pb.SignalTaskResponse, error) {
-	c, err := s.newSignal(req)
+	c, err := s.limits.Signal(req)
 	if err != nil {
 		return nil, err
 	}
@@ -69,37 +69,6 @@ func startRefusal(c *task.Signal, code task.Code) error {
 		return &fault.Batch{ID: c.Start.Batch, Code: code}
 	}
 	return code
-}
-
-func (s *stepService) newSignal(req *pb.SignalTaskRequest) (c *task.Signal, err error) {
-	c = &task.Signal{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey(), Name: req.GetName(), MessageID: req.GetMessageId()}
-	if err := message.CheckEntryName(c.Name); err != nil {
-		return nil, err
-	}
-	if err := message.CheckLength("", "message_id", c.MessageID, task.MaxEntryName); err != nil {
-		return nil, err
-	}
-	if c.Payload, err = s.limits.Payload(req.GetPayload(), req.GetPayloadJson()); err != nil {
-		return nil, err
-	}
-	switch byKey := c.Queue != "" || c.UniqueKey != ""; {
-	case byKey == (req.GetTaskId() != ""), byKey && (c.Queue == "" || c.UniqueKey == ""):
-		return nil, fault.Invalid("either task_id, or queue and unique_key, are required")
-	case byKey:
-		if err := message.CheckQueue("", "queue", c.Queue); err != nil {
-			return nil, err
-		}
-		if err = message.CheckLength("", "unique_key", c.UniqueKey, message.MaxUniqueKey); err == nil && req.GetStart() != nil {
-			c.Start, err = s.limits.Start(req)
-		}
-		return c, err
-	case req.GetStart() != nil:
-		return nil, fault.Invalid("start requires queue and unique_key instead of task_id")
-	}
-	if c.ID, err = message.TaskID("task_id", req.GetTaskId()); err == nil && c.ID == 0 {
-		err = fault.Invalid("task_id is not a valid task ID: IDs start at 1")
-	}
-	return c, err
 }
 
 // proposeOne proposes a command whose result has one item.

@@ -23,22 +23,11 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
 		return nil, err
 	}
-	if err := message.CheckLength("", "name", req.GetName(), message.MaxName); err != nil {
-		return nil, err
-	}
-	tasks, err := s.limits.NewGraph(req.GetTasks())
+	cmd, err := s.limits.NewWorkflow(req, func() uint32 { return featureLevel(s.node) })
 	if err != nil {
 		return nil, err
 	}
-	if err := s.setAddedBy(tasks, req.GetTasks()); err != nil {
-		return nil, err
-	}
-	cmd := &task.EnqueueGraph{Name: req.GetName(), Tasks: tasks}
-	if n := len(task.AppendCommand(nil, cmd)); n > message.MaxGraphBytes {
-		return nil, fault.Invalid(
-			"tasks takes %d bytes with its labels and dependencies, but a graph may take at most %d: shrink or split it",
-			n, message.MaxGraphBytes)
-	}
+	tasks := cmd.Tasks
 	res, err := s.proposeGraph(ctx, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, node.OnceMore(err, req.GetRequestId() != "")
@@ -51,26 +40,6 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 		out.TaskIds[tasks[i].Ref] = res.Items[i].ID.String()
 	}
 	return out, nil
-}
-
-// setAddedBy is message.SetAddedBy for the tasks of a graph, which NewGraph has reordered.
-func (s *workflowService) setAddedBy(tasks []task.NewTask, in []*pb.NewTask) error {
-	byRef := map[string]*pb.NewTask{}
-	for _, t := range in {
-		if t.GetAddedBy() != nil {
-			byRef[t.GetRef()] = t
-		}
-	}
-	for i := range tasks {
-		t := byRef[tasks[i].Ref]
-		if t == nil {
-			continue
-		}
-		if err := message.SetAddedBy(tasks[i:i+1], []*pb.NewTask{t}, func() uint32 { return featureLevel(s.node) }); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // proposeGraph proposes a graph. If an outside parent is no longer live, it adds the parent's outcome from the history and proposes the

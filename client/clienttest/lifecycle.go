@@ -32,9 +32,6 @@ func (s *store) holder(t *rowlockv1.NewTask) *storedTask {
 
 // admit returns the reason to refuse t, or else the holder of its unique key if that task keeps the key.
 func (s *store) admit(t *rowlockv1.NewTask) (holder *storedTask, refusal *rowlockv1.EnqueueResult) {
-	if text := invalid(t); text != "" {
-		return nil, refuse(codes.InvalidArgument, "invalid", text)
-	}
 	if b := s.batches[t.GetBatchId()]; t.GetBatchId() != "" {
 		if b == nil {
 			return nil, refuse(codes.NotFound, "no_such_batch", "no batch "+t.GetBatchId())

@@ -20,8 +20,8 @@ type TB interface {
 }
 
 // Memory is an in-memory server that records enqueued tasks, graphs, batches and signals for a test to inspect. It does not run them. It
-// honors unique keys, delays, times to live, dependencies and request IDs, but not cluster limits or queue settings. Other requests and
-// fields return an error that names them; use Start to test them against a real server.
+// validates them as the servers do, and honors unique keys, delays, times to live, dependencies and request IDs, but not quotas or queue
+// settings. Other requests and fields return an error that names them; use Start to test them against a real server.
 type Memory struct {
 	tb       TB
 	listener *bufconn.Listener

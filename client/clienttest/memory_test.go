@@ -146,3 +146,20 @@ func TestMemoryBehavesLikeAServer(t *testing.T) {
 		t.Errorf("a queue: %v", err)
 	}
 }
+
+func TestMemoryValidatesLikeAServer(t *testing.T) {
+	c, ctx, mail := clienttest.NewMemory(t).Client(), t.Context(), SendEmail{}
+	errorOf := func(_ any, err error) error { return err }
+	for name, err := range map[string]error{
+		"queue":      errorOf(c.Enqueue(ctx, mail, client.Queue("mail:high"))),
+		"payload":    errorOf(c.Enqueue(ctx, client.Raw("k", make([]byte, 2<<20)))),
+		"request ID": errorOf(c.Enqueue(client.WithRequestID(ctx, strings.Repeat("x", 65)), mail)),
+		"graph":      errorOf(c.Workflows().Enqueue(ctx, client.NewGraph("g").Add("a b", mail))),
+		"callback":   errorOf(c.Batches().Create(ctx, client.NewBatch{OnDeath: &client.NewTask{Args: client.Raw("k", make([]byte, 17<<10))}})),
+		"signal":     errorOf(c.SignalByKey(ctx, "q", "k", "", nil)),
+	} {
+		if !errors.Is(err, client.ErrInvalid) {
+			t.Errorf("an invalid %s: got %v, want ErrInvalid", name, err)
+		}
+	}
+}

@@ -12,7 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // accepted lists the requests that a Memory supports, the messages inside them, and their fields. Anything else is refused, so that a new
@@ -35,7 +38,7 @@ var accepted = map[protoreflect.Name]string{
 	"Dependency": "task_id ref when",
 }
 
-// screen refuses the requests and fields that are not accepted.
+// screen refuses the requests and fields that are not accepted or not valid.
 func screen(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	m, ok := req.(proto.Message)
 	if !ok || accepted[m.ProtoReflect().Descriptor().Name()] == "" {
@@ -43,6 +46,9 @@ func screen(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler gr
 	}
 	if name := refusedField(m.ProtoReflect()); name != "" {
 		return nil, unimplemented(fmt.Sprintf("the field %s of %s", name, info.FullMethod))
+	}
+	if err := validate(req); err != nil {
+		return nil, fault.Status(err).Err()
 	}
 	return handler(ctx, req)
 }
@@ -76,29 +82,23 @@ func unimplemented(what string) error {
 		"use a server from clienttest.Start", what))
 }
 
-// invalid returns why the servers would refuse a task's combination of options, or "".
-func invalid(t *rowlockv1.NewTask) string {
-	debounced, delay, limit := t.GetUniqueMode() == rowlockv1.UniqueMode_debounce, t.GetDelaySeconds(), t.GetDebounceMaxSeconds()
-	for _, rule := range []struct {
-		broken  bool
-		message string
-	}{
-		{t.GetPriority() > 9, fmt.Sprintf("priority must be 0 to 9, not %d", t.GetPriority())},
-		{delay != 0 && t.GetRunAt() != nil, "delay_seconds and run_at are mutually exclusive"},
-		{debounced && delay == 0, "delay_seconds is required with unique_mode debounce"},
-		{debounced && t.GetUniqueWindowSeconds() != 0, "unique_window_seconds cannot be combined with unique_mode debounce"},
-		{limit != 0 && !debounced, "debounce_max_seconds requires unique_mode debounce"},
-		{limit != 0 && limit < delay, "debounce_max_seconds must not be below delay_seconds"},
-		{
-			t.GetUniqueKey() == "" && (t.GetUniqueMode() != rowlockv1.UniqueMode_unique_default || t.GetUniqueWindowSeconds() != 0),
-			"unique_key is required with unique_mode or unique_window_seconds",
-		},
-		{t.GetOrdered() && t.GetSingletonKey() == "", "singleton_key is required with ordered"},
-		{t.GetOrdered() && t.GetStickyKey() != "", "ordered cannot be combined with sticky_key"},
-	} {
-		if rule.broken {
-			return rule.message
+// validate checks a request with the servers' code and their default limits.
+func validate(req any) (err error) {
+	if r, ok := req.(interface{ GetRequestId() string }); ok {
+		if err := message.CheckRequestID(r.GetRequestId()); err != nil {
+			return err
 		}
 	}
-	return ""
+	limits, level := message.Limits{}.WithDefaults(), func() uint32 { return task.SupportedLevel }
+	switch r := req.(type) {
+	case *rowlockv1.EnqueueRequest:
+		_, err = limits.NewTasks(r.GetTasks())
+	case *rowlockv1.EnqueueGraphRequest:
+		_, err = limits.NewWorkflow(r, level)
+	case *rowlockv1.CreateBatchRequest:
+		_, err = limits.NewBatch(r)
+	case *rowlockv1.SignalTaskRequest:
+		_, err = limits.Signal(r)
+	}
+	return err
 }

@@ -29,7 +29,8 @@ type Server struct {
 	drained chan struct{} // closed when the log has been read to the end
 }
 
-// Start runs binary, which may be a name in PATH, and waits until it is ready. args are passed to 'rowlock dev'.
+// Start runs binary, which may be a name in PATH, and waits until it is ready. args are passed to 'rowlock dev'. Except on Windows, the
+// server also stops when this process ends, even after a panic or a kill.
 func Start(binary string, args ...string) (*Server, error) {
 	args = append([]string{
 		"dev", "--api-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0", "--log-format", "json",
@@ -47,7 +48,12 @@ func Start(binary string, args ...string) (*Server, error) {
 		return nil, fmt.Errorf("clienttest: %w", err)
 	}
 	ready := make(chan error, 1)
-	go s.read(reader, ready)
+	release := stopOnExit(s.process.Process.Pid)
+	go func() {
+		defer close(s.drained)
+		defer release()
+		s.read(reader, ready)
+	}()
 	timer := time.NewTimer(startTime)
 	defer timer.Stop()
 	select {
@@ -61,9 +67,21 @@ func Start(binary string, args ...string) (*Server, error) {
 	return s, nil
 }
 
+// stopOnExit terminates another process when this one ends, unless release is called first. A panic or a test timeout runs no cleanup, so
+// a shell waits for the end of a pipe that only this process holds.
+func stopOnExit(pid int) (release func()) {
+	watchdog := exec.Command("/bin/sh", "-c", fmt.Sprintf("read -r line; kill %d", pid))
+	if _, err := watchdog.StdinPipe(); err != nil || watchdog.Start() != nil {
+		return func() {} // the system has no shell
+	}
+	return func() {
+		_ = watchdog.Process.Kill()
+		_ = watchdog.Wait() // reports the kill
+	}
+}
+
 // read waits for the log line that reports readiness. It then discards the rest of the log, because a full pipe would block the server.
 func (s *Server) read(log io.ReadCloser, ready chan<- error) {
-	defer close(s.drained)
 	defer log.Close()
 	var tail bytes.Buffer
 	lines := bufio.NewScanner(log)

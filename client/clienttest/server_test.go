@@ -1,8 +1,13 @@
 package clienttest_test
 
 import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/client/clienttest"
 )
@@ -22,5 +27,28 @@ func TestStopUnusedSharedServer(t *testing.T) {
 	var s clienttest.Shared
 	if err := s.Stop(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestServerStopsAfterAPanic(t *testing.T) {
+	if os.Getenv("CLIENTTEST_PANIC") != "" {
+		_, err := new(clienttest.Shared).Addr()
+		panic(fmt.Sprint("started: ", err == nil))
+	}
+	dir := t.TempDir()
+	test := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	test.Env = append(os.Environ(), "CLIENTTEST_PANIC=1", "TMPDIR="+dir)
+	if out, _ := test.CombinedOutput(); !strings.Contains(string(out), "started: true") {
+		t.Fatalf("the server did not start: %s", out)
+	}
+	// The server removes its data directory when it stops.
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		left, _ := filepath.Glob(filepath.Join(dir, "rowlock-dev-*"))
+		if len(left) == 0 {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("the server still uses %s", left)
+		}
 	}
 }

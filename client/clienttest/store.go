@@ -213,18 +213,13 @@ func (w workflowService) EnqueueGraph(_ context.Context, req *rowlockv1.EnqueueG
 
 // admitGraph returns an error unless all tasks can be created. The caller holds mu.
 func (s *store) admitGraph(tasks []*rowlockv1.NewTask) error {
-	keys := map[[2]string]bool{}
 	for _, t := range tasks {
-		key := [2]string{t.GetQueue(), t.GetUniqueKey()}
 		switch holder, refusal := s.admit(t); {
 		case refusal != nil:
 			return errorOf(refusal)
-		case t.GetUniqueMode() == rowlockv1.UniqueMode_debounce, keys[key]:
-			return withReason(codes.InvalidArgument, "invalid", "the tasks of a workflow cannot share a unique key or debounce", "")
 		case holder != nil:
 			return errorOf(holder.taken())
 		}
-		keys[key] = t.GetUniqueKey() != ""
 	}
 	return nil
 }

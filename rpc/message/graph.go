@@ -21,6 +21,47 @@ const refRule = "1 to 128 letters, digits, dots, underscores and hyphens, starti
 // inGraph prefixes an error with the ref of the task that caused it.
 func inGraph(ref string, err error) error { return fault.Invalid("task %q: %v", ref, err) }
 
+// NewWorkflow validates and converts a request to enqueue a graph. level returns the cluster's feature level.
+func (l Limits) NewWorkflow(req *pb.EnqueueGraphRequest, level func() uint32) (*task.EnqueueGraph, error) {
+	if err := CheckLength("", "name", req.GetName(), MaxName); err != nil {
+		return nil, err
+	}
+	tasks, err := l.NewGraph(req.GetTasks())
+	if err != nil {
+		return nil, err
+	}
+	if err := setAddedByRef(tasks, req.GetTasks(), level); err != nil {
+		return nil, err
+	}
+	cmd := &task.EnqueueGraph{Name: req.GetName(), Tasks: tasks}
+	if n := len(task.AppendCommand(nil, cmd)); n > MaxGraphBytes {
+		return nil, fault.Invalid(
+			"tasks takes %d bytes with its labels and dependencies, but a graph may take at most %d: shrink or split it",
+			n, MaxGraphBytes)
+	}
+	return cmd, nil
+}
+
+// setAddedByRef is SetAddedBy for the tasks of a graph, which NewGraph has reordered.
+func setAddedByRef(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) error {
+	byRef := map[string]*pb.NewTask{}
+	for _, t := range in {
+		if t.GetAddedBy() != nil {
+			byRef[t.GetRef()] = t
+		}
+	}
+	for i := range tasks {
+		t := byRef[tasks[i].Ref]
+		if t == nil {
+			continue
+		}
+		if err := SetAddedBy(tasks[i:i+1], []*pb.NewTask{t}, level); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // NewGraph validates and converts the tasks of a graph, and sorts parents before their children. Otherwise it keeps the order of the
 // request.
 func (l Limits) NewGraph(in []*pb.NewTask) ([]task.NewTask, error) {

@@ -260,3 +260,35 @@ func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) (er
 	}
 	return nil
 }
+
+// Signal validates and converts a signal or message.
+func (l Limits) Signal(req *pb.SignalTaskRequest) (c *task.Signal, err error) {
+	c = &task.Signal{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey(), Name: req.GetName(), MessageID: req.GetMessageId()}
+	if err := CheckEntryName(c.Name); err != nil {
+		return nil, err
+	}
+	if err := CheckLength("", "message_id", c.MessageID, task.MaxEntryName); err != nil {
+		return nil, err
+	}
+	if c.Payload, err = l.Payload(req.GetPayload(), req.GetPayloadJson()); err != nil {
+		return nil, err
+	}
+	switch byKey := c.Queue != "" || c.UniqueKey != ""; {
+	case byKey == (req.GetTaskId() != ""), byKey && (c.Queue == "" || c.UniqueKey == ""):
+		return nil, fault.Invalid("either task_id, or queue and unique_key, are required")
+	case byKey:
+		if err := CheckQueue("", "queue", c.Queue); err != nil {
+			return nil, err
+		}
+		if err = CheckLength("", "unique_key", c.UniqueKey, MaxUniqueKey); err == nil && req.GetStart() != nil {
+			c.Start, err = l.Start(req)
+		}
+		return c, err
+	case req.GetStart() != nil:
+		return nil, fault.Invalid("start requires queue and unique_key instead of task_id")
+	}
+	if c.ID, err = TaskID("task_id", req.GetTaskId()); err == nil && c.ID == 0 {
+		err = fault.Invalid("task_id is not a valid task ID: IDs start at 1")
+	}
+	return c, err
+}

@@ -37,6 +37,9 @@ var allowedImports = map[string][]string{
 // testTools are the packages that the test files of any package may import. They import no other package of the project.
 var testTools = []string{"test/faultproxy", "test/process"}
 
+// validation lists the packages with which clienttest checks requests as the servers do. Only tests link it.
+var validation = []string{"rpc/message", "rpc/fault", "task"}
+
 // impure matches the standard packages that the state machine must not import.
 var impure = regexp.MustCompile(`^(os|os/.*|net|net/.*|math/rand|math/rand/.*|crypto/rand|log|log/.*|sync|sync/.*|context|io/ioutil|runtime|syscall|time/tzdata)$`)
 
@@ -90,6 +93,9 @@ func Imports(packages []Package) []string {
 			if rel == "worker/workertest" && target == "task" { // tests of handlers run on the servers' state machine, which is pure
 				continue
 			}
+			if rel == "client/clienttest" && slices.Contains(validation, target) {
+				continue
+			}
 			to := component(target)
 			if to == from || slices.Contains(allowed, to) || slices.Contains(allowed, everything) && to != "test" {
 				continue
@@ -106,7 +112,7 @@ func Links(packages []Package) []string {
 	for i := range packages {
 		p := &packages[i]
 		rel, _ := p.rel(p.ImportPath)
-		if from := component(rel); from != "client" && from != "worker" && from != "rowlockv1" {
+		if from := component(rel); from != "client" && from != "worker" && from != "rowlockv1" || rel == "client/clienttest" {
 			continue
 		}
 		for _, path := range p.Deps {
