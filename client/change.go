@@ -160,6 +160,9 @@ type Schedule struct {
 
 // Reschedule changes when a waiting task runs.
 func (c *Client) Reschedule(ctx context.Context, id string, s Schedule) error {
+	if s.Delay < 0 {
+		s.Delay = time.Nanosecond // zero could keep the run time
+	}
 	req := &rowlockv1.RescheduleTaskRequest{Id: id, DelaySeconds: s.Delay.Seconds(), RequestId: requestID(ctx)}
 	if !s.RunAt.IsZero() {
 		req.RunAt = timestamppb.New(s.RunAt)

@@ -49,7 +49,7 @@ func New(config Config) (*Client, error) {
 		pool:    p,
 		tasks:   rowlockv1.NewTaskServiceClient(own),
 		workers: rowlockv1.NewWorkerServiceClient(own),
-		queues:  rowlockv1.NewQueueServiceClient(p),
+		queues:  rowlockv1.NewQueueServiceClient(own),
 		batches: rowlockv1.NewBatchServiceClient(full),
 		cluster: rowlockv1.NewClusterServiceClient(p),
 

@@ -25,12 +25,12 @@ type codecConn struct {
 	decodes bool
 }
 
-// withCodec returns the pool wrapped in the configured codec.
+// withCodec returns the pool wrapped in the configured codec. Calls are compared before the codec, whose output may be random.
 func (p *pool) withCodec(decodes bool) grpc.ClientConnInterface {
 	if empty, ok := p.config.Codec.(*keyring.Keyring); ok && empty.IsEmpty() {
-		return p
+		return namedConn{p, p}
 	}
-	return &codecConn{ClientConnInterface: p, codec: p.config.Codec, decodes: decodes}
+	return namedConn{&codecConn{ClientConnInterface: p, codec: p.config.Codec, decodes: decodes}, p}
 }
 
 // Invoke makes a unary call. It implements grpc.ClientConnInterface.

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 
@@ -38,26 +39,33 @@ func encodeOne(ctx context.Context, codec Codec, args Args, options []Option) (e
 	return e, err
 }
 
-// encodeAll builds and encodes the tasks of one call.
-func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) ([]encoded, error) {
-	list := make([]encoded, len(tasks))
+// encodeAll builds and encodes the tasks of one call. It also returns their digest if the call has a request ID.
+func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) (_ []encoded, digest callDigest, _ error) {
+	list, named, size := make([]encoded, len(tasks)), givenID(ctx) != "", arena
+	if len(tasks) == 1 {
+		size = 0
+	}
 	var buf []byte
 	var built rowlockv1.NewTask
 	for i := range tasks {
 		built.Reset()
 		err := buildInto(&built, tasks[i].Args, tasks[i].Options)
+		if named {
+			next := digestOf(&rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{proto.CloneOf(&built)}})
+			digest = sha256.Sum256(append(digest[:], next[:]...))
+		}
 		if err == nil {
 			setAddedBy(ctx, &built)
 			err = encodePayload(ctx, codec, &built)
 		}
 		if err == nil {
-			buf, list[i], err = encode(buf, arena, &built)
+			buf, list[i], err = encode(buf, size, &built)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("task %d: %w", i, err)
+			return nil, digest, fmt.Errorf("task %d: %w", i, err)
 		}
 	}
-	return list, nil
+	return list, digest, nil
 }
 
 // arena is the size of the buffers that the tasks of one call share.

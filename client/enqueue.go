@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -57,7 +58,7 @@ type NewTask struct {
 // Concurrent calls are batched into shared requests. If ctx is done before the task is sent, the error matches the context's error, and
 // also ErrUnavailable if no server was reachable. If ctx is done while the request is in flight, the error also matches ErrUnknownOutcome.
 func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Receipt, error) {
-	if len(c.config.Middleware) > 0 {
+	if len(c.config.Middleware) > 0 || givenID(ctx) != "" {
 		return c.enqueueOne(ctx, NewTask{Args: args, Options: options})
 	}
 	if err := ctx.Err(); err != nil {
@@ -67,12 +68,7 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 	if err != nil {
 		return Receipt{Err: err}, err
 	}
-	var at place
-	if givenID(ctx) != "" {
-		err = c.producer.addNamed(ctx, []encoded{t}, func(p place) { at = p })
-	} else {
-		at, err = c.producer.one(t)
-	}
+	at, err := c.producer.one(t)
 	if err != nil {
 		return Receipt{Err: err}, err
 	}
@@ -82,7 +78,7 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 
 // EnqueueMany enqueues any number of tasks, using as many requests as necessary. It is not atomic: it returns one Receipt per task, in
 // order, and a PartialError if any of them has an error. If a task cannot be sent, for example because its arguments cannot be encoded, no
-// task is sent.
+// task is sent. If the call is repeated with its request ID, it enqueues the tasks that a full or draining queue has refused.
 func (c *Client) EnqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
 	if len(c.config.Middleware) > 0 {
 		tasks = cloneTasks(tasks)
@@ -91,20 +87,32 @@ func (c *Client) EnqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, e
 }
 
 // enqueueMany implements EnqueueMany, inside the middleware.
-func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) ([]Receipt, error) {
+func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) (receipts []Receipt, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	list, err := encodeAll(ctx, c.config.Codec, tasks)
+	list, digest, err := encodeAll(ctx, c.config.Codec, tasks)
 	if err != nil {
 		return nil, err
 	}
+	if givenID(ctx) == "" || len(list) == 0 {
+		return c.enqueueEncoded(ctx, list)
+	}
+	err = c.pool.callNamed(ctx, digest, func() (_ bool, err error) {
+		receipts, err = c.enqueueEncoded(ctx, list)
+		return slices.ContainsFunc(receipts, func(r Receipt) bool { return r.Err == nil }), err
+	})
+	return receipts, err
+}
+
+// enqueueEncoded sends tasks and waits for their receipts.
+func (c *Client) enqueueEncoded(ctx context.Context, tasks []encoded) (_ []Receipt, err error) {
 	places := make([]place, 0, len(tasks))
 	placed := func(at place) { places = append(places, at) }
 	if givenID(ctx) != "" {
-		err = c.producer.addNamed(ctx, list, placed)
+		err = c.producer.addNamed(ctx, tasks, placed)
 	} else {
-		err = c.producer.add(list, placed)
+		err = c.producer.add(tasks, placed)
 	}
 	if err != nil {
 		return nil, err

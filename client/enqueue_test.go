@@ -396,3 +396,15 @@ func TestConflictNamesExistingTask(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestNegativeDelayIsNoDelay(t *testing.T) {
+	c := connect()
+	defer c.Close()
+	r, err := c.Enqueue(t.Context(), SendEmail{}, client.Queue("overdue"), client.Delay(-time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Reschedule(t.Context(), r.ID, client.Schedule{Delay: -time.Hour}); err != nil {
+		t.Error(err)
+	}
+}

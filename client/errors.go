@@ -19,7 +19,7 @@ var (
 	ErrInvalid = errors.New("invalid argument")
 	// ErrNotFound means that the task, queue or other resource does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrConflict means that a unique key is in use. [Error].ExistingID is the task that holds it.
+	// ErrConflict means that a unique key or request ID is in use. [Error].ExistingID is the task that holds the key.
 	ErrConflict = errors.New("already exists")
 	// ErrState means that the state of the task or queue does not allow the change.
 	ErrState = errors.New("refused in this state")

@@ -5,10 +5,16 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // maxRequestID is the maximum length of a request ID, in bytes.
@@ -22,15 +28,94 @@ type requestIDKey struct{}
 //
 // IDs are scoped to the name of the client's token: they survive its rotation, and do not collide with the IDs of other names.
 //
-// Use the context for one call only. A different call with the same context is not applied.
+// Use the context for one call only. Once a call has succeeded, even in part, a different call with the context returns ErrConflict. The
+// labels and trace contexts of tasks are not compared. Neither are calls with separate contexts: if they share an ID, the later call gets
+// the response of the earlier one.
 func WithRequestID(ctx context.Context, id string) context.Context {
-	return context.WithValue(ctx, requestIDKey{}, id)
+	return context.WithValue(ctx, requestIDKey{}, &namedCall{id: id, turn: make(chan struct{}, 1), applied: map[*pool]callDigest{}})
 }
 
 // givenID returns the caller's request ID, or an empty string.
 func givenID(ctx context.Context) string {
-	id, _ := ctx.Value(requestIDKey{}).(string)
-	return id
+	if n, ok := ctx.Value(requestIDKey{}).(*namedCall); ok {
+		return n.id
+	}
+	return ""
+}
+
+// namedCall is a context's request ID and the call that has used it.
+type namedCall struct {
+	id      string
+	turn    chan struct{}        // held during a call; guards applied
+	applied map[*pool]callDigest // by client, because the servers or tokens of two clients may differ
+}
+
+type callDigest [sha256.Size]byte
+
+// digestOf identifies a request, apart from the fields that middleware sets anew in each call. It clears those fields.
+func digestOf(req proto.Message) callDigest {
+	var tasks []*rowlockv1.NewTask
+	switch r := req.(type) {
+	case interface{ GetTasks() []*rowlockv1.NewTask }:
+		tasks = r.GetTasks()
+	case *rowlockv1.SignalTaskRequest:
+		tasks = append(tasks, r.GetStart())
+	}
+	for _, t := range tasks {
+		if t != nil {
+			t.Labels, t.TraceContext = nil, ""
+		}
+	}
+	data, _ := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(proto.MessageName(req)), req) // sending reports the error
+	return sha256.Sum256(data)
+}
+
+// callNamed makes a call with the context's request ID, unless a different call has used the ID. The servers would replay the response of
+// that call, so this one would seem to succeed.
+func (p *pool) callNamed(ctx context.Context, digest callDigest, call func() (applied bool, err error)) error {
+	n := ctx.Value(requestIDKey{}).(*namedCall)
+	select {
+	case n.turn <- struct{}{}:
+		defer func() { <-n.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if first, used := n.applied[p]; used && first != digest {
+		return &Error{Code: codes.AlreadyExists, Reason: "request_id_used", Message: fmt.Sprintf(
+			"the context's request ID %q was used for a different call: give each call its own WithRequestID", n.id)}
+	}
+	applied, err := call()
+	if applied {
+		n.applied[p] = digest
+	}
+	return err
+}
+
+// namedConn applies callNamed to the requests that carry their context's request ID.
+type namedConn struct {
+	grpc.ClientConnInterface
+	pool *pool
+}
+
+// Invoke implements grpc.ClientConnInterface.
+func (c namedConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	req, named := args.(interface {
+		proto.Message
+		GetRequestId() string
+	})
+	preview, ok := args.(interface{ GetDryRun() bool })
+	if id := givenID(ctx); id == "" || !named || req.GetRequestId() != id || ok && preview.GetDryRun() {
+		return c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
+	}
+	return c.pool.callNamed(ctx, digestOf(proto.Clone(req)), func() (bool, error) {
+		err := c.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
+		if r, ok := reply.(interface {
+			GetResults() []*rowlockv1.TaskResult
+		}); ok {
+			return slices.ContainsFunc(r.GetResults(), func(t *rowlockv1.TaskResult) bool { return t.GetError() == nil }), err
+		}
+		return err == nil, err
+	})
 }
 
 // requestID returns the caller's request ID or a random one, so that the request can be retried.

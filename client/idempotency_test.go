@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net"
 	"slices"
@@ -230,5 +231,79 @@ func TestRetryForBoundsCalls(t *testing.T) {
 	}
 	if n := requests.Load(); n > 2*parts {
 		t.Errorf("got %d requests for %d parts, want at most 2 per part", n, parts)
+	}
+}
+
+// TestContextServesOneCall makes every pair of calls with one context. Only a repetition may succeed.
+func TestContextServesOneCall(t *testing.T) {
+	c := connect()
+	defer c.Close()
+	queue := client.Queue(rand.Text())
+	enqueue := func(args client.Args, options ...client.Option) func(context.Context) error {
+		return func(ctx context.Context) error {
+			_, err := c.Enqueue(ctx, args, append(options, queue, client.Label("span", rand.Text()))...)
+			return err
+		}
+	}
+	calls := []func(context.Context) error{
+		enqueue(SendEmail{"ada"}), enqueue(SendEmail{"bob"}), enqueue(SendEmail{"ada"}, client.Delay(time.Hour)),
+		func(ctx context.Context) error {
+			_, err := c.Workflows().Enqueue(ctx, client.NewGraph("g").Add("a", SendEmail{"ada"}, queue))
+			return err
+		},
+	}
+	for i, first := range calls {
+		for k, second := range calls {
+			ctx := client.WithRequestID(t.Context(), rand.Text())
+			if err := enqueue(SendEmail{}, client.Priority(10))(ctx); !errors.Is(err, client.ErrInvalid) { // it does not use up the ID
+				t.Fatalf("got %v, want ErrInvalid", err)
+			}
+			errs := make(chan error, 1)
+			go func() { errs <- first(ctx) }()
+			a, b := second(ctx), <-errs
+			if err := errors.Join(a, b); a != nil && b != nil || i == k && err != nil || i != k && !errors.Is(err, client.ErrConflict) {
+				t.Errorf("calls %d and %d: got %v and %v, want one ErrConflict if they differ", i, k, b, a)
+			}
+		}
+	}
+}
+
+// TestBulkRetryEnqueuesTheRestOnce uses tasks that are large enough for the server to split the request.
+func TestBulkRetryEnqueuesTheRestOnce(t *testing.T) {
+	c := connect()
+	defer c.Close()
+	const size = 50 << 10
+	for name, limit := range map[string]func(queue string, tasks uint64) error{
+		"queue": func(queue string, tasks uint64) error {
+			_, err := c.Queues().Set(t.Context(), queue, client.QueueSettings{MaxTasks: tasks})
+			return err
+		},
+		"quota": func(queue string, tasks uint64) error {
+			_, err := rowlockv1.NewQuotaServiceClient(c.Conn()).SetQuota(t.Context(),
+				&rowlockv1.SetQuotaRequest{Pattern: queue, Limits: &rowlockv1.QuotaLimits{PayloadBytes: tasks*size + size/2}})
+			return err
+		},
+	} {
+		queue := rand.Text()
+		tasks := slices.Repeat([]client.NewTask{{Args: client.Raw("k", make([]byte, size)), Options: []client.Option{client.Queue(queue)}}}, 12)
+		ids := map[string]bool{}
+		for _, room := range []uint64{2, 2, 3, 4, 7, 100, 100} {
+			if err := limit(queue, room); err != nil {
+				t.Fatal(err)
+			}
+			receipts, err := c.EnqueueMany(client.WithRequestID(t.Context(), queue), tasks)
+			if room < 12 && !errors.Is(err, client.ErrQueueFull) || room > 12 && err != nil {
+				t.Fatalf("a %s with room for %d of 12: got %v", name, room, err)
+			}
+			for _, r := range receipts {
+				ids[r.ID] = true
+			}
+		}
+		delete(ids, "")
+		if q, err := c.Queues().Get(t.Context(), queue); err != nil || q.Pending != 12 || len(ids) != 12 {
+			t.Errorf("%s: got %d IDs and %+v (%v), want 12 tasks", name, len(ids), q, err)
+		}
+		c.Queues().Purge(t.Context(), queue)
+		c.Quotas().Delete(t.Context(), queue)
 	}
 }

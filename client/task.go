@@ -1,7 +1,9 @@
 package client
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -165,12 +167,26 @@ func (t *TaskInfo) DecodeArgs(args any) error {
 	return json.Unmarshal(t.Payload, args)
 }
 
-// DecodeResult unmarshals the result into result.
+// droppedResult is what a TypeScript worker stores in place of a result that it cannot encode.
+const droppedResult = "[dropped: the result could not be encoded]"
+
+// DecodeResult unmarshals the JSON result into result. A *[]byte receives the stored bytes, unless they are a JSON string in base64, which
+// is how JSON encodes bytes. The field Result always has the stored bytes.
 func (t *TaskInfo) DecodeResult(result any) error {
 	if t.ResultErr != nil {
 		return fmt.Errorf("the result can't be decoded: %w", t.ResultErr)
 	}
-	return json.Unmarshal(t.Result, result)
+	if string(t.Result) == droppedResult {
+		return errors.New("the result was dropped, because the worker could not encode it")
+	}
+	raw, ok := result.(*[]byte)
+	if !ok {
+		return json.Unmarshal(t.Result, result)
+	}
+	if !bytes.HasPrefix(t.Result, []byte(`"`)) || json.Unmarshal(t.Result, raw) != nil {
+		*raw = bytes.Clone(t.Result)
+	}
+	return nil
 }
 
 var optionsFromProto = taskoption.Copier[TaskInfo, rowlockv1.Task]()

@@ -28,9 +28,9 @@ func Priority(p int) Option {
 	}
 }
 
-// Delay postpones the task by d, counted from when the servers accept it.
+// Delay postpones the task by d, counted from when the servers accept it. A negative d means no delay.
 func Delay(d time.Duration) Option {
-	return func(t *rowlockv1.NewTask) { t.DelaySeconds = d.Seconds() }
+	return func(t *rowlockv1.NewTask) { t.DelaySeconds = max(d, 0).Seconds() }
 }
 
 // RunAt postpones the task until the given time.

@@ -82,7 +82,7 @@ func (e *TaskFailedError) Error() string {
 // Is reports whether target is ErrTaskFailed.
 func (e *TaskFailedError) Is(target error) bool { return target == ErrTaskFailed }
 
-// Result waits for the task to finish and decodes its result as JSON. It returns ErrTaskFailed if the task did not complete. A dead letter
+// Result waits for the task to finish and calls DecodeResult. It returns ErrTaskFailed if the task did not complete. A dead letter
 // may still complete later if it is retried. If the ID is from a receipt with Existing set, use ResultOf.
 func Result[T any](ctx context.Context, c *Client, id string) (result T, err error) {
 	t, err := c.Wait(ctx, id)
