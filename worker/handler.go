@@ -16,7 +16,7 @@ import (
 // HandlerFunc runs one attempt of a task. See the package documentation for the meaning of its error.
 type HandlerFunc func(ctx context.Context, t *RawTask) error
 
-// Middleware wraps handlers.
+// Middleware wraps handlers. To receive their panics as errors, see Recover.
 type Middleware func(next HandlerFunc) HandlerFunc
 
 // AnyKind is the kind to pass to HandleFunc to register a fallback for all kinds without their own handler.

@@ -16,8 +16,8 @@ var (
 	ErrLeaseLost = journal.ErrLeaseLost
 	// ErrCancelled means that the task was cancelled.
 	ErrCancelled = errors.New("worker: the task was cancelled")
-	// ErrTimeout means that the attempt exceeded the task's timeout.
-	ErrTimeout = errors.New("worker: the attempt timed out")
+	// ErrTimeout means that the attempt exceeded the task's timeout, which is the context's deadline. It matches context.DeadlineExceeded.
+	ErrTimeout = journal.ErrTimeout
 	// ErrSuperseded means that the next tick of the task's schedule is waiting for the handler to stop, under the overlap policy cancel.
 	// The lease lasts until the handler returns. The task completes if it returns nil, and is cancelled otherwise.
 	ErrSuperseded = errors.New("worker: the next tick of the schedule waits")

@@ -47,6 +47,12 @@ func (o Outcome) detached() Outcome {
 // errExited is the error of a handler that called runtime.Goexit.
 var errExited = errors.New("worker: the handler called runtime.Goexit")
 
+// Recover is a Middleware that converts a panic to a *PanicError. Pass it to Use last, so that other middleware receives a handler's panic
+// as an error. Without it, the panic unwinds the middleware, and then fails the attempt in the same way.
+func Recover(next HandlerFunc) HandlerFunc {
+	return func(ctx context.Context, t *RawTask) error { return protect(ctx, next, t) }
+}
+
 // protect calls the handler and converts a panic to a *PanicError.
 func protect(ctx context.Context, handler HandlerFunc, t *RawTask) (err error) {
 	returned := false

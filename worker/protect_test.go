@@ -202,3 +202,10 @@ func TestInvalidUTF8InConfigIsRefused(t *testing.T) {
 		t.Errorf("Run: %v", err)
 	}
 }
+
+func TestRecoverPassesPanicsToMiddleware(t *testing.T) {
+	err := worker.Recover(func(context.Context, *worker.RawTask) error { panic("oh") })(t.Context(), &worker.RawTask{})
+	if p, ok := errors.AsType[*worker.PanicError](err); !ok || p.Value != "oh" || !strings.Contains(string(p.Stack), t.Name()+".func1") {
+		t.Errorf("got %v, want a PanicError with the handler's stack", err)
+	}
+}

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"encoding/json"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
@@ -46,8 +45,10 @@ type Parent struct {
 	ResultOmitted bool `json:"result_omitted,omitempty"`
 }
 
-// Decode unmarshals the parent's JSON result into result.
-func (p Parent) Decode(result any) error { return json.Unmarshal(p.Result, result) }
+// Decode decodes the parent's result as client.TaskInfo.DecodeResult does.
+func (p Parent) Decode(result any) error {
+	return (&client.TaskInfo{Result: p.Result}).DecodeResult(result)
+}
 
 // Parent returns the parent with the given graph name or task ID.
 func (t *RawTask) Parent(ref string) (Parent, bool) {

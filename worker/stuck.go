@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 const (
@@ -31,12 +33,12 @@ func (w *Worker) Healthy() error {
 
 // enforceTimeout cancels a handler at its timeout, in case the servers are unreachable. If the handler still does not return, it is marked
 // as stuck.
-func (w *Worker) enforceTimeout(l *lease, cancel context.CancelCauseFunc) (stop func()) {
+func (w *Worker) enforceTimeout(ctx context.Context, l *lease) (_ context.Context, stop func()) {
 	timeout := l.task.Timeout
-	expire := time.AfterFunc(timeout, func() { cancel(ErrTimeout) })
+	ctx, cancel := journal.WithDeadline(ctx, time.Now().Add(timeout))
 	replace := time.AfterFunc(timeout+cmp.Or(w.config.stuckAfter, w.config.scaled(stopTime)), func() { w.table.markStuck(l) })
-	return func() {
-		expire.Stop()
+	return ctx, func() {
+		cancel()
 		replace.Stop()
 	}
 }

@@ -78,43 +78,35 @@ func (t *RawTask) Fence() uint64 { return t.Token }
 
 // SetResult sets the result to store if the task completes. A []byte is stored unchanged, and any other value as JSON. The bytes are
 // copied, so the caller can reuse the buffer.
+//
+// The error for a result that cannot be stored is Permanent, because a retry would repeat the finished work.
 func (t *RawTask) SetResult(value any) error {
-	var (
-		result []byte
-		own    bool
-	)
 	switch v := value.(type) {
 	case []byte:
-		result = v
+		return t.keep(bytes.Clone(v))
 	case json.RawMessage:
-		result = v
-	default:
-		var err error
-		if result, err = json.Marshal(value); err != nil {
-			return fmt.Errorf("worker: result: %w", err)
-		}
-		own = true
+		return t.keep(bytes.Clone(v))
 	}
-	if len(result) > ResultLimit {
-		return fmt.Errorf("%w: %d bytes", ErrResultTooLarge, len(result))
-	}
-	if !own {
-		result = bytes.Clone(result)
+	result, err := json.Marshal(value)
+	if err != nil {
+		return unstorable(err)
 	}
 	return t.keep(result)
 }
 
+func unstorable(err error) error {
+	return Permanent(fmt.Errorf("the handler finished its work, but its result cannot be stored: %w", err))
+}
+
 // keep encodes and stores a result. It takes ownership of the slice.
-func (t *RawTask) keep(result []byte) error {
-	if t.encode != nil && len(result) > 0 {
-		plain := len(result)
-		var err error
+func (t *RawTask) keep(result []byte) (err error) {
+	if t.encode != nil && len(result) > 0 && len(result) <= ResultLimit {
 		if result, err = t.encode(result); err != nil {
-			return fmt.Errorf("worker: encoding the result: %w", err)
+			return unstorable(err)
 		}
-		if len(result) > ResultLimit {
-			return fmt.Errorf("%w: %d bytes, encoded %d", ErrResultTooLarge, plain, len(result))
-		}
+	}
+	if len(result) > ResultLimit {
+		return unstorable(fmt.Errorf("%w: %d bytes", ErrResultTooLarge, len(result)))
 	}
 	t.result, t.shortResult = result, nil
 	return nil

@@ -219,7 +219,9 @@ func (w *Worker) attempt(ctx context.Context, cancel context.CancelCauseFunc, ha
 		return
 	}
 	if l.task.Timeout > 0 {
-		defer w.enforceTimeout(l, cancel)()
+		var stop func()
+		ctx, stop = w.enforceTimeout(ctx, l)
+		defer stop()
 	}
 	defer w.attachOutput(l)()
 	outcome = try(w.handlerContext(ctx, cancel, l), handler, &l.task).detached()

@@ -321,6 +321,38 @@ func TestWorkerEnforcesTimeout(t *testing.T) {
 	}
 }
 
+// TestTimeoutIsADeadline checks the contexts of a handler, whether the worker or the server notices the timeout first.
+func TestTimeoutIsADeadline(t *testing.T) {
+	f, begun, errs := startFake(t), make(chan bool, 1), make(chan []error, 1)
+	run(t, f, worker.Config{}, func(w *worker.Worker) {
+		w.HandleFunc("slow", func(ctx context.Context, _ *worker.RawTask) error {
+			derived, cancel := context.WithCancel(ctx)
+			defer cancel()
+			_, limited := derived.Deadline()
+			begun <- limited
+			<-derived.Done()
+			errs <- []error{ctx.Err(), derived.Err(), context.Cause(derived)}
+			return nil
+		})
+	})
+	s := f.accept(t)
+	s.welcome(session, time.Minute, false)
+	for _, task := range []*rowlockv1.LeasedTask{
+		{Id: "a", Token: 1, Kind: "slow", TimeoutSeconds: 0.01}, {Id: "b", Token: 2, Kind: "slow", TimeoutSeconds: 3600},
+	} {
+		s.send(&rowlockv1.WorkResponse{Tasks: []*rowlockv1.LeasedTask{task}})
+		if !receive(t, begun) {
+			t.Error("the context has no deadline")
+		}
+		s.send(&rowlockv1.WorkResponse{Revoked: []*rowlockv1.Revocation{{Token: 2, Reason: "timeout"}}})
+		for i, err := range receive(t, errs) {
+			if !errors.Is(err, context.DeadlineExceeded) || i == 2 && !errors.Is(err, worker.ErrTimeout) {
+				t.Errorf("task %s, error %d: got %v, want DeadlineExceeded with the cause ErrTimeout", task.GetId(), i, err)
+			}
+		}
+	}
+}
+
 // TestRefusedOutcomeIsReplacedOrResent checks that an invalid outcome becomes a permanent failure, and that an outcome is resent after a
 // transient error.
 func TestRefusedOutcomeIsReplacedOrResent(t *testing.T) {

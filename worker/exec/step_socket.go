@@ -169,7 +169,7 @@ func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, e
 			<-ctx.Done() // so that the failure is recorded as a cancellation
 			return outcome, errCommandEnded
 		case <-done:
-			if done = nil; errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			if done = nil; errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(context.Cause(ctx), journal.ErrTimeout) {
 				c.signalChildren(os.Kill)
 				return stepsocket.Outcome{}, ctx.Err()
 			}

@@ -135,11 +135,16 @@ func (a *attempt) run(tb TB, handler worker.HandlerFunc, e *execution, limit tim
 		if lease == nil {
 			return worker.Outcome{Kind: worker.Suspended}, never
 		}
-		ctx := view.Start(a.ctx, journal.Attempt{
+		ctx, cancel := a.ctx, func() {}
+		if t.Timeout > 0 {
+			ctx, cancel = journal.WithDeadline(ctx, time.Now().Add(t.Timeout))
+		}
+		ctx = view.Start(ctx, journal.Attempt{
 			Task: lease, Store: store{j}, Codec: &keyring.Keyring{}, TraceContext: &t.TraceContext, Cancel: func(error) {},
 			Goroutine: goroutine, Patience: patience, StepAsRun: a.stepAsRun,
 		})
 		outcome := worker.Try(ctx, handler, &t, e.progress)
+		cancel()
 		if j.finish(outcome, view.Suspension); view.Restarted() {
 			e.task.Attempt = 1
 		}

@@ -40,7 +40,9 @@ type Progress struct {
 }
 
 // Decode unmarshals the result into value.
-func (r Result) Decode(value any) error { return json.Unmarshal(r.Outcome.Result, value) }
+func (r Result) Decode(value any) error {
+	return (&client.TaskInfo{Result: r.Result}).DecodeResult(value)
+}
 
 // attempt holds the settings that options change.
 type attempt struct {

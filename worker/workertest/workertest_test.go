@@ -1,10 +1,15 @@
 package workertest_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
 )
 
@@ -35,5 +40,40 @@ func TestOptionsConfigureAttempt(t *testing.T) {
 		workertest.Use(layer("outer"), layer("inner")))
 	if r.Kind != worker.Released || len(order) != 2 || order[0] != "outer" {
 		t.Errorf("got %v, order %v", r.Kind, order)
+	}
+}
+
+func TestResultBytesRoundTrip(t *testing.T) {
+	random := rand.NewChaCha8([32]byte{})
+	values := [][]byte{[]byte("null"), []byte("[1]"), []byte(`"a b"`)}
+	for size := range 30 {
+		values = append(values, make([]byte, size))
+		random.Read(values[len(values)-1])
+	}
+	for _, want := range values {
+		for _, value := range []any{want, &want} { // the pointer is stored as JSON
+			var got []byte
+			r := workertest.RunRaw(t, func(_ context.Context, task *worker.RawTask) error { return task.SetResult(value) }, "k", nil)
+			if err := r.Decode(&got); err != nil || !bytes.Equal(got, want) {
+				t.Errorf("a %T: got %q (%v), want %q", value, got, err, want)
+			}
+		}
+	}
+}
+
+func TestStepsHaveTheTasksDeadline(t *testing.T) {
+	r := workertest.RunRaw(t, func(ctx context.Context, _ *worker.RawTask) error {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		return steps.Do(ctx, "slow", func(ctx context.Context) error {
+			<-ctx.Done()
+			if !errors.Is(ctx.Err(), context.DeadlineExceeded) || !errors.Is(context.Cause(ctx), worker.ErrTimeout) {
+				t.Errorf("got %v with the cause %v, want DeadlineExceeded and ErrTimeout", ctx.Err(), context.Cause(ctx))
+			}
+			return ctx.Err()
+		})
+	}, "k", nil, workertest.Task(func(task *worker.RawTask) { task.Timeout = 50 * time.Millisecond }))
+	if !errors.Is(r.Err, worker.ErrTimeout) || len(r.Steps) > 0 {
+		t.Errorf("got %v and the steps %v, want ErrTimeout and no recorded failure", r.Err, r.Steps)
 	}
 }

@@ -145,7 +145,9 @@ func (j *Journal) detach(ctx context.Context) (context.Context, func()) {
 	inner, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	release := func() {}
 	deadline, limited := ctx.Deadline()
-	if limited {
+	if ofAttempt, _ := j.ctx.Deadline(); limited && deadline.Equal(ofAttempt) {
+		inner, release = WithDeadline(inner, deadline)
+	} else if limited {
 		inner, release = context.WithDeadline(inner, deadline)
 	}
 	stopAttempt := context.AfterFunc(j.ctx, func() { cancel(context.Cause(j.ctx)) })
