@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/rowlock/rowlock/worker"
@@ -111,6 +112,8 @@ func (k *kind) handle(ctx context.Context, t *worker.RawTask) error {
 		return worker.Snooze(seconds(e.Snooze))
 	case e.Echo:
 		return t.SetResult(json.RawMessage(t.Payload))
+	case e.Unstorable != "":
+		return t.SetResult(map[string]any{"large": strings.Repeat("x", 1<<20), "function": tell}[e.Unstorable])
 	case e.Tell != nil:
 		return tell(t, e.Tell)
 	case e.Parents:

@@ -25,17 +25,18 @@ type scenario struct {
 
 // entry describes one run of a handler.
 type entry struct {
-	Progress  []any           `json:"progress"`
-	Hold      bool            `json:"hold"`
-	Complete  json.RawMessage `json:"complete"`
-	Echo      bool            `json:"echo"`
-	Tell      []string        `json:"tell"`
-	Parents   bool            `json:"parents"`
-	Fail      string          `json:"fail"`
-	Permanent string          `json:"permanent"`
-	Snooze    float64         `json:"snooze"`
-	Crash     string          `json:"crash"`
-	Block     bool            `json:"block"`
+	Progress   []any           `json:"progress"`
+	Hold       bool            `json:"hold"`
+	Complete   json.RawMessage `json:"complete"`
+	Echo       bool            `json:"echo"`
+	Unstorable string          `json:"unstorable"`
+	Tell       []string        `json:"tell"`
+	Parents    bool            `json:"parents"`
+	Fail       string          `json:"fail"`
+	Permanent  string          `json:"permanent"`
+	Snooze     float64         `json:"snooze"`
+	Crash      string          `json:"crash"`
+	Block      bool            `json:"block"`
 }
 
 // step is one step of a scenario. Exactly one field is set.

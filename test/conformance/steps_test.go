@@ -30,7 +30,10 @@ type enqueueStep struct {
 	Existing  string          `json:"existing"`
 }
 
-var refusals = map[string]error{"invalid": client.ErrInvalid, "conflict": client.ErrConflict, "state": client.ErrState, "batch_closed": client.ErrBatchClosed}
+var refusals = map[string]error{
+	"invalid": client.ErrInvalid, "conflict": client.ErrConflict, "state": client.ErrState, "batch_closed": client.ErrBatchClosed,
+	"task_failed": client.ErrTaskFailed,
+}
 
 func (s *enqueueStep) call(r *run) (client.Receipt, error) {
 	opts, err := s.of(r)

@@ -227,7 +227,8 @@ class Runner:
             result = self._encode(running, end)
         except Exception as e:
             cause = f"{outcome.FINISHED}, but the codec failed on its result: " if end.state == "completed" else ""
-            end = Outcome("failed", error=_text.truncate(cause + outcome.describe(e), outcome.MAX_ERROR), exception=e)
+            text = _text.truncate(cause + outcome.describe(e), outcome.MAX_ERROR)
+            end = Outcome("permanent" if cause else "failed", error=text, exception=e)
             result = self._encode(running, end)
         try:
             if end.state in ("failed", "permanent") and not running._abandoned:

@@ -403,6 +403,8 @@ class Client:
         if task.state != "completed":
             raise errors.TaskFailedError(task)
         data = self.codec.decode(f"result:{task.id}", task.result)
+        if data == b"[dropped: the result could not be encoded]":  # by a TypeScript worker
+            raise errors.InvalidError(f"the result of task {task.id} was dropped, because the worker could not encode it")
         if into is bytes:
             return data
         try:

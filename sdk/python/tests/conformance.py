@@ -28,6 +28,7 @@ from rowlock import (
     Snooze,
     StateError,
     Task,
+    TaskFailedError,
     TaskInfo,
     Watch,
     Worker,
@@ -43,6 +44,7 @@ ERRORS: dict[str, type[RowlockError]] = {
     "conflict": ConflictError,
     "state": StateError,
     "batch_closed": BatchClosedError,
+    "task_failed": TaskFailedError,
 }
 
 
@@ -148,6 +150,9 @@ class Player:
 
     def end_echo(self, _: Any, payload: Any) -> Any:
         return payload
+
+    def end_unstorable(self, kind: str, _: Any) -> Any:
+        return "x" * (1 << 20) if kind == "large" else print
 
     def end_tell(self, names: list[str], _: Any) -> Any:
         return {name: getattr(current_task(), name) for name in names}

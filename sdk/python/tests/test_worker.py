@@ -12,6 +12,7 @@ import threading
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from rowlock import Client, InvalidError, Stopped, Task, TaskFailedError, Worker, current_task, task
 from tests import program
@@ -232,6 +233,23 @@ class Threads(unittest.TestCase):
         ):
             with self.subTest(t.kind), self.assertLogs("rowlock.worker"), self.assertRaisesRegex(TaskFailedError, message):
                 self.client.result(self.client.enqueue(t.new(), queue=self.queue, max_attempts=1).id)
+
+    def test_lost_results_are_errors_and_not_retried(self) -> None:
+        @task
+        def dropped() -> bytes:
+            return b"[dropped: the result could not be encoded]"  # as a TypeScript worker stores it
+
+        def encode(subject: str, data: bytes) -> bytes:
+            if subject.startswith("result:"):
+                raise OSError("no key")
+            return data
+
+        self.start(dropped)
+        with self.assertRaisesRegex(Exception, "was dropped"):
+            self.client.enqueue(dropped.new(), queue=self.queue).result(60)
+        with mock.patch.object(self.client.codec, "encode", encode), self.assertLogs("rowlock.worker"):
+            info = self.client.wait(self.client.enqueue(dropped.new(), queue=self.queue, backoff=[0.01]).id, 60)
+        self.assertEqual((info.state, info.attempt), ("dead_letter", 1))
 
     def test_what_handlers_write(self) -> None:
         log = logging.getLogger("shop")

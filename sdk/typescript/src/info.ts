@@ -1,6 +1,7 @@
 import { fromApi } from "./api.js";
 import { type Codec, payloadSubject, resultSubject } from "./codec.js";
 import { type Hints, splitLabels } from "./values/hints.js";
+import { droppedError, isDropped } from "./values/json.js";
 import { decodePayload } from "./values/payload.js";
 
 /** A task's state. */
@@ -39,6 +40,8 @@ export interface TaskInfo<Result = unknown> {
   payload?: unknown;
   /** The handler's result, in the same forms. */
   result?: Result;
+  /** The result could not be encoded, so `client.result` rejects. */
+  resultDropped?: boolean;
   payloadBytes: number;
   labels: Record<string, string>;
   /** The number of attempts so far. */
@@ -121,6 +124,7 @@ export async function taskInfo(codec: Codec, t: ApiTask): Promise<TaskInfo> {
   if (payload) info.payload = (await read(codec, payloadSubject(t.kind), payload, hints)).value;
   if (result) {
     const { value, bytes } = await read(codec, resultSubject(t.id), result);
+    if (isDropped(bytes)) return { ...info, resultDropped: true };
     info.result = value;
     rawResults.set(info, bytes);
   }
@@ -129,7 +133,10 @@ export async function taskInfo(codec: Codec, t: ApiTask): Promise<TaskInfo> {
 
 /** Decodes only the result of the API's task, which costs a fraction of `taskInfo`. */
 export async function resultOf(codec: Codec, t: ApiTask): Promise<{ value?: unknown; bytes?: Uint8Array }> {
-  return t.result ? read(codec, resultSubject(t.id), t.result) : {};
+  if (!t.result) return {};
+  const result = await read(codec, resultSubject(t.id), t.result);
+  if (isDropped(result.bytes)) throw droppedError(`task ${t.id}`);
+  return result;
 }
 
 /** The results of tasks before they were parsed, for schemas that expect bytes. */

@@ -212,6 +212,8 @@ class Player {
         return value === null ? undefined : value;
       case "echo":
         return payload;
+      case "unstorable":
+        return value === "large" ? "x".repeat(1 << 20) : () => {};
       case "tell": {
         const told = t as unknown as Record<string, unknown>;
         return Object.fromEntries(

@@ -15,6 +15,7 @@ import {
   Permanent,
   RowlockError,
   type StandardSchema,
+  steps,
   type TaskType,
   task,
 } from "@rowlock/sdk";
@@ -59,6 +60,22 @@ describe("payloads", () => {
     const large = await runTask(task("large", () => "x".repeat(1 << 20)));
     assert.equal(large.outcome, "permanent");
     assert.match(String(large.error), /the handler finished, but .*1048578 bytes/);
+  });
+
+  it("fail only the tasks that read a dropped result", async () => {
+    const client = new TestClient();
+    const send = task("send", () => () => {});
+    const reads = task("reads", (_, t) => t.parents[0]?.result);
+    const follows = task("follows", (_, t) => t.parents[0]?.resultDropped);
+    const spawns = task("spawns", async () => (await steps.spawn("child", send)).result());
+    const sent = await client.enqueue(send);
+    const after = { dependsOn: [sent.id] };
+    const failing = [await client.enqueue("reads", null, after), await client.enqueue("spawns")];
+    const following = await client.enqueue("follows", null, after);
+    await client.run([send, reads, follows, spawns]);
+    for (const { id } of failing) await assert.rejects(client.result(id), /dead_letter.*was dropped/);
+    assert.equal(await client.result(following), true);
+    assert.equal((await client.get(sent)).resultDropped, true);
   });
 
   it("complete a task without a result that cannot be encoded, and log why", async () => {

@@ -5,7 +5,7 @@ import { mergeOptions, type TaskOptions } from "../options.js";
 import { type AnyTaskType, type NewTask, type PayloadArgs, type TaskType, task } from "../task.js";
 import { currentTrace } from "../trace.js";
 import { checkShape, checkUnused, optionCheck } from "../unknown-options.js";
-import { contentOf } from "../values/json.js";
+import { contentOf, droppedError, isDropped } from "../values/json.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "../values/schema.js";
 import { Permanent } from "../worker/outcome.js";
 import { type Checkpoint, checkpoint } from "./checkpoint.js";
@@ -210,7 +210,10 @@ function spawn(
   // The payload is copied before the first await, unless the child is known to exist.
   const encoded = flow.journal.get("child", name) ? undefined : encode();
   encoded?.catch(() => {});
-  const decode = (bytes: Uint8Array): Promise<unknown> => decodeResult(child.type.result, bytes);
+  const decode = (bytes: Uint8Array): Promise<unknown> => {
+    if (isDropped(bytes)) throw new Permanent(droppedError(`child "${name}"`));
+    return decodeResult(child.type.result, bytes);
+  };
   return flow.run(
     async () => new EntryHandle(flow, await reach(flow, "child", name, () => encoded ?? encode()), decode),
   );

@@ -10,7 +10,7 @@ import { type TaskInfo, taskInfo } from "../info.js";
 import type { StepInfo } from "../steps/info.js";
 import type { AnyHandledTask, AnyTaskType, HandledTask, TaskType } from "../task.js";
 import { hintLabels } from "../values/hints.js";
-import { stringify } from "../values/json.js";
+import { isDropped, stringify } from "../values/json.js";
 import { decodePayload, encodePayload } from "../values/payload.js";
 import { snapshot } from "../values/policy.js";
 import { decodeResult } from "../values/schema.js";
@@ -224,6 +224,7 @@ export async function runTask<Input, Payload, Result>(
   }
   const steps = await client.steps(id);
   if (steps.length > 0) done.steps = steps;
+  if (o.kind === "completed" && isDropped(o.bytes)) return done;
   if (o.kind === "completed") return { ...done, result: (await decodeResult(type.result, o.bytes)) as Result };
   if (o.kind === "snoozed") return { ...done, outcome: "snoozed", delay: o.delay };
   if (o.kind === "released" || o.kind === "suspended") return { ...done, outcome: o.kind };

@@ -85,3 +85,16 @@ export function contentOf(bytes: Uint8Array): unknown {
     return text;
   }
 }
+
+/** Stored in place of a result that cannot be encoded. It is not JSON, so no encoded value equals it. The other SDKs know it too. */
+export const DROPPED: Uint8Array = Buffer.from("[dropped: the result could not be encoded]");
+
+/** Reports whether a result's bytes are `DROPPED`. */
+export function isDropped(bytes: unknown): boolean {
+  return types.isUint8Array(bytes) && Buffer.compare(bytes, DROPPED) === 0;
+}
+
+/** Returns the error for reading a dropped result. */
+export function droppedError(task: string): RowlockError {
+  return new RowlockError("task_failed", `the result of ${task} was dropped, because the worker could not encode it`);
+}

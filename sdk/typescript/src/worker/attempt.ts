@@ -3,7 +3,7 @@ import { messageOf } from "../errors.js";
 import { Scope } from "../steps/scope.js";
 import type { AnyHandledTask } from "../task.js";
 import { inTrace } from "../trace.js";
-import { bytesOf } from "../values/json.js";
+import { bytesOf, DROPPED, isDropped } from "../values/json.js";
 import { decodePayload } from "../values/payload.js";
 import { validate, validateDecoded } from "../values/schema.js";
 import { checkSize } from "../values/size.js";
@@ -72,6 +72,7 @@ export async function attempt(
  * and one that violates its schema or the size limit is a permanent failure.
  */
 async function completed(codec: Codec, type: AnyHandledTask, task: RunningTask, result: unknown): Promise<Settled> {
+  if (isDropped(result)) return dropped(codec, task); // by a sandbox
   let bytes: Uint8Array | undefined;
   let problem: unknown;
   try {
@@ -88,5 +89,14 @@ async function completed(codec: Codec, type: AnyHandledTask, task: RunningTask, 
   }
   if (bytes) return { kind: "completed", result, bytes };
   task.log.warn("the handler finished, but its result is dropped: %s", messageOf(problem));
-  return { kind: "completed", result: undefined, bytes: EMPTY };
+  return dropped(codec, task);
+}
+
+/** Completes a task with the mark that makes reading its result an error. */
+async function dropped(codec: Codec, task: RunningTask): Promise<Settled> {
+  let bytes = DROPPED;
+  try {
+    bytes = await codec.encode(resultSubject(task.id), new Uint8Array(bytes));
+  } catch {} // the mark holds no secret
+  return { kind: "completed", result: undefined, bytes };
 }

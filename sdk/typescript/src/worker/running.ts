@@ -6,8 +6,8 @@ import { messageOf, RowlockError } from "../errors.js";
 import type { State } from "../info.js";
 import type { JournalStore, Terms } from "../steps/store.js";
 import { type Hints, splitLabels } from "../values/hints.js";
-import { contentOf } from "../values/json.js";
-import { type StopCause, Stopped } from "./outcome.js";
+import { contentOf, droppedError, isDropped } from "../values/json.js";
+import { Permanent, type StopCause, Stopped } from "./outcome.js";
 
 /** A dependency of the running task, as it was when that task was leased. */
 export interface Parent {
@@ -17,6 +17,8 @@ export interface Parent {
   /** Absent if it was deleted. */
   state?: State;
   result?: unknown;
+  /** Its result could not be encoded, so reading `result` throws a `Permanent` error. */
+  resultDropped?: boolean;
   /** Its result is omitted because all results together are too large. Read it with `client.get`. */
   resultOmitted: boolean;
 }
@@ -203,10 +205,11 @@ export async function runningTask(codec: Codec, given: LeasedTask, surroundings:
     // result_json is ignored because it rounds large integers.
     for (const { result, result_json: _, ...p } of list) {
       const what = `the result of its dependency ${p.task_id}`;
-      const value = result
-        ? contentOf(await decodeStored(codec, resultSubject(p.task_id), result, what, refusePlain))
-        : undefined;
-      parents.push({ resultOmitted: false, ...fromApi(p), ...(value !== undefined && { result: value }) } as Parent);
+      const parent = { resultOmitted: false, ...fromApi(p) } as Parent;
+      const bytes = result && (await decodeStored(codec, resultSubject(p.task_id), result, what, refusePlain));
+      if (isDropped(bytes)) parent.resultDropped = true;
+      else if (bytes) parent.result = contentOf(bytes);
+      parents.push(parent);
     }
   }
   return connect(data, hints, surroundings);
@@ -228,6 +231,14 @@ export function connect(data: TaskData, hints: Hints | undefined, surroundings: 
     if (!Number.isFinite(percent)) throw new RowlockError("invalid", `progress takes 0 to 100 percent, not ${percent}`);
     surroundings.progress(Math.round(Math.min(Math.max(percent, 0), 100)), String(message));
   };
+  for (const parent of task.parents) {
+    if (!parent.resultDropped) continue;
+    Object.defineProperty(parent, "result", {
+      get: (): never => {
+        throw new Permanent(droppedError(`task ${parent.taskId}`));
+      },
+    });
+  }
   task.parent = (ref) => task.parents.find((p) => p.ref === ref || p.taskId === ref);
   return Object.defineProperty(task, "signal", LAZY_SIGNAL);
 }

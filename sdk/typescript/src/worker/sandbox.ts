@@ -9,7 +9,7 @@ import { flowOf } from "../steps/scope.js";
 import type { JournalStore } from "../steps/store.js";
 import type { AnyHandledTask, HandledTask, TaskType } from "../task.js";
 import { optionCheck } from "../unknown-options.js";
-import { contentOf } from "../values/json.js";
+import { contentOf, isDropped } from "../values/json.js";
 import { integer } from "./config.js";
 import { loadModule } from "./load-module.js";
 import { Crashed, Permanent, RetryAfter, Snooze } from "./outcome.js";
@@ -325,7 +325,7 @@ function errorOf([first, ...causes]: ErrorChain): Error {
 }
 
 function resultOf(o: Exclude<SandboxOutcome, { kind: "suspended" | "released" }>): unknown {
-  if (o.kind === "completed") return o.raw ? o.bytes : contentOf(o.bytes);
+  if (o.kind === "completed") return o.raw || isDropped(o.bytes) ? o.bytes : contentOf(o.bytes);
   if (o.kind === "snoozed") throw new Snooze(o.delay);
   const error = errorOf(o.chain);
   if (o.permanent) throw new Permanent(error);
