@@ -53,6 +53,10 @@ describe("a sandboxed handler", { timeout: 240_000 }, () => {
     assert.equal((await echo()).pid, pid);
   });
 
+  it("marks a result that it drops", async () => {
+    await assert.rejects(client.result(await client.enqueue(misbehave, { how: "unstorable" })), /was dropped/);
+  });
+
   it("has the outcomes, log and stack of any handler", async () => {
     const [failed = "", permanent = "", later = "", snoozed = ""] = (
       await client.enqueueMany(

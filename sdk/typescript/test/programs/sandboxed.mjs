@@ -25,6 +25,7 @@ export default async function misbehave({ how, file, value }, t) {
   if (how === "kill") process.kill(process.pid, "SIGKILL");
   if (how === "reject") await new Promise(() => void Promise.reject(new RangeError("nobody handles this")));
   if (how === "permanent") throw new Permanent("no such account");
+  if (how === "unstorable") return () => {};
   if (how === "later") throw new RetryAfter("busy", "1h");
   if (how === "snooze") throw new Snooze("1h");
   t.log.info("about to fail at 100%d");
