@@ -32,7 +32,7 @@ func (m *model) recordRun(s *modelSchedule, id task.ID, t *modelTask, as task.St
 	case as != task.DeadLetter:
 		run.State, run.Superseded = task.Cancelled, t.Reason == task.ReasonSuperseded
 	}
-	s.putRun(run)
+	s.putRun(m.level, run)
 }
 
 // recordRecovery records the success of a run whose dead letters were retried.
@@ -48,15 +48,20 @@ func (m *model) recordRecovery(s *modelSchedule, t *modelTask, as task.State) {
 		case run.Group != task.NoGroup && (m.unfinished(id) || m.groupEnd(id) != task.Completed || m.droppedWork(id)):
 		default:
 			run.State, run.Ended, run.Retried = task.Completed, m.now, true
-			s.putRun(run)
+			s.putRun(m.level, run)
 		}
 	}
 }
 
-func (s *modelSchedule) putRun(run task.Run) {
+func (s *modelSchedule) putRun(level uint32, run task.Run) {
 	runs := append(slices.DeleteFunc(slices.Clone(s.runs), func(r task.Run) bool { return r.ID == run.ID }), run)
-	slices.SortFunc(runs, func(a, b task.Run) int { return cmp.Compare(a.ID, b.ID) })
+	byID := func(a, b task.Run) int { return cmp.Compare(a.ID, b.ID) }
+	slices.SortFunc(runs, byID)
+	if level > task.LevelScheduleHealth {
+		slices.SortStableFunc(runs, func(a, b task.Run) int { return cmp.Compare(a.Ended, b.Ended) })
+	}
 	s.runs = runs[max(0, len(runs)-task.KeptRuns):]
+	slices.SortFunc(s.runs, byID)
 	if run.State == task.Completed && run.ID >= s.success.ID {
 		s.success = run
 	}

@@ -8,6 +8,10 @@ import (
 // LevelScheduleHealth is the feature level from which a schedule records how its runs ended, and may have a deadline.
 const LevelScheduleHealth = level6
 
+// levelRunsByEnd is the feature level from which a schedule keeps the runs that ended last. Below it, a schedule keeps those with the
+// highest IDs, and so never records the failure of a run that KeptRuns others have overtaken.
+const levelRunsByEnd = level7
+
 // KeptRuns is how many ended runs a schedule records.
 const KeptRuns = 20
 
@@ -29,7 +33,7 @@ type Run struct {
 // runLog records how a schedule's runs ended. It outlives their tasks and the ledger, so that the schedule's health depends on neither
 // retention nor the number of skipped ticks.
 type runLog struct {
-	ended   []Run // the KeptRuns with the highest IDs, ascending
+	ended   []Run // at most KeptRuns, by ascending ID
 	success Run   // the completed run with the highest ID, or the zero value
 }
 
@@ -38,7 +42,7 @@ func (l *runLog) find(id ID) (int, bool) {
 }
 
 // put adds or replaces a run, and returns by how many runs the log grew.
-func (l *runLog) put(run Run) int {
+func (l *runLog) put(level uint32, run Run) int {
 	if run.State == Completed && run.ID >= l.success.ID {
 		l.success = run
 	}
@@ -48,7 +52,13 @@ func (l *runLog) put(run Run) int {
 	} else {
 		l.ended = slices.Insert(l.ended, i, run)
 	}
-	l.ended = slices.Delete(l.ended, 0, max(0, len(l.ended)-KeptRuns))
+	if len(l.ended) > KeptRuns {
+		drop := 0
+		if level >= levelRunsByEnd {
+			drop, _ = l.find(slices.MinFunc(l.ended, func(a, b Run) int { return cmp.Compare(a.Ended, b.Ended) }).ID)
+		}
+		l.ended = slices.Delete(l.ended, drop, drop+1)
+	}
 	return len(l.ended) - had
 }
 
@@ -64,7 +74,7 @@ func (m *Machine) recordRun(s *schedule, id ID, r *record, as State) {
 	if b := m.batches.byID[id]; b != nil { // r may have been added later
 		created = b.created
 	}
-	m.schedules.runs += s.runs.put(Run{
+	m.schedules.runs += s.runs.put(m.level, Run{
 		ID: id, Group: m.groupOf(id), Nominal: m.coldOf(r).tick.nominal, Created: created, Ended: m.now, State: as,
 		Retried:    as == Completed && r.flags&flagErrors != 0,
 		Superseded: as == Cancelled && m.tasks.extra(r).reason == ReasonSuperseded,
@@ -116,7 +126,7 @@ func (m *Machine) recordRecovery(s *schedule, r *record, to State) {
 		return
 	}
 	run.State, run.Ended, run.Retried = Completed, m.now, true
-	s.runs.put(run)
+	s.runs.put(m.level, run)
 	m.touchSchedule(s)
 }
 

@@ -19,7 +19,7 @@ func TestRunLogRoundTrip(t *testing.T) {
 				Group: GroupKind(random.IntN(int(groupKinds))), State: []State{Completed, DeadLetter, Cancelled}[random.IntN(3)],
 				Retried: random.IntN(2) == 0, Superseded: random.IntN(2) == 0,
 			}
-			if log.put(run); run.State == Completed {
+			if log.put(SupportedLevel, run); run.State == Completed {
 				newest = max(newest, run.ID)
 			}
 		}
