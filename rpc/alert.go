@@ -80,7 +80,7 @@ func (s *alertService) PutAlert(ctx context.Context, req *pb.PutAlertRequest) (*
 func (s *alertService) newRecord(req *pb.PutAlertRequest) (r alert.Record, err error) {
 	r = alert.Record{Name: req.GetName(), Format: req.GetFormat(), URL: req.GetUrl(), ChangedAt: s.now().UTC().Truncate(time.Second)}
 	r.Queues, r.FailureRate, r.Age, r.DeadLetters = req.GetQueues(), req.FailureRate, req.AgeSeconds, req.DeadLetters
-	r.Schedules, r.OmitOutput = req.GetSchedules(), req.GetOmitOutput()
+	r.Schedules, r.OmitOutput, r.Checked = req.GetSchedules(), req.GetOmitOutput(), s.now().UnixMicro()
 	if err := s.checkSchedules(r.Schedules); err != nil {
 		return r, err
 	}
@@ -222,7 +222,7 @@ func viewAlert(r *alert.Record) *pb.Alert {
 	if !r.SentAt.IsZero() {
 		out.SentAt = message.TimestampOf(r.SentAt)
 	}
-	for _, c := range r.Causes {
+	for _, c := range r.Firing() {
 		out.Causes = append(out.Causes, &pb.AlertCause{
 			Queue: c.Queue, Member: c.Member, Condition: c.Condition, Value: c.Value, Since: message.TimestampOf(c.Since),
 			Schedule: c.Schedule, Verdict: c.Verdict, Reason: c.Reason, TaskId: c.TaskID,

@@ -91,27 +91,35 @@ func TestAlertFiresAndResolves(t *testing.T) {
 	h.broken.Store(true)
 	more := m.deadLetter("mail2", m.session("mail2"), "x")
 	expect("a second queue", "firing", 2)
-	expect("it waits before it tries again", "firing", 2)
+	if got := m.metric("rowlock_alerts_undelivered"); got != 1 {
+		t.Errorf("got %v undelivered alerts, want 1", got)
+	}
 	list, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
 	if err != nil || len(list.GetAlerts()) != 1 || !strings.Contains(list.GetAlerts()[0].GetProblem(), "500") || len(list.GetAlerts()[0].GetCauses()) != 2 {
 		t.Fatalf("got %v, error %v", list, err)
 	}
 	h.broken.Store(false)
-	ahead.Add(int64(time.Minute))
 	expect("it is sent again", "firing", 3)
 	if h.got[1]["id"] != h.got[2]["id"] || h.got[0]["id"] == h.got[1]["id"] {
 		t.Errorf("the messages are %v, %v and %v", h.got[0]["id"], h.got[1]["id"], h.got[2]["id"])
 	}
 
-	m.delete(append(ids, more...)...)
+	m.delete(ids...)
 	expect("it may come back", "firing", 3)
 	ahead.Add(int64(3 * time.Minute))
-	expect("it is over", "resolved", 4)
-	expect("and stays so", "resolved", 4)
+	expect("one cause is over", "firing", 4)
+	want := "Rowlock alert dead no longer fires for:\n- dead_letters mail\nRowlock alert dead still fires:\n- mail2: 1 dead letters"
+	if got := h.got[3]["text"]; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	m.delete(more...)
+	ahead.Add(int64(3 * time.Minute))
+	expect("it is over", "resolved", 5)
+	expect("and stays so", "resolved", 5)
 	if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); err != nil {
 		t.Error(err)
 	}
-	if status, n := h.last(); status != "test" || n != 5 {
+	if status, n := h.last(); status != "test" || n != 6 {
 		t.Errorf("the last of %d messages says %q", n, status)
 	}
 	if _, err := alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "dead"}); err != nil {
@@ -149,7 +157,7 @@ func TestAlertConditions(t *testing.T) {
 	m.deadLetter("fails", session, "1", "2", "3", "4", "5", "6", "7", "8", "9")
 	poll(2)
 	causes, _ := json.Marshal(h.got[1]["causes"])
-	if !strings.Contains(string(causes), `"failure_rate","queue":"fails"`) || !strings.Contains(string(causes), `"age_seconds","queue":"old"`) {
+	if !strings.Contains(string(causes), `"failure_rate/fails"`) || !strings.Contains(string(causes), `"age_seconds/old"`) {
 		t.Errorf("it fires for %s", causes)
 	}
 }
@@ -250,10 +258,11 @@ func TestNotificationListsCurrentCauses(t *testing.T) {
 
 // fixedProblems reports the unhealthy schedules that a test chooses.
 type fixedProblems struct {
-	alert.Schedules
 	list []alert.ScheduleProblem
 }
 
 func (f *fixedProblems) Unhealthy(context.Context) ([]alert.ScheduleProblem, error) {
 	return f.list, nil
 }
+
+func (*fixedProblems) Evidence(context.Context, string) (lastError, output string) { return "", "" }

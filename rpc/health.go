@@ -1,13 +1,16 @@
 package rpc
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/raftfsm/session"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // The verdicts on schedules, queues and backups. health.proto defines them.
@@ -102,6 +105,48 @@ func (e *examiner) why(t *task.Task) *pb.Reason {
 		return paused
 	}
 	return &pb.Reason{Code: workersBusy, Message: "is waiting because the workers of queue " + t.Queue + " are at capacity"}
+}
+
+// cause says briefly why a run's task is unfinished.
+func (e *examiner) cause(id task.ID) string {
+	switch t := e.liveTask(id); t.State {
+	case task.None:
+		return "A run is unfinished"
+	case task.Running:
+		return "A run has been running on worker " + t.Worker + " for " + spanText(e.now-t.StartedAt)
+	default:
+		return causeOf(e.why(t))
+	}
+}
+
+// causeOf turns the explanation of a task into a sentence that leads with the cause.
+func causeOf(why *pb.Reason) string {
+	if _, cause, ok := strings.Cut(why.GetMessage(), ", because "); ok && why.GetCode() == workersPaused {
+		return "The workers are paused because " + cause
+	}
+	if cause, ok := strings.CutPrefix(why.GetMessage(), "is waiting because "); ok {
+		return capitalized(strings.TrimSuffix(cause, "; it is kept until one does"))
+	}
+	return "A task " + why.GetMessage()
+}
+
+// failureCause returns the cause of a task's last failure. t is the zero value if the task has been removed.
+func failureCause(t *task.Task) string {
+	fallback := "A run failed"
+	switch {
+	case t.Reason == task.ReasonExpired:
+		return "A run did not start before its time to live expired"
+	case t.Reason == task.ReasonPoison:
+		return "The worker died during a run"
+	case t.State != task.DeadLetter && t.Failures > 0:
+		fallback = "An attempt failed"
+	}
+	return cmp.Or(filter.ErrorSummary(filter.LastError(t)), fallback)
+}
+
+func capitalized(text string) string {
+	n := min(len(text), 1)
+	return strings.ToUpper(text[:n]) + text[n:]
 }
 
 // spanText formats a duration for a reason.

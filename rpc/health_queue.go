@@ -27,7 +27,7 @@ func (e *examiner) queue(q *task.Queue) *pb.QueueHealth {
 	}
 	return &pb.QueueHealth{
 		Verdict: verdict, Unhealthy: isUnhealthy(verdict), TaskId: id.String(), Code: why.GetCode(),
-		Reason: fmt.Sprintf("The oldest pending task, %s, %s.", id, why.GetMessage()),
+		Reason: fmt.Sprintf("%s (task %s has waited for %s).", causeOf(why), id, spanText(e.now-since)),
 	}
 }
 

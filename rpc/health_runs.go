@@ -33,7 +33,8 @@ func (p *period) hasEnded() bool { return p.ID != 0 && !p.open }
 
 // pastRuns is what is known of a schedule's recent past.
 type pastRuns struct {
-	periods []period // newest first; at most task.KeptRuns
+	periods []period   // newest first; at most task.KeptRuns
+	ended   []task.Run // the recorded runs, and the other ended runs in periods
 	// oldest is the oldest open run and outcome is the newest ended run that was not cancelled. Their IDs are 0 if there is none. Either
 	// may be older than all periods.
 	oldest, outcome period
@@ -57,14 +58,14 @@ func (e *examiner) past(s *task.Schedule) *pastRuns {
 	if len(s.Live) > 0 {
 		p.oldest = r.run(task.Run{ID: s.Live[0]})
 	}
-	runs := r.recorded
+	p.ended = r.recorded
 	for i := range p.periods {
 		if x := &p.periods[i]; x.hasEnded() && !slices.ContainsFunc(r.recorded, func(run task.Run) bool { return run.ID == x.ID }) {
-			runs = append(runs, x.Run)
+			p.ended = append(p.ended, x.Run)
 		}
 	}
 	var took []task.Duration
-	for _, run := range runs {
+	for _, run := range p.ended {
 		if run.State != task.Cancelled && run.ID > p.outcome.ID {
 			p.outcome.Run = run
 		}

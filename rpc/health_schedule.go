@@ -4,53 +4,64 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/task/cron"
 )
+
+// maxInterval limits the default deadline to a day, so that the hung run of a monthly schedule is not reported a month later.
+const maxInterval = 24 * 60 * usualWait
 
 // scheduleHealth is the health of a schedule, with what alerts need in addition.
 type scheduleHealth struct {
 	*pb.ScheduleHealth
-	early bool // see finding
+	report *finding // the main problem that is due, or else the one that ended last; may be nil
 }
 
 // finding is a verdict with its reason.
 type finding struct {
 	verdict, reason string
 	task            task.ID
-	early           bool // the problem is that of a young run, which may still succeed in time
+	since           task.Time
+	until           task.Time // when a success ended the problem, or 0
+	early           bool      // the run may still succeed in time, so alerts ignore the problem
 }
 
 func findingOf(verdict string, id task.ID, format string, args ...any) *finding {
 	return &finding{verdict: verdict, task: id, reason: fmt.Sprintf(format, args...) + "."}
 }
 
-// scheduleExam examines one schedule.
+// problemOf returns a finding whose reason leads with the cause. The task and the effects follow in parentheses.
+func problemOf(verdict string, since task.Time, id task.ID, cause string, effects ...string) *finding {
+	if id != 0 {
+		effects = append([]string{"task " + id.String()}, effects...)
+	}
+	if len(effects) > 0 {
+		cause += " (" + strings.Join(effects, "; ") + ")"
+	}
+	return &finding{verdict: verdict, task: id, since: since, reason: cause + "."}
+}
+
+// scheduleExam examines one schedule by one rule: every tick must create a run, and every run must succeed by its deadline.
 type scheduleExam struct {
 	*examiner
 	*pastRuns
-	of   *task.Schedule
-	lost []period  // the series of ticks since the last run, newest first
-	open []*period // the oldest open run, and then the recent ones
+	of       *task.Schedule
+	calendar *cron.Schedule // parsed on first use
 }
 
 // schedule determines a schedule's health. The API, the metrics and the alerts all report this result.
 func (e *examiner) schedule(s *task.Schedule) scheduleHealth {
 	x := scheduleExam{examiner: e, pastRuns: e.past(s), of: s}
 	out := &pb.ScheduleHealth{UsualSeconds: message.Seconds(x.usual), RecentRuns: make([]*pb.ScheduleRun, len(x.periods))}
-	if x.oldest.open {
-		x.open = append(x.open, &x.oldest)
-	}
 	for i := range x.periods {
 		p := &x.periods[i]
 		out.RecentRuns[i] = x.view(p, e.now)
-		if p.open && p.ID != x.oldest.ID {
-			x.open = append(x.open, p)
-		}
 		if out.GetLastRun() == nil && p.lost > 0 {
-			x.lost, out.LostTicks = x.periods[:i+1], out.GetLostTicks()+p.lost
+			out.LostTicks += p.lost
 		} else if out.GetLastRun() == nil {
 			out.LastRun = x.view(p, e.now)
 		}
@@ -59,71 +70,143 @@ func (e *examiner) schedule(s *task.Schedule) scheduleHealth {
 		out.LastSuccess = x.view(&period{Run: x.success}, e.now)
 	}
 	out.Slow = out.GetLastRun().GetSlow() || x.isSlow(&x.oldest, e.now)
-	f := x.verdict()
-	out.Verdict, out.Reason, out.Unhealthy = f.verdict, f.reason, isUnhealthy(f.verdict)
+	var current, due, ended *finding
+	for _, f := range x.problems() {
+		switch {
+		case f.early:
+			current = cmp.Or(current, f)
+		case f.until == 0:
+			current, due = cmp.Or(current, f), cmp.Or(due, f)
+		case ended == nil || f.until > ended.until:
+			ended = f
+		}
+	}
+	f := cmp.Or(current, x.noProblem())
+	out.Verdict, out.Reason, out.Unhealthy, out.Since = f.verdict, f.reason, isUnhealthy(f.verdict), message.Timestamp(f.since)
 	if f.task != 0 {
 		out.TaskId = f.task.String()
 	}
-	return scheduleHealth{ScheduleHealth: out, early: f.early}
+	return scheduleHealth{ScheduleHealth: out, report: cmp.Or(due, ended)}
 }
 
-// verdict returns the first finding that applies. A cause comes before its effects: a run without a worker also blocks ticks, and blocked
-// ticks also miss their deadline.
-func (x *scheduleExam) verdict() *finding {
-	var early *finding
-	for _, check := range []func() *finding{
-		x.halted, x.unservedRun, x.blockedTicks, x.failedRun, x.failingRun,
-		x.missedDeadline, x.lateTick, x.lostTick, x.stalledRun, x.cancelledRuns,
-	} {
-		switch f := check(); {
-		case f == nil:
-		case f.early:
-			early = cmp.Or(early, f)
-		case early != nil: // the schedule has a lasting problem as well
-			early.early = false
-			return early
-		default:
-			return f
+// problems judges each run and tick on its own, so that none hides another. The result is in the order of verdicts in health.proto.
+func (x *scheduleExam) problems() []*finding {
+	if x.of.Paused {
+		return nil
+	}
+	if x.of.Ended == task.EndedByFailures {
+		return []*finding{x.failure(verdictStopped, &x.outcome.Run, "the schedule stopped after "+countOf(x.of.Failures, "failed run"))}
+	}
+	var found []*finding
+	if x.oldest.open {
+		found = append(found, x.judgeOpen(&x.oldest))
+	}
+	for i := range slices.Backward(x.ended) {
+		found = append(found, x.judgeEnded(&x.ended[i]))
+	}
+	if x.of.Next != 0 && x.now-x.of.Due > max(x.of.Policy.Grace, usualWait) {
+		cause := "The leader is behind"
+		if _, suspended := x.Suspended(); suspended {
+			cause = "The cluster is suspended"
+		}
+		found = append(found, problemOf(verdictOverdue, x.of.Next, 0, cause, "a tick has not fired"))
+	}
+	for i := range x.periods {
+		if p := &x.periods[i]; p.lost > 0 {
+			found = append(found, x.judgeLost(p))
+		} else if p.open && p.ID != x.oldest.ID {
+			found = append(found, x.judgeOpen(p))
 		}
 	}
-	if early != nil {
-		return early
-	}
-	return x.noProblem()
+	found = slices.DeleteFunc(found, func(f *finding) bool { return f == nil })
+	order := []string{verdictNoWorker, verdictBlocked, verdictFailing, verdictOverdue}
+	slices.SortStableFunc(found, func(a, b *finding) int { return slices.Index(order, a.verdict) - slices.Index(order, b.verdict) })
+	return found
 }
 
-func (x *scheduleExam) halted() *finding {
-	switch {
-	case x.of.Paused:
-		return findingOf(verdictPaused, 0, "The schedule is paused")
-	case x.of.Ended == task.EndedByFailures:
-		id, why := x.deadLetter(&x.outcome)
-		return findingOf(verdictStopped, id, "The schedule stopped after %s in a row, and must be resumed%s",
-			countOf(x.of.Failures, "failed run"), why)
-	}
-	return nil
+// age returns for how long a run had been allowed to start at the given time.
+func (x *scheduleExam) age(run *task.Run, at task.Time) task.Duration {
+	return at - run.Created - x.of.Template.Delay
 }
 
-// deadLetter returns a task that made a run fail. If it is still a dead letter, it also returns a clause that says why.
-func (x *scheduleExam) deadLetter(run *period) (task.ID, string) {
-	if run.State != task.DeadLetter {
-		return 0, ""
+// isLate reports whether a run's deadline had passed at the given time.
+func (x *scheduleExam) isLate(run *task.Run, at task.Time) bool {
+	if deadline := x.of.Policy.Deadline; deadline != 0 {
+		return at-cmp.Or(run.Nominal, run.Created) > deadline
 	}
-	if id := x.RunTasks(run.ID, run.Group).Dead; id != 0 {
-		return id, x.clause(id)
-	}
-	if run.Group == task.NoGroup {
-		return run.ID, ""
-	}
-	return 0, ""
+	over := x.age(run, at) - usualWait
+	return over > 0 && over > x.interval(run.Nominal)
 }
 
-// clause explains the state of a live task, as the continuation of a sentence.
-func (x *scheduleExam) clause(id task.ID) string {
+// interval returns the time from a tick to the next, up to maxInterval. A trigger gets the interval of the tick that follows it.
+func (x *scheduleExam) interval(nominal task.Time) task.Duration {
+	if x.calendar == nil {
+		spec := x.of.Spec
+		spec.End = 0 // the last tick has an interval too
+		parsed, err := cron.Stored(&spec)
+		if err != nil {
+			return maxInterval
+		}
+		x.calendar = parsed
+	}
+	tick, _ := x.calendar.Tick(x.of.Name, nominal-1)
+	if next, _ := x.calendar.Tick(x.of.Name, tick); tick != 0 && next != 0 {
+		return min(next-tick, maxInterval)
+	}
+	return maxInterval
+}
+
+// judgeOpen judges an unfinished run. Without a declared deadline, the run must also neither block a tick nor have an obstacle after its
+// first minute.
+func (x *scheduleExam) judgeOpen(run *period) *finding {
+	verdict, id, cause := x.obstacle(run)
+	heldUp := verdict != "" && x.age(&run.Run, x.now) >= usualWait
+	var effects []string
+	if blocked := x.blockedTicks(); blocked != "" && run.ID == x.oldest.ID {
+		heldUp, effects = true, append(effects, blocked)
+		if verdict != verdictNoWorker {
+			verdict = verdictBlocked
+		}
+	}
+	late := x.isLate(&run.Run, x.now)
+	if late {
+		effects = append(effects, "the deadline has passed")
+	} else if verdict == "" {
+		return nil
+	}
 	if id == 0 {
-		return ""
+		id = run.example()
+		cause = x.cause(id)
 	}
-	return fmt.Sprintf(": task %s %s", id, x.why(x.liveTask(id)).GetMessage())
+	f := problemOf(cmp.Or(verdict, verdictOverdue), run.Nominal, id, cause, effects...)
+	f.early = !late && run.tasks.Dead == 0 && (!heldUp || x.of.Policy.Deadline != 0)
+	return f
+}
+
+// obstacle returns a task of an unfinished run that has failed or cannot start, if there is one. Waiting for a turn, behind busy workers or
+// a limit, is no obstacle.
+func (x *scheduleExam) obstacle(run *period) (verdict string, id task.ID, cause string) {
+	for _, id := range run.tasks.Pending {
+		if why := x.noWorker(x.liveTask(id)); why != nil {
+			return verdictNoWorker, id, causeOf(why)
+		}
+	}
+	if id := cmp.Or(run.tasks.Dead, run.tasks.Retrying); id != 0 {
+		return verdictFailing, id, failureCause(x.liveTask(id))
+	}
+	_, suspended := x.Suspended()
+	for _, id := range run.tasks.Pending {
+		if suspended || x.Hold(id).Paused || x.pausedWorkers(x.liveTask(id)) != nil {
+			return verdictOverdue, id, x.cause(id)
+		}
+	}
+	// A worker that pauses postpones the task that it has leased.
+	if t := x.liveTask(run.tasks.Waiting); t.State == task.Scheduled && !t.Reason.Suspended() && x.age(&run.Run, x.now) >= 0 {
+		if why := x.pausedWorkers(t); why != nil {
+			return verdictOverdue, t.ID, causeOf(why)
+		}
+	}
+	return "", 0, ""
 }
 
 // example returns the task that best explains why a run is unfinished.
@@ -132,173 +215,91 @@ func (p *period) example() task.ID {
 	if len(p.tasks.Pending) > 0 {
 		pending = p.tasks.Pending[0]
 	}
-	return cmp.Or(p.tasks.Retrying, p.tasks.Running, pending, p.tasks.Waiting)
-}
-
-// isYoung reports whether a run has lasted neither for usualWait nor until a later tick.
-func (x *scheduleExam) isYoung(run *period) bool {
-	return run.duration(x.now) < usualWait && x.periods[0].ID == run.ID
-}
-
-func (x *scheduleExam) unservedRun() *finding {
-	for _, run := range x.open {
-		for _, id := range run.tasks.Pending {
-			if why := x.noWorker(x.liveTask(id)); why != nil {
-				f := findingOf(verdictNoWorker, id, "The run of %s cannot proceed: task %s %s", clock(run.Nominal), id, why.GetMessage())
-				f.early = x.isYoung(run)
-				return f
-			}
-		}
-	}
-	return nil
+	return cmp.Or(p.tasks.Running, pending, p.tasks.Waiting)
 }
 
 func isOverlap(e *task.LedgerEntry) bool {
 	return e.Outcome == task.TickSkipped && (e.Code == task.ScheduleOverlap || e.Code == task.ScheduleFull)
 }
 
-// isExcused reports whether a skipped tick was not meant to run.
-func isExcused(e *task.LedgerEntry) bool {
-	return e.Code == task.SchedulePaused || e.Code == task.ScheduleEnded || e.Code == task.TickRanEarly
-}
-
-func (x *scheduleExam) blockedTicks() *finding {
-	var what string
-	switch {
-	case !x.oldest.open:
-		return nil
-	case len(x.lost) > 0 && isOverlap(&x.lost[0].latest):
-		what = "has caused " + countOf(x.lost[0].lost, "tick") + " to be skipped"
+// blockedTicks describes the ticks that the oldest unfinished run holds back, if there are any.
+func (x *scheduleExam) blockedTicks() string {
+	switch latest := &x.periods[0]; {
+	case isOverlap(&latest.latest):
+		return countOf(latest.lost, "tick") + " skipped"
 	case x.of.Queued != 0 && x.now-x.of.Queued > x.of.Spec.Jitter+usualWait:
-		what = "holds back the tick of " + clock(x.of.Queued)
+		return "the next tick waits"
+	}
+	return ""
+}
+
+// judgeEnded judges a run that has ended. An operator may cancel a run, if another run succeeds by its deadline.
+func (x *scheduleExam) judgeEnded(run *task.Run) (f *finding) {
+	until := x.nextSuccess(run.ID, run.Ended)
+	switch {
+	case run.State == task.DeadLetter:
+		f = x.failure(verdictFailing, run)
+	case run.Superseded:
+		f = problemOf(verdictOverdue, run.Nominal, 0, "A run did not finish before a later tick cancelled it")
+	case run.State == task.None, until != 0 && until < x.of.UpdatedAt, !x.isLate(run, cmp.Or(until, x.now)):
+		return nil // a new definition does not make earlier successes late
+	case run.State == task.Cancelled:
+		f = problemOf(verdictOverdue, run.Nominal, 0, "A run was cancelled or deleted", "the deadline has passed")
 	default:
-		return nil
+		f = problemOf(verdictOverdue, run.Nominal, 0, "A run took "+spanText(run.Ended-run.Created), "it succeeded after its deadline")
 	}
-	id := x.oldest.example()
-	return findingOf(verdictBlocked, id, "The unfinished run of %s %s%s", clock(x.oldest.Nominal), what, x.clause(id))
+	f.until = until
+	return f
 }
 
-func (x *scheduleExam) failedRun() *finding {
-	if x.outcome.State != task.DeadLetter {
-		return nil
+// failure explains a run that ended as a dead letter.
+func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string) *finding {
+	id := run.ID
+	if run.Group != task.NoGroup {
+		id = x.RunTasks(run.ID, run.Group).Dead
 	}
-	id, why := x.deadLetter(&x.outcome)
-	return findingOf(verdictFailing, id, "The run of %s failed%s", clock(x.outcome.Nominal), why)
+	return problemOf(verdict, run.Ended, id, failureCause(x.liveTask(id)), effects...)
 }
 
-// failingRun reports an open run with failures, unless a later run has succeeded.
-func (x *scheduleExam) failingRun() *finding {
-	for _, run := range x.open {
-		if id := cmp.Or(run.tasks.Dead, run.tasks.Retrying); id != 0 && run.ID > x.success.ID {
-			f := findingOf(verdictFailing, id, "The run of %s has failed so far%s", clock(run.Nominal), x.clause(id))
-			f.early = run.tasks.Dead == 0 && x.isYoung(run)
-			return f
-		}
-	}
-	return nil
-}
-
-// missedDeadline reports a run that is still open at its deadline, or a tick whose deadline has passed without any success since.
-func (x *scheduleExam) missedDeadline() *finding {
-	deadline := x.of.Policy.Deadline
-	if deadline == 0 {
+// judgeLost judges a series of ticks that created no run.
+func (x *scheduleExam) judgeLost(p *period) *finding {
+	e, ticks := &p.latest, countOf(p.lost, "tick")
+	var f *finding
+	switch {
+	case e.Code == task.SchedulePaused, e.Code == task.ScheduleEnded, e.Code == task.TickRanEarly: // it was not meant to run
 		return nil
-	}
-	if x.oldest.open && x.now-x.oldest.Nominal > deadline {
-		id := x.oldest.example()
-		return findingOf(verdictOverdue, id, "The run of %s has not succeeded within the deadline of %s%s",
-			clock(x.oldest.Nominal), spanText(deadline), x.clause(id))
-	}
-	for i := range x.periods {
-		p := &x.periods[i]
-		tick := cmp.Or(p.oldest, p.Nominal)
-		switch {
-		case p.hasEnded() && (p.ID <= x.success.ID || p.State == task.None):
-			return nil
-		case p.lost > 0 && (tick <= x.success.Ended || isExcused(&p.latest)):
-		case x.now-tick > deadline:
-			return findingOf(verdictOverdue, 0, "No run has succeeded within the deadline of %s after the tick of %s",
-				spanText(deadline), clock(tick))
-		}
-	}
-	return nil
-}
-
-func (x *scheduleExam) lateTick() *finding {
-	if x.of.Next == 0 || x.now-x.of.Due <= max(x.of.Policy.Grace, usualWait) {
+	case isOverlap(e) && x.of.Policy.Deadline != 0: // the run in its way may take until the deadline
 		return nil
-	}
-	why := ""
-	if _, suspended := x.Suspended(); suspended {
-		why = ", because the cluster is suspended"
-	}
-	return findingOf(verdictOverdue, 0, "The tick of %s has not fired%s", clock(x.of.Next), why)
-}
-
-// lostTick reports that the latest tick created no run, although no earlier run was in its way.
-func (x *scheduleExam) lostTick() *finding {
-	if len(x.lost) == 0 {
-		return nil
-	}
-	switch p := &x.lost[0]; {
-	case p.latest.Outcome == task.TickMissed:
-		return findingOf(verdictOverdue, 0, "The schedule missed %s up to %s, which its misfire policy does not fire late",
-			countOf(p.lost, "tick"), clock(p.Nominal))
-	case isOverlap(&p.latest), isExcused(&p.latest):
-		return nil
+	case isOverlap(e):
+		f = problemOf(verdictOverdue, p.oldest, 0, "An earlier run was unfinished", ticks+" skipped")
+	case e.Outcome == task.TickMissed:
+		f = problemOf(verdictOverdue, p.oldest, 0, "The cluster missed "+ticks+", which the misfire policy does not fire late")
 	default:
-		return findingOf(verdictOverdue, 0, "The tick of %s was refused: %s", clock(p.Nominal), viewTick(x.of.Name, &p.latest).GetMessage())
+		f = problemOf(verdictOverdue, p.oldest, 0, capitalized(viewTick(x.of.Name, e).GetMessage()), "a tick was refused")
 	}
+	f.until = x.nextSuccess(0, e.Nominal+e.Late)
+	return f
 }
 
-// stalledRun reports an open run that waits in a paused queue, or that is slow while later runs pile up behind it.
-func (x *scheduleExam) stalledRun() *finding {
-	run := &x.oldest
-	if !run.open || run.ID < x.success.ID {
-		return nil
-	}
-	if i := slices.IndexFunc(run.tasks.Pending, func(id task.ID) bool { return x.Hold(id).Paused }); i >= 0 {
-		id := run.tasks.Pending[i]
-		f := findingOf(verdictOverdue, id, "The run of %s cannot proceed%s", clock(run.Nominal), x.clause(id))
-		f.early = x.isYoung(run)
-		return f
-	}
-	if len(x.of.Live) == 1 || !x.isSlow(run, x.now) {
-		return nil
-	}
-	return findingOf(verdictOverdue, run.example(), "%d runs are unfinished, although a run usually takes %s%s",
-		len(x.of.Live), spanText(x.usual), x.clause(run.example()))
-}
-
-// endedRuns returns the recent runs that have ended, newest first.
-func (x *scheduleExam) endedRuns() (runs []*period) {
-	for i := range x.periods {
-		if x.periods[i].hasEnded() {
-			runs = append(runs, &x.periods[i])
+// nextSuccess returns the first time, from the given time on, at which the run id or a later run succeeded. It returns 0 if none has.
+func (x *scheduleExam) nextSuccess(id task.ID, from task.Time) (at task.Time) {
+	for _, run := range x.ended {
+		if run.State == task.Completed && run.ID >= id && run.Ended >= from && (at == 0 || run.Ended < at) {
+			at = run.Ended
 		}
 	}
-	return runs
-}
-
-// cancelledRuns reports runs that end without doing their work. An operator may cancel a single run.
-func (x *scheduleExam) cancelledRuns() *finding {
-	switch runs := x.endedRuns(); {
-	case len(runs) == 0 || runs[0].State != task.Cancelled:
-	case runs[0].Superseded:
-		return findingOf(verdictOverdue, 0, "The run of %s did not finish before a later tick cancelled it", clock(runs[0].Nominal))
-	case len(runs) > 1 && runs[1].State == task.Cancelled:
-		return findingOf(verdictOverdue, 0, "The last runs were cancelled or deleted, most recently that of %s", clock(runs[0].Nominal))
-	}
-	return nil
+	return at
 }
 
 // noProblem returns the verdict on a schedule that shows no problem. It is ok only if a success is known.
 func (x *scheduleExam) noProblem() *finding {
 	last := &x.outcome
-	if runs := x.endedRuns(); len(runs) > 0 {
-		last = runs[0]
+	if i := slices.IndexFunc(x.periods, func(p period) bool { return p.hasEnded() }); i >= 0 {
+		last = &x.periods[i]
 	}
 	switch {
+	case x.of.Paused:
+		return findingOf(verdictPaused, 0, "The schedule is paused")
 	case x.of.Next == 0 && !x.oldest.open:
 		return findingOf(verdictFinished, 0, "The schedule has no more ticks")
 	case last.ID == 0 && x.of.LedgerFirst > 1:

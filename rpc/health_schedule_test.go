@@ -111,7 +111,7 @@ func TestScheduleHealthFollowsItsRuns(t *testing.T) {
 	m.must(m.schedules().PutSchedule(m.ctx(), put))
 	m.hasHealth("nightly", "new", "has not run yet")
 	m.trigger("nightly")
-	m.hasHealth("nightly", "no_worker", "no worker that serves queue reports")
+	m.hasHealth("nightly", "no_worker", "No worker that serves queue reports")
 	session := m.session("reports")
 	l := m.leaseNext(session)
 	m.hasHealth("nightly", "new", "has not ended")
@@ -123,7 +123,10 @@ func TestScheduleHealthFollowsItsRuns(t *testing.T) {
 
 	m.trigger("nightly")
 	l = m.leaseNext(session)
-	m.kill(l, "no such table")
+	m.kill(l, "Traceback (most recent call last):\n  File \"job.py\", line 1\nKeyError: no such table")
+	if h := m.health("nightly"); !strings.HasPrefix(h.GetReason(), "KeyError: no such table") || h.GetSince() == nil {
+		t.Errorf("got %v, want a reason that leads with the exception, and a time", h)
+	}
 	if h := m.hasHealth("nightly", "failing", "no such table"); h.GetTaskId() != l.GetId() || !h.GetUnhealthy() {
 		t.Errorf("got %v, want it to be unhealthy because of task %s", h, l.GetId())
 	}
@@ -131,10 +134,10 @@ func TestScheduleHealthFollowsItsRuns(t *testing.T) {
 	m.completeWith(m.leaseNext(session), nil)
 	m.hasHealth("nightly", "ok", "on a retry")
 
-	for _, want := range []string{"unknown", "overdue"} {
+	for range 2 {
 		m.trigger("nightly")
 		m.cancelAll(m.health("nightly").GetLastRun().GetTaskId())
-		m.hasHealth("nightly", want, "cancelled")
+		m.hasHealth("nightly", "unknown", "cancelled")
 	}
 	m.must(m.schedules().PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: "nightly"}))
 	if got, want := strip(m.hasHealth("nightly", "paused", "")), "cancelled cancelled succeeded succeeded"; got != want {
@@ -152,6 +155,8 @@ func TestScheduleHealthOfTicks(t *testing.T) {
 	m.putEverySecond(&pb.PutScheduleRequest{Name: "failed", MaxFailures: 1})
 	m.putEverySecond(&pb.PutScheduleRequest{Name: "cut", Overlap: pb.Overlap_terminate})
 	m.putEverySecond(&pb.PutScheduleRequest{Name: "once", MaxRuns: 1})
+	m.putEverySecond(&pb.PutScheduleRequest{Name: "patient", DeadlineSeconds: 3600})
+	m.putEverySecond(&pb.PutScheduleRequest{Name: "stale", MaxRuns: 1, Task: &pb.NewTask{TtlSeconds: 1}})
 	l := m.leaseNext(hung)
 	m.kill(m.leaseNext(failed), "boom")
 	m.leaseNext(cut)
@@ -164,6 +169,16 @@ func TestScheduleHealthOfTicks(t *testing.T) {
 	h := m.awaitHealth("hung", "blocked", "has been running on worker w1")
 	if h.GetTaskId() != l.GetId() || h.GetLostTicks() == 0 || strip(h) != "skipped running" {
 		t.Errorf("got %v, want ticks that were skipped because of task %s", h, l.GetId())
+	}
+	m.awaitHealth("patient", "no_worker", "skipped")
+	m.awaitHealth("stale", "failing", "did not start")
+	problems, err := scheduleWatch{node: m.node, now: time.Now}.Unhealthy(m.ctx())
+	var reported []string
+	for _, p := range problems {
+		reported = append(reported, p.Name)
+	}
+	if want := []string{"cut", "failed", "hung", "refused", "stale"}; err != nil || !slices.Equal(reported, want) {
+		t.Errorf("alerts get %v and error %v, want %v", reported, err, want)
 	}
 }
 
@@ -212,9 +227,9 @@ func TestScheduleDeadlineAndSlowRun(t *testing.T) {
 		t.Errorf("after an hour: got %v, want a slow run", h)
 	}
 	m.ahead.Store(int64(3 * time.Hour))
-	m.hasHealth("nightly", "overdue", "has not succeeded within the deadline of 2h")
+	m.hasHealth("nightly", "overdue", "the deadline has passed")
 	m.cancelAll(l.GetId())
-	m.hasHealth("nightly", "overdue", "No run has succeeded within the deadline")
+	m.hasHealth("nightly", "overdue", "cancelled")
 	m.trigger("nightly")
 	m.completeWith(m.leaseNext(session), nil)
 	m.hasHealth("nightly", "ok", "")
@@ -235,7 +250,7 @@ func TestScheduleHealthOfGroups(t *testing.T) {
 		b := m.session(name + ".b")
 		dead := m.leaseNext(b)
 		m.kill(dead, "boom")
-		m.hasHealth(name, "failing", "so far")
+		m.hasHealth(name, "failing", "boom")
 		m.completeWith(m.leaseNext(a), nil)
 		if h := m.hasHealth(name, "failing", "boom"); h.GetTaskId() != dead.GetId() || h.GetLastRun().GetTaskId() != "" {
 			t.Errorf("%s: got %v, want the group as its run, and its task %s", name, h, dead.GetId())

@@ -16,10 +16,10 @@ import (
 )
 
 // examineSchedules calls visit with the health of every schedule in this member's state, by name. The reasons quote no errors.
-func examineSchedules(ctx context.Context, n node.Reader, now time.Time, visit func(*task.Schedule, scheduleHealth)) (err error) {
+func examineSchedules(ctx context.Context, n node.Lessor, now time.Time, visit func(*task.Schedule, scheduleHealth)) (err error) {
 	for after, more := "", true; more && err == nil; {
 		err = n.Read(ctx, true, func(v *raftfsm.View) error {
-			page, exam := v.Schedules("", after, examinedAtOnce), newExaminer(v, now, func(string) bool { return false })
+			page, exam := v.Schedules("", after, examinedAtOnce), newExaminer(v, now, func(string) bool { return false }).withPauses(n.Sessions())
 			for i := range page {
 				visit(&page[i], exam.schedule(&page[i]))
 				after = page[i].Name
@@ -33,18 +33,20 @@ func examineSchedules(ctx context.Context, n node.Reader, now time.Time, visit f
 
 // scheduleWatch implements alert.Schedules.
 type scheduleWatch struct {
-	node   node.Reader
+	node   node.Lessor
 	output *output.Service
 	now    func() time.Time
 }
 
-// Unhealthy omits the problems of young runs, so that a failed attempt or a worker that starts on demand wakes nobody.
+// Unhealthy omits early problems, so that a failed attempt or a worker that starts on demand wakes nobody.
 func (w scheduleWatch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
 	err = examineSchedules(ctx, w.node, w.now(), func(s *task.Schedule, h scheduleHealth) {
-		if h.GetUnhealthy() && !h.early {
-			problems = append(problems, alert.ScheduleProblem{
-				Name: s.Name, Verdict: h.GetVerdict(), Reason: h.GetReason(), TaskID: h.GetTaskId(), Queues: s.Queues(),
-			})
+		if f := h.report; f != nil {
+			p := alert.ScheduleProblem{Name: s.Name, Verdict: f.verdict, Reason: f.reason, Queues: s.Queues(), Until: f.until}
+			if f.task != 0 {
+				p.TaskID = f.task.String()
+			}
+			problems = append(problems, p)
 		}
 	})
 	return problems, err

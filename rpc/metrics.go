@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/watch"
 )
@@ -29,6 +30,7 @@ type metrics struct {
 	expiry     prometheus.Collector
 	anonymous  prometheus.Collector
 	denied     prometheus.Collector
+	alerts     prometheus.Collector
 	refused    prometheus.Collector
 
 	enqueueConns prometheus.Collector
@@ -37,7 +39,7 @@ type metrics struct {
 func (m *metrics) collectors() []prometheus.Collector {
 	return append(slices.Concat(m.watch.Collectors(), m.workers, m.budget),
 		m.calls.requests, m.calls.errors, m.calls.responses, m.calls.duration,
-		m.queues, m.schedules, m.operations, m.limits, m.expiry, m.anonymous, m.denied, m.refused, m.enqueueConns,
+		m.queues, m.schedules, m.operations, m.limits, m.expiry, m.anonymous, m.denied, m.refused, m.alerts, m.enqueueConns,
 	)
 }
 
@@ -75,6 +77,10 @@ func newMetrics(c *Config, guard *access.Guard, conns func() uint64) *metrics {
 		limits:     newLimitCollector(c.Node),
 		denied:     guard.Denials(),
 		expiry:     expiryMetric(c.Security),
+		alerts: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "rowlock_alerts_undelivered",
+			Help: "Webhook alerts whose last notification failed.",
+		}, func() float64 { return float64(alert.Undelivered(c.Node)) }),
 		refused: prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "rowlock_api_connections_refused_total",
 			Help: "Client connections rejected at the limit. Each port accepts 50,000, or a third of the process's open file limit.",

@@ -20,14 +20,14 @@ var scheduleVerdicts = []string{
 // scheduleCollector exports the health of schedules on the leader. At most limit schedules get their own label, unhealthy ones first. The
 // totals count all schedules.
 type scheduleCollector struct {
-	node  node.State
+	node  node.Lessor
 	limit int
 	now   func() time.Time
 
 	totals, unhealthy, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
 }
 
-func newScheduleCollector(n node.State, limit int, now func() time.Time) *scheduleCollector {
+func newScheduleCollector(n node.Lessor, limit int, now func() time.Time) *scheduleCollector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help+" Leader only.", labels, nil)
 	}

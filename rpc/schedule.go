@@ -21,7 +21,7 @@ import (
 // scheduleService implements rowlock.v1.ScheduleService.
 type scheduleService struct {
 	pb.UnimplementedScheduleServiceServer
-	node   node.State
+	node   node.Lessor
 	limits message.Limits
 	now    func() time.Time
 
@@ -120,7 +120,7 @@ func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*p
 	var v task.Schedule
 	var health *pb.ScheduleHealth
 	err := s.readSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
-		v, health = *found, newExaminer(view, s.now(), permit.From(ctx).Reads).schedule(found).ScheduleHealth
+		v, health = *found, newExaminer(view, s.now(), permit.From(ctx).Reads).withPauses(s.node.Sessions()).schedule(found).ScheduleHealth
 	})
 	if err != nil {
 		return nil, err
@@ -175,7 +175,7 @@ func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedul
 	out.NextCursor, err = visiblePage[task.Schedule]{
 		kind: listSchedules, query: queryHash(nil, query...), stale: req.GetStale(), step: examinedAtOnce,
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Schedule {
-			exam = newExaminer(v, s.now(), permit.From(ctx).Reads)
+			exam = newExaminer(v, s.now(), permit.From(ctx).Reads).withPauses(s.node.Sessions())
 			return v.Schedules(req.GetPrefix(), after.name, limit)
 		},
 		advance: func(at *cursor, item *task.Schedule) { at.name = item.Name },
@@ -288,8 +288,13 @@ func (s *scheduleService) ListScheduleHistory(ctx context.Context, req *pb.ListS
 		if !ok {
 			return false, noSchedule(req.GetName())
 		}
-		for i := range entries {
-			out.Ticks, at.a = append(out.Ticks, viewTick(req.GetName(), &entries[i])), entries[i].Sequence
+		exam := newExaminer(v, s.now(), permit.From(ctx).Reads)
+		for _, e := range entries {
+			tick := viewTick(req.GetName(), &e)
+			if e.Outcome == task.TickFired && e.Group == task.NoGroup && v.LiveState(e.Task) == task.DeadLetter {
+				tick.Message = failureCause(exam.liveTask(e.Task))
+			}
+			out.Ticks, at.a = append(out.Ticks, tick), e.Sequence
 		}
 		return len(entries) == limit, nil
 	})

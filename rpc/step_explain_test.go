@@ -16,7 +16,7 @@ func TestExplainAdvisesTheSafeRepairFirst(t *testing.T) {
 	m.following(l, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "sibling", Seconds: 3600})
 	m.following(l, stepOf("refund", nil))
 	m.failWith(l, strings.Repeat("unavailable ", 30)+"\n  at ship")
-	m.expectCall("GET", "/v1/tasks/"+id+":explain", "", "unavailable …; a retry",
+	m.expectCall("GET", "/v1/tasks/"+id+":explain", "", "…; a retry",
 		`continued with \"refund\": use 'rowlock task retry `+id+`' to finish`, "only if that work undid no earlier step")
 }
 

@@ -127,7 +127,7 @@ func explainScheduled(t *task.Task) *pb.Reason {
 		r.Code = "retry_backoff"
 		r.Message = fmt.Sprintf("failed %s of at most %d and will be retried at %s", times(int(t.Failures)), t.MaxAttempts, clock(t.RunAt))
 		if n := len(t.Errors); n > 0 {
-			r.Message += fmt.Sprintf("; the last error was: %s", headline(t.Errors[n-1].Message))
+			r.Message += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
 		}
 	}
 	return r
@@ -255,22 +255,9 @@ func explainDead(t *task.Task, failedParent string) string {
 		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there", t.OriginQueue)
 	}
 	if n := len(t.Errors); n > 0 {
-		text += fmt.Sprintf("; the last error was: %s", headline(t.Errors[n-1].Message))
+		text += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
 	}
 	return text
-}
-
-// headline returns the first line of an error, without the stack trace that may follow. It shortens a long line between words.
-func headline(text string) string {
-	const limit = 160
-	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
-	if len(line) <= limit {
-		return strings.TrimSpace(line)
-	}
-	if end := strings.LastIndexByte(line[:limit], ' '); end > limit/2 {
-		return line[:end] + " …"
-	}
-	return message.Clip(line)
 }
 
 func clock(t task.Time) string { return time.UnixMicro(t).UTC().Format("2006-01-02 15:04:05 UTC") }

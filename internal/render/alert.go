@@ -101,6 +101,8 @@ func (a *Alert) state() string {
 			name = "the backups"
 		case c.Condition == "archive":
 			name = "the log archive"
+		case c.Condition == "omitted":
+			name = "more causes than an alert can list"
 		case name == "":
 			name = "the cluster's time"
 		}

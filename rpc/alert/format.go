@@ -1,10 +1,13 @@
 package alert
 
 import (
-	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/url"
+	"path"
 	"strings"
 	"time"
 )
@@ -26,8 +29,8 @@ const (
 	repeatEvery, firingFor = time.Minute, 15 * time.Minute
 	// testFor is how long a test alert fires in Alertmanager. It exceeds the default group_wait, so that receivers are notified.
 	testFor = 2 * time.Minute
-	// maxSummary is PagerDuty's limit, in bytes.
-	maxSummary = 1024
+	// maxSummary and maxKey are PagerDuty's limits, in bytes.
+	maxSummary, maxKey = 1024, 255
 	// routingKey is the URL parameter that holds a PagerDuty integration key. As part of the URL, it is never displayed.
 	routingKey = "routing_key"
 )
@@ -52,13 +55,16 @@ func splitRoutingKey(text string) (rest, key string) {
 	return u.String(), key
 }
 
+// slackEscaper keeps text from becoming a mention or a disguised link, in Slack's markup and in Mattermost's.
+var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@\u200b", "](", "]\u200b(")
+
 // encode returns the URL and the body of a notification.
 func (r *Record) encode(m *message) (to string, body []byte, err error) {
 	to = r.URL
 	var content any = m
 	switch r.Format {
 	case FormatSlack:
-		content = map[string]string{"text": m.Text}
+		content = map[string]string{"text": slackEscaper.Replace(m.Text)}
 	case FormatAlertmanager:
 		content = m.alertmanager()
 	case FormatPagerDuty:
@@ -70,47 +76,64 @@ func (r *Record) encode(m *message) (to string, body []byte, err error) {
 	return to, body, err
 }
 
-// summary returns the start of the text as one line.
-func (m *message) summary() string {
-	text := strings.Join(strings.Fields(strings.ReplaceAll(m.Text, "\n- ", " ")), " ")
+// summary returns the start of a text's first line.
+func summary(text string) string {
+	text, _, _ = strings.Cut(text, "\n")
 	return strings.ToValidUTF8(text[:min(len(text), maxSummary)], "")
 }
 
-// alertmanager returns one alert, whose labels do not depend on the causes, so that later messages update and resolve it. The start time
-// is always set, because Alertmanager would otherwise use the end time.
-func (m *message) alertmanager() any {
-	labels := map[string]string{"alertname": "RowlockAlert", "alert": m.Alert, "cluster_id": m.ClusterID, "severity": "warning"}
-	start, end := m.At, m.At
-	switch m.Status {
-	case firing:
-		end = end.Add(firingFor)
-	case test:
-		labels["test"], end = "true", end.Add(testFor)
-	}
-	for i := range m.Causes {
-		if since := cmp.Or(m.Causes[i].Since, start); since.Before(start) && m.Status == firing {
-			start = since
+// alertmanager returns an alert for each cause. The start time is always set, because Alertmanager would otherwise use the end time.
+func (m *message) alertmanager() (alerts []any) {
+	add := func(labels map[string]string, text string, start, end time.Time) {
+		maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })
+		maps.Copy(labels, map[string]string{"alertname": "RowlockAlert", "alert": m.Alert, "cluster_id": m.ClusterID, "severity": "warning"})
+		if start.After(end) {
+			start = end
 		}
+		alerts = append(alerts, map[string]any{
+			"labels": labels, "annotations": map[string]string{"summary": summary(text), "description": text}, "startsAt": start, "endsAt": end,
+		})
 	}
-	return []map[string]any{{
-		"labels": labels, "annotations": map[string]string{"summary": m.summary(), "description": m.Text}, "startsAt": start, "endsAt": end,
-	}}
+	if m.Status == test {
+		add(map[string]string{"test": "true"}, m.Text, m.At, m.At.Add(testFor))
+	}
+	for _, c := range m.all {
+		text, end := m.Text, m.At.Add(firingFor)
+		if c.ID != "" {
+			text = c.String()
+		}
+		if c.Over { // Alertmanager keeps the old end time unless the new one has passed on its own clock
+			end = m.At.Add(-resolveDelay)
+		}
+		add(map[string]string{"cause": c.ID, "queue": c.Queue, "schedule": c.Schedule}, text, c.Since, end)
+	}
+	return alerts
 }
 
-// pagerDuty returns an event. A test has its own key, so that it does not affect a real incident.
+// pagerDuty returns the event of a test, or of a message with one cause.
 func (m *message) pagerDuty(key string) any {
-	event := map[string]any{routingKey: key, "event_action": "resolve", "dedup_key": "rowlock/" + m.ClusterID + "/" + m.Alert}
+	id, text, severity := test, m.Text, "info"
+	if m.Status != test {
+		id, text, severity = m.all[0].ID, m.all[0].String(), "error"
+	}
+	incident := path.Join("rowlock", m.ClusterID, m.Alert, id)
+	if len(incident) > maxKey {
+		incident = path.Join("rowlock", m.ClusterID, m.Alert, digest(id))
+	}
+	event := map[string]any{routingKey: key, "event_action": "resolve", "dedup_key": incident}
 	if m.Status == resolved {
 		return event
 	}
-	severity := "error"
-	if m.Status == test {
-		event["dedup_key"], severity = "rowlock/"+m.ClusterID+"/"+m.Alert+"/test", "info"
-	}
 	event["event_action"] = "trigger"
 	event["payload"] = map[string]any{
-		"summary": m.summary(), "source": "rowlock " + m.ClusterID, "severity": severity, "timestamp": m.At,
+		"summary": summary(text), "source": "rowlock " + m.ClusterID, "severity": severity, "timestamp": m.At,
 		"custom_details": map[string]any{"alert": m.Alert, "causes": m.Causes},
 	}
 	return event
+}
+
+// digest returns a short substitute for the ID of a cause.
+func digest(id string) string {
+	sum := sha256.Sum256([]byte(id))
+	return hex.EncodeToString(sum[:12])
 }

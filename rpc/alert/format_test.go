@@ -1,26 +1,27 @@
 package alert
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/rowlock/rowlock/test/process"
 )
 
 func TestPagerDutyEvents(t *testing.T) {
 	r := Record{Name: "a", Format: FormatPagerDuty, URL: "https://pager.test/v2/enqueue?routing_key=KEY"}
-	r.Causes = []Cause{{Condition: Backup, Reason: strings.Repeat("é", 2000)}}
+	r.Causes = []Cause{{ID: Backup, Condition: Backup, Reason: strings.Repeat("é", 2000)}}
 	for status, want := range map[string]string{
-		firing: "KEY trigger rowlock/c/a error", resolved: "KEY resolve rowlock/c/a ", test: "KEY trigger rowlock/c/a/test info",
+		firing: "KEY trigger rowlock/c/a/backup error", resolved: "KEY resolve rowlock/c/a/backup ", test: "KEY trigger rowlock/c/a/test info",
 	} {
 		var e struct {
 			Key     string `json:"routing_key"`
@@ -44,7 +45,7 @@ func TestPagerDutyEvents(t *testing.T) {
 	}
 }
 
-// TestAlertmanager sends notifications to a real Alertmanager, and checks which alerts are active there.
+// TestAlertmanager sends notifications to a real Alertmanager, and checks that its receiver learns of each cause and its end.
 func TestAlertmanager(t *testing.T) {
 	path, err := exec.LookPath("prometheus-alertmanager")
 	if err != nil {
@@ -52,7 +53,22 @@ func TestAlertmanager(t *testing.T) {
 	}
 	dir := t.TempDir()
 	config := filepath.Join(dir, "config.yaml")
-	if err := os.WriteFile(config, []byte("route: {receiver: none}\nreceivers: [{name: none}]\n"), 0o600); err != nil {
+	var received sync.Map
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var body struct {
+			Alerts []struct {
+				Status      string
+				Annotations struct{ Summary string }
+			}
+		}
+		_ = json.NewDecoder(r.Body).Decode(&body)
+		for _, a := range body.Alerts {
+			received.Store(a.Status+" "+a.Annotations.Summary, true)
+		}
+	}))
+	defer receiver.Close()
+	routes := "route: {receiver: r, group_wait: 0s, group_interval: 1s}\nreceivers: [{name: r, webhook_configs: [{url: '" + receiver.URL + "'}]}]"
+	if err := os.WriteFile(config, []byte(routes), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ports, err := process.Reserve(1)
@@ -68,41 +84,42 @@ func TestAlertmanager(t *testing.T) {
 	}
 	defer func() { _ = server.Kill() }()
 	r := Record{Name: "a", Format: FormatAlertmanager, URL: "http://" + ports.Addrs[0] + "/api/v2/alerts"}
-	r.Causes = []Cause{{Queue: "mail", Condition: DeadLetters, Value: 3, Since: time.Now().Add(-time.Hour)}}
-	for _, step := range []struct {
-		status, text string
-		active       int
-	}{{firing, "mail: 3 dead letters", 1}, {firing, "mail", 1}, {resolved, "", 0}, {test, "this is a test", 1}} {
-		for end := time.Now().Add(time.Minute); ; <-time.After(100 * time.Millisecond) {
-			sendErr := r.send(t.Context(), newSender(Credentials{}), r.message(step.status, "c", time.Now()))
-			text, err := fetch(t.Context(), r.URL)
-			if err = errors.Join(sendErr, err); err == nil && strings.Count(text, "fingerprint") == step.active && strings.Contains(text, step.text) {
-				break
+	expect := func(status, want string) {
+		t.Helper()
+		err := errors.New("nothing was sent")
+		for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(100 * time.Millisecond) {
+			if err != nil { // the cluster's clock is ahead of Alertmanager's
+				err = r.send(t.Context(), newSender(Credentials{}), r.message(status, "c", time.Now().Add(5*time.Second)))
 			}
-			if time.Now().After(end) {
-				t.Fatalf("got %s and %v, want %+v", text, err, step)
+			if _, ok := received.Load(want); ok {
+				return
 			}
 		}
+		t.Fatalf("the receiver did not get %q; the last error is %v", want, err)
+	}
+	for _, queue := range []string{"mail", "pay"} {
+		r.Causes = append(r.Causes, Cause{ID: queue, Queue: queue, Condition: DeadLetters, Value: 3, Since: time.Now().Add(-time.Hour)})
+		expect(firing, "firing "+queue+": 3 dead letters")
+	}
+	r.Causes[0].Over = true
+	expect(firing, "resolved mail: 3 dead letters")
+	expect(test, "firing Rowlock alert a: this is a test.")
+}
+
+func TestSlackGetsNoMarkup(t *testing.T) {
+	const markup = "<!channel> @here [a](b)"
+	r := Record{Format: FormatSlack, Causes: []Cause{{Condition: Schedule, Reason: markup, Error: markup, Output: markup}}}
+	_, body, err := r.encode(r.message(firing, "c", time.Now()))
+	var got struct{ Text string }
+	err = errors.Join(err, json.Unmarshal(body, &got))
+	if want := "&lt;!channel&gt; @\u200bhere [a]\u200b(b)"; err != nil || strings.Count(got.Text, want) != 3 {
+		t.Errorf("got %q and %v, want %q three times", got.Text, err, want)
 	}
 }
 
-func fetch(ctx context.Context, url string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return "", err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return "", err
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	return string(body), err
-}
-
-func TestSummaryHasNoListMarkers(t *testing.T) {
-	m := message{Text: "Rowlock alert a fires:\n- One - two.\n- Three."}
-	if got, want := m.summary(), "Rowlock alert a fires: One - two. Three."; got != want {
-		t.Errorf("got %q, want %q", got, want)
+func TestQuote(t *testing.T) {
+	got := quote(strings.Repeat("é", maxQuotedBytes) + "\x1b!\r\n")
+	if len(got) > maxQuotedBytes || !utf8.ValidString(got) || !strings.HasSuffix(got, "é!") {
+		t.Errorf("a long line: got %d bytes, want its valid end in at most %d: %q", len(got), maxQuotedBytes, got)
 	}
 }

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
 )
@@ -24,17 +22,13 @@ type Member interface {
 }
 
 const (
-	// MaxAlerts limits the number of alerts, and maxCauses limits the causes of one alert.
+	// MaxAlerts limits the number of alerts, and maxCauses limits the causes of one alert that concern queues and schedules.
 	MaxAlerts = 100
 	maxCauses = 50
-	// LookEvery is how often the leader evaluates alerts.
+	// LookEvery is how often the leader evaluates alerts, and retries their notifications.
 	LookEvery = 10 * time.Second
 	// resolveDelay is how long a condition must be false before its cause is resolved, so that a flapping condition fires only once.
 	resolveDelay = 2 * time.Minute
-	// maxRetryDelay is the longest delay between two attempts to send a notification.
-	maxRetryDelay = 5 * time.Minute
-	// maxConcurrentWebhooks limits the webhook requests in flight.
-	maxConcurrentWebhooks = 8
 )
 
 // Keeper evaluates alerts and sends their notifications while its member is the leader.
@@ -44,33 +38,23 @@ type Keeper struct {
 	logger *slog.Logger
 	sender *sender
 
-	lookMu  sync.Mutex // serializes Look, and guards samples
+	lookMu  sync.Mutex // serializes Look, and guards the fields below
 	samples samples
 
 	schedules Schedules         // may be nil
 	problems  []ScheduleProblem // as of the current Look
+	checked   task.Time         // the state time before problems was read
 
 	backups  Backups                  // may be nil
 	verdicts map[string]BackupVerdict // by condition, as of the current Look
 
-	mu       sync.Mutex // guards the fields below, which are reset when leadership is lost
-	seen     map[string]map[Cause]time.Time
-	tried    map[string]time.Time // time of the last attempt, by notification ID
-	repeated map[string]time.Time // time of the last repetition, by alert
+	// seen has, by alert and cause, the time from which resolveDelay counts. It is reset when leadership is lost.
+	seen map[string]map[string]time.Time
 }
 
 // New returns a Keeper.
 func New(n Member, now func() time.Time, logger *slog.Logger) *Keeper {
-	k := &Keeper{node: n, now: now, logger: logger, sender: newSender(Credentials{})}
-	k.forget()
-	return k
-}
-
-func (k *Keeper) forget() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.seen, k.tried = map[string]map[Cause]time.Time{}, map[string]time.Time{}
-	k.repeated = map[string]time.Time{}
+	return &Keeper{node: n, now: now, logger: logger, sender: newSender(Credentials{})}
 }
 
 // Run calls Look at the given interval until ctx is done.
@@ -105,132 +89,135 @@ func (k *Keeper) Look(ctx context.Context) {
 	now := k.now()
 	k.samples.record(now, queues)
 	if !k.node.Serving() {
-		k.forget()
+		k.seen = nil
 		return
 	}
 	k.lookAtSchedules(ctx, documents)
 	k.lookAtBackups(ctx)
-	var group errgroup.Group
-	group.SetLimit(maxConcurrentWebhooks)
+	var group sync.WaitGroup
+	before := k.seen
+	k.seen = map[string]map[string]time.Time{}
 	for i := range documents {
 		r, err := Parse(&documents[i])
 		if err != nil {
 			k.logger.Error("cannot read an alert record; the alert never fires", "alert", documents[i].Name, "error", err)
 			continue
 		}
-		group.Go(func() error {
-			if err := k.process(ctx, &r, queues, now); err != nil && ctx.Err() == nil && !errors.Is(err, task.DocumentChanged) {
+		seen := map[string]time.Time{}
+		for _, c := range r.Causes {
+			seen[c.ID] = now
+			if at, ok := before[r.Name][c.ID]; ok && at.Before(now) {
+				seen[c.ID] = at
+			}
+		}
+		k.seen[r.Name] = seen
+		group.Go(func() {
+			if err := k.process(ctx, &r, seen, queues, now); err != nil && ctx.Err() == nil && !errors.Is(err, task.DocumentChanged) {
 				k.logger.Warn("an alert is delayed", "alert", r.Name, "error", err)
 			}
-			return nil
 		})
 	}
-	_ = group.Wait() // errors have been logged
+	group.Wait()
 }
 
 // process updates an alert's causes, and sends a notification if one is due.
-func (k *Keeper) process(ctx context.Context, r *Record, queues []task.QueueMeter, now time.Time) error {
-	found := append(k.causes(r, queues, now), k.scheduleCauses(r, now)...)
-	changed := k.update(r, found, now)
-	current := *r
-	current.Causes = r.holding(found)
-	// If no cause holds, an undelivered notification waits until one returns or the alert is resolved.
-	due := r.Due != "" && (len(current.Causes) > 0 || len(r.Causes) == 0)
-	if !due && !changed {
-		return k.repeat(ctx, &current, now)
+func (k *Keeper) process(ctx context.Context, r *Record, seen map[string]time.Time, queues []task.QueueMeter, now time.Time) error {
+	// An earlier version does not set Checked, and a rewind of the time leaves it in the future.
+	reset := len(r.Schedules) > 0 && (r.Checked == 0 || r.Checked > max(k.checked, now.UnixMicro()))
+	if reset {
+		r.Checked = k.checked
 	}
-	if due && !k.claimAttempt(r, now) {
+	found := append(k.causes(r, queues, now), k.scheduleCauses(r, now)...)
+	ended := slices.ContainsFunc(found, func(c Cause) bool { return c.until != 0 })
+	r.Checked = max(r.Checked, k.checked)
+	found = r.admit(found)
+	repeat := r.Format == FormatAlertmanager && len(r.Causes) > 0 && now.Sub(r.SentAt).Abs() >= repeatEvery
+	if k.update(r, seen, found, now) || r.Due == "" && (repeat || slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.New })) {
+		r.Due = r.Name + "-" + strconv.FormatInt(now.UnixMicro(), 36)
+	}
+	if r.Due == "" && !ended && !reset {
 		return nil
 	}
-	if due {
-		r.Tries++
-	}
 	// Commit before sending. Only the current leader can commit, so only one member sends.
-	if err := k.put(ctx, r); err != nil || !due {
+	if err := k.put(ctx, r); err != nil || r.Due == "" {
 		return err
 	}
-	status := firing
-	if len(r.Causes) == 0 {
-		status = resolved
-	}
-	if err := r.send(ctx, k.sender, k.withEvidence(ctx, &current).message(status, k.node.Status().ClusterID, now)); err != nil {
+	if err := k.deliver(ctx, r, found, now); err == nil {
+		r.Due, r.Shared, r.Problem, r.SentAt = "", false, "", now.UTC().Truncate(time.Second)
+	} else if r.Problem != err.Error() {
 		k.logger.Warn("cannot deliver an alert notification; retrying", "alert", r.Name, "webhook", r.Webhook(), "error", err)
-		if r.Problem == err.Error() {
-			return nil
-		}
 		r.Problem = err.Error()
-		return k.put(ctx, r)
 	}
-	r.Due, r.Tries, r.Problem, r.SentAt = "", 0, "", now.UTC().Truncate(time.Second)
 	return k.put(ctx, r)
 }
 
-// repeat sends a firing alert again if its receiver needs that; see repeatEvery. A repetition is idempotent, so it is not committed first.
-func (k *Keeper) repeat(ctx context.Context, r *Record, now time.Time) error {
-	if r.Format != FormatAlertmanager || len(r.Causes) == 0 || r.Due != "" || now.Sub(r.SentAt) < repeatEvery {
-		return nil
+// deliver sends the notification that is due, and notes in r the changes that the receiver has accepted.
+func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout) // the next Look waits for this one
+	defer cancel()
+	current := r.observed(found)
+	k.addEvidence(ctx, current)
+	for _, m := range current.messages(k.node.Status().ClusterID, now) {
+		if err := r.send(ctx, k.sender, m); err != nil {
+			return err
+		}
+		for _, c := range m.Causes {
+			find(r.Causes, c.ID).New = false
+		}
+		r.Causes = filter(r.Causes, func(c Cause) bool { return find(m.Resolved, c.ID) == nil })
 	}
-	k.mu.Lock()
-	due := now.Sub(k.repeated[r.Name]) >= repeatEvery
-	if due {
-		k.repeated[r.Name] = now
-	}
-	k.mu.Unlock()
-	if !due {
-		return nil
-	}
-	m := k.withEvidence(ctx, r).message(firing, k.node.Status().ClusterID, now)
-	m.ID = r.Name + "-" + strconv.FormatInt(now.UnixMilli(), 36)
-	return r.send(ctx, k.sender, m)
+	return nil
 }
 
-// claimAttempt reports whether a notification may be sent now, and if so records the attempt. The delay doubles after each attempt.
-func (k *Keeper) claimAttempt(r *Record, now time.Time) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	pause := min(LookEvery<<min(r.Tries, 10), maxRetryDelay)
-	if last, ok := k.tried[r.Due]; ok && now.Sub(last) < pause {
-		return false
-	}
-	k.tried[r.Due] = now
-	return true
-}
-
-// update updates an alert's causes. It schedules a notification if a cause was added or the last one was resolved. It reports whether the
-// record changed.
-func (k *Keeper) update(r *Record, found []Cause, now time.Time) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	seen := k.seen[r.Name]
-	if seen == nil {
-		seen = map[Cause]time.Time{}
-		k.seen[r.Name] = seen
-	}
-	before := len(r.Causes)
-	short := k.samples.incomplete(now)
-	r.Causes = slices.DeleteFunc(r.Causes, func(c Cause) bool {
-		key := c.key()
-		unknown := c.Condition == FailureRate && short || k.verdicts[c.Condition].Unknown
-		if _, ok := seen[key]; !ok || unknown || slices.ContainsFunc(found, func(f Cause) bool { return f.is(&c) }) {
-			seen[key] = now
-		}
-		if now.Sub(seen[key]) < resolveDelay && !slices.ContainsFunc(found, func(f Cause) bool { return f.replaces(&c) }) {
-			return false
-		}
-		delete(seen, key)
-		return true
-	})
-	left := len(r.Causes)
+// admit gives the causes their IDs, and replaces those for which the alert has no room with one cause that counts them.
+func (r *Record) admit(found []Cause) (admitted []Cause) {
+	room := maxCauses - len(filter(r.Causes, func(c Cause) bool { return c.Queue != "" }))
+	rest := Cause{ID: omitted, Condition: omitted}
 	for _, c := range found {
-		if len(r.Causes) < maxCauses && !slices.ContainsFunc(r.Causes, func(old Cause) bool { return old.is(&c) }) {
-			r.Causes = append(r.Causes, c)
-			seen[c.key()] = now
+		c.ID = c.identity()
+		if c.Queue != "" && find(r.Causes, c.ID) == nil {
+			if room <= 0 {
+				rest.Value, rest.Since = rest.Value+1, c.Since
+				continue
+			}
+			room--
+		}
+		admitted = append(admitted, c)
+	}
+	if rest.Value > 0 {
+		admitted = append(admitted, rest)
+	}
+	return admitted
+}
+
+// update adds and resolves an alert's causes, and reports whether it did either. A cause fires for at least resolveDelay after its
+// delivery, because Alertmanager notifies nobody of an alert that ends at once.
+func (k *Keeper) update(r *Record, seen map[string]time.Time, found []Cause, now time.Time) (changed bool) {
+	for _, f := range found {
+		switch c := find(r.Causes, f.ID); {
+		case c == nil:
+			f.New, changed = true, true
+			r.Causes = append(r.Causes, f)
+		case c.Over:
+			f.Queue, f.New, changed = c.Queue, true, true // the queue is one of Alertmanager's labels
+			*c = f
+		case f.until == 0:
+			seen[f.ID] = now
+		case f.until > seen[f.ID].UnixMicro():
+			seen[f.ID] = time.UnixMicro(f.until)
 		}
 	}
-	if len(r.Causes) > left || left == 0 && before > 0 {
-		r.Due, r.Tries = r.Name+"-"+strconv.FormatInt(now.UnixMilli(), 36), 0
+	for i := range r.Causes {
+		c := &r.Causes[i]
+		replaced := c.Schedule != "" && slices.ContainsFunc(found, func(f Cause) bool { return f.Schedule == c.Schedule && f.ID != c.ID })
+		switch unknown := c.Condition == FailureRate && k.samples.incomplete(now) || k.verdicts[c.Condition].Unknown; {
+		case c.New || unknown:
+			seen[c.ID] = now
+		case !c.Over && (replaced || now.Sub(seen[c.ID]) >= resolveDelay):
+			c.Over, changed = true, true
+		}
 	}
-	return len(r.Causes) > left || left < before
+	return changed
 }
 
 // causes returns the conditions that hold now, sorted by queue name.
@@ -279,8 +266,30 @@ func (k *Keeper) put(ctx context.Context, r *Record) error {
 	return nil
 }
 
-// Test sends a test notification.
+// Test sends a test notification. A PagerDuty incident does not end by itself, so that test becomes a cause, which Look resolves.
 func (k *Keeper) Test(ctx context.Context, r *Record) error {
-	r.Due = r.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
-	return r.send(ctx, k.sender, r.message(test, k.node.Status().ClusterID, k.now()))
+	m := r.message(test, k.node.Status().ClusterID, k.now())
+	m.ID = r.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
+	if err := r.send(ctx, k.sender, m); err != nil || r.Format != FormatPagerDuty || find(r.Causes, test) != nil {
+		return err
+	}
+	c := Cause{ID: test, Condition: test}
+	r.Causes = append(r.Causes, c)
+	if k.put(ctx, r) != nil {
+		m.ID, m.Status, m.all = m.ID+"-end", resolved, []Cause{c}
+		return r.send(ctx, k.sender, m)
+	}
+	return nil
+}
+
+// Undelivered counts the alerts whose last notification failed, or whose record cannot be read.
+func Undelivered(n node.Inspector) (count int) {
+	var documents []task.Document
+	n.Machine(func(m *task.Machine) { documents = m.Documents(task.SpaceAlert, "", MaxAlerts) })
+	for i := range documents {
+		if r, err := Parse(&documents[i]); err != nil || r.Problem != "" {
+			count++
+		}
+	}
+	return count
 }

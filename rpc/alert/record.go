@@ -1,10 +1,11 @@
 package alert
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"reflect"
+	"path"
 	"slices"
 	"time"
 
@@ -23,9 +24,12 @@ type Record struct {
 
 	Causes  []Cause   `json:"causes,omitempty"` // why the alert is firing
 	Due     string    `json:"due,omitempty"`    // ID of the notification that is not yet known to be delivered, or empty
-	Tries   int       `json:"tries,omitempty"`  // attempts to send that notification
 	SentAt  time.Time `json:"sent_at,omitzero"`
 	Problem string    `json:"problem,omitempty"` // why the last attempt failed
+	// Checked is the state time up to which the ended problems of schedules have become causes.
+	Checked task.Time `json:"checked,omitempty"`
+	// Shared is set while the receiver may have an open incident from 0.4.0, in which all causes shared one identity.
+	Shared bool `json:"shared,omitempty"`
 
 	revision uint64
 }
@@ -50,10 +54,12 @@ const (
 	Schedule    = "schedule"
 	Backup      = "backup"
 	Archive     = "archive"
+	omitted     = "omitted" // stands for the causes beyond maxCauses
 )
 
 // Cause is a condition of a queue or member for which an alert fires.
 type Cause struct {
+	ID        string    `json:"id"` // see identity
 	Queue     string    `json:"queue"`
 	Member    string    `json:"member,omitempty"`
 	Condition string    `json:"condition"`
@@ -67,34 +73,57 @@ type Cause struct {
 	TaskID   string `json:"task_id,omitempty"`
 	Error    string `json:"error,omitempty"`
 	Output   string `json:"output,omitempty"`
+
+	// New is set until the receiver knows of the cause. Over is set from its resolution until the receiver knows of that.
+	New  bool `json:"new,omitempty"`
+	Over bool `json:"over,omitempty"`
+
+	until     task.Time // see ScheduleProblem.Until
+	recovered bool      // the condition no longer holds
 }
 
-// key returns the fields that identify a cause. A schedule's changing verdict is one cause, but its stop is reported as another.
-func (c *Cause) key() Cause {
-	key := Cause{Queue: c.Queue, Member: c.Member, Condition: c.Condition, Schedule: c.Schedule}
+// identity returns the ID of a cause, such as schedule/payroll. A schedule's changing verdict is one cause, but its stop is another.
+func (c *Cause) identity() string {
+	id := path.Join(c.Condition, cmp.Or(c.Schedule, c.Queue, c.Member))
 	if c.Verdict == "stopped" {
-		key.Verdict = c.Verdict
+		id += "/stopped"
 	}
-	return key
+	return id
 }
 
-func (c *Cause) is(other *Cause) bool { return c.key() == other.key() }
-
-// replaces reports whether c is another cause of the same schedule as old.
-func (c *Cause) replaces(old *Cause) bool {
-	return c.Schedule != "" && c.Schedule == old.Schedule && !c.is(old)
-}
-
-// holding returns the latest observation of each of the alert's causes that is among found. The others only wait to be resolved.
-func (r *Record) holding(found []Cause) (causes []Cause) {
-	for i := range r.Causes {
-		if at := slices.IndexFunc(found, func(f Cause) bool { return f.is(&r.Causes[i]) }); at >= 0 {
-			c := found[at]
-			c.Since = r.Causes[i].Since
-			causes = append(causes, c)
+// find returns the cause with an ID, or nil.
+func find(causes []Cause, id string) *Cause {
+	for i := range causes {
+		if causes[i].ID == id {
+			return &causes[i]
 		}
 	}
-	return causes
+	return nil
+}
+
+// filter returns a copy of the causes that match. It is not nil.
+func filter(causes []Cause, match func(Cause) bool) []Cause {
+	return slices.DeleteFunc(append([]Cause{}, causes...), func(c Cause) bool { return !match(c) })
+}
+
+// Firing returns the causes for which the alert is firing.
+func (r *Record) Firing() []Cause {
+	return filter(r.Causes, func(c Cause) bool { return !c.Over && c.ID != test })
+}
+
+// observed returns a copy of r for a notification, with the latest observation of each cause.
+func (r *Record) observed(found []Cause) *Record {
+	current := *r
+	current.Causes = slices.Clone(r.Causes)
+	for i := range current.Causes {
+		c := &current.Causes[i]
+		f := find(found, c.ID)
+		c.recovered = f == nil || f.until != 0
+		if f != nil {
+			c.Value, c.Verdict, c.Reason, c.TaskID = f.Value, f.Verdict, f.Reason, f.TaskID
+		}
+	}
+	return &current
 }
 
 // String describes the cause for a notification.
@@ -104,6 +133,8 @@ func (c *Cause) String() string {
 		return c.scheduleText()
 	case Backup, Archive:
 		return c.Reason
+	case omitted:
+		return fmt.Sprintf("%.0f more causes, which exceed the limit of %d for one alert", c.Value, maxCauses)
 	case FailureRate:
 		return fmt.Sprintf("%s: %.0f %% of the attempts fail", c.Queue, 100*c.Value)
 	case ClockOffset:
@@ -121,12 +152,29 @@ func Parse(d *task.Document) (Record, error) {
 	r := Record{}
 	err := json.Unmarshal(d.Body, &r)
 	r.Name, r.revision = d.Name, d.Revision
+	if len(r.Causes) == 0 && r.Due != "" || len(r.Causes) > 0 && r.Causes[0].ID == "" { // written by 0.4.0 or earlier
+		r.Shared = r.Format == FormatAlertmanager || r.Format == FormatPagerDuty
+		for i := range r.Causes {
+			r.Causes[i].ID, r.Causes[i].New = r.Causes[i].identity(), r.Shared || r.Due != ""
+		}
+	}
 	return r, err
 }
+
+// maxRecord is the size limit of a document, in bytes.
+const maxRecord = 64 << 10
 
 // Put returns a command that writes the record if the stored document still has the given revision.
 func (r *Record) Put(revision uint64) (*task.PutDocument, error) {
 	body, err := json.Marshal(r)
+	if len(body) > maxRecord { // long reasons must not prevent a notification
+		brief := *r
+		brief.Causes = slices.Clone(r.Causes)
+		for i := range brief.Causes {
+			brief.Causes[i].Reason = ""
+		}
+		body, err = json.Marshal(brief)
+	}
 	return &task.PutDocument{Space: task.SpaceAlert, Name: r.Name, Body: body, If: revision}, err
 }
 
@@ -147,14 +195,19 @@ func (c *Conditions) covers(queue string) bool {
 // Revision returns the document revision at which the record was read.
 func (r *Record) Revision() uint64 { return r.revision }
 
-// GoOn copies state from the alert that r replaces. If r has no URL, it gets the old one. If the conditions, URL and format are unchanged,
-// r also keeps the old causes and delivery state.
+// GoOn copies state from the alert that r replaces, so that its causes are still delivered and resolved. If r has no URL, it gets the old
+// one. To another receiver, all causes are new.
 func (r *Record) GoOn(old *Record) {
-	if r.URL == "" {
-		r.URL = old.URL
+	r.URL = cmp.Or(r.URL, old.URL)
+	if slices.Equal(r.Schedules, old.Schedules) && slices.Equal(r.Queues, old.Queues) {
+		r.Checked = old.Checked
 	}
-	if !reflect.DeepEqual(r.Conditions, old.Conditions) || r.URL != old.URL || r.Format != old.Format {
+	if r.URL != old.URL || r.Format != old.Format {
+		r.Causes = old.Firing()
+		for i := range r.Causes {
+			r.Causes[i].New = true
+		}
 		return
 	}
-	r.Causes, r.Due, r.Tries, r.SentAt, r.Problem = old.Causes, old.Due, old.Tries, old.SentAt, old.Problem
+	r.Causes, r.Due, r.Shared, r.SentAt, r.Problem = old.Causes, old.Due, old.Shared, old.SentAt, old.Problem
 }

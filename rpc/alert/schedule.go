@@ -2,7 +2,6 @@ package alert
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,7 @@ import (
 
 // Schedules reports on the cluster's schedules.
 type Schedules interface {
-	// Unhealthy returns the schedules with a lasting problem, by name.
+	// Unhealthy returns the schedules that have or had a lasting problem, by name.
 	Unhealthy(ctx context.Context) ([]ScheduleProblem, error)
 	// Evidence returns a task's last error and the end of its output. Either is empty if it is unavailable.
 	Evidence(ctx context.Context, taskID string) (lastError, output string)
@@ -23,12 +22,14 @@ type Schedules interface {
 type ScheduleProblem struct {
 	Name, Verdict, Reason, TaskID string
 	Queues                        []string
+	// Until is the state time at which the problem ended, or 0. A problem that began and ended between two evaluations is still reported.
+	Until task.Time
 }
 
 const (
-	// maxReason limits the stored reason of a cause, so that maxCauses of them fit in a document.
+	// maxReason limits the stored reason of a cause.
 	maxReason = 500
-	// A notification has the errors and output of up to maxQuoted causes, each with up to maxQuotedLines and maxQuotedBytes.
+	// A notification has the output of up to maxQuoted causes, each with up to maxQuotedLines and maxQuotedBytes.
 	maxQuoted, maxQuotedLines, maxQuotedBytes = 10, 10, 1000
 	// evidenceTimeout is how long a notification waits for all of them.
 	evidenceTimeout = 5 * time.Second
@@ -43,21 +44,23 @@ func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document)
 		r, err := Parse(&d)
 		return err == nil && len(r.Schedules) > 0
 	})
+	var checked task.Time
+	k.node.Machine(func(m *task.Machine) { checked = m.Now() })
 	if !wanted || k.schedules == nil {
 		k.problems = nil
 	} else if problems, err := k.schedules.Unhealthy(ctx); err == nil {
-		k.problems = problems
+		k.problems, k.checked = problems, checked
 	}
 }
 
-// scheduleCauses returns a cause for each unhealthy schedule that an alert covers.
+// scheduleCauses returns a cause for each schedule that an alert covers, and that has been unhealthy since r.Checked.
 func (k *Keeper) scheduleCauses(r *Record, now time.Time) (found []Cause) {
 	for i := range k.problems {
 		p := &k.problems[i]
-		if at := slices.IndexFunc(p.Queues, r.covers); at >= 0 && task.MatchAnyQueue(r.Schedules, p.Name) {
+		if at := slices.IndexFunc(p.Queues, r.covers); at >= 0 && task.MatchAnyQueue(r.Schedules, p.Name) && (p.Until == 0 || p.Until > r.Checked) {
 			found = append(found, Cause{
 				Queue: p.Queues[at], Condition: Schedule, Value: 1, Since: now.UTC().Truncate(time.Second),
-				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason),
+				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason), until: p.Until,
 			})
 		}
 	}
@@ -68,31 +71,27 @@ func clipReason(reason string) string {
 	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
 }
 
-// withEvidence returns a copy of r for a notification, with the errors and output of its newest causes. They are read for each
-// notification and never stored, so they appear neither in backups nor in the list of alerts.
-func (k *Keeper) withEvidence(ctx context.Context, r *Record) *Record {
+// addEvidence adds the errors of the causes, and the output of the newest causes, to the copy of a record for a notification. They are
+// never stored, so they appear neither in backups nor in the list of alerts.
+func (k *Keeper) addEvidence(ctx context.Context, r *Record) {
 	if r.OmitOutput || k.schedules == nil {
-		return r
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, evidenceTimeout)
 	defer cancel()
-	full := *r
-	full.Causes = slices.Clone(r.Causes)
-	for i, left := len(full.Causes)-1, maxQuoted; i >= 0 && left > 0; i-- {
-		if c := &full.Causes[i]; c.TaskID != "" {
+	for i, left := len(r.Causes)-1, maxQuoted; i >= 0; i-- {
+		if c := &r.Causes[i]; c.TaskID != "" && !c.Over {
 			lastError, output := k.schedules.Evidence(ctx, c.TaskID)
-			c.Error, c.Output = quote(lastError, r.Format), quote(output, r.Format)
-			left--
+			c.Error = quote(lastError)
+			if left > 0 {
+				c.Output, left = quote(output), left-1
+			}
 		}
 	}
-	return &full
 }
 
-// slackEscaper keeps a program's output from becoming a mention or a link.
-var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@\u200b")
-
 // quote returns the last lines of a program's text, without control characters.
-func quote(text, format string) string {
+func quote(text string) string {
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) && r != '\n' && r != '\t' {
 			return -1
@@ -101,19 +100,16 @@ func quote(text, format string) string {
 	}, text)
 	text = strings.TrimSpace(text)
 	lines := strings.Split(strings.ToValidUTF8(text[max(0, len(text)-maxQuotedBytes):], ""), "\n")
-	text = strings.Join(lines[max(0, len(lines)-maxQuotedLines):], "\n")
-	if format == FormatSlack {
-		return slackEscaper.Replace(text)
-	}
-	return text
+	return strings.Join(lines[max(0, len(lines)-maxQuotedLines):], "\n")
 }
 
 // scheduleText describes a cause whose condition is Schedule.
 func (c *Cause) scheduleText() string {
-	text := fmt.Sprintf("schedule %s: %s. %s", c.Schedule, strings.ReplaceAll(c.Verdict, "_", " "), c.Reason)
+	text := "schedule " + c.Schedule + ": " + strings.ReplaceAll(c.Verdict, "_", " ") + ". "
 	if c.Error != "" {
-		text += "\n  Error: " + c.Error
+		text += c.Error + "\n  "
 	}
+	text += strings.Join(strings.Fields(c.Reason), " ")
 	if c.Output != "" {
 		text += "\n  Last output:\n    " + strings.ReplaceAll(c.Output, "\n", "\n    ")
 	}

@@ -42,6 +42,10 @@ type message struct {
 	At        time.Time `json:"at"`
 	Causes    []Cause   `json:"causes"`
 	Text      string    `json:"text"`
+	// Resolved lists the causes that this message resolves. The status is resolved only if no other cause remains.
+	Resolved []Cause `json:"resolved,omitempty"`
+
+	all []Cause // includes the recovered and the resolved causes
 }
 
 // The statuses of a notification.
@@ -51,22 +55,64 @@ const (
 	test     = "test"
 )
 
-func (r *Record) message(status, clusterID string, now time.Time) *message {
-	m := &message{ID: r.Due, Alert: r.Name, Status: status, ClusterID: clusterID, At: now.UTC().Truncate(time.Second), Causes: r.Causes}
-	switch status {
-	case firing:
-		lines := []string{"Rowlock alert " + r.Name + " fires:"}
-		for i := range r.Causes {
-			lines = append(lines, "- "+r.Causes[i].String())
+// messages returns the requests of the notification that is due. PagerDuty takes one for each change.
+func (r *Record) messages(clusterID string, now time.Time) (list []*message) {
+	add := func(id string, causes ...Cause) {
+		part, status := Record{Name: r.Name, Due: id, Causes: causes}, firing
+		if len(part.Firing()) == 0 {
+			status = resolved
 		}
-		m.Text = strings.Join(lines, "\n")
-	case resolved:
-		m.Text = "Rowlock alert " + r.Name + " is over."
-	default:
-		m.Text = "Rowlock alert " + r.Name + ": this is a test."
+		list = append(list, part.message(status, clusterID, now))
 	}
-	if m.Causes == nil {
-		m.Causes = []Cause{}
+	if r.Format != FormatPagerDuty && (len(r.Causes) > 0 || !r.Shared) {
+		add(r.Due, r.Causes...)
+	}
+	for _, c := range r.Causes {
+		if r.Format == FormatPagerDuty && (c.New || c.Over) {
+			add(r.Due+"-"+digest(c.ID), c)
+		}
+	}
+	if r.Shared {
+		add(r.Due+"-shared", Cause{Over: true, Since: now.Add(-resolveDelay)})
+	}
+	return list
+}
+
+func (r *Record) message(status, clusterID string, now time.Time) *message {
+	m := &message{ID: r.Due, Alert: r.Name, Status: status, ClusterID: clusterID, At: now.UTC().Truncate(time.Second), Causes: r.Firing()}
+	title := "Rowlock alert " + r.Name
+	if status == test {
+		m.Text = title + ": this is a test."
+		return m
+	}
+	m.all, m.Resolved = r.Causes, filter(r.Causes, func(c Cause) bool { return c.Over })
+	if status == resolved {
+		m.Text = title + " is over."
+		return m
+	}
+	var lines []string
+	section := func(heading string, causes []Cause) {
+		for i, c := range causes {
+			if i == 0 {
+				lines = append(lines, title+heading)
+			}
+			switch {
+			case c.Over:
+				lines = append(lines, "- "+strings.ReplaceAll(c.ID, "/", " "))
+			case c.recovered && c.Condition == Schedule: // other conditions may only be unknown
+				lines = append(lines, "- (ended) "+c.String())
+			default:
+				lines = append(lines, "- "+c.String())
+			}
+		}
+	}
+	section(" fires:", filter(m.Causes, func(c Cause) bool { return c.New }))
+	section(" no longer fires for:", m.Resolved)
+	section(" still fires:", filter(m.Causes, func(c Cause) bool { return !c.New }))
+	m.Text = strings.Join(lines, "\n")
+	// Causes omits the recovered causes that the receiver knows, but is never empty while the alert fires.
+	if holding := filter(m.Causes, func(c Cause) bool { return c.New || !c.recovered }); len(holding) > 0 {
+		m.Causes = holding
 	}
 	return m
 }

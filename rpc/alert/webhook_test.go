@@ -60,7 +60,7 @@ func TestSendFormatsAndErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer held.Close()
-	r := Record{Name: "a", Due: "a-1", Causes: []Cause{{Queue: "mail", Condition: DeadLetters, Value: 3}}}
+	r := Record{Name: "a", Due: "a-1", Causes: []Cause{{Queue: "mail", Condition: DeadLetters, Value: 3, New: true}}}
 	send := func(url, format string) error {
 		r.URL, r.Format = url, format
 		return r.send(t.Context(), newSender(Credentials{}), r.message(firing, "c", time.Unix(1_800_000_000, 0)))

@@ -32,9 +32,8 @@ type ScheduleHealth struct {
 	//   - stopped*: max_failures stopped the schedule.
 	//   - no_worker*: a run is waiting, and no connected worker can take it.
 	//   - blocked*: the latest tick was skipped or is held because an earlier run is unfinished.
-	//   - failing*: the last run that ended is a dead letter, or an unfinished run has a failed attempt or a dead letter.
-	//   - overdue*: the deadline has passed without a success, the latest tick was missed or refused, the next tick is late, a run waits in a
-	//     paused queue, or runs are cancelled or pile up instead of finishing.
+	//   - failing*: a run is a dead letter and no later run has succeeded since, or an unfinished run has a failed attempt.
+	//   - overdue*: a run cannot start or has not succeeded by its deadline, or a tick is late, missed or refused.
 	//   - finished: the schedule has no more ticks, because of max_runs or its end.
 	//   - new: no run has ended yet.
 	//   - unknown: the outcome of the last run is not recorded, or the run was cancelled.
@@ -57,7 +56,9 @@ type ScheduleHealth struct {
 	// Up to 20 recent runs and ticks without a run, newest first. Consecutive ticks that were skipped or missed share one entry.
 	RecentRuns []*ScheduleRun `protobuf:"bytes,9,rep,name=recent_runs,json=recentRuns,proto3" json:"recent_runs,omitempty"`
 	// The number of ticks since last_run that were skipped or missed, as far as the history reaches.
-	LostTicks     uint32 `protobuf:"varint,10,opt,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`
+	LostTicks uint32 `protobuf:"varint,10,opt,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`
+	// For an unhealthy schedule, when the run failed, or else the time of the tick that the reason is about.
+	Since         *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -160,6 +161,13 @@ func (x *ScheduleHealth) GetLostTicks() uint32 {
 		return x.LostTicks
 	}
 	return 0
+}
+
+func (x *ScheduleHealth) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
 }
 
 // ScheduleRun is a run of a schedule, or a series of ticks that created none.
@@ -687,7 +695,7 @@ var File_rpc_rowlockv1_health_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"\n" +
 	"\x1arpc/rowlockv1/health.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xfb\x02\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xad\x03\n" +
 	"\x0eScheduleHealth\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
@@ -701,7 +709,8 @@ const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"recentRuns\x12\x1d\n" +
 	"\n" +
 	"lost_ticks\x18\n" +
-	" \x01(\rR\tlostTicks\"\xdd\x02\n" +
+	" \x01(\rR\tlostTicks\x120\n" +
+	"\x05since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xdd\x02\n" +
 	"\vScheduleRun\x129\n" +
 	"\n" +
 	"nominal_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnominalAt\x12\x18\n" +
@@ -784,20 +793,21 @@ var file_rpc_rowlockv1_health_proto_depIdxs = []int32{
 	1,  // 0: rowlock.v1.ScheduleHealth.last_run:type_name -> rowlock.v1.ScheduleRun
 	1,  // 1: rowlock.v1.ScheduleHealth.last_success:type_name -> rowlock.v1.ScheduleRun
 	1,  // 2: rowlock.v1.ScheduleHealth.recent_runs:type_name -> rowlock.v1.ScheduleRun
-	7,  // 3: rowlock.v1.ScheduleRun.nominal_at:type_name -> google.protobuf.Timestamp
-	7,  // 4: rowlock.v1.ScheduleRun.ended_at:type_name -> google.protobuf.Timestamp
-	7,  // 5: rowlock.v1.BackupHealth.last_success_at:type_name -> google.protobuf.Timestamp
-	7,  // 6: rowlock.v1.BackupHealth.failing_since:type_name -> google.protobuf.Timestamp
-	7,  // 7: rowlock.v1.BackupHealth.last_verified_at:type_name -> google.protobuf.Timestamp
-	7,  // 8: rowlock.v1.BackupHealth.restorable_since:type_name -> google.protobuf.Timestamp
-	7,  // 9: rowlock.v1.WorkerOutcomes.since:type_name -> google.protobuf.Timestamp
-	8,  // 10: rowlock.v1.WorkerOutcomes.last_error:type_name -> rowlock.v1.TaskError
-	6,  // 11: rowlock.v1.WorkerFailures.labels:type_name -> rowlock.v1.WorkerFailures.LabelsEntry
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	7,  // 3: rowlock.v1.ScheduleHealth.since:type_name -> google.protobuf.Timestamp
+	7,  // 4: rowlock.v1.ScheduleRun.nominal_at:type_name -> google.protobuf.Timestamp
+	7,  // 5: rowlock.v1.ScheduleRun.ended_at:type_name -> google.protobuf.Timestamp
+	7,  // 6: rowlock.v1.BackupHealth.last_success_at:type_name -> google.protobuf.Timestamp
+	7,  // 7: rowlock.v1.BackupHealth.failing_since:type_name -> google.protobuf.Timestamp
+	7,  // 8: rowlock.v1.BackupHealth.last_verified_at:type_name -> google.protobuf.Timestamp
+	7,  // 9: rowlock.v1.BackupHealth.restorable_since:type_name -> google.protobuf.Timestamp
+	7,  // 10: rowlock.v1.WorkerOutcomes.since:type_name -> google.protobuf.Timestamp
+	8,  // 11: rowlock.v1.WorkerOutcomes.last_error:type_name -> rowlock.v1.TaskError
+	6,  // 12: rowlock.v1.WorkerFailures.labels:type_name -> rowlock.v1.WorkerFailures.LabelsEntry
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_health_proto_init() }

@@ -375,7 +375,7 @@ type Schedule struct {
 	Redacted *bool `protobuf:"varint,30,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
 	// When the schedule fires, in English, such as "At 02:30 every day (Europe/Berlin)". The wording may change.
 	Description string `protobuf:"bytes,31,opt,name=description,proto3" json:"description,omitempty"`
-	// The schedule is overdue if no run has succeeded this long after a tick; 0 means no deadline.
+	// The schedule is overdue if a run has not succeeded this long after its tick; 0 means the default.
 	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
 	// Unset in the response to a dry run.
 	Health        *ScheduleHealth `protobuf:"bytes,41,opt,name=health,proto3" json:"health,omitempty"`
@@ -766,7 +766,7 @@ type ScheduleTick struct {
 	LateSeconds float64 `protobuf:"fixed64,5,opt,name=late_seconds,json=lateSeconds,proto3" json:"late_seconds,omitempty"`
 	// A machine-readable reason for skipping, such as schedule_overlap, draining or unique_taken.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	// A human-readable form of reason.
+	// A human-readable form of reason. For a fired tick whose task is a dead letter, why the task failed.
 	Message string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	// For missed, the number of consecutive ticks from nominal_at to last_nominal_at. A value above 1,000 is a lower bound.
 	MissedTicks   uint32                 `protobuf:"varint,8,opt,name=missed_ticks,json=missedTicks,proto3" json:"missed_ticks,omitempty"`
@@ -909,8 +909,8 @@ type PutScheduleRequest struct {
 	// Set exactly one of task, workflow and batch.
 	Workflow *ScheduledWorkflow `protobuf:"bytes,13,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	Batch    *ScheduledBatch    `protobuf:"bytes,14,opt,name=batch,proto3" json:"batch,omitempty"`
-	// Report the schedule as overdue if no run has succeeded this long after a tick's nominal time. At least 1; 0 means no deadline. It does
-	// not stop a run. It requires feature level 6.
+	// Report the schedule as overdue if a run has not succeeded this long after its tick's nominal time. At least 1; 0 means the schedule's
+	// interval, up to a day, plus a minute. It does not stop a run. It requires feature level 6.
 	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
 	// The remaining Schedule fields are accepted and ignored, so that a schedule can be read and put back unchanged.
 	Revision        uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`

@@ -26,8 +26,8 @@ func Command(p *cli.Program) *cobra.Command {
 Use these alerts if you do not collect metrics. Prometheus covers more conditions, including an outage of the
 whole cluster.
 
-The leader evaluates alerts every 10 seconds. It sends one notification when an alert starts firing for a
-queue, and one when the alert is resolved for all queues. An alert without --queues also fires when a
+The leader evaluates alerts every 10 seconds. It sends one notification when a cause, such as a queue or
+a schedule, starts firing, and one when it is resolved. An alert without --queues also fires when a
 member's clock disagrees with the others, or the cluster's time is ahead of the clocks.`,
 		Example: `  rowlock alert put billing --queues 'billing.*' --failure-rate 5% --age 15m --url-file hook.url
   rowlock alert put anything --dead-letters 10 --format slack --url-file slack.url
@@ -47,12 +47,13 @@ func putCommand(p *cli.Program) *cobra.Command {
 The URL is treated as a secret and is never displayed. Backups include it, so consider encrypting them.
 
 The webhook receives JSON with the fields id, alert, status (firing, resolved or test), causes and text.
+The field resolved lists the causes that have ended. The status is firing as long as any other remains.
 A notification is retried with the same id unless the response is 2xx. Redirects are not followed. The other
 values of --format are:
 
   slack         only the text, for Slack, Mattermost and Google Chat
   alertmanager  for http://HOST:9093/api/v2/alerts; the labels are alertname="RowlockAlert", alert,
-                cluster_id and severity="warning"
+                cluster_id, severity="warning", cause and, if they apply, queue and schedule
   pagerduty     for https://events.pagerduty.com/v2/enqueue?routing_key=KEY, with the integration key`,
 		Example: `  rowlock alert put billing --queues 'billing.*' --failure-rate 5% --age 15m --url-file hook.url
   echo "$SLACK_URL" | rowlock alert put anything --dead-letters 10 --format slack --url-file -`,

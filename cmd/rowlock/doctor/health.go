@@ -16,7 +16,7 @@ import (
 // maxNamed is how many unhealthy schedules, and how many stuck queues, get a finding of their own.
 const maxNamed = 20
 
-// work reports the leader's verdicts on backups, schedules and queues, and the use of quotas. It needs only the API port.
+// work reports the leader's verdicts on backups, schedules and queues, the use of quotas, and failed alerts. It needs only the API port.
 func (d *Doctor) work(ctx context.Context) {
 	var conn *grpc.ClientConn
 	for _, m := range d.members {
@@ -31,7 +31,7 @@ func (d *Doctor) work(ctx context.Context) {
 	for _, check := range []struct {
 		name string
 		run  func(context.Context, *grpc.ClientConn) error
-	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}} {
+	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}, {"alert", d.alerts}} {
 		ctx, cancel := context.WithTimeout(ctx, 5*dialTimeout)
 		err := check.run(ctx, conn)
 		cancel()
@@ -93,7 +93,7 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 			}
 			if unhealthy++; unhealthy <= maxNamed {
 				d.add(Warning, "schedule", s.GetName(), "see its runs: rowlock schedule get "+s.GetName(),
-					"%s: %s", strings.ReplaceAll(s.GetHealth().GetVerdict(), "_", " "), phrase(s.GetHealth().GetReason()))
+					"%s: %s", strings.ReplaceAll(s.GetHealth().GetVerdict(), "_", " "), strings.TrimSuffix(s.GetHealth().GetReason(), "."))
 			}
 		}
 		if request.Cursor = page.GetNextCursor(); request.Cursor == "" {
@@ -129,6 +129,21 @@ func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 		d.add(Warning, "queue", "all", "list them: rowlock queue list --all", "%d more are stuck", stuck-maxNamed)
 	}
 	return nil
+}
+
+// alerts reports the alerts that cannot be delivered. Only admins may list alerts.
+func (d *Doctor) alerts(ctx context.Context, conn *grpc.ClientConn) error {
+	list, err := rowlockv1.NewAlertServiceClient(conn).ListAlerts(ctx, &rowlockv1.ListAlertsRequest{Limit: 1000})
+	if status.Code(err) == codes.PermissionDenied {
+		return nil
+	}
+	for _, a := range list.GetAlerts() {
+		if a.GetProblem() != "" {
+			d.add(Warning, "alert", a.GetName(), "repair the webhook, and check it: rowlock alert test "+a.GetName(),
+				"cannot notify %s: %s", a.GetWebhook(), a.GetProblem())
+		}
+	}
+	return err
 }
 
 // phrase converts a sentence from the server to the style of a finding.

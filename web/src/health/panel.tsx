@@ -105,7 +105,12 @@ function Item({ what, name, health, zone, children }: ItemProps) {
         <a class="name" href={what === "Quota" ? href("quotas", { q: name }) : href([`${what.toLowerCase()}s`, name])}>
           {name}
         </a>{" "}
-        <Verdict of={health} />
+        <Verdict of={health} />{" "}
+        {health?.since && (
+          <span class="faint">
+            <When at={health.since} />
+          </span>
+        )}
         <p class="reason">
           <Explanation text={health?.reason ?? ""} zone={zone} />
         </p>

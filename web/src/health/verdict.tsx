@@ -11,6 +11,7 @@ export interface Health {
   verdict: string;
   reason: string;
   unhealthy: boolean;
+  since?: string;
 }
 
 const verdicts: Record<string, [name: string, tone: Tone]> = {

@@ -23,6 +23,7 @@ function conditions({ failure_rate, age_seconds, dead_letters, schedules }: Aler
 
 function describe({ condition, value, reason }: AlertCause): string {
   if (condition === "backup" || condition === "archive") return reason;
+  if (condition === "omitted") return "more causes than an alert can list";
   if (condition === "failure_rate") return `failure rate ${percent(value)}`;
   if (condition === "clock_offset_seconds") return `clock off by ${duration(Math.abs(value))}`;
   if (condition === "time_ahead_seconds") return `time ahead by ${duration(value)}`;

@@ -150,7 +150,7 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
         )}
       </div>
       <Field label="Deadline (minutes)" name="deadline_seconds" hint="The schedule is overdue if no run succeeds this soon after a tick">
-        <input type="number" min="0" step="any" placeholder="None" {...bind("deadline")} />
+        <input type="number" min="0" step="any" placeholder="Default" {...bind("deadline")} />
       </Field>
       <details open={Boolean(first.attempts || first.timeout || first.jitter || first.runs)}>
         <summary>More options</summary>

@@ -1,0 +1,230 @@
+package rpc
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/alert"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// TestAlertIsRepeatedForAlertmanager checks that a firing alert is sent once a minute, so that it never reaches its end time.
+func TestAlertIsRepeatedForAlertmanager(t *testing.T) {
+	var ahead, got atomic.Int64
+	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alertInterval = now, time.Hour })
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var alerts []struct{ EndsAt time.Time }
+		if err := json.NewDecoder(r.Body).Decode(&alerts); err != nil || len(alerts) != 1 || alerts[0].EndsAt.Sub(now()) < 5*time.Minute {
+			t.Errorf("got %+v and %v, want one alert that ends later", alerts, err)
+		}
+		got.Add(1)
+	}))
+	defer hook.Close()
+	dead := uint64(0)
+	put := &pb.PutAlertRequest{Name: "a", Queues: []string{"mail"}, DeadLetters: &dead, Format: "alertmanager", Url: hook.URL}
+	if _, err := pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), put); err != nil {
+		t.Fatal(err)
+	}
+	m.deadLetter("mail", m.session("mail"), "x")
+	for want := int64(1); want <= 3; want++ {
+		m.server.alerts.Look(t.Context())
+		m.server.alerts.Look(t.Context())
+		if got.Load() != want {
+			t.Fatalf("got %d messages, want %d", got.Load(), want)
+		}
+		ahead.Add(int64(time.Minute + time.Second))
+	}
+}
+
+// events removes and returns a hook's PagerDuty events, such as "trigger pager/schedule/nightly".
+func (h *hook) events() (list []string) {
+	for _, e := range h.got {
+		list = append(list, fmt.Sprint(e["event_action"], " ", strings.SplitN(fmt.Sprint(e["dedup_key"]), "/", 3)[2]))
+	}
+	h.got = nil
+	return list
+}
+
+// TestPagerDutyIncidentsAreResolved covers the incident of 0.4.0, a test, and more and larger causes than a record can hold.
+func TestPagerDutyIncidentsAreResolved(t *testing.T) {
+	t.Parallel()
+	m, h, problems := startExamined(t, t.TempDir()), newHook(t), &fixedProblems{}
+	keeper := alert.New(m.node, m.server.cfg.Now, m.server.cfg.Logger)
+	keeper.WatchSchedules(problems)
+	expect := func(count int, last ...string) {
+		t.Helper()
+		keeper.Look(t.Context())
+		m.ahead.Add(int64(3 * time.Minute))
+		if got := h.events(); len(got) != count || !slices.Equal(got[count-len(last):], last) {
+			t.Fatalf("got %q, want %d events that end with %q", got, count, last)
+		}
+	}
+	old := `{"schedules":["*"],"format":"pagerduty","url":"` + h.URL + `?routing_key=k","changed_at":"2026-12-27T10:00:00Z","causes":[` +
+		`{"queue":"q","condition":"schedule","value":1,"since":"2026-12-27T10:00:10Z","schedule":"old","verdict":"failing"}]}`
+	m.must(m.node.Propose(m.ctx(), &task.PutDocument{Space: task.SpaceAlert, Name: "a", Body: []byte(old)}))
+	expect(2, "trigger a/schedule/old", "resolve a")
+	expect(1, "resolve a/schedule/old")
+	m.must(pb.NewAlertServiceClient(m.conn).TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "a"}))
+	expect(1, "trigger a/test")
+	expect(1, "resolve a/test")
+	for i := range 51 {
+		problems.list = append(problems.list, alert.ScheduleProblem{Name: fmt.Sprint(i), Reason: strings.Repeat("<", 999), Queues: []string{"q"}})
+	}
+	expect(51, "trigger a/schedule/49", "trigger a/omitted")
+	problems.list = problems.list[1:]
+	expect(1, "resolve a/schedule/0")
+	expect(2, "resolve a/omitted", "trigger a/schedule/50")
+}
+
+// fatedJob is a schedule with its own queue and worker.
+type fatedJob struct {
+	*member
+	name    string
+	session uint64
+	lease   *pb.LeasedTask
+}
+
+// do performs the actions in a script.
+func (j *fatedJob) do(script string) {
+	j.t.Helper()
+	for action := range strings.FieldsSeq(script) {
+		switch action {
+		case "connect":
+			j.session = j.member.session(j.name)
+		case "disconnect":
+			j.must(j.workers.CloseSession(j.ctx(), &pb.CloseSessionRequest{SessionId: j.session}))
+		case "down":
+			j.node.Sessions().SetPause(j.session, "the endpoint is failing")
+		case "up":
+			j.node.Sessions().SetPause(j.session, "")
+		case "trigger":
+			j.trigger(j.name)
+		case "start":
+			j.lease = j.leaseNext(j.session)
+		case "succeed":
+			j.completeWith(j.lease, nil)
+		case "fail":
+			j.kill(j.lease, "boom")
+		case "cancel":
+			j.cancelAll(j.lease.GetId())
+		case "another":
+			j.trigger(j.name)
+			j.completeWith(j.leaseNext(j.session), nil)
+		default:
+			j.t.Fatalf("unknown action %q", action)
+		}
+	}
+}
+
+// fate is what happens to a run in four stages: at once, after 90 seconds, before its deadline, and after it.
+type fate struct {
+	script [4]string
+	// due is the stage from which the run is bad, with the default deadline and with a declared one. It is -1 for a good run.
+	due [2]int
+}
+
+var fates = []fate{
+	{[4]string{"start succeed"}, [2]int{-1, -1}},
+	{[4]string{"start", "another", "succeed"}, [2]int{-1, -1}},
+	{[4]string{"", "", "start succeed"}, [2]int{-1, -1}}, // the worker is busy
+	{[4]string{"start cancel", "another"}, [2]int{-1, -1}},
+	{[4]string{"start", "", "", "succeed"}, [2]int{3, 3}},
+	{[4]string{"start", "another"}, [2]int{3, 3}}, // it hangs
+	{[4]string{"start cancel"}, [2]int{3, 3}},
+	{[4]string{"start fail", "trigger start fail"}, [2]int{0, 0}},
+	{[4]string{"start fail another"}, [2]int{0, 0}},
+	{[4]string{"start another", "fail"}, [2]int{1, 1}},
+	{[4]string{"start" + strings.Repeat(" another", task.KeptRuns), "", "fail"}, [2]int{2, 2}},
+	{[4]string{"disconnect", "", "connect start succeed"}, [2]int{1, -1}},
+	{[4]string{"disconnect", "", "", "connect"}, [2]int{1, 3}},
+	{[4]string{"down", "down", "down", "up start succeed"}, [2]int{1, 3}},
+}
+
+// TestEveryBadRunIsReportedOnce gives random schedules random fates, while the leader restarts and the webhook fails. A bad run must open
+// one incident as soon as the webhook works, and a good run none. Every incident must be resolved.
+func TestEveryBadRunIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(3) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { checkFates(t, rand.New(rand.NewPCG(seed, 0))) })
+	}
+}
+
+func checkFates(t *testing.T, random *rand.Rand) {
+	dir, h, began := t.TempDir(), newHook(t), time.Now()
+	var ahead atomic.Int64
+	boot := func() *member {
+		return startIn(t, dir, withTTL(time.Hour), func(n *raftfsm.Config, c *Config) {
+			n.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+			c.Now, c.alertInterval = n.Now, time.Hour
+		})
+	}
+	m := boot()
+	m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), &pb.PutAlertRequest{
+		Name: "a", Schedules: []string{"*"}, Queues: []string{"job*"}, Format: "pagerduty", Url: h.URL + "?routing_key=k",
+	}))
+	jobs, due, order := make([]fatedJob, len(fates)), map[string]int{}, random.Perm(len(fates))
+	for _, i := range order {
+		name, declared := fmt.Sprint("job", i), random.IntN(2)
+		m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+			Name: name, Task: &pb.NewTask{Queue: name, TimeoutSeconds: 7200}, Overlap: pb.Overlap_allow,
+			Spec:            &pb.ScheduleSpec{Expression: fmt.Sprintf("@every %dm", 10+random.IntN(10)), StartAt: timestamppb.New(began.AddDate(0, 0, 1))},
+			DeadlineSeconds: float64(declared * (600 + random.IntN(600))),
+		}))
+		jobs[i], due[name] = fatedJob{member: m, name: name}, fates[i].due[declared]
+		jobs[i].do("connect trigger")
+	}
+	var got []string
+	restart := 1 + random.IntN(4)
+	for stage, seconds := range []time.Duration{0, 90, 60, 1500, 1, 180, 180} {
+		if stage == restart {
+			m.stop()
+			m = boot()
+		}
+		ahead.Add(int64(seconds * time.Second))
+		now := m.server.cfg.Now()
+		m.until("the cluster follows the clock", func() bool { return m.node.Now().After(now) })
+		for _, i := range order {
+			j := &jobs[i]
+			j.member = m
+			if stage < 4 {
+				j.do(fates[i].script[stage])
+			} else if health := m.health(j.name); stage == 4 && health.GetUnhealthy() {
+				if health.GetVerdict() == "overdue" && health.GetTaskId() != "" {
+					m.cancelAll(health.GetTaskId())
+				}
+				j.do("another")
+			}
+		}
+		h.broken.Store(stage < 5 && random.IntN(3) == 0)
+		m.server.alerts.Look(t.Context())
+		events := h.events()
+		if h.broken.Load() {
+			continue
+		}
+		got = append(got, events...)
+		for name, from := range due {
+			if paged, want := slices.Contains(got, "trigger a/schedule/"+name), from >= 0 && stage >= from; paged != want {
+				t.Fatalf("stage %d: %s has been reported: got %t, want %t: %s", stage, name, paged, want, m.health(name).GetReason())
+			}
+		}
+	}
+	for name, from := range due {
+		own := slices.DeleteFunc(slices.Clone(got), func(e string) bool { return !strings.HasSuffix(e, name) })
+		if want := []string{"trigger a/schedule/" + name, "resolve a/schedule/" + name}; from >= 0 && !slices.Equal(own, want) {
+			t.Errorf("got %q, want %q", own, want)
+		}
+	}
+}
