@@ -13,7 +13,7 @@ from typing import Any
 
 from rowlock import logs
 from rowlock.discovery import discover
-from rowlock.tasks import Task
+from rowlock.tasks import Task, defined
 from rowlock.worker import Worker, default_name
 
 
@@ -65,7 +65,10 @@ def find(target: str) -> Worker | list[Task[..., Any, Any]]:
     if not found and isinstance(value, ModuleType):
         found = discover(value.__name__)
     if not found:
-        raise UsageError(f"{target} has no tasks: decorate a function with @task ('from rowlock import task')")
+        advice = "decorate a function with @task ('from rowlock import task')"
+        if modules := sorted({t.__module__ for t in defined.values()}):
+            advice += f", or name a module that has some: {', '.join(modules)}"
+        raise UsageError(f"{target} has no tasks: {advice}")
     return found
 
 

@@ -157,10 +157,9 @@ class Worker:
             signals.pass_on()
 
     def _announce(self, suffix: str = "") -> None:
-        if self._modules_from and (others := [_kinds._path(t.fn) for kind, t in defined.items() if kind not in self.handlers]):
-            log.warning(
-                "imported but not served: %s. To run them here, add their modules to %s", ", ".join(others), self._modules_from
-            )
+        if self._modules_from and (others := {_kinds._path(t.fn) for kind, t in defined.items() if kind not in self.handlers}):
+            names = ", ".join(sorted(others))
+            log.warning("imported but not served: %s. To run them here, add their modules to %s", names, self._modules_from)
         log.info("%s serves %s: %s%s", self.name, ", ".join(self._weights()), ", ".join(self.handlers), suffix)
         self.ready.set()
 

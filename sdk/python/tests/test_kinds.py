@@ -51,13 +51,18 @@ class Kinds(Case):
     def test_the_commands_name_imported_tasks_that_they_do_not_serve(self):
         with tempfile.TemporaryDirectory() as directory:
             Path(directory, "app.py").write_text("import rowlock, mail\n@rowlock.task\ndef ship(): ...")
-            Path(directory, "mail.py").write_text("import rowlock\n@rowlock.task\ndef send(): ...")
+            Path(directory, "mail.py").write_text("import rowlock\n@rowlock.task(aliases='post')\ndef send(): ...")
+            Path(directory, "tasks.py").write_text("import mail")
             Path(directory, "settings.py").write_text("INSTALLED_APPS = ['rowlock.django']; ROWLOCK_IMPORTS = ['app']")
             environment = os.environ | {"PYTHONPATH": str(Path(rowlock.__file__).parents[1]), "ROWLOCK_URL": self.server.address}
-            for arguments in ("rowlock worker app", "django rowlock_worker --settings settings"):
+            for arguments, message in {
+                "rowlock worker app": "imported but not served: mail.send. ",
+                "django rowlock_worker --settings settings": "imported but not served: mail.send. ",
+                "rowlock worker tasks": "name a module that has some: mail",
+            }.items():
                 command = [sys.executable, "-m", *arguments.split(), "--until-empty", "--processes", "0"]
                 done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=120)
-                self.assertIn("imported but not served: mail.send. ", done.stderr)
+                self.assertIn(message, done.stderr)
 
     def test_a_script_has_the_kinds_of_its_module(self):
         with tempfile.TemporaryDirectory() as directory:
