@@ -603,6 +603,8 @@ class Cluster:
         return {"task_id": ident}
 
     def _graph(self, body: Any) -> Any:
+        if not body["tasks"]:
+            raise errors.InvalidError("a workflow needs at least one task", status="INVALID_ARGUMENT")
         keys = Counter((t["queue"], t["unique_key"]) for t in body["tasks"] if t.get("unique_key"))
         if max(keys.values(), default=0) > 1 or any(t.get("unique_mode") == "debounce" for t in body["tasks"]):
             raise errors.InvalidError("the tasks of a workflow cannot share a unique key or debounce", status="INVALID_ARGUMENT")

@@ -129,8 +129,14 @@ def validate(task: Mapping[str, Any]) -> None:
         _check_size(f"the label {key}", value, 256)
     priority, delay, limit = task.get("priority", 5), task.get("delay_seconds", 0), task.get("debounce_max_seconds", 0)
     mode, window = task.get("unique_mode"), task.get("unique_window_seconds")
+    backoff = task.get("backoff") or {}
     _enforce(
         _name_rule("queue", task["queue"]),
+        _name_rule("task", task.get("ref") or "unnamed"),
+        (0 < backoff.get("multiplier", 0) < 1, "backoff.multiplier must be 1 to 1000"),
+        (0 < backoff.get("maximum_seconds", 0) < backoff.get("initial_seconds", 0), "backoff.maximum must not be below initial"),
+        (any(d < 0 for d in backoff.get("delays_seconds", ())), "backoff.delays_seconds must not be negative"),
+        (mode and mode not in ("unique_default", "reject", "return", "replace", "debounce"), f"unique_mode {mode!r} is unknown"),
         (priority not in range(10), f"priority must be 0 to 9, not {priority}"),
         (delay and "run_at" in task, "delay_seconds and run_at are mutually exclusive"),
         (mode == "debounce" and not delay, "delay_seconds is required with unique_mode debounce"),

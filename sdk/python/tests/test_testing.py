@@ -194,7 +194,13 @@ class LikeAServer(Case):
                     self.assertEqual(self.accepted(lambda c: c.enqueue, **{"task": "x"} | make(n)), [n == limit] * 2)
 
     def test_invalid_tasks_in_every_request(self):
-        for options in ({"queue": "a b"}, {"queue": "_a"}, {"unique": "a\n"}, {"labels": {"": "a"}}, {"timeout": 1e10}):
+        for graph in (Graph(), Graph().add("a b", NewTask("x"))):
+            self.assertEqual(self.accepted(lambda c: c.workflows.enqueue, graph), [False, False])
+        for options in (
+            *({"queue": "a b"}, {"queue": "_a"}, {"unique": "a\n"}, {"labels": {"": "a"}}, {"timeout": 1e10}),
+            *({"backoff": b} for b in ([-1], {"multiplier": 0.5}, {"initial": 9, "maximum": 1})),
+            {"unique": "a", "unique_mode": "ignore"},
+        ):
             new = NewTask("x", None, options)
             for call, *arguments in (
                 (lambda c: c.enqueue_many, [NewTask("x"), new]),

@@ -73,6 +73,8 @@ for (const [name, connect] of Object.entries(clients)) {
         assert.deepEqual(seen, Array(3).fill([1, 3_600_000]), queue);
       }
       await assert.rejects(client.queues.set("a b", { maxRunning: 1 }), isInvalid);
+      for (const settings of [{ maxRunning: -1 }, { rate: { tasks: 0, per: 1000 } }])
+        await assert.rejects(client.queues.set("mail", settings), isInvalid);
     });
 
     it("refuses a schedule with an invalid name, zone, deadline or task", async () => {

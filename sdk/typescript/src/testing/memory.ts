@@ -16,7 +16,7 @@ import { type StopCause, Stopped } from "../worker/outcome.js";
 import { runningTask } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
 import { type ApiWrite, Journals } from "./journals.js";
-import { checkFields, SCHEDULE, unsupported, validate } from "./requests.js";
+import { checkFields, SCHEDULE, unsupported, validate, validateQueue } from "./requests.js";
 import { type ApiSchedule, taskOfTick, validateSchedule } from "./schedules.js";
 import { type ApiWorker, Sessions, type Started } from "./sessions.js";
 import { UniqueKeys } from "./unique-keys.js";
@@ -672,7 +672,7 @@ export class Memory implements Caller {
   #setQueue(name: string, body: { settings?: Record<string, unknown>; fields?: string[] }): object {
     const changes = body.fields?.map((field) => [field, body.settings?.[field] ?? null]) ?? [];
     const settings = { ...this.#queues.get(name), ...Object.fromEntries(changes) };
-    validate({ ...settings, queue: name, kind: "" });
+    validateQueue(name, settings);
     this.#queues.set(name, settings);
     const tasks = [...this.tasks.values()].filter((t) => t.queue === name);
     const states = ["pending", "scheduled", "blocked", "running", "dead_letter"];

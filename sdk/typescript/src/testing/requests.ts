@@ -102,3 +102,14 @@ export function validate(t: ApiNewTask): void {
     [t.ordered && t.sticky_key, "ordered cannot be combined with sticky_key"],
   ]);
 }
+
+/** Throws if the servers would refuse a queue's name, defaults or limits. */
+export function validateQueue(
+  queue: string,
+  settings: { rate?: { tasks: number }; key_rate?: { tasks: number } },
+): void {
+  validate({ ...settings, queue, kind: "" });
+  enforce(Object.entries(settings).map(([field, value]) => [Number(value) < 0, `${field} must not be negative`]));
+  for (const rate of [settings.rate, settings.key_rate])
+    enforce([[rate && !(rate.tasks >= 1 && rate.tasks <= 1e6), "a rate must be 1 to 1000000 tasks"]]);
+}
