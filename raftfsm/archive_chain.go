@@ -45,30 +45,22 @@ func (a *archiver) inspect(ctx context.Context, timeline string) (f chainStatus,
 	if err := a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys()); err != nil {
 		return f, err
 	}
+	return a.findEnd(ctx, lines, timeline)
+}
+
+// findEnd finds the end of the timeline's newest chain that starts from a usable full backup.
+func (a *archiver) findEnd(ctx context.Context, lines []logarchive.Line, timeline string) (f chainStatus, err error) {
 	for i := range lines {
 		l := &lines[i]
 		if l.Timeline != timeline || len(l.Fulls) == 0 {
 			continue
 		}
-		usable, damaged, err := l.Sound(ctx, a.config.Bucket, a.config.Options.Keys())
-		if err != nil {
-			return f, err
+		end, err := l.Restorable(ctx, a.config.Bucket, a.config.Options.Keys(), func(err error) {
+			a.logger.Warn("skipping an unusable archive", "to", a.config.Bucket.String(), "error", err)
+		})
+		if err != nil || end.Index > 0 {
+			return chainStatus{end: &end}, err
 		}
-		for _, s := range damaged {
-			a.logger.Warn("the last archive is unusable; archiving its entries again if they are still in the log",
-				"to", a.config.Bucket.String(), "name", s.Name, "error", s.Err)
-		}
-		end, err := usable.End(ctx, a.config.Bucket, a.config.Options.Keys())
-		if err == nil {
-			err = usable.CheckBase(ctx, a.config.Bucket, a.config.Options.Keys())
-		}
-		if logarchive.Unusable(err) {
-			a.logger.Warn("the last full backup is unusable; restarting the archive with a new one",
-				"to", a.config.Bucket.String(), "error", err)
-			f.gap, err = err, nil
-		}
-		f.end = &end
-		return f, err
 	}
 	f.gap = errNoFull
 	return f, nil

@@ -14,7 +14,7 @@ import (
 type ArchiveConfig struct {
 	// Bucket is the destination of the archives. Required.
 	Bucket bucket.Bucket
-	// Options configures encryption and signing. If archives are signed, the existing archives must be signed with the same key.
+	// Options configures encryption and signing. If archives are signed, existing archives without that signature are skipped.
 	Options archive.Options
 	// Every is how often new entries are archived. It approximates the data loss if all members are lost. Default 5 s, at least 100 ms.
 	Every time.Duration

@@ -63,6 +63,12 @@ func (c *archiveCondition) fail(err error) {
 	c.problem, c.foreign = err.Error(), errors.Is(err, ErrOtherHistory)
 }
 
+func (c *archiveCondition) sawOtherHistory() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.foreign
+}
+
 // ArchiveStatus is one member's view of the log archive.
 type ArchiveStatus struct {
 	// To is the destination that this member is configured with.

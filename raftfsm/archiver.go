@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm/clock"
 	"github.com/rowlock/rowlock/store/archive"
+	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
 )
@@ -49,7 +51,7 @@ type archiver struct {
 	condition      archiveCondition
 	flushes        chan chan struct{} // requests an immediate attempt, after which the sent channel is closed
 
-	// The fields below are used only by run.
+	// The fields below are used only by run, and by finish after run has returned.
 	timeline  string
 	end       *logarchive.Link  // end of the chain, or nil if it must be located first
 	pieces    logarchive.Pieces // the small archives at the end of the chain that this leader wrote
@@ -104,7 +106,7 @@ func (a *archiver) attempt(ctx context.Context) (wait time.Duration) {
 	return a.backoff
 }
 
-// flushTimeout is how long a restore waits for the log to be archived.
+// flushTimeout is how long a restore or a stopping member waits for the log to be archived.
 const flushTimeout = 10 * time.Second
 
 // flush archives all applied entries now. A restore calls it before replacing the state, so that a mistaken restore can be undone. It makes
@@ -125,6 +127,55 @@ func (a *archiver) flush(ctx context.Context) {
 	case <-tried:
 	case <-ctx.Done():
 	}
+}
+
+// finish archives the applied entries that the destination lacks, after Raft has stopped. Every member calls it, because a member cannot
+// know whether a leader will outlive it. It waits at most flushTimeout, and does nothing if a is nil.
+func (a *archiver) finish() {
+	if a == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	pollUntil(ctx, func() bool { return len(a.calls.busy) == 0 }) // the last request of run may still be pending
+	err := a.shipRest(ctx)
+	if errors.Is(err, bucket.ErrNotFound) { // the leader merged an archive after it was listed
+		err = a.shipRest(ctx)
+	}
+	if err != nil {
+		a.logger.Error("the archive may be incomplete; keep this data directory until a leader has archived the log",
+			"to", a.config.Bucket.String(), "index", a.log.applied(), "error", err)
+		return
+	}
+	a.logger.Info("the archive is complete", "to", a.config.Bucket.String(), "index", a.log.applied())
+}
+
+// shipRest extends the chain at the destination to the last applied entry. It cannot start a chain, which needs a running cluster.
+func (a *archiver) shipRest(ctx context.Context) error {
+	if a.suspended() {
+		return errors.New("a suspended cluster is not archived")
+	}
+	timeline := a.currentTimeline()
+	f, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (chainStatus, error) {
+		lines, err := logarchive.List(ctx, a.config.Bucket, a.cluster)
+		if err != nil {
+			return chainStatus{}, err
+		}
+		f, err := a.findEnd(ctx, lines, timeline)
+		if err != nil || f.gap != nil {
+			return f, cmp.Or(err, f.gap)
+		}
+		// The leader may have archived entries that this member has not applied. They are no evidence of another history.
+		if f.end.Index > a.log.applied() && !a.condition.sawOtherHistory() {
+			return f, nil
+		}
+		return f, a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys())
+	})
+	a.timeline, a.end, a.pieces = timeline, f.end, logarchive.Pieces{}
+	for more := true; more && err == nil; {
+		more, err = a.ship(ctx)
+	}
+	return err
 }
 
 // step performs the work that is due. The log of a suspended cluster is not archived, because the operator has yet to confirm that the

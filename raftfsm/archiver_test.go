@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"io"
@@ -462,6 +463,56 @@ func TestArchiveAcrossRestore(t *testing.T) {
 	if r := s.replayLine(t, logarchive.TimelineName(1)); r.LiveTasks != 80 {
 		t.Errorf("got %d archived tasks in the new timeline, want 80", r.LiveTasks)
 	}
+}
+
+func TestStopCompletesArchive(t *testing.T) {
+	t.Parallel()
+	s := newTestBucket(t)
+	g := newCluster(t, 3, func(c *Config) { s.config(c); c.Archive.Every = time.Hour })
+	eventually(t, "the first attempt has ended", func() bool { a, _ := g.leader().Archive(); return !a.Success.IsZero() })
+	g.mustApply(enqueue("q", 100))
+	g.converge()
+	members := g.running()
+	members[slices.IndexFunc(members, func(m *member) bool { return !m.Serving() })].close(t)
+	if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 100 {
+		t.Errorf("after a follower's stop: got %d tasks and %v, want 100", r.LiveTasks, err)
+	}
+	g.mustApply(enqueue("q", 1))
+	g.leader().close(t) // its archive overlaps the follower's
+	if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 101 {
+		t.Errorf("after the leader's stop: got %d tasks and %v, want 101", r.LiveTasks, err)
+	}
+}
+
+func TestArchiveSkipsForeignFiles(t *testing.T) {
+	t.Parallel()
+	s, signed := newTestBucket(t), archive.Options{Signer: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))}
+	g := newCluster(t, 1, func(c *Config) { s.config(c); c.Archive.Options = signed })
+	s.archived(g)
+	g.leader().close(t)
+	own := s.line(t).ClusterID
+	for i, foreign := range []struct {
+		cluster string
+		options archive.Options
+	}{{own, archive.Options{}}, {"other", signed}} {
+		var b strings.Builder
+		m, err := writeArchive(&b, strings.NewReader("state"), foreign.options, archive.Manifest{
+			Kind: archive.Full, ClusterID: foreign.cluster, Timeline: archive.Timeline0, Index: 1e6 + uint64(i), Hash: archive.HashText(1),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.ClusterID = own
+		s.Put(t.Context(), m.Name().String(), strings.NewReader(b.String()))
+	}
+	g.restart(0)
+	g.mustApply(enqueue("q", 1))
+	applied := g.leader().Applied()
+	eventually(t, "the original chain continues", func() bool {
+		l := s.line(t)
+		reach, _ := l.Reach(l.Fulls[0].Index)
+		return reach >= applied && len(l.Fulls) == 3
+	})
 }
 
 // crashArchive is the environment variable that names the child process's archive directory.

@@ -16,7 +16,7 @@ const (
 )
 
 // Run runs the node until ctx is done, and then shuts it down in order. It transfers leadership, waits for the entries in flight, writes a
-// final checkpoint, stops Raft and closes the files.
+// final checkpoint, stops Raft, completes the log archive and closes the files.
 //
 // Run returns nil after a normal shutdown. After an error, the node cannot be used. It must be called only once.
 func (n *Node) Run(ctx context.Context) error {
@@ -46,7 +46,11 @@ func (n *Node) Run(ctx context.Context) error {
 		n.config.Logger.Info("stopping")
 		n.drain(p)
 		n.stopping.Store(true)
-		runWithTimeout(2*stopTimeout, func() { n.shutdown(p) })
+		limit := 2 * stopTimeout
+		if n.config.Archive != nil {
+			limit += flushTimeout
+		}
+		runWithTimeout(limit, func() { n.shutdown(p) })
 	case <-n.fatal.done():
 		n.config.Logger.Error("this member cannot continue", "error", n.fatal.get())
 		n.stopping.Store(true)
@@ -101,6 +105,9 @@ func (n *Node) shutdown(p *runGroups) {
 	p.flushing.Wait()
 	close(n.proposer.watched)
 	n.proposer.abandon()
+	if n.fatal.get() == nil {
+		n.leadership.archiver.finish()
+	}
 	if err := n.closeFiles(); err != nil {
 		n.config.Logger.Error("the files were not closed cleanly", "error", err)
 	}

@@ -108,6 +108,28 @@ func (l *Line) End(ctx context.Context, b bucket.Bucket, keys archive.Keys) (Lin
 	return LinkOf(m), nil
 }
 
+// Restorable is like End, but ignores unusable archives and passes their errors to skip. It returns the zero Link if no full backup is usable.
+func (l *Line) Restorable(ctx context.Context, b bucket.Bucket, keys archive.Keys, skip func(error)) (Link, error) {
+	sound, spoilt, err := l.Sound(ctx, b, keys)
+	if err != nil {
+		return Link{}, err
+	}
+	for _, s := range spoilt {
+		skip(s.Err)
+	}
+	for ; len(sound.Fulls) > 0; sound.Fulls = sound.Fulls[:len(sound.Fulls)-1] {
+		end, err := sound.End(ctx, b, keys)
+		if err == nil {
+			err = sound.CheckBase(ctx, b, keys)
+		}
+		if !Unusable(err) {
+			return end, err
+		}
+		skip(err)
+	}
+	return Link{}, nil
+}
+
 // Newest returns the manifests of the newest full backup and the newest log archive, omitting either if it is missing or unusable.
 func (l *Line) Newest(ctx context.Context, b bucket.Bucket, keys archive.Keys) (list []archive.Manifest, err error) {
 	var names []string
@@ -196,9 +218,10 @@ func (l *Line) dropUnusableRun(ctx context.Context, b bucket.Bucket, after, upTo
 	}
 }
 
-// Unusable reports whether err means that the archive itself is damaged or unreadable, as opposed to a failure to reach the destination.
+// Unusable reports whether err means that the archive itself is damaged, unreadable or not signed by the required key, as opposed to a
+// failure to reach the destination.
 func Unusable(err error) bool {
-	for _, reason := range []error{archive.ErrDamaged, archive.ErrTruncated, archive.ErrFormat, bucket.ErrUnreadable} {
+	for _, reason := range []error{archive.ErrDamaged, archive.ErrTruncated, archive.ErrFormat, archive.ErrSignature, bucket.ErrUnreadable} {
 		if errors.Is(err, reason) {
 			return true
 		}

@@ -153,9 +153,6 @@ func (l *Line) plan(ctx context.Context, b bucket.Bucket, t Target, keys archive
 		if ctx.Err() != nil {
 			return Plan{}, true, ctx.Err()
 		}
-		if err == nil && (m.Kind != archive.Full || m.Index != f.Index || m.Timeline != f.Timeline) {
-			err = fmt.Errorf("%s: %w: its manifest identifies a different archive", f.Name, ErrCorrupt)
-		}
 		if err != nil { // an earlier backup can also reach the target
 			unread = errors.Join(unread, err)
 			continue

@@ -27,6 +27,9 @@ func ReadManifest(ctx context.Context, b bucket.Bucket, name string, keys archiv
 	if err != nil {
 		return m, fmt.Errorf("%s: %w", name, err)
 	}
+	if want, ok := archive.ParseName(name); ok && want != r.Manifest().Name() {
+		return m, fmt.Errorf("%s: %w: its manifest identifies it as %s", name, archive.ErrDamaged, r.Manifest().Name())
+	}
 	return r.Manifest(), nil
 }
 
