@@ -23,6 +23,7 @@ type Recovery struct {
 	// LastIndex and LastTerm identify the end of the log. Later entries on other members are lost.
 	LastIndex, LastTerm uint64
 	LiveTasks           uint64
+	Timeline            uint64
 }
 
 // Recover makes a stopped member the only member of a new cluster, which keeps the member's state. It is for use after a majority of the
@@ -66,6 +67,7 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 		return err
 	}
 	r.LiveTasks = machine.LiveTasks()
+	r.Timeline = machine.Timeline().ID
 	if !ok || r.LastIndex == 0 {
 		return fmt.Errorf("%w: the data directory holds no state to recover", ErrRefused)
 	}

@@ -1,15 +1,24 @@
 package cluster
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/cmd/rowlock/manual"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/raftfsm/offline"
+	"github.com/rowlock/rowlock/store/archive"
+	"github.com/rowlock/rowlock/store/bucket"
+	"github.com/rowlock/rowlock/store/logarchive"
 )
 
 // recovery is the output of 'rowlock cluster recover'.
@@ -19,6 +28,8 @@ type recovery struct {
 	OldClusterID string `json:"old_cluster_id"`
 	LastIndex    uint64 `json:"last_index"`
 	LiveTasks    uint64 `json:"live_tasks"`
+	// NewerArchive is the destination that has a newer state than the member, if any.
+	NewerArchive string `json:"newer_archive,omitempty"`
 }
 
 func recoverCommand(p *cli.Program) *cobra.Command {
@@ -31,6 +42,9 @@ Use this only if you cannot restart a majority of the voters. Choose the survivo
 which the command prints before asking for confirmation. Writes that only the lost members stored are lost, so
 some completed tasks may run again.
 
+With the servers' --archive-to or --backup-to, the command compares the member with those destinations, and
+recommends the newest state. It never changes them, so you can also restore a newer archive afterward.
+
 The member becomes a single-member cluster with a new ID, which keeps old members out. To add the others,
 delete their data directories and start them with --join.`,
 		Example: "  rowlock cluster recover --data-dir /var/lib/rowlock",
@@ -39,7 +53,9 @@ delete their data directories and start them with --join.`,
 	var dataDir, address string
 	cmd.Flags().StringVar(&dataDir, "data-dir", "", "data directory of the stopped member")
 	cmd.Flags().StringVar(&address, "advertise-raft", "", "new Raft address, host:port (default: unchanged)")
-	cli.Settings(cmd.Flags(), "data-dir")
+	archiveTo := cmd.Flags().String("archive-to", "", "the servers' log archive destination, to compare with the member")
+	backupTo := cmd.Flags().String("backup-to", "", "the servers' backup destination, to compare with the member")
+	cli.Settings(cmd.Flags(), "data-dir", "archive-to", "backup-to")
 	log, out, confirm := p.LogFlags(cmd), p.OutputFlag(cmd), p.YesFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		if dataDir == "" {
@@ -68,6 +84,10 @@ delete their data directories and start them with --join.`,
 			done = recovery{ID: r.NodeID, ClusterID: r.NewClusterID, OldClusterID: r.ClusterID, LastIndex: r.LastIndex, LiveTasks: r.LiveTasks}
 			fmt.Fprintf(p.Stderr, "%s has the log up to entry %d of term %d. Entries stored only on other members will be lost: %s.\n",
 				r.NodeID, r.LastIndex, r.LastTerm, describeOthers(others))
+			done.NewerArchive = compareArchives(cmd.Context(), p.Stderr, r, *archiveTo, *backupTo)
+			if err := cmd.Context().Err(); err != nil {
+				return err
+			}
 			return confirm.Ask(true, "make %s the only member of a new cluster", r.NodeID)
 		})
 		if err != nil {
@@ -80,9 +100,64 @@ delete their data directories and start them with --join.`,
 			t.Pair("recovered", done.ID)
 			t.Pair("cluster", done.ClusterID)
 			t.Pair("next", "start the server as usual; remove the other members' data directories before they join")
+			if done.NewerArchive != "" {
+				t.Pair("then", "restore the newer archive before clients connect: see "+manual.Disaster)
+			}
 		})
 	}
 	return cmd
+}
+
+// compareArchives prints how far each destination reaches, and recommends the newest state. It returns the destination with that state, or ""
+// if none is known to be newer than the member. A destination that fails must not prevent a recovery.
+func compareArchives(ctx context.Context, w io.Writer, r offline.Recovery, destinations ...string) (newer string) {
+	destinations = slices.Compact(slices.DeleteFunc(destinations, func(to string) bool { return to == "" }))
+	newest, compared := logarchive.Link{Index: r.LastIndex, Term: r.LastTerm}, len(destinations) > 0
+	for _, to := range destinations {
+		end, err := archiveEnd(ctx, to, r)
+		if err != nil {
+			fmt.Fprintf(w, "Cannot compare with %s: %s.\n", to, cli.OneLine(err.Error()))
+			compared = false
+			continue
+		}
+		fmt.Fprintf(w, "%s has the log up to entry %d of term %d.\n", to, end.Index, end.Term)
+		if cmp.Or(cmp.Compare(end.Term, newest.Term), cmp.Compare(end.Index, newest.Index)) > 0 { // Raft orders logs in this way.
+			newest, newer = end, to
+		}
+	}
+	switch {
+	case newer != "":
+		fmt.Fprintf(w, "The archive is newer. Restore it into a new cluster instead: rowlock backup restore --from '%s' --cluster-id %s --to-index %d\n",
+			newer, r.ClusterID, newest.Index)
+	case compared:
+		fmt.Fprintf(w, "No archive is newer than %s.\n", r.NodeID)
+	default:
+		fmt.Fprintln(w, "An archive or backup may be newer. To compare, pass the servers' --archive-to and --backup-to.")
+	}
+	return newer
+}
+
+// archiveEnd returns the last point that a destination can restore, on the member's timeline or a later one. It reads only manifests.
+func archiveEnd(ctx context.Context, address string, r offline.Recovery) (end logarchive.Link, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	b, err := bucket.Open(ctx, address)
+	if err != nil {
+		return end, err
+	}
+	lines, err := logarchive.List(ctx, b, r.ClusterID)
+	if err != nil {
+		return end, err
+	}
+	for _, l := range slices.Backward(lines) {
+		if l.Timeline < logarchive.TimelineName(r.Timeline) {
+			break
+		}
+		if end, err = l.Restorable(ctx, b, archive.Keys{}, func(error) {}); err != nil || end.Index > 0 {
+			return end, err
+		}
+	}
+	return end, fmt.Errorf("it has no usable backup of the current timeline of cluster %s", r.ClusterID)
 }
 
 func describeOthers(names []string) string {
