@@ -28,6 +28,7 @@ type metrics struct {
 	limits     *limitCollector
 	workers    []prometheus.Collector // from the worker service
 	expiry     prometheus.Collector
+	tokens     prometheus.Collector
 	anonymous  prometheus.Collector
 	denied     prometheus.Collector
 	alerts     prometheus.Collector
@@ -39,7 +40,7 @@ type metrics struct {
 func (m *metrics) collectors() []prometheus.Collector {
 	return append(slices.Concat(m.watch.Collectors(), m.workers, m.budget),
 		m.calls.requests, m.calls.errors, m.calls.responses, m.calls.duration,
-		m.queues, m.schedules, m.operations, m.limits, m.expiry, m.anonymous, m.denied, m.refused, m.alerts, m.enqueueConns,
+		m.queues, m.schedules, m.operations, m.limits, m.expiry, m.tokens, m.anonymous, m.denied, m.refused, m.alerts, m.enqueueConns,
 	)
 }
 
@@ -81,6 +82,10 @@ func newMetrics(c *Config, guard *access.Guard, conns func() uint64) *metrics {
 			Name: "rowlock_alerts_undelivered",
 			Help: "Webhook alerts whose last notification failed.",
 		}, func() float64 { return float64(alert.Undelivered(c.Node)) }),
+		tokens: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "rowlock_tokens_expiring",
+			Help: "Unrotated tokens that expire within 14 days and are in the last quarter of their lifetime.",
+		}, func() float64 { return float64(guard.Expiring()) }),
 		refused: prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "rowlock_api_connections_refused_total",
 			Help: "Client connections rejected at the limit. Each port accepts 50,000, or a third of the process's open file limit.",

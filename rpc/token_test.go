@@ -183,6 +183,13 @@ func TestTokensExpire(t *testing.T) {
 	if _, err := watch.Recv(); err != nil {
 		t.Fatal(err)
 	}
+	if n := m.server.guard.Expiring(); n != 0 {
+		t.Errorf("got %d expiring tokens at the start of the lifetime, want 0", n)
+	}
+	ahead.Store(int64(50 * time.Minute))
+	if n := m.server.guard.Expiring(); n != 1 {
+		t.Errorf("got %d expiring tokens in the last quarter of the lifetime, want 1", n)
+	}
 	ahead.Store(int64(time.Hour))
 	for err == nil {
 		_, err = watch.Recv()

@@ -23,7 +23,8 @@ The command checks DNS, ports, TLS, health, versions and clocks for every member
 latency and backup age from their metrics. --data-dir also checks a local directory's free space, permissions
 and fsync latency, using a small temporary file. Nothing else is modified.
 
-It also warns of cluster limits and queue quotas that are at least 80% used.
+It also warns of cluster limits and queue quotas that are at least 80% used, and of tokens that expire within
+14 days. A check that could not be made is rated unknown.
 
 On a worker or producer host, use --client-only to skip checks that need the members' network.
 

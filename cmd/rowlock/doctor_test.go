@@ -161,6 +161,29 @@ func TestDoctorDiagnosesMemberFailures(t *testing.T) {
 	}
 }
 
+func TestDoctorReportsLostDisk(t *testing.T) {
+	t.Parallel()
+	a := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1")
+	defer a.stop()
+	at := reserve(t, 2)
+	second := []string{"server", "--node-id", "n2", "--join", a.API, "--api-addr", at[0], "--raft-addr", at[1], "--data-dir"}
+	b := started(t, append(second, t.TempDir())...)
+	awaitFinding(t, a.API, "2 of 2 voters are healthy", "")
+	b.stop()
+	awaitFinding(t, a.API, "1 of 2 voters respond", "")
+	b, err := bootUntil("looking for a cluster", append(second, t.TempDir())...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.stop()
+	awaitFinding(t, a.API+","+at[0], "1 of 2 voters restarted with empty data directories", "disaster.md")
+	awaitFinding(t, a.API, "the Raft port is open at n2", "--addr")
+	got := slices.DeleteFunc(findings(t, a.API), func(f doctor.Finding) bool { return f.Check != "backup" })
+	if len(got) != 1 || got[0].Grade != doctor.Unknown {
+		t.Errorf("got %+v for the backups, want one unknown finding", got)
+	}
+}
+
 // reserve returns n addresses that stay reserved until the test ends.
 func reserve(t *testing.T, n int) []string {
 	t.Helper()

@@ -22,6 +22,7 @@ type directory struct {
 
 	principals map[*Principal]*holder
 	teams      *task.Teams
+	newest     []Secret // the newest token of each record or, without one, the times of its OIDC grant
 }
 
 // holderKey identifies a holder across revisions. The hash is zero for the OIDC subject or group of a record.
@@ -167,12 +168,29 @@ func (d *directory) add(r *Record, previous *directory) {
 	} else if r.Group != "" {
 		d.groups[r.Group] = append(d.groups[r.Group], enter(Secret{}))
 	}
+	newest := Secret{CreatedAt: r.CreatedAt, ExpiresAt: r.ExpiresAt}
 	for _, s := range r.Tokens {
+		if !s.Session {
+			newest = s
+		}
 		if s.Parts == 0 {
 			delete(d.tokens, s.Hash) // only sessions span records
 		}
 		d.tokens[s.Hash] = append(d.tokens[s.Hash], enter(s))
 	}
+	d.newest = append(d.newest, newest)
+}
+
+// Expiring returns the number of names whose newest token expires within 14 days and is in the last quarter of its lifetime. The second
+// condition excludes short-lived tokens that are rotated on time.
+func (g *Guard) Expiring() (n int) {
+	now := g.cfg.Now()
+	for _, s := range g.current().newest {
+		if left := s.ExpiresAt.Sub(now); left > 0 && left < min(14*24*time.Hour, s.ExpiresAt.Sub(s.CreatedAt)/4) {
+			n++
+		}
+	}
+	return n
 }
 
 func newHolder(r *Record, s Secret) *holder {

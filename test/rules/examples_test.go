@@ -319,6 +319,10 @@ var backupExamples = []example{{
 		rowlock_tls_expiry_timestamp_seconds{instance="n2"} %dx84`, aged(-14*24*time.Hour), aged(-99*24*time.Hour)),
 	quiet: []string{fmt.Sprintf(`rowlock_tls_expiry_timestamp_seconds{instance="n1"} %dx84`, aged(-15*24*time.Hour))},
 }, {
+	alert: "RowlockTokenEnds", after: 7 * time.Minute, says: "A token expires soon; rowlock doctor names it",
+	fires: `rowlock_tokens_expiring{instance="n1"} 0x3 1x80`,
+	quiet: []string{`rowlock_tokens_expiring{instance="n1"} 0x3 1x3 0x80`},
+}, {
 	alert: "RowlockBackupFailing", after: 22 * time.Minute, says: "Scheduled backups keep failing; the leader's log has the error",
 	fires: `rowlock_backup_failures_total{instance="n1", step="look"} 0x3 1+0.1x80`,
 	quiet: []string{`rowlock_backup_failures_total{instance="n1", step="look"} 0x3 1x80`},

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"slices"
 	"time"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/manual"
@@ -50,29 +51,15 @@ func (d *Doctor) since(unix float64) time.Duration {
 	return max(0, d.Now().Sub(time.Unix(int64(unix), 0)))
 }
 
-// backups reports the leader's verdict. Without one, because there is no leader or it runs an earlier version, it uses the members' metrics
+// backups reports the leader's verdict. Without one, because the leader runs an earlier version, it uses the members' metrics
 // to check the age of the last valid backup and the lag of the log archive.
 func (d *Doctor) backups() {
-	var known bool
-	var last, lag, failing, foreign float64
-	for _, m := range d.members {
-		if at, ok := m.values.gauge("rowlock_backup_last_success_timestamp_seconds"); ok {
-			known = true
-			last = max(last, at)
-		}
-		if v, ok := m.values.gauge("rowlock_archive_lag_seconds"); ok {
-			lag = max(lag, v)
-		}
-		if v, ok := m.values.gauge("rowlock_archive_failing"); ok {
-			failing = max(failing, v)
-		}
-		for _, name := range []string{"rowlock_archive_other_history", "rowlock_backup_other_history"} {
-			if v, ok := m.values.gauge(name); ok {
-				foreign = max(foreign, v)
-			}
-		}
-	}
-	if foreign > 0 {
+	last, known := d.maxGauge("rowlock_backup_last_success_timestamp_seconds")
+	lag, _ := d.maxGauge("rowlock_archive_lag_seconds")
+	failing, _ := d.maxGauge("rowlock_archive_failing")
+	foreignLog, _ := d.maxGauge("rowlock_archive_other_history")
+	foreignBackup, _ := d.maxGauge("rowlock_backup_other_history")
+	if foreignLog+foreignBackup > 0 {
 		d.add(Bad, "archive", "history", "if this cluster runs on a copy of another cluster's data, "+
 			"stop it and run 'rowlock cluster new-id'; otherwise use an empty destination",
 			"the destination has backups of a different history with this cluster's ID, so nothing is written to it")
@@ -99,7 +86,8 @@ func (d *Doctor) backups() {
 
 func (d *Doctor) backupAge(known bool, last float64) {
 	const fix = "enable scheduled backups and test them: see " + manual.Backups
-	if len(d.members) == 0 {
+	// Only the leader's metrics describe the backups. Without a leader, work has reported them as unknown.
+	if !slices.ContainsFunc(d.members, func(m *member) bool { return m.status.GetRole() == "leader" && m.values != nil }) {
 		return
 	}
 	if last == 0 {

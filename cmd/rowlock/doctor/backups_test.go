@@ -13,7 +13,7 @@ import (
 
 // gauges returns a member with the given gauge values.
 func gauges(values map[string]float64) *member {
-	m := &member{values: metrics{}}
+	m := &member{values: metrics{}, status: &rowlockv1.GetStatusResponse{Role: "leader"}}
 	for name, v := range values {
 		m.values[name] = &dto.MetricFamily{Metric: []*dto.Metric{{Gauge: &dto.Gauge{Value: proto.Float64(v)}}}}
 	}

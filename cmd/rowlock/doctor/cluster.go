@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -152,7 +153,17 @@ func (d *Doctor) compare() {
 			"run different versions: %s", strings.Join(all, ", "))
 	}
 	d.quorum()
+	d.checkSuspended()
 	d.checkClockSpread()
+}
+
+// checkSuspended reports a cluster that has not been resumed after a restore, according to the member with the newest state.
+func (d *Doctor) checkSuspended() {
+	newest := slices.MaxFunc(d.members, func(a, b *member) int { return cmp.Compare(a.status.GetAppliedIndex(), b.status.GetAppliedIndex()) })
+	if since := newest.status.GetSuspendedSince(); since != nil {
+		d.add(Warning, "group", "dispatch", "check the restored state, then run: rowlock cluster resume",
+			"the cluster has been suspended for %s: it runs no tasks and saves no backups", span(max(0, d.Now().Sub(since.AsTime()))))
+	}
 }
 
 // quorum reports how many more voters can fail without the loss of quorum.
@@ -215,23 +226,29 @@ func labelNoLeader(list []string) []string {
 // are reachable at their recorded Raft addresses.
 func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 	d.explained = true
-	voters := map[string]string{} // Raft addresses by node ID
+	voters := map[string]*rowlockv1.Member{} // by node ID
 	for _, m := range d.members {
 		for _, v := range m.status.GetMembers() {
 			if v.GetRole() == "voter" {
-				voters[v.GetId()] = v.GetAddress()
+				voters[v.GetId()] = v
 			}
 		}
 	}
 	reachable := 0
-	var gone, moved []string
+	var gone, moved, empty, unchecked []string
 	for _, id := range slices.Sorted(maps.Keys(voters)) {
-		responds := d.memberByID(id) != nil
+		m, address := d.memberByID(id), voters[id].GetAddress()
+		responds := m != nil
 		switch {
-		case d.ClientOnly && responds, !d.ClientOnly && d.checkPort(ctx, "Raft", voters[id]):
+		case responds && m.status.GetSelf().GetServerId() != voters[id].GetServerId(): // Each data directory has its own server ID.
+			empty = append(empty, id)
+		case d.ClientOnly && responds, !d.ClientOnly && d.checkPort(ctx, "Raft", address):
 			reachable++
+			if !responds {
+				unchecked = append(unchecked, id)
+			}
 		case responds:
-			moved = append(moved, fmt.Sprintf("%s (%s)", id, voters[id]))
+			moved = append(moved, fmt.Sprintf("%s (%s)", id, address))
 		default:
 			gone = append(gone, id)
 		}
@@ -242,6 +259,9 @@ func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 		d.add(Bad, "group", "leader", "start the other members, "+
 			"and check that they can reach each other's Raft ports", "no leader, and the "+
 			"reachable members do not know any voters yet")
+	case len(voters)-len(empty) < need:
+		d.add(Bad, "group", "leader", "restart them with their previous data directories. Only if those are permanently lost: "+manual.Disaster,
+			"no leader: %d of %d voters restarted with empty data directories, and cannot vote: %s", len(empty), len(voters), strings.Join(empty, ", "))
 	case reachable < need && reachable+len(moved) >= need:
 		d.add(Bad, "group", "leader", "restart them with their previous --raft-addr and --advertise-host, "+
 			"or point those names at them: addresses cannot be updated without a leader",
@@ -250,6 +270,9 @@ func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 		d.add(Bad, "group", "leader", fmt.Sprintf("start %s: quorum needs %d more. "+
 			"Only if their disks are permanently lost: %s", strings.Join(gone, ", "), need-reachable, manual.Disaster),
 			"no leader: %d of %d voters respond, and quorum is %d", reachable, len(voters), need)
+	case reachable-len(unchecked) < need:
+		d.add(Bad, "group", "leader", "list the API addresses of all members in --addr",
+			"no leader: the Raft port is open at %s, but it is unknown whether the data there is intact or lost", strings.Join(unchecked, ", "))
 	default:
 		d.add(Bad, "group", "leader", "retry in ten seconds, as an election may be in progress. If the problem persists, "+
 			"the members cannot reach each other's Raft ports: run the doctor on each member's host, "+

@@ -16,7 +16,7 @@ import (
 // maxNamed is how many unhealthy schedules, and how many stuck queues, get a finding of their own.
 const maxNamed = 20
 
-// work reports the leader's verdicts on backups, schedules and queues, the use of quotas, and failed alerts. It needs only the API port.
+// work reports the leader's verdicts on backups, schedules and queues, quota use, failed alerts and expiring tokens. It needs only the API port.
 func (d *Doctor) work(ctx context.Context) {
 	var conn *grpc.ClientConn
 	for _, m := range d.members {
@@ -24,23 +24,25 @@ func (d *Doctor) work(ctx context.Context) {
 			conn, _ = d.dial(m.addr) // a connection that cannot be created was reported with the member
 		}
 	}
-	if conn == nil { // the missing leader has its own finding
+	if len(d.members) == 0 {
 		return
 	}
-	defer conn.Close()
+	err := status.Error(codes.Unavailable, "there is no leader")
+	if conn != nil {
+		defer conn.Close()
+		err = nil
+	}
 	for _, check := range []struct {
 		name string
 		run  func(context.Context, *grpc.ClientConn) error
-	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}, {"alert", d.alerts}} {
-		ctx, cancel := context.WithTimeout(ctx, 5*dialTimeout)
-		err := check.run(ctx, conn)
-		cancel()
-		code := status.Code(err)
-		if err != nil && code != codes.Unimplemented {
-			d.add(Unknown, check.name, "all", "", "cannot read the health: %s", status.Convert(err).Message())
+	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}, {"alert", d.alerts}, {"token", d.tokenExpiry}} {
+		if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable { // otherwise it would wait for the same leader
+			ctx, cancel := context.WithTimeout(ctx, 5*dialTimeout)
+			err = check.run(ctx, conn)
+			cancel()
 		}
-		if code == codes.DeadlineExceeded || code == codes.Unavailable { // the other checks would wait for the same leader
-			return
+		if err != nil && status.Code(err) != codes.Unimplemented {
+			d.add(Unknown, check.name, "all", "", "cannot read the health: %s", status.Convert(err).Message())
 		}
 	}
 }

@@ -76,6 +76,9 @@ func (d *Doctor) limits(ctx context.Context) {
 			return
 		}
 	}
+	if len(d.members) > 0 {
+		d.add(Unknown, "limit", "all", "", "no leader reports the use of the limits")
+	}
 }
 
 func (d *Doctor) clusterLimits(values metrics) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -17,6 +18,8 @@ const (
 	day = 24 * time.Hour
 	// maxBroadTokenLifetime is the longest recommended lifetime of a token that can modify all queues.
 	maxBroadTokenLifetime = 90 * day
+	// tokenNotice is how long before and after its expiry a token is reported.
+	tokenNotice = 14 * day
 	// maxTokenAge is the age at which a token should be rotated.
 	maxTokenAge = 365 * day
 	// A token is reported as unused after maxTokenIdle without use, or after unusedTokenGrace if it has never been used.
@@ -37,6 +40,30 @@ func (d *Doctor) tokens(ctx context.Context) {
 	if len(d.Findings) == before {
 		d.good("token", "all", "%d, none of them old, overly broad, unused or non-expiring", len(list))
 	}
+}
+
+// tokenExpiry reports the names whose newest token or OIDC grant is about to expire, or has just expired.
+func (d *Doctor) tokenExpiry(ctx context.Context, _ *grpc.ClientConn) error {
+	if d.ClientOnly {
+		return nil
+	}
+	list, err := d.listTokens(ctx)
+	for _, t := range list {
+		end, fix := t.GetExpiresAt(), "if it is still needed, revoke the grant and create it again"
+		for _, s := range t.GetSecrets() {
+			if !s.GetSession() {
+				end, fix = s.GetExpiresAt(), fmt.Sprintf("if it is still needed: rowlock token rotate %s --out FILE", t.GetName())
+			}
+		}
+		switch left := end.AsTime().Sub(d.Now()); {
+		case end == nil || left.Abs() > tokenNotice:
+		case left > 0:
+			d.add(Warning, "token", t.GetName(), fix, "it expires in %s", span(left))
+		default:
+			d.add(Warning, "token", t.GetName(), fix, "it expired %s ago", span(-left))
+		}
+	}
+	return err
 }
 
 // errAdminsOnly means that the caller is not allowed to list tokens.

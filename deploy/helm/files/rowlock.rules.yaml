@@ -224,6 +224,13 @@ groups:
         annotations:
           summary: "A certificate expires in {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/guides/tls.md#renew-and-rotate
+      - alert: RowlockTokenEnds
+        expr: max by (cluster, namespace) (rowlock_tokens_expiring) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A token expires soon; rowlock doctor names it"
+          runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/security.md#a-token
       - alert: RowlockNoBackup
         expr: max by (cluster, namespace) (rowlock_backup_configured) == 0
         for: 1h
