@@ -67,7 +67,7 @@ Log archives are summarized by timeline unless you pass --logs.`,
 	return cmd
 }
 
-// clusterFlags registers --cluster-id and its alias --cluster, for a command that covers all clusters by default.
+// clusterFlags registers --cluster-id and its alias --cluster.
 func clusterFlags(flags *pflag.FlagSet, id *string) {
 	flags.StringVar(id, "cluster-id", "", "filter by cluster ID")
 	flags.StringVar(id, "cluster", "", "alias for --cluster-id")

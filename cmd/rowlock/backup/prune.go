@@ -1,8 +1,11 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +14,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/backup"
 	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 func pruneCommand(p *cli.Program) *cobra.Command {
@@ -30,7 +34,9 @@ timestamp. Pruning also keeps:
   - archives that a damaged backup would replace; the command reads the replacing backups to find out
 
 Any point in the last 7 days remains restorable. --archive-keep changes this window and deletes older log
-archives, even if older full backups are kept.`,
+archives, even if older full backups are kept.
+
+At a shared destination, only one cluster is pruned: --cluster-id, or else the cluster at --addr.`,
 		Example: "  rowlock backup prune --from /var/backups/rowlock --keep-daily 7 --keep-weekly 8 --dry-run\n" +
 			"  rowlock backup prune --from s3://backups/rowlock --keep-daily 7 --keep-weekly 8 --yes",
 		Args: cli.Args(0, 0),
@@ -45,7 +51,7 @@ archives, even if older full backups are kept.`,
 	var moments recoveryWindowFlag
 	moments.add(cmd.Flags())
 	read.add(cmd.Flags(), "")
-	confirm, out := p.YesFlag(cmd), p.OutputFlag(cmd)
+	connect, confirm, out := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		b, keys, err := openFrom(cmd, *from, &read)
 		if err != nil {
@@ -59,12 +65,19 @@ archives, even if older full backups are kept.`,
 		if err != nil {
 			return err
 		}
+		found, ambiguous := selectCluster(p, cmd, connect, found)
 		plan, err := backup.PlanAt(cmd.Context(), b, found, policy, nil)
 		if err != nil {
 			return err
 		}
 		view := newPruneView(plan, *dryRun)
+		if ambiguous != nil && *dryRun {
+			fmt.Fprintf(p.Stderr, "rowlock: warning: %s\n", ambiguous)
+		}
 		if view.Removed > 0 && !*dryRun {
+			if ambiguous != nil {
+				return ambiguous
+			}
 			if err := confirm.Ask(true, "remove %d of %s at %s", view.Removed, render.Count(len(plan), "archive"), b); err != nil {
 				return err
 			}
@@ -76,6 +89,31 @@ archives, even if older full backups are kept.`,
 		return out.Print(view, view.table)
 	}
 	return cmd
+}
+
+// selectCluster reduces the archives of several clusters to those of the cluster at --addr. If it cannot, it returns them all with an error.
+func selectCluster(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, found []backup.Entry) ([]backup.Entry, error) {
+	var clusters []string
+	for i := range found {
+		if e := &found[i]; e.Kind != backup.Unknown && !slices.Contains(clusters, e.ClusterID) {
+			clusters = append(clusters, e.ClusterID)
+		}
+	}
+	if len(clusters) < 2 {
+		return found, nil
+	}
+	var id string
+	err := connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+		id = status.GetClusterId()
+		return err
+	})
+	if err != nil || !slices.Contains(clusters, id) {
+		return found, cli.Usagef("the destination has backups of %d clusters (%s), and none of them responds at --addr: select one with --cluster-id",
+			len(clusters), strings.Join(clusters, ", "))
+	}
+	fmt.Fprintf(p.Stderr, "Pruning only cluster %s, which runs at --addr. Select another with --cluster-id.\n", id)
+	return slices.DeleteFunc(found, func(e backup.Entry) bool { return e.ClusterID != id }), nil
 }
 
 // addPolicy registers the flags of the retention policy.
