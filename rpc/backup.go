@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -29,18 +30,27 @@ const (
 	backupTimeout = 2 * time.Minute
 )
 
+// BackupSigner implements SignBackup.
+type BackupSigner interface {
+	// Receipt returns proof that a member sent the state with the given header and SHA-256 digest.
+	Receipt(h *pb.BackupHeader, digest []byte) []byte
+	// Sign returns the requested signature, or nil if it refuses the request.
+	Sign(ctx context.Context, req *pb.SignBackupRequest) ([]byte, error)
+}
+
 // backupService implements rowlock.v1.BackupService.
 type backupService struct {
 	pb.UnimplementedBackupServiceServer
 	node    node.Copier
+	signer  BackupSigner // may be nil
 	version string
 	slots   chan struct{}   // a semaphore for backups in progress
 	stopped context.Context // cancelled when the server stops
 	stop    context.CancelFunc
 }
 
-func newBackupService(n node.Copier, version string) *backupService {
-	s := &backupService{node: n, version: version, slots: make(chan struct{}, maxBackups)}
+func newBackupService(n node.Copier, signer BackupSigner, version string) *backupService {
+	s := &backupService{node: n, signer: signer, version: version, slots: make(chan struct{}, maxBackups)}
 	s.stopped, s.stop = context.WithCancel(context.Background())
 	return s
 }
@@ -76,7 +86,8 @@ func (s *backupService) SaveBackup(_ *pb.SaveBackupRequest, stream pb.BackupServ
 	// The members compare their state hashes while the copy is sent.
 	verdict := make(chan *pb.BackupVerdict, 1)
 	go func() { verdict <- s.verdict(ctx, b, cancel) }()
-	if err := sendImage(ctx, out, b); err != nil {
+	digest := sha256.New()
+	if err := sendImage(ctx, out, io.TeeReader(b, digest)); err != nil {
 		cancel(err)
 		<-verdict
 		return err
@@ -85,7 +96,20 @@ func (s *backupService) SaveBackup(_ *pb.SaveBackupRequest, stream pb.BackupServ
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+	if s.signer != nil {
+		v.Receipt = s.signer.Receipt(s.header(b), digest.Sum(nil))
+	}
 	return out.Send(ctx, &pb.SaveBackupResponse{Part: &pb.SaveBackupResponse_Verdict{Verdict: v}})
+}
+
+// SignBackup signs the manifest of an archive that the caller is writing.
+func (s *backupService) SignBackup(ctx context.Context, req *pb.SignBackupRequest) (*pb.SignBackupResponse, error) {
+	if s.signer != nil {
+		if signature, err := s.signer.Sign(ctx, req); signature != nil || err != nil {
+			return &pb.SignBackupResponse{Signature: signature}, err
+		}
+	}
+	return nil, fault.New(codes.FailedPrecondition, "refused", "the member lacks the signing key, or cannot confirm the archive's contents")
 }
 
 func (s *backupService) header(b *raftfsm.Backup) *pb.BackupHeader {

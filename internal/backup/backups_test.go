@@ -392,3 +392,28 @@ func TestDiff(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// TestProtectionRoundTrip checks that a server's keys replace the record, even a damaged one, and that a server without keys keeps it.
+func TestProtectionRoundTrip(t *testing.T) {
+	ctx, random := t.Context(), rand.NewChaCha8([32]byte{1})
+	b, _ := bucket.Open(ctx, t.TempDir())
+	b.Put(ctx, protectionName("c"), strings.NewReader("{"))
+	for range 10 {
+		var o archive.Options
+		_, o.Signer, _ = ed25519.GenerateKey(random)
+		for range 1 + random.Uint64()%100 {
+			id, _ := age.GenerateX25519Identity()
+			o.Recipients = append(o.Recipients, id.Recipient())
+		}
+		want := ProtectionOf(o)
+		if err := want.declare(ctx, b, "c"); err != nil {
+			t.Fatal(err)
+		}
+		if err := (Protection{}).declare(ctx, b, "c"); err == nil {
+			t.Error("a server without keys got no warning")
+		}
+		if got, recipients, err := ReadProtection(ctx, b, "c"); err != nil || !got.Equal(want) || len(recipients) != len(o.Recipients) {
+			t.Fatalf("got %v and %v, want %v", got, err, want)
+		}
+	}
+}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
+	"github.com/rowlock/rowlock/store/logarchive"
 )
 
 // Unknown is the kind of an entry that cannot be inspected, such as an unreadable directory that may contain archives.
@@ -147,12 +148,7 @@ func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) er
 
 // Refused reports whether err concerns a single archive, as opposed to access to the whole destination.
 func Refused(err error) bool {
-	for _, reason := range []error{archive.ErrTruncated, archive.ErrDamaged, archive.ErrFormat, archive.ErrSignature, archive.ErrKey, bucket.ErrUnreadable} {
-		if errors.Is(err, reason) {
-			return true
-		}
-	}
-	return false
+	return logarchive.Unusable(err) || errors.Is(err, archive.ErrKey)
 }
 
 // mark records a successful test restore. It is stored as a separate object.
@@ -165,8 +161,8 @@ type mark struct {
 const (
 	markDir    = "/verified/"
 	markSuffix = ".json"
-	// maxMark is the maximum size of a mark, in bytes.
-	maxMark = 4 << 10
+	// maxMark is the maximum size of a mark or a record of keys, in bytes.
+	maxMark = 1 << 20
 )
 
 // verified returns the time of the backup's last successful test restore, according to its mark o. It returns the zero time if the mark

@@ -29,6 +29,8 @@ type SaveOptions struct {
 	// Name is the object name. The default is the archive.Name derived from the manifest.
 	Name    string
 	Archive archive.Options
+	// Protect returns the options to use instead of Archive, once the cluster is known. It may be nil.
+	Protect func(*State) (archive.Options, error)
 	Now     func() time.Time
 	// BytesPerSecond limits the rate at which the state is read. It must be at least disk.MinBackupRate, or 0 to apply only the member's
 	// own limit.
@@ -45,6 +47,7 @@ type Saved struct {
 	Name     string
 	Size     int64 // the size of the object in bytes
 	Manifest archive.Manifest
+	Signer   string // the public key of the signature; empty if the backup is unsigned
 	// Reason explains why the members did not agree on the state. It is empty if they agreed.
 	Reason string
 }
@@ -87,7 +90,12 @@ func saveOnce(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions)
 		return Saved{}, err
 	}
 	defer state.Close()
-	s := Saved{Name: cmp.Or(o.Name, state.Manifest.Name().String())}
+	if o.Protect != nil {
+		if o.Archive, err = o.Protect(state); err != nil {
+			return Saved{}, err
+		}
+	}
+	s := Saved{Name: cmp.Or(o.Name, state.Manifest.Name().String()), Signer: archive.KeyText(o.Archive.Keys().Verify)}
 	s.Size, err = bucket.Stream(ctx, to, s.Name, func(writing context.Context, w io.Writer) error {
 		defer context.AfterFunc(writing, cancel)() // the member's stream must end too
 		return s.write(ctx, w, state, to, o)

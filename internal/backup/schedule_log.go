@@ -63,7 +63,7 @@ func (s *Schedule) previousBackup(ctx context.Context, line *logarchive.Line) st
 		if f.Index >= s.saved.Index {
 			continue
 		}
-		if _, err := logarchive.ReadManifest(ctx, s.To, f.Name, s.Keys); !errors.Is(err, bucket.ErrUnreadable) {
+		if _, err := logarchive.ReadManifest(ctx, s.To, f.Name, s.Keys); !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, archive.ErrSignature) {
 			return f.Name
 		}
 	}

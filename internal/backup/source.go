@@ -22,6 +22,8 @@ type State struct {
 	// whole state.
 	Verdict func(ctx context.Context) (*archive.Agreed, string, error)
 	Close   func()
+	// Receipt returns the receipt for SignBackup, after Verdict. Only FromMember sets it.
+	Receipt func() []byte
 }
 
 // Source returns the current state. Each call returns a new copy.
@@ -78,16 +80,17 @@ func FromMember(c rowlockv1.BackupServiceClient) Source {
 				Index: h.GetIndex(), Term: h.GetTerm(), StateTime: h.GetStateTime().AsTime(), FeatureLevel: h.GetFeatureLevel(),
 				Hash: archive.HashText(h.GetHash()), LiveTasks: h.GetLiveTasks(), Queues: h.GetQueues(),
 			},
-			Size: h.GetSize(), Reader: r, Close: cancel, Verdict: r.verdict,
+			Size: h.GetSize(), Reader: r, Close: cancel, Verdict: r.verdict, Receipt: func() []byte { return r.receipt },
 		}, nil
 	}
 }
 
 // streamReader reads the state file from a SaveBackup stream.
 type streamReader struct {
-	stream rowlockv1.BackupService_SaveBackupClient
-	chunk  []byte
-	left   int64 // the bytes of the state file that have not been received yet
+	stream  rowlockv1.BackupService_SaveBackupClient
+	chunk   []byte
+	receipt []byte
+	left    int64 // the bytes of the state file that have not been received yet
 }
 
 func (r *streamReader) Read(b []byte) (int, error) {
@@ -115,6 +118,7 @@ func (r *streamReader) Read(b []byte) (int, error) {
 
 func (r *streamReader) verdict(context.Context) (*archive.Agreed, string, error) {
 	part, err := r.stream.Recv()
+	r.receipt = part.GetVerdict().GetReceipt()
 	switch v := part.GetVerdict(); {
 	case errors.Is(err, io.EOF), err == nil && v == nil:
 		return nil, "", errors.New("the member's stream ended without the result of the hash comparison")

@@ -150,9 +150,6 @@ func replay(ctx context.Context, b bucket.Bucket, line *logarchive.Line, at int,
 	full := line.Fulls[at]
 	r := Replay{Full: full, From: logarchive.Point{Index: full.Index}}
 	m, err := logarchive.ReadManifest(ctx, b, full.Name, o.Keys)
-	if err == nil && m.Name().String() != full.Name {
-		err = fmt.Errorf("%s: %w: its manifest identifies it as %s", full.Name, archive.ErrDamaged, m.Name())
-	}
 	if err != nil {
 		r.Problem = err
 		return r, unlessArchiveFault(err)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -50,6 +51,41 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 		s.Log, s.LogEncrypted = true, len(log.Options.Recipients) > 0
 	}
 	return s.Register(r)
+}
+
+// keepBackupKeys records the member's public keys at its destinations until ctx is done.
+func keepBackupKeys(ctx context.Context, c *Config, cluster string) {
+	keys := map[bucket.Bucket]backup.Protection{}
+	if c.Backups != nil {
+		keys[c.Backups.To] = backup.ProtectionOf(c.Backups.Archive)
+	}
+	if log := c.Node.Archive; log != nil {
+		to := log.Bucket
+		if c.Backups != nil && c.Backups.Log {
+			to = c.Backups.To
+		}
+		keys[to] = keys[to].Or(backup.ProtectionOf(log.Options))
+	}
+	var group sync.WaitGroup
+	for to, p := range keys {
+		group.Go(func() { p.Keep(ctx, to, cluster, c.Logger) })
+	}
+	group.Wait()
+}
+
+// backupSigner returns nil if the member has no signing key.
+func backupSigner(c *Config, n *raftfsm.Node) rpc.BackupSigner {
+	s := &backup.Signer{Node: n}
+	if c.Backups != nil && c.Backups.Archive.Signer != nil {
+		s.Keys = append(s.Keys, c.Backups.Archive.Signer)
+	}
+	if log := c.Node.Archive; log != nil && log.Options.Signer != nil {
+		s.Keys = append(s.Keys, log.Options.Signer)
+	}
+	if s.Keys == nil {
+		return nil
+	}
+	return s
 }
 
 // backupStatus returns the API's source for the state of the scheduled backups, or nil if there are none.

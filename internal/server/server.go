@@ -85,7 +85,7 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	api.Security, api.Logger, api.Registerer, api.Gatherer, api.Now = c.Security, c.Logger, registry, registry, c.Now
 	api.AgreedNow = s.node.Now
 	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
-	api.Backups = backupStatus(c.Backups)
+	api.Backups, api.BackupSigner = backupStatus(c.Backups), backupSigner(c, s.node)
 	s.api, err = rpc.New(api)
 	return err
 }

@@ -59,13 +59,16 @@ func (d *deployment) productionFlags() []string {
 	return []string{
 		"--tls-cert", in("server.pem"), "--tls-key", in("server.key"), "--tls-ca", in("ca.pem"), "--bootstrap-token-file", in("bootstrap.token"),
 		"--backup-to", in("backups"), "--archive-to", in("backups"), "--archive-every", "500ms",
+		"--backup-recipients-file", in("keys/backup.agepub"), "--backup-sign-key", in("keys/backup-sign.key"),
+		"--archive-recipients-file", in("keys/backup.agepub"), "--archive-sign-key", in("keys/backup-sign.key"),
+		"--backup-identity", in("keys/backup.agekey"), "--backup-verify-key", in("keys/backup-sign.pub"),
 	}
 }
 
-// issueCredentials creates the CA, the members' certificate and the bootstrap token.
+// issueCredentials creates the CA, the members' certificate, the bootstrap token and the backup keys.
 func (d *deployment) issueCredentials() {
 	const commands = `set -e; rowlock cert init --dir ca; rowlock cert issue --ca ca --member --name server --host n1.example.com
-cp ca/ca.pem ca.pem; rowlock token new --out bootstrap.token`
+cp ca/ca.pem ca.pem; rowlock token new --out bootstrap.token; rowlock backup keygen --dir keys`
 	ctx, cancel := context.WithTimeout(d.t.Context(), waitTimeout)
 	defer cancel()
 	runBash(ctx, d.t, d.dir, commands)
@@ -186,6 +189,7 @@ func (d *deployment) environment() []string {
 	return []string{
 		"PATH=" + tools + ":" + os.Getenv("PATH"), "ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir,
 		"ROWLOCK_TLS_CA=" + filepath.Join(d.dir, "ca.pem"), "ROWLOCK_TOKEN_FILE=" + filepath.Join(d.dir, "ada.token"),
+		"ROWLOCK_IDENTITY=" + filepath.Join(d.dir, "keys/backup.agekey"), "ROWLOCK_VERIFY_KEY=" + filepath.Join(d.dir, "keys/backup-sign.pub"),
 	}
 }
 

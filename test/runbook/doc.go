@@ -1,6 +1,6 @@
 // Package runbook executes every command block in docs/runbook against a real cluster with real workers, and compares the output with the
-// page. Every page gets the same production-like cluster: three members with TLS, tokens, scheduled backups and the log archive. Commands
-// run with the token of the admin ada.
+// page. Every page gets the same production-like cluster: three members with TLS, tokens, a quota, and encrypted and signed backups and
+// log archives. Commands run with the token of the admin ada.
 //
 // A page is Markdown with blocks like this:
 //

@@ -19,6 +19,7 @@ for addr in rowlock-0.rowlock-members:7300 rowlock-1.rowlock-members:7300 rowloc
   await sh -c "rowlock cluster status --addr $addr -o json | jq -e '.feature_level == .supported_level and .leader_id != null'"
 done
 rowlock token create ada --role admin --ttl 30d --out ada.token
+rowlock quota set 'mail*' --max-payloads 1GiB
 archived`
 
 // binary is the path of rowlock. tools is the directory with rowlock and jq, which is on the pages' PATH.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
@@ -99,13 +100,20 @@ func (d *drill) run(ctx context.Context, cmd *cobra.Command, c *cli.Connection) 
 		}
 		defer temp.Remove() //nolint:errcheck // A later run removes any leftovers.
 		to = temp.Path()
+		if d.seal.Signer == nil { // ROWLOCK_VERIFY_KEY may be set for the real destination.
+			d.keys.Verify = nil
+		}
 	}
 	dest, name, err := backup.Target(ctx, to)
 	if err != nil {
 		return v, err
 	}
+	var temporary *archive.Keys
+	if len(d.keys.Identities) == 0 {
+		temporary = &d.keys
+	}
 	start := time.Now()
-	saved, err := save(ctx, d.p, c, dest, backup.SaveOptions{Name: name, Archive: d.seal})
+	saved, err := save(ctx, d.p, c, dest, backup.SaveOptions{Name: name, Archive: d.seal}, temporary)
 	if err != nil {
 		return v, err
 	}
@@ -138,5 +146,21 @@ func (d *drill) verify(ctx context.Context, cmd *cobra.Command, dest bucket.Buck
 	}
 	verified, err := verify(d.p, cmd, o, d.temp)
 	v.VerifySeconds = verified.TookSeconds
+	return err
+}
+
+// addTemporaryKey adds a recipient whose identity exists only in keys, so that a drill can read its backup without the destination's identity.
+func addTemporaryKey(o *archive.Options, keys *archive.Keys) error {
+	if _, hybrid := o.Recipients[0].(*age.HybridRecipient); hybrid { // age does not mix post-quantum and classic recipients.
+		id, err := age.GenerateHybridIdentity()
+		if err == nil {
+			o.Recipients, keys.Identities = append(o.Recipients, id.Recipient()), []age.Identity{id}
+		}
+		return err
+	}
+	id, err := age.GenerateX25519Identity()
+	if err == nil {
+		o.Recipients, keys.Identities = append(o.Recipients, id.Recipient()), []age.Identity{id}
+	}
 	return err
 }

@@ -194,7 +194,8 @@ func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.Rep
 	var damage error
 	for {
 		made, err := f.replay(ctx, c)
-		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || !logarchive.Unusable(err) {
+		otherRecipient := len(c.Keys.Identities) > 0 && errors.Is(err, archive.ErrKey)
+		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || !logarchive.Unusable(err) && !otherRecipient {
 			c.Plan.Skipped = errors.Join(c.Plan.Skipped, damage)
 			return c.Plan, made, err
 		}

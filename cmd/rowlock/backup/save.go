@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"crypto/ed25519"
 	"fmt"
 	"time"
 
@@ -28,6 +27,8 @@ backup is saved but marked as not agreed, and the exit code is 1 unless you pass
 
 A busy member throttles the transfer according to its write load, down to its --backup-rate (default 4MiB per
 second). An idle member sends at full speed.
+
+Without key flags, the backup is encrypted and signed with the keys that the destination records.
 
 --to is a directory, a .rowlock file (replaced if it exists), or
 s3://bucket/prefix?endpoint=host:port&region=…&insecure=true, where only the bucket is required. S3
@@ -60,12 +61,12 @@ credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/creden
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			saved, err := save(ctx, p, c, dest, backup.SaveOptions{Name: name, Archive: options, BytesPerSecond: int64(rate)})
+			saved, err := save(ctx, p, c, dest, backup.SaveOptions{Name: name, Archive: options, BytesPerSecond: int64(rate)}, nil)
 			if err != nil {
 				return err
 			}
 			view := savedView{
-				Backup:      render.NewBackup(saved.Name, saved.Size, saved.Manifest, signerOf(options)),
+				Backup:      render.NewBackup(saved.Name, saved.Size, saved.Manifest, saved.Signer),
 				Destination: dest.String(), Reason: saved.Reason,
 			}
 			if err := out.Print(view, func(t *render.Table) { view.table(t, p.Now()) }); err != nil {
@@ -93,8 +94,8 @@ func (v savedView) table(t *render.Table, now time.Time) {
 	v.Backup.Table(t, now)
 }
 
-// save takes a backup from the connected member and shows its progress.
-func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Bucket, o backup.SaveOptions) (backup.Saved, error) {
+// save takes a backup from the connected member and shows its progress. If keys is not nil, save ensures that it can decrypt the backup.
+func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Bucket, o backup.SaveOptions, keys *archive.Keys) (backup.Saved, error) {
 	show := p.Phases("B")
 	defer show.Stop()
 	o.Now = p.Now
@@ -103,13 +104,17 @@ func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Buck
 		show.Stop()
 		fmt.Fprintf(p.Stderr, "rowlock: restarting the backup: %s\n", cli.OneLine(err.Error()))
 	}
-	return backup.Save(ctx, backup.FromMember(rowlockv1.NewBackupServiceClient(c.Conn())), to, o)
-}
-
-// signerOf returns the public key of the signer as text, or "" if archives are not signed.
-func signerOf(o archive.Options) string {
-	if o.Signer == nil {
-		return ""
+	protect := protector{stderr: p.Stderr, member: c, to: to, given: o.Archive}
+	o.Protect = func(s *backup.State) (archive.Options, error) {
+		options, err := protect.options(ctx, s.Manifest.ClusterID, s.Receipt)
+		if err == nil && keys != nil && len(options.Recipients) > 0 {
+			err = addTemporaryKey(&options, keys)
+		}
+		return options, err
 	}
-	return archive.KeyText(o.Signer.Public().(ed25519.PublicKey))
+	saved, err := backup.Save(ctx, backup.FromMember(rowlockv1.NewBackupServiceClient(c.Conn())), to, o)
+	if err == nil && o.Name == "" { // The directory of a single file is not a destination.
+		err = protect.record(ctx)
+	}
+	return saved, err
 }

@@ -1,0 +1,220 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/rowlock/rowlock/internal/backup"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/store/archive"
+)
+
+// destination is a directory of backups, and the server that commands use.
+type destination struct {
+	t         *testing.T
+	addr, dir string
+	fulls     []string // oldest first; they have 1, 2 and 3 tasks, and the log adds a fourth
+}
+
+// newDamagedDestination saves three verified backups and the log, and damages some of the backups.
+func newDamagedDestination(t *testing.T, damaged ...int) *destination {
+	t.Helper()
+	server, err := boot("dev", "--data-dir", t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer server.stop()
+	d := &destination{t: t, addr: server.API, dir: t.TempDir()}
+	d.want(0, "", "enqueue", "mail")
+	for range 3 {
+		d.want(0, "", "backup", "save", "--to", d.dir)
+		d.want(0, "", "backup", "verify", "--from", d.dir)
+		d.want(0, "", "enqueue", "mail")
+		d.want(0, "", "backup", "log", "--to", d.dir)
+	}
+	d.fulls, _ = filepath.Glob(filepath.Join(d.dir, "*", "full", "*"))
+	for _, i := range damaged {
+		b, err := os.ReadFile(d.fulls[i])
+		if err != nil {
+			t.Fatal(err)
+		}
+		b[100] ^= 1 // in the body, so that the manifest stays readable
+		if err := os.WriteFile(d.fulls[i], b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return d
+}
+
+func (d *destination) want(code int, text string, args ...string) string {
+	d.t.Helper()
+	got, stdout, stderr := call(d.addr, args...)
+	if got != code || !strings.Contains(stdout+stderr, text) {
+		d.t.Fatalf("%q: got exit code %d, want %d and %q in:\n%s%s", args, got, code, text, stdout, stderr)
+	}
+	return stdout
+}
+
+func TestRestoreSkipsDamagedBackups(t *testing.T) {
+	t.Parallel()
+	d := newDamagedDestination(t, 1, 2)
+	d.want(0, "4 live tasks", "backup", "restore", "--from", d.dir, "--dry-run")
+	d.want(0, "archive is damaged", "backup", "restore", "--from", d.dir, "--dry-run", "--set-aside", filepath.Join(t.TempDir(), "aside"))
+	index := strings.TrimLeft(strings.TrimSuffix(filepath.Base(d.fulls[1]), ".rowlock"), "0-")
+	d.want(0, "Extracted 2 tasks", "backup", "extract", "--from", d.dir, "--to-index", index)
+
+	// Without the log, the oldest backup has an older state, which must not be restored in place of the latest.
+	if err := os.RemoveAll(filepath.Join(d.fulls[0], "..", "..", "log")); err != nil {
+		t.Fatal(err)
+	}
+	d.want(1, "no earlier backup and its log lead to the same state", "backup", "restore", "--from", d.dir, "--dry-run")
+}
+
+func TestPruneKeepsWhatADamagedBackupWouldReplace(t *testing.T) {
+	t.Parallel()
+	d := newDamagedDestination(t, 2)
+	d.want(0, "it is damaged", "backup", "prune", "--from", d.dir, "--keep-last", "1", "--archive-keep", "0", "--yes")
+	d.want(0, "4 live tasks", "backup", "restore", "--from", d.dir, "--dry-run")
+	if _, err := os.Stat(d.fulls[0]); !os.IsNotExist(err) {
+		t.Errorf("the oldest backup: got %v, want it removed, because the second is intact", err)
+	}
+}
+
+func TestFailedVerificationDeletesTheRecord(t *testing.T) {
+	t.Parallel()
+	d := newDamagedDestination(t, 2)
+	for _, tt := range []struct {
+		flag     string
+		verified int
+	}{{"--no-mark", 3}, {"--no-mark=false", 2}} {
+		d.want(1, "archive is damaged", "backup", "verify", "--from", d.dir, tt.flag)
+		list := d.want(0, "", "backup", "list", "--from", d.dir, "-o", "json")
+		if got := strings.Count(list, `"verified": "`); got != tt.verified {
+			t.Errorf("%s: got %d verified backups, want %d:\n%s", tt.flag, got, tt.verified, list)
+		}
+	}
+}
+
+// await returns the first file that matches a pattern in a cluster's directory.
+func (d *destination) await(pattern string) string {
+	d.t.Helper()
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); <-time.After(20 * time.Millisecond) {
+		if files, _ := filepath.Glob(filepath.Join(d.dir, "*", pattern)); len(files) > 0 {
+			return files[0]
+		}
+	}
+	d.t.Fatalf("no file matches %s", pattern)
+	return ""
+}
+
+func TestCommandsUseRecordedKeys(t *testing.T) {
+	t.Parallel()
+	d, keys, other := &destination{t: t, dir: t.TempDir()}, t.TempDir(), t.TempDir()
+	d.want(0, "", "backup", "keygen", "--dir", keys)
+	d.want(0, "", "backup", "keygen", "--dir", other)
+	server := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1", "--backup-to", d.dir,
+		"--backup-recipients-file", keys+"/backup.agepub", "--backup-sign-key", keys+"/backup-sign.key", "--backup-keep-last", "9")
+	defer server.stop()
+	d.addr = server.API
+	d.await("keys.json")
+	restore := []string{"backup", "restore", "--from", d.dir, "--dry-run", "--identity", keys + "/backup.agekey", "--verify-key", keys + "/backup-sign.pub"}
+	for _, command := range []string{"save", "drill", "log"} {
+		d.want(0, "", "enqueue", "mail")
+		d.want(0, "", "backup", command, "--to", d.dir)
+	}
+	d.want(0, "3 live tasks", restore...)
+	files, _ := filepath.Glob(filepath.Join(d.dir, "*", "*", "*.rowlock"))
+	for _, file := range files {
+		d.want(0, `"encrypted": true`, "backup", "inspect", "--from", file, "--verify-key", keys+"/backup-sign.pub", "-o", "json")
+		d.checkForgeryIsNotSigned(file)
+	}
+
+	// A backup for another recipient does not prevent a restore.
+	d.want(0, "", "backup", "save", "--to", d.dir, "--recipients-file", other+"/backup.agepub")
+	d.want(0, "", "backup", "log", "--to", d.dir)
+	d.want(0, "3 live tasks", restore...)
+
+	// A command records its keys too. The member lacks this one.
+	d.dir = t.TempDir()
+	d.want(0, "", "backup", "save", "--to", d.dir, "--sign-key", other+"/backup-sign.key")
+	d.want(4, "pass --sign-key", "backup", "save", "--to", d.dir)
+	d.want(0, "", "backup", "verify", "--from", d.dir, "--verify-key", other+"/backup-sign.pub")
+}
+
+// checkForgeryIsNotSigned asks the member to sign an archive's manifest with the digest of different contents.
+func (d *destination) checkForgeryIsNotSigned(file string) {
+	d.t.Helper()
+	a, err := backup.Find(d.t.Context(), file, "", "", archive.Keys{})
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	defer a.Close()
+	conn, err := grpc.NewClient(d.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	defer conn.Close()
+	m := a.Manifest()
+	m.Body.PlainSHA256 = strings.Repeat("0", 64)
+	text, _ := json.Marshal(m)
+	req := &rowlockv1.SignBackupRequest{PublicKey: a.Signer(), Message: append([]byte("rowlock archive 1\n"), text...)}
+	if _, err = rowlockv1.NewBackupServiceClient(conn).SignBackup(d.t.Context(), req); err == nil || !strings.Contains(err.Error(), "cannot confirm") {
+		d.t.Errorf("%s: got %v, want a refusal", file, err)
+	}
+}
+
+func TestPruneKeepsOtherClusters(t *testing.T) {
+	t.Parallel()
+	d := newDamagedDestination(t)
+	server := started(t, "dev", "--data-dir", t.TempDir())
+	defer server.stop()
+	d.addr = server.API
+	for range 2 {
+		d.want(0, "", "enqueue", "mail")
+		d.want(0, "", "backup", "save", "--to", d.dir)
+	}
+	prune := []string{"backup", "prune", "--from", d.dir, "--keep-last", "1", "--archive-keep", "0", "--yes"}
+	d.want(2, "--cluster-id", append(prune, "--addr", reserve(t, 1)[0])...)
+	d.want(0, "1 removed, 1 kept", prune...)
+	if _, err := os.Stat(d.fulls[0]); err != nil {
+		t.Errorf("the other cluster's oldest backup: %v", err)
+	}
+}
+
+func TestRecoverRecommendsNewestState(t *testing.T) {
+	t.Parallel()
+	d, data, stale := &destination{t: t, dir: t.TempDir()}, t.TempDir(), t.TempDir()
+	args := []string{"server", "--data-dir", data, "--node-id", "n1", "--bootstrap-expect", "1", "--archive-to", d.dir, "--archive-every", "1h"}
+	server := started(t, args...)
+	d.await("full/*.rowlock")
+	server.stop()
+	if err := os.CopyFS(stale, os.DirFS(data)); err != nil {
+		t.Fatal(err)
+	}
+	server = started(t, args...)
+	d.want(0, "", "enqueue", "mail", "--addr", server.API)
+	server.stop()
+	d.want(2, "No archive is newer", "cluster", "recover", "--data-dir", data, "--archive-to", d.dir)
+	d.want(2, "may be newer", "cluster", "recover", "--data-dir", stale, "--archive-to", t.TempDir())
+	advice := d.want(0, "The archive is newer", "cluster", "recover", "--data-dir", stale, "--backup-to", d.dir, "--yes", "-o", "json")
+	if !strings.Contains(advice, "newer_archive") {
+		t.Errorf("got %s, want newer_archive", advice)
+	}
+
+	args[2] = stale
+	old := filepath.Base(filepath.Dir(d.await("full")))
+	server = started(t, args...)
+	d.want(0, "1 live task", "backup", "restore", "--from", d.dir, "--cluster-id", old, "--yes", "--addr", server.API)
+	awaitFinding(t, server.API, "has been suspended", "rowlock cluster resume")
+	server.stop()
+	if log := server.log.String(); !strings.Contains(log, "the archive may be incomplete") {
+		t.Errorf("the suspended member did not report its unarchived log:\n%s", log)
+	}
+}
