@@ -129,12 +129,15 @@ func (m *Machine) installImage(c *InstallImage) Result {
 	return Result{}
 }
 
-// Kept returns this machine's records that an online restore preserves: access tokens, settings and the audit log. Restoring old tokens
-// could revive revoked ones or lock users out.
+// LevelRestoreKeepsQuotas is the level from which a cluster's quotas replace those of a backup that have the same patterns.
+const LevelRestoreKeepsQuotas = level7
+
+// Kept returns this machine's records that an online restore preserves: access tokens, settings, quotas and the audit log. Restoring old
+// tokens could revive revoked ones or lock users out.
 func (m *Machine) Kept() []Record {
 	var kept []Record
 	for key, d := range m.documents.byKey {
-		if IsKept(KindDocument, key[:]) {
+		if IsKept(KindDocument, key[:]) || d.Space == SpaceQuota && m.level >= LevelRestoreKeepsQuotas {
 			kept = append(kept, Record{Kind: KindDocument, Key: bytes.Clone(key[:]), Value: d.append(nil)})
 		}
 	}
@@ -142,7 +145,7 @@ func (m *Machine) Kept() []Record {
 	return m.audit.appendFrom(m.audit.appendKept(kept, true), 0)
 }
 
-// IsKept reports whether a record is of a type that Kept returns. A restore replaces such records in the backup with the cluster's own.
+// IsKept reports whether a restore removes a record from the backup, because only the cluster's own records of that type are valid.
 func IsKept(k Kind, key []byte) bool {
 	if k != KindDocument || len(key) == 0 {
 		return k == KindAudit

@@ -55,13 +55,17 @@ func TestQuotaSurvivesLeaderChangeAndRestore(t *testing.T) {
 	c.start(old)
 	c.voters(old, 3)
 	backup := filepath.Join(t.TempDir(), "full.rowlock")
+	must(t, all, "quota", "set", "deleted", "--max-queues", "1")
 	must(t, all, "backup", "save", "--to", backup)
 	must(t, all, "quota", "delete", pattern, "--yes")
 	enqueue(t, api, "billing.later", payload)
+	must(t, all, "quota", "set", pattern, "--max-payloads", "2000")
+	must(t, all, "quota", "delete", "deleted", "--yes")
 	c.restore(old, backup)
+	must(t, all, "quota", "get", "deleted")
 	must(t, all, "cluster", "resume")
 	api = c.connect() // the restore has ended the previous client's producer
-	enforced("after the restore", 1000)
+	enforced("after the restore", 2000)
 
 	work(t, all, "--queues", pattern, "--exec", "true")
 	for _, id := range ids {

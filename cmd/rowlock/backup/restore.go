@@ -21,6 +21,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/logarchive"
+	"github.com/rowlock/rowlock/task"
 )
 
 // restoreFlags select the source and the target of a restore.
@@ -298,6 +299,11 @@ func restoreOnline(p *cli.Program, cmd *cobra.Command, f *restoreFlags, s *stage
 			return err
 		}
 		done.ClusterID, done.Timeline, done.FeatureLevel = resp.GetClusterId(), resp.GetTimeline(), resp.GetFeatureLevel()
+		quotas := "The cluster kept its quotas, and added the backup's for other patterns"
+		if status.GetFeatureLevel() < task.LevelRestoreKeepsQuotas {
+			quotas = "The backup's quotas replaced the cluster's"
+		}
+		fmt.Fprintf(p.Stderr, "%s: see 'rowlock quota list'.\n", quotas)
 		done.TokensRestored = resp.GetTokensRestored()
 		return nil
 	})
