@@ -65,12 +65,13 @@ type memoryGuard struct {
 	reserved atomic.Int64                  // estimated growth by proposals that are admitted but not applied
 	refusals atomic.Uint64
 	steps    stepTurns
+	quotas   *quotaGuard
 	sessions sessionShare
 }
 
 func newMemoryGuard(r *replica, c clusterMemory) *memoryGuard {
-	g := &memoryGuard{replica: r}
-	g.steps.guard, g.steps.now, g.steps.paused = g, time.Now, map[task.ID]uint64{}
+	g := &memoryGuard{replica: r, quotas: newQuotaGuard(r)}
+	g.steps.guard, g.steps.now = g, time.Now
 	g.cluster.Store(&c)
 	return g
 }

@@ -56,14 +56,14 @@ func (c *quotaCollector) Collect(ch chan<- prometheus.Metric) {
 				emit(c.max, prometheus.GaugeValue, limit, bound)
 			}
 			if bound != 0 && limit != task.LimitHistory {
-				emit(c.refusals, prometheus.CounterValue, limit, float64(refused[refusalKey{quota.Pattern, limit}].count))
+				emit(c.refusals, prometheus.CounterValue, limit, float64(refused[limitKey{quota.Pattern, limit}].count))
 			}
 		}
 	}
 }
 
 // snapshot returns the quotas and their refusals. It also forgets deleted quotas.
-func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[refusalKey]refusals) {
+func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[limitKey]refusals) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.replica.read(func(m *task.Machine) {
@@ -72,7 +72,8 @@ func (g *quotaGuard) snapshot() (quotas []task.Quota, refused map[refusalKey]ref
 			_, ok := m.Quota(pattern)
 			return !ok
 		}
-		maps.DeleteFunc(g.refusals, func(k refusalKey, _ refusals) bool { return deleted(k.pattern) })
+		maps.DeleteFunc(g.refusals, func(k limitKey, _ refusals) bool { return deleted(k.pattern) })
+		maps.DeleteFunc(g.paces, func(k limitKey, _ *quotaPace) bool { return deleted(k.pattern) })
 		maps.DeleteFunc(g.rates, func(pattern string, _ rateBucket) bool { return deleted(pattern) })
 	})
 	return quotas, maps.Clone(g.refusals)

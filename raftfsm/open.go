@@ -136,8 +136,8 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	}
 	room := disk.NewRoom(c.DataDir, c.MinFree, c.Now)
 	n.space = room
-	n.quotas = newQuotaGuard(n.replica)
 	n.memory = newMemoryGuard(n.replica, clusterMemory{budget: c.memoryBudget(), limitedBy: n.identity.NodeID})
+	n.quotas = n.memory.quotas
 	n.proposer.memory, n.proposer.refresh = n.memory, n.clockMonitor.refresh
 	n.openOutput()
 	n.checkpoints.free = room.Free
@@ -162,7 +162,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers, clocks: n.clockMonitor,
 	}
 	dueTicks := n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands)
-	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.quotas.refuseTicks(dueTicks))
+	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.quotas.delayTicks(dueTicks))
 	n.assembleLeaderDuties(clk, compactor)
 	n.proposer.dispatcher = n.leadership.activeDispatcher
 	n.payloads = &hydrator{

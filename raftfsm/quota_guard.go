@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -10,9 +11,6 @@ import (
 )
 
 const (
-	// rateGrace is how far children and schedules' ticks may run ahead of a quota's rate. Producers that use up the rate therefore do not
-	// keep tasks from finishing.
-	rateGrace = 10 * time.Second
 	// maxRateDebt keeps the time arithmetic of a very large request under a very low rate from overflowing.
 	maxRateDebt = 365 * 24 * time.Hour
 	// maxQuotaPrefixes bounds the commands that limit error details in one entry, so that they fit in companionReserve.
@@ -26,14 +24,16 @@ const (
 type quotaGuard struct {
 	replica *replica
 	now     func() time.Time
+	leases  leaseNotes
 
 	mu       sync.Mutex // guards the fields below; taken before the replica's lock
 	reserved map[string]task.QuotaUse
 	rates    map[string]rateBucket
-	refusals map[refusalKey]refusals
+	refusals map[limitKey]refusals
+	paces    map[limitKey]*quotaPace
 }
 
-type refusalKey struct {
+type limitKey struct {
 	pattern string
 	limit   task.QuotaLimit
 }
@@ -49,6 +49,8 @@ type refusals struct {
 type rateBucket struct {
 	rate task.Rate
 	full time.Time // when the whole burst is available again
+	// spawned is like full, but counts only children and follow-ups, so that producers cannot hold them up.
+	spawned time.Time
 }
 
 func (b rateBucket) interval() time.Duration {
@@ -57,6 +59,11 @@ func (b rateBucket) interval() time.Duration {
 
 func (b rateBucket) span(tasks uint64) time.Duration {
 	return time.Duration(math.Min(float64(tasks)*float64(b.interval()), float64(maxRateDebt)))
+}
+
+// after returns when a burst that is available at full is available again after more tasks.
+func (b rateBucket) after(full, now time.Time, tasks uint64) time.Time {
+	return now.Add(max(full.Sub(now), 0) + b.span(tasks))
 }
 
 // wait returns how long the next task must wait, or a duration that is not positive.
@@ -70,8 +77,8 @@ func (b rateBucket) wait(now time.Time) time.Duration {
 
 func newQuotaGuard(r *replica) *quotaGuard {
 	return &quotaGuard{
-		replica: r, now: time.Now,
-		reserved: map[string]task.QuotaUse{}, rates: map[string]rateBucket{}, refusals: map[refusalKey]refusals{},
+		replica: r, now: time.Now, leases: leaseNotes{notes: map[task.LeaseRef]leaseNote{}}, paces: map[limitKey]*quotaPace{},
+		reserved: map[string]task.QuotaUse{}, rates: map[string]rateBucket{}, refusals: map[limitKey]refusals{},
 	}
 }
 
@@ -83,12 +90,13 @@ type QuotaAdmission struct {
 
 // quotaShare is what one request takes from one quota.
 type quotaShare struct {
-	key    string // the quota's pattern
-	use    task.QuotaUse
-	others task.QuotaUse // reserved by other requests
-	queues map[string]bool
-	tasks  uint64
-	bucket rateBucket
+	key     string // the quota's pattern
+	use     task.QuotaUse
+	others  task.QuotaUse // reserved by other requests
+	queues  map[string]bool
+	tasks   uint64
+	spawned uint64 // the children and follow-ups among tasks
+	bucket  rateBucket
 }
 
 // AdmitQuotas checks the commands of one request against the quotas, and returns a *task.QuotaError if none of them may be proposed. A
@@ -116,6 +124,7 @@ func (g *quotaGuard) admit(cs []task.Command) (*QuotaAdmission, error) {
 		for _, c := range cs {
 			m.QuotaNeeds(c, r.visit)
 		}
+		r.noteFollowUps()
 	})
 	if r.refusal != nil {
 		return nil, r.refusal
@@ -126,10 +135,8 @@ func (g *quotaGuard) admit(cs []task.Command) (*QuotaAdmission, error) {
 	for _, s := range r.shares {
 		g.reserve(s.key, s.use)
 		if s.tasks > 0 {
-			if s.bucket.full.Before(r.now) {
-				s.bucket.full = r.now
-			}
-			s.bucket.full = s.bucket.full.Add(s.bucket.span(s.tasks))
+			b := &s.bucket
+			b.full, b.spawned = b.after(b.full, r.now, s.tasks), b.after(b.spawned, r.now, s.spawned)
 			g.rates[s.key] = s.bucket
 		}
 	}
@@ -156,7 +163,7 @@ func (a *QuotaAdmission) Release(unused bool) {
 	for _, s := range a.shares {
 		g.reserve(s.key, s.use.Negated())
 		if b := g.rates[s.key]; unused && s.tasks > 0 && b.rate == s.bucket.rate {
-			b.full = b.full.Add(-b.span(s.tasks))
+			b.full, b.spawned = b.full.Add(-b.span(s.tasks)), b.spawned.Add(-b.span(s.spawned))
 			g.rates[s.key] = b
 		}
 	}
@@ -171,7 +178,7 @@ func (n *Node) RefusingLimits(pattern string, revision uint64) (limits []task.Qu
 	for _, limit := range [...]task.QuotaLimit{
 		task.LimitMemory, task.LimitSessions, task.LimitPayloads, task.LimitQueues, task.LimitSchedules, task.LimitRate,
 	} {
-		if r := g.refusals[refusalKey{pattern, limit}]; r.revision == revision && g.now().Sub(r.last) < refusingTime {
+		if r := g.refusals[limitKey{pattern, limit}]; r.revision == revision && g.now().Sub(r.last) < refusingTime {
 			limits = append(limits, limit)
 		}
 	}
@@ -184,50 +191,78 @@ type quotaRequest struct {
 	machine *task.Machine
 	now     time.Time
 	retried bool
-	parents []task.ID // that have a child in this request
+	parents map[task.ID]parentResult // of the children and follow-ups in this request
 	refusal *task.QuotaError
 	last    *task.QuotaError // of the previous task that was refused
 }
 
+type parentResult struct {
+	kind    task.NeedKind
+	refusal *task.QuotaError
+}
+
 func (r *quotaRequest) visit(d *task.QuotaNeed) {
-	if r.refusal != nil {
+	why := r.refusal
+	// The follow-ups of a task are refused together, because it adds all of them again.
+	if earlier := r.parents[d.Parent].refusal; d.Kind == task.NeedFollowUp && earlier != nil && d.Refuse(earlier) {
 		return
 	}
+	if why == nil {
+		why = r.decide(d)
+	}
+	if d.Parent != 0 {
+		if r.parents == nil {
+			r.parents = map[task.ID]parentResult{}
+		}
+		r.parents[d.Parent] = parentResult{d.Kind, why}
+	}
+}
+
+// decide takes or refuses a need.
+func (r *quotaRequest) decide(d *task.QuotaNeed) *task.QuotaError {
 	for _, quota := range d.Quotas {
 		why, refused := r.check(d, quota)
-		if !refused || r.exempt(d, &why) {
+		if !refused {
 			continue
 		}
-		if r.last == nil || r.last.Pattern != why.Pattern || r.last.Limit != why.Limit {
+		// An attempt that has added follow-ups waits, because another attempt would repeat them. Any other frees its worker.
+		if why.RetryAfter == 0 && r.hasAdded(d) {
+			why.RetryAfter = stepPause
+		}
+		if r.last == nil || r.last.Pattern != why.Pattern || r.last.Limit != why.Limit || r.last.RetryAfter != why.RetryAfter {
 			r.last = new(why)
 		}
 		// A client retries a whole request after Retry-After, but not single tasks.
-		whole := why.Limit == task.LimitRate && d.Kind == task.NeedNew && d.Parent == 0
-		if whole || !d.Refuse(r.last) {
+		if whole := why.RetryAfter > 0 && d.Kind != task.NeedChild; whole || !d.Refuse(r.last) {
 			if r.retried {
 				continue
 			}
 			r.refusal = r.last
 		}
-		key := refusalKey{why.Pattern, why.Limit}
+		key := limitKey{why.Pattern, why.Limit}
 		r.guard.refusals[key] = refusals{r.guard.refusals[key].count + 1, r.now, quota.Revision}
-		return
+		return r.last
 	}
 	r.take(d)
+	return nil
 }
 
-// exempt reports whether a need is admitted although it exceeds a limit. A task can always have one child, so that it can finish.
-func (r *quotaRequest) exempt(d *task.QuotaNeed, why *task.QuotaError) bool {
-	if why.Limit != task.LimitMemory && why.Limit != task.LimitPayloads {
-		return false
-	}
-	if d.Kind == task.NeedChild && !slices.Contains(r.parents, d.Parent) {
-		r.parents = append(r.parents, d.Parent)
-		if !r.machine.AwaitsChild(d.Parent) {
-			return true
+// hasAdded reports whether a need is for a follow-up other than the first of its attempt.
+func (r *quotaRequest) hasAdded(d *task.QuotaNeed) bool {
+	_, earlier := r.parents[d.Parent]
+	return d.Kind == task.NeedFollowUp && (earlier || r.guard.leases.get(leaseOf(r.machine, d.Parent)).added)
+}
+
+func (r *quotaRequest) noteFollowUps() {
+	for id, result := range r.parents {
+		if why := cmp.Or(r.refusal, result.refusal); result.kind == task.NeedFollowUp {
+			r.guard.leases.update(r.machine, leaseOf(r.machine, id), func(l *leaseNote) {
+				if l.added = l.added || why == nil; l.refusal == nil || l.refusal.RetryAfter > 0 {
+					l.refusal = why
+				}
+			})
 		}
 	}
-	return r.machine.KeyDecides(d, why)
 }
 
 func (r *quotaRequest) share(quota *task.Quota) *quotaShare {
@@ -265,11 +300,10 @@ func (r *quotaRequest) take(d *task.QuotaNeed) {
 			s.queues[d.NewQueue] = true
 		}
 		if !s.bucket.rate.IsZero() {
-			s.tasks += d.Tasks
+			if s.tasks += d.Tasks; d.Parent != 0 {
+				s.spawned += d.Tasks
+			}
 		}
-	}
-	if d.Kind == task.NeedChild && !slices.Contains(r.parents, d.Parent) {
-		r.parents = append(r.parents, d.Parent)
 	}
 }
 
@@ -284,43 +318,49 @@ func (r *quotaRequest) check(d *task.QuotaNeed, quota *task.Quota) (task.QuotaEr
 		}
 		e := quota.Describe(limit)
 		e.Asked = s.others.Of(limit) + s.use.Of(limit) + adds.Of(limit)
-		if e.Max != 0 && e.Used+e.Asked > allowance(d.Kind, &e) {
+		if e.Max != 0 && e.Used+e.Asked > e.Max && !r.mayExceed(d, s, e) {
 			return e, true
 		}
 	}
-	if d.Tasks == 0 || s.bucket.rate.IsZero() {
+	if d.Tasks == 0 || d.Kind == task.NeedTick || s.bucket.rate.IsZero() {
 		return task.QuotaError{}, false
 	}
-	wait := s.bucket.wait(r.now)
-	if d.Kind != task.NeedNew {
-		wait -= rateGrace
+	bucket := s.bucket
+	if d.Parent != 0 {
+		bucket.full = bucket.spawned
 	}
+	wait := bucket.wait(r.now)
 	if wait <= 0 {
 		return task.QuotaError{}, false
 	}
 	e := quota.Describe(task.LimitRate)
-	e.Used, e.RetryAfter = uint64((s.bucket.full.Sub(r.now)-1)/s.bucket.interval())+1, max(wait, time.Millisecond)
+	e.Used, e.RetryAfter = uint64((bucket.full.Sub(r.now)-1)/bucket.interval())+1, max(wait, time.Millisecond)
 	return e, true
 }
 
-// allowance returns the use up to which a kind of need is admitted. The thresholds are those of the memory budget.
-func allowance(kind task.NeedKind, e *task.QuotaError) uint64 {
-	beyond := func(percent uint64) uint64 { return max(e.Max+e.Max/100*(percent-100), e.Max) } // max handles an overflow
+// mayExceed reports whether a need is admitted although it does not fit within a limit.
+func (r *quotaRequest) mayExceed(d *task.QuotaNeed, s *quotaShare, e task.QuotaError) bool {
 	switch {
-	case e.Limit == task.LimitSessions && e.Used == 0: // however small the quota is, one worker can drain it
-		return math.MaxUint64
 	case e.Limit != task.LimitMemory && e.Limit != task.LimitPayloads:
-	case kind == task.NeedSignal:
-		return beyond(journalPercent)
-	case kind == task.NeedChild:
-		return beyond(stepRefusalPercent)
+		return e.Limit == task.LimitSessions && e.Used == 0 // however small the quota is, one worker can drain it
+	case r.machine.KeyDecides(d, &e):
+		return true
+	case d.Kind == task.NeedNew:
+		return false
+	case d.Kind == task.NeedSignal:
+		e.Used += e.Asked
+	case d.Kind == task.NeedFollowUp: // a request of any size must eventually be admitted whole
+		e.Used += s.others.Of(e.Limit)
+	default:
+		e.Used += s.others.Of(e.Limit) + s.use.Of(e.Limit)
 	}
-	return e.Max
+	// Ticks and signals hold no room while they wait, so they need no pace.
+	return !StepsTakeTurnsIn(&e) || d.Parent != 0 && r.keepsPace(d, &e)
 }
 
-// refuseTicks wraps the source of due schedule ticks, and marks the ticks that a quota refuses. They are skipped rather than left due, so
-// that they do not delay the ticks of other schedules. One entry of ticks is in flight at a time, so nothing stays reserved.
-func (g *quotaGuard) refuseTicks(due func() []task.Command) func() []task.Command {
+// delayTicks wraps the source of due schedule ticks, and marks those that must wait for a quota. One entry of ticks is in flight at a time,
+// so nothing stays reserved.
+func (g *quotaGuard) delayTicks(due func() []task.Command) func() []task.Command {
 	return func() []task.Command {
 		cs := due()
 		if g.replica.metered.Load() {

@@ -3,10 +3,12 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/raftfsm/calendar"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -14,7 +16,7 @@ import (
 func (f *turnsFixture) withQuota(limits task.QuotaLimits) *quotaGuard {
 	f.apply(task.PutQuota("q*", limits, task.AnyRevision))
 	f.guard.replica.metered.Store(true)
-	g := newQuotaGuard(f.guard.replica)
+	g := f.guard.quotas
 	g.now = f.guard.steps.now
 	return g
 }
@@ -67,7 +69,7 @@ func TestRetriesAndImportsCountTowardTheRate(t *testing.T) {
 func TestProducersCannotUseUpTheRateOfChildren(t *testing.T) {
 	f := newTurnsFixture(t, 0)
 	g := f.withQuota(task.QuotaLimits{Rate: task.Rate{Tasks: 1, Per: 1e6}})
-	if _, err := g.admit([]task.Command{enqueue("q", 5)}); err != nil {
+	if _, err := g.admit([]task.Command{enqueue("q", 500)}); err != nil {
 		t.Fatal(err)
 	}
 	admitted := 0
@@ -80,8 +82,8 @@ func TestProducersCannotUseUpTheRateOfChildren(t *testing.T) {
 			admitted++
 		}
 	}
-	if admitted != 6 {
-		t.Errorf("got %d children, want the 6 that take the quota 10 s ahead of its rate", admitted)
+	if admitted != 1 {
+		t.Errorf("got %d children, want the burst of 1", admitted)
 	}
 }
 
@@ -137,11 +139,77 @@ func TestLoopThatDoesNotGrowYieldsItsTurn(t *testing.T) {
 	f.withQuota(task.QuotaLimits{MemoryBytes: 1})
 	f.grow(1, 1)
 	f.expect(1, "continue")
-	f.now = f.now.Add(minTenure)
+	f.now = f.now.Add(tenure)
 	f.expect(1, "continue") // no task waits
-	f.expect(2, "pause")
-	f.expect(1, "pause")
 	f.expect(2, "continue")
+	f.expect(1, "pause")
 	f.expect(3, "pause")
 	f.expect(2, "continue") // its tenure has just begun
+}
+
+func TestChildrenDoNotWaitForTheirParents(t *testing.T) {
+	f := newTurnsFixture(t, 0)
+	g := f.withQuota(task.QuotaLimits{PayloadBytes: 1})
+	f.apply(task.PutQuota("q.child", task.QuotaLimits{Schedules: 1}, task.AnyRevision)) // does not cover the parents
+	spawn := func(id task.ID, name string, want bool) {
+		t.Helper()
+		child := &task.NewTask{Queue: "q.child", Payload: make([]byte, 100_000)} // more than paceBurst
+		c := &task.WriteJournal{Writes: []task.JournalWrite{
+			{ID: id, Token: f.leases[0].Leased[id-1].Token, Kind: task.EntryChild, Name: name, Child: child},
+		}}
+		admission, _ := g.admit([]task.Command{c})
+		f.apply(c)
+		if admission.Release(false); child.IsRefused() == want {
+			t.Fatalf("child %q is admitted: got %v, want %v", name, !want, want)
+		}
+	}
+	spawn(1, "uses the burst", true)
+	spawn(2, "is ahead of the pace", false)
+	f.expect(2, "continue")
+	spawn(2, "has a turn", true)
+	spawn(2, "is the second", false)
+	session := f.apply(&task.OpenSession{Worker: "c", Queues: []task.QueueWeight{{Queue: "q.child", Weight: 1}}})[0].Items[0].ID
+	f.expect(f.apply(&task.Lease{Session: uint64(session), Max: 1})[0].Leased[0].ID, "continue")
+	f.now = f.now.Add(3 * time.Minute)
+	spawn(3, "has waited", true)
+}
+
+// TestDelayedTicksAllRun fills a quota for ten intervals of a schedule. Its runs take less than an interval, so no policy may skip a tick.
+func TestDelayedTicksAllRun(t *testing.T) {
+	const minute = 60e6
+	for _, limits := range []task.QuotaLimits{{MemoryBytes: 1}, {Queues: 1}} {
+		for _, policy := range []task.SchedulePolicy{
+			{Overlap: task.OverlapSkip, Misfire: task.MisfireSkip}, {Overlap: task.OverlapQueueOne}, {Overlap: task.OverlapAllow},
+		} {
+			f := newTurnsFixture(t, 0)
+			g := f.withQuota(limits)
+			policy.Grace = 5e6
+			f.apply(&task.PutSchedule{
+				Name: "s", Spec: task.ScheduleSpec{Expression: "* * * * *"}, Policy: policy, Template: task.NewTask{Queue: "q2"}, Next: minute,
+			})
+			session := f.apply(&task.OpenSession{Worker: "s", Queues: []task.QueueWeight{{Queue: "q2*", Weight: 1}}})[0].Items[0].ID
+			var got, want []task.Time
+			for second := range int64(40 * 60) {
+				if f.now = time.Unix(second, 0); second == 630 {
+					if f.withQuota(task.QuotaLimits{Rate: task.Rate{Tasks: 1, Per: 60 * minute}}); len(got) > 0 {
+						t.Fatalf("%+v: got the ticks %d, want none yet", limits, got)
+					}
+				}
+				if second > 0 && second%60 == 0 {
+					want = append(want, second*1e6)
+				}
+				scheduler := calendar.New(f.now.UnixMicro, g.replica.read, nil) // as after a leader change
+				if f.apply(append(g.delayTicks(scheduler.Commands)(), &task.Tick{})...); second%23 != 0 {
+					continue
+				}
+				for _, l := range f.apply(&task.Lease{Session: uint64(session), Max: 1})[0].Leased {
+					got = append(got, l.NominalTime)
+					f.apply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token}}})
+				}
+			}
+			if due, _ := g.replica.machine.NextSchedule(); !slices.Equal(got, want) || due != 40*minute {
+				t.Errorf("%+v, %+v: got the ticks %d and the next at %d, want one per minute", limits, policy, got, due)
+			}
+		}
+	}
 }

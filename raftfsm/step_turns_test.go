@@ -28,7 +28,7 @@ func newTurnsFixture(t *testing.T, percent uint64) *turnsFixture {
 
 func (f *turnsFixture) apply(cs ...task.Command) []task.Result {
 	f.t.Helper()
-	entry := task.AppendHeader(nil, task.Header{Time: 1})
+	entry := task.AppendHeader(nil, task.Header{Time: max(f.now.UnixMicro(), 1)})
 	for _, c := range cs {
 		entry = task.AppendCommand(entry, c)
 	}

@@ -222,6 +222,7 @@ func (s *quotaService) view(q *task.Quota) *pb.Quota {
 	l, u := &q.Limits, &q.Use
 	out := &pb.Quota{
 		Pattern: q.Pattern, ChangedAt: message.TimestampOf(time.UnixMicro(q.ChangedAt)), ManagedBy: q.ManagedBy,
+		MemoryParts: quotaParts(q.Describe(task.LimitMemory)), PayloadParts: quotaParts(q.Describe(task.LimitPayloads)),
 		Limits: &pb.QuotaLimits{
 			MemoryBytes: l.MemoryBytes, PayloadBytes: l.PayloadBytes, HistoryBytes: l.HistoryBytes, Queues: l.Queues, Schedules: l.Schedules,
 			Rate: viewRate(l.Rate),
@@ -249,6 +250,14 @@ func (s *quotaService) view(q *task.Quota) *pb.Quota {
 	return out
 }
 
+func quotaParts(limit task.QuotaError) map[string]uint64 {
+	parts := map[string]uint64{}
+	for _, p := range limit.Parts() {
+		parts[p.Name] = p.Bytes
+	}
+	return parts
+}
+
 // explainQuota returns the reason why a quota delays the steps and children of a task, if it does.
 func explainQuota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason {
 	if t.State != task.Scheduled || t.Reason.Suspended() || t.Attempt == 0 && t.Token == 0 {
@@ -260,7 +269,7 @@ func explainQuota(ctx context.Context, n node.State, t *task.Task) []*pb.Reason 
 	if !limited || !raftfsm.StepsTakeTurnsIn(&full) {
 		return nil
 	}
-	text := "is snoozed at each new step until it gets a turn, because " + full.Usage() + ": " + full.Remedy()
+	text := "is snoozed at each new step, child or follow-up until it gets a turn, because " + full.Usage() + ": " + full.Remedy()
 	if id, bytes := largestTurnHolder(ctx, n, &full, t.ID); bytes > 0 {
 		text += fmt.Sprintf("; of the tasks that have a turn, %s has the largest journal (%d bytes)", id, bytes)
 	}

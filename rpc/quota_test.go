@@ -128,14 +128,14 @@ func TestQuotaBoundsEachKindOfProducer(t *testing.T) {
 func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
 	t.Parallel()
 	m := start(t)
-	own := m.enqueue(&pb.NewTask{Queue: "a.q", UniqueKey: "k"}, &pb.NewTask{Queue: "a.q", Payload: []byte("12")}, &pb.NewTask{Queue: "a.q"})
+	own := m.enqueue(&pb.NewTask{Queue: "a.q", UniqueKey: "k", Payload: []byte("12")}, &pb.NewTask{Queue: "a.q", Payload: []byte("12")})
 	outside := m.enqueue(&pb.NewTask{Queue: "b"})
 	schedules, ctx, task := pb.NewScheduleServiceClient(m.conn), m.ctx(), &pb.NewTask{Queue: "a.q"}
 	put := func(name, expression string) error {
 		_, err := schedules.PutSchedule(ctx, &pb.PutScheduleRequest{Name: name, Spec: &pb.ScheduleSpec{Expression: expression}, Task: task})
 		return err
 	}
-	if err := put("ticking", "@every 1s"); err != nil {
+	if err := put("ticking", "@yearly"); err != nil {
 		t.Fatal(err)
 	}
 	m.setQuota("a.*", &pb.QuotaLimits{MemoryBytes: 1, PayloadBytes: 1})
@@ -156,10 +156,12 @@ func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
 			t.Errorf("%s: got %v, want quota_exceeded without a retry delay", what, err)
 		}
 	}
-	m.until("a tick is skipped", func() bool {
-		out, _ := schedules.ListScheduleHistory(ctx, &pb.ListScheduleHistoryRequest{Name: "ticking"})
-		return strings.Contains(out.String(), "quota_exceeded")
-	})
+	m.enqueue(&pb.NewTask{Queue: "a.q", UniqueKey: "k", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 0.001, Payload: []byte("1")})
+	if _, refusal := m.offer(1, func(int) *pb.NewTask {
+		return &pb.NewTask{Queue: "a.q", UniqueKey: "k", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 0.001, Payload: []byte("12")}
+	}); refusal == nil {
+		t.Error("a debounce with a larger payload: got success, want a refusal")
+	}
 
 	again := m.enqueue(&pb.NewTask{Queue: "a.q", UniqueKey: "k", UniqueMode: pb.UniqueMode_return})
 	if again[0] != own[0] {
@@ -173,7 +175,7 @@ func TestFullQuotaRefusesGrowthAndAllowsRemoval(t *testing.T) {
 	}
 	for what, err := range map[string]error{
 		"move within": last(m.tasks.MoveTasks(ctx, &pb.MoveTasksRequest{Ids: own[1:], Queue: "a.q"})),
-		"cancel":      last(m.tasks.CancelTasks(ctx, &pb.CancelTasksRequest{Ids: own[1:]})),
+		"cancel":      last(m.tasks.CancelTasks(ctx, &pb.CancelTasksRequest{Ids: own})),
 		"delete":      last(schedules.DeleteSchedule(ctx, &pb.DeleteScheduleRequest{Name: "ticking"})),
 		"purge":       last(m.queues.PurgeQueue(ctx, &pb.PurgeQueueRequest{Name: "a.q"})),
 	} {
@@ -223,8 +225,8 @@ func TestQuotaRateCountsTasks(t *testing.T) {
 	if wait := retryDelayOf(err); reasonOfError(err) != "rate_limited" || wait < 10*360 || wait > 11*360 {
 		t.Errorf("after 20 tasks: got %v and a delay of %g s, want rate_limited for the time of 11 tasks", err, wait)
 	}
-	if r := m.writeOne(m.leaseNext(m.session("a.q")), childIn("a.q", "c")); r.GetError().GetReason() != "rate_limited" {
-		t.Errorf("a child: got %v, want rate_limited", r)
+	if r := m.writeOne(m.leaseNext(m.session("a.q")), childIn("a.q", "c")); r.GetError() != nil {
+		t.Errorf("a child: got %v, want success", r)
 	}
 	m.enqueue(&pb.NewTask{Queue: "b"})
 }
@@ -256,11 +258,8 @@ func TestJournalsTakeTurnsWithinALimit(t *testing.T) {
 	if _, refusal := m.offer(1, in("a.q")); refusal.GetReason() != reason {
 		t.Errorf("a new task: got %v, want %s", refusal, reason)
 	}
-	if r := m.writeOne(holder, childIn("a.q", "second")); r.GetError().GetReason() != reason {
-		t.Errorf("a second child: got %v, want %s", r, reason)
-	}
-	if fresh, next := m.leaseNext(session), m.leaseNext(session); fresh.GetPauseSeconds() != 0 || next.GetPauseSeconds() == 0 {
-		t.Errorf("pauses of two new leases: got %g and %g s, want only the second", fresh.GetPauseSeconds(), next.GetPauseSeconds())
+	if root, child := m.leaseNext(session), m.leaseNext(session); root.GetPauseSeconds() == 0 || child.GetPauseSeconds() != 0 {
+		t.Errorf("pauses of a new task and a child: got %g and %g s, want only the first", root.GetPauseSeconds(), child.GetPauseSeconds())
 	}
 	if _, err := m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{TaskId: waiting.GetId(), Token: waiting.GetToken(), DelaySeconds: 3600}); err != nil {
 		t.Fatal(err)
@@ -429,5 +428,47 @@ func TestQuotaReportsRefusals(t *testing.T) {
 	_, err = m.quotas().SetQuota(m.ctx(), &pb.SetQuotaRequest{Pattern: "a*", ManagedBy: new("a\x1b")})
 	if status.Code(err) != codes.InvalidArgument {
 		t.Errorf("for a control character in managed_by, got %v, want InvalidArgument", err)
+	}
+}
+
+func TestFollowUpsWaitWithoutUsingAttempts(t *testing.T) {
+	t.Parallel()
+	m := start(t)
+	created, err := pb.NewBatchServiceClient(m.conn).CreateBatch(m.ctx(), &pb.CreateBatchRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	batch := created.GetBatch().GetId()
+	m.offer(3, func(int) *pb.NewTask {
+		return &pb.NewTask{Queue: "a.q", BatchId: batch, MaxAttempts: 1, Payload: []byte("1")}
+	})
+	m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+	add := func(l *pb.LeasedTask, want string) {
+		t.Helper()
+		n := &pb.NewTask{Queue: "a.next", BatchId: batch, Payload: make([]byte, 500_000)}
+		n.AddedBy = &pb.BatchMember{TaskId: l.GetId(), Token: l.GetToken()}
+		out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{n, n}})
+		got := reasonOfError(err)
+		if err == nil {
+			got = out.GetResults()[1].GetError().GetReason()
+		}
+		if got != want {
+			t.Fatalf("got the reason %q, want %q", got, want)
+		}
+	}
+	session, next := m.session("a.q"), m.session("a.next")
+	first, second, unaffected := m.leaseNext(session), m.leaseNext(session), m.leaseNext(session)
+	add(&pb.LeasedTask{Id: first.GetId(), Token: second.GetToken()}, "quota_exceeded") // without the lease, it is a producer
+	add(first, "")
+	add(first, "rate_limited")
+	add(second, "quota_exceeded")
+	m.completeWith(m.leaseNext(next), nil)
+	m.completeWith(m.leaseNext(next), nil)
+	add(first, "")
+	for l, want := range map[*pb.LeasedTask]bool{first: true, second: false, unaffected: true} {
+		m.failWith(l, "failed")
+		if got := m.get(l.GetId()).GetState(); (got == pb.Task_dead_letter) != want {
+			t.Errorf("task %s is %v, want a dead letter: %v", l.GetId(), got, want)
+		}
 	}
 }

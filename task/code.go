@@ -104,7 +104,7 @@ const (
 	TimeRewinding
 	// TickRanEarly skips a tick that was already handled before the state time was set back.
 	TickRanEarly
-	// QuotaExceeded refuses a task or queue, or skips a tick, that would exceed a quota.
+	// QuotaExceeded refuses a task or queue, or delays a tick, that would exceed a quota.
 	QuotaExceeded
 
 	codeCount

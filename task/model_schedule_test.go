@@ -222,6 +222,10 @@ func (m *model) fireOne(t task.ScheduleTick) task.Item {
 		m.note(s, tick, task.LedgerEntry{Outcome: task.TickMissed, Missed: max(t.Missed, 1), Last: last})
 		return task.Item{}
 	}
+	if t.OverQuota && m.level >= task.LevelDelayedTicks {
+		s.Next, s.Due = t.Nominal, m.now+min(max(t.Next-t.Nominal, second)/4, 5*second)
+		return task.Item{Code: task.QuotaExceeded}
+	}
 	if t.OverQuota {
 		m.note(s, tick, task.LedgerEntry{Outcome: task.TickSkipped, Code: task.QuotaExceeded})
 		return task.Item{Code: task.QuotaExceeded}

@@ -39,6 +39,8 @@ type QuotaUse struct {
 	HistoryBytes uint64
 	Queues       uint64
 	Schedules    uint64
+
+	parts useParts
 }
 
 // Add adds the amounts of o.
@@ -49,11 +51,17 @@ func (u *QuotaUse) Add(o QuotaUse) {
 	u.HistoryBytes += o.HistoryBytes
 	u.Queues += o.Queues
 	u.Schedules += o.Schedules
+	for i, n := range o.parts {
+		u.parts[i] += n
+	}
 }
 
 // Negated returns the amounts whose addition subtracts u.
 func (u QuotaUse) Negated() QuotaUse {
-	return QuotaUse{-u.MemoryBytes, -u.SessionBytes, -u.PayloadBytes, -u.HistoryBytes, -u.Queues, -u.Schedules}
+	for i, n := range u.parts {
+		u.parts[i] = -n
+	}
+	return QuotaUse{-u.MemoryBytes, -u.SessionBytes, -u.PayloadBytes, -u.HistoryBytes, -u.Queues, -u.Schedules, u.parts}
 }
 
 // Quota is a quota and its current use.

@@ -1,8 +1,11 @@
 package task
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -47,8 +50,10 @@ func (u *QuotaUse) Of(limit QuotaLimit) uint64 {
 // Describe returns one limit of the quota and its use.
 func (q *Quota) Describe(limit QuotaLimit) QuotaError {
 	l := &q.Limits
-	bounds := QuotaUse{l.MemoryBytes, (l.MemoryBytes + sessionShare - 1) / sessionShare, l.PayloadBytes, l.HistoryBytes, l.Queues, l.Schedules}
-	return QuotaError{Pattern: q.Pattern, Limit: limit, Used: q.Use.Of(limit), Max: bounds.Of(limit), Rate: l.Rate}
+	bounds := QuotaUse{
+		l.MemoryBytes, (l.MemoryBytes + sessionShare - 1) / sessionShare, l.PayloadBytes, l.HistoryBytes, l.Queues, l.Schedules, useParts{},
+	}
+	return QuotaError{Pattern: q.Pattern, Limit: limit, Used: q.Use.Of(limit), Max: bounds.Of(limit), Rate: l.Rate, parts: q.Use.parts}
 }
 
 // QuotaError refuses work that would exceed a limit of a quota.
@@ -61,8 +66,54 @@ type QuotaError struct {
 	// Asked is what the request and others in progress would add.
 	Asked uint64
 	Rate  Rate
-	// RetryAfter is when the rate allows more tasks.
+	// RetryAfter is when to repeat a request that only has to wait.
 	RetryAfter time.Duration
+
+	parts useParts
+}
+
+// useParts holds the bytes of a quota's use that do not belong to unfinished tasks.
+type useParts [partDeadPayloads + 1]uint64
+
+const (
+	partDead = iota
+	partWindows
+	partSessions
+	partQueues
+	partSchedules
+	partGroups
+	partDeadPayloads // the others are parts of memory
+)
+
+// QuotaPart is what one kind of record uses of a limit.
+type QuotaPart struct {
+	Name   string
+	Bytes  uint64
+	remedy string
+}
+
+// Parts returns what uses a limit on memory or payloads, largest first.
+func (e *QuotaError) Parts() []QuotaPart {
+	of := e.parts
+	if e.Limit == LimitPayloads {
+		of = useParts{partDead: of[partDeadPayloads]}
+	} else if e.Limit != LimitMemory {
+		return nil
+	}
+	parts := []QuotaPart{
+		{"tasks", e.Used, "let tasks finish or cancel them"},
+		{"dead_letters", of[partDead], "retry or delete dead letters"},
+		{"unique_windows", of[partWindows], "wait until the windows of unique keys end"},
+		{"sessions", of[partSessions], "close worker sessions"},
+		{"queues", of[partQueues], "delete unused queues"},
+		{"schedules", of[partSchedules], "delete unused schedules"},
+		{"workflows_and_batches", of[partGroups], "finish or cancel workflows and batches"},
+	}
+	for _, p := range parts[1:] {
+		parts[0].Bytes -= p.Bytes
+	}
+	slices.SortStableFunc(parts, func(a, b QuotaPart) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	return slices.DeleteFunc(parts, func(p QuotaPart) bool { return p.Bytes == 0 })
 }
 
 // Percent returns the use as a percentage of the limit, which must not be 0.
@@ -99,6 +150,9 @@ func (e *QuotaError) Usage() string {
 	default:
 		unit = string(e.Limit)
 	}
+	if parts := e.Parts(); len(parts) > 0 {
+		unit += fmt.Sprintf(", of which %s use %d", strings.ReplaceAll(parts[0].Name, "_", " "), parts[0].Bytes)
+	}
 	return fmt.Sprintf("quota %q has %d of at most %d %s", e.Pattern, e.Used, e.Max, unit)
 }
 
@@ -115,7 +169,10 @@ func (e *QuotaError) Remedy() string {
 	case LimitSessions:
 		return "reuse or close sessions" + raise
 	}
-	return "let tasks finish, delete tasks and dead letters" + raise
+	if parts := e.Parts(); len(parts) > 0 && e.Asked <= max(e.Max, e.Used) {
+		return parts[0].remedy + raise
+	}
+	return "send less at once" + raise
 }
 
 func (e *QuotaError) Error() string {

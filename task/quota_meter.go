@@ -50,14 +50,22 @@ type account struct {
 // charge is what a task adds to an account. The zero value stands for a task that is not metered.
 type charge struct {
 	sharedShape
-	memory, payload, journal uint32
+	memory, payload uint32
+	journal         uint32 // or deadCharge
 }
+
+// deadCharge marks the charge of a dead letter, whose journal is not counted separately.
+const deadCharge = 1 << 31
 
 // sharedShape is the memory that an account's tasks of one shape share.
 type sharedShape struct{ account, shape, shapeBytes uint32 }
 
 func (c charge) use() QuotaUse {
-	return QuotaUse{MemoryBytes: uint64(c.memory), PayloadBytes: uint64(c.payload)}
+	use := QuotaUse{MemoryBytes: uint64(c.memory), PayloadBytes: uint64(c.payload)}
+	if c.journal == deadCharge {
+		use.parts[partDead], use.parts[partDeadPayloads] = use.MemoryBytes, use.PayloadBytes
+	}
+	return use
 }
 
 const (
@@ -65,10 +73,11 @@ const (
 	chargeFootprint = 24
 	// meteredFootprint is the memory of one entry in the meter's maps.
 	meteredFootprint = 48
+	windowBytes      = uniqueFootprint + alarmFootprint + meteredFootprint
 )
 
 // windowUse is the memory of a unique window.
-var windowUse = QuotaUse{MemoryBytes: uniqueFootprint + alarmFootprint + meteredFootprint}
+var windowUse = QuotaUse{MemoryBytes: windowBytes, parts: useParts{partWindows: windowBytes}}
 
 // itemKey identifies a queue, session, schedule, workflow or batch.
 type itemKey struct {
@@ -219,8 +228,11 @@ func (m *Machine) measureTask(r *record) (queue string, c charge) {
 	queue = m.queueOf(r).name
 	memory := taskFootprint + chargeFootprint
 	c.shape, c.shapeBytes, c.payload = r.shape, shapeBytes, r.payloadLen
-	if r.cold == 0 {
-		return queue, charge{sharedShape: c.sharedShape, memory: uint32(memory), payload: c.payload}
+	if r.state == DeadLetter {
+		c.journal = deadCharge
+	}
+	if c.memory = uint32(memory); r.cold == 0 {
+		return queue, c
 	}
 	memory += m.arena.size(r.cold) + b2i(r.flags&flagUnique != 0)*uniqueFootprint + b2i(r.flags&flagParents != 0)*parentFootprint
 	if m.tasks.shape(r).keys != 0 {
@@ -299,7 +311,7 @@ func (t *meter) book(c charge, sign int) {
 		use = use.Negated()
 	}
 	a.add(use)
-	a.journals += uint64(sign * int(c.journal))
+	a.journals += uint64(sign * int(c.journal&^deadCharge))
 }
 
 // meterWindow charges a unique key to a queue if the key has a window, which can outlive its task.
@@ -351,20 +363,20 @@ func (m *Machine) meteredItems() iter.Seq[itemKey] {
 
 // measureItem returns the use of a record, or false if it is gone or can be evicted.
 func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
-	size := 0
+	size, part := 0, partGroups
 	switch id := ID(key.id); key.kind {
 	case KindQueue:
 		if q := m.queues[id]; q != m.tombstone {
-			size = queueFootprint + weightsFootprint(q.settings.FairWeights)
+			part, size = partQueues, queueFootprint+weightsFootprint(q.settings.FairWeights)
 		}
 	case KindSession:
 		if s, ok := m.sessions.get(key.id); ok {
-			size = s.footprint()
+			part, size = partSessions, s.footprint()
 			use.SessionBytes = uint64(size)
 		}
 	case KindSchedule:
 		if s := m.schedules.byID[id]; s != nil {
-			size = scheduleFootprint + s.size() + len(s.ledger.blocks)*ledgerFootprint + len(s.runs.ended)*runFootprint
+			part, size = partSchedules, scheduleFootprint+s.size()+len(s.ledger.blocks)*ledgerFootprint+len(s.runs.ended)*runFootprint
 			use.Schedules = 1
 		}
 	case KindWorkflow:
@@ -376,7 +388,7 @@ func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
 			size = b.size()
 		}
 	}
-	use.MemoryBytes = uint64(size)
+	use.MemoryBytes, use.parts[part] = uint64(size), uint64(size)
 	return use, size != 0
 }
 

@@ -9,14 +9,16 @@ type NeedKind uint8
 const (
 	// NeedNew is for new tasks and other new records.
 	NeedNew NeedKind = iota
-	// NeedTick is for a schedule's tick, which is lost if it is refused.
+	// NeedTick is for a schedule's tick; see ScheduleTick.OverQuota.
 	NeedTick
 	// NeedSignal is for a signal or message that its task does not wait for yet.
 	NeedSignal
-	// NeedChild is for the child of a task that is under the same quotas.
+	// NeedChild is for the child of a task.
 	NeedChild
 	// NeedSession is for a worker session, without which a full quota cannot be drained.
 	NeedSession
+	// NeedFollowUp is for a task that a running task adds to its own batch.
+	NeedFollowUp
 )
 
 // QuotaNeed is what one part of a command would add to some quotas. It is valid only during the call that yields it.
@@ -27,10 +29,11 @@ type QuotaNeed struct {
 	Tasks  uint64   // toward the rate
 	// NewQueue is the name of a queue that would be created, or "".
 	NewQueue string
-	// Parent is the task that spawns a child.
+	// Parent is the task that adds a child or follow-up.
 	Parent ID
 
 	task     *NewTask
+	replaces ID
 	separate bool // task can be refused without the rest of the command
 	tick     *ScheduleTick
 }
@@ -63,14 +66,37 @@ func (t *NewTask) Refusal() error {
 	return t.refusal
 }
 
-// KeyDecides reports whether a need that exceeds a limit is admitted because the task's unique key is taken. No task is created then.
-func (m *Machine) KeyDecides(d *QuotaNeed, _ *QuotaError) bool {
-	t := d.task
-	if t == nil || t.UniqueKey == "" || t.RetryOf != 0 || t.UniqueMode != UniqueReject && t.UniqueMode != UniqueReturn {
+// KeyDecides reports whether a new task adds nothing to a limit, because its unique key is taken or it replaces a task that is no smaller.
+func (m *Machine) KeyDecides(d *QuotaNeed, e *QuotaError) bool {
+	t, old := d.task, d.replaces
+	if t == nil || d.NewQueue != "" {
 		return false
 	}
-	q := m.queueNames[t.Queue]
-	return q != nil && m.holderOf(makeUniqueKey(q.number, t.UniqueKey)) != 0
+	if q := m.queueNames[t.Queue]; old == 0 && q != nil && t.UniqueKey != "" && t.RetryOf == 0 {
+		key := makeUniqueKey(q.number, t.UniqueKey)
+		if old = m.holderOf(key); t.UniqueMode == UniqueReject || t.UniqueMode == UniqueReturn {
+			return old != 0
+		}
+		if !m.hasKey(old, key) {
+			return false
+		}
+	}
+	s := m.index.get(old)
+	if s == 0 || m.yieldsKey(m.tasks.at(s), t) {
+		return false
+	}
+	queue, c := m.measureTask(m.tasks.at(s))
+	has, needs := c.use(), t.use()
+	return MatchQueue(e.Pattern, queue) && needs.Of(e.Limit) <= has.Of(e.Limit)
+}
+
+// QuotaCharge returns what a live task adds to its quotas, and the number of its ancestors, up to most.
+func (m *Machine) QuotaCharge(id ID, most int) (use QuotaUse, ancestors int) {
+	s := m.index.get(id)
+	for use = m.meter.chargeOf(s).use(); s != 0 && ancestors < most && m.tasks.at(s).flags&flagChild != 0; ancestors++ {
+		s = m.index.get(m.spawnerOf(m.tasks.at(s)))
+	}
+	return use, ancestors
 }
 
 // AwaitsChild reports whether a live task has a child that has not ended.
@@ -130,7 +156,9 @@ func (w *needWalk) ofNewTasks(c Command) bool {
 			w.imported(&c.Tasks[i])
 		}
 	case *Replace:
-		w.yield(w.newTask(&c.Task))
+		d := w.newTask(&c.Task)
+		d.replaces = c.ID
+		w.yield(d)
 	case *WriteJournal:
 		for i := range c.Writes {
 			w.child(&c.Writes[i])
@@ -143,11 +171,7 @@ func (w *needWalk) ofNewTasks(c Command) bool {
 		w.yield(w.ticks(c.Name, uint64(len(c.Nominals))))
 	case *FireSchedules:
 		for i := range c.Ticks {
-			if t := &c.Ticks[i]; t.Missed == 0 {
-				d := w.ticks(t.Schedule, 1)
-				d.Kind, d.tick = NeedTick, t
-				w.yield(d)
-			}
+			w.tick(&c.Ticks[i])
 		}
 	default:
 		return false
@@ -229,21 +253,30 @@ func (w *needWalk) newTask(t *NewTask) QuotaNeed {
 	if len(w.quotas) == 0 {
 		return QuotaNeed{}
 	}
-	memory, payload := taskFootprint+chargeFootprint, len(t.Payload)
+	memory := b2i(t.UniqueWindow > 0) * int(windowUse.MemoryBytes)
 	if shape := [...]string{t.Kind, t.FairKey, t.SingletonKey, t.StickyKey}; shape != w.shape {
 		w.shape, memory = shape, memory+shapeBytes
 		if keys := len(t.FairKey) + len(t.SingletonKey) + len(t.StickyKey); keys > 0 {
 			memory += dispatchKeysFootprint + laneFootprint + 2*keys
 		}
 	}
+	d := QuotaNeed{Quotas: w.quotas, Adds: t.use(), Tasks: 1, NewQueue: w.newQueue, task: t}
+	d.Adds.MemoryBytes += uint64(memory)
+	if b := w.m.batches.byID[t.Batch]; b != nil && w.m.addsToBatch(t.AddedBy, b) {
+		d.Kind, d.Parent = NeedFollowUp, t.AddedBy.ID
+	}
+	return d
+}
+
+// use estimates the charge of a new task.
+func (t *NewTask) use() QuotaUse {
+	memory, payload := taskFootprint+chargeFootprint+b2i(t.UniqueKey != "")*uniqueFootprint, len(t.Payload)
 	memory += len(t.UniqueKey) + len(t.FairKey) + len(t.SingletonKey) + len(t.StickyKey) + len(t.TraceContext) +
-		b2i(t.UniqueKey != "")*uniqueFootprint + b2i(t.UniqueWindow > 0)*int(windowUse.MemoryBytes) +
 		(len(t.DependsOn)+len(t.Edges))*edgeFootprint + labelsSize(t.Labels) + labelsSize(t.Require)
 	for i := range t.Steps {
 		memory, payload = memory+entryHeader+len(t.Steps[i].Name), payload+len(t.Steps[i].Value)
 	}
-	adds := QuotaUse{MemoryBytes: uint64(memory), PayloadBytes: uint64(payload)}
-	return QuotaNeed{Quotas: w.quotas, Adds: adds, Tasks: 1, NewQueue: w.newQueue, task: t}
+	return QuotaUse{MemoryBytes: uint64(memory), PayloadBytes: uint64(payload)}
 }
 
 func labelsSize(labels []Label) (n int) {
@@ -266,15 +299,11 @@ func (w *needWalk) imported(t *ImportedTask) {
 }
 
 func (w *needWalk) child(write *JournalWrite) {
-	s := w.m.index.get(write.ID)
-	if write.Child == nil || s == 0 {
-		return
+	if write.Child != nil && w.m.index.get(write.ID) != 0 {
+		d := w.newTask(write.Child)
+		d.Kind, d.separate, d.Parent = NeedChild, true, write.ID
+		w.yield(d)
 	}
-	d, parent := w.newTask(write.Child), w.m.queueOf(w.m.tasks.at(s))
-	if d.separate, d.Parent = true, write.ID; len(quotasExcept(d.Quotas, parent.quotas)) == 0 {
-		d.Kind = NeedChild
-	}
-	w.yield(d)
 }
 
 func (w *needWalk) signal(c *Signal) {
@@ -293,6 +322,26 @@ func (w *needWalk) signal(c *Signal) {
 			w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
 		}
 	}
+}
+
+// tick yields the needs of a due tick, unless it is going to create no task anyway.
+func (w *needWalk) tick(t *ScheduleTick) {
+	s := w.m.schedules.byName[t.Schedule]
+	if s == nil || t.Missed > 0 || len(w.m.quotasOfSchedule(s)) == 0 {
+		return
+	}
+	if s.policy.Overlap == OverlapSkip && len(s.live) > 0 && s.policy.Misfire != MisfireCatchUp {
+		return
+	}
+	yield := func(d QuotaNeed) {
+		if d.Kind, d.tick = NeedTick, t; !t.OverQuota {
+			w.yield(d)
+		}
+	}
+	for _, name := range w.m.itemQueues(itemKey{KindSchedule, uint64(s.id)}) {
+		yield(w.ofQueue(name))
+	}
+	yield(w.ticks(t.Schedule, 1))
 }
 
 // ticks returns the need of n ticks of a schedule.

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
@@ -112,6 +113,7 @@ func TestDeletingAQueueFreesNoQuotaThatIsStillUsed(t *testing.T) {
 	d.clock += 2 * second
 	d.do(&task.Tick{}, &task.DeleteQueue{Queue: "a.q"})
 	var memory []uint64
+	var parts []string
 	for _, free := range []func(){
 		func() {},
 		func() { d.do(&task.Delete{IDs: []task.ID{dead}}) },
@@ -124,7 +126,14 @@ func TestDeletingAQueueFreesNoQuotaThatIsStillUsed(t *testing.T) {
 		}
 		d.checkInvariants()
 		memory = append(memory, use.MemoryBytes)
+		quota, _ := d.machine().Quota("a.*")
+		for _, limit := range []task.QuotaError{quota.Describe(task.LimitPayloads), quota.Describe(task.LimitMemory)} {
+			if len(limit.Parts()) == 1 {
+				parts = append(parts, strings.Split(limit.Remedy(), ",")[0])
+			}
+		}
 	}
+	same(t, "remedies", parts, []string{"retry or delete dead letters", "wait until the windows of unique keys end"})
 	if memory[0] <= memory[1] || memory[1] == 0 || memory[2] != 0 {
 		t.Errorf("memory with a dead letter and a window, with the window, and with neither: got %d, want it to fall to 0", memory)
 	}

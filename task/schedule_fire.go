@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// LevelDelayedTicks is the feature level from which a quota postpones a tick instead of skipping it.
+const LevelDelayedTicks = level7
+
 // occurrence is one tick of a schedule.
 type occurrence struct {
 	nominal Time
@@ -56,6 +59,11 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 	if s.early.has(o.nominal) {
 		m.skip(s, o, Item{Code: TickRanEarly})
 		return Item{}
+	}
+	if t.OverQuota && m.level >= LevelDelayedTicks {
+		// Lateness counts from the due time, so the wait is no misfire. Several tries per interval let the schedule catch up.
+		m.schedules.arm(s, o.nominal, m.now+min(max(t.Next-t.Nominal, second)/4, 5*second))
+		return Item{Code: QuotaExceeded}
 	}
 	if t.OverQuota {
 		return m.skip(s, o, Item{Code: QuotaExceeded})

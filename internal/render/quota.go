@@ -1,6 +1,8 @@
 package render
 
 import (
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +19,9 @@ type Quota struct {
 	Refusing  []string    `json:"refusing,omitempty"`
 	ManagedBy string      `json:"managed_by,omitempty"`
 	ChangedAt *time.Time  `json:"changed_at,omitempty"`
+
+	MemoryParts  map[string]uint64 `json:"memory_parts,omitempty"`
+	PayloadParts map[string]uint64 `json:"payload_parts,omitempty"`
 }
 
 // QuotaLimits holds a quota's limits. An omitted limit is unlimited.
@@ -43,7 +48,7 @@ func NewQuota(q *rowlockv1.Quota) Quota {
 	l, u := q.GetLimits(), q.GetUse()
 	return Quota{
 		Pattern: q.GetPattern(), Reached: append([]string{}, q.GetReached()...), ChangedAt: stamp(q.GetChangedAt()),
-		Refusing: q.GetRefusing(), ManagedBy: q.GetManagedBy(),
+		Refusing: q.GetRefusing(), ManagedBy: q.GetManagedBy(), MemoryParts: q.GetMemoryParts(), PayloadParts: q.GetPayloadParts(),
 		Limits: QuotaLimits{l.GetMemoryBytes(), l.GetPayloadBytes(), l.GetHistoryBytes(), l.GetQueues(), l.GetSchedules(), newRate(l.GetRate())},
 		Use:    QuotaUse{u.GetMemoryBytes(), u.GetPayloadBytes(), u.GetHistoryBytes(), u.GetQueues(), u.GetSchedules()},
 	}
@@ -89,6 +94,13 @@ func (q *Quota) Table(table *Table) {
 	for i, cell := range q.cells() {
 		table.Pair(quotaColumns[i], cell)
 	}
+	list := func(of string, parts map[string]uint64) {
+		for _, name := range slices.Sorted(maps.Keys(parts)) {
+			table.Pair(of+strings.ReplaceAll(name, "_", " "), Size(parts[name]))
+		}
+	}
+	list("memory of ", q.MemoryParts)
+	list("payloads of ", q.PayloadParts)
 }
 
 // Quotas adds a row for each quota.

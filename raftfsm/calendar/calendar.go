@@ -3,6 +3,7 @@ package calendar
 import (
 	"log/slog"
 	"math"
+	"time"
 
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/cron"
@@ -57,6 +58,9 @@ func (s *Scheduler) Commands() []task.Command {
 		}
 		from := len(fire.Ticks)
 		fire.Ticks = appendTicks(fire.Ticks, parsed, d, now)
+		if level >= task.LevelDelayedTicks && now-d.Due <= d.Policy.Grace {
+			s.catchUp(&fire.Ticks[from], d.Due-parsed.Due(d.Name, time.UnixMicro(d.Nominal)).UnixMicro(), now)
+		}
 		for j := from; j < len(fire.Ticks); j++ {
 			fire.Ticks[j].Offset = cron.Offset(&d.Spec, fire.Ticks[j].Nominal, level)
 		}
@@ -65,6 +69,17 @@ func (s *Scheduler) Commands() []task.Command {
 		return nil
 	}
 	return []task.Command{&fire}
+}
+
+// catchUp keeps the overlap and misfire policies from skipping ticks because a quota has postponed t by delay. Such a tick waits for the
+// runs before it, and postpones its successor, by a microsecond if that is not due yet. A tick with no other delay ends the chain.
+func (s *Scheduler) catchUp(t *task.ScheduleTick, delay task.Duration, now task.Time) {
+	if delay > 0 {
+		s.read(func(m *task.Machine) { t.OverQuota = m.RunsBlockTick(t.Schedule) })
+	}
+	if delay > 1 && t.Next != 0 {
+		t.Due = max(t.Due+1, now)
+	}
 }
 
 // markBroken logs that this member cannot fire a schedule, and skips the schedule until its spec changes. Another leader may be able to

@@ -206,7 +206,7 @@ const reasonQuota = "quota_exceeded"
 // automatically. They share their reasons with the corresponding limits of tokens and of the cluster.
 func quotaStatus(e *task.QuotaError) *status.Status {
 	meta := map[string]string{"quota": e.Pattern, "limit": string(e.Limit)}
-	if e.Limit == task.LimitRate {
+	if e.Limit == task.LimitRate || e.RetryAfter > 0 {
 		return withRetry(withInfo(codes.ResourceExhausted, "rate_limited", e.Error(), meta), e.RetryAfter)
 	}
 	meta["used"], meta["max"] = strconv.FormatUint(e.Used, 10), strconv.FormatUint(e.Max, 10)

@@ -38,7 +38,12 @@ type Quota struct {
 	// The quota is so far exceeded that its tasks take turns to run steps.
 	StepsTakeTurns bool `protobuf:"varint,7,opt,name=steps_take_turns,json=stepsTakeTurns,proto3" json:"steps_take_turns,omitempty"`
 	// The tool that maintains the quota, such as a Helm release. It may undo other changes.
-	ManagedBy     string `protobuf:"bytes,8,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"`
+	ManagedBy string `protobuf:"bytes,8,opt,name=managed_by,json=managedBy,proto3" json:"managed_by,omitempty"`
+	// The bytes of use.memory_bytes, by what uses them: tasks, dead_letters, unique_windows, sessions, queues, schedules and
+	// workflows_and_batches.
+	MemoryParts map[string]uint64 `protobuf:"bytes,9,rep,name=memory_parts,json=memoryParts,proto3" json:"memory_parts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The bytes of use.payload_bytes, by what uses them: tasks and dead_letters.
+	PayloadParts  map[string]uint64 `protobuf:"bytes,10,rep,name=payload_parts,json=payloadParts,proto3" json:"payload_parts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -127,6 +132,20 @@ func (x *Quota) GetManagedBy() string {
 		return x.ManagedBy
 	}
 	return ""
+}
+
+func (x *Quota) GetMemoryParts() map[string]uint64 {
+	if x != nil {
+		return x.MemoryParts
+	}
+	return nil
+}
+
+func (x *Quota) GetPayloadParts() map[string]uint64 {
+	if x != nil {
+		return x.PayloadParts
+	}
+	return nil
 }
 
 // QuotaLimits are the limits of a quota. An unset limit is unlimited. Work beyond a limit is refused with RESOURCE_EXHAUSTED
@@ -749,7 +768,7 @@ var File_rpc_rowlockv1_quota_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/quota.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rpc/rowlockv1/queue.proto\x1a\x18rpc/rowlockv1/task.proto\"\xb4\x02\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rpc/rowlockv1/queue.proto\x1a\x18rpc/rowlockv1/task.proto\"\xc6\x04\n" +
 	"\x05Quota\x12\x18\n" +
 	"\apattern\x18\x01 \x01(\tR\apattern\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.rowlock.v1.QuotaLimitsR\x06limits\x12&\n" +
@@ -760,7 +779,16 @@ const file_rpc_rowlockv1_quota_proto_rawDesc = "" +
 	"\brefusing\x18\x06 \x03(\tR\brefusing\x12(\n" +
 	"\x10steps_take_turns\x18\a \x01(\bR\x0estepsTakeTurns\x12\x1d\n" +
 	"\n" +
-	"managed_by\x18\b \x01(\tR\tmanagedBy\"\xd6\x01\n" +
+	"managed_by\x18\b \x01(\tR\tmanagedBy\x12E\n" +
+	"\fmemory_parts\x18\t \x03(\v2\".rowlock.v1.Quota.MemoryPartsEntryR\vmemoryParts\x12H\n" +
+	"\rpayload_parts\x18\n" +
+	" \x03(\v2#.rowlock.v1.Quota.PayloadPartsEntryR\fpayloadParts\x1a>\n" +
+	"\x10MemoryPartsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a?\n" +
+	"\x11PayloadPartsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd6\x01\n" +
 	"\vQuotaLimits\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\x12#\n" +
 	"\rpayload_bytes\x18\x02 \x01(\x04R\fpayloadBytes\x12#\n" +
@@ -825,7 +853,7 @@ func file_rpc_rowlockv1_quota_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_quota_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_quota_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_rpc_rowlockv1_quota_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_rpc_rowlockv1_quota_proto_goTypes = []any{
 	(*Quota)(nil),                 // 0: rowlock.v1.Quota
 	(*QuotaLimits)(nil),           // 1: rowlock.v1.QuotaLimits
@@ -838,34 +866,38 @@ var file_rpc_rowlockv1_quota_proto_goTypes = []any{
 	(*ListQuotasResponse)(nil),    // 8: rowlock.v1.ListQuotasResponse
 	(*DeleteQuotaRequest)(nil),    // 9: rowlock.v1.DeleteQuotaRequest
 	(*DeleteQuotaResponse)(nil),   // 10: rowlock.v1.DeleteQuotaResponse
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
-	(*Rate)(nil),                  // 12: rowlock.v1.Rate
-	(*Lag)(nil),                   // 13: rowlock.v1.Lag
+	nil,                           // 11: rowlock.v1.Quota.MemoryPartsEntry
+	nil,                           // 12: rowlock.v1.Quota.PayloadPartsEntry
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*Rate)(nil),                  // 14: rowlock.v1.Rate
+	(*Lag)(nil),                   // 15: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_quota_proto_depIdxs = []int32{
 	1,  // 0: rowlock.v1.Quota.limits:type_name -> rowlock.v1.QuotaLimits
 	2,  // 1: rowlock.v1.Quota.use:type_name -> rowlock.v1.QuotaUse
-	11, // 2: rowlock.v1.Quota.changed_at:type_name -> google.protobuf.Timestamp
-	12, // 3: rowlock.v1.QuotaLimits.rate:type_name -> rowlock.v1.Rate
-	1,  // 4: rowlock.v1.SetQuotaRequest.limits:type_name -> rowlock.v1.QuotaLimits
-	0,  // 5: rowlock.v1.SetQuotaResponse.quota:type_name -> rowlock.v1.Quota
-	0,  // 6: rowlock.v1.GetQuotaResponse.quota:type_name -> rowlock.v1.Quota
-	13, // 7: rowlock.v1.GetQuotaResponse.lag:type_name -> rowlock.v1.Lag
-	0,  // 8: rowlock.v1.ListQuotasResponse.quotas:type_name -> rowlock.v1.Quota
-	13, // 9: rowlock.v1.ListQuotasResponse.lag:type_name -> rowlock.v1.Lag
-	3,  // 10: rowlock.v1.QuotaService.SetQuota:input_type -> rowlock.v1.SetQuotaRequest
-	5,  // 11: rowlock.v1.QuotaService.GetQuota:input_type -> rowlock.v1.GetQuotaRequest
-	7,  // 12: rowlock.v1.QuotaService.ListQuotas:input_type -> rowlock.v1.ListQuotasRequest
-	9,  // 13: rowlock.v1.QuotaService.DeleteQuota:input_type -> rowlock.v1.DeleteQuotaRequest
-	4,  // 14: rowlock.v1.QuotaService.SetQuota:output_type -> rowlock.v1.SetQuotaResponse
-	6,  // 15: rowlock.v1.QuotaService.GetQuota:output_type -> rowlock.v1.GetQuotaResponse
-	8,  // 16: rowlock.v1.QuotaService.ListQuotas:output_type -> rowlock.v1.ListQuotasResponse
-	10, // 17: rowlock.v1.QuotaService.DeleteQuota:output_type -> rowlock.v1.DeleteQuotaResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	13, // 2: rowlock.v1.Quota.changed_at:type_name -> google.protobuf.Timestamp
+	11, // 3: rowlock.v1.Quota.memory_parts:type_name -> rowlock.v1.Quota.MemoryPartsEntry
+	12, // 4: rowlock.v1.Quota.payload_parts:type_name -> rowlock.v1.Quota.PayloadPartsEntry
+	14, // 5: rowlock.v1.QuotaLimits.rate:type_name -> rowlock.v1.Rate
+	1,  // 6: rowlock.v1.SetQuotaRequest.limits:type_name -> rowlock.v1.QuotaLimits
+	0,  // 7: rowlock.v1.SetQuotaResponse.quota:type_name -> rowlock.v1.Quota
+	0,  // 8: rowlock.v1.GetQuotaResponse.quota:type_name -> rowlock.v1.Quota
+	15, // 9: rowlock.v1.GetQuotaResponse.lag:type_name -> rowlock.v1.Lag
+	0,  // 10: rowlock.v1.ListQuotasResponse.quotas:type_name -> rowlock.v1.Quota
+	15, // 11: rowlock.v1.ListQuotasResponse.lag:type_name -> rowlock.v1.Lag
+	3,  // 12: rowlock.v1.QuotaService.SetQuota:input_type -> rowlock.v1.SetQuotaRequest
+	5,  // 13: rowlock.v1.QuotaService.GetQuota:input_type -> rowlock.v1.GetQuotaRequest
+	7,  // 14: rowlock.v1.QuotaService.ListQuotas:input_type -> rowlock.v1.ListQuotasRequest
+	9,  // 15: rowlock.v1.QuotaService.DeleteQuota:input_type -> rowlock.v1.DeleteQuotaRequest
+	4,  // 16: rowlock.v1.QuotaService.SetQuota:output_type -> rowlock.v1.SetQuotaResponse
+	6,  // 17: rowlock.v1.QuotaService.GetQuota:output_type -> rowlock.v1.GetQuotaResponse
+	8,  // 18: rowlock.v1.QuotaService.ListQuotas:output_type -> rowlock.v1.ListQuotasResponse
+	10, // 19: rowlock.v1.QuotaService.DeleteQuota:output_type -> rowlock.v1.DeleteQuotaResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_quota_proto_init() }
@@ -883,7 +915,7 @@ func file_rpc_rowlockv1_quota_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_quota_proto_rawDesc), len(file_rpc_rowlockv1_quota_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

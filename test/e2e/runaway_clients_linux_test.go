@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,6 +25,7 @@ type runaway struct {
 	crowd   bool                              // the long variant has ten times the callers
 	targets int                               // tasks that are enqueued first
 	refusal string                            // part of the error that must stop it; empty if the server evicts or delays instead
+	follows bool                              // each of its tasks adds follow-ups
 	turns   bool                              // its tasks must also get to take turns
 }
 
@@ -70,6 +72,7 @@ var runaways = []runaway{
 	{name: "journals", calls: 100, refusal: noMemory, turns: true, handle: stepping(180), call: enqueuing(50, nil)},
 	{name: "checkpoints", calls: 100, refusal: noMemory, turns: true, handle: checkpointAndSleep, call: enqueuing(50, nil)},
 	{name: "children", calls: 100, refusal: noMemory, turns: true, handle: spawnForever, call: enqueuing(20, nil)},
+	{name: "follow-ups", calls: 300, refusal: noMemory, turns: true, follows: true, call: startBatch},
 	{name: "messages", calls: 2000, callers: 32, targets: 50, refusal: noMemory, call: func(ctx context.Context, c call) error {
 		_, err := c.client.Send(ctx, c.targets[c.IntN(len(c.targets))], c.text(100), c.text(250))
 		return err
@@ -264,5 +267,20 @@ func spawnForever(ctx context.Context, _ *worker.RawTask) error {
 
 func writeOutput(_ context.Context, task *worker.RawTask) error {
 	_, err := task.Output().Write(largestValue[:256<<10])
+	return err
+}
+
+func startBatch(ctx context.Context, c call) error {
+	batch, err := c.client.Batches().Create(ctx, client.NewBatch{})
+	if err != nil {
+		return err
+	}
+	return c.addTo(ctx, batch.ID)
+}
+
+// addTo adds tasks to a batch.
+func (f *flood) addTo(ctx context.Context, batch string) error {
+	next := client.NewTask{Args: client.Raw("", nil), Options: []client.Option{client.Queue(f.queue()), client.InBatch(batch)}}
+	_, err := f.client.EnqueueMany(ctx, slices.Repeat([]client.NewTask{next}, 20))
 	return err
 }

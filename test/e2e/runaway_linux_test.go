@@ -251,6 +251,9 @@ func (f *flood) note(err error) {
 
 // start runs the client in several goroutines, each of which ignores errors and has its own random sequence.
 func (f *flood) start(ctx context.Context, running *sync.WaitGroup) {
+	if f.kind.follows {
+		f.kind.handle = func(ctx context.Context, task *worker.RawTask) error { return f.addTo(ctx, task.BatchID) }
+	}
 	if f.kind.handle != nil {
 		running.Go(func() { f.note(runTeamWorker(ctx, f.client, f.queue(), f.kind.handle)) })
 	}

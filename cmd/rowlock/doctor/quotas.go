@@ -44,7 +44,7 @@ func (d *Doctor) quota(q *rowlockv1.Quota, budget uint64) {
 		set := fmt.Sprintf("rowlock quota set '%s' %s N", q.GetPattern(), l.flag)
 		switch {
 		case l.max != 0 && float64(l.used) >= nearLimit*float64(l.max):
-			d.add(Warning, "quota", q.GetPattern(), "finish or delete work, or have an administrator raise the limit: "+set,
+			d.add(Warning, "quota", q.GetPattern(), "free what 'rowlock quota get' lists, or have an administrator raise the limit: "+set,
 				"%s is %d of at most %d; new work is refused at the limit", l.name, l.used, l.max)
 		case l.name == "memory_bytes" && budget != 0 && l.max >= budget:
 			d.add(Warning, "quota", q.GetPattern(), "give the members more memory, or lower the limit: "+set,
