@@ -104,10 +104,12 @@ func (x *scheduleExam) problems() []*finding {
 	for i := range slices.Backward(x.ended) {
 		found = append(found, x.judgeEnded(&x.ended[i]))
 	}
-	if x.of.Next != 0 && x.now-x.of.Due > max(x.of.Policy.Grace, usualWait) {
+	if due := min(x.of.Due, x.of.Next+x.of.Spec.Jitter); x.of.Next != 0 && x.now-due > max(x.of.Policy.Grace, usualWait) {
 		cause := "The leader is behind"
 		if _, suspended := x.Suspended(); suspended {
 			cause = "The cluster is suspended"
+		} else if due < x.of.Due {
+			cause = "A quota has delayed the ticks"
 		}
 		found = append(found, problemOf(verdictOverdue, x.of.Next, 0, cause, "a tick has not fired"))
 	}

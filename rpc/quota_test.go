@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -13,6 +14,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 func (m *member) quotas() pb.QuotaServiceClient { return pb.NewQuotaServiceClient(m.conn) }
@@ -471,4 +473,16 @@ func TestFollowUpsWaitWithoutUsingAttempts(t *testing.T) {
 			t.Errorf("task %s is %v, want a dead letter: %v", l.GetId(), got, want)
 		}
 	}
+}
+
+func TestScheduleThatWaitsForAQuotaIsOverdue(t *testing.T) {
+	t.Parallel()
+	m := startExamined(t, t.TempDir())
+	m.setQuota("q", &pb.QuotaLimits{MemoryBytes: 1})
+	noon := time.Now().Add(-12 * time.Hour).UTC().Truncate(time.Hour)
+	m.must(m.node.Propose(m.ctx(), &task.PutSchedule{
+		Name: "held", Spec: task.ScheduleSpec{Expression: fmt.Sprintf("0 %d * * *", noon.Hour())}, Template: task.NewTask{Queue: "q"},
+		Policy: task.SchedulePolicy{Grace: usualWait}, Next: noon.UnixMicro(),
+	}))
+	m.awaitHealth("held", "overdue", "quota has delayed")
 }
