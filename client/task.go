@@ -170,8 +170,8 @@ func (t *TaskInfo) DecodeArgs(args any) error {
 // droppedResult is what a TypeScript worker stores in place of a result that it cannot encode.
 const droppedResult = "[dropped: the result could not be encoded]"
 
-// DecodeResult unmarshals the JSON result into result. A *[]byte receives the stored bytes, unless they are a JSON string in base64, which
-// is how JSON encodes bytes. The field Result always has the stored bytes.
+// DecodeResult unmarshals the JSON result into result. An empty result is an error, because it may have been omitted. A *[]byte receives
+// the stored bytes, unless they are JSON for a []byte: a base64 string, an array of bytes or null. The field Result has the exact bytes.
 func (t *TaskInfo) DecodeResult(result any) error {
 	if t.ResultErr != nil {
 		return fmt.Errorf("the result can't be decoded: %w", t.ResultErr)
@@ -179,14 +179,11 @@ func (t *TaskInfo) DecodeResult(result any) error {
 	if string(t.Result) == droppedResult {
 		return errors.New("the result was dropped, because the worker could not encode it")
 	}
-	raw, ok := result.(*[]byte)
-	if !ok {
-		return json.Unmarshal(t.Result, result)
+	err := json.Unmarshal(t.Result, result)
+	if raw, ok := result.(*[]byte); ok && err != nil && len(t.Result) > 0 {
+		*raw, err = bytes.Clone(t.Result), nil
 	}
-	if !bytes.HasPrefix(t.Result, []byte(`"`)) || json.Unmarshal(t.Result, raw) != nil {
-		*raw = bytes.Clone(t.Result)
-	}
-	return nil
+	return err
 }
 
 var optionsFromProto = taskoption.Copier[TaskInfo, rowlockv1.Task]()

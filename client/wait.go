@@ -109,6 +109,9 @@ func resultOf[T any](t *TaskInfo) (result T, err error) {
 	if t.State != Completed {
 		return result, &TaskFailedError{Task: t}
 	}
+	if _, raw := any(result).([]byte); raw && len(t.Result) == 0 && !t.Redacted && t.ResultErr == nil {
+		return result, nil // Wait omits no result, so this one is empty
+	}
 	if err := t.DecodeResult(&result); err != nil {
 		return result, fmt.Errorf("the result of task %s: %w", t.ID, err)
 	}

@@ -45,9 +45,9 @@ func TestOptionsConfigureAttempt(t *testing.T) {
 
 func TestResultBytesRoundTrip(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{})
-	values := [][]byte{[]byte("null"), []byte("[1]"), []byte(`"a b"`)}
+	values := [][]byte{[]byte("{}"), []byte("[1,256]"), []byte(`"a b"`)}
 	for size := range 30 {
-		values = append(values, make([]byte, size))
+		values = append(values, make([]byte, size+1))
 		random.Read(values[len(values)-1])
 	}
 	for _, want := range values {
