@@ -100,7 +100,6 @@ func start(ctx context.Context, c Config) (*Server, error) {
 	s, ready := &Server{stop: stop, done: make(chan struct{})}, make(chan struct{})
 	config.Node.OnPanic = s.finish // Run may never return after a panic
 	config.OnReady = func(ctx context.Context, member *server.Server, _ client.Config) (err error) {
-		member.AwaitFeatures(ctx)
 		if s.client, err = member.InProcessClient(c.Client); err != nil {
 			return err
 		}

@@ -1,15 +1,12 @@
 package clienttest
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"sync"
-	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/task"
 )
 
 // BinaryVariable is the environment variable that names a server binary to use instead of building one.
@@ -60,25 +57,8 @@ func (s *Shared) start() (err error) {
 		}
 	}
 	_ = os.Remove(s.dir) // it is empty unless it holds the binary, and a panic would leave it behind
-	if s.server, err = Start(binary); err != nil {
-		return err
-	}
-	return awaitFeatures(s.server.Addr)
-}
-
-// awaitFeatures waits until a new server has raised its feature level, which it does just after it reports that it is ready.
-func awaitFeatures(addr string) error {
-	c, err := client.New(client.Config{Addrs: []string{addr}})
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
-	defer cancel()
-	for errors.Is(c.RequireFeatureLevel(ctx, task.BaseLevel+1, "a test"), client.ErrState) {
-		time.Sleep(time.Millisecond)
-	}
-	return nil
+	s.server, err = Start(binary)
+	return err
 }
 
 // Connect returns a client for the server. It overrides config.Addrs.

@@ -4,13 +4,11 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/inprocess"
-	"github.com/rowlock/rowlock/task"
 )
 
 // InProcessClient returns a client that reaches this member without a port, and authenticates with the bootstrap token.
@@ -22,13 +20,3 @@ func (s *Server) InProcessClient(c client.Config) (*client.Client, error) {
 
 // Handler returns the routes of the HTTP port, with the rights of the bootstrap token.
 func (s *Server) Handler() http.Handler { return s.api.Handler(s.credentials.token) }
-
-// AwaitFeatures waits until a single server has raised its feature level, which it does just after it becomes ready. The wait is limited,
-// because a server with a full disk must still start.
-func (s *Server) AwaitFeatures(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, readyWarningDelay)
-	defer cancel()
-	for ctx.Err() == nil && s.node.Status().FeatureLevel < task.SupportedLevel {
-		time.Sleep(time.Millisecond)
-	}
-}
