@@ -19,9 +19,11 @@ followReplicas: true
 bootstrapExpect: 3
 
 rollout:
-  # -- Allow an upgrade while a member is down, to repair that member
+  # -- Apply an upgrade only to the members whose pods you delete, to repair them
+  onDelete: false
+  # -- Allow an upgrade that loses the quorum while members restart
   repair: false
-  # -- How long a member that a rollout replaces keeps running if the quorum needs it. Requires `followReplicas`
+  # -- Deprecated; has no effect
   holdSeconds: 86400
   # -- Also refuse unsafe rollouts from Argo CD and kubectl. Requires permission to create a ValidatingAdmissionPolicy
   admissionPolicy: false

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/component: member
   annotations:
     rowlock/replica-count: "3"
-    rowlock/pod-checksum: "e2b5f418756aeed8"
+    rowlock/pod-checksum: "8ea618f6613ef3b8"
 spec:
   serviceName: rowlock-members
   replicas: 3
@@ -19,6 +19,9 @@ spec:
   minReadySeconds: 5
   updateStrategy:
     type: RollingUpdate
+    # With a partition, a deleted pod returns with the new template even before its turn.
+    rollingUpdate:
+      partition: 0
   persistentVolumeClaimRetentionPolicy:
     whenScaled: Retain
     whenDeleted: Retain
@@ -40,8 +43,8 @@ spec:
       # Otherwise the Service named rowlock would set ROWLOCK_… variables, which the program reads as settings.
       enableServiceLinks: false
       # 40 s cover the preStop pause, leadership transfer, in-flight requests and a final checkpoint.
-      # For the rest, a member that a rollout replaces keeps running if the quorum needs it.
-      terminationGracePeriodSeconds: 86440
+      # With a long period, Karpenter would delete the pod early in a drain, regardless of the disruption budget.
+      terminationGracePeriodSeconds: 40
       securityContext:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
@@ -97,11 +100,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # Tells the member whether a rollout is stopping it. Unlike a flag, the variable is ignored by older images.
-            - name: ROWLOCK_STATEFULSET_REVISION
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['controller-revision-hash']
             # For the server, and for the command line in this pod.
             - name: ROWLOCK_CREDENTIALS_DIR
               value: /etc/rowlock/credentials
@@ -126,7 +124,6 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 180
-            terminationGracePeriodSeconds: 40
           # Checks only this process, because restarting members would not restore a lost quorum.
           livenessProbe:
             httpGet:
@@ -136,7 +133,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
-            terminationGracePeriodSeconds: 40
           # Ready when a leader is known and this member is up to date.
           readinessProbe:
             httpGet:

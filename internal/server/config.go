@@ -62,8 +62,6 @@ type MembershipConfig struct {
 	LeaveOnStop bool
 	// StatefulSet, if set, makes the membership follow its replica count.
 	StatefulSet *statefulset.Set
-	// Revision is the pod's revision in StatefulSet. If both are set, a rollout does not stop a member that the quorum needs.
-	Revision string
 }
 
 // AuditConfig describes the member's copy of the audit log.

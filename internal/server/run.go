@@ -26,7 +26,7 @@ const (
 // Run serves until ctx is cancelled or a component fails. Components stop in reverse dependency order: OnReady returns while the API
 // still serves, and the API finishes its requests while the node still replicates.
 func (s *Server) Run(ctx context.Context) error {
-	ctx, cancel := s.holdForQuorum(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.watchCertificates(ctx)()
 	defer context.AfterFunc(ctx, s.api.Retire)()
@@ -58,23 +58,6 @@ func (s *Server) Run(ctx context.Context) error {
 	err := group.Wait()
 	s.config.Logger.Info("stopped")
 	return err
-}
-
-// holdForQuorum returns a context that ends after ctx, once the quorum does not need this member. Until then, the member works as usual.
-func (s *Server) holdForQuorum(ctx context.Context) (context.Context, context.CancelFunc) {
-	m := &s.config.Membership
-	if m.StatefulSet == nil || m.Revision == "" {
-		return context.WithCancel(ctx)
-	}
-	held, release := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		defer release()
-		m.StatefulSet.Hold(held, s.node, m.Revision, s.config.Logger)
-	})
-	return held, func() {
-		stop()
-		release()
-	}
 }
 
 // runBackground runs the components whose shutdown order does not matter, and waits for them.

@@ -1,7 +1,7 @@
 // Package statefulset keeps a cluster consistent with its Kubernetes StatefulSet, which it only reads.
 //
 // When the set is scaled down, the leader removes members, so that a deleted pod does not remain a voter. Package raftfsm performs the
-// removal. When a rollout deletes a pod that the quorum needs, its member keeps running until the other voters are healthy.
+// removal.
 //
 // Invariant: a failed API request never makes a member leave. A stale replica count can only demote a running member until the next read,
 // because a member is removed only after it has stopped.

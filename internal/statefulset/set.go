@@ -38,14 +38,7 @@ func Find(of string, getenv func(string) string) (*Set, error) {
 
 // scale holds the relevant fields of a StatefulSet.
 type scale struct {
-	Kind     string `json:"kind"`
-	Metadata struct {
-		Annotations       map[string]string `json:"annotations"`
-		DeletionTimestamp string            `json:"deletionTimestamp"`
-	} `json:"metadata"`
-	Status struct {
-		UpdateRevision string `json:"updateRevision"`
-	} `json:"status"`
+	Kind string `json:"kind"`
 	Spec struct {
 		Replicas *int `json:"replicas"`
 		Ordinals struct {

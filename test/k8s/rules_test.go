@@ -123,7 +123,7 @@ func (m *manifests) memberRules(headless *corev1.Service, wrong *problems) {
 	if pod.SecurityContext.FSGroup == nil || *pod.SecurityContext.FSGroup != imageUser {
 		wrong.add("%s: the volume isn't the user's", set.Name)
 	}
-	if set.Spec.MinReadySeconds < 1 || *pod.TerminationGracePeriodSeconds < 20 {
+	if set.Spec.MinReadySeconds < 1 || *pod.TerminationGracePeriodSeconds < 20 || *pod.TerminationGracePeriodSeconds > 60 {
 		wrong.add("%s: minReadySeconds %d, terminationGracePeriodSeconds %d", set.Name, set.Spec.MinReadySeconds, *pod.TerminationGracePeriodSeconds)
 	}
 	c := pod.Containers[0]

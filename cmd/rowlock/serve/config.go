@@ -60,7 +60,7 @@ func (s *serveFlags) config(
 		},
 		Membership: server.MembershipConfig{
 			Join: member.join, BootstrapExpect: member.bootstrapExpect, LeaveOnStop: member.leaveOnStop, StatefulSet: member.replicas,
-			Revision: member.revision, Exposed: s.access.exposed(s.listeners(), security, s.credentials.Path),
+			Exposed: s.access.exposed(s.listeners(), security, s.credentials.Path),
 		},
 		Audit:  server.AuditConfig{Path: s.access.auditFile, Size: int64(s.access.auditSize), Keep: s.access.auditFiles},
 		Memory: s.memory.config(), Backups: schedule, ShutdownDelay: member.shutdownDelay, AddProcessors: p.Getenv("GOMAXPROCS") == "",

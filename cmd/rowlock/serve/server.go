@@ -82,7 +82,6 @@ type memberFlags struct {
 	leaveOnStop     bool
 	statefulSet     string
 	replicas        *statefulset.Set // resolved from statefulSet; nil if that is empty
-	revision        string
 	shutdownDelay   time.Duration
 	raftProfile     string
 }
@@ -100,8 +99,7 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 	flags.BoolVar(&m.leaveOnStop, "leave-on-stop", false, "leave the cluster on SIGTERM")
 	flags.StringVar(&m.statefulSet, "statefulset", "",
 		"Kubernetes StatefulSet (NAMESPACE/NAME) to follow, so that members leave on scale-down; requires read access")
-	flags.StringVar(&m.revision, "statefulset-revision", "",
-		"with --statefulset, the pod's controller-revision-hash label; a rollout then waits while the quorum needs this member")
+	flags.String("statefulset-revision", "", "deprecated; has no effect")
 	flags.DurationVar(&m.shutdownDelay, "shutdown-delay", 0, "time to keep serving after SIGTERM while reporting not ready")
 	flags.StringVar(&m.raftProfile, "raft-profile", profileDefault,
 		"election timing, the same on all members: 'default' tolerates slow disks and busy hosts, 'fast' fails over sooner")

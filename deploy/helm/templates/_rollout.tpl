@@ -8,33 +8,31 @@ that pod is down, as after a bad upgrade. If no pod is ready, there is no quorum
 {{- $root := first . -}}
 {{- $name := include "rowlock.name" $root -}}
 {{- $set := lookup "apps/v1" "StatefulSet" $root.Release.Namespace $name -}}
-{{- if and $set (not ($root.Values.rollout).repair) -}}
+{{- if and $set (not ($root.Values.rollout).repair) (not ($root.Values.rollout).onDelete) -}}
   {{- $sameImage := eq (first $set.spec.template.spec.containers).image (include "rowlock.image" $root) -}}
   {{- $samePod := eq (dig "metadata" "annotations" "rowlock/pod-checksum" "" $set) (last .) -}}
-  {{- if not (and $sameImage $samePod) -}}
+  {{- if or (not (and $sameImage $samePod)) (eq (dig "spec" "updateStrategy" "type" "" $set) "OnDelete") -}}
     {{- $replicas := int $set.spec.replicas -}}
-    {{- $ready := 0 -}}
-    {{- $down := list -}}
-    {{- range $ordinal := until $replicas -}}
-      {{- $pod := printf "%s-%d" $name $ordinal -}}
-      {{- if include "rowlock.podReady" (lookup "v1" "Pod" $root.Release.Namespace $pod) -}}
-        {{- $ready = add1 $ready -}}
-      {{- else if lt (add1 $ordinal) $replicas -}}
-        {{- $down = append $down $pod -}}
-      {{- end -}}
-    {{- end -}}
+    {{- $unready := include "rowlock.unreadyPods" $set | fromJsonArray -}}
+    {{- $down := without $unready (printf "%s-%d" $name (sub $replicas 1)) -}}
     {{- $tolerated := div (sub (min $replicas 5) 1) 2 -}}
-    {{- if and $ready $down (ge (len $down) $tolerated) -}}
-      {{- $advice := "Wait for them or, if this upgrade repairs them, set rollout.repair=true: see 'Upgrade' in the chart's README" -}}
+    {{- if and (lt (len $unready) $replicas) $down (ge (len $down) $tolerated) -}}
+      {{- $advice := "Wait for them or, if this upgrade repairs them, set rollout.onDelete=true: see docs/runbook/kubernetes.md" -}}
       {{- fail (printf "this upgrade restarts the members, which would lose the quorum, because these are not ready: %s. %s" (join ", " $down) $advice) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
 
-{{/* Whether a pod, which may be missing, is ready and not terminating. */}}
-{{- define "rowlock.podReady" -}}
-{{- if not (dig "metadata" "deletionTimestamp" "" .) -}}
-{{- range dig "status" "conditions" list . }}{{ if and (eq .type "Ready") (eq .status "True") }}true{{ end }}{{ end -}}
+{{/* The names of a StatefulSet's pods that are missing, terminating or not ready, as a JSON list. */}}
+{{- define "rowlock.unreadyPods" -}}
+{{- $names := list -}}
+{{- range until (int .spec.replicas) -}}
+  {{- $name := printf "%s-%d" $.metadata.name . -}}
+  {{- $pod := lookup "v1" "Pod" $.metadata.namespace $name -}}
+  {{- $ready := false -}}
+  {{- range dig "status" "conditions" list $pod }}{{ if eq .type "Ready" }}{{ $ready = eq .status "True" }}{{ end }}{{ end -}}
+  {{- if or (not $ready) (dig "metadata" "deletionTimestamp" "" $pod) }}{{ $names = append $names $name }}{{ end -}}
 {{- end -}}
+{{- toJson $names -}}
 {{- end -}}

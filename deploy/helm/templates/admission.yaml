@@ -7,8 +7,6 @@ metadata:
   name: {{ $name }}.{{ .Release.Namespace }}.rowlock
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
-  annotations:
-    argocd.argoproj.io/sync-wave: "-1"
 spec:
   matchConstraints:
     namespaceSelector:
@@ -22,7 +20,9 @@ spec:
         operations: [UPDATE]
   matchConditions:
     - name: restarts-members
-      expression: object.spec.template != oldObject.spec.template
+      expression: >-
+        object.spec.updateStrategy.type != 'OnDelete' &&
+        (object.spec.template != oldObject.spec.template || oldObject.spec.updateStrategy.type == 'OnDelete')
     - name: not-a-repair
       expression: object.metadata.?annotations['rowlock/repair'].orValue('') != 'true'
   variables:
@@ -32,12 +32,13 @@ spec:
     - name: down
       expression: >-
         oldObject.spec.replicas - variables.ready -
-        (oldObject.status.?updatedReplicas.orValue(0) == 1 && oldObject.status.currentRevision != oldObject.status.updateRevision ? 1 : 0)
+        (oldObject.spec.updateStrategy.type != 'OnDelete' && oldObject.status.?updatedReplicas.orValue(0) == 1 &&
+        oldObject.status.currentRevision != oldObject.status.updateRevision ? 1 : 0)
   validations:
     - expression: "variables.ready == 0 || variables.down < (oldObject.spec.replicas < 5 ? 1 : 2)"
       message: >-
         this change restarts the members, which would lose the quorum, because a member is not ready.
-        Wait until it is ready or, if this change repairs it, set the chart's rollout.repair=true
+        Wait until it is ready or, if this change repairs it, set the chart's rollout.onDelete=true
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -45,8 +46,6 @@ metadata:
   name: {{ $name }}.{{ .Release.Namespace }}.rowlock
   labels:
     {{- include "rowlock.member" . | nindent 4 }}
-  annotations:
-    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: {{ $name }}.{{ .Release.Namespace }}.rowlock
   validationActions: [Deny]

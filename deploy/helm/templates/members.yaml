@@ -17,7 +17,7 @@ metadata:
   annotations:
     rowlock/replica-count: {{ .Values.replicaCount | quote }}
     rowlock/pod-checksum: {{ $checksum | quote }}
-    {{- if (.Values.rollout).repair }}
+    {{- if or (.Values.rollout).repair (.Values.rollout).onDelete }}
     rowlock/repair: "true"
     {{- end }}
 spec:
@@ -28,8 +28,10 @@ spec:
   # A rolling update continues once the previous member has had a leader and stayed up to date for this long.
   minReadySeconds: 5
   updateStrategy:
+    {{- if (.Values.rollout).onDelete }}
+    type: OnDelete
+    {{- else }}
     type: RollingUpdate
-    {{- if (.Values.rollout).repair }}
     # With a partition, a deleted pod returns with the new template even before its turn.
     rollingUpdate:
       partition: 0
@@ -63,7 +65,6 @@ spec:
 {{- $expect := last . -}}
 {{- with first . -}}
 {{- $name := include "rowlock.name" . -}}
-{{- $hold := ternary (dig "holdSeconds" 86400 (.Values.rollout | default dict)) 0 .Values.followReplicas | int -}}
 {{- $secured := not .Values.insecure }}
     metadata:
       labels:
@@ -85,10 +86,8 @@ spec:
       # Otherwise the Service named {{ $name }} would set ROWLOCK_… variables, which the program reads as settings.
       enableServiceLinks: false
       # 40 s cover the preStop pause, leadership transfer, in-flight requests and a final checkpoint.
-      {{- if $hold }}
-      # For the rest, a member that a rollout replaces keeps running if the quorum needs it.
-      {{- end }}
-      terminationGracePeriodSeconds: {{ add 40 $hold }}
+      # With a long period, Karpenter would delete the pod early in a drain, regardless of the disruption budget.
+      terminationGracePeriodSeconds: 40
       {{- include "rowlock.pullSecrets" . | nindent 6 | trimSuffix "\n      " }}
       {{- include "rowlock.placement" .Values | nindent 6 | trimSuffix "\n      " }}
       securityContext:
@@ -164,13 +163,6 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            {{- if $hold }}
-            # Tells the member whether a rollout is stopping it. Unlike a flag, the variable is ignored by older images.
-            - name: ROWLOCK_STATEFULSET_REVISION
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.labels['controller-revision-hash']
-            {{- end }}
             {{- if $secured }}
             # For the server, and for the command line in this pod.
             - name: ROWLOCK_CREDENTIALS_DIR
@@ -210,9 +202,6 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 180
-            {{- if $hold }}
-            terminationGracePeriodSeconds: 40
-            {{- end }}
           # Checks only this process, because restarting members would not restore a lost quorum.
           livenessProbe:
             httpGet:
@@ -222,9 +211,6 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
-            {{- if $hold }}
-            terminationGracePeriodSeconds: 40
-            {{- end }}
           # Ready when a leader is known and this member is up to date.
           readinessProbe:
             httpGet:

@@ -22,6 +22,15 @@ tests:
         - {<<: *ready, metadata: {name: rowlock-1, namespace: rowlock, deletionTimestamp: "2026-01-01T00:00:00Z"}}
         - {<<: *ready, metadata: {name: rowlock-2, namespace: rowlock}}
     asserts: [failedTemplate: {errorPattern: "not ready: rowlock-1[.]"}]
+  - it: allows one of three down with rollout.repair
+    set: {rollout: {repair: true, holdSeconds: 600}}
+    kubernetesProvider:
+      scheme: *scheme
+      objects:
+        - {<<: *set, spec: {replicas: 3.0, template: *template}}
+        - {<<: *ready, metadata: {name: rowlock-1, namespace: rowlock}}
+        - {<<: *ready, metadata: {name: rowlock-2, namespace: rowlock}}
+    asserts: [equal: {path: spec.updateStrategy.type, value: RollingUpdate}]
   - it: allows the fix of a bad upgrade, because its first pod is already down
     kubernetesProvider:
       scheme: *scheme

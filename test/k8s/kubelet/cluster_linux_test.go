@@ -148,8 +148,7 @@ func (c *cluster) startControlPlane() {
 	c.must(err)
 	c.eventually("the API server is ready", func() bool { return c.api.RESTClient().Get().AbsPath("/readyz").Do(c.ctx).Error() == nil })
 	c.daemon("kube-controller-manager", "--kubeconfig=kubeconfig", "--secure-port=0", "--leader-elect=false", "--root-ca-file=kube.crt",
-		"--controllers="+controllers, "--horizontal-pod-autoscaler-sync-period=1s", "--kube-api-qps=200", "--kube-api-burst=200",
-		"--namespace-sync-period=5s") // otherwise a namespace whose pods have long grace periods can take five minutes to delete
+		"--controllers="+controllers, "--horizontal-pod-autoscaler-sync-period=1s", "--kube-api-qps=200", "--kube-api-burst=200")
 }
 
 // daemon runs a program until the test ends. It restarts one that exits, as the API server does if etcd is slow to start.

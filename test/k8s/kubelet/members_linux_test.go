@@ -101,7 +101,7 @@ func TestRolloutWithHelm3(t *testing.T) {
 	newCluster(t, true).view(t, "rowlock", 3).sh(script)
 }
 
-// TestFailureDuringRollout loses a member's node after the rollout has begun. The member that is being replaced must keep the quorum.
+// TestFailureDuringRollout loses a member's node after the rollout has begun. The quorum must return with the replaced member.
 func TestFailureDuringRollout(t *testing.T) {
 	long(t)
 	c := installed(t, 3)
@@ -110,13 +110,10 @@ func TestFailureDuringRollout(t *testing.T) {
 	c.sh(`kubectl rollout restart statefulset/rowlock -n rowlock
 		await is 'pod rowlock-1' .metadata.deletionTimestamp`)
 	c.must(before["rowlock-0"].lose()) // during the preStop pause of rowlock-1
-	c.sh("await paused rowlock-1")
+	c.sh(`await is 'pod rowlock-1' '(.metadata.deletionTimestamp | not) and .status.containerStatuses[0].ready'`)
 	l.awaitProgress()
-	l.forgive() // including calls in flight to the lost node
-	l.checkNoFailures("while the rollout is paused")
-	if c.members()["rowlock-1"] != before["rowlock-1"] {
-		t.Error("rowlock-1 was replaced")
-	}
+	l.forgive()
+	l.checkNoFailures("without the node")
 	c.sh("kubectl delete pod -n rowlock --force --grace-period=0 rowlock-0")
 	c.awaitVoters(3)
 	l.awaitAllHandled()

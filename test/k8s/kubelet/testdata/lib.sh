@@ -48,9 +48,6 @@ released() {
   git -c safe.directory='*' -C "$REPOSITORY" archive "$(awk -v v="$1" '$1 == v {print $2}' "$REPOSITORY/.ci/released")" deploy/helm | tar -x -C released
 }
 
-# paused POD: the member keeps running although a rollout has deleted its pod.
-paused() { kubectl logs -n rowlock "$1" | grep 'the rollout is paused'; }
-
 # install_crd GROUP KIND: lets the API server store objects of an operator that is not running.
 install_crd() {
   kubectl apply -f - <<END

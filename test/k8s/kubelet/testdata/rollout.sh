@@ -1,4 +1,4 @@
-# A release of chart 0.3.0 is upgraded, and then again while a member is down.
+# A release of chart 0.3.0 is upgraded, and then again while one member or all members are down.
 released 0.3.0
 helm install rowlock released/deploy/helm -n rowlock --create-namespace --set 'workers[0].name=worker,workers[0].queues={default}' \
   --set 'workers[0].handler.image=registry.k8s.io/e2e-test-images/agnhost:2.53,workers[0].handler.port=8080' \
@@ -16,15 +16,11 @@ upgrade() { helm upgrade rowlock deploy/helm -n rowlock --reuse-values "$@" >/de
 refused() { { fails "$@"; } 2>&1 | grep 'would lose the quorum'; }
 # survivor COMMAND…: runs rowlock in the pod that stays ready.
 survivor() { kubectl exec -n rowlock rowlock-1 -- rowlock "$@"; }
-take_down() {
-  kubectl label pvc data-rowlock-0 -n rowlock test/unavailable=true
-  kubectl delete pod rowlock-0 -n rowlock
-  await is 'statefulset rowlock' '.status | .replicas == 3 and .readyReplicas == 2'
-}
-bring_back() { kubectl label pvc data-rowlock-0 -n rowlock test/unavailable-; }
 
 # Upgrades that restart the members are refused. Others work, such as this one, whose workers lack the CA.
-take_down
+kubectl label pvc data-rowlock-0 -n rowlock test/unavailable=true
+kubectl delete pod rowlock-0 -n rowlock
+await is 'statefulset rowlock' '.status | .replicas == 3 and .readyReplicas == 2'
 before=$(member_pods)
 refused upgrade --set image.tag=v2
 restart() {
@@ -38,13 +34,16 @@ await refused kubectl patch statefulset rowlock -n rowlock --dry-run=server -p '
 refused kubectl rollout restart statefulset/rowlock -n rowlock
 test "$before" = "$(member_pods)"
 
-# A repair pauses at the first member, which keeps the quorum.
+# A repair replaces only the member that is down, and the rollout cannot resume until that member is ready.
 doc docs/runbook/kubernetes.md#repair-a-member-with-an-upgrade 1
-await paused rowlock-2
+helm get notes rowlock -n rowlock | grep 'kubectl delete pod rowlock-0 -n'
+await is 'pod rowlock-0' '.spec.containers[0].resources.limits.memory == "4Gi"'
+refused upgrade --set rollout.onDelete=false
+refused kubectl patch statefulset rowlock -n rowlock -p '{"metadata": {"annotations": null}, "spec": {"updateStrategy": {"type": "RollingUpdate"}}}'
 survivor enqueue default --wait
-test "$before" = "$(member_pods)"
-# The volume returns only for a pod with the new values.
-{ await is 'pod rowlock-0' '.spec.containers[0].resources.limits.memory == "4Gi"' && bring_back; } &
+test "${before#* }" = "$(member_pods | cut -d' ' -f2-)"
+kubectl label pvc data-rowlock-0 -n rowlock test/unavailable-
+await is 'statefulset rowlock' '.status.availableReplicas == 3'
 doc docs/runbook/kubernetes.md#repair-a-member-with-an-upgrade 2
 voters 3
 member task get "$kept"
@@ -52,12 +51,13 @@ is "pod $working" '.metadata.deletionTimestamp | not'
 is 'deployment rowlock-worker' '.status | .replicas == 2 and .readyReplicas == 1'
 is 'pod -l app.kubernetes.io/component=worker' 'all(.items[].status.containerStatuses[0]; .restartCount == 0)' # only the probe tells them apart
 
-# Without a check, as in Argo CD, the rollout also pauses, until it is forced.
-upgrade --set rollout.admissionPolicy=false
-take_down
-helm get values rowlock -n rowlock -o yaml | helm template rowlock deploy/helm -n rowlock -f - -s templates/members.yaml --set image.tag=v2 >v2.yaml
-await kubectl apply -f v2.yaml --server-side --force-conflicts
-await paused rowlock-2
-survivor enqueue default --wait
+# With all members down, a repair reaches every pod before any is ready.
+kubectl label pvc --all -n rowlock test/unavailable=true
+kubectl delete pod rowlock-{0,1,2} -n rowlock
+await is 'statefulset rowlock' '.status | .replicas == 3 and (.readyReplicas // 0) == 0'
 doc docs/runbook/kubernetes.md#repair-a-member-with-an-upgrade 3
-await is 'pod rowlock-2' '.spec.containers[0].image == "rowlock:v2"'
+helm get notes rowlock -n rowlock | grep 'kubectl delete pod rowlock-0 rowlock-1 rowlock-2 -n'
+await is 'statefulset rowlock' '.status.updatedReplicas == 3 and .spec.updateStrategy.rollingUpdate.partition == 0'
+kubectl label pvc --all -n rowlock test/unavailable-
+voters 3
+member task get "$kept"

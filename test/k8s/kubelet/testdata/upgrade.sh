@@ -16,10 +16,10 @@ kubectl scale statefulset/rowlock -n rowlock --replicas=5
 kubectl scale deployment/rowlock-worker -n rowlock --replicas=2
 voters 5
 
-# Upgrades keep the live counts and, without the hold, restart no member. No Job is needed.
+# Upgrades keep the live counts and restart no member. No Job is needed.
 before=$(member_pods)
 for _ in 1 2; do
-  helm upgrade rowlock deploy/helm -n rowlock --reuse-values --set rollout.holdSeconds=0 | grep 'scaled to 5 outside Helm'
+  helm upgrade rowlock deploy/helm -n rowlock --reuse-values | grep 'scaled to 5 outside Helm'
   is 'statefulset rowlock' '.spec.replicas == 5'
   is 'deployment rowlock-worker' '.spec.replicas == 2'
 done
