@@ -110,6 +110,22 @@ func TestLint(t *testing.T) {
 	}
 }
 
+// TestArgoSyncEnds checks that Argo CD applies everything in one step, and waits only for hooks that have a deadline.
+func TestArgoSyncEnds(t *testing.T) {
+	files, err := render(t, "{rollout: {admissionPolicy: true}, quotas: []}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range files {
+		if step := regexp.MustCompile(`sync-wave|(?i)/hook: "?(pre|post)`).FindString(text); step != "" {
+			t.Errorf("%s adds a step to the sync: %s", name, step)
+		}
+		if got, want := strings.Count(text, "activeDeadlineSeconds:"), strings.Count(text, "argoproj.io/hook:"); got != want {
+			t.Errorf("%s has %d deadlines, want %d", name, got, want)
+		}
+	}
+}
+
 // chartValues holds realistic sets of values. The output for each must pass the same checks as the plain manifests.
 var chartValues = map[string]string{
 	"default":          "",

@@ -57,6 +57,9 @@ template:
 {{/*
 A Job, from the same list. A Job cannot be changed, so its name depends on its spec and on the release's revision. 'helm template' has
 no revisions and finds nothing with lookup. There, Argo CD replaces the Job at each sync, and it expires so that the next apply runs it again.
+
+Argo CD starts no sync while the previous one waits, so a wait would block a repair. The Job therefore has a deadline. The chart must also
+have only one phase and wave, because a sync with several waits for the members to be healthy.
 */}}
 {{- define "rowlock.job" -}}
 {{- $root := first . -}}
@@ -73,6 +76,7 @@ metadata:
     argocd.argoproj.io/hook-delete-policy: BeforeHookCreation
 spec:
   {{- if not (lookup "v1" "Service" $root.Release.Namespace "") }}
+  activeDeadlineSeconds: 600
   ttlSecondsAfterFinished: 60
   {{- end }}
   {{- $spec | nindent 2 }}
