@@ -1,5 +1,14 @@
 {{- if .Values.recovery.args -}}
 {{- $name := include "rowlock.name" . -}}
+{{- /* The members' backup destinations, for 'cluster recover'. They become variables, which other commands ignore. */ -}}
+{{- $settings := dict "backup-to" .Values.backup.to "archive-to" .Values.backup.archiveTo -}}
+{{- range $i, $arg := .Values.extraArgs -}}
+  {{- $parts := regexSplit "=" (toString $arg) 2 -}}
+  {{- if has (first $parts) (list "--backup-to" "--archive-to" "--config") -}}
+    {{- $value := concat (rest $parts) (rest (slice $.Values.extraArgs $i)) | first -}}
+    {{- $_ := set $settings (trimPrefix "--" (first $parts)) $value -}}
+  {{- end -}}
+{{- end -}}
 # Runs one command on the files of a stopped member, such as 'cluster recover' or 'check --repair'. Set the three marked
 # lines. docs/runbook/README.md explains how to stop a member and run this.
 apiVersion: v1
@@ -41,6 +50,10 @@ spec:
         {{- with .Values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+        {{- range $flag, $value := $settings }}{{ if $value }}
+        - name: ROWLOCK_{{ $flag | upper | replace "-" "_" }}
+          value: {{ $value | quote }}
+        {{- end }}{{ end }}
       {{- if or .Values.backup.existingSecret .Values.extraEnvFrom }}
       envFrom:
         {{- with .Values.backup.existingSecret }}

@@ -32,10 +32,12 @@ tests:
     asserts:
       - hasDocuments: {count: 1}
       - equal: {path: metadata.annotations.role, value: backups}
-  - it: gives the recovery pod the members' placement, account and volumes
+  - it: gives the recovery pod the members' placement, account, volumes and backup destinations
     template: stopped-member.yaml
     set:
       recovery: {args: [check]}
+      backup: {to: /replaced}
+      extraArgs: [--archive-to, /log, --pprof, '--backup-to=s3://a?region=b']
       tolerations: [{key: storage, operator: Exists}]
       extraVolumes: [{name: keys, emptyDir: {}}]
       extraVolumeMounts: [{name: keys, mountPath: /keys}]
@@ -43,3 +45,5 @@ tests:
       - isSubset: {path: spec, content: {serviceAccountName: rowlock, tolerations: [{key: storage, operator: Exists}]}}
       - contains: {path: spec.volumes, content: {name: keys, emptyDir: {}}}
       - contains: {path: 'spec.containers[0].volumeMounts', content: {name: keys, mountPath: /keys}}
+      - contains: {path: 'spec.containers[0].env', content: {name: ROWLOCK_ARCHIVE_TO, value: /log}}
+      - contains: {path: 'spec.containers[0].env', content: {name: ROWLOCK_BACKUP_TO, value: 's3://a?region=b'}}

@@ -1,14 +1,16 @@
-# Backups, the loss of quorum, and the loss of the whole namespace.
+# An upgrade from chart 0.4.0 that enables backups, the loss of quorum, and the loss of the whole namespace.
 export AWS_ACCESS_KEY_ID=rowlock AWS_SECRET_ACCESS_KEY=rowlock-secret AWS_ENDPOINT_URL=http://$NODE:9000
 env | grep ^AWS_ >bucket.env
 mkdir -p s3/backups
 MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
   minio server --quiet --address "$NODE:9000" s3 >../../minio.log 2>&1 &
-install
+released 0.4.0
+helm install rowlock released/deploy/helm -n rowlock --create-namespace >/dev/null
 await bash -c ": >/dev/tcp/$NODE/9000"
 voters 3
 doc deploy/helm/README.md#backups
 voters 3
+is 'pod rowlock-0' '.spec.terminationGracePeriodSeconds == 40'
 member token create shop --role producer >shop.token
 first=$(member enqueue orders)
 doc docs/runbook/kubernetes.md#prepare
@@ -16,8 +18,8 @@ doc docs/runbook/kubernetes.md#prepare
 # The last task is only in the archived log.
 await prints 'length > 0' rowlock backup coverage --from s3://backups/rowlock -o json
 last=$(member enqueue orders)
-archived() { rowlock backup restore --from s3://backups/rowlock --dry-run | grep '2 live tasks'; }
-await archived
+archived() { rowlock backup restore --from s3://backups/rowlock --dry-run "${@:2}" | grep "$1 live tasks"; }
+await archived 2
 ca=$(secret rowlock-tls ca.crt)
 kubectl delete namespace rowlock
 
@@ -34,11 +36,24 @@ await prints 'map(.cluster_id) | unique | length == 2' rowlock backup coverage -
 cluster=$(member cluster status -o json | jq -r .cluster_id)
 kubectl get pvc data-rowlock-0 -n rowlock -o json | jq '{apiVersion, kind, spec, metadata: {name: "data-rowlock-3", labels: .metadata.labels}}' |
   kubectl create -n rowlock -f - # of a member that was scaled away
-doc docs/runbook/kubernetes.md#recover-from-quorum-loss 1
+# The survivor lacks a task that the archive has.
+kubectl label pvc data-rowlock-2 -n rowlock test/unavailable=true
+kubectl delete pod rowlock-2 -n rowlock
+missed=$(member enqueue orders)
+await archived 3 --cluster-id "$cluster"
+{ await fails kubectl get pod rowlock-1 -n rowlock && kubectl label pvc data-rowlock-2 -n rowlock test/unavailable-; } &
+{
+  doc docs/runbook/kubernetes.md#recover-from-quorum-loss 1
+} >inspected
+cat inspected
+grep "The archive is newer.*--cluster-id $cluster" inspected
 doc docs/runbook/kubernetes.md#recover-from-quorum-loss 2
 doc docs/runbook/kubernetes.md#recover-from-quorum-loss 3
 fails kubectl get pvc data-rowlock-3 -n rowlock
 voters 3
 prints ".cluster_id != \"$cluster\"" member cluster status -o json
 member task get "$last"
+fails member task get "$missed"
+doc docs/runbook/kubernetes.md#recover-from-quorum-loss 4
+member task get "$missed"
 runs
