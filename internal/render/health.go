@@ -44,12 +44,13 @@ type QueueHealth struct {
 // ScheduleHealth is the output form of a schedule's health.
 type ScheduleHealth struct {
 	Health
-	LastRun      *Run    `json:"last_run,omitempty"`
-	LastSuccess  *Run    `json:"last_success,omitempty"`
-	UsualSeconds float64 `json:"usual_seconds,omitempty"`
-	Slow         bool    `json:"slow,omitempty"`
-	RecentRuns   []*Run  `json:"recent_runs,omitempty"`
-	LostTicks    uint32  `json:"lost_ticks,omitempty"`
+	LastRun      *Run       `json:"last_run,omitempty"`
+	LastSuccess  *Run       `json:"last_success,omitempty"`
+	UsualSeconds float64    `json:"usual_seconds,omitempty"`
+	Slow         bool       `json:"slow,omitempty"`
+	RecentRuns   []*Run     `json:"recent_runs,omitempty"`
+	LostTicks    uint32     `json:"lost_ticks,omitempty"`
+	Since        *time.Time `json:"since,omitempty"`
 }
 
 // Run is a run of a schedule, or a series of ticks that created none.
@@ -69,7 +70,7 @@ type Run struct {
 func newScheduleHealth(h *rowlockv1.ScheduleHealth) ScheduleHealth {
 	out := ScheduleHealth{
 		Health: newHealth(h), LastRun: newRun(h.GetLastRun()), LastSuccess: newRun(h.GetLastSuccess()),
-		UsualSeconds: h.GetUsualSeconds(), Slow: h.GetSlow(), LostTicks: h.GetLostTicks(),
+		UsualSeconds: h.GetUsualSeconds(), Slow: h.GetSlow(), LostTicks: h.GetLostTicks(), Since: stamp(h.GetSince()),
 	}
 	for _, r := range h.GetRecentRuns() {
 		out.RecentRuns = append(out.RecentRuns, newRun(r))
