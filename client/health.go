@@ -63,7 +63,7 @@ func (r ScheduleRun) MarshalJSON() ([]byte, error) {
 	}{plain(r), r.Duration.Seconds()})
 }
 
-// SucceedWithin reports the schedule as overdue if no run has succeeded within d, at least 1 s, of a tick. It does not stop a run.
+// SucceedWithin reports the schedule as overdue if a run has not succeeded within d, at least 1 s, of its tick. It does not stop a run.
 func SucceedWithin(d time.Duration) ScheduleOption {
 	return func(r *rowlockv1.PutScheduleRequest) error { r.DeadlineSeconds = d.Seconds(); return nil }
 }

@@ -22,6 +22,9 @@ const (
 func (w *Worker) drain() error {
 	lt := w.table
 	lt.drain()
+	if running := lt.snapshot().Running; running > 0 {
+		w.config.Logger.Info("shutting down; waiting for running tasks, and accepting no new ones", "running", running)
+	}
 	if !lt.await(w.config.GracePeriod, func() bool { return lt.counts.busy == 0 }) {
 		w.config.Logger.Warn("the grace period has expired; releasing running tasks", "running", lt.cancelAll(ErrShutdown))
 		lt.await(w.config.scaled(stopTime), func() bool { return lt.counts.busy == 0 })

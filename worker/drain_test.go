@@ -3,6 +3,7 @@ package worker_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +18,8 @@ func TestShutdownFinishesRunningTasks(t *testing.T) {
 	f := startFake(t)
 	release := make(chan struct{})
 	prefetch := 4
-	w := run(t, f, worker.Config{Concurrency: 1, Prefetch: &prefetch}, func(w *worker.Worker) {
+	logs := &logBuffer{}
+	w := run(t, f, worker.Config{Concurrency: 1, Prefetch: &prefetch, Logger: slog.New(slog.NewTextHandler(logs, nil))}, func(w *worker.Worker) {
 		w.HandleFunc("slow", func(ctx context.Context, _ *worker.RawTask) error { <-release; return ctx.Err() })
 	})
 	s := f.accept(t)
@@ -44,6 +46,9 @@ func TestShutdownFinishesRunningTasks(t *testing.T) {
 	s.end <- nil
 	if err := receive(t, w.result); err != nil {
 		t.Errorf("Run returned %v", err)
+	}
+	if logs.line("shutting down", "running=1") == "" {
+		t.Error("the worker did not log what it was waiting for")
 	}
 }
 
