@@ -245,6 +245,8 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (f *finding) {
 		f = problemOf(verdictOverdue, run.Nominal, 0, "A run did not finish before a later tick cancelled it")
 	case run.State == task.None, until != 0 && until < x.of.UpdatedAt, !x.isLate(run, cmp.Or(until, x.now)):
 		return nil // a new definition does not make earlier successes late
+	case run.Retried:
+		return nil // it was judged while it was open or a dead letter, and its repair must not alert again
 	case run.State == task.Cancelled:
 		f = problemOf(verdictOverdue, run.Nominal, 0, "A run was cancelled or deleted", "the deadline has passed")
 	default:

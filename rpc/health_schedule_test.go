@@ -419,3 +419,16 @@ func TestScheduleAlert(t *testing.T) {
 	m.ahead.Store(int64(5 * time.Minute))
 	expect("the next run succeeds", "resolved", 2)
 }
+
+// TestRepairedRunIsNotReportedAgain checks that retrying an old dead letter raises no alert, although it succeeds after its deadline.
+func TestRepairedRunIsNotReportedAgain(t *testing.T) {
+	t.Parallel()
+	for _, retried := range []bool{false, true} {
+		run := task.Run{ID: 1, Nominal: 1, Created: 1, Ended: 5 * usualWait, State: task.Completed, Retried: retried}
+		x := scheduleExam{examiner: &examiner{}, pastRuns: &pastRuns{ended: []task.Run{run}}, of: &task.Schedule{}}
+		x.of.Policy.Deadline = usualWait
+		if f := x.judgeEnded(&run); (f == nil) != retried {
+			t.Errorf("a late success with retried=%t has the finding %+v", retried, f)
+		}
+	}
+}
