@@ -32,8 +32,8 @@ const (
 
 // BackupSigner implements SignBackup.
 type BackupSigner interface {
-	// Receipt returns proof that a member sent the state with the given header and SHA-256 digest.
-	Receipt(h *pb.BackupHeader, digest []byte) []byte
+	// Receipt returns proof that a member sent the state with the given header, verdict and SHA-256 digest.
+	Receipt(h *pb.BackupHeader, v *pb.BackupVerdict, digest []byte) []byte
 	// Sign returns the requested signature, or nil if it refuses the request.
 	Sign(ctx context.Context, req *pb.SignBackupRequest) ([]byte, error)
 }
@@ -97,7 +97,7 @@ func (s *backupService) SaveBackup(_ *pb.SaveBackupRequest, stream pb.BackupServ
 		return context.Cause(ctx)
 	}
 	if s.signer != nil {
-		v.Receipt = s.signer.Receipt(s.header(b), digest.Sum(nil))
+		v.Receipt = s.signer.Receipt(s.header(b), v, digest.Sum(nil))
 	}
 	return out.Send(ctx, &pb.SaveBackupResponse{Part: &pb.SaveBackupResponse_Verdict{Verdict: v}})
 }

@@ -24,14 +24,18 @@ type Signer struct {
 }
 
 // Receipt implements rpc.BackupSigner. Every member with the same keys accepts the receipt.
-func (s *Signer) Receipt(h *rowlockv1.BackupHeader, digest []byte) []byte {
-	name := archive.Name{ClusterID: h.GetClusterId(), Kind: archive.Full, Timeline: logarchive.TimelineName(h.GetTimeline()), Index: h.GetIndex()}
-	return s.receipt(name, hex.EncodeToString(digest))
+func (s *Signer) Receipt(h *rowlockv1.BackupHeader, v *rowlockv1.BackupVerdict, digest []byte) []byte {
+	m := manifestOf(h)
+	m.Agreed, m.Body.PlainSize, m.Body.PlainSHA256 = agreementOf(v), h.GetSize(), hex.EncodeToString(digest)
+	return s.receipt(m)
 }
 
-func (s *Signer) receipt(name archive.Name, digest string) []byte {
+// receipt covers what a full backup's manifest says about the state. The caller chooses the creation time and how the body is stored.
+func (s *Signer) receipt(m archive.Manifest) []byte {
 	mac := hmac.New(sha256.New, s.Keys[0].Seed())
-	fmt.Fprintln(mac, "rowlock backup receipt", name, digest)
+	fmt.Fprintf(mac, "rowlock backup receipt %q %q ", m.NodeID, m.Version)
+	fmt.Fprintln(mac, m.Name(), m.Term, m.StateTime.UTC(), m.FeatureLevel, m.Hash, m.LiveTasks, m.Queues, m.Rewound,
+		m.Body.PlainSize, m.Body.PlainSHA256, m.Agreed, m.Epoch)
 	return mac.Sum(nil)
 }
 
@@ -41,7 +45,7 @@ func (s *Signer) Sign(ctx context.Context, req *rowlockv1.SignBackupRequest) ([]
 	m, err := archive.SignedManifest(req.GetMessage())
 	genuine := i >= 0 && err == nil && m.ClusterID == s.Node.Status().ClusterID
 	if genuine && m.Kind == archive.Full {
-		genuine = hmac.Equal(req.GetReceipt(), s.receipt(m.Name(), m.Body.PlainSHA256))
+		genuine = hmac.Equal(req.GetReceipt(), s.receipt(m))
 	} else if genuine {
 		if genuine, err = s.inLog(ctx, m); err != nil {
 			return nil, err

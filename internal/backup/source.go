@@ -75,14 +75,24 @@ func FromMember(c rowlockv1.BackupServiceClient) Source {
 		h := first.GetHeader()
 		r.left = h.GetSize()
 		return &State{
-			Manifest: archive.Manifest{
-				Kind: archive.Full, ClusterID: h.GetClusterId(), NodeID: h.GetNodeId(), Version: h.GetVersion(), Timeline: logarchive.TimelineName(h.GetTimeline()),
-				Index: h.GetIndex(), Term: h.GetTerm(), StateTime: h.GetStateTime().AsTime(), FeatureLevel: h.GetFeatureLevel(),
-				Hash: archive.HashText(h.GetHash()), LiveTasks: h.GetLiveTasks(), Queues: h.GetQueues(),
-			},
-			Size: h.GetSize(), Reader: r, Close: cancel, Verdict: r.verdict, Receipt: func() []byte { return r.receipt },
+			Manifest: manifestOf(h), Size: h.GetSize(), Reader: r, Close: cancel, Verdict: r.verdict, Receipt: func() []byte { return r.receipt },
 		}, nil
 	}
+}
+
+func manifestOf(h *rowlockv1.BackupHeader) archive.Manifest {
+	return archive.Manifest{
+		Kind: archive.Full, ClusterID: h.GetClusterId(), NodeID: h.GetNodeId(), Version: h.GetVersion(), Timeline: logarchive.TimelineName(h.GetTimeline()),
+		Index: h.GetIndex(), Term: h.GetTerm(), StateTime: h.GetStateTime().AsTime(), FeatureLevel: h.GetFeatureLevel(),
+		Hash: archive.HashText(h.GetHash()), LiveTasks: h.GetLiveTasks(), Queues: h.GetQueues(),
+	}
+}
+
+func agreementOf(v *rowlockv1.BackupVerdict) *archive.Agreed {
+	if !v.GetAgreed() {
+		return nil
+	}
+	return &archive.Agreed{Index: v.GetIndex(), Hash: archive.HashText(v.GetHash())}
 }
 
 // streamReader reads the state file from a SaveBackup stream.
@@ -124,9 +134,7 @@ func (r *streamReader) verdict(context.Context) (*archive.Agreed, string, error)
 		return nil, "", errors.New("the member's stream ended without the result of the hash comparison")
 	case err != nil:
 		return nil, "", err
-	case v.GetAgreed():
-		return &archive.Agreed{Index: v.GetIndex(), Hash: archive.HashText(v.GetHash())}, "", nil
 	default:
-		return nil, v.GetReason(), nil
+		return agreementOf(v), v.GetReason(), nil
 	}
 }
