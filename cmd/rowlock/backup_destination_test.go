@@ -136,6 +136,11 @@ func TestCommandsUseRecordedKeys(t *testing.T) {
 		d.checkForgeryIsNotSigned(file)
 	}
 
+	// A wrong key is a failure, not a lack of backups.
+	wrong := "--verify-key=" + other + "/backup-sign.pub"
+	d.want(1, "isn't signed", append(restore, wrong)...)
+	d.want(1, "isn't signed", "backup", "coverage", "--from", d.dir, wrong)
+
 	// A backup for another recipient does not prevent a restore.
 	d.want(0, "", "backup", "save", "--to", d.dir, "--recipients-file", other+"/backup.agepub")
 	d.want(0, "", "backup", "log", "--to", d.dir)
@@ -146,6 +151,16 @@ func TestCommandsUseRecordedKeys(t *testing.T) {
 	d.want(0, "", "backup", "save", "--to", d.dir, "--sign-key", other+"/backup-sign.key")
 	d.want(4, "pass --sign-key", "backup", "save", "--to", d.dir)
 	d.want(0, "", "backup", "verify", "--from", d.dir, "--verify-key", other+"/backup-sign.pub")
+
+	// A foreign log archive prevents a restore only until a signed backup supersedes it.
+	restore = []string{"backup", "restore", "--from", d.dir, "--dry-run", "--verify-key", keys + "/backup-sign.pub"}
+	d.want(0, "", "enqueue", "mail")
+	d.want(0, "", "backup", "log", "--to", d.dir, "--sign-key", other+"/backup-sign.key")
+	d.want(1, "isn't signed", restore...)
+	d.want(0, "", "enqueue", "mail")
+	d.want(0, "", "backup", "save", "--to", d.dir, "--sign-key", keys+"/backup-sign.key")
+	d.want(0, "5 live tasks", restore...)
+	d.want(1, "isn't signed", "backup", "coverage", "--from", d.dir, "--verify-key", keys+"/backup-sign.pub")
 }
 
 // checkForgeryIsNotSigned asks the member to sign an archive's manifest with the digest of different contents.

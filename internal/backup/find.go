@@ -121,7 +121,7 @@ func OpenAt(ctx context.Context, b bucket.Bucket, name string, keys archive.Keys
 	r, err := archive.Open(object, object.Size(), keys)
 	if err != nil {
 		object.Close()
-		return nil, fmt.Errorf("%s: %w", path.Join(b.String(), name), err)
+		return nil, fmt.Errorf("%s/%s: %w", b, name, err)
 	}
 	return &Opened{Bucket: b, Name: name, Size: object.Size(), Reader: r, object: object}, nil
 }

@@ -287,6 +287,9 @@ func (s *Schedule) recordWindow(ctx context.Context) error {
 		return nil
 	}
 	spans, err := logarchive.Spans(ctx, s.To, s.ClusterID(), s.Keys)
+	if errors.Is(err, archive.ErrSignature) { // The window is unknown, but a foreign file must not stop the backups.
+		err = nil
+	}
 	if err == nil {
 		s.metrics.set(func() { s.metrics.restorableSince = logarchive.Since(spans) })
 	}

@@ -40,10 +40,13 @@ type Span struct {
 	// Rewound is the index of the span's last entry that set the cluster's time back, or 0. Some points before the next full backup can then be
 	// selected only by index.
 	Rewound uint64 `json:"rewound_index,omitempty"`
+	// Foreign is set in a timeline's last span if one of the timeline's log archives was skipped because of its signature.
+	Foreign error `json:"-"`
 }
 
 // Spans returns the ranges that a destination covers, sorted by cluster, timeline and index. It reads only the manifests at both ends of
-// each span, so only a replay can show that every archive is intact.
+// each span, so only a replay can show that every archive is intact. It returns archive.ErrSignature if a timeline ends with a log
+// archive that lacks the required signature.
 func Spans(ctx context.Context, b bucket.Bucket, cluster string, keys archive.Keys) (spans []Span, err error) {
 	err = retryIfMissing(func() error {
 		spans, err = spansOf(ctx, b, cluster, keys)
@@ -110,6 +113,14 @@ func (l *Line) spans(ctx context.Context, b bucket.Bucket, keys archive.Keys) (s
 			return nil, err
 		}
 		spans = append(spans, s)
+	}
+	for _, lost := range spoilt {
+		if last := &spans[len(spans)-1]; errors.Is(lost.Err, archive.ErrSignature) {
+			if lost.Last > last.To.Index || last.To.Time.IsZero() {
+				return nil, lost.Err
+			}
+			last.Foreign = lost.Err
+		}
 	}
 	return spans, nil
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -47,7 +48,10 @@ if set. This command reads only names and manifests; use 'rowlock backup verify'
 		if out.People() {
 			printRecoveryWindows(p, spans)
 		}
-		return nil
+		for i := range spans {
+			err = errors.Join(err, spans[i].Foreign)
+		}
+		return err
 	}
 	return cmd
 }
