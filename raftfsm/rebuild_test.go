@@ -67,6 +67,39 @@ func TestRebuildResetsMember(t *testing.T) {
 	}
 }
 
+// TestMembersJoinWithRepairedState repairs a member whose log still has every entry, including that of the lost task.
+func TestMembersJoinWithRepairedState(t *testing.T) {
+	t.Parallel()
+	g := newCluster(t, 1, nil)
+	g.mustApply(enqueue("mail", 100))
+	g.members[0].close(t)
+	g.members[0].awaitUnlocked(t)
+	c := &g.configs[0]
+	damagePayload(t, c.DataDir)
+	report, r, err := offline.Repair(t.Context(), c.DataDir, "", "", c.Logger)
+	if err != nil || report.LiveTasks != 99 {
+		t.Fatalf("got %+v, %v; want 99 live tasks", report, err)
+	}
+	c.ClusterID = r.NewClusterID
+	g.restart(0)
+	g.add(false, func(c *Config) { c.ClusterID = r.NewClusterID })
+	g.join(1, false)
+	g.converge()
+}
+
+// damagePayload corrupts one task in a stopped member's state file.
+func damagePayload(t *testing.T, dir string) {
+	t.Helper()
+	path := store.Dir(dir).State()
+	state, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, bytes.ReplaceAll(state, []byte("payload 77"), []byte("payload 7x")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestRepairedMemberServes corrupts a member's state and identity, and repairs it. The member must start as the only member of a new
 // cluster, with the tasks that were readable.
 func TestRepairedMemberServes(t *testing.T) {
@@ -75,14 +108,7 @@ func TestRepairedMemberServes(t *testing.T) {
 	propose(t, m.Node, enqueue("mail", 200))
 	old := m.Status()
 	m.close(t)
-	path := store.Dir(c.DataDir).State()
-	state, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, bytes.ReplaceAll(state, []byte("payload 77"), []byte("payload 7x")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	damagePayload(t, c.DataDir)
 	if err := os.WriteFile(store.Dir(c.DataDir).Identity(), []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -91,6 +91,9 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	if err := confirm(r); err != nil {
 		return err
 	}
+	if err := preventReplay(dataDir, log, p); err != nil {
+		return err
+	}
 	// Write the entries before the identity. After a crash between the two, Recover can be run again.
 	alone := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: identity.ServerID(id), Address: raft.ServerAddress(address)}}}
 	if err := log.StoreLogs(r.entries(alone, machine.FeatureLevel())); err != nil {
@@ -98,6 +101,18 @@ func Recover(dataDir, address string, logger *slog.Logger, confirm func(Recovery
 	}
 	id.ClusterID, id.Standby = r.NewClusterID, false
 	return store.SaveIdentity(dataDir, id)
+}
+
+// preventReplay deletes entry 1 if the state does not follow from the log, as after a repair. A joining member then receives a snapshot,
+// instead of computing a different state from the log. The next append makes the deletion durable.
+func preventReplay(dataDir string, log *store.LogStore, p store.Position) error {
+	if _, diverged, err := store.Divergence(dataDir); err != nil || !diverged || p.Index == 0 {
+		return err
+	}
+	if first, err := log.FirstIndex(); err != nil || first != 1 {
+		return err
+	}
+	return log.DeleteRange(1, 1)
 }
 
 // entries returns the first entries of the new cluster: its configuration and, if the feature level allows, a command that advances the
