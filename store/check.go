@@ -100,7 +100,7 @@ func CheckDir(ctx context.Context, dir string, o CheckOptions) (*CheckReport, er
 	if err != nil {
 		return nil, err
 	}
-	defer lock.Close()
+	defer func() { _ = lock.Close() }() // nothing was written
 	c := newCheck(ctx, o)
 	c.identity(dir)
 	if err := c.state("state.db", d.State()); err != nil {

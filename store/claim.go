@@ -20,7 +20,7 @@ var ErrNotEmpty = errors.New("the directory isn't empty")
 // refuses to start from a marked directory (see Unfinished), and a repeated restore overwrites it.
 type Claim struct {
 	Dir  Dir
-	lock *os.File
+	lock *dirLock
 	// unfinished is the cluster ID of an interrupted restore into the directory. finished is the cluster ID of a completed restore from
 	// which no member has been started.
 	unfinished, finished string

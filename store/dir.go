@@ -79,8 +79,16 @@ func exists(path string) (bool, error) {
 	return err == nil, err
 }
 
-// lockDir locks the directory for this process. The lock is released when the returned file is closed or the process exits.
-func lockDir(d Dir) (*os.File, error) {
+// dirLock is the locked file of a data directory.
+type dirLock struct{ *os.File }
+
+// Close releases the lock. Closing the file is not enough, because a child process shares it between fork and exec.
+func (l *dirLock) Close() error {
+	return errors.Join(syscall.Flock(int(l.Fd()), syscall.LOCK_UN), l.File.Close())
+}
+
+// lockDir locks the directory until the lock is closed or the process exits.
+func lockDir(d Dir) (*dirLock, error) {
 	f, err := os.OpenFile(d.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
@@ -96,7 +104,7 @@ func lockDir(d Dir) (*os.File, error) {
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
-	return f, nil
+	return &dirLock{f}, nil
 }
 
 // lockOwner returns " (pid N)" for the process ID in the lock file, or "" if the file has none.

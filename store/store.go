@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 
 	"go.etcd.io/bbolt"
@@ -13,7 +12,7 @@ import (
 type Store struct {
 	options Options
 	dir     Dir
-	lock    *os.File
+	lock    *dirLock
 	metrics *stateMetrics
 
 	// commit serializes commits and replacements of the file. It guards the next five fields.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
@@ -29,6 +30,20 @@ func TestInvalidOptionsAreRejected(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestCloseUnlocksDespiteInheritedDescriptor keeps a copy of the lock's descriptor, as a child process does between fork and exec.
+func TestCloseUnlocksDespiteInheritedDescriptor(t *testing.T) {
+	options := testOptions(t.TempDir())
+	s, err := Open(options)
+	must(t, err)
+	inherited, err := syscall.Dup(int(s.lock.Fd()))
+	must(t, err)
+	defer syscall.Close(inherited)
+	must(t, s.Close())
+	s, err = Open(options)
+	must(t, err)
+	must(t, s.Close())
 }
 
 // TestOpenRejectsLockedDirectory opens a directory that another process has locked.
