@@ -24,6 +24,7 @@ type Record struct {
 
 	Causes  []Cause   `json:"causes,omitempty"` // why the alert is firing
 	Due     string    `json:"due,omitempty"`    // ID of the notification that is not yet known to be delivered, or empty
+	Tries   int       `json:"tries,omitempty"`  // unused since 0.5.0
 	SentAt  time.Time `json:"sent_at,omitzero"`
 	Problem string    `json:"problem,omitempty"` // why the last attempt failed
 	// Checked is the state time up to which the ended problems of schedules have become causes.

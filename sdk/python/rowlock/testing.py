@@ -18,6 +18,7 @@ from typing import Any
 
 from rowlock import errors
 from rowlock._memory import _SUSPENDED, Cluster, _handler, _Stored
+from rowlock._memory import ENDED as ENDED
 from rowlock._memory_requests import validate
 from rowlock.client import use_client
 from rowlock.options import NewTask
