@@ -161,8 +161,8 @@ type mark struct {
 const (
 	markDir    = "/verified/"
 	markSuffix = ".json"
-	// maxMark is the maximum size of a mark or a record of keys, in bytes.
-	maxMark = 1 << 20
+	// maxMark is the maximum size of a mark, in bytes.
+	maxMark = 4 << 10
 )
 
 // verified returns the time of the backup's last successful test restore, according to its mark o. It returns the zero time if the mark
@@ -170,7 +170,7 @@ const (
 // times. An unreadable mark is accepted if it is not older than the backup.
 func (e *Entry) verified(ctx context.Context, b bucket.Bucket, o bucket.Info) time.Time {
 	var m mark
-	text, err := readMark(ctx, b, o.Name)
+	text, err := readUpTo(ctx, b, o.Name, maxMark)
 	switch {
 	case err != nil || json.Unmarshal(text, &m) != nil || m.Verified.IsZero():
 		if o.Modified.Before(e.Modified) {
@@ -183,14 +183,14 @@ func (e *Entry) verified(ctx context.Context, b bucket.Bucket, o bucket.Info) ti
 	return m.Verified
 }
 
-// readMark reads up to maxMark bytes of an object.
-func readMark(ctx context.Context, b bucket.Bucket, name string) ([]byte, error) {
+// readUpTo reads up to limit bytes of an object.
+func readUpTo(ctx context.Context, b bucket.Bucket, name string, limit int64) ([]byte, error) {
 	o, err := b.Open(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	defer o.Close()
-	return io.ReadAll(io.NewSectionReader(o, 0, min(o.Size(), maxMark)))
+	return io.ReadAll(io.NewSectionReader(o, 0, min(o.Size(), limit)))
 }
 
 // markName returns the object name of an archive's mark.

@@ -25,6 +25,9 @@ type Protection struct {
 	Signer     ed25519.PublicKey `json:"signer,omitempty"`
 }
 
+// maxProtection is the maximum size of a record, in bytes.
+const maxProtection = 1 << 20
+
 func protectionName(cluster string) string { return cluster + "/keys.json" }
 
 // ProtectionOf returns the public keys in o.
@@ -56,7 +59,7 @@ func (p Protection) Equal(other Protection) bool {
 
 // ReadProtection returns a cluster's record and its parsed recipients. Both are empty if the destination has no record.
 func ReadProtection(ctx context.Context, b bucket.Bucket, cluster string) (p Protection, recipients []age.Recipient, err error) {
-	text, err := readMark(ctx, b, protectionName(cluster))
+	text, err := readUpTo(ctx, b, protectionName(cluster), maxProtection)
 	if errors.Is(err, bucket.ErrNotFound) {
 		return p, nil, nil
 	} else if err != nil {

@@ -105,7 +105,7 @@ func MarkLog(ctx context.Context, b bucket.Bucket, t *Timeline, now time.Time) e
 
 // readLogMark returns the time up to which a timeline's last test replay succeeded, or the zero time if no record can be read.
 func readLogMark(ctx context.Context, b bucket.Bucket, cluster, timeline string) (time.Time, error) {
-	text, err := readMark(ctx, b, logMarkName(cluster, timeline))
+	text, err := readUpTo(ctx, b, logMarkName(cluster, timeline), maxMark)
 	if errors.Is(err, bucket.ErrNotFound) || errors.Is(err, bucket.ErrUnreadable) {
 		return time.Time{}, nil
 	}
