@@ -86,8 +86,11 @@ func (s *backupService) SaveBackup(_ *pb.SaveBackupRequest, stream pb.BackupServ
 	// The members compare their state hashes while the copy is sent.
 	verdict := make(chan *pb.BackupVerdict, 1)
 	go func() { verdict <- s.verdict(ctx, b, cancel) }()
-	digest := sha256.New()
-	if err := sendImage(ctx, out, io.TeeReader(b, digest)); err != nil {
+	image, digest := io.Reader(b), sha256.New()
+	if s.signer != nil {
+		image = io.TeeReader(b, digest)
+	}
+	if err := sendImage(ctx, out, image); err != nil {
 		cancel(err)
 		<-verdict
 		return err
