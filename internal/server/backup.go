@@ -55,20 +55,18 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 
 // keepBackupKeys records the member's public keys at its destinations until ctx is done.
 func keepBackupKeys(ctx context.Context, c *Config, cluster string) {
-	keys := map[bucket.Bucket]backup.Protection{}
-	if c.Backups != nil {
-		keys[c.Backups.To] = backup.ProtectionOf(c.Backups.Archive)
-	}
-	if log := c.Node.Archive; log != nil {
-		to := log.Bucket
-		if c.Backups != nil && c.Backups.Log {
-			to = c.Backups.To
-		}
-		keys[to] = keys[to].Or(backup.ProtectionOf(log.Options))
-	}
 	var group sync.WaitGroup
-	for to, p := range keys {
-		group.Go(func() { p.Keep(ctx, to, cluster, c.Logger) })
+	keep := func(to bucket.Bucket, p backup.Protection) { group.Go(func() { p.Keep(ctx, to, cluster, c.Logger) }) }
+	full, log := c.Backups, c.Node.Archive
+	if full != nil && full.Log { // They share a destination, and therefore a record.
+		keep(full.To, backup.ProtectionOf(full.Archive).Or(backup.ProtectionOf(log.Options)))
+	} else {
+		if full != nil {
+			keep(full.To, backup.ProtectionOf(full.Archive))
+		}
+		if log != nil {
+			keep(log.Bucket, backup.ProtectionOf(log.Options))
+		}
 	}
 	group.Wait()
 }
