@@ -52,7 +52,7 @@ type namedCall struct {
 
 type callDigest [sha256.Size]byte
 
-// digestOf identifies a request, apart from the fields that middleware sets anew in each call. It clears those fields.
+// digestOf identifies a request, ignoring labels and trace contexts, which middleware may change on a retry. It clears those fields.
 func digestOf(req proto.Message) callDigest {
 	var tasks []*rowlockv1.NewTask
 	switch r := req.(type) {

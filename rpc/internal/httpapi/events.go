@@ -72,8 +72,9 @@ func (o *sseWriter) begin() error {
 	h := o.w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no")                                                                        // stops nginx from buffering events
-	if err := o.control.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) { // middleware can hide deadlines
+	h.Set("X-Accel-Buffering", "no") // stops nginx from buffering events
+	// An embedding program's middleware may not support deadlines.
+	if err := o.control.SetReadDeadline(time.Time{}); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
 	return o.write(fmt.Sprintf("retry: %d\n\n", sseRetry.Milliseconds()))
