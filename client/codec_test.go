@@ -128,7 +128,7 @@ func TestCodecEncryptsEveryPayload(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(corrected[0].NewID)
-	if _, err := c.Correct(ctx, client.Correction{ID: "000000000000Z", Payload: []byte("1")}); !errors.Is(err, client.ErrNotFound) {
+	if _, err := c.Correct(ctx, client.Correction{ID: "00000ZZZZZZZZ", Payload: []byte("1")}); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("a correction of no task: %v", err)
 	}
 }
