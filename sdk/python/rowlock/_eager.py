@@ -64,6 +64,11 @@ class _Tasks(Cluster):
         """Give the tasks that have become ready to a thread."""
         self._owners = {t.id: self._owners.get(t.id, owner) for t in self._tasks.values() if t.state in ("pending", "running")}
 
+    def _write_journal(self, w: dict[str, Any]) -> dict[str, Any]:
+        result = super()._write_journal(w)
+        self._claim(self._owners.get(w["task_id"], BACKGROUND))  # one request can carry the writes of several threads
+        return result
+
     def _time(self) -> float:
         return time.time()  # the model adds the time of the journals' clock, which is also real time here
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 import threading
 import time
 import unittest
@@ -105,6 +106,23 @@ class Eager(unittest.TestCase):
         with ThreadPoolExecutor(4) as pool:
             self.assertEqual(list(pool.map(lambda n: meet.enqueue(n).result(), range(20))), list(range(20)))
         self.assertEqual(sorted(ran), list(range(20)))
+
+    def test_a_child_runs_in_its_parents_thread_whichever_thread_writes_it(self):
+        self.addCleanup(sys.setswitchinterval, sys.getswitchinterval())
+        sys.setswitchinterval(1e-6)  # so that concurrent writes share requests
+
+        @task
+        def thread_id() -> int:
+            return threading.get_ident()
+
+        @task
+        def ask() -> int:
+            return steps.spawn("child", thread_id).result()
+
+        with _eager.isolated(), ThreadPoolExecutor(4) as pool:
+            rowlock.use_client(Client(eager=True))
+            moved = sum(pool.map(lambda _: ask.enqueue().result() != threading.get_ident(), range(200)))
+        self.assertEqual(moved, 0)
 
     def test_a_thread_does_not_run_the_tasks_of_another(self):
         @task
