@@ -67,6 +67,49 @@ func TestRewindTime(t *testing.T) {
 	}))
 }
 
+// TestScheduleHealthAfterRewind checks that ticks that were lost while the time was ahead leave no lasting verdict.
+func TestScheduleHealthAfterRewind(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	var ahead atomic.Int64
+	m := startExamined(t, t.TempDir(), func(n *raftfsm.Config, _ *Config) {
+		n.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+	})
+	advance := func(to time.Duration, want string) {
+		t.Helper()
+		ahead.Store(int64(to))
+		m.until("the recent runs to be "+want, func() bool { return strings.HasPrefix(strip(m.health("nightly")), want) })
+	}
+	rewind := func(to time.Duration) {
+		t.Helper()
+		ahead.Store(int64(to))
+		m.until("a rewind", func() bool {
+			got, _ := pb.NewClusterServiceClient(m.conn).RewindTime(m.ctx(), &pb.RewindTimeRequest{})
+			return got.GetAhead()
+		})
+	}
+	succeed := func() { m.completeWith(m.leaseNext(m.session("reports")), nil) }
+	m.must(m.schedules().PutSchedule(m.ctx(), daily("nightly")))
+	advance(30*day, "waiting missed")
+	succeed()
+	rewind(0)
+	if got := strip(m.hasHealth("nightly", "ok", "")); got != "succeeded" {
+		t.Errorf("the recent runs are %q, want no ticks missed in the future", got)
+	}
+	advance(day, "waiting")
+	succeed()
+	if got := strip(m.hasHealth("nightly", "ok", "")); got != "succeeded succeeded" {
+		t.Errorf("the recent runs are %q, want no missed tick that has run since", got)
+	}
+
+	advance(20*day, "waiting missed")
+	succeed()
+	rewind(3 * day) // two ticks were really missed, and a later run has succeeded
+	if got := strip(m.hasHealth("nightly", "ok", "")); !strings.HasPrefix(got, "succeeded missed") {
+		t.Errorf("the recent runs are %q, want a success after missed ticks", got)
+	}
+}
+
 // TestWrongClockIsNamed checks the member list, the metric, the alert and the refusal of a leadership transfer.
 func TestWrongClockIsNamed(t *testing.T) {
 	t.Parallel()

@@ -92,6 +92,7 @@ func (r *runReader) ledgerPeriods() []period {
 			fired, n := e.Outcome == task.TickFired, len(periods)
 			switch {
 			case e.Origin == task.FromBackfill, e.Outcome == task.TickQueued, !fired && e.Origin == task.FromTrigger:
+			case !fired && r.rewound(&e, periods):
 			case !fired && n > 0 && periods[n-1].lost > 0 && periods[n-1].latest.Outcome == e.Outcome:
 				periods[n-1].lost += max(e.Missed, 1)
 				periods[n-1].oldest = e.Nominal
@@ -107,6 +108,11 @@ func (r *runReader) ledgerPeriods() []period {
 			return periods
 		}
 	}
+}
+
+// rewound reports whether the cluster's time was set back to before a lost tick: the tick is still to come, or has run since.
+func (r *runReader) rewound(e *task.LedgerEntry, newer []period) bool {
+	return e.Nominal > r.now || e.Outcome == task.TickMissed && slices.ContainsFunc(newer, func(p period) bool { return p.Nominal == e.Nominal })
 }
 
 // olderRuns appends the runs whose ticks have left the ledger, as far as there is room.

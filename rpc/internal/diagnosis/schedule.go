@@ -113,12 +113,15 @@ func (x *scheduleExam) problems() []*finding {
 		}
 		found = append(found, problemOf(verdictOverdue, x.of.Next, 0, cause, "a tick has not fired"))
 	}
+	var next task.ID
 	for i := range x.periods {
-		if p := &x.periods[i]; p.lost > 0 {
-			found = append(found, x.judgeLost(p))
+		p := &x.periods[i]
+		if p.lost > 0 {
+			found = append(found, x.judgeLost(p, next))
 		} else if p.open && p.ID != x.oldest.ID {
 			found = append(found, x.judgeOpen(p))
 		}
+		next = cmp.Or(p.ID, next)
 	}
 	found = slices.DeleteFunc(found, func(f *finding) bool { return f == nil })
 	order := []string{verdictNoWorker, verdictBlocked, verdictFailing, verdictOverdue}
@@ -271,8 +274,8 @@ func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string)
 	return problemOf(verdict, run.Ended, id, failureCause(t), effects...)
 }
 
-// judgeLost judges a series of ticks that created no run.
-func (x *scheduleExam) judgeLost(p *period) *finding {
+// judgeLost judges a series of ticks that created no run. next is the first run that was created after them, or 0.
+func (x *scheduleExam) judgeLost(p *period, next task.ID) *finding {
 	e, ticks := &p.latest, CountOf(p.lost, "tick")
 	var f *finding
 	switch {
@@ -288,6 +291,9 @@ func (x *scheduleExam) judgeLost(p *period) *finding {
 		f = problemOf(verdictOverdue, p.oldest, 0, capitalized(message.ViewTick(x.of.Name, e).GetMessage()), "a tick was refused")
 	}
 	f.until = x.nextSuccess(0, e.Nominal+e.Late)
+	if f.until == 0 && next != 0 { // a rewind corrects the times of runs, but not those in the ledger
+		f.until = x.nextSuccess(next, 0)
+	}
 	return f
 }
 
