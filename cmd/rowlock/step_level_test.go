@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// level5Server reports feature level 5 and a time that is ahead, and implements nothing else.
+// level5Server reports feature level 5 and a time that is ahead of clocks that show 1970, and implements nothing else.
 type level5Server struct {
 	rowlockv1.UnimplementedClusterServiceServer
 }
@@ -45,8 +45,9 @@ func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 			t.Errorf("%s: got exit code %d and %q, want %d and %q", line, code, stderr, cli.ExitRefused, want)
 		}
 	}
-	if code, _, stderr := run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run"); code != 0 || !strings.Contains(stderr, "tasks early") {
-		t.Errorf("rewind-time: got exit code %d and %q, want 0 and a warning", code, stderr)
+	code, _, stderr := run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run")
+	if code != 0 || !strings.Contains(stderr, "tasks early") || !strings.Contains(stderr, "away from this machine's") {
+		t.Errorf("rewind-time: got exit code %d and %q, want 0 and warnings about the level and the clocks", code, stderr)
 	}
 	c, err := client.New(client.Config{Addrs: []string{listener.Addr().String()}})
 	if err != nil {

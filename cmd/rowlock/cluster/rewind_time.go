@@ -80,12 +80,17 @@ if the time is not ahead.`,
 				fmt.Fprintf(p.Stderr, "Warning: below feature level %d, a rewind can run rescheduled and snoozed tasks early. "+
 					"First upgrade all members and remove --max-feature-level.\n", task.LevelJumps)
 			}
-			if *dryRun || !resp.GetAhead() {
-				return out.Print(v, v.table)
-			}
+			preview := *dryRun || !resp.GetAhead()
 			if off := v.AgreedTime.Sub(p.Now()).Abs(); off > maxLocalOffset && !*force {
-				return fmt.Errorf("the servers' clocks are %s away from this machine's: correct them first or, if they are right, add --force",
+				err := fmt.Errorf("the servers' clocks are %s away from this machine's: correct them first or, if they are right, add --force",
 					render.Span(off))
+				if !preview {
+					return err
+				}
+				fmt.Fprintf(p.Stderr, "Warning: %v.\n", err)
+			}
+			if preview {
+				return out.Print(v, v.table)
 			}
 			if err := confirm.Ask(true, "set the cluster's time back by %s", render.Span(v.ahead())); err != nil {
 				return err
