@@ -200,7 +200,11 @@ func (b *Backoff) text() string {
 		}
 		return strings.Join(delays, ", ")
 	}
-	return fmt.Sprintf("initial %s, maximum %s, multiplier %g", seconds(b.InitialSeconds), seconds(b.MaximumSeconds), b.Multiplier)
+	multiplier := ""
+	if b.Multiplier != 0 {
+		multiplier = fmt.Sprint(b.Multiplier)
+	}
+	return fmt.Sprintf("initial %s, maximum %s, multiplier %s", orDash(seconds(b.InitialSeconds)), orDash(seconds(b.MaximumSeconds)), orDash(multiplier))
 }
 
 // Size formats a number of bytes with a binary unit.

@@ -50,3 +50,9 @@ func TestTaskShowsOptionsAndInterruptions(t *testing.T) {
 		}
 	}
 }
+
+func TestPartialBackoff(t *testing.T) {
+	if got, want := (&Backoff{InitialSeconds: 5}).text(), "initial 5s, maximum -, multiplier -"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
