@@ -67,7 +67,7 @@ func TestRewindTime(t *testing.T) {
 	}))
 }
 
-// TestScheduleHealthAfterRewind checks that ticks that were lost while the time was ahead leave no lasting verdict.
+// TestScheduleHealthAfterRewind checks that ticks missed during a clock jump do not leave a schedule overdue.
 func TestScheduleHealthAfterRewind(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
@@ -93,8 +93,12 @@ func TestScheduleHealthAfterRewind(t *testing.T) {
 	advance(30*day, "waiting missed")
 	succeed()
 	rewind(0)
-	if got := strip(m.hasHealth("nightly", "ok", "")); got != "succeeded" {
-		t.Errorf("the recent runs are %q, want no ticks missed in the future", got)
+	m.hasHealth("nightly", "ok", "")
+	for _, later := range []time.Duration{day, 0} { // a day later, the first tick is due but has not fired, as during its jitter
+		m.ahead.Store(int64(later))
+		if got := strip(m.health("nightly")); got != "succeeded" {
+			t.Errorf("%s later, the recent runs are %q, want no missed tick that is still to come", later, got)
+		}
 	}
 	advance(day, "waiting")
 	succeed()

@@ -110,9 +110,13 @@ func (r *runReader) ledgerPeriods() []period {
 	}
 }
 
-// rewound reports whether the cluster's time was set back to before a lost tick: the tick is still to come, or has run since.
+// rewound reports whether the cluster's time was set back to before a lost tick: the tick is still to come, or has run since. For a range
+// of missed ticks, the first tick decides.
 func (r *runReader) rewound(e *task.LedgerEntry, newer []period) bool {
-	return e.Nominal > r.now || e.Outcome == task.TickMissed && slices.ContainsFunc(newer, func(p period) bool { return p.Nominal == e.Nominal })
+	if e.Outcome == task.TickMissed && (e.Nominal == r.of.Next || slices.ContainsFunc(newer, func(p period) bool { return p.Nominal == e.Nominal })) {
+		return true
+	}
+	return e.Nominal > r.now
 }
 
 // olderRuns appends the runs whose ticks have left the ledger, as far as there is room.
