@@ -21,7 +21,7 @@ kubectl() {
   [[ $* = 'delete pod '* ]] || { command kubectl "$@"; return; }
   local pods pod
   pods=$(command kubectl "$@" --wait=false -o name) || return
-  for pod in $pods; do await is "pods --field-selector metadata.name=${pod#*/}" 'all(.items[]; .metadata.deletionTimestamp | not)'; done
+  for pod in $pods; do await is "pods --field-selector metadata.name=${pod#*/}" 'all(.items[]; .metadata.deletionTimestamp | not)' || return; done
 }
 
 # prints FILTER COMMAND…: the command's JSON output satisfies the jq filter.
