@@ -144,7 +144,7 @@ var codeTexts = [codeCount]string{
 	ScheduleEnded:     "the schedule had ended before the tick fired",
 	DocumentChanged:   "it was modified concurrently: read it again and retry",
 	QueueInUse: "the queue has unfinished tasks or is another queue's dead letter queue: " +
-		"purge it, cancel its tasks and delete its dead letters, or wait for its purge to finish",
+		"purge it, cancel its tasks and delete its dead letters; if a purge is in progress, wait for it to finish",
 
 	TooManyQueues: "too many queues (limit 10,000 at a time, 4,194,304 in the cluster's lifetime): " +
 		"reuse a queue, or delete unused ones with 'rowlock queue delete'",

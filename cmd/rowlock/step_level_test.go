@@ -13,7 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// level5Server reports feature level 5 and a time that is ahead of clocks that show 1970, and implements nothing else.
+// level5Server reports feature level 5, a cluster time that is ahead, and clocks set to 1970. It implements nothing else.
 type level5Server struct {
 	rowlockv1.UnimplementedClusterServiceServer
 }

@@ -82,12 +82,11 @@ if the time is not ahead.`,
 			}
 			preview := *dryRun || !resp.GetAhead()
 			if off := v.AgreedTime.Sub(p.Now()).Abs(); off > maxLocalOffset && !*force {
-				err := fmt.Errorf("the servers' clocks are %s away from this machine's: correct them first or, if they are right, add --force",
-					render.Span(off))
+				problem := "the servers' clocks are " + render.Span(off) + " away from this machine's"
 				if !preview {
-					return err
+					return fmt.Errorf("%s: correct them first or, if they are right, add --force", problem)
 				}
-				fmt.Fprintf(p.Stderr, "Warning: %v.\n", err)
+				fmt.Fprintf(p.Stderr, "Warning: %s. If they are wrong, correct them first.\n", problem)
 			}
 			if preview {
 				return out.Print(v, v.table)

@@ -176,7 +176,7 @@ func purgeCommand(p *cli.Program) *cobra.Command {
 		Use:   "purge QUEUE",
 		Short: "Delete a queue's waiting tasks; keep running tasks and dead letters",
 		Long: `Deletes a queue's waiting tasks, and keeps running tasks and dead letters. The tasks are deleted in the
-background. Until then they are still listed and counted, but none of them runs.`,
+background. Until a task is deleted, it is still listed and counted, but does not run.`,
 		Example: "  rowlock queue purge mail --yes",
 		Args:    cli.Args(1, 1),
 	}
