@@ -432,23 +432,27 @@ func whole(field protoreflect.FieldDescriptor, text string) (none protoreflect.V
 	switch field.Kind() {
 	case protoreflect.Uint32Kind, protoreflect.Fixed32Kind:
 		n, err := strconv.ParseUint(digits, 10, 32)
-		return protoreflect.ValueOfUint32(uint32(n)), rangeError(err, "0 to 4294967295")
+		return protoreflect.ValueOfUint32(uint32(n)), rangeError(err)
 	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		n, err := strconv.ParseUint(digits, 10, 64)
-		return protoreflect.ValueOfUint64(n), rangeError(err, "0 to 18446744073709551615")
+		return protoreflect.ValueOfUint64(n), rangeError(err)
 	case protoreflect.Int32Kind, protoreflect.Sint32Kind, protoreflect.Sfixed32Kind:
 		n, err := strconv.ParseInt(digits, 10, 32)
-		return protoreflect.ValueOfInt32(int32(n)), rangeError(err, "-2147483648 to 2147483647")
+		return protoreflect.ValueOfInt32(int32(n)), rangeError(err)
 	}
 	n, err := strconv.ParseInt(digits, 10, 64)
-	return protoreflect.ValueOfInt64(n), rangeError(err, "-9223372036854775808 to 9223372036854775807")
+	return protoreflect.ValueOfInt64(n), rangeError(err)
 }
 
-func rangeError(err error, bounds string) error {
-	if err == nil {
+// rangeError describes an integer that does not fit its type. It omits the type's bounds, because most fields allow a smaller range.
+func rangeError(err error) error {
+	switch {
+	case err == nil:
 		return nil
+	case errors.Is(err, strconv.ErrSyntax): // ParseUint rejects a minus sign
+		return errors.New("must not be negative")
 	}
-	return errors.New("want an integer from " + bounds)
+	return errors.New("out of range")
 }
 
 // enum parses an enum value from its case-insensitive name or its number.
