@@ -13,6 +13,9 @@ import (
 const (
 	// dialTimeout limits a DNS lookup, a connection attempt or a simple request.
 	dialTimeout = 3 * time.Second
+	// scanTimeout limits reading a member's metrics or queue limits, which takes longer with more queues. It equals the server's
+	// timeout for a metrics request.
+	scanTimeout = 30 * time.Second
 	// slowRoundTrip is the latency above which commits and heartbeats are noticeably delayed.
 	slowRoundTrip = 100 * time.Millisecond
 	// expiresSoon and expiresNow are the remaining lifetimes at which a certificate is graded Warning and Bad.
