@@ -11,7 +11,7 @@ import (
 func TestMetricsMayTakeLongerThanSimpleRequest(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		<-time.After(dialTimeout + time.Second)
+		time.Sleep(dialTimeout + time.Second) // fixed wait: the response must outlast that timeout
 		fmt.Fprintln(w, "# TYPE up gauge\nup 1")
 	}))
 	defer server.Close()
