@@ -43,7 +43,8 @@ class CommandTest(unittest.TestCase):
         self.client = Client(self.server.address)
         self.addCleanup(self.client.close)
         self.queue = self.id().rsplit(".", 1)[1][:60]
-        directory = tempfile.TemporaryDirectory()
+        # The children of a killed worker may still write here until they notice that it is gone.
+        directory = tempfile.TemporaryDirectory(ignore_cleanup_errors=True)
         self.addCleanup(directory.cleanup)
         self.directory = Path(directory.name)
 
