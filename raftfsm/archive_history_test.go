@@ -1,9 +1,11 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rowlock/rowlock/raftfsm/offline"
@@ -169,6 +171,61 @@ func TestConcurrentCopyWithdrawsItsArchives(t *testing.T) {
 		}
 	}
 	closeArchiving(t, other)
+}
+
+// TestRefusedCopyArchivesNothingWhenItStops removes the original's archives after the copy has seen them, as happens when both clusters
+// withdraw. If the stopping copy filled the gap, the original could never archive again.
+func TestRefusedCopyArchivesNothingWhenItStops(t *testing.T) {
+	s, c := newTestBucket(t), testConfig(t, t.TempDir())
+	s.config(&c)
+	m := startReady(t, c)
+	propose(t, m.Node, enqueue("base", 3))
+	awaitArchived(t, m)
+	closeArchiving(t, m)
+	shared, copied := s.line(t), c
+	copied.DataDir = copyDataDir(t, c.DataDir)
+	m = startReady(t, c)
+	for range 5 { // the copy's archives must have other names
+		propose(t, m.Node, enqueue("old", 1))
+	}
+	awaitArchived(t, m)
+	closeArchiving(t, m)
+
+	var running atomic.Pointer[member]
+	theirs := s.line(t).Segments[len(shared.Segments):]
+	withdraw := func() {
+		for _, segment := range theirs {
+			_ = s.Remove(t.Context(), segment.Name) // the comparison below detects a failure
+		}
+	}
+	s.config(&copied)
+	copied.Archive.Bucket = listHook{s, func() {
+		if m := running.Load(); m != nil {
+			if a, _ := m.Archive(); !a.Active {
+				withdraw()
+			}
+		}
+	}}
+	m = startReady(t, copied)
+	propose(t, m.Node, enqueue("new", 1))
+	eventually(t, "the archive is rejected", refusesHistory(m))
+	running.Store(m)
+	closeArchiving(t, m)
+	withdraw()
+	if got := s.line(t).Segments; len(got) != len(shared.Segments) {
+		t.Errorf("got the archives %v, want %v", got, shared.Segments)
+	}
+}
+
+// listHook calls before ahead of each listing.
+type listHook struct {
+	bucket.Bucket
+	before func()
+}
+
+func (h listHook) List(ctx context.Context, prefix string) ([]bucket.Info, error) {
+	h.before()
+	return h.Bucket.List(ctx, prefix)
 }
 
 // TestEpochIdentifiesOtherHistory checks that the epoch alone identifies an archive of another history, even a full backup in another

@@ -155,6 +155,9 @@ func (a *archiver) shipRest(ctx context.Context) error {
 	if a.suspended() {
 		return errors.New("a suspended cluster is not archived")
 	}
+	if a.condition.sawOtherHistory() { // even if the other cluster has withdrawn its archives, because it will write them again
+		return ErrOtherHistory
+	}
 	timeline := a.currentTimeline()
 	f, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (chainStatus, error) {
 		if err := a.config.Admit(ctx, a.cluster, false); err != nil {
@@ -169,7 +172,7 @@ func (a *archiver) shipRest(ctx context.Context) error {
 			return f, cmp.Or(err, f.gap)
 		}
 		// The leader may have archived entries that this member has not applied. They are no evidence of another history.
-		if f.end.Index > a.log.applied() && !a.condition.sawOtherHistory() {
+		if f.end.Index > a.log.applied() {
 			return f, nil
 		}
 		return f, a.lineage.verifyAll(ctx, a.config.Bucket, lines, a.config.Options.Keys())
