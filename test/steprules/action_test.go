@@ -133,6 +133,15 @@ func (r *run) perform(ctx context.Context, a action) (got reply, err error) {
 		return got, err
 	case "until_ledger":
 		return got, r.await(ctx, false, func() (bool, error) { return r.ledger.count(a.Name) > 0, nil })
+	case "until_entry":
+		return got, r.await(ctx, false, func() (bool, error) {
+			s, ok := r.target.(*onServer)
+			if !ok { // a double writes without delay
+				return true, nil
+			}
+			entries, err := s.Steps(ctx, s.id)
+			return slices.ContainsFunc(entries, func(e client.Step) bool { return e.Name == a.Name }), err
+		})
 	case "pause", "resume":
 		if r.paused = a.Do == "pause"; r.simulated {
 			return got, nil

@@ -53,13 +53,13 @@ func (s *script) perform(ctx context.Context, req stepsocket.Request, run runCom
 		return runStep(ctx, req, run)
 	case stepsocket.Checkpoint, stepsocket.Save:
 		return s.checkpoint(ctx, req)
-	case stepsocket.Sleep, stepsocket.Timer:
-		h, err := journal.Timer(ctx, req.Name, req.Duration, req.Until)
-		if err != nil || req.Op == stepsocket.Timer {
-			return nil, s.keep(h, err)
+	case stepsocket.Sleep:
+		if req.Until.IsZero() {
+			return nil, steps.Sleep(ctx, req.Name, req.Duration)
 		}
-		_, err = journal.All(ctx, h)
-		return nil, err
+		return nil, steps.SleepUntil(ctx, req.Name, req.Until)
+	case stepsocket.Timer:
+		return nil, s.keep(journal.Timer(ctx, req.Name, req.Duration, req.Until))
 	case stepsocket.Wait, stepsocket.Receive:
 		return steps.Receive[[]byte](ctx, req.Name, cmp.Or(req.Mailbox, req.Name), req.Duration)
 	case stepsocket.Signal:

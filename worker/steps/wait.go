@@ -45,6 +45,7 @@ func (f *Future[T]) Result(ctx context.Context) (result T, err error) {
 
 // Sleep suspends the task until d has passed since the first call with this name.
 func Sleep(ctx context.Context, name string, d time.Duration) error {
+	defer journal.ExpectSleep(ctx, name)()
 	timer, err := Timer(ctx, name, d)
 	if err == nil {
 		_, err = timer.Result(ctx)
@@ -54,6 +55,7 @@ func Sleep(ctx context.Context, name string, d time.Duration) error {
 
 // SleepUntil suspends the task until the time of the first call with this name, which may be in the past.
 func SleepUntil(ctx context.Context, name string, t time.Time) error {
+	defer journal.ExpectSleep(ctx, name)()
 	timer, err := TimerAt(ctx, name, t)
 	if err == nil {
 		_, err = timer.Result(ctx)
@@ -69,6 +71,7 @@ func Wait[T any](ctx context.Context, name string, timeout time.Duration) (paylo
 
 // Receive is like Wait, but takes the oldest message from a mailbox and records it under name. See client.Client.Send.
 func Receive[T any](ctx context.Context, name, mailbox string, timeout time.Duration) (payload T, err error) {
+	defer journal.ExpectSignal(ctx, name)()
 	signal, err := Message[T](ctx, name, mailbox, timeout)
 	if err != nil {
 		return payload, err

@@ -377,12 +377,16 @@ def _all(journal: Journal, handles: Sequence[Handle[T]]) -> Operation[list[T]]:
 
 def first(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
     """Return the handle that was ready first, and record that choice. Cancel the others, unless `keep` is set."""
-    return _run(_first(_blocking(), name, list(handles), keep))
+    journal, listed = _blocking(), list(handles)
+    with journal.waits.expecting():
+        return _run(_first(journal, name, listed, keep))
 
 
 async def afirst(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
     """Like `first`, for asyncio."""
-    return await _arun(_first(current_journal(), name, list(handles), keep))
+    journal, listed = current_journal(), list(handles)
+    with journal.waits.expecting():
+        return await _arun(_first(journal, name, listed, keep))
 
 
 def _first(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H]:
@@ -503,23 +507,27 @@ async def atimer_until(name: str, when: datetime) -> Handle[None]:
 def sleep(name: str, duration: Duration) -> None:
     """Suspend the task until the duration has passed since the first call."""
     if not _blocking().replayed("sleep", name):
-        timer(name, duration).result()
+        with current_journal().waits.expecting():
+            timer(name, duration).result()
 
 
 async def asleep(name: str, duration: Duration) -> None:
     """Like `sleep`, for asyncio."""
     if not current_journal().replayed("sleep", name):
-        await (await atimer(name, duration)).aresult()
+        with current_journal().waits.expecting():
+            await (await atimer(name, duration)).aresult()
 
 
 def sleep_until(name: str, when: datetime) -> None:
     """Suspend the task until a time, which needs a time zone and may be in the past."""
-    timer_until(name, when).result()
+    with _blocking().waits.expecting():
+        timer_until(name, when).result()
 
 
 async def asleep_until(name: str, when: datetime) -> None:
     """Like `sleep_until`, for asyncio."""
-    await (await atimer_until(name, when)).aresult()
+    with current_journal().waits.expecting():
+        await (await atimer_until(name, when)).aresult()
 
 
 @overload
@@ -550,7 +558,8 @@ def receive(name: str, mailbox: str, timeout: Duration | None = None, *, into: A
     """Return the oldest message in a mailbox, or raise `SignalTimeout`. The message is recorded under `name`."""
     if entry := (journal := _blocking()).replayed("signal", name):
         return _run(journal.value(entry, into))
-    return signal(name, timeout, into=into, mailbox=mailbox).result()
+    with journal.waits.expecting():
+        return signal(name, timeout, into=into, mailbox=mailbox).result()
 
 
 @overload
@@ -561,7 +570,8 @@ async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, 
     """Like `receive`, for asyncio."""
     if not (journal := current_journal()).store.codec_may_block and (entry := journal.replayed("signal", name)):
         return _run(journal.value(entry, into))
-    return await (await asignal(name, timeout, into=into, mailbox=mailbox)).aresult()
+    with journal.waits.expecting():
+        return await (await asignal(name, timeout, into=into, mailbox=mailbox)).aresult()
 
 
 @overload

@@ -327,6 +327,19 @@ class RunRules:
         self.assertEqual(self.client.wait(self.begin(trains), LONGEST).state, "cancelled")
         self.assertEqual((sorted(effect[:2]), effect[2:]), (["async", "sync"], [str(["TaskCancelled"] * 3)]))
 
+    def test_a_cancellation_interrupts_all_steps_that_start_together(self):
+        effect = Effects()
+
+        @task
+        async def together():
+            with steps.shield():
+                await steps.arun("cancel", lambda: bool(self.client.cancel(current_task().id, grace="1h")))
+            await asyncio.gather(*(steps.arun(name, effect, name) for name in "abc"), return_exceptions=True)
+            await steps.arun("undo", effect, "undo")
+
+        self.assertEqual(self.client.wait(self.begin(together), LONGEST).state, "cancelled")
+        self.assertEqual(effect, ["undo"])
+
     def test_a_cancellation_lets_protected_steps_finish(self):
         effect = Effects()
 

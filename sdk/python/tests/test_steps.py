@@ -5,8 +5,10 @@ import json
 import logging
 import subprocess
 import threading
+import time
 from collections import Counter
 from contextlib import contextmanager, suppress
+from datetime import datetime, timedelta, timezone
 from unittest import mock
 
 from rowlock import (
@@ -169,6 +171,49 @@ class Steps(Scenarios, Rules, CommandTest):
         self.start(unlucky, client=self.through(lose_each_first_response))
         self.assertEqual(self.result(self.begin(unlucky)), 14)
         self.assertEqual(len(list(self.client.list(queue=self.queue, kind="double", states="completed"))), 1)
+
+    def test_a_cancellation_interrupts_a_wait_that_is_being_written(self):
+        writing, stopped, later = threading.Event(), threading.Event(), datetime.now(timezone.utc) + timedelta(hours=1)
+
+        async def race():
+            await steps.afirst("slow", [await steps.atimer("timer", "1h")])
+
+        waits = {
+            "asleep": lambda: steps.asleep("slow", "1h"),
+            "asleep_until": lambda: steps.asleep_until("slow", later),
+            "await_signal": lambda: steps.await_signal("slow"),
+            "afirst": race,
+            "arun": lambda: steps.arun("slow", fail, max_attempts=2, backoff=["1h"]),
+            "sleep": lambda: asyncio.to_thread(steps.sleep, "slow", "1h"),
+            "sleep_until": lambda: asyncio.to_thread(steps.sleep_until, "slow", later),
+            "wait": lambda: asyncio.to_thread(steps.wait, "slow"),
+            "first": lambda: asyncio.to_thread(lambda: steps.first("slow", [steps.timer("timer", "1h")])),
+        }
+
+        def delay(path, body):
+            if path == "/v1/journals:write" and b'"slow"' in body:
+                writing.set()
+                stopped.wait(LONGEST)
+                time.sleep(0.1)  # gives the step's interruption time to overtake this write
+
+        def train():
+            writing.wait(LONGEST)
+            self.client.cancel(current_task().id, grace="1h")
+            try:
+                current_task().sleep(LONGEST)
+            finally:
+                stopped.set()
+
+        @task
+        async def both(wait: str):
+            await asyncio.gather(waits[wait](), asyncio.to_thread(steps.run, "train", train), return_exceptions=True)
+
+        self.start(both, client=self.through(delay))
+        for wait in waits:
+            writing.clear()
+            stopped.clear()
+            self.assertEqual(self.client.wait(ident := self.begin(both, wait), LONGEST).state, "cancelled", wait)
+            self.assertLessEqual({"slow", "train"}, {s.name for s in self.client.steps(ident) if s.interrupted}, wait)
 
     def test_a_write_that_a_proxy_refuses_fails_alone(self):
         @task

@@ -1,7 +1,7 @@
 // Repairs, messages and cancellations, on a server and in the test client; and how a worker reacts to a server's limits.
 import assert from "node:assert/strict";
 import { after, before, describe, it, type TestContext } from "node:test";
-import { setTimeout as pause } from "node:timers/promises";
+import { setTimeout as pause, setImmediate } from "node:timers/promises";
 import {
   type Client,
   Permanent,
@@ -151,6 +151,35 @@ for (const [place, connect] of Object.entries({
       });
       await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
       assert.deepEqual(effects, ["undo"]);
+    });
+
+    test("a graceful cancellation interrupts a wait that starts together with a step", async (t, client, queue) => {
+      const type = task("beside", { queue }, async (_, { id }) => {
+        await steps.run("cancel", () => client.cancel(id, { grace: "1h" }).then(() => {}));
+        await Promise.allSettled([steps.wait("never"), steps.run("work", () => {})]);
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
+    });
+
+    test("a graceful cancellation interrupts a step whose retry is being written", async (t, client, queue) => {
+      const type = task("retrying", { queue }, async (_, { id }) => {
+        let fail = (): void => {};
+        const failing = new Promise((_, reject) => {
+          fail = () => reject(new Error("busy"));
+        });
+        let retry: Promise<unknown> | undefined;
+        await steps.shield(async () => {
+          retry = steps.run("pay", () => failing, { backoff: { delays: ["1h"] } });
+          retry.catch(() => {});
+          await pause(1);
+          await steps.run("cancel", () => client.cancel(id, { grace: "1h" }).then(() => {}));
+          failing.catch(() => {});
+          fail();
+          await setImmediate();
+        });
+        await Promise.allSettled([retry, steps.run("work", () => {})]);
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
     });
 
     test("a task that has had a lease compensates its first step", async (t, client, queue) => {

@@ -83,11 +83,58 @@ func (c *stepCall) endRunning() {
 	delete(c.journal.running, c)
 }
 
+// ExpectSleep must precede a call of Timer whose handle the caller awaits at once. The caller defers done.
+func ExpectSleep(ctx context.Context, name string) (done func()) {
+	return From(ctx).expectWait(key{pb.JournalEntry_sleep, name})
+}
+
+// ExpectSignal is ExpectSleep for Signal.
+func ExpectSignal(ctx context.Context, name string) (done func()) {
+	return From(ctx).expectWait(key{pb.JournalEntry_signal, name})
+}
+
+// expectWait delays the delivery of a cancellation until the caller waits for the entry k, finds it ready, or calls done. The delivery
+// lists the waits by their numbers, so it would miss an entry that is still being written. j may be nil.
+func (j *Journal) expectWait(k key) (done func()) {
+	if j == nil {
+		return func() {}
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.expected == nil {
+		j.expected = map[key]bool{}
+	}
+	j.expected[k] = true
+	return func() { j.stopExpecting(k) }
+}
+
+func (j *Journal) stopExpecting(k key) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.expected[k] {
+		delete(j.expected, k)
+		j.notify()
+	}
+}
+
+// awaitExpected returns when no wait is expected.
+func (j *Journal) awaitExpected() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for len(j.expected) > 0 && j.level7() {
+		changes := j.changes()
+		j.mu.Unlock()
+		<-changes
+		j.mu.Lock()
+	}
+}
+
 // interrupt delivers the cancellation to the step and to the other branches. Unless the step was stopped, the servers may decline, and
 // interrupt then returns nil.
 func (c *stepCall) interrupt(stopped bool) error {
 	j, k := c.journal, c.slot.key
 	w, backoff := &pb.JournalWrite{Kind: k.kind, Name: k.name, Interrupt: true, Stopped: stopped, Run: c.Run && j.level7()}, c.backoff()
+	j.awaitExpected()
 	j.settling.Lock() // a refresh would write an interrupted step's sleep again
 	defer j.settling.Unlock()
 	j.mu.Lock()

@@ -79,6 +79,7 @@ type Journal struct {
 	turns      turns
 	running    map[*stepCall]bool // the steps whose functions are running or about to
 	waits      map[*wait]bool     // those that are parked, or have suspended their scopes
+	expected   map[key]bool       // see expectWait
 	held       []*Checkpoint      // those with a value that is not written yet
 	working    bool               // the attempt has started something new
 	open       []*failure         // the delivered failures that do not stand yet

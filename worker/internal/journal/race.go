@@ -27,6 +27,7 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 	if j.level6() && j.lookup(k) == nil {
 		k.kind = pb.JournalEntry_race
 	}
+	defer j.expectWait(k)()
 	race, err := j.claim(k)
 	if err == nil && race.entry() == nil {
 		err = s.startRace(ctx, k, handles, keep)

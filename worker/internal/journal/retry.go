@@ -72,6 +72,7 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	if !retry {
 		return c.giveUp(cause, run, late)
 	}
+	defer j.expectWait(retryKey(k.name))()
 	// The sleep comes first, because a failure without it is final.
 	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: retryKey(k.name).name}
 	sleep.Seconds = min(max(delay, time.Millisecond), maxDuration).Seconds()

@@ -82,6 +82,8 @@ func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) erro
 	for _, slot := range slots {
 		if e := slot.entry(); pending(e) {
 			w.numbers, w.slots = append(w.numbers, e.GetNumber()), append(w.slots, slot)
+		} else {
+			s.journal.stopExpecting(slot.key)
 		}
 	}
 	if len(w.numbers) == 0 {
@@ -123,6 +125,9 @@ func (s *scope) suspend(ctx context.Context, w wait) error {
 	w.forked = !owner
 	j.mu.Lock()
 	s.parked, j.waits[&w], w.inShield = append(s.parked, &w), true, j.shields > 0
+	for _, slot := range w.slots {
+		delete(j.expected, slot.key)
+	}
 	j.notify()
 	j.mu.Unlock()
 	s.atBarrier(1)

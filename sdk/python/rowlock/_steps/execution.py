@@ -157,7 +157,12 @@ class Step:
         yield from journal.begin() if new else journal.order.admit()
         yield from journal.failures.settle()
         if journal.cancel_requested and not journal.shields:
+            stoppable = self._is_run and journal.limits.may_cancel()
+            if stoppable:
+                yield None  # the other calls of a `gather` start in this turn of the loop
             yield from self._interrupt()
+            if stoppable and not journal.cancel_requested:  # it was delivered to a concurrent step
+                yield from self._interrupt(stopped=True)
         if journal.pause:
             raise errors.Snooze(journal.pause)
         if journal.broken is not None:
@@ -184,6 +189,8 @@ class Step:
     def _interrupt(self, **fields: Any) -> Operation[None]:
         """Raise the graceful cancellation at this step, if the server records it here."""
         journal = self._journal
+        if journal.level >= 7:
+            yield from journal.waits.await_expected()
         if journal.level >= 7 and not journal.shields and not journal.cancelled:
             fields["cancel"] = journal.waits.interrupt()
         entry = yield from journal.write_result(journal.step_write(self._name, self._is_run, interrupt=True, **fields))
@@ -288,6 +295,7 @@ class Step:
         if (delay := policy.delay(number, error)) is None or self._is_final(error):
             write = yield from journal.with_codec(partial(journal.failures.describe, failure, "by_operator"))
             return (yield from journal.write_result(write))
+        journal.waits.expect()
         # The sleep comes first, because a failure without it is final.
         sleep = {"kind": "sleep", "name": name + retries.SUFFIX, "seconds": delay}
         [backoff] = yield from journal.write([sleep | {"forget": self._number_of("sleep", name + retries.SUFFIX)}])

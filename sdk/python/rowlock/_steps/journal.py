@@ -107,6 +107,7 @@ class Journal(JournalState):
         try:
             yield
         except BaseException as e:
+            self.waits.stop_expecting()
             if not isinstance(e, Exception):
                 if self.running.stopped:  # an async handler is cancelled
                     self.fail(errors.Stopped(self.running.stopped))
@@ -361,7 +362,8 @@ class Journal(JournalState):
                     self.resolve(future, errors.Stopped(self.running.stopped))
 
     def _wake_all(self) -> None:
-        for event in (self.idle, self.progressed, *self.waits.all, *filter(None, (ticket[2] for ticket in self.order.queue))):
+        queued = filter(None, (ticket[2] for ticket in self.order.queue))
+        for event in (self.idle, self.progressed, self.waits.arrived, *self.waits.all, *queued):
             event.wake()
 
     # Requests
@@ -478,13 +480,18 @@ class Limits:
         self.running: set[Limit] = set()
         self.timer: threading.Timer | None = None
 
-    def cancel(self) -> None:
-        """Stop the functions for a cancellation, unless they are shielded or may be compensating a failure of `steps.step`."""
+    def may_cancel(self) -> bool:
+        """Report whether a cancellation stops steps. It does not if they are shielded or may be compensating a `steps.step`."""
         journal = self._journal
-        seen = journal.failures.seen.values()
-        if journal.shields or journal.level < 7 or any(f.deprecated for f in seen):
+        with journal.lock:
+            return journal.level >= 7 and not journal.shields and not any(f.deprecated for f in journal.failures.seen.values())
+
+    def cancel(self) -> None:
+        """Stop the functions for a cancellation."""
+        journal = self._journal
+        if not self.may_cancel():
             return
-        protected = any(f.key[0] != "step" for f in seen)
+        protected = any(f.key[0] != "step" for f in journal.failures.seen.values())
         for limit in self.running:
             if not limit.cancelled and not (limit.deprecated and protected):
                 limit.cancelled = True

@@ -6,7 +6,8 @@ import heapq
 import itertools
 import time
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from rowlock import errors
 from rowlock._control import is_last_attempt
@@ -35,7 +36,9 @@ class Waits:
     def __init__(self, journal: JournalState, order: Order, failures: Failures) -> None:
         self._journal, self._order, self._failures = journal, order, failures
         self.all: OrderedDict[_Wait, None] = OrderedDict()
+        self.arrived = Event()
         self._timers: list[tuple[str, int, _Wait]] = []  # a heap
+        self._expected: set[object] = set()  # callers
         self._sequence = itertools.count()
         self._refresh_at = self._patient_until = 0.0
         self._changes, self._quiet = -1, False
@@ -47,6 +50,7 @@ class Waits:
         journal, me = self._journal, _Wait(entries, first, candidates)
         with journal.lock:
             self.all[me] = None
+            self.stop_expecting()
             if timed:
                 self._arm(me)
         try:
@@ -74,6 +78,40 @@ class Waits:
         """Let the oldest wait decide again."""
         if self.all:
             next(iter(self.all)).wake()
+
+    # Graceful cancellation
+
+    def expect(self) -> None:
+        """Delay the delivery of a cancellation until the caller waits. It would miss an entry that is still being written."""
+        with self._journal.lock:
+            self._expected.add(caller())
+
+    def stop_expecting(self) -> None:
+        """Undo `expect` for the caller."""
+        with self._journal.lock:
+            self._expected.discard(caller())
+            self.arrived.wake()
+
+    @contextmanager
+    def expecting(self) -> Iterator[None]:
+        """Surround a call that writes an entry and waits for it."""
+        self.expect()
+        try:
+            yield
+        finally:
+            self.stop_expecting()
+
+    def await_expected(self) -> Operation[None]:
+        """Return when no wait is expected."""
+        journal = self._journal
+        self._order.release()
+        with journal.branches.waiting():
+            while True:
+                with journal.lock:
+                    if not self._expected or journal.has_ended():
+                        return
+                    arrived = self.arrived.future()
+                yield arrived
 
     def interrupt(self) -> list[int]:
         """Return the entries that a cancellation interrupts. They are not refreshed, because it removes the sleeps of retries."""

@@ -163,7 +163,8 @@ class StepCall {
   /** Throws a graceful cancellation, unless the server refuses to interrupt the step. */
   async #interrupt(seconds = 0): Promise<void> {
     const { flow } = this;
-    if (this.#isStopped) await flow.turn(undefined, 0); // a wait that is still being written must be interrupted too
+    // A wait that is still being written must be interrupted too.
+    if (this.#journal.canStopSteps) await flow.turn(undefined, 0);
     const cancel = this.#journal.canStopSteps ? flow.interruptible() : [];
     const entry = await this.#record({ interrupt: true, stopped: this.#isStopped, run: this.isRun, cancel, seconds });
     if (entry?.interrupted) {
@@ -235,7 +236,7 @@ class StepCall {
     }
     const isListed = isRun && this.options.final?.some((type) => chainOf(error).some((e) => e instanceof type));
     if (retries && !failure.permanent && !isListed && !isAborted && attemptOf(journal, name) < retries.maxAttempts) {
-      return scheduleRetry(journal, name, write, retries.backoff, failure.retryAfter);
+      return flow.order.during(scheduleRetry(journal, name, write, retries.backoff, failure.retryAfter));
     }
     write.error_detail = isRun ? encodeFailure(error) : encodeError(error);
     // An aborted step has attempts left, so it runs again if the handler fails without acting on its error.
