@@ -147,7 +147,7 @@ func eventually(t testing.TB, what string, condition func() bool) {
 		if time.Now().After(deadline) {
 			var stacks strings.Builder
 			_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // writes to a strings.Builder cannot fail
-			t.Fatalf("timed out after %s waiting for: %s. Goroutines:\n%s", testTimeout, what, stacks.String())
+			t.Fatalf("goroutines:\n%s\ntimed out after %s waiting for: %s", stacks.String(), testTimeout, what)
 		}
 	}
 }
