@@ -185,7 +185,7 @@ func TestRefusedCopyArchivesNothingWhenItStops(t *testing.T) {
 	shared, copied := s.line(t), c
 	copied.DataDir = copyDataDir(t, c.DataDir)
 	m = startReady(t, c)
-	for range 5 { // the copy's archives must have other names
+	for range 5 { // advance the log, so that the two clusters' archive names differ
 		propose(t, m.Node, enqueue("old", 1))
 	}
 	awaitArchived(t, m)
@@ -217,7 +217,7 @@ func TestRefusedCopyArchivesNothingWhenItStops(t *testing.T) {
 	}
 }
 
-// listHook calls before ahead of each listing.
+// listHook is a bucket that runs a callback before each List.
 type listHook struct {
 	bucket.Bucket
 	before func()

@@ -155,7 +155,7 @@ func (a *archiver) shipRest(ctx context.Context) error {
 	if a.suspended() {
 		return errors.New("a suspended cluster is not archived")
 	}
-	if a.condition.sawOtherHistory() { // even if the other cluster has withdrawn its archives, because it will write them again
+	if a.condition.sawOtherHistory() { // the other cluster may have removed its archives, but it will write them again
 		return ErrOtherHistory
 	}
 	timeline := a.currentTimeline()

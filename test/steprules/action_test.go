@@ -136,7 +136,7 @@ func (r *run) perform(ctx context.Context, a action) (got reply, err error) {
 	case "until_entry":
 		return got, r.await(ctx, false, func() (bool, error) {
 			s, ok := r.target.(*onServer)
-			if !ok { // a double writes without delay
+			if !ok { // test doubles write synchronously
 				return true, nil
 			}
 			entries, err := s.Steps(ctx, s.id)

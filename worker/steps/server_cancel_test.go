@@ -64,3 +64,28 @@ func TestCancellationInterruptsAWaitThatIsBeingWritten(t *testing.T) {
 		})
 	}
 }
+
+func TestCancellationInterruptsAWaitThatBeganDuringAnEarlierShield(t *testing.T) {
+	r := newRig(t, client.Config{})
+	r.work(1, func(ctx context.Context, task *worker.RawTask) error {
+		shielded, waiting := make(chan struct{}), make(chan struct{})
+		return steps.Parallel(ctx, func(ctx context.Context) error {
+			defer close(waiting)
+			<-shielded
+			_, err := steps.Wait[int](ctx, "never", 0)
+			return err
+		}, func(ctx context.Context) error {
+			err := steps.Shield(ctx, func() error {
+				close(shielded)
+				return steps.Exec(ctx, "audit", func(ctx context.Context) error {
+					<-waiting
+					_, err := r.CancelGracefully(ctx, time.Hour, task.ID)
+					return err
+				})
+			})
+			_ = steps.Exec(ctx, "work", func(context.Context) error { return nil }) // only the wait can end the task
+			return err
+		})
+	})
+	r.until(r.add("job"), "cancelled")
+}

@@ -158,6 +158,8 @@ def shield() -> Iterator[None]:
     finally:
         with journal.lock:
             journal.shields -= 1
+            for waiting in () if journal.shields else journal.waits.all:
+                waiting.in_shield = False
             journal.request_cancellation(journal.cancel_requested)
 
 

@@ -340,6 +340,39 @@ class RunRules:
         self.assertEqual(self.client.wait(self.begin(together), LONGEST).state, "cancelled")
         self.assertEqual(effect, ["undo"])
 
+    def test_a_shield_that_begins_during_a_cancellation_does_not_hide_other_waits(self):
+        @task
+        async def audited(running: bool):
+            stopped = asyncio.Event()
+
+            def cancel():
+                self.client.cancel(current_task().id, grace="1h")
+
+            async def work():
+                try:
+                    await eventually(lambda: current_task()._control.journal.waits.all)
+                    cancel()
+                    await asyncio.sleep(10 * LONGEST)
+                finally:
+                    stopped.set()
+                    await asyncio.sleep(0.01)
+
+            async def audit():
+                if running and not self.states(current_task().id).get("work"):
+                    await stopped.wait()
+                with steps.shield():
+                    await steps.arun("audit", asyncio.sleep, 0.2)
+
+            if not running:
+                with steps.shield():
+                    await steps.arun("cancel", cancel)
+            await asyncio.gather(steps.await_signal("never"), steps.arun("work", work), audit(), return_exceptions=True)
+
+        for running in (False, True):
+            with self.subTest(running=running):
+                self.assertEqual(self.client.wait(ident := self.begin(audited, running), LONGEST).state, "cancelled")
+                self.assertEqual(self.states(ident)["audit"], "done")
+
     def test_a_cancellation_lets_protected_steps_finish(self):
         effect = Effects()
 

@@ -182,6 +182,15 @@ for (const [place, connect] of Object.entries({
       await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
     });
 
+    test("a shield that begins during a cancellation does not hide other waits", async (t, client, queue) => {
+      const type = task("audited", { queue }, async (_, { id }) => {
+        await steps.run("cancel", () => client.cancel(id, { grace: "1h" }).then(() => {}));
+        const audit = () => steps.run("audit", () => pause(200));
+        await Promise.allSettled([steps.wait("never"), steps.run("work", () => {}), steps.shield(audit)]);
+      });
+      await work(t, client, type, queue)((await client.enqueue(type)).id, "cancelled");
+    });
+
     test("a task that has had a lease compensates its first step", async (t, client, queue) => {
       const effects: string[] = [];
       const type = task("first", { queue, backoff: { delays: ["1h"] } }, () =>

@@ -29,7 +29,12 @@ func Shield(ctx context.Context, fn func() error) error {
 		defer j.mu.Unlock()
 		j.shields--
 		for i := range s.waits { // fn has returned only because the scope is suspended
-			s.waits[i].shielded = true
+			s.waits[i].shielded, j.shieldSuspended = true, true
+		}
+		if j.shields == 0 && !j.shieldSuspended {
+			for w := range j.waits {
+				w.inShield = false
+			}
 		}
 		if j.cancelRequested && !j.cancelDelivered {
 			j.stopRunning()
@@ -83,18 +88,18 @@ func (c *stepCall) endRunning() {
 	delete(c.journal.running, c)
 }
 
-// ExpectSleep must precede a call of Timer whose handle the caller awaits at once. The caller defers done.
+// ExpectSleep delays a cancellation until the caller waits for the sleep. Call it before Timer, and defer done.
 func ExpectSleep(ctx context.Context, name string) (done func()) {
 	return From(ctx).expectWait(key{pb.JournalEntry_sleep, name})
 }
 
-// ExpectSignal is ExpectSleep for Signal.
+// ExpectSignal is like ExpectSleep, but is called before Signal.
 func ExpectSignal(ctx context.Context, name string) (done func()) {
 	return From(ctx).expectWait(key{pb.JournalEntry_signal, name})
 }
 
 // expectWait delays the delivery of a cancellation until the caller waits for the entry k, finds it ready, or calls done. The delivery
-// lists the waits by their numbers, so it would miss an entry that is still being written. j may be nil.
+// identifies waits by entry number, and an entry has no number until its write completes. j may be nil.
 func (j *Journal) expectWait(k key) (done func()) {
 	if j == nil {
 		return func() {}
@@ -117,7 +122,7 @@ func (j *Journal) stopExpecting(k key) {
 	}
 }
 
-// awaitExpected returns when no wait is expected.
+// awaitExpected blocks until every wait that is being written has been registered.
 func (j *Journal) awaitExpected() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -138,6 +143,10 @@ func (c *stepCall) interrupt(stopped bool) error {
 	j.settling.Lock() // a refresh would write an interrupted step's sleep again
 	defer j.settling.Unlock()
 	j.mu.Lock()
+	if !stopped && j.shields > 0 { // a Shield has begun in the meantime
+		j.mu.Unlock()
+		return nil
+	}
 	var waits []*wait
 	for other := range j.waits {
 		if j.level7() && !other.inShield {

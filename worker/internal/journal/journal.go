@@ -89,7 +89,8 @@ type Journal struct {
 	pause           time.Duration // the servers ask for a snooze instead of another step
 	cancelRequested bool          // a graceful cancellation waits to be delivered
 	cancelDelivered bool
-	shields         int // calls of Shield in progress
+	shields         int  // calls of Shield in progress
+	shieldSuspended bool // a Shield has returned only because its scope is suspended
 	// The handler has received a failure of Step, or a failed child or timeout, and may be compensating.
 	sawStepFailure, sawOtherFailure bool
 

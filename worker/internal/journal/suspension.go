@@ -62,7 +62,7 @@ type wait struct {
 	first    bool
 	forked   bool // it is not from the scope's owner
 	shielded bool // see Shield
-	inShield bool // a Shield was in progress when it began
+	inShield bool // a Shield has been in progress since it began
 
 	// If due is set, the slots are ready at that time. The wait then ends if it is still parked.
 	slots []*slot

@@ -159,9 +159,9 @@ class Step:
         if journal.cancel_requested and not journal.shields:
             stoppable = self._is_run and journal.limits.may_cancel()
             if stoppable:
-                yield None  # the other calls of a `gather` start in this turn of the loop
+                yield None  # lets the other calls of a `gather` start
             yield from self._interrupt()
-            if stoppable and not journal.cancel_requested:  # it was delivered to a concurrent step
+            if stoppable and not journal.cancel_requested:  # another step received the cancellation first
                 yield from self._interrupt(stopped=True)
         if journal.pause:
             raise errors.Snooze(journal.pause)
@@ -191,8 +191,10 @@ class Step:
         journal = self._journal
         if journal.level >= 7:
             yield from journal.waits.await_expected()
-        if journal.level >= 7 and not journal.shields and not journal.cancelled:
-            fields["cancel"] = journal.waits.interrupt()
+            if journal.shields and not fields.get("stopped"):  # a shield has begun in the meantime
+                return
+            if not journal.cancelled:
+                fields["cancel"] = journal.waits.interrupt()
         entry = yield from journal.write_result(journal.step_write(self._name, self._is_run, interrupt=True, **fields))
         if entry and entry.get("interrupted"):
             journal.request_cancellation()  # stops the other steps, unless the handler may be cleaning up already

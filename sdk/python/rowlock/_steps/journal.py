@@ -481,7 +481,7 @@ class Limits:
         self.timer: threading.Timer | None = None
 
     def may_cancel(self) -> bool:
-        """Report whether a cancellation stops steps. It does not if they are shielded or may be compensating a `steps.step`."""
+        """Report whether a cancellation may stop running steps. It may not during a shield, or after a failed `steps.step`."""
         journal = self._journal
         with journal.lock:
             return journal.level >= 7 and not journal.shields and not any(f.deprecated for f in journal.failures.seen.values())

@@ -28,6 +28,7 @@ class _Wait(Event):
         self.watched = [e for e in (*entries, *candidates) if e["state"] == "pending"]
         self.deadline = (min if first else max)((stamp(e, "deadline") or NEVER for e in self.watched), default=NEVER)
         self.due = False
+        self.in_shield = False  # a `shield` block has been open since the wait began
 
 
 class Waits:
@@ -38,7 +39,7 @@ class Waits:
         self.all: OrderedDict[_Wait, None] = OrderedDict()
         self.arrived = Event()
         self._timers: list[tuple[str, int, _Wait]] = []  # a heap
-        self._expected: set[object] = set()  # callers
+        self._expected: set[object] = set()  # the asyncio tasks and threads that are writing the entry of a wait
         self._sequence = itertools.count()
         self._refresh_at = self._patient_until = 0.0
         self._changes, self._quiet = -1, False
@@ -49,7 +50,7 @@ class Waits:
         """Raise `Suspended` once no branch can make progress. A `timed` wait returns if a deadline ends an entry before that."""
         journal, me = self._journal, _Wait(entries, first, candidates)
         with journal.lock:
-            self.all[me] = None
+            self.all[me], me.in_shield = None, journal.shields > 0
             self.stop_expecting()
             if timed:
                 self._arm(me)
@@ -82,7 +83,7 @@ class Waits:
     # Graceful cancellation
 
     def expect(self) -> None:
-        """Delay the delivery of a cancellation until the caller waits. It would miss an entry that is still being written."""
+        """Delay a cancellation until the caller waits, because its entry has no number to interrupt until it is written."""
         with self._journal.lock:
             self._expected.add(caller())
 
@@ -94,7 +95,7 @@ class Waits:
 
     @contextmanager
     def expecting(self) -> Iterator[None]:
-        """Surround a call that writes an entry and waits for it."""
+        """Delay a cancellation while the enclosed call writes its entry."""
         self.expect()
         try:
             yield
@@ -102,7 +103,7 @@ class Waits:
             self.stop_expecting()
 
     def await_expected(self) -> Operation[None]:
-        """Return when no wait is expected."""
+        """Block until every wait that is being written has been registered."""
         journal = self._journal
         self._order.release()
         with journal.branches.waiting():
@@ -117,7 +118,7 @@ class Waits:
         """Return the entries that a cancellation interrupts. They are not refreshed, because it removes the sleeps of retries."""
         with self._journal.lock:
             self._timers.clear()
-            return sorted({e["number"] for wait in self.all if not wait.due for e in wait.watched})
+            return sorted({e["number"] for wait in self.all if not (wait.due or wait.in_shield) for e in wait.watched})
 
     # Deadlines
 

@@ -42,6 +42,8 @@ export class Flow {
   readonly steps = new Set<{ stop(isDelivered: boolean): void }>();
   /** The calls of `shield` in progress. They delay that cancellation. */
   shields = 0;
+  /** The waits that began since `shields` was last 0. */
+  readonly shieldedWaits = new Set<Suspension>();
   /** Whether the attempt has started anything that is not recorded. */
   hasStarted = false;
   /** Each function writes the last save of a checkpoint that has only been replayed so far. */
@@ -222,6 +224,7 @@ export class Flow {
     }
     const wait = { entries: [...new Set(pending.map((e) => e.number))], first };
     this.#waits.set(wait, watched);
+    if (this.shields > 0) this.shieldedWaits.add(wait);
     if (this.failures.open.size > 0) await this.recordEarlier();
     const deadlines = watched.map((e) => (e.state === "pending" ? deadlineOf(e) : Infinity));
     let due = first || watched.length === 0 ? Math.min(...deadlines) : Math.max(...deadlines);
@@ -239,8 +242,8 @@ export class Flow {
 
   /** Returns the numbers of the entries that a graceful cancellation interrupts together with a step. */
   interruptible(): number[] {
-    if (this.shields > 0) return [];
-    return [...new Set([...this.#waits].flatMap(([w, watched]) => [...w.entries, ...watched.map((e) => e.number)]))];
+    const waits = [...this.#waits].filter(([w]) => !this.shieldedWaits.has(w));
+    return [...new Set(waits.flatMap(([w, watched]) => [...w.entries, ...watched.map((e) => e.number)]))];
   }
 
   /** Tells the steps in progress about a cancellation. After a failure of `steps.step`, they may be its compensation. */

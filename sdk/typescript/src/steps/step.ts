@@ -163,8 +163,9 @@ class StepCall {
   /** Throws a graceful cancellation, unless the server refuses to interrupt the step. */
   async #interrupt(seconds = 0): Promise<void> {
     const { flow } = this;
-    // A wait that is still being written must be interrupted too.
+    // Let pending writes finish, so that `interruptible` includes their waits.
     if (this.#journal.canStopSteps) await flow.turn(undefined, 0);
+    if (!this.#isStopped && flow.shields > 0) return; // a shield has begun in the meantime
     const cancel = this.#journal.canStopSteps ? flow.interruptible() : [];
     const entry = await this.#record({ interrupt: true, stopped: this.#isStopped, run: this.isRun, cancel, seconds });
     if (entry?.interrupted) {
@@ -236,6 +237,7 @@ class StepCall {
     }
     const isListed = isRun && this.options.final?.some((type) => chainOf(error).some((e) => e instanceof type));
     if (retries && !failure.permanent && !isListed && !isAborted && attemptOf(journal, name) < retries.maxAttempts) {
+      // A cancellation that was delivered between the two writes would miss the sleep.
       return flow.order.during(scheduleRetry(journal, name, write, retries.backoff, failure.retryAfter));
     }
     write.error_detail = isRun ? encodeFailure(error) : encodeError(error);

@@ -261,7 +261,7 @@ export const steps = {
     try {
       return await fn();
     } finally {
-      flow.shields--;
+      if (--flow.shields === 0) flow.shieldedWaits.clear();
       flow.signalSteps();
     }
   }),
