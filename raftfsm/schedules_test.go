@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -141,6 +142,8 @@ func TestSchedulesWithWrongClock(t *testing.T) {
 		})
 	}
 	put(putSchedule("s", "@every 1s", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000}))
+	hourly := putSchedule("hourly", "@every 1h", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000})
+	put(hourly)
 	eventually(t, "ticks", func() bool { return len(fired(m, "s")) >= 2 })
 	m.close(t)
 
@@ -149,25 +152,22 @@ func TestSchedulesWithWrongClock(t *testing.T) {
 	eventually(t, "ticks under a clock that is behind", func() bool { return len(fired(m, "s")) >= before+2 })
 	m.close(t)
 
-	m = boot(24 * time.Hour)
+	last := time.UnixMicro(hourly.Next).Add(24 * time.Hour)
+	m = boot(time.Until(last) + 30*time.Minute)
 	eventually(t, "ticks under a clock that is ahead", func() bool {
 		entries := fired(m, "s")
 		return entries[len(entries)-1].Late < usecond && entries[len(entries)-1].Nominal > now.Add(23*time.Hour).UnixMicro()
 	})
 	entries := fired(m, "s")
-	late, missed := 0, 0
 	for i, e := range entries {
 		if i > 0 && e.Nominal <= entries[i-1].Nominal {
 			t.Errorf("%+v after %+v", e, entries[i-1])
 		}
-		if e.Outcome == task.TickMissed {
-			missed++
-		} else if e.Late > grace {
-			late++
-		}
 	}
-	if missed != 1 || late != 1 {
-		t.Errorf("after a day without a clock, %d runs are missed and %d late ticks fired, want 1 and 1", missed, late)
+	// Only the hourly schedule has an exact result. A tick of the other can exceed the grace period while the node catches up.
+	late := slices.DeleteFunc(fired(m, "hourly"), func(e task.LedgerEntry) bool { return e.Late <= grace })
+	if len(late) != 2 || late[0].Outcome != task.TickMissed || late[1].Outcome != task.TickFired || late[1].Nominal != last.UnixMicro() {
+		t.Errorf("a day later, the late entries are %+v, want one missed range and then the tick of %v", late, last)
 	}
 }
 
