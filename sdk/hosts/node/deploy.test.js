@@ -1,15 +1,13 @@
 // Deploys each application twice. The first process gets a signal while two tasks are running and a third is waiting.
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Client } from "@rowlock/sdk";
 import webpack from "webpack";
-import { run, scratch, start, startRowlock, until } from "./support.js";
+import { run, scratch, start, startRowlock, until, within } from "./support.js";
 
 const url = await startRowlock();
 const rowlock = new Client({ addrs: url });
@@ -22,7 +20,7 @@ const hosts = {
   "NestJS without one": { command: [node, "apps/nest.js"], ends: 0 },
   "Next.js": {
     build: () => run([...next, "build", "apps/next"]),
-    command: [...next, "start", "apps/next", "--hostname", "127.0.0.1"],
+    command: [...next, "start", "apps/next", "--hostname", "127.0.0.1", "--port", "0"],
     ends: 143,
   },
   "npm start": { command: ["npm", "start"], ends: "SIGTERM" },
@@ -36,22 +34,13 @@ async function bundle() {
   assert.deepEqual([...errors, ...warnings], []);
 }
 
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return port;
-}
-
 /** Starts an application, and returns it with the IDs of the orders that it has accepted. */
 async function deploy(command, env, orders) {
-  const PORT = await freePort();
-  const app = start(command, { ...env, PORT });
+  const app = start(command, env);
+  const [, origin] = await until(app, () => /Local: +(http:[/\d.:]+)/.exec(app.output));
   const ids = [];
   for (const order of orders) {
-    const post = () => fetch(`http://127.0.0.1:${PORT}/orders?n=${order}`, { method: "POST" }).catch(() => undefined);
-    const response = await until(app, post);
+    const response = await within(app, fetch(`${origin}/orders?n=${order}`, { method: "POST" }));
     assert.ok(response.ok, app.output);
     ids.push(await response.text());
   }
@@ -72,21 +61,22 @@ describe("a deployment loses and repeats nothing", { timeout: 240_000, concurren
       const ledger = () => readFileSync(env.LEDGER, "utf8").split("\n").filter(Boolean);
 
       const first = await deploy(command, env, [1, 2, 3]);
-      await until(first.app, () => ledger().length === 2);
+      await until(first.app, () => ledger().length >= 2);
+      assert.equal(ledger().length, 2);
       first.app.signal(signal);
       await pause(1_500); // fixed wait: to check that the host does not end under its tasks
       assert.ok(first.app.isRunning(), first.app.output);
       writeFileSync(env.GATE, "");
-      const end = await first.app.ended;
+      const end = await within(first.app, first.app.ended);
       assert.equal(end, ends, first.app.output);
 
       const second = await deploy(command, env, [4]);
       for (const id of [...first.ids, ...second.ids]) {
-        const t = await rowlock.wait(id);
+        const t = await within(second.app, rowlock.wait(id));
         assert.deepEqual([t.state, t.attempt, t.workerDeaths], ["completed", 1, 0]);
       }
       second.app.signal(signal);
-      await second.app.ended;
+      await within(second.app, second.app.ended);
       assert.deepEqual(
         ledger().sort(),
         ["end", "start"].flatMap((event) => [1, 2, 3, 4].map((n) => `${event} ${n}`)),

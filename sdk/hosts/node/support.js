@@ -10,6 +10,8 @@ import { setTimeout as pause } from "node:timers/promises";
 /** A directory that is removed when the tests end. */
 export const scratch = mkdtempSync(join(tmpdir(), "rowlock-hosts-"));
 
+const WAIT_LIMIT = 120_000;
+
 const running = new Set();
 after(async () => {
   for (const program of running) program.signal("SIGKILL");
@@ -49,14 +51,23 @@ export async function run(command, env) {
   return program.output;
 }
 
-/** Polls until a function returns a truthy value, and returns it. It fails if the program ends first. */
+/** Polls until a function returns a truthy value, and returns it. It fails if the program ends first, or after a timeout. */
 export async function until(program, condition) {
-  for (;;) {
+  for (const deadline = Date.now() + WAIT_LIMIT; ; ) {
     const value = await condition();
     if (value) return value;
     assert.ok(program.isRunning(), `the program has ended:\n${program.output}`);
+    assert.ok(Date.now() < deadline, `timed out:\n${program.output}`);
     await pause(50);
   }
+}
+
+/** Waits for a promise. After a timeout, it fails with the program's output. */
+export async function within(program, promise) {
+  const late = Symbol();
+  const value = await Promise.race([promise, pause(WAIT_LIMIT, late, { ref: false })]);
+  assert.ok(value !== late, `timed out:\n${program.output}`);
+  return value;
 }
 
 /** Starts a Rowlock server, and returns its URL. */

@@ -28,4 +28,5 @@ Module({ controllers: [Orders] })(Shop);
 
 const app = await NestFactory.create(Shop, { logger: ["error"] });
 app.enableShutdownHooks();
-await app.listen(process.env.PORT, "127.0.0.1");
+await app.listen(0, "127.0.0.1");
+console.log(`Local: ${await app.getUrl()}`);

@@ -5,8 +5,6 @@ const { placeOrder, startWorker } = require("./shop.cjs");
 
 onExit(() => {});
 void startWorker().then(() => {
-  createServer(async (request, response) => response.end(await placeOrder(request.url))).listen(
-    process.env.PORT,
-    "127.0.0.1",
-  );
+  const server = createServer(async (request, response) => response.end(await placeOrder(request.url)));
+  server.listen(0, "127.0.0.1", () => console.log(`Local: http://127.0.0.1:${server.address().port}`));
 });
