@@ -140,8 +140,8 @@ func TestSmallestMemberLimitsTheCluster(t *testing.T) {
 	}
 	g.fillMemory()
 	g.members[2].close(t)
-	old := g.leader()
-	eventually(t, "another member leads", func() bool { old.stepDown(); return g.leader() != old })
+	next := g.members[1-slices.Index(g.members, g.leader())] // named, because a late acknowledgment can make n3 look alive
+	eventually(t, "another member leads", func() bool { return g.leader().Transfer(t.Context(), next.config.NodeID) == nil && g.leader() == next })
 	if c := (&memoryMonitor{node: g.leader().Node}).survey(); c.limitedBy != "n3" {
 		t.Errorf("the new leader finds %+v", c)
 	}
