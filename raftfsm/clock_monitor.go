@@ -139,7 +139,7 @@ type ClockStatus struct {
 	Lead time.Duration
 }
 
-// status returns nil if no majority of the voters has responded recently.
+// status returns nil if the verdict is clock.Unknown.
 func (c *clockMonitor) status() *ClockStatus {
 	verdict, offset := c.agreement.Judge()
 	if verdict == clock.Unknown {

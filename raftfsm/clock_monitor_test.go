@@ -81,9 +81,6 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 	}
 	last := g.mustApply(delayed).Items[9999].ID
 
-	for _, m := range g.running() { // a leader that has only the others' earlier readings considers its clock wrong
-		m.transferring <- struct{}{} // prevents the transfer that would follow
-	}
 	clocks.setAll(0)
 	eventually(t, "the leader reports the lead", func() bool {
 		l, err := g.leader().TimeLead()

@@ -47,7 +47,8 @@ type Agreement struct {
 type reading struct {
 	low, high   task.Duration
 	sent, taken task.Duration
-	abstains    bool // the voter responded without its time, as old versions do
+	local       task.Duration // this member's clock when the request was sent
+	abstains    bool          // the voter responded without its time, as old versions do
 }
 
 // NewAgreement returns an Agreement for the member self, with its wall clock and its state time.
@@ -83,7 +84,7 @@ func (a *Agreement) Ahead() bool { return a.known.Load() && a.wall().Sub(a.Now()
 
 // Measure records the time that ask obtains from a voter. The zero time means that the voter does not report its clock.
 func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) {
-	sent := a.mono()
+	sent, local := a.mono(), a.own().high
 	wall, ok := ask()
 	if !ok {
 		return
@@ -95,7 +96,7 @@ func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) 
 		return
 	}
 	a.readings[voter] = reading{
-		low: wall.UnixMicro() - received, high: wall.UnixMicro() - sent, sent: sent, taken: received, abstains: wall.IsZero(),
+		low: wall.UnixMicro() - received, high: wall.UnixMicro() - sent, sent: sent, taken: received, local: local, abstains: wall.IsZero(),
 	}
 }
 
@@ -103,7 +104,7 @@ func (a *Agreement) Measure(voter string, ask func() (wall time.Time, ok bool)) 
 func (a *Agreement) own() reading {
 	before := a.mono()
 	wall := a.wall().UnixMicro()
-	return reading{low: wall - a.mono(), high: wall - before}
+	return reading{low: wall - a.mono(), high: wall - before, local: wall - before}
 }
 
 // poll is the clocks of the voters that have responded recently.
@@ -221,7 +222,7 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	// Unknown means that no majority of the voters has responded recently.
+	// Unknown means that no majority of the voters has responded recently, or that this member's clock has jumped since they did.
 	Unknown Verdict = iota
 	// Right means that the clock agrees with a majority.
 	Right
@@ -247,6 +248,9 @@ func (a *Agreement) Judge() (Verdict, time.Duration) {
 	case !p.agrees():
 		return Disputed, offset
 	case own.high < floor-tolerance || own.low > ceiling+tolerance:
+		if slices.ContainsFunc(p.clocks, func(r reading) bool { return abs(r.local-own.local) > tolerance }) {
+			return Unknown, 0 // the other clocks may have jumped too
+		}
 		return Wrong, offset
 	}
 	return Right, offset

@@ -153,3 +153,20 @@ func TestSlowResponseIsNoWrongClock(t *testing.T) {
 		v.expect(Right, 0)
 	})
 }
+
+// TestClocksThatJumpTogetherAreNotWrong covers machines that wake up. The leader would otherwise transfer leadership.
+func TestClocksThatJumpTogetherAreNotWrong(t *testing.T) {
+	for _, jump := range []time.Duration{time.Minute, -time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			v := newVoters(t, 0, 0, 0)
+			v.run(time.Second)
+			v.offsets = []time.Duration{jump, jump, jump}
+			v.expect(Unknown, 0)
+			v.run(2 * time.Second)
+			v.expect(Right, jump)
+			v.offsets[0] = 0
+			v.run(time.Second)
+			v.expect(Wrong, jump)
+		})
+	}
+}
