@@ -109,6 +109,7 @@ func Smells(packages []Package) ([]string, error) {
 	var broken []string
 	for i := range packages {
 		p := &packages[i]
+		var tests []source
 		for _, path := range p.files(true) {
 			s, err := parse(path)
 			if err != nil {
@@ -117,16 +118,17 @@ func Smells(packages []Package) ([]string, error) {
 			if s.generated {
 				continue
 			}
-			test := strings.HasSuffix(path, "_test.go")
-			if p.Name != "main" && !test {
+			if strings.HasSuffix(path, "_test.go") {
+				tests = append(tests, s)
+			} else if p.Name != "main" {
 				for _, call := range s.calls("os", "Exit") {
 					broken = append(broken, s.at(call)+": os.Exit outside of a program")
 				}
 			}
-			if test {
-				broken = append(broken, s.fixedWaits()...)
-				broken = append(broken, s.shortTimeouts()...)
-			}
+		}
+		simulated := findBubbles(tests)
+		for _, s := range tests {
+			broken = slices.Concat(broken, s.fixedWaits(simulated), s.shortTimeouts(simulated))
 		}
 	}
 	return broken, nil

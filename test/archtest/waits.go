@@ -14,12 +14,12 @@ import (
 const waitMarker = "// fixed wait: "
 
 // fixedWaits reports the statements of a test file that only let real time pass: time.Sleep(d) and <-time.After(d). They are allowed
-//   - in a function that uses testing/synctest, where time is simulated;
+//   - in a function that uses testing/synctest, where time is simulated (see findBubbles);
 //   - as the post statement or last statement of a for loop, which polls or paces;
 //   - with a comment on the same line that begins with waitMarker.
 //
 // A function that does nothing but sleep is always reported, because it would hide its callers from this check.
-func (s *source) fixedWaits() []string {
+func (s *source) fixedWaits(simulated bubbles) []string {
 	sleeps, afters := s.calls("time", "Sleep"), s.calls("time", "After")
 	isCall := func(e ast.Expr, functions []*ast.SelectorExpr) bool {
 		call, ok := e.(*ast.CallExpr)
@@ -31,7 +31,7 @@ func (s *source) fixedWaits() []string {
 	}
 
 	var broken []string
-	for _, decl := range s.outsideBubbles() {
+	for _, decl := range simulated.outside(s) {
 		allowed := map[ast.Stmt]bool{}
 		var wrapped ast.Stmt
 		ast.Inspect(decl, func(node ast.Node) bool {
@@ -62,8 +62,8 @@ var shortTimeout = regexp.MustCompile(`^(([12]?\d \* )?time\.Second|(\d+ \* )?ti
 
 // shortTimeouts reports the cases of a select that fail a test after a short real time, which a slow machine can exceed. It does not
 // evaluate named durations.
-func (s *source) shortTimeouts() (broken []string) {
-	for _, decl := range s.outsideBubbles() {
+func (s *source) shortTimeouts(simulated bubbles) (broken []string) {
+	for _, decl := range simulated.outside(s) {
 		for node := range ast.Preorder(decl) {
 			clause, ok := node.(*ast.CommClause)
 			if !ok {
@@ -91,24 +91,47 @@ func expression(stmt ast.Stmt) string {
 	return ""
 }
 
-// outsideBubbles returns the declarations that use testing/synctest neither directly nor through a function of the same file.
-func (s *source) outsideBubbles() []ast.Decl {
-	calls := s.calls("testing/synctest", "Test", "Wait")
-	helpers := map[string]bool{}
-	for _, decl := range s.file.Decls {
-		f, ok := decl.(*ast.FuncDecl)
-		if ok && slices.ContainsFunc(calls, func(call *ast.SelectorExpr) bool { return f.Pos() <= call.Pos() && call.End() <= f.End() }) {
-			helpers[f.Name.Name] = true
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(s.file.Decls), func(decl ast.Decl) bool {
-		for node := range ast.Preorder(decl) {
-			if name, ok := node.(*ast.Ident); ok && helpers[name.Name] {
-				return true
+// bubbles holds the declarations of a package's test files that run in simulated time.
+type bubbles map[ast.Decl]bool
+
+// findBubbles returns the declarations that use testing/synctest, directly or through helpers of the same package. A method counts as a
+// helper only in its own file, because its name does not identify it.
+func findBubbles(files []source) bubbles {
+	type helper struct{ scope, name string } // the scope is a package name for a function, and a path for a method
+	found, helpers := bubbles{}, map[helper]bool{}
+	for grew := true; grew; {
+		grew = false
+		for _, s := range files {
+			calls, pkg := s.calls("testing/synctest", "Test", "Wait"), s.file.Name.Name
+			simulates := func(node ast.Node) bool {
+				switch n := node.(type) {
+				case *ast.SelectorExpr:
+					return slices.Contains(calls, n) || helpers[helper{s.path, n.Sel.Name}]
+				case *ast.CallExpr:
+					name, ok := n.Fun.(*ast.Ident)
+					return ok && helpers[helper{pkg, name.Name}]
+				}
+				return false
+			}
+			for _, decl := range s.file.Decls {
+				if found[decl] || !slices.ContainsFunc(slices.Collect(ast.Preorder(decl)), simulates) {
+					continue
+				}
+				found[decl], grew = true, true
+				if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil {
+					helpers[helper{pkg, f.Name.Name}] = true
+				} else if ok {
+					helpers[helper{s.path, f.Name.Name}] = true
+				}
 			}
 		}
-		return false
-	})
+	}
+	return found
+}
+
+// outside returns the file's declarations that run in real time.
+func (b bubbles) outside(s *source) []ast.Decl {
+	return slices.DeleteFunc(slices.Clone(s.file.Decls), func(decl ast.Decl) bool { return b[decl] })
 }
 
 func lastStatement(block *ast.BlockStmt) ast.Stmt {

@@ -41,3 +41,7 @@ func TestTimeouts(t *testing.T) {
 		t.Log("no failure")
 	}
 }
+
+func TestHelperOfAnotherFile(t *testing.T) {
+	simulate(t, func(*testing.T) { time.Sleep(1) })
+}
