@@ -50,6 +50,9 @@ type Config struct {
 	TransportCredentials credentials.TransportCredentials
 	// CallCredentials, such as Token, are sent with every request. They are optional.
 	CallCredentials credentials.PerRPCCredentials
+	// Dial opens the connections to the members, for example through a tunnel or a network in memory. If it is set, HTTPS_PROXY does
+	// not apply. The default is TCP.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// DialOptions are appended to the client's own options. If any are set, every enqueue is a unary request, which interceptors see.
 	// Otherwise frequent small requests use a dedicated connection, which is faster.
 	DialOptions []grpc.DialOption

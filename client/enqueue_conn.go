@@ -54,15 +54,12 @@ func (c *enqueueConn) open(ctx context.Context, authorization func() (string, er
 	if c.route == nil {
 		return errDeclined
 	}
-	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: c.route.authority}}); err != nil || proxy != nil {
-		return errDeclined // gRPC tunnels through it
-	}
 	if c.authorization, err = authorization(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(c.wait.ctx, connectTimeout)
 	defer cancel()
-	raw, err := new(net.Dialer).DialContext(ctx, c.route.addr.Network(), c.route.addr.String())
+	raw, err := c.dial(ctx)
 	if err != nil {
 		return err
 	}
@@ -85,6 +82,18 @@ func (c *enqueueConn) open(ctx context.Context, authorization func() (string, er
 		return errors.Join(errDeclined, err)
 	}
 	return nil
+}
+
+// dial connects to the destination of the endpoint's gRPC connection.
+func (c *enqueueConn) dial(ctx context.Context) (net.Conn, error) {
+	if dial := c.pool.config.Dial; dial != nil { // the remote address of a tunnel need not be one that Dial understands
+		target, _ := splitPrefix(c.endpoint.addr)
+		return dial(ctx, target)
+	}
+	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: c.route.authority}}); err != nil || proxy != nil {
+		return nil, errDeclined // gRPC tunnels through it
+	}
+	return new(net.Dialer).DialContext(ctx, c.route.addr.Network(), c.route.addr.String())
 }
 
 func (c *enqueueConn) close() { c.wait.end() }

@@ -92,6 +92,9 @@ func newPool(config Config, firstLogger *slog.Logger) (*pool, error) {
 	if config.CallCredentials != nil {
 		p.options = append(p.options, grpc.WithPerRPCCredentials(config.CallCredentials))
 	}
+	if config.Dial != nil {
+		p.options = append(p.options, grpc.WithContextDialer(config.Dial))
+	}
 	p.options = append(p.options, config.DialOptions...)
 	for _, addr := range config.Addrs {
 		if _, err := p.add(addr); err != nil {

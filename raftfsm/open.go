@@ -69,7 +69,7 @@ func (n *Node) open() error {
 	}
 	n.network, err = stream.Listen(stream.Config{
 		Addr: c.RaftAddr, AdvertiseHost: c.AdvertiseHost, ClusterID: n.identity.ClusterID, Logger: c.Logger, Security: c.Security,
-		StallTimeout: c.Raft.silence,
+		StallTimeout: c.Raft.silence, Network: c.Network,
 	})
 	if err != nil {
 		return err
@@ -85,6 +85,12 @@ func (n *Node) open() error {
 	}
 	n.log = newRaftLog(log, n.fatal, alone, c.Raft.full)
 	n.log.speed.hangTimeout, n.log.speed.logger = c.Raft.hang, c.Logger
+	if c.BeforeWrite != nil {
+		n.log.beforeWrite = func() {
+			defer options.Watchdog.Start("a write to the raft log")()
+			c.BeforeWrite()
+		}
+	}
 	n.pacer = disk.NewPacer(max(c.BackupRate, 0), log.Written)
 	dropped, err := n.log.Reconcile(position)
 	if err != nil {

@@ -33,6 +33,7 @@ type raftLog struct {
 
 	tail          *logTail    // entries that a leader writes in the background
 	speed         diskSpeed   // latency of this member's log writes
+	beforeWrite   func()      // Config.BeforeWrite; never nil
 	leads         func() bool // reports whether raft is in the leader state
 	forceStepDown atomic.Bool // fail the leader's next append, which makes raft step down
 }
@@ -44,6 +45,7 @@ var _ raft.LogStore = (*raftLog)(nil)
 
 func newRaftLog(log *store.LogStore, f *fatal, alone func() bool, wait time.Duration) *raftLog {
 	l := &raftLog{LogStore: log, fatal: f, alone: alone, leads: func() bool { return false }, fullTimeout: wait, stop: make(chan struct{})}
+	l.beforeWrite = func() {}
 	l.tail = newLogTail(func(logs []*raft.Log) error { return l.store(logs, l.fullTimeout) }, l.stop)
 	return l
 }
@@ -85,7 +87,10 @@ func (l *raftLog) StoreLogs(logs []*raft.Log) error {
 // store writes entries to disk and measures the latency. See write for the timeout.
 func (l *raftLog) store(logs []*raft.Log, timeout time.Duration) error {
 	return l.write(timeout, func() error {
-		return l.speed.time(func() error { return l.LogStore.StoreLogs(logs) })
+		return l.speed.time(func() error {
+			l.beforeWrite()
+			return l.LogStore.StoreLogs(logs)
+		})
 	})
 }
 

@@ -32,7 +32,7 @@ type votes struct {
 
 	voteTerm uint64 // term of the vote that raft is about to complete; used only by raft's main goroutine
 
-	mu      sync.Mutex    // held during a write; guards last
+	turn    chan struct{} // held during a write; guards last. It is not a mutex, because of Config.BeforeWrite
 	last    ballot        // the last one that this process wrote
 	term    atomic.Uint64 // the term on disk, which never decreases
 	writing atomic.Bool
@@ -48,7 +48,7 @@ type ballot struct {
 }
 
 func newVotes(log *raftLog, address string, timeout time.Duration) *votes {
-	return &votes{log: log, address: []byte(address), timeout: timeout, started: make(chan struct{})}
+	return &votes{log: log, address: []byte(address), timeout: timeout, started: make(chan struct{}), turn: make(chan struct{}, 1)}
 }
 
 // observe connects the store to raft.
@@ -99,8 +99,8 @@ func (v *votes) mustWrite(b ballot) {
 
 // write stores a ballot unless it is on disk already. It waits for free space until the node stops.
 func (v *votes) write(b ballot) error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
+	v.turn <- struct{}{}
+	defer func() { <-v.turn }()
 	term := max(b.term, v.term.Load())
 	values := []store.LogValue{{Key: []byte(keyTerm), Value: binary.BigEndian.AppendUint64(nil, term)}}
 	if b.candidate != nil && (b.term != v.last.term || !bytes.Equal(b.candidate, v.last.candidate)) {
@@ -114,6 +114,7 @@ func (v *votes) write(b ballot) error {
 	defer v.writing.Store(false)
 	return v.log.write(0, func() error {
 		start := time.Now()
+		v.log.beforeWrite()
 		if err := v.log.SetAll(values...); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/internal/httpapi"
@@ -81,6 +82,8 @@ type Config struct {
 	Now func() time.Time
 	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The default is Now.
 	AgreedNow func() time.Time
+	// Network provides the listeners for APIAddr and HTTPAddr. The default is TCP.
+	Network network.Network
 
 	concurrency concurrencyLimits // lowered by tests
 	// alertInterval is how often the leader evaluates alerts. Only tests change it.
@@ -126,6 +129,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.concurrency == (concurrencyLimits{}) {
 		c.concurrency = defaultConcurrencyLimits().within(c.MemoryLimit)
 	}
+	c.Network = network.Or(c.Network, network.TCP{})
 	c.Limits = c.Limits.WithDefaults()
 	return c, c.validate()
 }

@@ -144,10 +144,10 @@ func (s *Server) record(ctx context.Context, note task.AuditNote) error {
 }
 
 func (s *Server) listen() (err error) {
-	if s.apiListener, err = inprocess.Listen(net.ListenConfig{}, s.cfg.APIAddr); err != nil {
+	if s.apiListener, err = s.cfg.Network.Listen(s.cfg.APIAddr); err != nil {
 		return fmt.Errorf("api: listen for gRPC: %w", err)
 	}
-	if s.httpListener, err = inprocess.Listen(net.ListenConfig{}, s.cfg.HTTPAddr); err != nil {
+	if s.httpListener, err = s.cfg.Network.Listen(s.cfg.HTTPAddr); err != nil {
 		return errors.Join(fmt.Errorf("api: listen for HTTP: %w", err), s.apiListener.Close())
 	}
 	s.apiConns, s.httpConns = s.bound(s.apiListener), s.bound(s.httpListener)

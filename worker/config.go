@@ -57,6 +57,9 @@ type Config struct {
 	// Logger receives messages about lost connections and leases, failed tasks and rejected outcomes, as well as what handlers write to
 	// Task.Logger. The default is slog.Default(); use slog.New(slog.DiscardHandler) to disable logging.
 	Logger *slog.Logger
+	// Clock measures when the worker's session expires. It must never go back. The default keeps running while the machine is suspended.
+	// In a testing/synctest bubble, set it to time.Now.
+	Clock func() time.Time
 
 	stuckAfter   time.Duration // the time after its timeout at which a handler is stuck; stopTime if zero
 	timeoutScale int           // see scaled; 1 if zero
@@ -118,6 +121,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.GracePeriod == 0 {
 		c.GracePeriod = defaultGrace
+	}
+	if c.Clock == nil {
+		c.Clock = new(clock).now
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default() //nolint:forbidigo // the program did not provide a logger

@@ -204,7 +204,7 @@ func TestTasksDoNotStartAfterSuspend(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.deadline.welcome(w.deadline.clock.now().Add(-time.Hour), time.Minute)
+	w.deadline.welcome(w.deadline.now().Add(-time.Hour), time.Minute)
 	w.table.receive(leased(1, 2), time.Now())
 	ctx, cancel := context.WithCancelCause(t.Context())
 	w.table.confirm.observe("", 0) // a quick kind needs no confirmation

@@ -198,7 +198,7 @@ func (k *link) hello(stream rowlockv1.WorkerService_WorkClient, cancel context.C
 	if k.session != 0 {
 		_, hello.Held = k.table.list()
 	}
-	sent := k.deadline.clock.now()
+	sent := k.deadline.now()
 	if err := stream.Send(&rowlockv1.WorkRequest{Hello: hello}); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
@@ -223,7 +223,7 @@ func (k *link) hello(stream rowlockv1.WorkerService_WorkClient, cancel context.C
 
 // handleResponse processes a message from the server.
 func (k *link) handleResponse(m *rowlockv1.WorkResponse) {
-	k.deadline.received(k.deadline.clock.now())
+	k.deadline.received(k.deadline.now())
 	k.table.acknowledge(m.GetAcked())
 	k.table.refuse(m.GetRefused())
 	k.table.revoke(m.GetRevoked())
@@ -273,10 +273,10 @@ func (k *link) send(stream rowlockv1.WorkerService_WorkClient) {
 
 // beat returns the heartbeat to send now, or nil.
 func (k *link) beat() *rowlockv1.Beat {
-	sequence, list, due := k.deadline.due(k.deadline.clock.now())
+	sequence, list, due := k.deadline.due(k.deadline.now())
 	if k.table.needsBeat() {
 		if !due {
-			sequence, due = k.deadline.extra(k.deadline.clock.now()), true
+			sequence, due = k.deadline.extra(k.deadline.now()), true
 		}
 		k.table.confirmWith(sequence)
 	}

@@ -10,9 +10,9 @@ import (
 //
 // A handler must be cancelled before the servers can lease its task to another worker. The deadline is therefore measured from when the
 // last acknowledged heartbeat was sent. The leader measures from when it received that heartbeat, so the worker's deadline is the earlier
-// one, however long the response took. All times come from clock.
+// one, however long the response took. All times come from now.
 type sessionDeadline struct {
-	clock clock
+	now func() time.Time // Config.Clock
 
 	mu         sync.Mutex // guards what follows
 	ttl        time.Duration
@@ -146,7 +146,7 @@ func (k *link) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 	for {
 		select {
 		case <-ticker.C:
-			if k.deadline.overdue(k.deadline.clock.now()) {
+			if k.deadline.overdue(k.deadline.now()) {
 				cancel(errNoResponse)
 				return
 			}
@@ -159,7 +159,7 @@ func (k *link) watch(ctx context.Context, cancel context.CancelCauseFunc) {
 
 // checkLeases abandons the leases if the session has expired. It returns the clock's current time.
 func (w *Worker) checkLeases() time.Time {
-	now := w.deadline.clock.now()
+	now := w.deadline.now()
 	if w.deadline.expired(now) {
 		w.table.expire()
 	}

@@ -48,6 +48,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 	}
 	w := &Worker{
 		config:   config,
+		deadline: sessionDeadline{now: config.Clock},
 		service:  rowlockv1.NewWorkerServiceClient(c.Conn()),
 		handlers: make(handlers),
 		coder:    coder{c.Codec(), config.RefusePlain},

@@ -9,6 +9,7 @@ import (
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/backup"
+	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/internal/statefulset"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
@@ -17,7 +18,7 @@ import (
 // Config describes a member.
 type Config struct {
 	// Node and API configure the two main components. New connects them and overwrites the fields that they share: version, TLS,
-	// logger, clock, metrics registry and the API's advertised host.
+	// logger, clock, network, metrics registry and the API's advertised host.
 	Node raftfsm.Config
 	API  rpc.Config
 
@@ -47,6 +48,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Now defaults to time.Now.
 	Now func() time.Time
+	// Network carries the connections of all ports, and those to other members. The default is TCP.
+	Network network.Network
 }
 
 // MembershipConfig controls how a member joins and leaves its cluster.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/auditlog"
-	"github.com/rowlock/rowlock/rpc/founding"
+	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -64,7 +64,7 @@ func (s *Server) Run(ctx context.Context) error {
 func (s *Server) runBackground(ctx context.Context) {
 	c := &s.config
 	var group sync.WaitGroup
-	group.Go(func() { founding.Announce(s.credentials.context(ctx), s.node, c.Security, c.Membership.Join, c.Logger) })
+	group.Go(func() { s.former.Announce(s.credentials.context(ctx), s.node) })
 	if s.memory != nil {
 		group.Go(func() { s.memory.run(ctx) })
 	}
@@ -122,7 +122,7 @@ func (s *Server) awaitFeatures(ctx context.Context) {
 }
 
 func (s *Server) localClient() client.Config {
-	direct := []grpc.DialOption{grpc.WithNoProxy()} // HTTPS_PROXY is for external services
+	direct := []grpc.DialOption{grpc.WithContextDialer(network.Or(s.config.Network, network.TCP{}).Dial)} // HTTPS_PROXY is for external services
 	return s.credentials.config(client.Config{Addrs: []string{s.APIAddr()}, Logger: s.config.Logger, DialOptions: direct})
 }
 

@@ -22,6 +22,7 @@ import (
 type Server struct {
 	config      Config
 	credentials memberCredentials
+	former      *founding.Former
 	node        *raftfsm.Node
 	api         *rpc.Server
 	memory      *memoryTuner // nil without Config.Memory
@@ -57,10 +58,10 @@ func New(ctx context.Context, c Config) (*Server, error) {
 
 func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (err error) {
 	c, m := &s.config, &s.config.Membership
-	former := &founding.Former{
+	s.former = &founding.Former{
 		Join: m.Join, Expect: m.BootstrapExpect, Refuse: m.Exposed,
 		Late:    m.StatefulSet != nil && m.StatefulSet.Late(c.Node.NodeID, m.BootstrapExpect),
-		APIAddr: c.API.APIAddr, HTTPAddr: c.API.HTTPAddr, Version: c.Version, Logger: c.Logger, Security: c.Security,
+		APIAddr: c.API.APIAddr, HTTPAddr: c.API.HTTPAddr, Version: c.Version, Logger: c.Logger, Security: c.Security, Network: c.Network,
 	}
 	node := c.Node
 	if c.AddProcessors {
@@ -71,8 +72,8 @@ func (s *Server) openNode(ctx context.Context, registry *prometheus.Registry) (e
 		s.memory = newMemoryTuner(*c.Memory, availableMemory(os.DirFS("/")), c.Logger)
 		node.Memory = s.memory.nodeConfig()
 	}
-	node.Form = func(f raftfsm.Forming) (raftfsm.Founding, error) { return former.Form(s.credentials.context(ctx), f) }
-	node.Security, node.Logger, node.Registerer, node.Now = c.Security, c.Logger, registry, c.Now
+	node.Form = func(f raftfsm.Forming) (raftfsm.Founding, error) { return s.former.Form(s.credentials.context(ctx), f) }
+	node.Security, node.Logger, node.Registerer, node.Now, node.Network = c.Security, c.Logger, registry, c.Now, c.Network
 	s.node, err = raftfsm.Open(node)
 	return err
 }
@@ -84,7 +85,7 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	}
 	api.Node, api.AdvertiseHost, api.Version = s.node, c.Node.AdvertiseHost, c.Version
 	api.Security, api.Logger, api.Registerer, api.Gatherer, api.Now = c.Security, c.Logger, registry, registry, c.Now
-	api.AgreedNow = s.node.Now
+	api.AgreedNow, api.Network = s.node.Now, c.Network
 	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
 	api.Backups = backupStatus(c.Backups)
 	s.api, err = rpc.New(api)
@@ -97,6 +98,9 @@ func (s *Server) closeNode(ctx context.Context) error {
 	cancel()
 	return s.node.Run(cancelled)
 }
+
+// Status returns the member's view of itself and its cluster.
+func (s *Server) Status() raftfsm.Status { return s.node.Status() }
 
 // APIAddr returns the address of the gRPC listener.
 func (s *Server) APIAddr() string { return s.api.APIAddr() }

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/cert"
-	"github.com/rowlock/rowlock/internal/base/inprocess"
+	"github.com/rowlock/rowlock/internal/base/network"
 )
 
 // maxPrefaces limits the number of accepted connections that have not completed their preface.
@@ -24,6 +24,7 @@ const maxPrefaces = 64
 // Layer provides the connections for Raft and for gRPC between members. Addresses are resolved on every dial, so a cluster recovers even if
 // all its pods get new IP addresses.
 type Layer struct {
+	network   network.Network
 	listener  net.Listener
 	advertise memberAddr
 	clusterID atomic.Pointer[string] // empty until this member has a cluster; all connections are rejected until then
@@ -66,11 +67,14 @@ type Config struct {
 	Security      *cert.Security // nil if TLS is disabled
 	// StallTimeout is how long a Raft connection may be waited on without moving data. Default DefaultStallTimeout.
 	StallTimeout time.Duration
+	// Network carries the connections. The default is TCP.
+	Network network.Network
 }
 
 // Listen returns a Layer that listens on c.Addr.
 func Listen(c Config) (*Layer, error) {
-	l, err := inprocess.Listen(net.ListenConfig{Control: controlSocket, KeepAliveConfig: keepAlive()}, c.Addr)
+	c.Network = network.Or(c.Network, network.TCP{Control: controlSocket, KeepAlive: keepAlive()})
+	l, err := c.Network.Listen(c.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for members on %s: %w", c.Addr, err)
 	}
@@ -79,6 +83,7 @@ func Listen(c Config) (*Layer, error) {
 		return nil, errors.Join(fmt.Errorf("other members cannot reach %s: set the host to advertise", l.Addr()), l.Close())
 	}
 	s := &Layer{
+		network:   c.Network,
 		listener:  l,
 		advertise: memberAddr(net.JoinHostPort(cmp.Or(c.AdvertiseHost, host), port)),
 		logger:    c.Logger,
@@ -235,8 +240,7 @@ func (s *Layer) dial(ctx context.Context, address, magic string) (*memberConn, e
 }
 
 func (s *Layer) connect(ctx context.Context, address, magic string, encrypted bool) (*memberConn, error) {
-	d := net.Dialer{Control: controlSocket, KeepAliveConfig: keepAlive()}
-	c, err := d.DialContext(ctx, "tcp", address)
+	c, err := s.network.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}

@@ -24,22 +24,27 @@ type Member interface {
 	members.Dialer
 }
 
-// Announce registers this member and its address with the cluster, and retries until it succeeds or ctx is done. A new member joins as a
-// standby. Announce contacts the members that the node knows, and then the API addresses in join.
+// Announce calls [Former.Announce] with these settings.
 func Announce(ctx context.Context, n Member, security *cert.Security, join []string, log *slog.Logger) {
+	(&Former{Security: security, Join: join, Logger: log}).Announce(ctx, n)
+}
+
+// Announce registers this member and its address with the cluster, and retries until it succeeds or ctx is done. A new member joins as a
+// standby. Announce contacts the members that the node knows, and then the API addresses in f.Join.
+func (f *Former) Announce(ctx context.Context, n Member) {
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	p := members.NewPeers(n, members.LongLane)
 	defer func() { _ = p.Close() }()
 	lastWarning := time.Now()
 	for {
-		err := announce(ctx, n, p, security, join)
+		err := f.announce(ctx, n, p)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
 		if time.Since(lastWarning) > warnInterval {
 			lastWarning = time.Now()
-			log.Warn("the cluster has not registered this member yet", "error", err)
+			f.Logger.Warn("the cluster has not registered this member yet", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -49,7 +54,7 @@ func Announce(ctx context.Context, n Member, security *cert.Security, join []str
 	}
 }
 
-func announce(ctx context.Context, n Member, p *members.Peers, security *cert.Security, join []string) error {
+func (f *Former) announce(ctx context.Context, n Member, p *members.Peers) error {
 	st := n.Status()
 	if n.Serving() { // the leader is already a member, but its address may have changed
 		return n.Join(ctx, st.ServerID, st.Address, st.SupportedLevel)
@@ -82,12 +87,12 @@ func announce(ctx context.Context, n Member, p *members.Peers, security *cert.Se
 			return nil
 		}
 	}
-	found, _ := probe(ctx, security, join)
+	found, _ := f.probe(ctx)
 	for _, s := range found {
 		if s.status.GetClusterId() != st.ClusterID || s.status.GetSelf().GetServerId() == st.ServerID || !s.status.GetFounded() {
 			continue
 		}
-		if try(callAt(ctx, security, s.addr, func(c *grpc.ClientConn) error { return ask(c) })) {
+		if try(f.callAt(ctx, s.addr, func(c *grpc.ClientConn) error { return ask(c) })) {
 			return nil
 		}
 	}

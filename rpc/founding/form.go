@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -51,7 +51,11 @@ type Former struct {
 	Security *cert.Security
 	// Refuse, if not nil, is the error that Form returns instead of bootstrapping a cluster. The server can still join one.
 	Refuse error
+	// Network carries all connections. The default is TCP.
+	Network network.Network
 }
+
+func (f *Former) network() network.Network { return network.Or(f.Network, network.TCP{}) }
 
 // Form waits until it has found a cluster or agreed on a new one, or until ctx is done.
 func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Founding, error) {
@@ -77,7 +81,7 @@ func (f *Former) Form(ctx context.Context, self raftfsm.Forming) (raftfsm.Foundi
 	defer tick.Stop()
 	lastWarning := time.Now()
 	for {
-		found, problems := probe(ctx, f.Security, f.Join)
+		found, problems := f.probe(ctx)
 		founding, state, err := f.decide(ctx, w, found)
 		switch {
 		case err != nil || founding != nil:
@@ -175,7 +179,7 @@ func (f *Former) bootstrap(ctx context.Context, w *pendingServer, peers []probeR
 	founding := &raftfsm.Founding{ClusterID: own, Bootstrap: true}
 	for _, p := range peers {
 		var response *pb.FormClusterResponse
-		err := callAt(ctx, f.Security, p.addr, func(c *grpc.ClientConn) (err error) {
+		err := f.callAt(ctx, p.addr, func(c *grpc.ClientConn) (err error) {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
 			response, err = pb.NewPeerServiceClient(c).FormCluster(ctx, &pb.FormClusterRequest{ClusterId: own, Founder: self})
@@ -197,11 +201,11 @@ func (f *Former) bootstrap(ctx context.Context, w *pendingServer, peers []probeR
 
 // serve serves the API and HTTP ports until stop is called.
 func (f *Former) serve(w *pendingServer) (at string, stop func(), err error) {
-	api, err := net.Listen("tcp", f.APIAddr)
+	api, err := f.network().Listen(f.APIAddr)
 	if err != nil {
 		return "", nil, fmt.Errorf("api: listen for gRPC: %w", err)
 	}
-	probes, err := net.Listen("tcp", f.HTTPAddr)
+	probes, err := f.network().Listen(f.HTTPAddr)
 	if err != nil {
 		return "", nil, errors.Join(fmt.Errorf("api: listen for HTTP: %w", err), api.Close())
 	}

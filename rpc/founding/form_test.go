@@ -186,7 +186,7 @@ func TestFormingServerIsUnavailable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
-			err := callAt(ctx, nil, s.APIAddr, func(c *grpc.ClientConn) error { return call(ctx, c) })
+			err := new(Former).callAt(ctx, s.APIAddr, func(c *grpc.ClientConn) error { return call(ctx, c) })
 			if got := status.Convert(err); got.Code() != codes.Unavailable || fault.Reason(got) != "forming" {
 				t.Errorf("got %v", err)
 			}

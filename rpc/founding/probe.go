@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/rpc/fault"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -32,20 +31,19 @@ type probeResult struct {
 	status *pb.GetStatusResponse
 }
 
-// probe requests the status of the servers at the given API addresses, each host[:port]. It probes every IP address that a host name
-// currently resolves to.
-func probe(ctx context.Context, security *cert.Security, addrs []string) (found []probeResult, problems []string) {
+// probe requests the status of the servers in f.Join. It probes every IP address that a host name currently resolves to.
+func (f *Former) probe(ctx context.Context) (found []probeResult, problems []string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
 	)
-	targets, problems := resolve(ctx, addrs)
+	targets, problems := resolve(ctx, f.Join)
 	for _, addr := range targets {
 		wg.Go(func() {
 			var st *pb.GetStatusResponse
-			err := callAt(ctx, security, addr, func(c *grpc.ClientConn) (err error) {
+			err := f.callAt(ctx, addr, func(c *grpc.ClientConn) (err error) {
 				st, err = pb.NewClusterServiceClient(c).GetStatus(ctx, &pb.GetStatusRequest{})
 				return err
 			})
@@ -91,16 +89,16 @@ func resolve(ctx context.Context, addrs []string) (targets, problems []string) {
 
 // callAt calls fn with a temporary connection to addr. While the server is unavailable, it tries each of the member's transport credentials
 // in turn.
-func callAt(ctx context.Context, security *cert.Security, addr string, fn func(*grpc.ClientConn) error) error {
+func (f *Former) callAt(ctx context.Context, addr string, fn func(*grpc.ClientConn) error) error {
 	err := ctx.Err()
-	for _, credentials := range security.Peer() {
+	for _, credentials := range f.Security.Peer() {
 		if ctx.Err() != nil {
 			return err
 		}
 		var c *grpc.ClientConn
 		// Members connect to each other directly; HTTPS_PROXY is for external services.
 		if c, err = grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(credentials), grpc.WithDisableServiceConfig(),
-			grpc.WithNoProxy()); err != nil {
+			grpc.WithContextDialer(f.network().Dial)); err != nil {
 			return err
 		}
 		err = fn(c)

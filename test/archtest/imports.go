@@ -35,7 +35,7 @@ var allowedImports = map[string][]string{
 }
 
 // testTools are the packages that the test files of any package may import. They import no other package of the project.
-var testTools = []string{"test/apifields", "test/faultproxy", "test/process"}
+var testTools = []string{"test/apifields", "test/faultproxy", "test/memnet", "test/process"}
 
 // validation lists the packages with which clienttest checks requests as the servers do. Only tests link it.
 var validation = []string{"rpc/message", "rpc/fault", "task"}
@@ -69,7 +69,7 @@ func component(rel string) string {
 	if rel == "internal/base/bucket" { // store/bucket without the S3 client
 		return "store"
 	}
-	if rel == "internal/base/inprocess" {
+	if rel == "internal/base/inprocess" || rel == "internal/base/network" {
 		return "inprocess"
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line

@@ -2,7 +2,6 @@
 package inprocess
 
 import (
-	"context"
 	"net"
 
 	"google.golang.org/grpc/test/bufconn"
@@ -19,14 +18,6 @@ type Listener struct{ *bufconn.Listener }
 
 // NewListener returns a Listener.
 func NewListener() Listener { return Listener{bufconn.Listen(buffer)} }
-
-// Listen listens on a TCP address, or returns a Listener if the address is Addr.
-func Listen(config net.ListenConfig, addr string) (net.Listener, error) {
-	if addr == Addr {
-		return NewListener(), nil
-	}
-	return config.Listen(context.Background(), "tcp", addr)
-}
 
 // Addr implements net.Listener.
 func (Listener) Addr() net.Addr { return address{} }
