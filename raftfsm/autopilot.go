@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -128,7 +127,7 @@ func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autop
 // address.
 type promotions struct {
 	*raft.Raft
-	membershipMu *sync.Mutex // Node.membershipMu
+	membershipMu *longMutex // Node.membershipMu
 }
 
 // AddVoter promotes a standby of the current configuration. It ignores the configuration index that autopilot passes, which is not a real

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +35,7 @@ type leveler struct {
 	logger      *slog.Logger
 
 	// deciding is held while a level is proposed and while a member is added, so that the two never interleave.
-	deciding sync.Mutex
+	deciding longMutex
 	proposed atomic.Uint32 // level that is proposed but not yet applied, or 0
 }
 

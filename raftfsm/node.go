@@ -61,7 +61,7 @@ type Node struct {
 
 	transferring chan struct{} // semaphore for leadership transfers; see handOver
 
-	membershipMu sync.Mutex // held during each membership change, including the checks that precede it
+	membershipMu longMutex  // held during each membership change, including the checks that precede it
 	identityMu   sync.Mutex // guards writes to heldStandby and to the identity file
 	heldStandby  atomic.Bool
 	// releasing holds the node IDs of the members that are leaving permanently, as of this member's last call of Release as leader.

@@ -51,7 +51,7 @@ type transport struct {
 	wg       sync.WaitGroup
 
 	heartbeats sync.RWMutex // read-locked while raft handles a heartbeat
-	installing sync.Mutex   // held while a received snapshot is installed, because snapshots holds only one
+	installing longMutex    // held while a received snapshot is installed, because snapshots holds only one
 
 	mu    sync.Mutex // guards peers
 	peers map[raft.ServerID]*peer
