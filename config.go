@@ -27,7 +27,7 @@ import (
 )
 
 // version is written by 'make version'.
-const version = "0.5.0"
+const version = "0.6.0"
 
 const (
 	// firstNodeID names the member in a new directory.

@@ -26,7 +26,7 @@ const (
 	level5 uint32 = 5
 	// level6 was released in 0.4.0 and is frozen.
 	level6 uint32 = 6
-	// level7 is unreleased.
+	// level7 was released in 0.5.0 and is frozen.
 	level7 uint32 = 7
 )
 

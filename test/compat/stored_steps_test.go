@@ -43,6 +43,9 @@ func (s *stored) resumeTasks(data string) {
 	if s.mailboxes {
 		s.resumeCarts()
 	}
+	if s.saga {
+		s.resumeSaga()
+	}
 	ids := s.idsByKind("orders")
 	worker := s.work("orders", "sh order.sh")
 	s.command("task", "signal", ids["signal"], "approval", "--payload", `"yes"`)
@@ -87,6 +90,23 @@ func (s *stored) resumeCarts() {
 	if got := string(s.command("task", "steps", ids["leaving"])); !strings.Contains(got, "undo") {
 		s.t.Errorf("steps of the cancelled cart: got %s, want the step undo", got)
 	}
+}
+
+// resumeSaga runs saga.sh for a task that has handled a failed step. The script must replay that failure and the steps around it.
+func (s *stored) resumeSaga() {
+	id := s.idsByKind("sagas")["saga"]
+	var stored, resumed []any
+	s.decode(s.command("task", "steps", id, "-o", "json"), &stored)
+	defer s.work("sagas", "sh saga.sh").Kill()
+	s.command("task", "signal", id, "paid", "--payload", "120")
+	if got, want := s.result(id), "seat-12 120"; got != want {
+		s.t.Errorf("result of the saga: got %q, want %q", got, want)
+	}
+	s.decode(s.command("task", "steps", id, "-o", "json"), &resumed)
+	if len(stored) != 4 || len(resumed) != 4 {
+		s.t.Fatalf("journal of the saga: got %v, then %v, want three steps and a wait", stored, resumed)
+	}
+	s.checkSubset("steps of the saga", stored[:3], resumed[:3]) // a step that ran again would have other times
 }
 
 func (s *stored) idsByKind(queue string) map[string]string {

@@ -25,18 +25,28 @@ const waitTimeout = 90 * time.Second
 type release struct {
 	version     string
 	commit      string   // abbreviated hash; the archive is testdata/<commit>.tar.gz
+	level       uint32   // the feature level of the data
 	lastIndex   uint64   // the last log entry when the data was stored
 	directories []string // data directories: stopped cleanly, or copied from a running member
 	secured     bool     // it has tokens, alerts, an audit log, task output and an encrypted payload
 	suspended   bool     // it has tasks that are suspended in durable steps, and their handler, order.sh
 	mailboxes   bool     // it has a quota, tasks with mailboxes, and their handler, cart.sh
+	saga        bool     // it has a task whose step exec has failed, and its handler, saga.sh
+	crontab     bool     // it has a schedule that was imported from a crontab
 }
 
 var releases = []release{
-	{version: "0.1.0", commit: "2580bfa", lastIndex: 68, directories: []string{"data"}},
-	{version: "0.2.0", commit: "2bdac1b", lastIndex: 54, directories: []string{"data", "killed"}, secured: true},
-	{version: "0.3.0", commit: "60da2105", lastIndex: 93, directories: []string{"data", "killed"}, secured: true, suspended: true},
-	{version: "0.4.0", commit: "e38f7f3d", lastIndex: 119, directories: []string{"data", "killed"}, secured: true, suspended: true, mailboxes: true},
+	{version: "0.1.0", commit: "2580bfa", level: 3, lastIndex: 68, directories: []string{"data"}},
+	{version: "0.2.0", commit: "2bdac1b", level: 4, lastIndex: 54, directories: []string{"data", "killed"}, secured: true},
+	{version: "0.3.0", commit: "60da2105", level: 5, lastIndex: 93, directories: []string{"data", "killed"}, secured: true, suspended: true},
+	{
+		version: "0.4.0", commit: "e38f7f3d", level: 6, lastIndex: 119, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true,
+	},
+	{
+		version: "0.5.0", commit: "f9dd89ee", level: 7, lastIndex: 128, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true,
+	},
 }
 
 // binary is built with the faultinject tag, which lets a test set its clock.
@@ -76,8 +86,12 @@ func unpack(t *testing.T, r release) *stored {
 	}
 	var backup struct {
 		Created time.Time `json:"created"`
+		Level   uint32    `json:"feature_level"`
 	}
 	s.decode(s.command("backup", "inspect", "--from", s.path("full.backup"), "-o", "json"), &backup)
+	if backup.Level != r.level {
+		t.Fatalf("feature level of the backup: got %d, want %d", backup.Level, r.level)
+	}
 	s.setClock(backup.Created.Add(time.Second))
 	return s
 }
