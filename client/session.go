@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -51,7 +52,7 @@ type sessions struct {
 	name string
 	pool *pool
 
-	mu      sync.Mutex // guards current, and is held while a session is being opened
+	mu      longlock.Mutex // guards current, and is held while a session is being opened
 	current *session
 }
 

@@ -10,6 +10,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/rowlock/rowlock/internal/base/aligned"
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
@@ -127,7 +128,7 @@ func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autop
 // address.
 type promotions struct {
 	*raft.Raft
-	membershipMu *longMutex // Node.membershipMu
+	membershipMu *longlock.Mutex // Node.membershipMu
 }
 
 // AddVoter promotes a standby of the current configuration. It ignores the configuration index that autopilot passes, which is not a real

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -35,7 +36,7 @@ type leveler struct {
 	logger      *slog.Logger
 
 	// deciding is held while a level is proposed and while a member is added, so that the two never interleave.
-	deciding longMutex
+	deciding longlock.Mutex
 	proposed atomic.Uint32 // level that is proposed but not yet applied, or 0
 }
 

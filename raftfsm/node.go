@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/session"
 	"github.com/rowlock/rowlock/raftfsm/stream"
@@ -61,8 +62,8 @@ type Node struct {
 
 	transferring chan struct{} // semaphore for leadership transfers; see handOver
 
-	membershipMu longMutex  // held during each membership change, including the checks that precede it
-	identityMu   sync.Mutex // guards writes to heldStandby and to the identity file
+	membershipMu longlock.Mutex // held during each membership change, including the checks that precede it
+	identityMu   sync.Mutex     // guards writes to heldStandby and to the identity file
 	heldStandby  atomic.Bool
 	// releasing holds the node IDs of the members that are leaving permanently, as of this member's last call of Release as leader.
 	releasing atomic.Pointer[[]string]

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/raftfsm/stream"
 )
 
@@ -50,8 +51,8 @@ type transport struct {
 	closing  sync.Once
 	wg       sync.WaitGroup
 
-	heartbeats sync.RWMutex // read-locked while raft handles a heartbeat
-	installing longMutex    // held while a received snapshot is installed, because snapshots holds only one
+	heartbeats longlock.Mutex // read-locked while raft handles a heartbeat
+	installing longlock.Mutex // held while a received snapshot is installed, because snapshots holds only one
 
 	mu    sync.Mutex // guards peers
 	peers map[raft.ServerID]*peer

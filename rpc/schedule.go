@@ -2,12 +2,12 @@ package rpc
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
@@ -26,7 +26,7 @@ type scheduleService struct {
 	limits message.Limits
 	now    func() time.Time
 
-	nameLocks [256]sync.Mutex // indexed by the hash of a schedule's name; see change
+	nameLocks [256]longlock.Mutex // indexed by the hash of a schedule's name; see change
 }
 
 func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRequest) (*pb.PutScheduleResponse, error) {

@@ -9,11 +9,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
@@ -31,7 +31,7 @@ type accessService struct {
 	now        func() time.Time
 	sessionTTL time.Duration // lifetime of a sign-in session
 
-	signingIn sync.Mutex // keeps concurrent sign-ins of one group from repeatedly conflicting on its record
+	signingIn longlock.Mutex // keeps concurrent sign-ins of one group from repeatedly conflicting on its record
 }
 
 var tokenName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/internal/base/outbound"
 	"github.com/rowlock/rowlock/rpc/fault"
 )
@@ -69,7 +70,7 @@ type Issuer struct {
 
 	known atomic.Pointer[discovery]
 
-	discovering sync.Mutex // held during discovery; guards failedAt and failure
+	discovering longlock.Mutex // held during discovery; guards failedAt and failure
 	failedAt    time.Time
 	failure     error
 

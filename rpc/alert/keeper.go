@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
 )
@@ -38,7 +39,7 @@ type Keeper struct {
 	logger *slog.Logger
 	sender *sender
 
-	lookMu  sync.Mutex // serializes Look, and guards the fields below
+	lookMu  longlock.Mutex // serializes Look, and guards the fields below
 	samples samples
 
 	schedules Schedules         // may be nil

@@ -19,12 +19,13 @@ var allowedImports = map[string][]string{
 	"outbound":  {},
 	"timing":    {},
 	"inprocess": {},
+	"longlock":  {},
 	"store":     {"task", "outbound"},
-	"raftfsm":   {"store", "task", "cert", "timing", "inprocess"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess"},
+	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock"},
 	"web":       {"rowlockv1"},
-	"client":    {"rowlockv1", "cert", "input"},
-	"worker":    {"client", "rowlockv1", "input", "outbound"},
+	"client":    {"rowlockv1", "cert", "input", "longlock"},
+	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock"},
 	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess"},
 	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess"},
@@ -65,6 +66,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/aligned" || rel == "internal/base/cpuquota" { // leaves that the server's packages share
 		return "timing"
+	}
+	if rel == "internal/base/longlock" { // a leaf that the server and the SDK share
+		return "longlock"
 	}
 	if rel == "internal/base/bucket" { // store/bucket without the S3 client
 		return "store"

@@ -5,8 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"sync"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
@@ -118,7 +118,7 @@ type Cursor[T any] struct {
 	name       string
 	checkpoint *journal.Checkpoint
 
-	mu    sync.Mutex // guards value, and is held during a save
+	mu    longlock.Mutex // guards value, and is held during a save
 	value T
 }
 

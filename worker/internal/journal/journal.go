@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -69,7 +70,7 @@ type Journal struct {
 
 	restarted, progressed atomic.Bool
 	// settling is held while failures are written or confirmed, so that no operation starts before they are durable.
-	settling sync.Mutex
+	settling longlock.Mutex
 
 	mu         sync.Mutex // guards what follows, and all scopes and slots
 	slots      map[key]*slot
