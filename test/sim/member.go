@@ -1,0 +1,227 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/server"
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc"
+	"github.com/rowlock/rowlock/test/memnet"
+)
+
+const (
+	apiPort, raftPort, httpPort = 7300, 7301, 7302
+	// A write takes up to diskJitter even on a healthy disk, so that a kill can interrupt it.
+	diskJitter = time.Millisecond
+	// events is the size of a member's event buffer. Allocating the default size at each start would dominate short runs.
+	events = 1 << 14
+)
+
+// Member is a machine with a disk and a clock, on which a server can run.
+type Member struct {
+	Name string
+	Addr string // of the gRPC API
+
+	cluster                *Cluster
+	machine                *memnet.Host // identifies the links
+	clockOffset, diskDelay atomic.Int64
+	delayedWrites          atomic.Int64
+	processes              sync.WaitGroup // includes killed ones, which still have to shut down
+
+	// These are guarded by world.mu.
+	network *memnet.Host // for the current or next process
+	dir     string
+	current *process // nil after a kill or stop
+}
+
+// process is one run of a server.
+type process struct {
+	alive  context.Context // cancelled by a kill
+	kill   context.CancelFunc
+	stop   context.CancelFunc
+	server atomic.Pointer[server.Server]
+	ready  chan struct{}
+	exited chan struct{}
+	err    error // set before exited is closed
+}
+
+func (m *Member) String() string     { return m.Name }
+func (m *Member) host() *memnet.Host { return m.machine }
+
+func (m *Member) process() *process {
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	return m.current
+}
+
+// Start starts the server, which must not be running. It does not wait until the server is ready.
+func (m *Member) Start() {
+	p := &process{ready: make(chan struct{}), exited: make(chan struct{})}
+	p.alive, p.kill = context.WithCancel(context.Background())
+	running, stop := context.WithCancel(p.alive)
+	m.cluster.Logf("start %s", m)
+	config := m.config(p)
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	if m.current != nil {
+		panic("sim: " + m.Name + " is already running")
+	}
+	p.stop, m.current = stop, p
+	config.Network, config.Node.DataDir = m.network, m.dir
+	m.processes.Go(func() {
+		defer close(p.exited)
+		s, err := server.New(running, config)
+		if err == nil {
+			p.server.Store(s)
+			err = s.Run(running)
+		}
+		switch {
+		case p.alive.Err() != nil:
+			os.RemoveAll(config.Node.DataDir)
+		case running.Err() == nil:
+			p.err = errors.Join(errors.New("it was not asked to stop"), err)
+			m.cluster.Logf("%s exits: %v", m, err)
+		case !errors.Is(err, context.Canceled):
+			p.err = err
+		}
+	})
+}
+
+func (m *Member) config(p *process) server.Config {
+	c := m.cluster
+	config := server.Config{
+		Node:       raftfsm.Config{NodeID: m.Name, RaftAddr: m.machine.Addr(raftPort), Events: events, BeforeWrite: func() { m.awaitDisk(p) }},
+		API:        rpc.Config{APIAddr: m.Addr, HTTPAddr: m.machine.Addr(httpPort)},
+		Membership: server.MembershipConfig{Join: c.Addrs(), BootstrapExpect: c.founders},
+		Version:    "simulated",
+		Logger:     c.timeline.logger(p.alive, m.Name),
+		Now:        func() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) },
+		OnReady:    func(context.Context, *server.Server, client.Config) error { close(p.ready); return nil },
+	}
+	if c.Destination != "" {
+		c.addBackups(&config, p)
+	}
+	if c.config.Configure != nil {
+		c.config.Configure(m, &config)
+	}
+	return config
+}
+
+func (m *Member) awaitDisk(p *process) {
+	delay := time.Duration(m.diskDelay.Load())
+	if delay > 0 {
+		m.delayedWrites.Add(1)
+	}
+	m.cluster.mu.Lock()
+	delay += time.Duration(m.cluster.random.Int64N(int64(diskJitter)))
+	m.cluster.mu.Unlock()
+	sleep(p.alive, delay)
+}
+
+// AwaitReady waits until the running server is ready. It returns an error if the server exits first.
+func (m *Member) AwaitReady(ctx context.Context) error {
+	p := m.process()
+	select {
+	case <-p.ready:
+		return nil
+	case <-p.exited:
+		return errors.Join(errors.New(m.Name+" exited before it was ready"), p.err)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Kill ends the server as SIGKILL does. The next start finds the files as they are at this instant.
+//
+// Goroutines cannot be killed. The server therefore shuts down in the background, but it can no longer reach the network or the backups,
+// and its files are discarded.
+func (m *Member) Kill() {
+	c := m.cluster
+	c.settling <- struct{}{}
+	defer func() { <-c.settling }()
+	synctest.Wait() // no goroutine runs from now on, because fake time does not advance until this one blocks
+	c.Logf("kill %s", m)
+	copied := c.newDir()
+	if err := os.CopyFS(copied, os.DirFS(m.dir)); err != nil {
+		panic(err)
+	}
+	m.abandon()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m.dir = copied
+}
+
+// abandon kills the server without keeping its files.
+func (m *Member) abandon() {
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	if m.current != nil {
+		m.network = m.network.Kill()
+		m.current.kill()
+		m.current = nil
+	}
+}
+
+// Stop ends the running server as SIGTERM does, and returns its error.
+func (m *Member) Stop() error {
+	m.cluster.Logf("stop %s", m)
+	p := m.process()
+	p.stop()
+	<-p.exited
+	return m.Exit()
+}
+
+// Exit returns the error of a server that has exited, and lets the member start again. It returns nil while the server runs.
+func (m *Member) Exit() error {
+	p := m.process()
+	if p == nil {
+		return nil
+	}
+	select {
+	case <-p.exited:
+		m.abandon() // the kernel closes what the process has left open
+		return p.err
+	default:
+		return nil
+	}
+}
+
+// Wipe kills the server and replaces its disk with an empty one.
+func (m *Member) Wipe() {
+	m.cluster.Logf("wipe %s", m)
+	m.abandon()
+	empty := m.cluster.newDir()
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	m.dir = empty
+}
+
+// SetClock sets the member's wall clock to the right time plus offset.
+func (m *Member) SetClock(offset time.Duration) {
+	m.cluster.Logf("the clock of %s is off by %s", m, offset)
+	m.clockOffset.Store(int64(offset))
+}
+
+// SetDiskDelay adds a delay to each later write of log entries or a vote.
+func (m *Member) SetDiskDelay(delay time.Duration) {
+	m.cluster.Logf("writes of %s are delayed by %s", m, delay)
+	m.diskDelay.Store(int64(delay))
+}
+
+// DelayedWrites returns the number of writes that SetDiskDelay has affected.
+func (m *Member) DelayedWrites() int64 { return m.delayedWrites.Load() }
+
+// Status returns the server's status, or the zero Status unless it runs and has found its cluster.
+func (m *Member) Status() raftfsm.Status {
+	if p := m.process(); p != nil && p.server.Load() != nil {
+		return p.server.Load().Status()
+	}
+	return raftfsm.Status{}
+}

@@ -1,0 +1,91 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/memnet"
+	"github.com/rowlock/rowlock/worker"
+)
+
+// Program is a user's process on a host of its own. It has a client of the cluster, and can run workers.
+type Program struct {
+	*client.Client
+	// Logger writes to the run's log.
+	Logger *slog.Logger
+
+	name    string
+	cluster *Cluster
+	machine *memnet.Host
+	alive   context.Context
+	kill    context.CancelFunc
+	workers sync.WaitGroup
+}
+
+// Program starts a program. Run ends it.
+func (c *Cluster) Program(name string) *Program {
+	c.t.Helper()
+	p := &Program{name: name, cluster: c, machine: c.newHost()}
+	p.alive, p.kill = context.WithCancel(context.Background())
+	p.Logger = c.timeline.logger(p.alive, name)
+	var err error
+	if p.Client, err = client.New(client.Config{Addrs: c.Addrs(), Name: name, Dial: p.Dial, Logger: p.Logger}); err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() {
+		p.abandon()
+		p.workers.Wait()
+		p.Close()
+	})
+	return p
+}
+
+func (p *Program) String() string     { return p.name }
+func (p *Program) host() *memnet.Host { return p.machine }
+
+// Dial connects from the program's host, for clients other than the program's own.
+func (p *Program) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return p.machine.Dial(ctx, addr)
+}
+
+// Work runs a worker with one handler until the program ends, and waits until the worker has registered.
+func (p *Program) Work(config worker.Config, kind string, handler worker.HandlerFunc) {
+	t := p.cluster.t
+	t.Helper()
+	config.Name, config.Logger, config.Clock = cmp.Or(config.Name, p.name), p.Logger, time.Now
+	w, err := worker.New(p.Client, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.HandleFunc(kind, handler)
+	p.workers.Go(func() {
+		if err := w.Run(p.alive); p.alive.Err() == nil {
+			t.Errorf("the worker of %s stopped: %v", p, err)
+		}
+	})
+	p.cluster.Await("the worker of "+p.name, func() bool {
+		select {
+		case <-w.Ready():
+			return true
+		default:
+			return false
+		}
+	})
+}
+
+// Kill ends the program as SIGKILL does. Its handlers continue until the worker's grace period ends, but nothing that they do reaches
+// the cluster.
+func (p *Program) Kill() {
+	p.cluster.Logf("kill %s", p)
+	p.abandon()
+}
+
+func (p *Program) abandon() {
+	p.machine.Kill()
+	p.kill()
+}

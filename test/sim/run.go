@@ -1,0 +1,42 @@
+package sim
+
+import (
+	"cmp"
+	"testing"
+	"testing/synctest"
+
+	"github.com/rowlock/rowlock/internal/server"
+)
+
+// Config describes a simulated cluster. The zero value is three members with the server's defaults.
+type Config struct {
+	// Members is the number of members that bootstrap the cluster. The default is 3.
+	Members int
+	// Seed determines the jitter of the network and the disks.
+	Seed uint64
+	// Backups makes the members archive the log, and take a full backup every five minutes, in Cluster.Destination.
+	Backups bool
+	// Configure, if set, changes a member's configuration each time that it starts.
+	Configure func(m *Member, c *server.Config)
+}
+
+// Run starts a cluster in a new bubble, waits until all its members are voters, and calls scenario. It then stops the programs and the
+// members. The test fails if a member exited by itself, unless the scenario has called Member.Exit.
+func Run(t *testing.T, config Config, scenario func(t *testing.T, c *Cluster)) {
+	t.Helper()
+	events := &timeline{seed: config.Seed}
+	defer events.watchForHang(t.Name())()
+	synctest.Test(t, func(t *testing.T) {
+		events.begin(t)
+		c := newCluster(newWorld(t, config.Seed, events), "n", config)
+		for range cmp.Or(config.Members, 3) {
+			c.Add()
+		}
+		c.founders = len(c.Members)
+		for _, m := range c.Members {
+			m.Start()
+		}
+		c.AwaitVoters(len(c.Members))
+		scenario(t, c)
+	})
+}
