@@ -59,6 +59,7 @@ func (j *consistencyChecker) run(ctx context.Context) {
 	defer tick.Stop()
 	var verdict task.Checksum
 	unpublished := false // the latest verdict has not been published yet
+	var changedAt uint64 // index of the first hash that covers the last change
 	for {
 		triggered := false
 		select {
@@ -75,7 +76,10 @@ func (j *consistencyChecker) run(ctx context.Context) {
 		if !j.propose(ctx, verdict) {
 			continue
 		}
-		unpublished = changed
+		if changed {
+			changedAt = j.own.last()
+		}
+		published := verdict
 		select {
 		case <-ctx.Done():
 			return
@@ -84,6 +88,7 @@ func (j *consistencyChecker) run(ctx context.Context) {
 		if verdict = j.compare(ctx); j.fatal.get() != nil {
 			return
 		}
+		unpublished = changed || published.Agreed < changedAt && verdict.Agreed >= changedAt
 		if triggered && verdict.Agreed != 0 && j.propose(ctx, verdict) {
 			unpublished = false
 		}

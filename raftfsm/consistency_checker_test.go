@@ -136,6 +136,24 @@ func TestHashCheckRetriesFailedProposal(t *testing.T) {
 	})
 }
 
+// TestLateVerdictIsPublished checks that an idle cluster publishes a verdict that only the second comparison has reached. A diverged
+// follower would otherwise keep running.
+func TestLateVerdictIsPublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newCheckerTest(t, 3)
+		x.fetch = func(context.Context, string) ([]Checksum, error) {
+			if len(x.verdicts) < 2 {
+				return nil, errors.New("unreachable")
+			}
+			return x.own.list(), nil
+		}
+		x.runFor(t, time.Hour)
+		if want := []task.Checksum{{}, {}, {Agreed: 3, Hash: 103}}; !slices.Equal(x.verdicts, want) {
+			t.Errorf("proposed %+v, want %+v", x.verdicts, want)
+		}
+	})
+}
+
 func TestTallyHashes(t *testing.T) {
 	a, b := Checksum{10, 1}, Checksum{20, 2}
 	other, third := Checksum{20, 3}, Checksum{20, 4}
