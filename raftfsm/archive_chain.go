@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/rowlock/rowlock/store/archive"
@@ -123,6 +122,8 @@ func (a *archiver) recheck(ctx context.Context) error {
 
 // withdraw checks whether another cluster has archived a different history beyond the index after, at which this member began writing. If
 // so, it removes the archives that this member wrote, because the destination belonged to the other cluster first.
+//
+// It also reads the archives that this member wrote, because the other cluster overwrites those that cover the same indexes.
 func (a *archiver) withdraw(ctx context.Context, timeline string, after uint64, wrote []string) error {
 	if len(wrote) == 0 {
 		return nil
@@ -136,9 +137,6 @@ func (a *archiver) withdraw(ctx context.Context, timeline string, after uint64, 
 			continue
 		}
 		for _, s := range lines[i].Behind(after) {
-			if slices.Contains(wrote, s.Name) {
-				continue
-			}
 			m, err := logarchive.ReadManifest(ctx, a.config.Bucket, s.Name, a.config.Options.Keys())
 			if err != nil { // the archive was merged into a later one, or is damaged
 				continue
