@@ -39,7 +39,7 @@ func BenchmarkArchive(b *testing.B) {
 // BenchmarkReplay measures the replay of a log of enqueues, in tasks per second.
 func BenchmarkReplay(b *testing.B) {
 	s := newTestBucket(b)
-	g := newCluster(b, 1, s.config)
+	g := newCluster(b, 1, s.configOften)
 	const tasks = 200_000
 	for range tasks / 1000 {
 		g.mustApply(enqueue("q", 1000))

@@ -65,11 +65,12 @@ func (s *testBucket) Put(ctx context.Context, name string, r io.Reader) (int64, 
 	return s.Bucket.Put(ctx, name, r)
 }
 
-// config configures frequent archiving to the bucket.
-func (s *testBucket) config(c *Config) {
-	c.Archive = &ArchiveConfig{
-		Bucket: s, Every: 100 * time.Millisecond, NoteEvery: 200 * time.Millisecond, Timeout: testTimeout,
-	}
+// config configures archiving to the bucket.
+func (s *testBucket) config(c *Config) { c.Archive = &ArchiveConfig{Bucket: s} }
+
+// configOften configures frequent archives and hash comparisons, for tests that run in real time or under constant load.
+func (s *testBucket) configOften(c *Config) {
+	c.Archive = &ArchiveConfig{Bucket: s, Every: 100 * time.Millisecond, NoteEvery: 200 * time.Millisecond}
 	c.ChecksumInterval = 200 * time.Millisecond
 }
 
@@ -123,161 +124,166 @@ func (s *testBucket) replay(t testing.TB, target logarchive.Target) (Replayed, e
 // TestArchiveFollowsLog checks that applied entries are archived promptly, that all members learn the archive's position, and that small
 // archives are merged.
 func TestArchiveFollowsLog(t *testing.T) {
-	s := newTestBucket(t)
-	g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.config(c) })
-	for range 20 {
-		g.mustApply(enqueue("q", 10))
-	}
-	s.archived(g)
-	eventually(t, "all members know the archive's position", func() bool {
-		for _, m := range g.running() {
-			if a, ok := m.Archive(); !ok || a.Index < 20 {
-				return false
-			}
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.configOften(c) })
+		for range 20 {
+			g.mustApply(enqueue("q", 10))
 		}
-		return true
-	})
-	r, err := s.replay(t, logarchive.Target{})
-	if err != nil || r.LiveTasks != 200 {
-		t.Errorf("%d tasks: %v", r.LiveTasks, err)
-	}
-	if l := s.line(t); len(l.Fulls) != 1 {
-		t.Errorf("got %d full backups, want 1", len(l.Fulls))
-	}
-	s.archived(g)
-	small := s.line(t).Segments[0].Name
-	eventually(t, "the first small archive is merged", func() bool {
-		g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Payload: make([]byte, 100<<10)}}})
 		s.archived(g)
-		return s.line(t).Segments[0].Name != small
+		eventually(t, "all members know the archive's position", func() bool {
+			for _, m := range g.running() {
+				if a, ok := m.Archive(); !ok || a.Index < 20 {
+					return false
+				}
+			}
+			return true
+		})
+		r, err := s.replay(t, logarchive.Target{})
+		if err != nil || r.LiveTasks != 200 {
+			t.Errorf("%d tasks: %v", r.LiveTasks, err)
+		}
+		if l := s.line(t); len(l.Fulls) != 1 {
+			t.Errorf("got %d full backups, want 1", len(l.Fulls))
+		}
+		s.archived(g)
+		small := s.line(t).Segments[0].Name
+		eventually(t, "the first small archive is merged", func() bool {
+			g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Payload: make([]byte, 100<<10)}}})
+			s.archived(g)
+			return s.line(t).Segments[0].Name != small
+		})
+		if _, err := s.replay(t, logarchive.Target{}); err != nil {
+			t.Errorf("after the merge: %v", err)
+		}
 	})
-	if _, err := s.replay(t, logarchive.Target{}); err != nil {
-		t.Errorf("after the merge: %v", err)
-	}
 }
 
 // TestArchiveSurvivesDestinationOutage checks that a failing or hanging destination blocks neither enqueues nor a leadership transfer, and
 // that the archive has no gap afterward.
 func TestArchiveSurvivesDestinationOutage(t *testing.T) {
-	t.Parallel()
-	s := newTestBucket(t)
-	g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.config(c); c.Archive.Timeout = 2 * time.Second })
-	s.archived(g)
-	failing := func() bool {
-		a, _ := g.leader().Archive()
-		return a.Problem != "" && a.Lag > 0
-	}
-	s.fail(errors.New("the bucket is on fire"))
-	for range 300 {
-		g.mustApply(enqueue("q", 2))
-	}
-	eventually(t, "the status reports the failure", failing)
-	s.fail(nil)
-	s.archived(g)
-	hang := make(chan struct{})
-	release := sync.OnceFunc(func() { close(hang) })
-	defer release()
-	s.stall(hang)
-	g.mustApply(enqueue("q", 1))
-	eventually(t, "the status reports the timeout", failing)
-	g.handOver()
-	for range 300 {
-		g.mustApply(enqueue("q", 2))
-	}
-	s.stall(nil)
-	release()
-	s.archived(g)
-	g.converge()
-	s.archived(g)
-	if l := s.line(t); len(l.Fulls) != 1 {
-		t.Errorf("%d full backups, though the log was kept", len(l.Fulls))
-	}
-	r, err := s.replay(t, logarchive.Target{})
-	if err != nil || r.LiveTasks != 1201 {
-		t.Errorf("%d tasks: %v", r.LiveTasks, err)
-	}
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.configOften(c); c.Archive.Timeout = 2 * time.Second })
+		s.archived(g)
+		failing := func() bool {
+			a, _ := g.leader().Archive()
+			return a.Problem != "" && a.Lag > 0
+		}
+		s.fail(errors.New("the bucket is on fire"))
+		for range 300 {
+			g.mustApply(enqueue("q", 2))
+		}
+		eventually(t, "the status reports the failure", failing)
+		s.fail(nil)
+		s.archived(g)
+		hang := make(chan struct{})
+		release := sync.OnceFunc(func() { close(hang) })
+		defer release()
+		s.stall(hang)
+		g.mustApply(enqueue("q", 1))
+		eventually(t, "the status reports the timeout", failing)
+		g.transfer(nil)
+		for range 300 {
+			g.mustApply(enqueue("q", 2))
+		}
+		s.stall(nil)
+		release()
+		s.archived(g)
+		g.converge()
+		s.archived(g)
+		if l := s.line(t); len(l.Fulls) != 1 {
+			t.Errorf("%d full backups, though the log was kept", len(l.Fulls))
+		}
+		r, err := s.replay(t, logarchive.Target{})
+		if err != nil || r.LiveTasks != 1201 {
+			t.Errorf("%d tasks: %v", r.LiveTasks, err)
+		}
+	})
 }
 
 // TestArchiveLagOutlivesLeader checks that the lag does not restart under a leader that cannot read the destination.
 func TestArchiveLagOutlivesLeader(t *testing.T) {
-	t.Parallel()
-	s := newTestBucket(t)
-	g := newCluster(t, 3, s.config)
-	g.mustApply(enqueue("q", 1))
-	s.archived(g)
-	eventually(t, "all members know the archive's position", func() bool {
-		return !slices.ContainsFunc(g.running(), func(m *member) bool { a, _ := m.Archive(); return a.Index == 0 })
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 3, s.config)
+		g.mustApply(enqueue("q", 1))
+		s.archived(g)
+		eventually(t, "all members know the archive's position", func() bool {
+			return !slices.ContainsFunc(g.running(), func(m *member) bool { a, _ := m.Archive(); return a.Index == 0 })
+		})
+		pass(0)
+		dir := strings.TrimPrefix(s.String(), "file://")
+		if err := errors.Join(os.RemoveAll(dir), os.WriteFile(dir, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		g.mustApply(enqueue("q", 1))
+		failing := func() bool { a, _ := g.leader().Archive(); return a.Active && a.Problem != "" }
+		eventually(t, "archiving fails", failing)
+		failed := time.Now()
+		pass(time.Second)
+		g.transfer(nil)
+		eventually(t, "archiving fails on the next leader", failing)
+		want := time.Since(failed) - time.Second/2
+		if a, _ := g.leader().Archive(); a.Lag < want {
+			t.Errorf("got a lag of %v, want at least %v", a.Lag, want)
+		}
 	})
-	dir := strings.TrimPrefix(s.String(), "file://")
-	eventually(t, "a file replaces the destination", func() bool { // a write in progress may create the directory again
-		return os.RemoveAll(dir) == nil && os.WriteFile(dir, nil, 0o600) == nil
-	})
-	failing := func() bool { a, _ := g.leader().Archive(); return a.Active && a.Problem != "" }
-	eventually(t, "archiving fails", failing)
-	failed := time.Now()
-	eventually(t, "the lag grows", func() bool { return time.Since(failed) > time.Second })
-	g.handOver()
-	eventually(t, "archiving fails on the next leader", failing)
-	want := time.Since(failed) - time.Second/2
-	if a, _ := g.leader().Archive(); a.Lag < want {
-		t.Errorf("got a lag of %v, want at least %v", a.Lag, want)
-	}
 }
 
 // TestArchiveRestartsAfterGap checks that the log is compacted once it exceeds ArchiveBytes. The archive must then report the gap and
 // restart with a full backup.
 func TestArchiveRestartsAfterGap(t *testing.T) {
-	t.Parallel()
-	s := newTestBucket(t)
-	g := newCluster(t, 1, func(c *Config) {
-		compactEagerly(c)
-		s.config(c)
-		c.Raft.ArchiveBytes, c.Raft.linger = 64<<10, time.Second
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 1, func(c *Config) {
+			compactEagerly(c)
+			s.config(c)
+			c.Raft.ArchiveBytes = 64 << 10
+		})
+		g.mustApply(enqueue("q", 1))
+		s.archived(g)
+		n := g.leader().Node
+		end, _ := n.Archive()
+		pass(pinLinger) // the full backup pins the log
+		s.fail(errors.New("the bucket is on fire"))
+		eventually(t, "the log is compacted", func() bool {
+			fill(t, n, 50)
+			return firstIndex(t, n) > end.Index+1
+		})
+		s.fail(nil)
+		fill(t, n, 10)
+		s.archived(g)
+		if l := s.line(t); len(l.Fulls) != 2 || counterValue(n.leadership.archiver.metrics.gaps) != 1 {
+			t.Errorf("%d full backups, %v gaps", len(l.Fulls), counterValue(n.leadership.archiver.metrics.gaps))
+		}
+		spans, err := logarchive.Spans(t.Context(), s.Bucket, "", archive.Keys{})
+		if err != nil || len(spans) != 2 || spans[1].Missing == 0 {
+			t.Fatalf("%+v: %v", spans, err)
+		}
+		if _, err := s.replay(t, logarchive.Target{Index: spans[0].To.Index + 1}); !errors.Is(err, logarchive.ErrNotCovered) {
+			t.Errorf("a target in the gap: got %v, want logarchive.ErrNotCovered", err)
+		}
+		if _, err := s.replay(t, logarchive.Target{}); err != nil {
+			t.Error(err)
+		}
 	})
-	g.mustApply(enqueue("q", 1))
-	s.archived(g)
-	n := g.leader().Node
-	end, _ := n.Archive()
-	s.fail(errors.New("the bucket is on fire"))
-	eventually(t, "the log is compacted", func() bool {
-		fill(t, n, 50)
-		return firstIndex(t, n) > end.Index+1
-	})
-	s.fail(nil)
-	fill(t, n, 10)
-	s.archived(g)
-	if l := s.line(t); len(l.Fulls) != 2 || counterValue(n.leadership.archiver.metrics.gaps) != 1 {
-		t.Errorf("%d full backups, %v gaps", len(l.Fulls), counterValue(n.leadership.archiver.metrics.gaps))
-	}
-	spans, err := logarchive.Spans(t.Context(), s.Bucket, "", archive.Keys{})
-	if err != nil || len(spans) != 2 || spans[1].Missing == 0 {
-		t.Fatalf("%+v: %v", spans, err)
-	}
-	if _, err := s.replay(t, logarchive.Target{Index: spans[0].To.Index + 1}); !errors.Is(err, logarchive.ErrNotCovered) {
-		t.Errorf("a target in the gap: got %v, want logarchive.ErrNotCovered", err)
-	}
-	if _, err := s.replay(t, logarchive.Target{}); err != nil {
-		t.Error(err)
-	}
 }
 
 // TestArchiveRejectsOtherHistory checks that nothing is written to a destination that has another history with the same cluster ID.
 func TestArchiveRejectsOtherHistory(t *testing.T) {
-	s := newTestBucket(t)
-	g := newCluster(t, 1, s.config)
-	for range 50 {
-		g.mustApply(enqueue("q", 1))
-	}
-	s.archived(g)
-	before := s.line(t)
-	h := newCluster(t, 1, s.config) // same cluster ID, like a copied data directory
-	eventually(t, "the archive is rejected", func() bool {
-		a, _ := h.leader().Archive()
-		return a.Problem != ""
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 1, s.config)
+		for range 50 {
+			g.mustApply(enqueue("q", 1))
+		}
+		s.archived(g)
+		before := s.line(t)
+		h := newCluster(t, 1, s.config) // same cluster ID, like a copied data directory
+		eventually(t, "the archive is rejected", func() bool {
+			a, _ := h.leader().Archive()
+			return a.Problem != ""
+		})
+		if after := s.line(t); len(after.Fulls) != len(before.Fulls) {
+			t.Error("a full backup of another history was added")
+		}
 	})
-	if after := s.line(t); len(after.Fulls) != len(before.Fulls) {
-		t.Error("a full backup of another history was added")
-	}
 }
 
 // runLoad enqueues, leases, finishes and cancels tasks and changes queue modes until stop is closed.
@@ -296,6 +302,7 @@ func runLoad(g *testCluster, seed uint64, stop <-chan struct{}) {
 			}
 		}
 		cancel()
+		time.Sleep(time.Millisecond)
 	}
 }
 
@@ -345,60 +352,62 @@ func TestArchiveReplacesDamagedSegment(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newTestBucket(t)
-			g := newCluster(t, 1, s.config)
-			s.archived(g) // after the first full backup, entries go into log archives
-			g.mustApply(enqueue("q", 1))
-			s.archived(g)
-			g.leader().close(t)
-			l := s.line(t)
-			if err := spoil(s.Bucket, l.Segments[len(l.Segments)-1].Name); err != nil {
-				t.Fatal(err)
-			}
-			g.restart(0)
-			g.mustApply(enqueue("q", 1))
-			s.archived(g)
-			if l := s.line(t); len(l.Fulls) != 1 {
-				t.Errorf("%d full backups: there is a gap", len(l.Fulls))
-			}
-			if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 2 {
-				t.Errorf("%d tasks: %v", r.LiveTasks, err)
-			}
+			simulateArchive(t, func(t *testing.T, s *testBucket) {
+				g := newCluster(t, 1, s.config)
+				s.archived(g) // after the first full backup, entries go into log archives
+				g.mustApply(enqueue("q", 1))
+				s.archived(g)
+				g.leader().close(t)
+				l := s.line(t)
+				if err := spoil(s.Bucket, l.Segments[len(l.Segments)-1].Name); err != nil {
+					t.Fatal(err)
+				}
+				g.restart(g.members[0])
+				g.mustApply(enqueue("q", 1))
+				s.archived(g)
+				if l := s.line(t); len(l.Fulls) != 1 {
+					t.Errorf("%d full backups: there is a gap", len(l.Fulls))
+				}
+				if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 2 {
+					t.Errorf("%d tasks: %v", r.LiveTasks, err)
+				}
+			})
 		})
 	}
 }
 
 // TestArchiveRestartsAfterFullBackupIsRemoved checks that the archiver notices a missing full backup, writes a new one and counts the gap.
 func TestArchiveRestartsAfterFullBackupIsRemoved(t *testing.T) {
-	s := newTestBucket(t)
-	g := newCluster(t, 1, func(c *Config) {
-		compactEagerly(c)
-		s.config(c)
-		c.Archive.RecheckEvery = 100 * time.Millisecond
-	})
-	g.mustApply(enqueue("q", 10))
-	s.archived(g)
-	if _, err := s.replay(t, logarchive.Target{}); err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range s.line(t).Fulls {
-		if err := s.Remove(t.Context(), f.Name); err != nil {
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 1, func(c *Config) {
+			compactEagerly(c)
+			s.config(c)
+			c.Archive.RecheckEvery = time.Second
+		})
+		g.mustApply(enqueue("q", 10))
+		s.archived(g)
+		if _, err := s.replay(t, logarchive.Target{}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	g.mustApply(enqueue("q", 10))
-	eventually(t, "there is a full backup again", func() bool {
-		lines, err := logarchive.List(t.Context(), s.Bucket, "")
-		return err == nil && len(lines) == 1 && len(lines[0].Fulls) > 0
+		for _, f := range s.line(t).Fulls {
+			if err := s.Remove(t.Context(), f.Name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.mustApply(enqueue("q", 10))
+		eventually(t, "there is a full backup again", func() bool {
+			lines, err := logarchive.List(t.Context(), s.Bucket, "")
+			return err == nil && len(lines) == 1 && len(lines[0].Fulls) > 0
+		})
+		g.mustApply(enqueue("q", 10))
+		s.archived(g)
+		if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 30 {
+			t.Errorf("%d tasks: %v", r.LiveTasks, err)
+		}
+		if n := counterValue(g.leader().leadership.archiver.metrics.gaps); n < 1 {
+			t.Errorf("%v gaps are counted", n)
+		}
 	})
-	g.mustApply(enqueue("q", 10))
-	s.archived(g)
-	if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 30 {
-		t.Errorf("%d tasks: %v", r.LiveTasks, err)
-	}
-	if n := counterValue(g.leader().leadership.archiver.metrics.gaps); n < 1 {
-		t.Errorf("%v gaps are counted", n)
-	}
 }
 
 // TestDeposedLeaderKeepsSuccessorsArchives checks that a deposed leader does not mistake its successor's archives for another history.
@@ -432,86 +441,87 @@ func (s *testBucket) replayLine(t *testing.T, timeline string) Replayed {
 // TestArchiveAcrossRestore checks that a restore first archives the state that it replaces, that a suspended cluster archives nothing, and
 // that a resumed cluster starts the new timeline with a full backup.
 func TestArchiveAcrossRestore(t *testing.T) {
-	s := newTestBucket(t)
-	g := newCluster(t, 3, func(c *Config) {
-		s.config(c)
-		c.Archive.Every, c.Archive.NoteEvery = time.Hour, time.Hour // disable periodic archiving
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 3, func(c *Config) {
+			s.config(c)
+			c.Archive.Every, c.Archive.NoteEvery = time.Hour, time.Hour // disable periodic archiving
+		})
+		eventually(t, "a full backup", func() bool {
+			a, _ := g.leader().Archive()
+			return a.Active && a.Index > 0
+		})
+		g.mustApply(enqueue("q", 50))
+		b := save(t, g.leader())
+		g.mustApply(enqueue("q", 30))
+		g.restore(b, OnlineRestore{Hash: &b.hash, Why: "a test"})
+		g.awaitTimeline(1)
+		for range 3 {
+			g.mustApply(enqueue("q", 10))
+		}
+		if r := s.replayLine(t, archive.Timeline0); r.LiveTasks != 80 {
+			t.Errorf("got %d archived tasks in the old timeline, want 80", r.LiveTasks)
+		}
+		if l := s.line(t); l.Timeline != archive.Timeline0 {
+			t.Errorf("the suspended cluster archives timeline %s", l.Timeline)
+		}
+		g.mustApply(&task.ResumeCluster{})
+		eventually(t, "the new timeline begins", func() bool {
+			lines, err := logarchive.List(t.Context(), s.Bucket, "")
+			return err == nil && len(lines) == 2 && len(lines[1].Fulls) == 1
+		})
+		if r := s.replayLine(t, logarchive.TimelineName(1)); r.LiveTasks != 80 {
+			t.Errorf("got %d archived tasks in the new timeline, want 80", r.LiveTasks)
+		}
 	})
-	eventually(t, "a full backup", func() bool {
-		a, _ := g.leader().Archive()
-		return a.Active && a.Index > 0
-	})
-	g.mustApply(enqueue("q", 50))
-	b := save(t, g.leader())
-	g.mustApply(enqueue("q", 30))
-	g.restore(b, OnlineRestore{Hash: &b.hash, Why: "a test"})
-	g.awaitTimeline(1)
-	for range 3 {
-		g.mustApply(enqueue("q", 10))
-	}
-	if r := s.replayLine(t, archive.Timeline0); r.LiveTasks != 80 {
-		t.Errorf("got %d archived tasks in the old timeline, want 80", r.LiveTasks)
-	}
-	if l := s.line(t); l.Timeline != archive.Timeline0 {
-		t.Errorf("the suspended cluster archives timeline %s", l.Timeline)
-	}
-	g.mustApply(&task.ResumeCluster{})
-	eventually(t, "the new timeline begins", func() bool {
-		lines, err := logarchive.List(t.Context(), s.Bucket, "")
-		return err == nil && len(lines) == 2 && len(lines[1].Fulls) == 1
-	})
-	if r := s.replayLine(t, logarchive.TimelineName(1)); r.LiveTasks != 80 {
-		t.Errorf("got %d archived tasks in the new timeline, want 80", r.LiveTasks)
-	}
 }
 
 func TestStopCompletesArchive(t *testing.T) {
-	t.Parallel()
-	s := newTestBucket(t)
-	g := newCluster(t, 3, func(c *Config) { s.config(c); c.Archive.Every = time.Hour })
-	eventually(t, "the first attempt has ended", func() bool { a, _ := g.leader().Archive(); return !a.Success.IsZero() })
-	g.mustApply(enqueue("q", 100))
-	g.converge()
-	members := g.running()
-	members[slices.IndexFunc(members, func(m *member) bool { return !m.Serving() })].close(t)
-	if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 100 {
-		t.Errorf("after a follower's stop: got %d tasks and %v, want 100", r.LiveTasks, err)
-	}
-	g.mustApply(enqueue("q", 1))
-	g.leader().close(t) // its archive overlaps the follower's
-	if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 101 {
-		t.Errorf("after the leader's stop: got %d tasks and %v, want 101", r.LiveTasks, err)
-	}
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 3, func(c *Config) { s.config(c); c.Archive.Every = time.Hour })
+		eventually(t, "the first attempt has ended", func() bool { a, _ := g.leader().Archive(); return !a.Success.IsZero() })
+		g.mustApply(enqueue("q", 100))
+		g.converge()
+		g.follower().close(t)
+		if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 100 {
+			t.Errorf("after a follower's stop: got %d tasks and %v, want 100", r.LiveTasks, err)
+		}
+		g.mustApply(enqueue("q", 1))
+		g.leader().close(t) // its archive overlaps the follower's
+		if r, err := s.replay(t, logarchive.Target{}); err != nil || r.LiveTasks != 101 {
+			t.Errorf("after the leader's stop: got %d tasks and %v, want 101", r.LiveTasks, err)
+		}
+	})
 }
 
 func TestArchiveSkipsForeignFiles(t *testing.T) {
-	t.Parallel()
-	s, signed := newTestBucket(t), archive.Options{Signer: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))}
-	g := newCluster(t, 1, func(c *Config) { s.config(c); c.Archive.Options = signed })
-	s.archived(g)
-	g.leader().close(t)
-	own := s.line(t).ClusterID
-	for i, foreign := range []struct {
-		cluster string
-		options archive.Options
-	}{{own, archive.Options{}}, {"other", signed}} {
-		var b strings.Builder
-		m, err := writeArchive(&b, strings.NewReader("state"), foreign.options, archive.Manifest{
-			Kind: archive.Full, ClusterID: foreign.cluster, Timeline: archive.Timeline0, Index: 1e6 + uint64(i), Hash: archive.HashText(1),
-		})
-		if err != nil {
-			t.Fatal(err)
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		signed := archive.Options{Signer: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))}
+		g := newCluster(t, 1, func(c *Config) { s.config(c); c.Archive.Options = signed })
+		s.archived(g)
+		g.leader().close(t)
+		own := s.line(t).ClusterID
+		for i, foreign := range []struct {
+			cluster string
+			options archive.Options
+		}{{own, archive.Options{}}, {"other", signed}} {
+			var b strings.Builder
+			m, err := writeArchive(&b, strings.NewReader("state"), foreign.options, archive.Manifest{
+				Kind: archive.Full, ClusterID: foreign.cluster, Timeline: archive.Timeline0, Index: 1e6 + uint64(i), Hash: archive.HashText(1),
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			m.ClusterID = own
+			s.Put(t.Context(), m.Name().String(), strings.NewReader(b.String()))
 		}
-		m.ClusterID = own
-		s.Put(t.Context(), m.Name().String(), strings.NewReader(b.String()))
-	}
-	g.restart(0)
-	g.mustApply(enqueue("q", 1))
-	applied := g.leader().Applied()
-	eventually(t, "the original chain continues", func() bool {
-		l := s.line(t)
-		reach, _ := l.Reach(l.Fulls[0].Index)
-		return reach >= applied && len(l.Fulls) == 3
+		g.restart(g.members[0])
+		g.mustApply(enqueue("q", 1))
+		applied := g.leader().Applied()
+		eventually(t, "the original chain continues", func() bool {
+			l := s.line(t)
+			reach, _ := l.Reach(l.Fulls[0].Index)
+			return reach >= applied && len(l.Fulls) == 3
+		})
 	})
 }
 
@@ -528,7 +538,7 @@ func archiveUntilKilled(c *Config) error {
 	if err != nil {
 		return err
 	}
-	(&testBucket{Bucket: b}).config(c)
+	(&testBucket{Bucket: b}).configOften(c)
 	return nil
 }
 
@@ -549,7 +559,7 @@ func TestArchiveSurvivesKill(t *testing.T) {
 	for round := range rounds {
 		killRound(t, dir, time.Duration(30+rand.IntN(600))*time.Millisecond, acked)
 		c := testConfig(t, dir)
-		s.config(&c)
+		s.configOften(&c)
 		m := startReady(t, c)
 		verifyAcked(t, m.Node, acked)
 		archived := func(index uint64) func() bool {

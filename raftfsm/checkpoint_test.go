@@ -109,16 +109,12 @@ func TestCheckpointPreparesBeforeFreezing(t *testing.T) {
 // TestLateDirtySizeDoesNotBlockApply covers a checkpoint that begins between an entry and its call of setDirty. The size then includes
 // bytes that are already written, and the next entry would wait for a checkpoint that has nothing to write.
 func TestLateDirtySizeDoesNotBlockApply(t *testing.T) {
-	g := newCluster(t, 1, func(*Config) {})
-	g.awaitSupportedLevel()
-	c := g.leader().checkpoints
-	if err := c.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	g := newCluster(t, 1, nil)
+	m := g.leader()
+	c := m.checkpoints
+	m.takeCheckpoint(t)
 	c.setDirty(c.config.HardBytes)
-	if err := c.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t)
 	if dirty := c.dirty.Load(); dirty >= int64(c.config.HardBytes) {
 		t.Fatalf("%d bytes count as unwritten after a checkpoint", dirty)
 	}

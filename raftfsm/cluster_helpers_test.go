@@ -2,184 +2,268 @@ package raftfsm
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
+	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/process"
 )
 
-// In a test cluster, no timer ends a term. Leadership moves if the test transfers it or stops the leader, and testCluster.leader starts
-// any election that is needed. Tests of the timers use electionTimers.
+// testCluster is a cluster whose members run in this process. Their Discoverer requests bypass the network.
+type testCluster struct {
+	t testing.TB
 
-// stableLeaderTimeout is longer than any pause of a usable machine. A failed leadership transfer, which takes twice as long, still ends
-// within testTimeout.
-const stableLeaderTimeout = testTimeout / 3
+	mu      sync.Mutex // guards members
+	members []*member
 
-// stableLeader is the default configuration of a test cluster's members.
-func stableLeader(c *Config) {
-	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout = stableLeaderTimeout, stableLeaderTimeout
-	c.Raft.LeaderLeaseTimeout = stableLeaderTimeout - time.Second // leaves room for electAtOnce
-	c.Raft.stall, c.Raft.settle, c.Raft.hang = time.Hour, time.Hour, testTimeout
+	unreachable atomic.Bool      // if set, Discoverer requests other than SetStandby fail
+	onImage     func(to *member) // called after a member has received an image; may be nil
 }
 
-// electionTimers lets timers end a term. The test must then tolerate a change of the leader at any time.
-func electionTimers(c *Config) {
-	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = time.Second, time.Second, 900*time.Millisecond
-	c.Raft.hang = hangTimeout
+// Describe implements Discoverer by calling the member directly.
+func (g *testCluster) Describe(_ context.Context, address string) (Description, error) {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
+		return m.Describe(), nil
+	}
+	return Description{}, errors.New("the member does not respond")
 }
 
-// elector stands in for the election timers of a cluster with the timeouts of stableLeader. It counts polls instead of time.
-type elector struct {
-	mu              sync.Mutex // guards the fields below
-	polls, attempts int        // since the last election began; since the cluster last had a leader
-	term            uint64     // of the last election that it started, which deposes the leaders of earlier terms
+func (g *testCluster) SetStandby(_ context.Context, address string, standby bool) error {
+	if m := g.at(address); m != nil {
+		return m.Node.SetStandby(standby)
+	}
+	return errors.New("the member does not respond")
 }
 
-// poll returns the member that leads in the highest term. If none leads, it returns nil and may start an election.
-func (e *elector) poll(members []*member) (leader *member) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	patience, newest := 50, e.term
-	for _, m := range members {
-		if term := m.raft.CurrentTerm(); term >= newest && m.leads(term) {
-			leader, newest = m, term
-		} else if m.raft.State() == raft.Candidate {
-			patience = 250 * (e.attempts + 1) // grows until it exceeds the duration of an election on this machine
+func (g *testCluster) SendImage(ctx context.Context, address string, a ImageAnnouncement, image io.Reader) error {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
+		if err := m.TakeImage(ctx, a, image); err != nil {
+			return err
+		}
+		if g.onImage != nil {
+			g.onImage(m)
+		}
+		return nil
+	}
+	return errors.New("the member does not respond")
+}
+
+func (g *testCluster) ReadIndex(ctx context.Context, address string) (uint64, error) {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
+		return m.Node.ReadIndex(ctx)
+	}
+	return 0, errors.New("the member does not respond")
+}
+
+func (g *testCluster) Judge(_ context.Context, address string) error {
+	if m := g.at(address); m != nil && !g.unreachable.Load() {
+		return m.Node.Judge()
+	}
+	return errors.New("the member does not respond")
+}
+
+func (g *testCluster) at(address string) *member {
+	for _, m := range g.running() {
+		if string(m.addr) == address {
+			return m
 		}
 	}
-	if e.polls++; leader != nil {
-		e.polls, e.attempts = 0, 0
-	} else if e.polls > patience {
-		e.elect(members)
+	return nil
+}
+
+// running returns the members that have not stopped.
+func (g *testCluster) running() []*member {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var out []*member
+	for _, m := range g.members {
+		select {
+		case <-m.done:
+		default:
+			out = append(out, m)
+		}
 	}
-	return leader
+	return out
 }
 
-// elect makes the voter with the most recent log campaign. After failures, the other voters take turns, because that one may be isolated.
-func (e *elector) elect(members []*member) {
-	voters := slices.DeleteFunc(members, func(m *member) bool {
-		return m.config.Raft.HeartbeatTimeout != stableLeaderTimeout ||
-			!slices.ContainsFunc(votersOf(m.servers()), func(s raft.Server) bool { return s.ID == identity.ServerID(m.identity) })
-	})
-	if len(voters) == 0 {
-		return
-	}
-	slices.SortStableFunc(voters, func(a, b *member) int {
-		return cmp.Or(cmp.Compare(b.lastTerm(), a.lastTerm()), cmp.Compare(b.raft.LastIndex(), a.raft.LastIndex()))
-	})
-	next := voters[e.attempts%len(voters)]
-	if next.raft.State() != raft.Follower {
-		next.depose()
-	}
-	e.polls, e.attempts, e.term = 0, e.attempts+1, next.raft.CurrentTerm()+1
-	next.campaign()
-}
-
-// depose turns a leader or a candidate into a follower, with a vote request of a later term from a candidate that has no log.
-func (m *member) depose() {
-	m.inject(&raft.RequestVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: m.raft.CurrentTerm() + 1, LeadershipTransfer: true,
-	})
-}
-
-// campaign makes the member start an election without waiting for its timer.
-func (m *member) campaign() {
-	m.inject(&raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}})
-}
-
-// inject hands a request to the member's raft, unless the member has stopped.
-func (m *member) inject(request any) {
-	response := make(chan raft.RPCResponse, 1)
-	select {
-	case m.transport.requests <- raft.RPC{Command: request, RespChan: response}:
-		<-response
-	case <-m.transport.closed:
-	case <-time.After(stableLeaderTimeout):
-	}
-}
-
-// freeAddr returns an address that stays reserved until the test ends, even while nothing listens on it.
-func freeAddr(t testing.TB) string {
+// newCluster starts a cluster of n voters that the first one leads. If change is not nil, it modifies each member's config. A test must
+// run with simulate if n is more than 1.
+func newCluster(t testing.TB, n int, change func(c *Config)) *testCluster {
 	t.Helper()
-	ports, err := process.Reserve(1)
-	if err != nil {
-		t.Fatal(err)
+	g := &testCluster{t: t}
+	first := g.add(true, change)
+	eventually(t, "the feature level rises", func() bool { return first.replica.level() == first.config.allowedLevel() })
+	for i := 1; i < n; i++ {
+		g.join(g.add(false, change), true)
 	}
-	t.Cleanup(ports.Release)
-	return ports.Addrs[0]
-}
-
-// leaderChanged reports whether a call failed because leadership moved. The call may still have taken effect.
-func leaderChanged(err error) bool {
-	var other *NotLeaderError
-	return lostLeadership(err) || errors.As(err, &other) || errors.Is(err, ErrUnknownOutcome) || errors.Is(err, errOtherLeader)
-}
-
-// onLeader calls call with the current leader, retries it if leadership moves, and returns its error.
-func (g *testCluster) onLeader(what string, call func(l *member) error) (err error) {
-	g.t.Helper()
-	eventually(g.t, what, func() bool {
-		err = call(g.leader())
-		return !leaderChanged(err)
-	})
-	return err
-}
-
-// once wraps c so that it is applied only once, however often it is proposed.
-func once(c task.Command) task.Command {
-	switch c := c.(type) {
-	case *task.Request, *task.Tick:
-		return c
-	case *task.Enqueue:
-		if c.Producer != 0 {
-			return c
-		}
+	for _, m := range g.members {
+		wait(t, m.Ready())
 	}
-	return &task.Request{ID: rand.Text(), Command: c}
+	return g
 }
 
-// handOver transfers leadership to another member, and returns that member.
-func (g *testCluster) handOver() *member {
+// add starts another member, without adding it to the Raft configuration.
+func (g *testCluster) add(bootstrap bool, change func(c *Config)) *member {
 	g.t.Helper()
-	old := g.leader()
-	next := old
-	eventually(g.t, "another leader", func() bool {
-		if old.leadership.serving() {
-			_ = old.raft.LeadershipTransfer().Error() // retried on failure
+	c := testConfig(g.t, g.t.TempDir())
+	c.NodeID, c.ClusterID, c.Bootstrap = fmt.Sprintf("n%d", len(g.members)+1), "test", bootstrap
+	if change != nil {
+		change(&c)
+	}
+	m := start(g.t, c)
+	m.SetDiscoverer(g)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.members = append(g.members, m)
+	return m
+}
+
+// restart starts a stopped member again, with its config and the given changes.
+func (g *testCluster) restart(old *member, changes ...func(c *Config)) *member {
+	g.t.Helper()
+	old.awaitUnlocked(g.t)
+	c := old.config
+	c.Bootstrap = false
+	for _, change := range changes {
+		change(&c)
+	}
+	m := start(g.t, c)
+	m.SetDiscoverer(g)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.members[slices.Index(g.members, old)] = m
+	return m
+}
+
+// restartAll restarts one member after another.
+func (g *testCluster) restartAll() {
+	g.t.Helper()
+	for _, m := range g.running() {
+		m.close(g.t)
+		g.restart(m)
+	}
+}
+
+// stopAll stops the running members.
+func (g *testCluster) stopAll() {
+	g.t.Helper()
+	for _, m := range g.running() {
+		m.close(g.t)
+	}
+}
+
+// join adds a member to the Raft configuration, without the checks of Join.
+func (g *testCluster) join(m *member, voter bool) {
+	g.t.Helper()
+	add := g.leader().raft.AddNonvoter
+	if voter {
+		add = g.leader().raft.AddVoter
+	}
+	if err := add(m.id, m.addr, 0, testTimeout).Error(); err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+// leader waits until a running member serves as leader, and returns it.
+func (g *testCluster) leader() *member {
+	g.t.Helper()
+	return g.successor(nil)
+}
+
+// successor waits until a member other than old serves as leader, and returns it. It ignores a leader that has yet to learn of a later one.
+func (g *testCluster) successor(old *member) (l *member) {
+	g.t.Helper()
+	eventually(g.t, "a leader", func() bool {
+		leaders := slices.DeleteFunc(g.running(), func(m *member) bool { return m == old || m.raft.State() != raft.Leader })
+		if len(leaders) == 0 {
+			return false
 		}
-		next = g.leader()
-		return next != old
+		l = slices.MaxFunc(leaders, func(a, b *member) int { return cmp.Compare(a.raft.CurrentTerm(), b.raft.CurrentTerm()) })
+		return l.Serving()
 	})
+	return l
+}
+
+// roles returns the leader and the two members that follow it in the list.
+func (g *testCluster) roles() (leader, a, b *member) {
+	g.t.Helper()
+	i, n := slices.Index(g.members, g.leader()), len(g.members)
+	return g.members[i], g.members[(i+1)%n], g.members[(i+2)%n]
+}
+
+// follower returns a member that is not the leader.
+func (g *testCluster) follower() *member {
+	g.t.Helper()
+	_, m, _ := g.roles()
+	return m
+}
+
+// transfer transfers leadership to the given member, or to any other if it is nil, and returns the new leader.
+func (g *testCluster) transfer(to *member) *member {
+	g.t.Helper()
+	old, id := g.leader(), ""
+	if to != nil {
+		id = to.identity.NodeID
+	}
+	if err := old.Transfer(g.t.Context(), id); err != nil {
+		g.t.Fatal(err)
+	}
+	next := g.successor(old)
+	if to != nil && next != to {
+		g.t.Fatalf("%s leads after a transfer to %s", next.id, to.id)
+	}
 	return next
 }
 
-// restore restores a backup into the cluster. known is false if the restore took effect but a leader change lost its summary.
-func (g *testCluster) restore(b backup, r OnlineRestore) (done RestoreSummary, known bool) {
+// converge waits until all running members have applied the same entries, and compares their state hashes.
+func (g *testCluster) converge() {
 	g.t.Helper()
-	_, before := g.suspended(g.leader())
-	eventually(g.t, "restored", func() bool {
-		l := g.leader()
-		if _, now := g.suspended(l); now != before {
-			return true
+	g.mustApply(&task.Tick{})
+	eventually(g.t, "all members have applied the same entries", func() bool {
+		index, want := stateOf(g.leader().Node)
+		for _, m := range g.running() {
+			at, hash := stateOf(m.Node)
+			if at != index {
+				return false
+			}
+			if hash != want {
+				g.t.Errorf("the state of member %s differs from the leader's", m.identity.NodeID)
+			}
 		}
-		attempt := r
-		attempt.Path = b.upload(g.t, l)
-		var err error
-		if done, err = l.Restore(g.t.Context(), attempt); err != nil && !leaderChanged(err) && !errors.Is(err, errLevelRose) {
-			g.t.Fatal(err)
-		}
-		known = err == nil
-		return known
+		return true
 	})
-	return done, known
+}
+
+// mustApply proposes a command to the leader, which must accept it.
+func (g *testCluster) mustApply(c task.Command) task.Result {
+	g.t.Helper()
+	r, err := g.leader().Propose(g.t.Context(), c)
+	if err != nil {
+		g.t.Fatalf("%T: %v", c, err)
+	}
+	return r
+}
+
+// retry proposes a command until it succeeds, as a client does during a fault. The command is applied only once.
+func (g *testCluster) retry(c task.Command) (r task.Result) {
+	g.t.Helper()
+	if e, ok := c.(*task.Enqueue); !ok || e.Producer == 0 {
+		c = &task.Request{ID: rand.Text(), Command: c}
+	}
+	eventually(g.t, "the command is applied", func() bool {
+		var err error
+		r, err = g.leader().Propose(g.t.Context(), c)
+		return err == nil
+	})
+	return r
 }
 
 // enqueued returns the total number of tasks that were enqueued in a queue.
@@ -196,10 +280,16 @@ func (m *member) liveTasks() (n uint64) {
 	return n
 }
 
-// TestOnceDeduplicatesRetries checks that a command wrapped by once is applied only once if it is proposed twice.
-func TestOnceDeduplicatesRetries(t *testing.T) {
+// openSession opens a worker session for a queue.
+func (m *member) openSession(t testing.TB, queue string) uint64 {
+	t.Helper()
+	return uint64(propose(t, m.Node, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}}).Items[0].ID)
+}
+
+// TestRetryAppliesOnce checks that a request is applied only once if it is proposed twice, which retry relies on.
+func TestRetryAppliesOnce(t *testing.T) {
 	g := newCluster(t, 1, nil)
-	c := once(enqueue("q", 3))
+	c := &task.Request{ID: rand.Text(), Command: enqueue("q", 3)}
 	if first, second := g.mustApply(c), g.mustApply(c); first.Items[0] != second.Items[0] {
 		t.Errorf("%+v, then %+v", first, second)
 	}

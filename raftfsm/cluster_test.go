@@ -1,11 +1,8 @@
 package raftfsm
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,434 +12,195 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
-	"github.com/rowlock/rowlock/raftfsm/session"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
 )
 
-// testCluster is a cluster whose members run in this process and connect over loopback.
-type testCluster struct {
-	t       testing.TB
-	configs []Config
-	elector elector
-
-	mu      sync.Mutex // guards members
-	members []*member
-
-	unreachable atomic.Bool      // if set, Discoverer requests other than SetStandby fail
-	onImage     func(to *member) // called after a member has received an image; may be nil
-}
-
-// Describe implements Discoverer by calling the member directly.
-func (g *testCluster) Describe(_ context.Context, address string) (Description, error) {
-	if m := g.at(address); m != nil && !g.unreachable.Load() {
-		return m.Describe(), nil
-	}
-	return Description{}, errors.New("the member does not respond")
-}
-
-func (g *testCluster) SetStandby(_ context.Context, address string, standby bool) error {
-	if m := g.at(address); m != nil {
-		return m.Node.SetStandby(standby)
-	}
-	return errors.New("the member does not respond")
-}
-
-func (g *testCluster) SendImage(ctx context.Context, address string, a ImageAnnouncement, image io.Reader) error {
-	if m := g.at(address); m != nil && !g.unreachable.Load() {
-		if err := m.TakeImage(ctx, a, image); err != nil {
-			return err
-		}
-		if g.onImage != nil {
-			g.onImage(m)
-		}
-		return nil
-	}
-	return errors.New("the member does not respond")
-}
-
-func (g *testCluster) ReadIndex(ctx context.Context, address string) (uint64, error) {
-	if m := g.at(address); m != nil && !g.unreachable.Load() {
-		return m.Node.ReadIndex(ctx)
-	}
-	return 0, errors.New("the member does not respond")
-}
-
-func (g *testCluster) Judge(_ context.Context, address string) error {
-	if m := g.at(address); m != nil && !g.unreachable.Load() {
-		return m.Node.Judge()
-	}
-	return errors.New("the member does not respond")
-}
-
-func (g *testCluster) at(address string) *member {
-	for _, m := range g.running() {
-		if m.network.Addr().String() == address {
-			return m
-		}
-	}
-	return nil
-}
-
-// running returns the members that have not stopped.
-func (g *testCluster) running() []*member {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	var out []*member
-	for _, m := range g.members {
-		select {
-		case <-m.done:
-		default:
-			out = append(out, m)
-		}
-	}
-	return out
-}
-
-// newCluster starts a cluster of n voters. If change is not nil, it modifies each member's config.
-func newCluster(t testing.TB, n int, change func(c *Config)) *testCluster {
-	t.Helper()
-	g := &testCluster{t: t}
-	for i := range n {
-		g.add(i == 0, change)
-	}
-	for i := 1; i < n; i++ {
-		g.join(i, true)
-	}
-	for _, m := range g.members {
-		g.awaitReady(m)
-	}
-	return g
-}
-
-// add starts another member, without adding it to the Raft configuration.
-func (g *testCluster) add(bootstrap bool, change func(c *Config)) *member {
-	g.t.Helper()
-	c := testConfig(g.t, g.t.TempDir())
-	c.NodeID = fmt.Sprintf("n%d", len(g.members)+1)
-	c.ClusterID = "test"
-	c.Bootstrap = bootstrap
-	c.RaftAddr = freeAddr(g.t)
-	stableLeader(&c)
-	if change != nil {
-		change(&c)
-	}
-	m := start(g.t, c)
-	c.Bootstrap = false
-	g.configs = append(g.configs, c)
-	g.mu.Lock()
-	g.members = append(g.members, m)
-	g.mu.Unlock()
-	m.SetDiscoverer(g)
-	return m
-}
-
-func (g *testCluster) join(i int, voter bool) {
-	g.t.Helper()
-	m := g.members[i]
-	err := g.onLeader("the member joins", func(l *member) error {
-		add := l.raft.AddNonvoter
-		if voter {
-			add = l.raft.AddVoter
-		}
-		return add(identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String()), 0, testTimeout).Error()
-	})
-	if err != nil {
-		g.t.Fatal(err)
-	}
-}
-
-// leader waits until a running member serves as leader, and returns it. A deposed leader may still appear to serve, so the member with the
-// highest term is chosen.
-func (g *testCluster) leader() *member {
-	g.t.Helper()
-	var l *member
-	eventually(g.t, "a leader", func() bool {
-		l = g.elector.poll(g.running())
-		return l != nil && l.leadership.serving()
-	})
-	return l
-}
-
-// awaitReady waits until a member is ready, which may take an election.
-func (g *testCluster) awaitReady(m *member) {
-	g.t.Helper()
-	eventually(g.t, "the member is ready", func() bool {
-		select {
-		case <-m.Ready():
-			return true
-		default:
-			g.elector.poll(g.running())
-			return false
-		}
-	})
-}
-
-// restart starts a stopped member again.
-func (g *testCluster) restart(i int) *member {
-	g.t.Helper()
-	g.members[i].awaitUnlocked(g.t)
-	m := start(g.t, g.configs[i])
-	m.SetDiscoverer(g)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.members[i] = m
-	return m
-}
-
-// converge waits until all running members have applied the same entries, and compares their state hashes.
-func (g *testCluster) converge() {
-	g.t.Helper()
-	eventually(g.t, "all members have applied the same entries", func() bool {
-		g.mustApply(&task.Tick{})
-		index, want := stateOf(g.leader().Node)
-		for _, m := range g.running() {
-			eventually(g.t, "the member has applied all entries", func() bool { return m.replica.at().Index >= index })
-			at, hash := stateOf(m.Node)
-			if at != index {
-				return false
-			}
-			if hash != want {
-				g.t.Errorf("the state of member %s differs from the leader's", m.identity.NodeID)
-			}
-		}
-		return true
-	})
-}
-
-// mustApply proposes a command to the current leader until it succeeds. The command is applied only once.
-func (g *testCluster) mustApply(c task.Command) task.Result {
-	g.t.Helper()
-	c = once(c)
-	var r task.Result
-	var patience time.Duration // an isolated leader may never respond
-	eventually(g.t, "the command is applied", func() bool {
-		patience = min(patience+2*time.Second, stableLeaderTimeout)
-		ctx, cancel := context.WithTimeout(g.t.Context(), patience)
-		defer cancel()
-		var err error
-		r, err = g.leader().Propose(ctx, c)
-		return err == nil
-	})
-	return r
-}
-
 func TestClusterReplicates(t *testing.T) {
-	g := newCluster(t, 3, nil)
-	ids := g.mustApply(enqueue("q", 500)).Items
-	g.converge()
-	l := g.leader()
-	for _, m := range g.members {
-		err := m.Read(t.Context(), false, func(*View) error { return nil })
-		var notLeader *NotLeaderError
-		if m != l && (!errors.As(err, &notLeader) || notLeader.Leader != l.Status().Address || notLeader.LeaderID != l.Status().ServerID) {
-			t.Errorf("a follower reads: %v", err)
-		}
-		err = m.Read(t.Context(), true, func(v *View) error {
-			if x, ok, err := v.Task(ids[499].ID); err != nil || !ok || string(x.Payload) != "payload 499" {
-				t.Errorf("%+v %v %v", x, ok, err)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		ids := g.mustApply(enqueue("q", 500)).Items
+		g.converge()
+		l := g.leader()
+		for _, m := range g.members {
+			err := m.Read(t.Context(), false, func(*View) error { return nil })
+			var notLeader *NotLeaderError
+			if m != l && (!errors.As(err, &notLeader) || notLeader.Leader != l.Status().Address || notLeader.LeaderID != l.Status().ServerID) {
+				t.Errorf("a follower reads: %v", err)
 			}
-			return nil
-		})
-		if err != nil {
+			err = m.Read(t.Context(), true, func(v *View) error {
+				if x, ok, err := v.Task(ids[499].ID); err != nil || !ok || string(x.Payload) != "payload 499" {
+					t.Errorf("%+v %v %v", x, ok, err)
+				}
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			if m != l {
+				if _, err := m.Propose(t.Context(), enqueue("q", 1)); !errors.As(err, &notLeader) {
+					t.Errorf("a follower proposes: %v", err)
+				}
+			}
+		}
+		if err := l.Read(t.Context(), false, func(*View) error { return nil }); err != nil {
 			t.Error(err)
 		}
-		if m != l {
-			if _, err := m.Propose(t.Context(), enqueue("q", 1)); !errors.As(err, &notLeader) {
-				t.Errorf("a follower proposes: %v", err)
-			}
-		}
-	}
-	if err := l.Read(t.Context(), false, func(*View) error { return nil }); err != nil {
-		t.Error(err)
-	}
+	})
 }
 
 // TestFailoverLosesAndDuplicatesNothing stops one leader gracefully and disconnects the next. No acknowledged task may be lost, and a retry
 // after an unknown outcome must not create a duplicate.
 func TestFailoverLosesAndDuplicatesNothing(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, electionTimers)
-	producer := uint64(g.mustApply(&task.OpenProducer{Name: "p"}).Items[0].ID)
-	var sequence, acked atomic.Uint64
-	var wg sync.WaitGroup
-	stop := make(chan struct{})
-	var mu sync.Mutex
-	ids := map[task.ID]uint64{}
-	for range 4 {
-		wg.Go(func() {
-			for {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				s := sequence.Add(1)
-				e := enqueue("q", 2)
-				e.Producer, e.Sequence = producer, s
-				r := g.mustApply(e)
-				mu.Lock()
-				for _, item := range r.Items {
-					if item.Code != task.OK {
-						t.Errorf("sequence %d: %v", s, item.Code)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		producer := uint64(g.mustApply(&task.OpenProducer{Name: "p"}).Items[0].ID)
+		var sequence, acked atomic.Uint64
+		var wg sync.WaitGroup
+		stop := make(chan struct{})
+		var mu sync.Mutex
+		ids := map[task.ID]uint64{}
+		for range 4 {
+			wg.Go(func() {
+				for {
+					select {
+					case <-stop:
+						return
+					default:
 					}
-					if other, taken := ids[item.ID]; taken {
-						t.Errorf("task %s is of sequences %d and %d", item.ID, other, s)
+					s := sequence.Add(1)
+					e := enqueue("q", 2)
+					e.Producer, e.Sequence = producer, s
+					r := g.retry(e)
+					mu.Lock()
+					for _, item := range r.Items {
+						if item.Code != task.OK {
+							t.Errorf("sequence %d: %v", s, item.Code)
+						}
+						if other, taken := ids[item.ID]; taken {
+							t.Errorf("task %s is of sequences %d and %d", item.ID, other, s)
+						}
+						ids[item.ID] = s
 					}
-					ids[item.ID] = s
+					mu.Unlock()
+					acked.Add(2)
+					time.Sleep(5 * time.Millisecond)
 				}
-				mu.Unlock()
-				acked.Add(2)
-			}
-		})
-	}
-	for _, kill := range []bool{false, true} {
-		before := acked.Load()
-		eventually(t, "some progress", func() bool { return acked.Load() > before+50 })
+			})
+		}
+		progress := func() {
+			before := acked.Load()
+			eventually(t, "some progress", func() bool { return acked.Load() > before+50 })
+		}
+		progress()
 		old := g.leader()
-		if kill {
-			old.network.Close() // disconnect the leader
-			eventually(t, "a leader without a majority steps down", func() bool { return old.raft.State() != raft.Leader })
-		} else {
-			old.close(t)
+		old.close(t)
+		progress()
+		g.restart(old)
+		progress()
+		old = g.leader()
+		old.network.Close() // disconnect the leader
+		eventually(t, "a leader without a majority steps down", func() bool { return old.raft.State() != raft.Leader })
+		progress()
+		close(stop)
+		wg.Wait()
+		if n := g.leader().enqueued("q"); n != acked.Load() || uint64(len(ids)) != n {
+			t.Errorf("%d tasks, %d acknowledged, %d IDs", n, acked.Load(), len(ids))
 		}
-		before = acked.Load()
-		eventually(t, "progress under another leader", func() bool { return acked.Load() > before+50 })
-		if kill {
-			break
-		}
-		for i, m := range g.members {
-			if m == old {
-				g.restart(i)
-			}
-		}
-	}
-	close(stop)
-	wg.Wait()
-	if n := g.leader().enqueued("q"); n != acked.Load() || uint64(len(ids)) != n {
-		t.Errorf("%d tasks, %d acknowledged, %d IDs", n, acked.Load(), len(ids))
-	}
+	})
 }
 
 // TestDisconnectedLeaderReportsUnknownOutcome disconnects the leader while it has a proposal in flight.
 func TestDisconnectedLeaderReportsUnknownOutcome(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, electionTimers)
-	var l *member
-	var notLeader *NotLeaderError
-	eventually(t, "a proposal reaches the disconnected leader", func() bool {
-		l = g.leader()
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		l := g.leader()
 		l.network.Close()
-		_, err := l.Propose(t.Context(), enqueue("q", 1))
-		if errors.As(err, &notLeader) { // the leader stepped down before the proposal because the test was delayed
-			l.close(t)
-			g.restart(slices.Index(g.members, l))
-			return false
-		}
-		if !errors.Is(err, ErrUnknownOutcome) {
+		if _, err := l.Propose(t.Context(), enqueue("q", 1)); !errors.Is(err, ErrUnknownOutcome) {
 			t.Fatalf("got %v, want ErrUnknownOutcome", err)
 		}
-		return true
-	})
-	eventually(t, "the old leader returns a NotLeaderError", func() bool {
-		_, err := l.Propose(t.Context(), enqueue("q", 1))
-		return errors.As(err, &notLeader)
+		var notLeader *NotLeaderError
+		if _, err := l.Propose(t.Context(), enqueue("q", 1)); !errors.As(err, &notLeader) {
+			t.Errorf("the next proposal: got %v, want a NotLeaderError", err)
+		}
 	})
 }
 
 // TestSessionsSurviveLeaderChanges checks that a renewed session stays open across leadership transfers, and that a silent one expires.
 func TestSessionsSurviveLeaderChanges(t *testing.T) {
-	t.Parallel() // the test mostly waits
-	g := newCluster(t, 3, func(c *Config) {
-		electionTimers(c)               // each new leader extends the sessions by the leader lease
-		c.SessionTTL = 15 * time.Second // a busy machine may delay renewals
-	})
-	open := func() uint64 {
-		return uint64(g.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
-	}
-	alive, silent := open(), open()
-	renewing := make(chan struct{})
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		tick := time.NewTicker(50 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-renewing:
-				return
-			case <-tick.C:
-				for _, m := range g.members {
-					if err := m.Sessions().Renew(alive); errors.Is(err, session.ErrUnknown) && m.leadership.serving() {
-						t.Error("the session of a living worker is gone")
-					}
-				}
+	simulate(t, func(t *testing.T) {
+		g := newCluster(t, 3, func(c *Config) { c.SessionTTL = 0 })
+		l := g.leader()
+		alive, silent, ttl := l.openSession(t, "q"), l.openSession(t, "q"), l.config.SessionTTL
+		isOpen := func(id uint64) (ok bool) {
+			l.Machine(func(m *task.Machine) { _, ok = m.Session(id) })
+			return ok
+		}
+		for second := range ttl*5/4/time.Second + 3 { // a new leader adds its lease and up to a quarter of the TTL
+			if second < 2 {
+				l = g.transfer(nil)
 			}
+			if err := l.Sessions().Renew(alive); err != nil {
+				t.Fatalf("the session of a living worker: %v", err)
+			}
+			if second < ttl/time.Second-1 && !isOpen(silent) {
+				t.Fatalf("the silent worker's session expired after %d s", second)
+			}
+			pass(time.Second)
+		}
+		if isOpen(silent) || !isOpen(alive) {
+			t.Errorf("the silent worker's session is open: %t, the living worker's: %t", isOpen(silent), isOpen(alive))
 		}
 	})
-	for range 2 {
-		g.handOver()
-	}
-	isOpen := func(id uint64) (ok bool) {
-		g.leader().Machine(func(m *task.Machine) { _, ok = m.Session(id) })
-		return ok
-	}
-	eventually(t, "the silent worker's session expires", func() bool { return !isOpen(silent) })
-	if !isOpen(alive) {
-		t.Error("the living worker's session expired")
-	}
-	close(renewing)
-	wg.Wait()
 }
 
 // TestInstallSnapshot adds a member after the log has been compacted. It must receive the state file and then the remaining entries.
 func TestInstallSnapshot(t *testing.T) {
-	g := newCluster(t, 1, func(c *Config) {
-		c.Raft.TrailingLogs = minTrailing
-		c.Checkpoints.Interval = 20 * time.Millisecond
-	})
-	l := g.leader()
-	var last task.ID
-	fill := func(n int) {
-		for range n {
-			last = g.mustApply(enqueue("q", 3)).Items[2].ID
-		}
-	}
-	fill(400)
-	first := uint64(0)
-	eventually(t, "a compacted log", func() bool {
-		fill(1)
-		var err error
-		first, err = l.log.FirstIndex()
-		return err == nil && first > 100
-	})
-	m := g.add(false, nil)
-	g.join(1, true)
-	fill(50)
-	g.converge()
-	if n := m.store.Position().Index; n < first-1 {
-		t.Fatalf("the new member's state file is at %d, and the log begins at %d", n, first)
-	}
-	check := func() {
-		t.Helper()
-		err := g.members[1].Read(t.Context(), true, func(v *View) error {
-			x, ok, err := v.Task(last)
-			if err != nil || !ok || string(x.Payload) != "payload 2" {
-				t.Errorf("%+v %v %v", x, ok, err)
-			}
-			return nil
+	simulate(t, func(t *testing.T) {
+		g := newCluster(t, 1, func(c *Config) {
+			c.Raft.TrailingLogs = minTrailing
+			c.Checkpoints.Interval = 20 * time.Millisecond
 		})
-		if err != nil {
-			t.Error(err)
+		l := g.leader()
+		var last task.ID
+		fill := func(n int) {
+			for range n {
+				last = g.mustApply(enqueue("q", 3)).Items[2].ID
+			}
 		}
-	}
-	check()
-	checkEvents(t, g)
-	m.close(t)
-	g.restart(1)
-	g.converge()
-	check()
-	checkEvents(t, g)
+		fill(400)
+		first := uint64(0)
+		eventually(t, "a compacted log", func() bool {
+			fill(1)
+			var err error
+			first, err = l.log.FirstIndex()
+			return err == nil && first > 100
+		})
+		m := g.add(false, nil)
+		g.join(m, true)
+		fill(50)
+		g.converge()
+		if n := m.store.Position().Index; n < first-1 {
+			t.Fatalf("the new member's state file is at %d, and the log begins at %d", n, first)
+		}
+		check := func() {
+			t.Helper()
+			err := g.members[1].Read(t.Context(), true, func(v *View) error {
+				x, ok, err := v.Task(last)
+				if err != nil || !ok || string(x.Payload) != "payload 2" {
+					t.Errorf("%+v %v %v", x, ok, err)
+				}
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		check()
+		checkEvents(t, g)
+		m.close(t)
+		g.restart(m)
+		g.converge()
+		check()
+		checkEvents(t, g)
+	})
 }
 
 // checkEvents checks that all members report the same events, and that each member reports a position before its retained events as lost.
@@ -484,38 +242,34 @@ func checkEvents(t *testing.T, g *testCluster) {
 // TestConflictingLogIsDroppedAtStartup checks that a log that conflicts with the state file is dropped at startup. The member would
 // otherwise be sent snapshots forever (raft#697).
 func TestConflictingLogIsDroppedAtStartup(t *testing.T) {
-	g := newCluster(t, 3, nil)
-	g.mustApply(enqueue("q", 100))
-	g.converge()
-	l := g.leader()
-	i := 0
-	for g.members[i] == l {
-		i++
-	}
-	m := g.members[i]
-	m.close(t)
-	// Replace the entries from the state's position onward with uncommitted entries of another term.
-	p := m.store.Position()
-	editLog(t, g.configs[i].DataDir, func(log *store.LogStore) {
-		last, _ := log.LastIndex()
-		if err := log.DeleteRange(p.Index, last); err != nil {
-			t.Fatal(err)
-		}
-		for k := range uint64(3) {
-			if err := log.StoreLog(&raft.Log{Index: p.Index + k, Term: p.Term + 7, Type: raft.LogNoop}); err != nil {
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		g.mustApply(enqueue("q", 100))
+		g.converge()
+		m := g.follower()
+		m.close(t)
+		// Replace the entries from the state's position onward with uncommitted entries of another term.
+		p := m.store.Position()
+		editLog(t, m.config.DataDir, func(log *store.LogStore) {
+			last, _ := log.LastIndex()
+			if err := log.DeleteRange(p.Index, last); err != nil {
 				t.Fatal(err)
 			}
+			for k := range uint64(3) {
+				if err := log.StoreLog(&raft.Log{Index: p.Index + k, Term: p.Term + 7, Type: raft.LogNoop}); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+		m = g.restart(m)
+		wait(t, m.Ready())
+		if first, _ := m.log.FirstIndex(); first != 0 && first <= p.Index {
+			t.Errorf("the log still begins at %d", first)
 		}
+		for range 20 {
+			g.mustApply(enqueue("q", 1))
+		}
+		g.converge()
 	})
-	m = g.restart(i)
-	g.awaitReady(m)
-	if first, _ := m.log.FirstIndex(); first != 0 && first <= p.Index {
-		t.Errorf("the log still begins at %d", first)
-	}
-	for range 20 {
-		g.mustApply(enqueue("q", 1))
-	}
-	g.converge()
 }
 
 // editLog changes the log of a stopped member.
@@ -538,7 +292,7 @@ func editLog(t *testing.T, dir string, fn func(log *store.LogStore)) {
 
 // clusterWithStaleMember returns a cluster with one stopped member that needs a snapshot. That member's log has uncommitted entries of an
 // old term. beyond is the number of those entries that lie past the snapshot's index.
-func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, stopped int) {
+func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, m *member) {
 	t.Helper()
 	g = newCluster(t, 3, func(c *Config) {
 		c.Raft.TrailingLogs = minTrailing
@@ -547,25 +301,10 @@ func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, stopped i
 	})
 	g.mustApply(enqueue("q", 10))
 	g.converge()
-	for g.members[stopped] == g.leader() {
-		stopped++
-	}
-	m := g.members[stopped]
+	_, m, next := g.roles()
 	m.close(t)
 	old := m.store.Position().Term
-	for _, next := range g.running() {
-		if l := g.leader(); next != l {
-			_ = l.raft.LeadershipTransferToServer(identity.ServerID(next.identity), raft.ServerAddress(next.network.Addr().String())).Error()
-			break
-		}
-	}
-	eventually(t, "a leader of another term", func() bool {
-		l := g.leader()
-		if l.raft.CurrentTerm() == old {
-			_ = l.raft.LeadershipTransfer().Error() // retried on failure
-		}
-		return l.leadership.serving() && l.raft.CurrentTerm() > old
-	})
+	g.transfer(next)
 	for range 300 {
 		g.mustApply(enqueue("q", 1))
 	}
@@ -576,7 +315,7 @@ func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, stopped i
 		return first > 100 && l.store.Position().Index == l.replica.at().Index
 	})
 	end := l.store.Position().Index + uint64(beyond)
-	editLog(t, g.configs[stopped].DataDir, func(log *store.LogStore) {
+	editLog(t, m.config.DataDir, func(log *store.LogStore) {
 		last, _ := log.LastIndex()
 		junkFrom = last + 1
 		for i := junkFrom; i <= end; i++ {
@@ -588,7 +327,7 @@ func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, stopped i
 	if first, _ := l.log.FirstIndex(); first <= junkFrom {
 		t.Fatalf("the leader's log begins at %d, which the member at %d can follow", first, junkFrom)
 	}
-	return g, stopped
+	return g, m
 }
 
 // counterValue returns the value of a counter.
@@ -603,42 +342,29 @@ func counterValue(c prometheus.Counter) float64 {
 // TestSnapshotOverConflictingLog installs a snapshot on a member whose log has an entry of another term at the snapshot's index, and more
 // entries after it. The leader must not send snapshots forever (raft#697).
 func TestSnapshotOverConflictingLog(t *testing.T) {
-	t.Parallel()
-	g, i := clusterWithStaleMember(t, 50)
-	m := g.restart(i)
-	g.awaitReady(m)
-	g.mustApply(enqueue("q", 1))
-	g.converge()
-	if n := counterValue(m.metrics.installs); n < 1 || n > 5 { // leader changes can cause a few installs; the bug causes thousands
-		t.Errorf("the state was installed %v times", n)
-	}
+	simulate(t, func(t *testing.T) {
+		g, m := clusterWithStaleMember(t, 50)
+		m = g.restart(m)
+		wait(t, m.Ready())
+		g.mustApply(enqueue("q", 1))
+		g.converge()
+		if n := counterValue(m.metrics.installs); n != 1 {
+			t.Errorf("the state was installed %v times", n)
+		}
+	})
 }
 
 // TestSnapshotOverConflictingLastEntry is like TestSnapshotOverConflictingLog, but the conflicting entry is the last one, whose term raft
 // caches. The member must stop, and recover after a restart.
 func TestSnapshotOverConflictingLastEntry(t *testing.T) {
-	t.Parallel()
-	for range 5 {
-		g, i := clusterWithStaleMember(t, 0)
-		m := g.restart(i)
-		select {
-		case <-m.Ready(): // the snapshot was newer than expected, so there was no conflict
-			for _, m := range g.running() {
-				m.close(t)
-			}
-			continue
-		case <-m.done:
-		case <-time.After(testTimeout):
-			t.Fatal("the member neither stopped nor caught up")
-		}
-		if !errors.Is(m.err, ErrRestart) {
+	simulate(t, func(t *testing.T) {
+		g, m := clusterWithStaleMember(t, 0)
+		m = g.restart(m)
+		if wait(t, m.done); !errors.Is(m.err, ErrRestart) {
 			t.Fatalf("run: %v", m.err)
 		}
-		m = g.restart(i)
-		g.awaitReady(m)
+		wait(t, g.restart(m).Ready())
 		g.mustApply(enqueue("q", 1))
 		g.converge()
-		return
-	}
-	t.Error("nothing was in conflict")
+	})
 }

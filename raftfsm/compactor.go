@@ -17,7 +17,7 @@ const (
 	compactStep = 256
 	// minCompaction is the smallest number of entries that is worth deleting.
 	minCompaction = 64
-	// pinLinger is the default of RaftConfig.linger.
+	// pinLinger is how long the entries after a snapshot are kept once the snapshot has been sent, to give the recipient time to load it.
 	pinLinger = time.Minute
 	// pinBytes is the log size at which pins are ignored.
 	pinBytes = 1 << 30
@@ -45,7 +45,7 @@ type pin struct {
 	expires time.Time // zero until the pin is released
 }
 
-// hold pins the entries from index onward until release is called. If linger is true, the pin lasts for another RaftConfig.linger.
+// hold pins the entries from index onward until release is called. If linger is true, the pin lasts for another pinLinger.
 func (c *compactor) hold(index uint64) (release func(linger bool)) {
 	p := &pin{index: index}
 	c.mu.Lock()
@@ -57,7 +57,7 @@ func (c *compactor) hold(index uint64) (release func(linger bool)) {
 		if !linger {
 			delete(c.pins, p)
 		}
-		p.expires = c.now().Add(c.config.linger)
+		p.expires = c.now().Add(pinLinger)
 	}
 }
 
@@ -114,7 +114,7 @@ func (c *compactor) end(durable, last uint64) uint64 {
 	}
 	if c.restoring != nil && c.log.Bytes() < pinBytes {
 		// On a slow link, a follower may need longer than the snapshot's pin lasts, and would then get one snapshot after another.
-		if lowest, ok := c.restoring(last-minTrailing, c.now().Add(-c.config.linger)); ok {
+		if lowest, ok := c.restoring(last-minTrailing, c.now().Add(-pinLinger)); ok {
 			end = min(end, lowest-min(lowest, minTrailing))
 		}
 	}

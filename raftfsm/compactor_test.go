@@ -37,57 +37,60 @@ func firstIndex(t *testing.T, n *Node) uint64 {
 
 // TestCompactionWaitsForArchive checks that entries are kept until they are archived, and are compacted afterward.
 func TestCompactionWaitsForArchive(t *testing.T) {
-	g := newCluster(t, 1, compactEagerly)
-	n := g.leader().Node
-	g.mustApply(&task.NoteArchived{Index: n.Applied()})
-	archived := n.Applied()
-	fill(t, n, 600)
-	eventually(t, "all entries are checkpointed", func() bool { return n.store.Position().Index >= n.Applied()-1 })
-	var seen uint64
-	end := n.Applied()
-	last, err := n.ReadLog(archived, 1<<30, func(e LogEntry) error {
-		if e.Index != archived+seen+1 {
-			t.Fatalf("got entry %d after %d entries", e.Index, seen)
+	simulateCluster(t, 1, compactEagerly, func(t *testing.T, g *testCluster) {
+		n := g.leader().Node
+		g.mustApply(&task.NoteArchived{Index: n.Applied()})
+		archived := n.Applied()
+		fill(t, n, 600)
+		eventually(t, "all entries are checkpointed", func() bool { return n.store.Position().Index >= n.Applied()-1 })
+		var seen uint64
+		end := n.Applied()
+		last, err := n.ReadLog(archived, 1<<30, func(e LogEntry) error {
+			if e.Index != archived+seen+1 {
+				t.Fatalf("got entry %d after %d entries", e.Index, seen)
+			}
+			seen++
+			return nil
+		})
+		if err != nil || last < end || seen < 600 {
+			t.Fatalf("read up to %d: %v", last, err)
 		}
-		seen++
-		return nil
+		g.mustApply(&task.NoteArchived{Index: last})
+		eventually(t, "the archived entries are compacted", func() bool {
+			fill(t, n, 1)
+			return firstIndex(t, n) > archived+1
+		})
+		if _, err := n.ReadLog(archived, 1<<30, func(LogEntry) error { return nil }); !errors.Is(err, ErrLogGap) {
+			t.Errorf("reading compacted entries: got %v, want ErrLogGap", err)
+		}
+		if _, err := n.appliedLog.term(archived); !errors.Is(err, ErrLogGap) {
+			t.Errorf("term of a compacted entry: got %v, want ErrLogGap", err)
+		}
 	})
-	if err != nil || last < end || seen < 600 {
-		t.Fatalf("read up to %d: %v", last, err)
-	}
-	g.mustApply(&task.NoteArchived{Index: last})
-	eventually(t, "the archived entries are compacted", func() bool {
-		fill(t, n, 1)
-		return firstIndex(t, n) > archived+1
-	})
-	if _, err := n.ReadLog(archived, 1<<30, func(LogEntry) error { return nil }); !errors.Is(err, ErrLogGap) {
-		t.Errorf("reading compacted entries: got %v, want ErrLogGap", err)
-	}
-	if _, err := n.appliedLog.term(archived); !errors.Is(err, ErrLogGap) {
-		t.Errorf("term of a compacted entry: got %v, want ErrLogGap", err)
-	}
 }
 
 // TestUnarchivedLogIsBounded checks that the log does not grow without limit if archiving stops.
 func TestUnarchivedLogIsBounded(t *testing.T) {
-	g := newCluster(t, 1, func(c *Config) {
-		compactEagerly(c)
-		c.Raft.ArchiveBytes = 64 << 10
-	})
-	n := g.leader().Node
-	archived := n.Applied()
-	g.mustApply(&task.NoteArchived{Index: archived})
-	fill(t, n, 100)
-	if first := firstIndex(t, n); first > archived+1 {
-		t.Fatalf("the log begins at %d, want all entries after %d", first, archived)
-	}
-	eventually(t, "the bound is kept", func() bool {
-		fill(t, n, 50)
-		return firstIndex(t, n) > archived+1
-	})
-	eventually(t, "the log is short again", func() bool {
-		fill(t, n, 1)
-		return n.log.Entries() < 4*minTrailing
+	simulate(t, func(t *testing.T) {
+		g := newCluster(t, 1, func(c *Config) {
+			compactEagerly(c)
+			c.Raft.ArchiveBytes = 64 << 10
+		})
+		n := g.leader().Node
+		archived := n.Applied()
+		g.mustApply(&task.NoteArchived{Index: archived})
+		fill(t, n, 100)
+		if first := firstIndex(t, n); first > archived+1 {
+			t.Fatalf("the log begins at %d, want all entries after %d", first, archived)
+		}
+		eventually(t, "the bound is kept", func() bool {
+			fill(t, n, 50)
+			return firstIndex(t, n) > archived+1
+		})
+		eventually(t, "the log is short again", func() bool {
+			fill(t, n, 1)
+			return n.log.Entries() < 4*minTrailing
+		})
 	})
 }
 
@@ -116,22 +119,23 @@ func TestReadLogRejectsPlaceholder(t *testing.T) {
 // TestReadLogOnFollowersIncludesNoops checks that every member can read the whole log, and does not mistake a leader's no-ops for
 // placeholders.
 func TestReadLogOnFollowersIncludesNoops(t *testing.T) {
-	g := newCluster(t, 3, nil)
-	for range 2 {
-		g.mustApply(enqueue("q", 3))
-		g.handOver()
-	}
-	g.converge()
-	for _, m := range g.running() {
-		noops, end := 0, m.Applied()
-		last, err := m.ReadLog(0, 1<<20, func(e LogEntry) error {
-			if e.Type == raft.LogNoop {
-				noops++
-			}
-			return nil
-		})
-		if err != nil || last < end || noops < 3 {
-			t.Errorf("member %s has %d entries and %d noops: %v", m.identity.NodeID, last, noops, err)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		for range 2 {
+			g.mustApply(enqueue("q", 3))
+			g.transfer(nil)
 		}
-	}
+		g.converge()
+		for _, m := range g.running() {
+			noops, end := 0, m.Applied()
+			last, err := m.ReadLog(0, 1<<20, func(e LogEntry) error {
+				if e.Type == raft.LogNoop {
+					noops++
+				}
+				return nil
+			})
+			if err != nil || last < end || noops < 3 {
+				t.Errorf("member %s has %d entries and %d noops: %v", m.identity.NodeID, last, noops, err)
+			}
+		}
+	})
 }

@@ -13,28 +13,21 @@ import (
 // TestStandbysDoNotConfirmLeadership checks that a leader that cannot reach the only other voter fails to confirm its leadership, although
 // the standbys respond.
 func TestStandbysDoNotConfirmLeadership(t *testing.T) {
-	t.Parallel()
-	two := func(c *Config) { electionTimers(c); c.MaxVoters = 2 }
-	g := newCluster(t, 2, two)
-	for i := range 2 {
-		g.add(false, two)
-		g.join(2+i, false)
-	}
-	g.mustApply(enqueue("q", 1))
-	if err := g.onLeader("the voters confirm", func(l *member) error { return l.transport.confirmLeadership(l.raft) }); err != nil {
-		t.Fatal(err)
-	}
-	l := g.leader()
-	for _, m := range g.members[:2] {
-		if m != l {
-			if err := m.network.Close(); err != nil {
-				t.Fatal(err)
-			}
+	simulate(t, func(t *testing.T) {
+		g := newCluster(t, 2, func(c *Config) { c.MaxVoters = 2 })
+		for range 2 {
+			g.join(g.add(false, nil), false)
 		}
-	}
-	if err := l.transport.confirmLeadership(l.raft); !lostLeadership(err) {
-		t.Errorf("confirmed without the other voter: %v", err)
-	}
+		g.converge()
+		l := g.leader()
+		if err := errors.Join(l.transport.confirmLeadership(l.raft), g.follower().network.Close()); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Millisecond)
+		if err := l.transport.confirmLeadership(l.raft); !lostLeadership(err) {
+			t.Errorf("confirmed without the other voter: %v", err)
+		}
+	})
 }
 
 // fakeLeader is a raftState whose configuration the test can change.
@@ -55,21 +48,22 @@ func (l *fakeLeader) Configuration() raft.Configuration {
 
 // TestConfirmationUsesCurrentVoters checks that a pending confirmation stops waiting for an unreachable voter once that voter is removed.
 func TestConfirmationUsesCurrentVoters(t *testing.T) {
-	tr := sender(t, "test")
-	var l fakeLeader
-	self, gone := raft.Server{ID: tr.receiver.self}, raft.Server{ID: "gone", Address: "127.0.0.1:1"}
-	l.members.Store(&[]raft.Server{self, gone})
-	confirmed := make(chan error, 1)
-	go func() { confirmed <- tr.confirmLeadership(&l) }()
-	eventually(t, "the configuration is read again", func() bool { return l.asked.Load() > 1 })
-	if len(confirmed) > 0 {
-		t.Fatalf("confirmed by 1 of 2: %v", <-confirmed)
-	}
-	l.members.Store(&[]raft.Server{self})
-	eventually(t, "the remaining voter confirms", func() bool { return len(confirmed) > 0 })
-	if err := take(t, confirmed); err != nil {
-		t.Error(err)
-	}
+	simulate(t, func(t *testing.T) {
+		tr := sender(t, "test")
+		var l fakeLeader
+		self, gone := raft.Server{ID: tr.receiver.self}, raft.Server{ID: "gone", Address: "127.0.0.1:1"}
+		l.members.Store(&[]raft.Server{self, gone})
+		confirmed := make(chan error, 1)
+		go func() { confirmed <- tr.confirmLeadership(&l) }()
+		eventually(t, "the configuration is read again", func() bool { return l.asked.Load() > 1 })
+		if len(confirmed) > 0 {
+			t.Fatalf("confirmed by 1 of 2: %v", <-confirmed)
+		}
+		l.members.Store(&[]raft.Server{self})
+		if err := take(t, confirmed); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestStaleResponsesDoNotConfirmLeadership checks that a response counts only if it comes from a voter, and its request was sent in the

@@ -23,7 +23,6 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	installResolver()
 	os.Exit(m.Run())
 }
 
@@ -33,10 +32,7 @@ func workUntilKilled(dir string) error {
 	c := Config{
 		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: slog.New(slog.DiscardHandler), MinFree: 1,
 		Checkpoints: CheckpointConfig{Interval: 15 * time.Millisecond, PayloadBudget: 1000},
-		Raft: RaftConfig{
-			HeartbeatTimeout: 100 * time.Millisecond, ElectionTimeout: 100 * time.Millisecond, LeaderLeaseTimeout: 50 * time.Millisecond,
-			TrailingLogs: minTrailing, HungDisk: time.Minute,
-		},
+		Raft:        RaftConfig{TrailingLogs: minTrailing, HungDisk: time.Minute},
 	}
 	if err := archiveUntilKilled(&c); err != nil {
 		return err

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// deadAfter is the default of RaftConfig.dead. It is longer than a machine takes to reboot.
+	// deadAfter is how long a voter must be unresponsive before it may be removed in favor of a replacement. It is longer than
+	// a machine takes to reboot.
 	deadAfter = 10 * time.Minute
 	// minVoters is the number of voters that must remain after a dead voter is removed.
 	minVoters = 3
@@ -42,7 +43,7 @@ func (t deadVoterReaper) update(n *Node, now time.Time) deadVoterReaper {
 	}
 	for _, s := range votersOf(servers) {
 		silent := n.peerMonitor.status(s.ID)
-		if s.ID == identity.ServerID(n.identity) || silent.silent() < n.config.Raft.dead {
+		if s.ID == identity.ServerID(n.identity) || silent.silent() < deadAfter {
 			continue
 		}
 		if by, ok := next.replacement(n, servers, s, silent.since); ok {

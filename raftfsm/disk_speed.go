@@ -13,7 +13,7 @@ const (
 	slowWrites = 5
 	// slowFor is how long the measurements remain valid after the last write.
 	slowFor = time.Minute
-	// hangTimeout is the default of RaftConfig.hang.
+	// hangTimeout is how long a leader continues to send heartbeats while a write is stalled.
 	hangTimeout = 3 * time.Second
 	// A write that takes stalledWrite or longer is logged, at most once per stallWarningEvery.
 	stalledWrite, stallWarningEvery = time.Second, 10 * time.Second
@@ -21,8 +21,7 @@ const (
 
 // diskSpeed tracks the latency of recent log writes, and detects a stalled write.
 type diskSpeed struct {
-	hangTimeout time.Duration // duration after which a write in progress counts as stalled
-	logger      *slog.Logger  // may be nil
+	logger *slog.Logger // may be nil
 
 	mu   sync.Mutex // guards the fields below
 	took [slowWrites]time.Duration
@@ -55,7 +54,7 @@ func (s *diskSpeed) begin(at time.Time) {
 func (s *diskSpeed) hangs() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.began.IsZero() && time.Since(s.began) > s.hangTimeout
+	return !s.began.IsZero() && time.Since(s.began) > hangTimeout
 }
 
 // observe records the latency of a write.

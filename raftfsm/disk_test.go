@@ -55,7 +55,7 @@ func TestHistoryAcrossMemoryAndDisk(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	c.Checkpoints.Interval = time.Hour
 	m := startReady(t, c)
-	session := uint64(propose(t, m.Node, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+	session := m.openSession(t, "q")
 	finish := func(n int) {
 		propose(t, m.Node, enqueue("q", n))
 		f := &task.Finish{}
@@ -99,16 +99,12 @@ func TestHistoryAcrossMemoryAndDisk(t *testing.T) {
 		return nil
 	}
 	finish(30)
-	if err := m.checkpoints.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t)
 	finish(30)
 	if err := m.Read(t.Context(), false, check); err != nil {
 		t.Error(err)
 	}
-	if err := m.checkpoints.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t)
 	if err := m.Read(t.Context(), false, check); err != nil {
 		t.Error(err)
 	}
@@ -120,15 +116,13 @@ func TestLeaseReadsEvictedPayloads(t *testing.T) {
 	c.Checkpoints.PayloadBudget = 1
 	m := startReady(t, c)
 	ids := propose(t, m.Node, enqueue("q", 100)).Items
-	if err := m.checkpoints.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t)
 	m.Machine(func(x *task.Machine) {
 		if got, _ := x.Task(ids[99].ID); !got.PayloadOnDisk {
 			t.Fatal("the payload is still in memory")
 		}
 	})
-	session := uint64(propose(t, m.Node, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+	session := m.openSession(t, "q")
 	leased := propose(t, m.Node, &task.Lease{Session: session, Max: 100}).Leased
 	if len(leased) != 100 {
 		t.Fatalf("%d leases", len(leased))
@@ -149,7 +143,7 @@ func TestCorruptPayloadIsNotDelivered(t *testing.T) {
 	payload := bytes.Repeat([]byte("precious "), 4000) // large enough to have pages of its own
 	e := &task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Payload: payload, Priority: 5, MaxAttempts: 3}, {Queue: "q", Payload: []byte("fine"), Priority: 5}}}
 	id := propose(t, m.Node, e).Items[0].ID
-	session := uint64(propose(t, m.Node, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+	session := m.openSession(t, "q")
 	m.close(t)
 	path := store.Dir(dir).State()
 	b, err := os.ReadFile(path)
@@ -250,60 +244,62 @@ func fillDisk(t *testing.T, dir string, leave uint64) (remove func()) {
 // TestRecoversFromFullDisk fills the disk of a running node. On a nearly full disk, new tasks are refused but completions succeed. On a
 // full disk, the node waits, and it resumes when space is freed.
 func TestRecoversFromFullDisk(t *testing.T) {
-	dir, _ := disktest.Small(t, 96<<20)
-	c := testConfig(t, filepath.Join(dir, "data"))
-	c.MinFree = 24 << 20
-	c.Checkpoints.Interval = 20 * time.Millisecond
-	m := startReady(t, c)
-	session := uint64(propose(t, m.Node, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
-	propose(t, m.Node, enqueue("q", 1000))
-	complete := func(n uint32) {
-		t.Helper()
-		f := &task.Finish{}
-		for _, l := range propose(t, m.Node, &task.Lease{Session: session, Max: n}).Leased {
-			f.Outcomes = append(f.Outcomes, task.Outcome{ID: l.ID, Token: l.Token})
-		}
-		propose(t, m.Node, f)
-	}
-
-	remove := fillDisk(t, dir, 16<<20)
-	eventually(t, "new tasks are refused", func() bool {
-		_, err := m.Propose(t.Context(), enqueue("q", 1))
-		return errors.Is(err, ErrNoSpace)
-	})
-	complete(100)
-	remove()
-	eventually(t, "new tasks are accepted", func() bool {
-		_, err := m.Propose(t.Context(), enqueue("q", 1))
-		return err == nil
-	})
-
-	remove = fillDisk(t, dir, 0)
-	// Each command uses a little space, until a write blocks.
-	var sent, executed atomic.Int32
-	eventually(t, "the node says that it is degraded", func() bool {
-		sent.Add(1)
-		m.Submit([]task.Command{&task.OpenProducer{Name: strings.Repeat("n", 200)}}, true, func(_ []task.Result, err error) {
-			if err != nil {
-				t.Errorf("command that waited for space: %v", err)
+	simulate(t, func(t *testing.T) {
+		dir, _ := disktest.Small(t, 96<<20)
+		c := testConfig(t, filepath.Join(dir, "data"))
+		c.MinFree = 24 << 20
+		c.Checkpoints.Interval = 20 * time.Millisecond
+		m := startReady(t, c)
+		session := m.openSession(t, "q")
+		propose(t, m.Node, enqueue("q", 1000))
+		complete := func(n uint32) {
+			t.Helper()
+			f := &task.Finish{}
+			for _, l := range propose(t, m.Node, &task.Lease{Session: session, Max: n}).Leased {
+				f.Outcomes = append(f.Outcomes, task.Outcome{ID: l.ID, Token: l.Token})
 			}
-			executed.Add(1)
+			propose(t, m.Node, f)
+		}
+
+		remove := fillDisk(t, dir, 16<<20)
+		eventually(t, "new tasks are refused", func() bool {
+			_, err := m.Propose(t.Context(), enqueue("q", 1))
+			return errors.Is(err, ErrNoSpace)
 		})
-		return (m.checkpoints.degraded() != "" || m.log.full.Load()) && m.Status().Degraded != ""
+		complete(100)
+		remove()
+		eventually(t, "new tasks are accepted", func() bool {
+			_, err := m.Propose(t.Context(), enqueue("q", 1))
+			return err == nil
+		})
+
+		remove = fillDisk(t, dir, 0)
+		// Each command uses a little space, until a write blocks.
+		var sent, executed atomic.Int32
+		eventually(t, "the node says that it is degraded", func() bool {
+			sent.Add(1)
+			m.Submit([]task.Command{&task.OpenProducer{Name: strings.Repeat("n", 200)}}, true, func(_ []task.Result, err error) {
+				if err != nil {
+					t.Errorf("command that waited for space: %v", err)
+				}
+				executed.Add(1)
+			})
+			return (m.checkpoints.degraded() != "" || m.log.full.Load()) && m.Status().Degraded != ""
+		})
+		if err := m.Read(t.Context(), false, func(v *View) error { return nil }); err != nil {
+			t.Errorf("read on a full disk: %v", err)
+		}
+		remove()
+		eventually(t, "the waiting commands are applied", func() bool { return executed.Load() == sent.Load() })
+		eventually(t, "the node recovers", func() bool { return m.Status().Degraded == "" })
+		complete(100)
+		hash := hashOf(m.Node)
+		m.close(t)
+		m = startReady(t, c)
+		if again := hashOf(m.Node); again != hash {
+			t.Errorf("state hash %x after the restart, %x before", again, hash)
+		}
 	})
-	if err := m.Read(t.Context(), false, func(v *View) error { return nil }); err != nil {
-		t.Errorf("read on a full disk: %v", err)
-	}
-	remove()
-	eventually(t, "the waiting commands are applied", func() bool { return executed.Load() == sent.Load() })
-	eventually(t, "the node recovers", func() bool { return m.Status().Degraded == "" })
-	complete(100)
-	hash := hashOf(m.Node)
-	m.close(t)
-	m = startReady(t, c)
-	if again := hashOf(m.Node); again != hash {
-		t.Errorf("state hash %x after the restart, %x before", again, hash)
-	}
 }
 
 // TestFailedWriteStopsNode checks that the node stops after a failed write, because the state of the disk is then unknown.
@@ -313,7 +309,7 @@ func TestFailedWriteStopsNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := m.Propose(t.Context(), enqueue("q", 1))
-	if !leaderChanged(err) && !errors.Is(err, ErrStopped) { // an earlier write may have failed and already stopped the node
+	if _, other := errors.AsType[*NotLeaderError](err); !other && !errors.Is(err, ErrUnknownOutcome) && !errors.Is(err, ErrStopped) { // an earlier write may have failed and already stopped the node
 		t.Errorf("propose: %v", err)
 	}
 	wait(t, m.done)

@@ -5,9 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -33,46 +30,44 @@ func TestSingleMemberStartsAtSupportedLevel(t *testing.T) {
 // TestLevelRisesWhenAllMembersSupportIt checks that the feature level rises only after every member, including standbys, has reported
 // support for it.
 func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 2, supporting(1))
-	g.add(false, supporting(1))
-	g.join(2, false) // a standby
-	rest := func(why string) {
-		t.Helper()
-		l := g.leader()
-		for range 3 {
-			l.leadership.leveler.raise()
-			g.mustApply(&task.Tick{})
-		}
-		if level := l.replica.level(); level != 1 {
-			t.Fatalf("the level is %d, but %s", level, why)
-		}
-	}
-	for i := range g.members {
-		rest("not all members support a higher level")
-		g.members[i].close(t)
-		g.configs[i].SupportedLevel = 2
-		if i == 2 {
+	simulateCluster(t, 2, supporting(1), func(t *testing.T, g *testCluster) {
+		g.join(g.add(false, supporting(1)), false) // a standby
+		rest := func(why string) {
+			t.Helper()
 			l := g.leader()
-			eventually(t, "the leader sees that only the member that is down is old", func() bool {
-				status := func(m *member) peerStatus { return l.peerMonitor.status(identity.ServerID(m.identity)) }
-				outdated := func(m *member) bool { return m != l && (status(m).err != nil || status(m).FeatureLevel < 2) }
-				return status(g.members[2]).err != nil && !slices.ContainsFunc(g.members[:2], outdated)
-			})
-			rest("one of the members is down")
+			for range 3 {
+				l.leadership.leveler.raise()
+				g.mustApply(&task.Tick{})
+			}
+			if level := l.replica.level(); level != 1 {
+				t.Fatalf("the level is %d, but %s", level, why)
+			}
 		}
-		g.restart(i)
-		for _, m := range g.running() {
-			g.awaitReady(m)
+		for i, m := range g.members {
+			rest("not all members support a higher level")
+			m.close(t)
+			if i == 2 {
+				l := g.leader()
+				eventually(t, "the leader sees that only the member that is down is old", func() bool {
+					status := func(m *member) peerStatus { return l.peerMonitor.status(m.id) }
+					outdated := func(m *member) bool { return m != l && (status(m).err != nil || status(m).FeatureLevel < 2) }
+					return status(g.members[2]).err != nil && !slices.ContainsFunc(g.members[:2], outdated)
+				})
+				rest("one of the members is down")
+			}
+			g.restart(m, supporting(2))
+			for _, m := range g.running() {
+				wait(t, m.Ready())
+			}
 		}
-	}
-	for _, m := range g.members {
-		eventually(t, "the level rises", func() bool { return m.replica.level() == 2 })
-	}
-	g.converge()
-	if st := g.leader().Status(); st.FeatureLevel != 2 || st.SupportedLevel != 2 {
-		t.Errorf("status %+v", st)
-	}
+		for _, m := range g.members {
+			eventually(t, "the level rises", func() bool { return m.replica.level() == 2 })
+		}
+		g.converge()
+		if st := g.leader().Status(); st.FeatureLevel != 2 || st.SupportedLevel != 2 {
+			t.Errorf("status %+v", st)
+		}
+	})
 }
 
 // TestMaxFeatureLevel checks that the setting holds the level, and that it has no effect once the level has risen.
@@ -93,30 +88,27 @@ func TestMaxFeatureLevel(t *testing.T) {
 // TestOldMemberIsRefused checks that a version that does not support the cluster's feature level cannot join, apply entries or open the
 // state.
 func TestOldMemberIsRefused(t *testing.T) {
-	g := newCluster(t, 1, nil)
-	g.mustApply(enqueue("q", 1))
-	old := g.add(false, supporting(1))
-	id, address := string(identity.ServerID(old.identity)), old.network.Addr().String()
-	if err := g.leader().Join(t.Context(), id, address, 1); !errors.Is(err, ErrTooOld) {
-		t.Errorf("Join: got %v, want ErrTooOld", err)
-	}
-	// Add the member anyway, bypassing the check in Join.
-	if err := g.leader().raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, 0).Error(); err != nil {
-		t.Fatal(err)
-	}
-	wait(t, old.done)
-	if !errors.Is(old.err, task.ErrNewerLevel) {
-		t.Errorf("Run: %v", old.err)
-	}
-	if n := old.liveTasks(); n != 0 {
-		t.Errorf("got %d tasks from entries above the supported level, want 0", n)
-	}
-	g.members[0].close(t)
-	c := g.configs[0]
-	c.SupportedLevel = 1
-	if _, err := Open(c); !errors.Is(err, task.ErrNewerLevel) {
-		t.Errorf("opening the state of a newer version: got %v, want task.ErrNewerLevel", err)
-	}
+	simulateCluster(t, 1, nil, func(t *testing.T, g *testCluster) {
+		g.mustApply(enqueue("q", 1))
+		old := g.add(false, supporting(1))
+		if err := g.leader().Join(t.Context(), string(old.id), string(old.addr), 1); !errors.Is(err, ErrTooOld) {
+			t.Errorf("Join: got %v, want ErrTooOld", err)
+		}
+		g.join(old, false) // bypasses the check
+		wait(t, old.done)
+		if !errors.Is(old.err, task.ErrNewerLevel) {
+			t.Errorf("Run: %v", old.err)
+		}
+		if n := old.liveTasks(); n != 0 {
+			t.Errorf("got %d tasks from entries above the supported level, want 0", n)
+		}
+		g.members[0].close(t)
+		c := g.members[0].config
+		c.SupportedLevel = 1
+		if _, err := Open(c); !errors.Is(err, task.ErrNewerLevel) {
+			t.Errorf("opening the state of a newer version: got %v, want task.ErrNewerLevel", err)
+		}
+	})
 }
 
 // TestNewerCommandIsRefused checks that a command above the cluster's feature level is not proposed.

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"sync"
 	"testing"
 	"time"
 
@@ -12,26 +11,25 @@ import (
 // progress when the member stops can still write the term.
 func TestShutdownWaitsForHeartbeats(t *testing.T) {
 	t.Parallel()
-	g := newCluster(t, 3, nil)
-	g.mustApply(enqueue("q", 1))
-	g.converge()
-	_, follower, _ := g.roles()
-	m := g.members[follower]
+	m, tr := startEmpty(t, nil), sender(t, "test") // in real time, because the shutdown waits for a mutex
+	heartbeat := func() error {
+		return tr.AppendEntries(m.id, m.addr, &raft.AppendEntriesRequest{RPCHeader: tr.header(), Term: 1}, &raft.AppendEntriesResponse{})
+	}
+	if err := heartbeat(); err != nil { // the next one is of the member's term, and bypasses raft's queue
+		t.Fatal(err)
+	}
 	entered, written := make(chan struct{}), make(chan error, 1)
-	var once sync.Once
 	m.transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		once.Do(func() {
-			close(entered)
-			<-m.log.stop
-			select {
-			case <-m.done: // the member stopped without waiting for the heartbeat
-			case <-time.After(500 * time.Millisecond):
-			}
-			written <- m.log.LogStore.SetUint64([]byte("probe"), 1)
-		})
+		close(entered)
+		<-m.log.stop
+		select {
+		case <-m.done: // the member stopped without waiting for the heartbeat
+		case <-time.After(500 * time.Millisecond):
+		}
+		written <- m.log.LogStore.SetUint64([]byte("probe"), 1)
 		rpc.Respond(nil, raft.ErrRaftShutdown)
 	})
-	g.leader().raft.VerifyLeader() // sends heartbeats
+	go heartbeat() //nolint:errcheck // the handler fails it
 	wait(t, entered)
 	m.close(t)
 	if err := <-written; err != nil {

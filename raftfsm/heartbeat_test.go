@@ -8,50 +8,46 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
 )
 
 // TestNewerTermHeartbeatIsQueued checks that a heartbeat of a newer term goes through raft's main goroutine. If it were handled
 // concurrently, entries that the old leader is appending could get the new term.
 func TestNewerTermHeartbeatIsQueued(t *testing.T) {
-	m := startReady(t, testConfig(t, t.TempDir()))
-	var node atomic.Pointer[raft.Raft]
-	node.Store(m.raft)
-	self := identity.ServerID(m.identity)
-	to := newTransport(listenTest(t, "test"), &receiver{self: self, raft: &node, replica: m.replica}, newMetrics(nil).appendSeconds, testLogger(t))
-	t.Cleanup(func() { _ = to.Close() })
-	handled := make(chan string, 2)
-	to.SetHeartbeatHandler(func(rpc raft.RPC) {
-		handled <- "concurrently"
-		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: headerOf(string(self), to)}, nil)
-	})
-	done := make(chan struct{})
-	t.Cleanup(func() { close(done) })
-	go func() {
-		for {
-			select {
-			case rpc := <-to.Consumer():
-				handled <- "through the queue"
-				rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: headerOf(string(self), to)}, nil)
-			case <-done:
-				return
+	simulate(t, func(t *testing.T) {
+		m := startReady(t, testConfig(t, t.TempDir()))
+		var node atomic.Pointer[raft.Raft]
+		node.Store(m.raft)
+		self := m.id
+		to := newTransport(listenTest(t, "test"), &receiver{self: self, raft: &node, replica: m.replica}, newMetrics(nil).appendSeconds, testLogger(t))
+		t.Cleanup(func() { _ = to.Close() })
+		handled := make(chan string, 2)
+		to.SetHeartbeatHandler(func(rpc raft.RPC) {
+			handled <- "concurrently"
+			rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: headerOf(string(self), to)}, nil)
+		})
+		done := make(chan struct{})
+		t.Cleanup(func() { close(done) })
+		go func() {
+			for {
+				select {
+				case rpc := <-to.Consumer():
+					handled <- "through the queue"
+					rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: headerOf(string(self), to)}, nil)
+				case <-done:
+					return
+				}
 			}
+		}()
+		from := sender(t, "test")
+		q := &raft.AppendEntriesRequest{RPCHeader: headerOf("n9~sender", from), Term: m.raft.CurrentTerm() + 1}
+		if err := from.AppendEntries(self, to.LocalAddr(), q, &raft.AppendEntriesResponse{}); err != nil {
+			t.Fatal(err)
 		}
-	}()
-	from := sender(t, "test")
-	q := &raft.AppendEntriesRequest{RPCHeader: headerOf("n9~sender", from), Term: m.raft.CurrentTerm() + 1}
-	if err := from.AppendEntries(self, to.LocalAddr(), q, &raft.AppendEntriesResponse{}); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case how := <-handled:
-		if how != "through the queue" {
+		if how := take(t, handled); how != "through the queue" {
 			t.Errorf("a leader handles the heartbeat of a newer term %s", how)
 		}
-	case <-time.After(testTimeout):
-		t.Fatal("the heartbeat was not handled")
-	}
+	})
 }
 
 // TestHeartbeatDoesNotWaitForStateLock checks that the target check of an older version's heartbeat does not need the state lock, which a

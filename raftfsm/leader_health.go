@@ -19,12 +19,13 @@ import (
 const (
 	// leaderHealthInterval is how often a member checks whether it is fit to lead.
 	leaderHealthInterval = 250 * time.Millisecond
-	// stallTimeout is the default of RaftConfig.stall. The timeout doubles, up to stallLimit, each time that stepping down does not help,
-	// for example because a majority is down or loading a snapshot.
+	// stallTimeout is how long a leader may go without committing a pending entry before it steps down. The timeout doubles, up to
+	// stallLimit, each time that stepping down does not help, for example because a majority is down or loading a snapshot.
 	stallTimeout, stallLimit = 5 * time.Second, time.Minute
 	// lagTimeout is how long a leader may take to apply a committed entry.
 	lagTimeout = 5 * time.Second
-	// settleTime is the default of RaftConfig.settle.
+	// settleTime is how long a new leader is exempt from transfers for slowness, so that leadership does not circulate among members that
+	// are all slow.
 	settleTime = 30 * time.Second
 	// handOverPause is the delay after a failed leadership transfer. It doubles up to stallLimit.
 	handOverPause = 2 * time.Second
@@ -61,7 +62,7 @@ type leaderHealth struct {
 
 func newLeaderHealth(n *Node) *leaderHealth {
 	d := &leaderHealth{
-		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: n.config.Raft.stall,
+		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: stallTimeout,
 		handovers: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rowlock_leadership_handovers_total",
 			Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), `slow_disk`, `apply_lag`, `no_majority`, " +
@@ -129,7 +130,7 @@ func (d *leaderHealth) check(now time.Time) {
 	d.quorumFull.Store(nilIfEmpty(quorumFull))
 	to := d.successor(voters, reason)
 	transfer := reason != "" && to != nil && quorumFull == "" && !now.Before(d.tryAgain)
-	if reason != reasonSpace && reason != reasonClock && now.Sub(d.leaderSince) < d.node.config.Raft.settle {
+	if reason != reasonSpace && reason != reasonClock && now.Sub(d.leaderSince) < settleTime {
 		transfer = false
 	}
 	d.transferring.Store(transfer && reason == reasonSpace)
@@ -245,7 +246,7 @@ func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
 	d.lastStallCheck = now
 	if commit != d.committed || d.since.IsZero() || commit >= last || d.sending.Load() > 0 {
 		if commit > d.committed && !d.since.IsZero() {
-			d.stallTimeout = d.node.config.Raft.stall
+			d.stallTimeout = stallTimeout
 		}
 		d.committed, d.since = commit, now
 		return false

@@ -24,13 +24,13 @@ func healthyIn(leader, m *member) bool {
 }
 
 // lag restarts a follower behind a link that carries heartbeats, but not the few entries that it has missed.
-func (g *relayedCluster) lag(f int) *member {
-	g.members[f].close(g.t)
+func (g *testCluster) lag(m *member) *member {
+	m.close(g.t)
 	g.writeLarge(8)
-	g.relays[f].Requests.SetRate(10 << 10)
-	m, restarted := g.restart(f), time.Now()
+	g.link(g.leader(), m).SetRate(100 << 10)
+	m, restarted := g.restart(m), time.Now()
 	eventually(g.t, "the leader has polled the follower", func() bool {
-		status := g.leader().peerMonitor.status(identity.ServerID(m.identity))
+		status := g.leader().peerMonitor.status(m.id)
 		return status.at.After(restarted) && status.LastContact >= 0
 	})
 	return m
@@ -38,68 +38,67 @@ func (g *relayedCluster) lag(f int) *member {
 
 // TestLaggingVoterIsNotReliedOn checks every operation that needs a member to be up to date, on a voter that responds but lags.
 func TestLaggingVoterIsNotReliedOn(t *testing.T) {
-	t.Parallel()
-	g := newRelayedCluster(t, nil)
-	l, f, o := g.roles()
-	leader, other, late := g.members[l], g.members[o], g.lag(f)
-	term := leader.raft.CurrentTerm()
-	if healthyIn(leader, late) || late.Status().Follows {
-		t.Errorf("listed as healthy: %t, ready: %t; want neither", healthyIn(leader, late), late.Status().Follows)
-	}
-	var calls sync.WaitGroup
-	for range 5 {
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		leader, late, other := g.roles()
+		late = g.lag(late)
+		term := leader.raft.CurrentTerm()
+		if healthyIn(leader, late) || late.Status().Follows {
+			t.Errorf("listed as healthy: %t, ready: %t; want neither", healthyIn(leader, late), late.Status().Follows)
+		}
+		var calls sync.WaitGroup
+		for range 5 {
+			calls.Go(func() {
+				err := leader.Transfer(t.Context(), late.identity.NodeID)
+				if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "catching up") {
+					t.Errorf("transfer: got %v, want a refusal because the member is catching up", err)
+				}
+			})
+		}
 		calls.Go(func() {
-			err := leader.Transfer(t.Context(), late.identity.NodeID)
-			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "catching up") {
-				t.Errorf("transfer: got %v, want a refusal because the member is catching up", err)
+			if err := leader.Remove(t.Context(), other.identity.NodeID); !errors.Is(err, ErrMajority) {
+				t.Errorf("remove the voter that is up to date: got %v, want ErrMajority", err)
 			}
 		})
-	}
-	calls.Go(func() {
-		if err := leader.Remove(t.Context(), other.identity.NodeID); !errors.Is(err, ErrMajority) {
-			t.Errorf("remove the voter that is up to date: got %v, want ErrMajority", err)
+		calls.Go(func() {
+			if err := leader.Demote(t.Context(), leader.identity.NodeID); !errors.Is(err, ErrMajority) {
+				t.Errorf("demote the leader: got %v, want ErrMajority", err)
+			}
+		})
+		propose(t, leader.Node, enqueue("q", 1))
+		calls.Wait()
+		if !leader.leads(term) || leader.fatal.get() != nil {
+			t.Fatalf("the leader has changed or failed: %v", leader.fatal.get())
+		}
+		if g.transfer(nil) == late {
+			t.Error("the lagging voter leads")
+		}
+		g.link(leader, late).SetRate(0)
+		eventually(t, "the member is healthy", func() bool { return healthyIn(g.leader(), late) })
+		if n := late.enqueued("large"); n != 8 {
+			t.Errorf("a healthy member has %d of 8 tasks", n)
 		}
 	})
-	calls.Go(func() {
-		if err := leader.Demote(t.Context(), leader.identity.NodeID); !errors.Is(err, ErrMajority) {
-			t.Errorf("demote the leader: got %v, want ErrMajority", err)
-		}
-	})
-	propose(t, leader.Node, enqueue("q", 1))
-	calls.Wait()
-	if !leader.leads(term) || leader.fatal.get() != nil {
-		t.Fatalf("the leader has changed or failed: %v", leader.fatal.get())
-	}
-	eventually(t, "a transfer without a target succeeds", func() bool { _ = leader.Transfer(t.Context(), ""); return !leader.leads(term) })
-	if got := g.leader(); got == late {
-		t.Error("the lagging voter leads")
-	}
-	g.relays[f].Requests.SetRate(0)
-	eventually(t, "the member is healthy", func() bool { return healthyIn(g.leader(), late) })
-	if n := late.enqueued("large"); n != 8 {
-		t.Errorf("a healthy member has %d of 8 tasks", n)
-	}
 }
 
 func TestLaggingStandbyIsNotPromoted(t *testing.T) {
-	t.Parallel()
-	g := newRelayedCluster(t, nil)
-	l, f, _ := g.roles()
-	leader, id := g.members[l], identity.ServerID(g.members[f].identity)
-	leader.releasing.Store(&[]string{identity.NodeOf(id)}) // prevents a promotion until the member lags
-	if err := leader.raft.DemoteVoter(id, 0, 0).Error(); err != nil {
-		t.Fatal(err)
-	}
-	late := g.lag(f)
-	leader.releasing.Store(nil)
-	if !(pilot{leader.Node}).held(id) {
-		t.Error("autopilot may promote the member")
-	}
-	if err := leader.Promote(t.Context(), late.identity.NodeID); !errors.Is(err, ErrRefused) {
-		t.Errorf("promote: got %v, want ErrRefused", err)
-	}
-	g.relays[f].Requests.SetRate(0)
-	g.awaitVoters("n1", "n2", "n3")
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		leader, late, _ := g.roles()
+		id := late.id
+		leader.releasing.Store(&[]string{identity.NodeOf(id)}) // prevents a promotion until the member lags
+		if err := leader.raft.DemoteVoter(id, 0, 0).Error(); err != nil {
+			t.Fatal(err)
+		}
+		late = g.lag(late)
+		leader.releasing.Store(nil)
+		if !(pilot{leader.Node}).held(id) {
+			t.Error("autopilot may promote the member")
+		}
+		if err := leader.Promote(t.Context(), late.identity.NodeID); !errors.Is(err, ErrRefused) {
+			t.Errorf("promote: got %v, want ErrRefused", err)
+		}
+		g.link(leader, late).SetRate(0)
+		g.awaitVoters("n1", "n2", "n3")
+	})
 }
 
 // TestMemberThatDoesNotApplyIsNotHealthy covers a member that stores all entries.
@@ -119,48 +118,42 @@ func TestMemberThatDoesNotApplyIsNotHealthy(t *testing.T) {
 // TestTargetFreezesDuringTransfer checks that writes resume if the target freezes after it has passed the checks, however often that
 // happens.
 func TestTargetFreezesDuringTransfer(t *testing.T) {
-	t.Parallel()
-	g := newRelayedCluster(t, nil)
-	l, f, _ := g.roles()
-	leader := g.members[l]
-	to := raft.Server{ID: identity.ServerID(g.members[f].identity), Address: raft.ServerAddress(g.members[f].network.Addr().String())}
-	g.converge()
-	g.relays[f].Requests.Pause()
-	impatient := &Node{raft: leader.raft, proposer: leader.proposer, transport: leader.transport}
-	impatient.config.Raft.ElectionTimeout = 50 * time.Millisecond
-	term := leader.raft.CurrentTerm()
-	for range 3 { // the first attempt finds the target with all entries, and the others do not
-		if err := impatient.yieldTo(to, term); err == nil || lostLeadership(err) {
-			t.Fatalf("got %v, want a timeout", err)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		leader, frozen, _ := g.roles()
+		g.converge()
+		g.link(leader, frozen).Cut()
+		term := leader.raft.CurrentTerm()
+		for range 3 { // the first attempt finds the target with all entries, and the others do not
+			if err := leader.yieldTo(raft.Server{ID: frozen.id, Address: frozen.addr}, term); err == nil || lostLeadership(err) {
+				t.Fatalf("got %v, want a timeout", err)
+			}
+			propose(t, leader.Node, enqueue("q", 1))
 		}
-		propose(t, leader.Node, enqueue("q", 1))
-	}
-	g.relays[f].Requests.Resume()
-	g.converge()
-	if !leader.leads(term) {
-		t.Error("an abandoned transfer took effect when the target resumed")
-	}
+		g.link(leader, frozen).Heal()
+		g.converge()
+		if !leader.leads(term) {
+			t.Error("an abandoned transfer took effect when the target resumed")
+		}
+	})
 }
 
 func TestConcurrentTransfers(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, nil)
-	old := g.leader()
-	eventually(t, "another member leads", func() bool {
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		old := g.leader()
 		var calls sync.WaitGroup
 		for i := range 8 {
 			calls.Go(func() {
 				err := old.Transfer(t.Context(), []string{"", "n2", "n3"}[i%3])
-				if err != nil && !leaderChanged(err) && !errors.Is(err, ErrRefused) {
+				if _, other := errors.AsType[*NotLeaderError](err); err != nil && !other && !errors.Is(err, ErrRefused) {
 					t.Errorf("got %v", err)
 				}
 			})
 		}
 		calls.Wait()
-		return g.leader() != old
+		g.successor(old)
+		g.converge()
+		if n := len(g.running()); n != 3 {
+			t.Errorf("%d members run, want 3", n)
+		}
 	})
-	g.converge()
-	if n := len(g.running()); n != 3 {
-		t.Errorf("%d members run, want 3", n)
-	}
 }

@@ -20,20 +20,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// addAndJoin starts another member and adds it with Join.
-func (g *testCluster) addAndJoin(change func(c *Config)) *member {
-	g.t.Helper()
-	m := g.add(false, change)
-	g.admit(m)
-	return m
-}
-
-// admit calls Join on the current leader until it succeeds.
+// admit adds a member with Join.
 func (g *testCluster) admit(m *member) {
 	g.t.Helper()
-	eventually(g.t, "the member joins", func() bool {
-		return g.leader().Join(g.t.Context(), string(identity.ServerID(m.identity)), m.network.Addr().String(), m.config.SupportedLevel) == nil
-	})
+	if err := g.leader().Join(g.t.Context(), string(m.id), string(m.addr), m.config.SupportedLevel); err != nil {
+		g.t.Fatal(err)
+	}
 }
 
 // voters returns the sorted node IDs of the voters in the leader's configuration.
@@ -48,27 +40,12 @@ func (g *testCluster) voters() []string {
 	return names
 }
 
-// reconfigure retries a change of the members until it succeeds. The leader refuses it while a quorum is slow to respond.
-func (g *testCluster) reconfigure(change func(l *member) error) {
-	g.t.Helper()
-	eventually(g.t, "the members change", func() bool {
-		err := change(g.leader())
-		if err != nil && !leaderChanged(err) && !errors.Is(err, ErrMajority) {
-			g.t.Fatal(err)
-		}
-		return err == nil
-	})
-}
-
 // remove removes a member through the current leader.
 func (g *testCluster) remove(name string) {
 	g.t.Helper()
-	g.reconfigure(func(l *member) error {
-		if err := l.Remove(g.t.Context(), name); !errors.Is(err, ErrNoMember) { // an earlier attempt may have succeeded without a response
-			return err
-		}
-		return nil
-	})
+	if err := g.leader().Remove(g.t.Context(), name); err != nil {
+		g.t.Fatal(err)
+	}
 }
 
 func (g *testCluster) awaitVoters(want ...string) {
@@ -78,256 +55,222 @@ func (g *testCluster) awaitVoters(want ...string) {
 
 // TestGrowAndShrink grows a cluster from one member to three voters and a standby, and shrinks it again, with writes in between.
 func TestGrowAndShrink(t *testing.T) {
-	t.Parallel()
-	three := func(c *Config) { c.MaxVoters = 3 }
-	g := newCluster(t, 1, three)
-	load := func() { g.mustApply(enqueue("q", 5)) }
-	load()
-	for range 2 {
-		g.addAndJoin(three)
+	simulate(t, func(t *testing.T) {
+		three := func(c *Config) { c.MaxVoters = 3 }
+		g := newCluster(t, 1, three)
+		load := func() { g.mustApply(enqueue("q", 5)) }
 		load()
-	}
-	g.awaitVoters("n1", "n2", "n3") // otherwise n4 could be promoted first
-	g.addAndJoin(three)
-	load()
-	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
-	if v := g.voters(); len(v) != 3 {
-		t.Fatalf("voters %v, of at most 3", v)
-	}
-	// The standby replaces a removed voter.
-	g.remove("n2")
-	load()
-	g.awaitVoters("n1", "n3", "n4")
-	for _, m := range g.members {
-		if m.identity.NodeID == "n2" {
-			m.close(t)
+		for range 2 {
+			g.admit(g.add(false, three))
+			load()
 		}
-	}
-	g.converge()
-	for voters := g.voters(); len(voters) > 1; voters = g.voters() {
-		if voters[0] == g.leader().identity.NodeID {
-			voters = voters[1:]
-		}
-		g.remove(voters[0])
+		g.awaitVoters("n1", "n2", "n3") // otherwise n4 could be promoted first
+		g.admit(g.add(false, three))
 		load()
-	}
-	if err := g.leader().Remove(t.Context(), g.voters()[0]); !errors.Is(err, ErrMajority) {
-		t.Errorf("the last voter is removed: got %v, want ErrMajority", err)
-	}
-	if n := g.leader().enqueued("q"); n%5 != 0 || n < 30 {
-		t.Errorf("%d tasks", n)
-	}
+		pass(2 * stableFor) // autopilot must not promote the member in this time
+		if v := g.voters(); len(v) != 3 {
+			t.Fatalf("voters %v, of at most 3", v)
+		}
+		// The standby replaces a removed voter.
+		g.remove("n2")
+		load()
+		g.awaitVoters("n1", "n3", "n4")
+		g.members[1].close(t)
+		g.converge()
+		for _, name := range []string{"n3", "n4"} {
+			g.remove(name)
+			load()
+		}
+		if err := g.leader().Remove(t.Context(), g.voters()[0]); !errors.Is(err, ErrMajority) {
+			t.Errorf("the last voter is removed: got %v, want ErrMajority", err)
+		}
+		if n := g.leader().enqueued("q"); n != 35 {
+			t.Errorf("%d tasks", n)
+		}
+	})
 }
 
 // TestRemovalKeepsMajority checks that while one of three voters is down, neither of the others can be removed or demoted.
 func TestRemovalKeepsMajority(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, nil)
-	i, m := g.follower()
-	m.close(t)
-	eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
-	for _, other := range g.running() {
-		for what, change := range map[string]func(*Node) error{
-			"remove": func(n *Node) error { return n.Remove(t.Context(), other.identity.NodeID) },
-			"demote": func(n *Node) error { return n.Demote(t.Context(), other.identity.NodeID) },
-		} {
-			err := g.onLeader("a definite response", func(l *member) error { return change(l.Node) })
-			if !errors.Is(err, ErrMajority) || !strings.Contains(err.Error(), "voters would be reachable") {
-				t.Errorf("%s %s: got %v, want ErrMajority because of an unreachable voter", what, other.identity.NodeID, err)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		m := g.follower()
+		m.close(t)
+		eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
+		for _, other := range g.running() {
+			for what, change := range map[string]func(*Node) error{
+				"remove": func(n *Node) error { return n.Remove(t.Context(), other.identity.NodeID) },
+				"demote": func(n *Node) error { return n.Demote(t.Context(), other.identity.NodeID) },
+			} {
+				err := change(g.leader().Node)
+				if !errors.Is(err, ErrMajority) || !strings.Contains(err.Error(), "voters would be reachable") {
+					t.Errorf("%s %s: got %v, want ErrMajority because of an unreachable voter", what, other.identity.NodeID, err)
+				}
 			}
 		}
-	}
-	g.remove(m.identity.NodeID) // the stopped member can be removed
-	err := g.onLeader("a definite response", func(l *member) error { return l.Remove(t.Context(), "nobody") })
-	if !errors.Is(err, ErrNoMember) {
-		t.Errorf("remove nobody: got %v, want ErrNoMember", err)
-	}
-	g.mustApply(enqueue("q", 1))
-	g.admit(g.restart(i)) // the removed member can also rejoin
-	g.awaitVoters("n1", "n2", "n3")
-	g.converge()
+		g.remove(m.identity.NodeID) // the stopped member can be removed
+		if err := g.leader().Remove(t.Context(), "nobody"); !errors.Is(err, ErrNoMember) {
+			t.Errorf("remove nobody: got %v, want ErrNoMember", err)
+		}
+		g.mustApply(enqueue("q", 1))
+		g.admit(g.restart(m)) // the removed member can also rejoin
+		g.awaitVoters("n1", "n2", "n3")
+		g.converge()
+	})
 }
 
 // TestConcurrentRemovalsKeepMajority checks that while one of four voters is down, at most one of two concurrent removals succeeds.
 func TestConcurrentRemovalsKeepMajority(t *testing.T) {
-	g := newCluster(t, 4, nil)
-	_, m := g.follower()
-	m.close(t)
-	eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
-	l := g.leader()
-	var wg sync.WaitGroup
-	for _, other := range g.running() {
-		if other == l {
-			continue
-		}
-		wg.Go(func() {
-			if err := l.Remove(t.Context(), other.identity.NodeID); err != nil && !errors.Is(err, ErrMajority) && !leaderChanged(err) {
-				t.Errorf("remove %s: %v", other.identity.NodeID, err)
+	simulateCluster(t, 4, nil, func(t *testing.T, g *testCluster) {
+		m := g.follower()
+		m.close(t)
+		eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
+		l := g.leader()
+		var wg sync.WaitGroup
+		for _, other := range g.running() {
+			if other == l {
+				continue
 			}
-		})
-	}
-	wg.Wait()
-	if left := len(votersOf(l.servers())); left < 3 {
-		t.Fatalf("got %d voters, want at least 3", left)
-	}
-	g.mustApply(enqueue("q", 1))
+			wg.Go(func() {
+				if err := l.Remove(t.Context(), other.identity.NodeID); err != nil && !errors.Is(err, ErrMajority) {
+					t.Errorf("remove %s: %v", other.identity.NodeID, err)
+				}
+			})
+		}
+		wg.Wait()
+		if left := len(votersOf(l.servers())); left != 3 {
+			t.Fatalf("got %d voters, want 3", left)
+		}
+		g.mustApply(enqueue("q", 1))
+	})
 }
 
 // TestDemotedMemberStaysStandby checks that only Promote, not autopilot, promotes a demoted member.
 func TestDemotedMemberStaysStandby(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, nil)
-	i, m := g.follower()
-	name := m.identity.NodeID
-	g.reconfigure(func(l *member) error { return l.Demote(t.Context(), name) })
-	m.close(t)
-	m = g.restart(i) // the demotion survives a restart
-	g.awaitReady(m)
-	time.Sleep(2 * stableFor) // fixed wait: autopilot must not promote the member in this time
-	if slices.Contains(g.voters(), name) {
-		t.Fatal("autopilot promoted a demoted member")
-	}
-	eventually(t, "Promote succeeds", func() bool { return g.leader().Promote(t.Context(), name) == nil })
-	g.awaitVoters("n1", "n2", "n3")
-	if m.Describe().Held {
-		t.Error("the promoted member still asks to stay a standby")
-	}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		m := g.follower()
+		name := m.identity.NodeID
+		if err := g.leader().Demote(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+		m.close(t)
+		m = g.restart(m) // the demotion survives a restart
+		wait(t, m.Ready())
+		pass(2 * stableFor) // autopilot must not promote the member in this time
+		if slices.Contains(g.voters(), name) {
+			t.Fatal("autopilot promoted a demoted member")
+		}
+		if err := g.leader().Promote(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+		g.awaitVoters("n1", "n2", "n3")
+		if m.Describe().Held {
+			t.Error("the promoted member still asks to stay a standby")
+		}
+	})
 }
 
 // TestRemovingLeaderTransfersLeadership checks that Transfer moves leadership to the named member, and that a leader transfers leadership
 // before it is removed.
 func TestRemovingLeaderTransfersLeadership(t *testing.T) {
-	g := newCluster(t, 3, nil)
-	_, m := g.follower()
-	name := m.identity.NodeID
-	eventually(t, "the other leads", func() bool {
-		if !m.Serving() {
-			_ = g.leader().Transfer(t.Context(), name) // retried on failure
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		m := g.transfer(g.follower())
+		name := m.identity.NodeID
+		var notLeader *NotLeaderError
+		if err := m.Remove(t.Context(), name); !errors.As(err, &notLeader) {
+			t.Fatalf("the leader removes itself: got %v, want a NotLeaderError", err)
 		}
-		return m.Serving()
-	})
-	var notLeader *NotLeaderError
-	eventually(t, "the leader redirects its own removal", func() bool {
-		err := m.Remove(t.Context(), name)
-		if err == nil {
-			t.Fatal("the leader has removed itself")
+		g.remove(name)
+		if v := g.voters(); len(v) != 2 || slices.Contains(v, name) {
+			t.Errorf("voters %v", v)
 		}
-		return errors.As(err, &notLeader)
 	})
-	eventually(t, "the next leader removes it", func() bool { return g.leader().Remove(t.Context(), name) == nil })
-	if v := g.voters(); len(v) != 2 || slices.Contains(v, name) {
-		t.Errorf("voters %v", v)
-	}
 }
 
 // TestWipedServerRejoinsAsNewMember checks that a wiped server rejoins as a new member with the same node ID and address, and that no
 // server can take the node ID or address of a live member.
 func TestWipedServerRejoinsAsNewMember(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, nil)
-	i, m := g.follower()
-	join := func(id, address string) (err error) {
-		eventually(t, "a leader responds", func() bool {
-			var notLeader *NotLeaderError
-			err = g.leader().Join(t.Context(), id, address, task.SupportedLevel)
-			return !lostLeadership(err) && !errors.As(err, &notLeader)
-		})
-		return err
-	}
-	if err := join(m.identity.NodeID+"~ffffffff", "127.0.0.1:1"); !errors.Is(err, ErrMemberExists) {
-		t.Errorf("joining with a live member's node ID: got %v, want ErrMemberExists", err)
-	}
-	if err := join("x~1", m.network.Addr().String()); !errors.Is(err, ErrMemberExists) {
-		t.Errorf("joining at a live member's address: got %v, want ErrMemberExists", err)
-	}
-	m.close(t)
-	g.mustApply(enqueue("q", 3))
-	g.configs[i].DataDir = t.TempDir()
-	fresh := g.restart(i)
-	if fresh.identity.Incarnation == m.identity.Incarnation {
-		t.Fatal("the same incarnation")
-	}
-	eventually(t, "the leader sees that the old incarnation is down", func() bool { return g.leader().peerMonitor.status(identity.ServerID(m.identity)).err != nil })
-	g.admit(fresh)
-	eventually(t, "the new incarnation is a voter", func() bool {
-		for _, s := range g.leader().Status().Members {
-			if s.ServerID == string(identity.ServerID(m.identity)) {
-				return false
-			}
-			if s.ServerID == string(identity.ServerID(fresh.identity)) && s.Voter {
-				return true
-			}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		m := g.follower()
+		join := func(id, address string) error { return g.leader().Join(t.Context(), id, address, task.SupportedLevel) }
+		if err := join(m.identity.NodeID+"~ffffffff", "127.0.0.1:1"); !errors.Is(err, ErrMemberExists) {
+			t.Errorf("joining with a live member's node ID: got %v, want ErrMemberExists", err)
 		}
-		return false
+		if err := join("x~1", string(m.addr)); !errors.Is(err, ErrMemberExists) {
+			t.Errorf("joining at a live member's address: got %v, want ErrMemberExists", err)
+		}
+		m.close(t)
+		g.mustApply(enqueue("q", 3))
+		fresh := g.restart(m, func(c *Config) { c.DataDir = t.TempDir() })
+		if fresh.identity.Incarnation == m.identity.Incarnation {
+			t.Fatal("the same incarnation")
+		}
+		eventually(t, "the leader sees that the old incarnation is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
+		g.admit(fresh)
+		eventually(t, "the new incarnation is a voter", func() bool { return g.suffrage(m.id) == -1 && g.suffrage(fresh.id) == raft.Voter })
+		g.converge()
 	})
-	g.converge()
 }
 
 // TestBootstrapMakesAllFoundersVoters checks that a new cluster starts with all its founders as voters.
 func TestBootstrapMakesAllFoundersVoters(t *testing.T) {
-	t.Parallel()
-	g := &testCluster{t: t}
-	var others []Founder
-	for range 2 {
-		m := g.add(false, nil)
-		others = append(others, Founder{ServerID: string(identity.ServerID(m.identity)), Address: m.network.Addr().String()})
-	}
-	g.add(true, func(c *Config) { c.Founders = others })
-	for _, m := range g.members {
-		g.awaitReady(m)
-	}
-	if v := g.voters(); len(v) != 3 {
-		t.Fatalf("voters %v", v)
-	}
-	g.mustApply(enqueue("q", 1))
-	g.converge()
+	simulate(t, func(t *testing.T) {
+		g := &testCluster{t: t}
+		var others []Founder
+		for range 2 {
+			m := g.add(false, nil)
+			others = append(others, Founder{ServerID: string(m.id), Address: string(m.addr)})
+		}
+		g.add(true, func(c *Config) { c.Founders = others })
+		for _, m := range g.members {
+			wait(t, m.Ready())
+		}
+		if v := g.voters(); len(v) != 3 {
+			t.Fatalf("voters %v", v)
+		}
+		g.mustApply(enqueue("q", 1))
+		g.converge()
+	})
 }
+
+// anyCluster makes a member use the cluster ID in its data directory.
+func anyCluster(c *Config) { c.ClusterID = "" }
 
 // TestRecoverFormsNewCluster recovers the only survivor of three as a new cluster with all its tasks. Old members must not be able to
 // connect to it.
 func TestRecoverFormsNewCluster(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, nil)
-	g.mustApply(enqueue("q", 7))
-	g.converge()
-	i, m := g.follower()
-	for _, other := range g.members {
-		if other != m {
-			other.close(t)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		g.mustApply(enqueue("q", 7))
+		g.converge()
+		other, m, _ := g.roles()
+		g.stopAll()
+		dir := m.config.DataDir
+		refused := errors.New("no")
+		if err := offline.Recover(dir, "", testLogger(t), func(offline.Recovery) error { return refused }); !errors.Is(err, refused) {
+			t.Fatalf("not confirmed: %v", err)
 		}
-	}
-	m.close(t)
-	dir := g.configs[i].DataDir
-	refused := errors.New("no")
-	if err := offline.Recover(dir, "", testLogger(t), func(offline.Recovery) error { return refused }); !errors.Is(err, refused) {
-		t.Fatalf("not confirmed: %v", err)
-	}
-	var recovery offline.Recovery
-	if err := offline.Recover(dir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
-		t.Fatal(err)
-	}
-	if len(recovery.Members) != 3 || recovery.LiveTasks != 7 || recovery.NewClusterID == recovery.ClusterID || recovery.LastIndex == 0 {
-		t.Errorf("got %+v", recovery)
-	}
-	g.configs[i].ClusterID = ""
-	m = g.restart(i)
-	g.awaitReady(m)
-	propose(t, m.Node, enqueue("q", 1))
-	if st := m.Status(); len(st.Members) != 1 || st.ClusterID != recovery.NewClusterID || !st.Serving {
-		t.Errorf("status %+v", st)
-	}
-	if n := m.enqueued("q"); n != 8 {
-		t.Errorf("got %d tasks, want 8", n)
-	}
-	old := (i + 1) % 3
-	g.restart(old)
-	other := g.members[old]
-	if _, err := other.network.Dial(raft.ServerAddress(m.network.Addr().String()), testTimeout); !errors.Is(err, stream.ErrForeignCluster) {
-		t.Errorf("an old member reaches the new cluster: got %v, want stream.ErrForeignCluster", err)
-	}
-	if err := offline.Recover(t.TempDir(), "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrRefused) {
-		t.Errorf("recover nothing: got %v, want offline.ErrRefused", err)
-	}
+		var recovery offline.Recovery
+		if err := offline.Recover(dir, "", testLogger(t), func(r offline.Recovery) error { recovery = r; return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if len(recovery.Members) != 3 || recovery.LiveTasks != 7 || recovery.NewClusterID == recovery.ClusterID || recovery.LastIndex == 0 {
+			t.Errorf("got %+v", recovery)
+		}
+		m = g.restart(m, anyCluster)
+		wait(t, m.Ready())
+		propose(t, m.Node, enqueue("q", 1))
+		if st := m.Status(); len(st.Members) != 1 || st.ClusterID != recovery.NewClusterID || !st.Serving {
+			t.Errorf("status %+v", st)
+		}
+		if n := m.enqueued("q"); n != 8 {
+			t.Errorf("got %d tasks, want 8", n)
+		}
+		if _, err := g.restart(other).network.Dial(m.addr, testTimeout); !errors.Is(err, stream.ErrForeignCluster) {
+			t.Errorf("an old member reaches the new cluster: got %v, want stream.ErrForeignCluster", err)
+		}
+		if err := offline.Recover(t.TempDir(), "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrRefused) {
+			t.Errorf("recover nothing: got %v, want offline.ErrRefused", err)
+		}
+	})
 }
 
 // TestRecoverAfterInterruptedSnapshotInstall recovers a member that crashed after installing a snapshot but before reconciling its log. The
@@ -368,44 +311,40 @@ func TestRecoverAfterInterruptedSnapshotInstall(t *testing.T) {
 
 // TestRecoverDoesNotReuseIDs checks that a recovered cluster never reissues the IDs and tokens that the lost majority issued.
 func TestRecoverDoesNotReuseIDs(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, nil)
-	kept := g.mustApply(enqueue("q", 1)).Items[0].ID
-	worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
-	session := uint64(g.mustApply(worker).Items[0].ID)
-	eventually(t, "the feature level", func() bool { return g.leader().replica.level() >= task.LevelFeatures })
-	g.converge()
-	i, m := g.follower()
-	m.close(t)
-	lost := g.mustApply(enqueue("q", 1)).Items[0].ID
-	stale := g.mustApply(&task.Lease{Session: session, Max: 1}).Leased[0]
-	later := uint64(g.mustApply(worker).Items[0].ID)
-	if stale.ID != kept {
-		t.Fatalf("leased %+v", stale)
-	}
-	for _, other := range g.running() {
-		other.close(t)
-	}
-	if err := offline.Recover(g.configs[i].DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
-	g.configs[i].ClusterID = ""
-	m = g.restart(i)
-	g.awaitReady(m)
-	if id := propose(t, m.Node, enqueue("q", 1)).Items[0].ID; id <= lost {
-		t.Errorf("got task ID %v, want one above %v", id, lost)
-	}
-	if s := uint64(propose(t, m.Node, worker).Items[0].ID); s <= later {
-		t.Errorf("got session %d, want one above %d", s, later)
-	}
-	fresh := propose(t, m.Node, &task.Lease{Session: session, Max: 1}).Leased
-	if len(fresh) != 1 || fresh[0].ID != kept || fresh[0].Token <= stale.Token {
-		t.Errorf("leased %+v, and %+v before", fresh, stale)
-	}
-	r := propose(t, m.Node, &task.Finish{Outcomes: []task.Outcome{{ID: stale.ID, Token: stale.Token}}})
-	if r.Items[0].Code != task.StaleToken {
-		t.Errorf("the outcome of a lease that was lost: %+v", r.Items[0])
-	}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		kept := g.mustApply(enqueue("q", 1)).Items[0].ID
+		worker := &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}
+		session := uint64(g.mustApply(worker).Items[0].ID)
+		g.converge()
+		m := g.follower()
+		m.close(t)
+		lost := g.mustApply(enqueue("q", 1)).Items[0].ID
+		stale := g.mustApply(&task.Lease{Session: session, Max: 1}).Leased[0]
+		later := uint64(g.mustApply(worker).Items[0].ID)
+		if stale.ID != kept {
+			t.Fatalf("leased %+v", stale)
+		}
+		g.stopAll()
+		if err := offline.Recover(m.config.DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		m = g.restart(m, anyCluster)
+		wait(t, m.Ready())
+		if id := propose(t, m.Node, enqueue("q", 1)).Items[0].ID; id <= lost {
+			t.Errorf("got task ID %v, want one above %v", id, lost)
+		}
+		if s := uint64(propose(t, m.Node, worker).Items[0].ID); s <= later {
+			t.Errorf("got session %d, want one above %d", s, later)
+		}
+		fresh := propose(t, m.Node, &task.Lease{Session: session, Max: 1}).Leased
+		if len(fresh) != 1 || fresh[0].ID != kept || fresh[0].Token <= stale.Token {
+			t.Errorf("leased %+v, and %+v before", fresh, stale)
+		}
+		r := propose(t, m.Node, &task.Finish{Outcomes: []task.Outcome{{ID: stale.ID, Token: stale.Token}}})
+		if r.Items[0].Code != task.StaleToken {
+			t.Errorf("the outcome of a lease that was lost: %+v", r.Items[0])
+		}
+	})
 }
 
 // withoutCheckpoint simulates a crash before the first checkpoint. It returns the config for a copy of a data directory whose 7 tasks are

@@ -9,18 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/rowlock/rowlock/task"
 )
 
 func smallMemory(c *Config) { c.Memory.Limit = MinMemoryLimit }
-
-// awaitSupportedLevel waits until the cluster may use all commands.
-func (g *testCluster) awaitSupportedLevel() {
-	g.t.Helper()
-	eventually(g.t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
-}
 
 // heavyTasks returns an enqueue that needs about 400 KiB of memory.
 func heavyTasks() *task.Enqueue {
@@ -31,12 +24,12 @@ func heavyTasks() *task.Enqueue {
 	return c
 }
 
-// proposalError proposes to the leader until there is a definite response.
+// proposalError proposes to the leader and retries while earlier proposals have yet to release their reservations.
 func (g *testCluster) proposalError(c task.Command) (err error) {
 	g.t.Helper()
 	eventually(g.t, "a definite response", func() bool {
 		_, err = g.leader().Propose(g.t.Context(), c)
-		return !leaderChanged(err) && !errors.Is(err, ErrOverloaded)
+		return !errors.Is(err, ErrOverloaded)
 	})
 	return err
 }
@@ -54,13 +47,8 @@ func (g *testCluster) fillMemory() {
 	g.t.Fatal("16 MB were accepted")
 }
 
-func (g *testCluster) openSessionFor(queue string) uint64 {
-	return uint64(g.mustApply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}}).Items[0].ID)
-}
-
 func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 	g := newCluster(t, 1, smallMemory)
-	g.awaitSupportedLevel()
 	producer := uint64(g.mustApply(&task.OpenProducer{}).Items[0].ID)
 	tasks := enqueue("q", 1).Tasks
 	named, sequenced := &task.Request{ID: "a", Command: enqueue("q", 1)}, &task.Enqueue{Producer: producer, Sequence: 1, Tasks: tasks}
@@ -87,14 +75,13 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 			t.Errorf("command %d, %T: %v", i, c, err)
 		}
 	}
-	g.mustApply(heavyTasks())
+	g.retry(heavyTasks())
 	eventually(t, "all reservations are released", func() bool { return g.leader().memory.reserved.Load() == 0 })
 }
 
 // TestSessionOpenedWithFullMemoryHasDeadline checks that the leader tracks a session whose entry begins with a limit on error detail.
 func TestSessionOpenedWithFullMemoryHasDeadline(t *testing.T) {
-	g := newCluster(t, 1, func(c *Config) { smallMemory(c); c.SessionTTL = time.Hour })
-	g.awaitSupportedLevel()
+	g := newCluster(t, 1, smallMemory)
 	g.fillMemory()
 	n, done := g.leader(), make(chan error, 1)
 	var results []task.Result
@@ -110,7 +97,6 @@ func TestSessionOpenedWithFullMemoryHasDeadline(t *testing.T) {
 
 func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
 	g := newCluster(t, 1, smallMemory)
-	g.awaitSupportedLevel()
 	g.fillMemory()
 	for i := range 1000 {
 		signals := make([]task.Command, 100)
@@ -129,45 +115,45 @@ func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
 // TestSmallestMemberLimitsTheCluster checks that the smallest memory limit of any member applies to the whole cluster. The limit must also
 // hold while that member is down, even under a new leader.
 func TestSmallestMemberLimitsTheCluster(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, func(c *Config) {
-		if c.Memory.Limit = 1 << 30; c.NodeID == "n3" {
-			smallMemory(c)
+	simulate(t, func(t *testing.T) {
+		g := newCluster(t, 3, func(c *Config) {
+			if c.Memory.Limit = 1 << 30; c.NodeID == "n3" {
+				smallMemory(c)
+			}
+		})
+		for _, m := range g.members {
+			eventually(t, "all members know the smallest", func() bool { return m.Status().Memory.LimitedBy == "n3" })
 		}
+		g.fillMemory()
+		g.members[2].close(t)
+		g.transfer(g.members[1])
+		if c := (&memoryMonitor{node: g.leader().Node}).survey(); c.limitedBy != "n3" {
+			t.Errorf("the new leader finds %+v", c)
+		}
+		if err := g.proposalError(heavyTasks()); !errors.Is(err, ErrNoMemory) || !strings.Contains(err.Error(), "member n3") {
+			t.Errorf("under the new leader: %v", err)
+		}
+		g.restart(g.members[2], func(c *Config) { c.Memory.Limit = 1 << 30 })
+		g.retry(heavyTasks())
 	})
-	for _, m := range g.members {
-		eventually(t, "all members know the smallest", func() bool { return m.Status().Memory.LimitedBy == "n3" })
-	}
-	g.fillMemory()
-	g.members[2].close(t)
-	next := g.members[1-slices.Index(g.members, g.leader())] // named, because a late acknowledgment can make n3 look alive
-	eventually(t, "another member leads", func() bool { return g.leader().Transfer(t.Context(), next.config.NodeID) == nil && g.leader() == next })
-	if c := (&memoryMonitor{node: g.leader().Node}).survey(); c.limitedBy != "n3" {
-		t.Errorf("the new leader finds %+v", c)
-	}
-	if err := g.proposalError(heavyTasks()); !errors.Is(err, ErrNoMemory) || !strings.Contains(err.Error(), "member n3") {
-		t.Errorf("under the new leader: %v", err)
-	}
-	g.configs[2].Memory.Limit = 1 << 30
-	g.restart(2)
-	g.mustApply(heavyTasks())
 }
 
 func TestFullHeapOfAFollowerRefusesTasks(t *testing.T) {
-	t.Parallel()
-	var full atomic.Bool
-	g := newCluster(t, 2, func(c *Config) {
-		if smallMemory(c); c.NodeID == "n2" {
-			c.Memory.HeapFull = full.Load
-		}
+	simulate(t, func(t *testing.T) {
+		var full atomic.Bool
+		g := newCluster(t, 2, func(c *Config) {
+			if smallMemory(c); c.NodeID == "n2" {
+				c.Memory.HeapFull = full.Load
+			}
+		})
+		full.Store(true)
+		eventually(t, "tasks are refused", func() bool {
+			err := g.proposalError(enqueue("q", 1))
+			return errors.Is(err, ErrNoMemory) && strings.Contains(err.Error(), "heap of member n2")
+		})
+		full.Store(false)
+		g.retry(enqueue("q", 1))
 	})
-	full.Store(true)
-	eventually(t, "tasks are refused", func() bool {
-		err := g.proposalError(enqueue("q", 1))
-		return errors.Is(err, ErrNoMemory) && strings.Contains(err.Error(), "heap of member n2")
-	})
-	full.Store(false)
-	g.mustApply(enqueue("q", 1))
 }
 
 func TestProposalsInFlightCountAgainstTheBudget(t *testing.T) {
@@ -206,35 +192,34 @@ func TestSchedulesCannotAllocateMuchAtOnce(t *testing.T) {
 }
 
 func TestFinishedWorkDoesNotFillMemory(t *testing.T) {
-	g := newCluster(t, 1, smallMemory)
-	g.awaitSupportedLevel()
-	onDeath := &task.NewTask{Queue: "q", Payload: make([]byte, 16<<10)}
-	n, budget := g.leader().Node, g.leader().Status().Memory.Budget
-	for range 2 * budget / (20 * 16 << 10) {
-		var wg sync.WaitGroup
-		for range 20 {
-			wg.Go(func() {
-				create := &task.CreateBatch{}
-				create.Callbacks[task.CallbackDeath] = onDeath
-				if r, err := n.Propose(t.Context(), create); err == nil {
-					n.Propose(t.Context(), &task.CloseBatch{ID: r.Items[0].ID})
-				}
-			})
+	simulateCluster(t, 1, smallMemory, func(t *testing.T, g *testCluster) {
+		onDeath := &task.NewTask{Queue: "q", Payload: make([]byte, 16<<10)}
+		n, budget := g.leader().Node, g.leader().Status().Memory.Budget
+		for range 2 * budget / (20 * 16 << 10) {
+			var wg sync.WaitGroup
+			for range 20 {
+				wg.Go(func() {
+					create := &task.CreateBatch{}
+					create.Callbacks[task.CallbackDeath] = onDeath
+					if r, err := n.Propose(t.Context(), create); err == nil {
+						n.Propose(t.Context(), &task.CloseBatch{ID: r.Items[0].ID})
+					}
+				})
+			}
+			wg.Wait()
 		}
-		wg.Wait()
-	}
-	eventually(t, "finished batches are evicted", func() bool { return n.Status().Memory.Used < budget/100*evictPercent })
-	var finished int
-	if n.Machine(func(m *task.Machine) { _, finished = m.GroupBytes() }); uint64(finished) < budget/100*(keepPercent-1) {
-		t.Errorf("only %d bytes of finished batches are kept", finished)
-	}
+		eventually(t, "finished batches are evicted", func() bool { return n.Status().Memory.Used < budget/100*evictPercent })
+		var finished int
+		if n.Machine(func(m *task.Machine) { _, finished = m.GroupBytes() }); uint64(finished) < budget/100*(keepPercent-1) {
+			t.Errorf("only %d bytes of finished batches are kept", finished)
+		}
+	})
 }
 
 // TestSessionsAndWeightsHaveTheirOwnShare checks that worker sessions and fair weights are accepted while memory is full, but not without
 // limit.
 func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
-	g := newCluster(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
-	g.awaitSupportedLevel()
+	g := newCluster(t, 1, smallMemory)
 	g.fillMemory()
 	exhaust := func(want error, command func(i int) task.Command) { // each command needs about 200 KiB
 		t.Helper()
@@ -247,11 +232,11 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 			t.Fatalf("command %d: %v, want %v", n, err, want)
 		}
 	}
-	session := g.openSessionFor("q")
+	session := g.leader().openSession(g.t, "q")
 	open := &task.OpenSession{Queues: []task.QueueWeight{{Queue: "q"}}, Kinds: slices.Repeat([]string{strings.Repeat("k", 2000)}, 100)}
 	exhaust(ErrTooManySessions, func(int) task.Command { return open })
 	g.mustApply(&task.CloseSession{Session: session + 1})
-	g.mustApply(open)
+	g.retry(open)
 	for team, want := range map[task.Team]error{"q*": ErrTooManySessions, "other": nil} {
 		c := &task.OpenSession{Queues: []task.QueueWeight{{Queue: string(team)}}, Team: team}
 		if err := g.proposalError(c); !errors.Is(err, want) {
@@ -268,7 +253,7 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 	}
 	exhaust(ErrTooManyWeights, set)
 	g.mustApply(&task.SetQueue{Queue: "q0", Fields: task.FieldFairWeights})
-	g.mustApply(set(0))
+	g.retry(set(0))
 	for team, want := range map[task.Team]error{"*": ErrTooManyWeights, "other": nil} {
 		c := set(0).(*task.SetQueue)
 		c.Queue, c.Team = "other", team
@@ -281,23 +266,23 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 // TestRecentRequestIDsDoNotOutgrowMemory checks that the memory of recent request IDs stays bounded. It uses requests that are accepted
 // even while memory is full.
 func TestRecentRequestIDsDoNotOutgrowMemory(t *testing.T) {
-	g := newCluster(t, 1, smallMemory)
-	g.awaitSupportedLevel()
-	cancel := &task.Cancel{IDs: slices.Repeat([]task.ID{1 << 50}, 30_000)} // the response needs 360 KB
-	for i, item := range g.mustApply(enqueue("q", 45)).Items {
-		cancel.IDs[0] = item.ID // a request that changes nothing is not recorded
-		g.mustApply(&task.Request{ID: fmt.Sprint(i), Command: cancel})
-	}
-	eventually(t, "request IDs are evicted", func() bool {
-		s := g.leader().Status().Memory
-		return s.Used > s.Budget && s.Used < s.Budget/100*(requestsPercent+5)
+	simulateCluster(t, 1, smallMemory, func(t *testing.T, g *testCluster) {
+		cancel := &task.Cancel{IDs: slices.Repeat([]task.ID{1 << 50}, 30_000)} // the response needs 360 KB
+		for i, item := range g.mustApply(enqueue("q", 45)).Items {
+			cancel.IDs[0] = item.ID // a request that changes nothing is not recorded
+			g.mustApply(&task.Request{ID: fmt.Sprint(i), Command: cancel})
+		}
+		eventually(t, "request IDs are evicted", func() bool {
+			s := g.leader().Status().Memory
+			return s.Used > s.Budget && s.Used < s.Budget/100*(requestsPercent+5)
+		})
 	})
 }
 
 // finishAll leases the given number of tasks and reports the same kind of outcome for each.
 func (g *testCluster) finishAll(queue string, tasks int, kind task.OutcomeKind, data func(task.ID) []byte) {
 	g.t.Helper()
-	n, session := g.leader().Node, g.openSessionFor(queue)
+	n, session := g.leader().Node, g.leader().openSession(g.t, queue)
 	for tasks > 0 {
 		var finish task.Finish
 		for _, l := range propose(g.t, n, &task.Lease{Session: session, Max: uint32(400 << 10 / len(data(0)))}).Leased {
@@ -310,12 +295,9 @@ func (g *testCluster) finishAll(queue string, tasks int, kind task.OutcomeKind, 
 	}
 }
 
-func longSessions(c *Config) { c.SessionTTL = time.Hour }
-
 func TestErrorsDoNotOutgrowMemory(t *testing.T) {
 	const tasks = 5000 // their errors total 20 MB
-	g := newCluster(t, 1, func(c *Config) { smallMemory(c); longSessions(c) })
-	g.awaitSupportedLevel()
+	g := newCluster(t, 1, smallMemory)
 	g.mustApply(enqueue("q", tasks))
 	text := bytes.Repeat([]byte("e"), 4000)
 	g.finishAll("q", tasks, task.OutcomeFailPermanent, func(task.ID) []byte { return text })
@@ -328,7 +310,7 @@ func TestErrorsDoNotOutgrowMemory(t *testing.T) {
 // children still receive them.
 func TestParentResultsLeaveMemory(t *testing.T) {
 	const pairs = 200
-	g := newCluster(t, 1, longSessions)
+	g := newCluster(t, 1, nil)
 	graph := &task.EnqueueGraph{}
 	for i := range pairs {
 		child := task.NewTask{Queue: "children", Edges: []task.Edge{{Member: uint32(2*i + 1)}}}
@@ -356,11 +338,11 @@ func TestParentResultsLeaveMemory(t *testing.T) {
 	}
 	expectEvicted()
 	g.members[0].close(t)
-	g.restart(0)
+	g.restart(g.members[0])
 	expectEvicted()
 	g.mustApply(&task.Tick{})
 	var leased []task.Leased
-	for lease, more := (&task.Lease{Session: g.openSessionFor("children"), Max: pairs}), true; more; {
+	for lease, more := (&task.Lease{Session: g.leader().openSession(g.t, "children"), Max: pairs}), true; more; {
 		res := g.mustApply(lease)
 		leased, more = append(leased, res.Leased...), res.Partial
 	}

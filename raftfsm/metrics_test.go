@@ -94,16 +94,12 @@ func TestMetricsOfOneMember(t *testing.T) {
 	between(t, after, "rowlock_log_entries_bytes", before["rowlock_log_entries_bytes"]+entries, 1<<20)
 	between(t, after, "rowlock_log_store_seconds", before["rowlock_log_store_seconds"]+1, 1<<20)
 
-	if err := m.checkpoints.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t)
 	first := scrape(t, r)["rowlock_checkpoint_last_timestamp_seconds"]
 	if d := since(time.UnixMicro(int64(first * 1e6))); d < 0 || d > since(begun) {
 		t.Errorf("the last checkpoint was %v s ago", d)
 	}
-	if err := m.checkpoints.take(nil); err != nil { // there is nothing to write, but the timestamp must advance
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t) // there is nothing to write, but the timestamp must advance
 	if next := scrape(t, r)["rowlock_checkpoint_last_timestamp_seconds"]; next <= first {
 		t.Errorf("checkpoint timestamp went from %f to %f, want an increase", first, next)
 	}
@@ -114,105 +110,102 @@ func TestMetricsOfOneMember(t *testing.T) {
 }
 
 func TestMetricsOfCluster(t *testing.T) {
-	t.Parallel()
-	registries, change := withRegistries(nil)
-	begun := time.Now()
-	g := newCluster(t, 3, change)
-	g.mustApply(enqueue("q", 5))
-	g.converge()
-	scrapes := func() (all []map[string]float64) {
-		for _, r := range *registries {
-			all = append(all, scrape(t, r))
+	simulate(t, func(t *testing.T) {
+		registries, change := withRegistries(nil)
+		begun := time.Now()
+		g := newCluster(t, 3, change)
+		g.mustApply(enqueue("q", 5))
+		g.converge()
+		scrapes := func() (all []map[string]float64) {
+			for _, r := range *registries {
+				all = append(all, scrape(t, r))
+			}
+			return all
 		}
-		return all
-	}
-	var led int
-	var before []map[string]float64
-	eventually(t, "a leader that stays meanwhile", func() bool {
-		led, before = slices.Index(g.members, g.leader()), scrapes()
-		term := before[led]["rowlock_raft_term"]
-		known := !slices.ContainsFunc(before, func(m map[string]float64) bool { return m["rowlock_raft_term"] != term })
-		return known && before[led]["rowlock_raft_leader"] == 1 && g.members[led].leadership.serving() && g.members[led].raft.CurrentTerm() == uint64(term)
-	})
-	for i, m := range before {
-		leader := 0.0
-		if i == led {
-			leader = 1
+		led, before := slices.Index(g.members, g.leader()), scrapes()
+		for i, m := range before {
+			leader := 0.0
+			if i == led {
+				leader = 1
+			}
+			between(t, m, "rowlock_raft_leader", leader, leader)
+			between(t, m, "rowlock_raft_voters", 3, 3)
+			between(t, m, "rowlock_raft_standbys", 0, 0)
+			between(t, m, "rowlock_raft_term", before[led]["rowlock_raft_term"], before[led]["rowlock_raft_term"])
+			between(t, m, "rowlock_raft_last_contact_seconds", 0, time.Since(begun).Seconds())
+			between(t, m, "rowlock_raft_log_age_seconds", 1e-9, time.Since(begun).Seconds())
 		}
-		between(t, m, "rowlock_raft_leader", leader, leader)
-		between(t, m, "rowlock_raft_voters", 3, 3)
-		between(t, m, "rowlock_raft_standbys", 0, 0)
-		between(t, m, "rowlock_raft_term", before[led]["rowlock_raft_term"], before[led]["rowlock_raft_term"])
-		between(t, m, "rowlock_raft_last_contact_seconds", 0, time.Since(begun).Seconds())
-		between(t, m, "rowlock_raft_log_age_seconds", 1e-9, time.Since(begun).Seconds())
-	}
-	g.mustApply(enqueue("q", 5))
-	g.converge()
-	for i, m := range scrapes() {
-		for _, name := range []string{"rowlock_raft_commit_index", "rowlock_raft_applied_index", "rowlock_raft_log_entries"} {
-			between(t, m, name, before[i][name]+1, before[i][name]+1000)
+		g.mustApply(enqueue("q", 5))
+		g.converge()
+		for i, m := range scrapes() {
+			for _, name := range []string{"rowlock_raft_commit_index", "rowlock_raft_applied_index", "rowlock_raft_log_entries"} {
+				between(t, m, name, before[i][name]+1, before[i][name]+1000)
+			}
+			const commits = "rowlock_raft_commit_seconds"
+			if n := m[commits] - before[i][commits]; (n > 0) != (i == led) {
+				t.Errorf("member %d, with member %d leading, committed %v entries", i, led, n)
+			}
 		}
-		const commits, term = "rowlock_raft_commit_seconds", "rowlock_raft_term"
-		if n := m[commits] - before[i][commits]; (n > 0) != (i == led) && m[term] == before[led][term] {
-			t.Errorf("member %d, with member %d leading, committed %v entries", i, led, n)
-		}
-	}
 
-	g.add(false, change)
-	g.join(3, false)
-	eventually(t, "all know the standby", func() bool {
-		return !slices.ContainsFunc(scrapes(), func(m map[string]float64) bool {
-			return m["rowlock_raft_voters"] != 3 || m["rowlock_raft_standbys"] != 1
+		g.join(g.add(false, change), false)
+		eventually(t, "all know the standby", func() bool {
+			return !slices.ContainsFunc(scrapes(), func(m map[string]float64) bool {
+				return m["rowlock_raft_voters"] != 3 || m["rowlock_raft_standbys"] != 1
+			})
 		})
-	})
 
-	// The leader reports the standby even if the scraper cannot reach it.
-	leader := func() map[string]float64 { return scrapes()[slices.Index(g.members, g.leader())] }
-	eventually(t, "all members are healthy", func() bool {
-		m := leader()
-		return m["rowlock_member_healthy"] == 4 && m["rowlock_member_silent_seconds"] == 0
-	})
-	g.members[3].close(t)
-	eventually(t, "the leader misses the standby", func() bool {
-		m := leader()
-		return m["rowlock_member_healthy"] == 3 && m["rowlock_member_silent_seconds"] > 0
-	})
+		// The leader reports the standby even if the scraper cannot reach it.
+		leader := func() map[string]float64 { return scrapes()[slices.Index(g.members, g.leader())] }
+		eventually(t, "all members are healthy", func() bool {
+			m := leader()
+			return m["rowlock_member_healthy"] == 4 && m["rowlock_member_silent_seconds"] == 0
+		})
+		g.members[3].close(t)
+		eventually(t, "the leader misses the standby", func() bool {
+			m := leader()
+			return m["rowlock_member_healthy"] == 3 && m["rowlock_member_silent_seconds"] > 0
+		})
 
-	// Disconnect a follower.
-	i := (slices.Index(g.members, g.leader()) + 1) % 3
-	g.members[i].network.Close()
-	eventually(t, "the time since the last contact grows", func() bool { return scrapes()[i]["rowlock_raft_last_contact_seconds"] > 0.5 })
-	if s := g.members[i].raft.State(); s == raft.Leader {
-		t.Errorf("the disconnected member is %s", s)
-	}
+		// Disconnect a follower.
+		i := (slices.Index(g.members, g.leader()) + 1) % 3
+		g.members[i].network.Close()
+		eventually(t, "the time since the last contact grows", func() bool { return scrapes()[i]["rowlock_raft_last_contact_seconds"] > 0.5 })
+		if s := g.members[i].raft.State(); s == raft.Leader {
+			t.Errorf("the disconnected member is %s", s)
+		}
+	})
 }
 
 func TestMetricsOfSnapshotInstall(t *testing.T) {
-	registries, change := withRegistries(func(c *Config) {
-		c.Raft.TrailingLogs = minTrailing
-		c.Checkpoints.Interval = 20 * time.Millisecond
-	})
-	g := newCluster(t, 1, change)
-	l := g.leader()
-	eventually(t, "a compacted log", func() bool {
-		propose(t, l.Node, enqueue("q", 1))
-		first, err := l.log.FirstIndex()
-		return err == nil && first > 10
-	})
-	begun := time.Now()
-	g.add(false, change)
-	g.join(1, true)
-	g.converge()
-	eventually(t, "sent and installed", func() bool { // a late response can cause a second install
-		return scrape(t, (*registries)[0])["rowlock_snapshot_send_seconds"] >= 1 && scrape(t, (*registries)[1])["rowlock_snapshot_installs_total"] >= 1
-	})
-	for i, h := range []prometheus.Histogram{l.metrics.sendSeconds, g.members[1].metrics.installSeconds} {
-		var x dto.Metric
-		if err := h.Write(&x); err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		registries, change := withRegistries(func(c *Config) {
+			c.Raft.TrailingLogs = minTrailing
+			c.Checkpoints.Interval = 20 * time.Millisecond
+		})
+		g := newCluster(t, 1, change)
+		l := g.leader()
+		eventually(t, "a compacted log", func() bool {
+			propose(t, l.Node, enqueue("q", 1))
+			first, err := l.log.FirstIndex()
+			return err == nil && first > 10
+		})
+		begun := time.Now()
+		m := g.add(false, change)
+		g.link(l, m).SetRate(1 << 20) // only the transfer takes fake time
+		g.join(m, true)
+		g.converge()
+		sent, installed := scrape(t, (*registries)[0])["rowlock_snapshot_send_seconds"], scrape(t, (*registries)[1])["rowlock_snapshot_installs_total"]
+		if sent != 1 || installed != 1 {
+			t.Errorf("%v snapshots were sent and %v installed, want 1", sent, installed)
 		}
-		if s := x.GetHistogram(); s.GetSampleCount() < 1 || s.GetSampleSum() <= 0 || s.GetSampleSum() > time.Since(begun).Seconds() {
-			t.Errorf("member %d: %d observations, %f s", i, s.GetSampleCount(), s.GetSampleSum())
+		for i, h := range []prometheus.Histogram{l.metrics.sendSeconds, g.members[1].metrics.installSeconds} {
+			var x dto.Metric
+			if err := h.Write(&x); err != nil {
+				t.Fatal(err)
+			}
+			if s := x.GetHistogram(); s.GetSampleCount() < 1 || s.GetSampleSum() <= 0 || s.GetSampleSum() > time.Since(begun).Seconds() {
+				t.Errorf("member %d: %d observations, %f s", i, s.GetSampleCount(), s.GetSampleSum())
+			}
 		}
-	}
+	})
 }

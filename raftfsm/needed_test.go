@@ -8,29 +8,30 @@ import (
 
 // TestCheckQuorumWithoutSelf checks that both the leader and a follower are needed exactly while the third voter is down.
 func TestCheckQuorumWithoutSelf(t *testing.T) {
-	t.Parallel() // the test mostly waits
-	g := newCluster(t, 3, nil)
-	noneNeeded := func() bool {
-		return !slices.ContainsFunc(g.running(), func(m *member) bool { return m.CheckQuorumWithoutSelf(t.Context()) != nil })
-	}
-	eventually(t, "any member can stop", noneNeeded)
-	g.members[0].close(t)
-	g.mustApply(enqueue("q", 1))
-	for _, m := range g.members[1:] {
-		if err := m.CheckQuorumWithoutSelf(t.Context()); !errors.Is(err, ErrMajority) {
-			t.Errorf("%s: got %v, want ErrMajority", m.Status().NodeID, err)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		noneNeeded := func() bool {
+			return !slices.ContainsFunc(g.running(), func(m *member) bool { return m.CheckQuorumWithoutSelf(t.Context()) != nil })
 		}
-	}
-	g.restart(0)
-	eventually(t, "any member can stop again", noneNeeded)
+		eventually(t, "any member can stop", noneNeeded)
+		g.members[0].close(t)
+		g.mustApply(enqueue("q", 1))
+		for _, m := range g.members[1:] {
+			if err := m.CheckQuorumWithoutSelf(t.Context()); !errors.Is(err, ErrMajority) {
+				t.Errorf("%s: got %v, want ErrMajority", m.Status().NodeID, err)
+			}
+		}
+		g.restart(g.members[0])
+		eventually(t, "any member can stop again", noneNeeded)
+	})
 }
 
 // TestTwoVotersNeverWait checks that a cluster that tolerates no failure can still be restarted.
 func TestTwoVotersNeverWait(t *testing.T) {
-	t.Parallel()
-	for _, m := range newCluster(t, 2, nil).members {
-		if err := m.CheckQuorumWithoutSelf(t.Context()); err != nil {
-			t.Errorf("%s: got %v, want nil", m.Status().NodeID, err)
+	simulate(t, func(t *testing.T) {
+		for _, m := range newCluster(t, 2, nil).members {
+			if err := m.CheckQuorumWithoutSelf(t.Context()); err != nil {
+				t.Errorf("%s: got %v, want nil", m.Status().NodeID, err)
+			}
 		}
-	}
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
 )
@@ -30,6 +31,8 @@ func testLogger(t testing.TB) *slog.Logger {
 // member is a node that runs in the test.
 type member struct {
 	*Node
+	id   raft.ServerID
+	addr raft.ServerAddress
 	stop context.CancelFunc
 	done chan struct{}
 	err  error // result of Run, valid once done is closed
@@ -39,10 +42,6 @@ type member struct {
 func (m *member) close(t testing.TB) {
 	t.Helper()
 	m.stop()
-	eventually(t, "the member has tried to transfer leadership", m.stopping.Load)
-	if m.raft.State() == raft.Leader && !isOnlyVoter(m.raft, m.transport.receiver.self) {
-		m.depose() // without a quorum, it would wait for its lease to end
-	}
 	wait(t, m.done)
 	if m.err != nil {
 		t.Fatalf("run: %v", m.err)
@@ -65,14 +64,15 @@ func (m *member) awaitUnlocked(t testing.TB) {
 
 // testConfig returns the config of a single-member cluster.
 func testConfig(t testing.TB, dir string) Config {
-	return Config{
-		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: testLogger(t), MinFree: 1,
+	host, addr := newHost(t)
+	c := Config{
+		DataDir: dir, NodeID: "n1", Bootstrap: true, Logger: testLogger(t), MinFree: 1, Network: host, RaftAddr: addr,
 		SessionTTL: time.Hour, // the tests' workers send no heartbeats
-		Raft: RaftConfig{ // short timeouts are safe because a single member cannot lose leadership
-			HeartbeatTimeout: 100 * time.Millisecond, ElectionTimeout: 100 * time.Millisecond, LeaderLeaseTimeout: 50 * time.Millisecond,
-			CommitTimeout: 10 * time.Millisecond, HungDisk: time.Minute,
-		},
 	}
+	if host == nil {
+		c.Raft.HungDisk = time.Minute // a busy machine can delay a write in real time
+	}
+	return c
 }
 
 // start opens and runs a node, and stops it at the end of the test. The prepare functions may replace parts of the node before it runs. A
@@ -87,16 +87,12 @@ func start(t testing.TB, c Config, prepare ...func(*Node)) *member {
 		f(n)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	m := &member{Node: n, stop: cancel, done: make(chan struct{})}
+	m := &member{Node: n, id: identity.ServerID(n.identity), addr: n.transport.LocalAddr(), stop: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(m.done)
 		m.err = n.Run(ctx)
 	}()
 	t.Cleanup(func() {
-		// Shut raft down first. A leader would otherwise wait for stopped peers until its lease ends.
-		if c.Raft.HeartbeatTimeout == stableLeaderTimeout && n.raft.State() == raft.Leader {
-			runWithTimeout(testTimeout, func() { _ = n.raft.Shutdown().Error() })
-		}
 		cancel()
 		wait(t, m.done)
 		if a := n.leadership.archiver; a != nil { // finish archive requests before their directory is removed
@@ -140,15 +136,17 @@ func take[T any](t testing.TB, c <-chan T) (x T) {
 	return x
 }
 
-// eventually polls until the condition holds.
+// eventually polls until the condition holds, at intervals that grow from 1 ms to 16 ms.
 func eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(testTimeout); !condition(); time.Sleep(2 * time.Millisecond) {
+	deadline := time.Now().Add(testTimeout)
+	for polls := 0; !condition(); polls++ {
 		if time.Now().After(deadline) {
 			var stacks strings.Builder
 			_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // writes to a strings.Builder cannot fail
 			t.Fatalf("goroutines:\n%s\ntimed out after %s waiting for: %s", stacks.String(), testTimeout, what)
 		}
+		time.Sleep(time.Millisecond << min(polls/4, 4))
 	}
 }
 
@@ -160,23 +158,22 @@ func enqueue(queue string, n int) *task.Enqueue {
 	return e
 }
 
-// propose proposes a command and fails the test if it is rejected. It retries after a *NotLeaderError, which guarantees that the command
-// was not applied.
-func propose(t testing.TB, n *Node, c task.Command) (r task.Result) {
+// propose proposes a command and fails the test if it is rejected.
+func propose(t testing.TB, n *Node, c task.Command) task.Result {
 	t.Helper()
-	var err error
-	eventually(t, "the member leads", func() bool {
-		var other *NotLeaderError
-		r, err = n.Propose(t.Context(), c)
-		return !errors.As(err, &other)
-	})
-	if err != nil {
-		t.Fatalf("%T: %v", c, err)
-	}
-	if err := r.Code.Err(); err != nil {
+	r, err := n.Propose(t.Context(), c)
+	if err := errors.Join(err, r.Code.Err()); err != nil {
 		t.Fatalf("%T: %v", c, err)
 	}
 	return r
+}
+
+// takeCheckpoint brings the member's state file up to date.
+func (m *member) takeCheckpoint(t testing.TB) {
+	t.Helper()
+	if err := m.checkpoints.take(nil); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func hashOf(n *Node) uint64 {
@@ -200,7 +197,7 @@ func TestProposeReadRestart(t *testing.T) {
 			t.Fatalf("task %d: %v", i, item.Code)
 		}
 	}
-	session := uint64(propose(t, m.Node, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+	session := m.openSession(t, "q")
 	leased := propose(t, m.Node, &task.Lease{Session: session, Max: 10}).Leased
 	if len(leased) != 10 || string(leased[3].Payload) != "payload 3" {
 		t.Fatalf("leased %d: %+v", len(leased), leased)

@@ -69,7 +69,7 @@ func (n *Node) open() error {
 	}
 	n.network, err = stream.Listen(stream.Config{
 		Addr: c.RaftAddr, AdvertiseHost: c.AdvertiseHost, ClusterID: n.identity.ClusterID, Logger: c.Logger, Security: c.Security,
-		StallTimeout: c.Raft.silence, Network: c.Network,
+		Network: c.Network,
 	})
 	if err != nil {
 		return err
@@ -83,8 +83,8 @@ func (n *Node) open() error {
 	if err != nil {
 		return err
 	}
-	n.log = newRaftLog(log, n.fatal, alone, c.Raft.full)
-	n.log.speed.hangTimeout, n.log.speed.logger = c.Raft.hang, c.Logger
+	n.log = newRaftLog(log, n.fatal, alone)
+	n.log.speed.logger = c.Logger
 	if c.BeforeWrite != nil {
 		n.log.beforeWrite = func() {
 			defer options.Watchdog.Start("a write to the raft log")()

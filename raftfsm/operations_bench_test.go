@@ -49,10 +49,8 @@ func reportLatency(b *testing.B, what string, took []time.Duration) {
 // with -benchtime 1x.
 func BenchmarkMillionDeadLetters(b *testing.B) {
 	const n = 1_000_000
-	c := testConfig(b, b.TempDir())
-	noExpiry(&c)
-	m := startReady(b, c)
-	g := &testCluster{t: b, members: []*member{m}}
+	g := newCluster(b, 1, nil)
+	m := g.leader()
 	f := newFailingWorker(g, "q")
 	for i := range n / 1000 {
 		g.mustApply(enqueue("q", 1000))

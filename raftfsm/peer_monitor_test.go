@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/rowlock/rowlock/task"
 )
 
 // TestLagTrackerMeasuresTime checks that lag is the time for which an entry has been missing, not the number of missing entries.
@@ -57,43 +55,41 @@ func TestLagTrackerMeasuresTime(t *testing.T) {
 
 // TestIdleMembersReportNoLag checks that neither internal Raft entries nor a restart leave a member of an idle cluster reported as lagging.
 func TestIdleMembersReportNoLag(t *testing.T) {
-	t.Parallel()                                                              // the test mostly waits
-	g := newCluster(t, 3, func(c *Config) { c.ChecksumInterval = time.Hour }) // no other entries are proposed
-	g.mustApply(enqueue("q", 3))
-	follow := func() {
-		t.Helper()
-		eventually(t, "all follow", func() bool {
-			for _, m := range g.running() {
-				if c := m.Status().Condition; !c.Follows || c.Behind != 0 {
-					return false
+	simulate(t, func(t *testing.T) {
+		g := newCluster(t, 3, func(c *Config) { c.ChecksumInterval = time.Hour }) // no other entries are proposed
+		g.mustApply(enqueue("q", 3))
+		follow := func() {
+			t.Helper()
+			eventually(t, "all follow", func() bool {
+				for _, m := range g.running() {
+					if c := m.Status().Condition; !c.Follows || c.Behind != 0 {
+						return false
+					}
 				}
-			}
-			list, err := g.leader().Members()
-			for i := range list {
-				if !list[i].Healthy || list[i].Condition == nil || !list[i].Condition.Follows {
-					return false
+				list, err := g.leader().Members()
+				for i := range list {
+					if !list[i].Healthy || list[i].Condition == nil || !list[i].Condition.Follows {
+						return false
+					}
 				}
-			}
-			return err == nil && len(list) == 3
-		})
-	}
-	follow()
-	for range 3 {
-		if err := g.onLeader("a barrier", func(l *member) error { return l.leadership.barrier(t.Context()) }); err != nil {
-			t.Fatal(err)
+				return err == nil && len(list) == 3
+			})
 		}
-	}
-	follow()
-	i := 0
-	for g.members[i] == g.leader() {
-		i++
-	}
-	g.members[i].close(t)
-	m := g.restart(i)
-	if m.Status().Follows && m.peerMonitor.own.since.IsZero() {
-		t.Error("a member reports Follows before it has polled the leader")
-	}
-	follow()
+		follow()
+		for range 3 {
+			if err := g.leader().leadership.barrier(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		follow()
+		m := g.follower()
+		m.close(t)
+		m = g.restart(m)
+		if m.Status().Follows && m.peerMonitor.own.since.IsZero() {
+			t.Error("a member reports Follows before it has polled the leader")
+		}
+		follow()
+	})
 }
 
 // logBuffer collects a member's log output.
@@ -125,32 +121,27 @@ func (j *logBuffer) matching(level slog.Level, name string) (lines []string) {
 // TestOutageIsLoggedOnce checks that the leader logs one warning when a member goes down and one message when it recovers, however often
 // raft retries.
 func TestOutageIsLoggedOnce(t *testing.T) {
-	t.Parallel() // the test mostly waits
-	logs := map[string]*logBuffer{}
-	g := newCluster(t, 3, func(c *Config) {
-		logs[c.NodeID] = &logBuffer{}
-		c.Logger = slog.New(slog.NewTextHandler(logs[c.NodeID], &slog.HandlerOptions{Level: slog.LevelDebug}))
-	})
-	l := g.leader()
-	away := 1
-	if g.members[away] == l {
-		away = 2
-	}
-	log := logs[l.identity.NodeID]
-	address := g.configs[away].RaftAddr
-	before := len(log.matching(slog.LevelWarn, address))
-	g.members[away].close(t)
-	eventually(t, "the leader logs the outage and raft retries", func() bool {
-		l.raft.VerifyLeader() // sends heartbeats
-		return len(log.matching(slog.LevelWarn, "a member is not responding")) > 0 && len(log.matching(slog.LevelDebug, "failed to heartbeat to")) > 5
-	})
-	if warnings := log.matching(slog.LevelWarn, address)[before:]; len(warnings) != 1 {
-		t.Errorf("got %d warnings, want 1: %q", len(warnings), warnings)
-	}
-	back := len(log.matching(slog.LevelInfo, "a member has recovered")) // other members may have had brief outages
-	g.restart(away)
-	eventually(t, "the leader logs the recovery", func() bool {
-		return len(log.matching(slog.LevelInfo, "a member has recovered")) > back
+	simulate(t, func(t *testing.T) {
+		logs := map[string]*logBuffer{}
+		g := newCluster(t, 3, func(c *Config) {
+			logs[c.NodeID] = &logBuffer{}
+			c.Logger = slog.New(slog.NewTextHandler(logs[c.NodeID], &slog.HandlerOptions{Level: slog.LevelDebug}))
+		})
+		l, away, _ := g.roles()
+		log := logs[l.identity.NodeID]
+		address := string(away.addr)
+		before := len(log.matching(slog.LevelWarn, address))
+		away.close(t)
+		eventually(t, "the leader logs the outage and raft retries", func() bool {
+			return len(log.matching(slog.LevelWarn, "a member is not responding")) > 0 && len(log.matching(slog.LevelDebug, "failed to heartbeat to")) > 5
+		})
+		if warnings := log.matching(slog.LevelWarn, address)[before:]; len(warnings) != 1 {
+			t.Errorf("got %d warnings, want 1: %q", len(warnings), warnings)
+		}
+		g.restart(away)
+		eventually(t, "the leader logs the recovery", func() bool {
+			return len(log.matching(slog.LevelInfo, "a member has recovered")) == 1
+		})
 	})
 }
 
@@ -193,15 +184,12 @@ func TestRaftLoggerIsQuietAboutItsOwnShutdown(t *testing.T) {
 
 // TestLagIsNoProblemWithoutALeader checks that the survivor of a lost quorum is not blamed for the entries that it cannot apply.
 func TestLagIsNoProblemWithoutALeader(t *testing.T) {
-	t.Parallel()
-	g, _ := untimedCluster(t, 2, task.SupportedLevel)
-	survivor := g.members[1]
-	if got := survivor.degraded(time.Hour, nil); !strings.Contains(got, "missing log entries") {
-		t.Errorf("got the problems %q with a leader, want the lag", got)
-	}
-	g.members[0].network.Close()
-	eventually(t, "the lag is no longer reported", func() bool {
-		survivor.campaign() // a heartbeat that was in flight can make it follow again
-		return survivor.degraded(time.Hour, nil) == ""
+	simulateCluster(t, 2, nil, func(t *testing.T, g *testCluster) {
+		survivor := g.members[1]
+		if got := survivor.degraded(time.Hour, nil); !strings.Contains(got, "missing log entries") {
+			t.Errorf("got the problems %q with a leader, want the lag", got)
+		}
+		g.members[0].network.Close()
+		eventually(t, "the lag is no longer reported", func() bool { return survivor.degraded(time.Hour, nil) == "" })
 	})
 }

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -57,31 +55,30 @@ func appendEntry(p raft.AppendPipeline, index uint64, data []byte) error {
 // TestPipelineAfterRejection checks that a rejection does not block the sender forever. raft stops reading responses after a rejection and
 // keeps sending (raft#612).
 func TestPipelineAfterRejection(t *testing.T) {
-	t.Parallel()
-	follower := scriptedFollower(t, func() raft.AppendEntriesResponse { return responseOf("f", false) })
-	flood := func(tr raft.Transport) <-chan error {
-		p, result := openPipeline(t, tr, follower), make(chan error, 1)
-		go func() {
-			var err error
-			for i := uint64(1); err == nil && i < 100; i++ {
-				err = appendEntry(p, i, nil)
+	simulate(t, func(t *testing.T) {
+		follower := scriptedFollower(t, func() raft.AppendEntriesResponse { return responseOf("f", false) })
+		flood := func(tr raft.Transport) <-chan error {
+			p, result := openPipeline(t, tr, follower), make(chan error, 1)
+			go func() {
+				var err error
+				for i := uint64(1); err == nil && i < 100; i++ {
+					err = appendEntry(p, i, nil)
+				}
+				result <- err
+			}()
+			if take(t, p.Consumer()).Response().Success {
+				t.Fatal("the request was accepted")
 			}
-			result <- err
-		}()
-		if take(t, p.Consumer()).Response().Success {
-			t.Fatal("the request was accepted")
+			return result
 		}
-		return result
-	}
-	library := flood(legacyTransport(t, "test"))
-	if take(t, flood(sender(t, "test"))) == nil {
-		t.Error("sending succeeded after a rejection")
-	}
-	select {
-	case err := <-library:
-		t.Errorf("the library's pipeline no longer hangs: %v", err)
-	case <-time.After(200 * time.Millisecond):
-	}
+		library := flood(legacyTransport(t, "test"))
+		if take(t, flood(sender(t, "test"))) == nil {
+			t.Error("sending succeeded after a rejection")
+		}
+		if pass(time.Minute); len(library) > 0 {
+			t.Errorf("the library's pipeline no longer hangs: %v", <-library)
+		}
+	})
 }
 
 func TestPipelineChecksResponses(t *testing.T) {
@@ -120,33 +117,32 @@ func TestPipelinedResponseDoesNotConfirmLaterReads(t *testing.T) {
 }
 
 func TestPipelineBounds(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct{ size, fit int }{{1, maxPipelined}, {MaxLargeEntryBytes, maxPipelinedBytes / MaxLargeEntryBytes}} {
-		tr := sender(t, "test")
-		tr.inFlight.Store(maxInFlight)
-		// No response is read, so every request stays outstanding.
-		p := openPipeline(t, tr, scriptedFollower(t, func() raft.AppendEntriesResponse { return responseOf("f", true) }))
-		data := make([]byte, c.size)
-		for i := range c.fit {
-			if err := appendEntry(p, uint64(i+1), data); err != nil {
+	simulate(t, func(t *testing.T) {
+		for _, c := range []struct{ size, fit int }{{1, maxPipelined}, {MaxLargeEntryBytes, maxPipelinedBytes / MaxLargeEntryBytes}} {
+			tr := sender(t, "test")
+			tr.inFlight.Store(maxInFlight)
+			// No response is read, so every request stays outstanding.
+			p := openPipeline(t, tr, scriptedFollower(t, func() raft.AppendEntriesResponse { return responseOf("f", true) }))
+			data := make([]byte, c.size)
+			for i := range c.fit {
+				if err := appendEntry(p, uint64(i+1), data); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if _, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1}, nil); err != nil { // a commit index update does not wait
 				t.Fatal(err)
 			}
+			sent := make(chan error, 1)
+			go func() { sent <- appendEntry(p, uint64(c.fit+1), data) }()
+			if pass(time.Second); len(sent) > 0 {
+				t.Fatalf("more than %d requests of %d bytes are in flight", c.fit, c.size)
+			}
+			take(t, p.Consumer())
+			if err := take(t, sent); err != nil {
+				t.Error(err)
+			}
 		}
-		if _, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 1}, nil); err != nil { // a commit index update does not wait
-			t.Fatal(err)
-		}
-		sent := make(chan error, 1)
-		go func() { sent <- appendEntry(p, uint64(c.fit+1), data) }()
-		select {
-		case <-sent:
-			t.Fatalf("more than %d requests of %d bytes are in flight", c.fit, c.size)
-		case <-time.After(100 * time.Millisecond):
-		}
-		take(t, p.Consumer())
-		if err := take(t, sent); err != nil {
-			t.Error(err)
-		}
-	}
+	})
 }
 
 func TestLaggingFollowerLeavesThePipeline(t *testing.T) {
@@ -184,47 +180,42 @@ func TestSplit(t *testing.T) {
 // TestCatchUpOnLargeEntries checks that a follower catches up from a log of maximum-size entries. raft puts such entries in one request of
 // several times maxRequestBytes.
 func TestCatchUpOnLargeEntries(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, nil)
-	eventually(t, "large entries are allowed", func() bool { return g.leader().replica.level() >= LevelLargeEntries })
-	g.converge()
-	_, follower, _ := g.roles()
-	g.members[follower].close(t)
-	large := &task.Enqueue{Tasks: slices.Repeat([]task.NewTask{{Queue: "q", Kind: "k", Payload: bytes.Repeat([]byte("x"), 250<<10)}}, 6)}
-	const entries = 8
-	for range entries {
-		g.mustApply(large)
-	}
-	m := g.restart(follower)
-	g.converge()
-	if got, installs := m.enqueued("q"), counterValue(m.metrics.installs); got != 6*entries || installs != 0 {
-		t.Errorf("%d tasks after %v snapshot installs, want %d after none", got, installs, 6*entries)
-	}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		g.converge()
+		follower := g.follower()
+		follower.close(t)
+		large := &task.Enqueue{Tasks: slices.Repeat([]task.NewTask{{Queue: "q", Kind: "k", Payload: bytes.Repeat([]byte("x"), 250<<10)}}, 6)}
+		const entries = 8
+		for range entries {
+			g.mustApply(large)
+		}
+		m := g.restart(follower)
+		g.converge()
+		if got, installs := m.enqueued("q"), counterValue(m.metrics.installs); got != 6*entries || installs != 0 {
+			t.Errorf("%d tasks after %v snapshot installs, want %d after none", got, installs, 6*entries)
+		}
+	})
 }
 
 // TestEntriesOverlapOnASlowNetwork checks that on a slow network the leader sends further entries before the first entry is acknowledged.
 func TestEntriesOverlapOnASlowNetwork(t *testing.T) {
-	t.Parallel()
-	g, relays := untimedCluster(t, 2, task.SupportedLevel)
-	leader, follower := g.members[0], g.members[1]
-	const entries = 4
-	relays[1].Responses.SetDelay(50 * time.Millisecond)
-	eventually(t, "the limit rises", func() bool {
-		leader.leadership.lease.wait()
-		leader.roundTrip = roundTrip{}
-		return leader.leadership.lease.confirm(t.Context()) == nil && leader.transport.inFlight.Load() >= entries
+	simulateCluster(t, 2, nil, func(t *testing.T, g *testCluster) {
+		leader, follower, _ := g.roles()
+		const entries = 4
+		g.link(follower, leader).SetDelay(50*time.Millisecond, 0)
+		eventually(t, "the limit rises", func() bool {
+			return leader.leadership.lease.confirm(t.Context()) == nil && leader.transport.inFlight.Load() >= entries
+		})
+		g.converge()
+		_, acknowledged, _ := leader.transport.lastAccepted(follower.id)
+		for range entries {
+			leader.Submit([]task.Command{enqueue("q", 1)}, false, func([]task.Result, error) {})
+			pass(5 * time.Millisecond)
+		}
+		if got := follower.raft.LastIndex() - acknowledged; got < entries {
+			t.Errorf("the follower has %d entries before the first is acknowledged, want %d", got, entries)
+		}
 	})
-	g.converge()
-	_, acknowledged, _ := leader.transport.lastAccepted(identity.ServerID(follower.identity))
-
-	var proposals sync.WaitGroup
-	defer proposals.Wait()
-	relays[1].Responses.Pause()
-	defer relays[1].Responses.Resume()
-	for i := range uint64(entries) {
-		proposals.Go(func() { _, _ = leader.Propose(t.Context(), enqueue("q", 1)) }) // only the entry matters
-		eventually(t, "the follower has the entry", func() bool { return follower.raft.LastIndex() > acknowledged+i })
-	}
 }
 
 func TestEntriesInFlight(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 const (
 	// fullRetry is the delay before a write to a full disk is retried.
 	fullRetry = 100 * time.Millisecond
-	// fullTimeout is the default of RaftConfig.full.
+	// fullTimeout is how long a member waits for free space before it fails an append. See raftLog.spaceTimeout for exceptions.
 	fullTimeout = 2 * time.Second
 )
 
@@ -24,12 +24,11 @@ const (
 // until space is available. After any other failure the state of the disk is unknown, so raftLog stops the node.
 type raftLog struct {
 	*store.LogStore
-	fatal       *fatal
-	alone       func() bool // reports whether this member is the only voter
-	stop        chan struct{}
-	full        atomic.Bool
-	fullTimeout time.Duration // RaftConfig.full
-	truncated   atomic.Bool   // the end of the log was deleted, and no entry has been written since
+	fatal     *fatal
+	alone     func() bool // reports whether this member is the only voter
+	stop      chan struct{}
+	full      atomic.Bool
+	truncated atomic.Bool // the end of the log was deleted, and no entry has been written since
 
 	tail          *logTail    // entries that a leader writes in the background
 	speed         diskSpeed   // latency of this member's log writes
@@ -43,10 +42,10 @@ var errStepDown = errors.New("stepping down as leader")
 
 var _ raft.LogStore = (*raftLog)(nil)
 
-func newRaftLog(log *store.LogStore, f *fatal, alone func() bool, wait time.Duration) *raftLog {
-	l := &raftLog{LogStore: log, fatal: f, alone: alone, leads: func() bool { return false }, fullTimeout: wait, stop: make(chan struct{})}
+func newRaftLog(log *store.LogStore, f *fatal, alone func() bool) *raftLog {
+	l := &raftLog{LogStore: log, fatal: f, alone: alone, leads: func() bool { return false }, stop: make(chan struct{})}
 	l.beforeWrite = func() {}
-	l.tail = newLogTail(func(logs []*raft.Log) error { return l.store(logs, l.fullTimeout) }, l.stop)
+	l.tail = newLogTail(func(logs []*raft.Log) error { return l.store(logs, fullTimeout) }, l.stop)
 	return l
 }
 
@@ -103,7 +102,7 @@ func (l *raftLog) spaceTimeout() time.Duration {
 	if l.alone() || l.truncated.Load() {
 		return 0
 	}
-	return l.fullTimeout
+	return fullTimeout
 }
 
 func (l *raftLog) DeleteRange(from, to uint64) error {
@@ -115,7 +114,7 @@ func (l *raftLog) DeleteRange(from, to uint64) error {
 		return err
 	}
 	l.tail.dropWritten()
-	err = l.write(l.fullTimeout, func() error { return l.LogStore.DeleteRange(from, to) })
+	err = l.write(fullTimeout, func() error { return l.LogStore.DeleteRange(from, to) })
 	if err == nil && to >= last {
 		l.truncated.Store(true)
 	}

@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -27,7 +26,7 @@ func TestReconcileSnapshot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			editLog(t, t.TempDir(), func(log *store.LogStore) {
-				l := newRaftLog(log, newFatal(), func() bool { return false }, time.Second)
+				l := newRaftLog(log, newFatal(), func() bool { return false })
 				for i := uint64(first); i <= last; i++ {
 					if err := l.StoreLog(&raft.Log{Index: i, Term: old, Type: raft.LogCommand}); err != nil {
 						t.Fatal(err)

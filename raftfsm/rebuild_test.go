@@ -69,22 +69,20 @@ func TestRebuildResetsMember(t *testing.T) {
 
 // TestMembersJoinWithRepairedState repairs a member whose log still has every entry, including that of the lost task.
 func TestMembersJoinWithRepairedState(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 1, nil)
-	g.mustApply(enqueue("mail", 100))
-	g.members[0].close(t)
-	g.members[0].awaitUnlocked(t)
-	c := &g.configs[0]
-	damagePayload(t, c.DataDir)
-	report, r, err := offline.Repair(t.Context(), c.DataDir, "", "", c.Logger)
-	if err != nil || report.LiveTasks != 99 {
-		t.Fatalf("got %+v, %v; want 99 live tasks", report, err)
-	}
-	c.ClusterID = r.NewClusterID
-	g.restart(0)
-	g.add(false, func(c *Config) { c.ClusterID = r.NewClusterID })
-	g.join(1, false)
-	g.converge()
+	simulateCluster(t, 1, nil, func(t *testing.T, g *testCluster) {
+		g.mustApply(enqueue("mail", 100))
+		m := g.leader()
+		m.close(t)
+		c := m.config
+		damagePayload(t, c.DataDir)
+		report, r, err := offline.Repair(t.Context(), c.DataDir, "", "", c.Logger)
+		if err != nil || report.LiveTasks != 99 {
+			t.Fatalf("got %+v, %v; want 99 live tasks", report, err)
+		}
+		g.restart(m, anyCluster)
+		g.join(g.add(false, func(c *Config) { c.ClusterID = r.NewClusterID }), false)
+		g.converge()
+	})
 }
 
 // damagePayload corrupts one task in a stopped member's state file.

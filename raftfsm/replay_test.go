@@ -58,7 +58,7 @@ func watchStates(g *testCluster, stop <-chan struct{}) (moments []stateSample) {
 func recordHistory(t *testing.T, s *testBucket) []stateSample {
 	t.Helper()
 	s.fail(errors.New("not yet"))
-	g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.config(c) })
+	g := newCluster(t, 3, func(c *Config) { compactEagerly(c); s.configOften(c) })
 	g.mustApply(enqueue("q", 1)) // give the first full backup some state
 	s.fail(nil)
 	s.archived(g)
@@ -69,66 +69,59 @@ func recordHistory(t *testing.T, s *testBucket) []stateSample {
 		working.Go(func() { runLoad(g, uint64(i+1), stop) })
 	}
 	watching.Go(func() { moments = watchStates(g, stop) })
-	pass := func(entries uint64) {
+	advance := func(entries uint64) {
 		from := g.leader().Applied()
 		eventually(t, "the cluster applies entries", func() bool { return g.leader().Applied() > from+entries })
 	}
-	pass(200)
-	g.handOver()
-	pass(200)
-	err := g.onLeader("a full backup", func(l *member) error {
-		_, err := l.saveFull(t.Context())
-		return err
-	})
-	if err != nil {
+	advance(200)
+	g.transfer(nil)
+	advance(200)
+	if _, err := g.leader().saveFull(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	pass(200)
+	advance(200)
 	old := g.leader()
 	old.network.Close() // disconnect the leader
-	old.depose()        // as the end of its lease would
-	eventually(t, "another leader", func() bool { return old.raft.State() != raft.Leader })
-	pass(200)
+	g.successor(old)
+	advance(200)
 	close(stop)
 	working.Wait()
 	watching.Wait()
 	g.mustApply(&task.Tick{})
 	s.archived(g)
 	s.fail(errors.New("no more"))
-	for _, m := range g.running() {
-		m.close(t)
-	}
+	g.stopAll()
 	slices.SortFunc(moments, func(a, b stateSample) int { return cmp.Compare(a.index, b.index) })
 	return moments
 }
 
 // TestReplayReproducesState checks that a replay to any sampled index reproduces the cluster's state at that index, across leader changes.
 func TestReplayReproducesState(t *testing.T) {
-	t.Parallel()
-	s := newTestBucket(t)
-	moments := recordHistory(t, s)
-	first := s.line(t).Fulls[0].Index
-	moments = slices.DeleteFunc(moments, func(m stateSample) bool { return m.index < first })
-	if len(moments) < 20 {
-		t.Fatalf("only %d states are known", len(moments))
-	}
-	r := rand.New(rand.NewPCG(3, 4))
-	verified := false
-	for _, i := range r.Perm(len(moments))[:12] {
-		m := moments[i]
-		got, err := s.replay(t, logarchive.Target{Index: m.index})
-		if err != nil {
-			t.Fatalf("index %d: %v", m.index, err)
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		moments := recordHistory(t, s)
+		first := s.line(t).Fulls[0].Index
+		moments = slices.DeleteFunc(moments, func(m stateSample) bool { return m.index < first })
+		if len(moments) < 20 {
+			t.Fatalf("only %d states are known", len(moments))
 		}
-		verified = verified || got.Verified > 0
-		if got.Hash != m.hash || got.Position.Index != m.index || got.StateTime.UnixMicro() != m.time {
-			t.Errorf("after entry %d the state is %016x of %s, and was %016x", got.Position.Index, got.Hash, got.StateTime, m.hash)
+		r := rand.New(rand.NewPCG(3, 4))
+		verified := false
+		for _, i := range r.Perm(len(moments))[:12] {
+			m := moments[i]
+			got, err := s.replay(t, logarchive.Target{Index: m.index})
+			if err != nil {
+				t.Fatalf("index %d: %v", m.index, err)
+			}
+			verified = verified || got.Verified > 0
+			if got.Hash != m.hash || got.Position.Index != m.index || got.StateTime.UnixMicro() != m.time {
+				t.Errorf("after entry %d the state is %016x of %s, and was %016x", got.Position.Index, got.Hash, got.StateTime, m.hash)
+			}
 		}
-	}
-	if !verified {
-		t.Error("no hash of the members was compared")
-	}
-	checkReplayByTime(t, s, first)
+		if !verified {
+			t.Error("no hash of the members was compared")
+		}
+		checkReplayByTime(t, s, first)
+	})
 }
 
 // checkReplayByTime replays to the time of an entry, a time between two entries, and targets outside the archive.
@@ -171,46 +164,44 @@ func checkReplayByTime(t *testing.T, s *testBucket, first uint64) {
 
 // TestReplayDetectsHashMismatch checks that a replay fails if its state differs from a verdict in the log.
 func TestReplayDetectsHashMismatch(t *testing.T) {
-	t.Parallel()
-	s := newTestBucket(t)
-	g := newCluster(t, 3, s.config)
-	s.archived(g)
-	for range 50 {
-		g.mustApply(enqueue("q", 1))
-	}
-	changed, _ := stateOf(g.leader().Node)
-	eventually(t, "a verdict in the archives on a later state", func() bool {
-		g.mustApply(enqueue("q", 1))
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 3, s.configOften)
 		s.archived(g)
-		r, err := s.replay(t, logarchive.Target{})
-		if err != nil {
+		for range 50 {
+			g.mustApply(enqueue("q", 1))
+		}
+		changed, _ := stateOf(g.leader().Node)
+		eventually(t, "a verdict in the archives on a later state", func() bool {
+			g.mustApply(enqueue("q", 1))
+			s.archived(g)
+			r, err := s.replay(t, logarchive.Target{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r.Verified > changed
+		})
+		g.stopAll() // stop all writes to the archive
+		entries := s.entries(t)
+		for i, e := range entries { // add a task to one entry
+			if e.Type == raft.LogCommand && e.Index >= changed {
+				entries[i].Data = task.AppendCommand(slices.Clone(e.Data), enqueue("other", 1))
+				break
+			}
+		}
+		l := s.line(t)
+		if err := os.RemoveAll(filepath.Join(s.String(), l.ClusterID, archive.Log)); err != nil {
 			t.Fatal(err)
 		}
-		return r.Verified > changed
+		for _, f := range l.Fulls[1:] { // a later full backup would let the replay skip the changed entry
+			if err := s.Remove(t.Context(), f.Name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		putLog(t, s, logarchive.Link{Index: l.Fulls[0].Index}, entries)
+		if _, err := s.replay(t, logarchive.Target{}); !errors.Is(err, ErrReplay) {
+			t.Errorf("Replay: got %v, want ErrReplay", err)
+		}
 	})
-	for _, m := range g.running() { // stop all writes to the archive
-		m.close(t)
-	}
-	entries := s.entries(t)
-	for i, e := range entries { // add a task to one entry
-		if e.Type == raft.LogCommand && e.Index >= changed {
-			entries[i].Data = task.AppendCommand(slices.Clone(e.Data), enqueue("other", 1))
-			break
-		}
-	}
-	l := s.line(t)
-	if err := os.RemoveAll(filepath.Join(s.String(), l.ClusterID, archive.Log)); err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range l.Fulls[1:] { // a later full backup would let the replay skip the changed entry
-		if err := s.Remove(t.Context(), f.Name); err != nil {
-			t.Fatal(err)
-		}
-	}
-	putLog(t, s, logarchive.Link{Index: l.Fulls[0].Index}, entries)
-	if _, err := s.replay(t, logarchive.Target{}); !errors.Is(err, ErrReplay) {
-		t.Errorf("Replay: got %v, want ErrReplay", err)
-	}
 }
 
 // putLog writes an archive of entries that follows base.
@@ -236,53 +227,54 @@ func putLog(t *testing.T, s *testBucket, base logarchive.Link, entries []logarch
 
 // TestReplayWithFlippedBits flips bits in the archives. Each replay must either fail or produce the correct state.
 func TestReplayWithFlippedBits(t *testing.T) {
-	t.Parallel()
-	s := newTestBucket(t)
-	g := newCluster(t, 1, s.config)
-	for range 60 {
-		g.mustApply(enqueue("q", 3))
-	}
-	s.archived(g)
-	g.leader().close(t)
-	want, err := s.replay(t, logarchive.Target{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	line := s.line(t)
-	names := []string{line.Fulls[0].Name}
-	for _, g := range line.Segments {
-		names = append(names, g.Name)
-	}
-	r := rand.New(rand.NewPCG(7, 8))
-	refused, rounds := 0, 400
-	if testing.Short() {
-		rounds = 60
-	}
-	for i := range rounds {
-		path := filepath.Join(s.String(), filepath.FromSlash(names[i%len(names)]))
-		data, err := os.ReadFile(path)
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 1, s.configOften)
+		for range 60 {
+			g.mustApply(enqueue("q", 3))
+			pass(5 * time.Millisecond)
+		}
+		s.archived(g)
+		g.leader().close(t)
+		want, err := s.replay(t, logarchive.Target{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		bad := slices.Clone(data)
-		bit := r.IntN(8 * len(bad))
-		bad[bit/8] ^= 1 << (bit % 8)
-		if err := os.WriteFile(path, bad, 0o600); err != nil {
-			t.Fatal(err)
+		line := s.line(t)
+		names := []string{line.Fulls[0].Name}
+		for _, g := range line.Segments {
+			names = append(names, g.Name)
 		}
-		got, err := s.replay(t, logarchive.Target{Index: want.Position.Index})
-		if err != nil {
-			refused++
-		} else if got.Hash != want.Hash {
-			t.Fatalf("bit %d of %s gives another state", bit, names[i%len(names)])
+		r := rand.New(rand.NewPCG(7, 8))
+		refused, rounds := 0, 400
+		if testing.Short() {
+			rounds = 60
 		}
-		if err := os.WriteFile(path, data, 0o600); err != nil {
-			t.Fatal(err)
+		for i := range rounds {
+			path := filepath.Join(s.String(), filepath.FromSlash(names[i%len(names)]))
+			data, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			bad := slices.Clone(data)
+			bit := r.IntN(8 * len(bad))
+			bad[bit/8] ^= 1 << (bit % 8)
+			if err := os.WriteFile(path, bad, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			got, err := s.replay(t, logarchive.Target{Index: want.Position.Index})
+			if err != nil {
+				refused++
+			} else if got.Hash != want.Hash {
+				t.Fatalf("bit %d of %s gives another state", bit, names[i%len(names)])
+			}
+			if err := os.WriteFile(path, data, 0o600); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if refused < rounds*9/10 {
-		t.Errorf("%d of %d are refused", refused, rounds)
-	}
+		if refused < rounds*9/10 {
+			t.Errorf("%d of %d are refused", refused, rounds)
+		}
+	})
 }
 
 // TestReplayRequiresEmptyDirectory checks that Replay rejects a directory that has files.

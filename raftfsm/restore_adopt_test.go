@@ -10,11 +10,6 @@ import (
 // TestRestoreAdoptsTokens restores one backup into clusters with different histories.
 func TestRestoreAdoptsTokens(t *testing.T) {
 	t.Parallel()
-	start := func(t *testing.T, size int, level uint32) *testCluster {
-		g := newCluster(t, size, supporting(level))
-		eventually(t, "the feature level has risen", func() bool { return g.leader().replica.level() == level })
-		return g
-	}
 	create := func(g *testCluster, who, name string) {
 		put := &task.PutDocument{Space: task.SpaceToken, Name: name, Body: []byte(who), If: task.NoRevision}
 		g.mustApply(&task.Audited{Note: task.AuditNote{Who: who, Action: name}, Command: put})
@@ -43,15 +38,15 @@ func TestRestoreAdoptsTokens(t *testing.T) {
 			})
 		}
 	}
-	old := start(t, 1, task.LevelCorrected)
+	old := newCluster(t, 1, supporting(task.LevelCorrected))
 	create(old, "old", "mail")
 	create(old, "old", "shared")
 	b := save(t, old.leader())
 
-	t.Run("new cluster", func(t *testing.T) {
-		g := start(t, 3, task.SupportedLevel)
+	t.Run("new cluster", simulated(func(t *testing.T) {
+		g := newCluster(t, 3, nil)
 		create(g, "new", "shared")
-		if done, known := g.restore(b, OnlineRestore{}); known && (!done.Adopted || done.Tokens != 2) {
+		if done := g.restore(b, OnlineRestore{}); !done.Adopted || done.Tokens != 2 {
 			t.Errorf("summary: %+v", done)
 		}
 		actions := []string{"old: mail", "old: shared", "new: shared"}
@@ -59,16 +54,16 @@ func TestRestoreAdoptsTokens(t *testing.T) {
 		revoke(g, "mail", "shared")
 		g.restore(b, OnlineRestore{})
 		expect(t, g, 2, nil, actions)
-	})
+	}))
 	t.Run("cluster in use", func(t *testing.T) {
-		g := start(t, 1, task.SupportedLevel)
+		g := newCluster(t, 1, nil)
 		create(g, "new", "shared")
 		g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q"}}})
 		g.restore(b, OnlineRestore{})
 		expect(t, g, 1, []string{"shared"}, []string{"new: shared"})
 	})
 	t.Run("own backup after revoking every token", func(t *testing.T) {
-		g := start(t, 1, task.SupportedLevel)
+		g := newCluster(t, 1, nil)
 		create(g, "new", "leaked")
 		own := save(t, g.leader())
 		revoke(g, "leaked")
@@ -76,7 +71,7 @@ func TestRestoreAdoptsTokens(t *testing.T) {
 		expect(t, g, 1, nil, []string{"new: leaked"})
 	})
 	t.Run("level 4", func(t *testing.T) {
-		g := start(t, 1, task.LevelCorrected)
+		g := newCluster(t, 1, supporting(task.LevelCorrected))
 		g.restore(b, OnlineRestore{})
 		expect(t, g, 1, nil, nil)
 	})

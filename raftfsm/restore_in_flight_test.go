@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
@@ -65,16 +63,14 @@ func (m *member) finished(t *testing.T, id task.ID) (ref task.FinishedRef, there
 	return ref, there
 }
 
-// restoreAheadOf restores a backup while commands are in flight after the restore entry, and returns their errors. ok is false if
-// leadership moved in the meantime.
-func (g *testCluster) restoreAheadOf(b backup, commands []task.Command) (errs []error, ok bool) {
+// restoreAheadOf restores a backup while commands are in flight after the restore entry, and checks that they fail.
+func (g *testCluster) restoreAheadOf(b backup, commands []task.Command) {
 	t := g.t
 	t.Helper()
 	l := g.leader()
 	stop := newGate(t)
 	defer stop.release()
 	l.SetDispatcher(stop)
-	moves := func() bool { return !l.leadership.serving() }
 	var sent atomic.Int32
 	g.onImage = func(*member) {
 		if sent.Add(1) != 2 {
@@ -82,7 +78,7 @@ func (g *testCluster) restoreAheadOf(b backup, commands []task.Command) (errs []
 		}
 		stop.armed.Store(true)
 		l.Submit([]task.Command{&task.Tick{}}, true, func([]task.Result, error) {})
-		eventually(t, "an entry is applied", func() bool { return !stop.armed.Load() || moves() })
+		eventually(t, "an entry is applied", func() bool { return !stop.armed.Load() })
 	}
 	restored := make(chan error, 1)
 	path := b.upload(t, l)
@@ -90,81 +86,67 @@ func (g *testCluster) restoreAheadOf(b backup, commands []task.Command) (errs []
 		_, err := l.Restore(t.Context(), OnlineRestore{Path: path})
 		restored <- err
 	}()
-	eventually(t, "the restore is in flight", func() bool { return l.hasInFlight(&task.InstallImage{}) || moves() })
+	eventually(t, "the restore is in flight", func() bool { return l.hasInFlight(&task.InstallImage{}) })
 	done := make(chan error, len(commands))
 	for _, c := range commands {
 		l.Submit([]task.Command{c}, true, func(_ []task.Result, err error) { done <- err })
 	}
 	for _, c := range commands {
-		eventually(t, "the command is in flight after the restore", func() bool { return l.hasInFlight(c) || moves() })
+		eventually(t, "the command is in flight after the restore", func() bool { return l.hasInFlight(c) })
 	}
-	ok = !moves()
 	stop.release()
 	for range commands {
-		err := take(t, done)
-		ok = ok && !leaderChanged(err)
-		errs = append(errs, err)
+		if err := take(t, done); !errors.Is(err, ErrRestored) {
+			t.Errorf("command from before the restore: got %v, want ErrRestored", err)
+		}
 	}
 	if err := take(t, restored); err != nil {
-		if ok && !leaderChanged(err) && !errors.Is(err, ErrRefused) {
-			t.Error(err)
-		}
-		ok = false
+		t.Error(err)
 	}
-	return errs, ok
 }
 
 // TestRestoreInvalidatesCommandsInFlight checks that commands that are proposed before a restore but committed after it change nothing on
 // any member, and fail with ErrRestored.
 func TestRestoreInvalidatesCommandsInFlight(t *testing.T) {
-	g := newCluster(t, 3, func(c *Config) { c.Proposals.InFlight = maxInFlight })
-	ids := g.mustApply(enqueue("q", 5)).Items
-	done, live := ids[0].ID, ids[4].ID
-	g.mustApply(&task.Cancel{IDs: []task.ID{done}})
-	l := g.leader()
-	b := save(t, l)
-	ref, there := l.finished(t, done)
-	if !there {
-		t.Fatal("the finished task isn't there")
-	}
-	g.mustApply(enqueue("q", 20))
-	commands := []task.Command{
-		&task.DeleteFinished{Refs: []task.FinishedRef{ref}}, &task.Cancel{IDs: []task.ID{live}}, enqueue("later", 3), &task.PurgeQueue{Queue: "q"},
-	}
-	eventually(t, "a restore with commands in flight", func() bool {
-		errs, ok := g.restoreAheadOf(b, commands)
-		for _, err := range errs {
-			if ok && !errors.Is(err, ErrRestored) {
-				t.Errorf("command from before the restore: got %v, want ErrRestored", err)
+	simulate(t, func(t *testing.T) {
+		g := newCluster(t, 3, func(c *Config) { c.Proposals.InFlight = maxInFlight })
+		ids := g.mustApply(enqueue("q", 5)).Items
+		done, live := ids[0].ID, ids[4].ID
+		g.mustApply(&task.Cancel{IDs: []task.ID{done}})
+		l := g.leader()
+		b := save(t, l)
+		ref, there := l.finished(t, done)
+		if !there {
+			t.Fatal("the finished task isn't there")
+		}
+		g.mustApply(enqueue("q", 20))
+		commands := []task.Command{
+			&task.DeleteFinished{Refs: []task.FinishedRef{ref}}, &task.Cancel{IDs: []task.ID{live}}, enqueue("later", 3), &task.PurgeQueue{Queue: "q"},
+		}
+		g.restoreAheadOf(b, commands)
+		g.awaitTimeline(1)
+		g.converge()
+		check := func() {
+			t.Helper()
+			for _, m := range g.running() {
+				if _, there := m.finished(t, done); !there {
+					t.Error("a finished task of the restored state is gone")
+				}
+				m.Machine(func(x *task.Machine) {
+					if got, ok := x.Task(live); !ok || got.State != task.Pending {
+						t.Errorf("a pending task of the restored state: %v %v", got.State, ok)
+					}
+					if _, ok := x.Queue("later"); ok || x.LiveTasks() != b.live {
+						t.Errorf("%d live tasks, want %d", x.LiveTasks(), b.live)
+					}
+				})
 			}
 		}
-		return ok
+		check()
+		g.restartAll() // replay at startup must skip the entries too
+		g.converge()
+		check()
 	})
-	g.awaitTimeline(g.leader().Timeline())
-	g.converge()
-	check := func() {
-		t.Helper()
-		for _, m := range g.running() {
-			if _, there := m.finished(t, done); !there {
-				t.Error("a finished task of the restored state is gone")
-			}
-			m.Machine(func(x *task.Machine) {
-				if got, ok := x.Task(live); !ok || got.State != task.Pending {
-					t.Errorf("a pending task of the restored state: %v %v", got.State, ok)
-				}
-				if _, ok := x.Queue("later"); ok || x.LiveTasks() != b.live {
-					t.Errorf("%d live tasks, want %d", x.LiveTasks(), b.live)
-				}
-			})
-		}
-	}
-	check()
-	for i := range g.members { // replay at startup must skip the entries too
-		g.members[i].close(t)
-		g.restart(i)
-	}
-	g.converge()
-	check()
 }
 
 // TestSubmitSeenRejectsOldTimeline checks that a command that is based on the state before a restore is rejected afterward.
@@ -193,35 +175,35 @@ func TestSubmitSeenRejectsOldTimeline(t *testing.T) {
 
 // TestReplaySkipsEntryFromOldTimeline checks that a replay skips an entry from before a restore, as the members did.
 func TestReplaySkipsEntryFromOldTimeline(t *testing.T) {
-	s := newTestBucket(t)
-	g := newCluster(t, 1, s.config)
-	g.mustApply(enqueue("q", 5))
-	l := g.leader()
-	b := save(t, l)
-	g.restore(b, OnlineRestore{})
-	g.mustApply(&task.ResumeCluster{})
-	name := logarchive.TimelineName(1)
-	archived := func(what string, enough func(line logarchive.Line) bool) {
-		t.Helper()
-		eventually(t, what, func() bool {
-			lines, err := logarchive.List(t.Context(), s.Bucket, "")
-			return err == nil && slices.ContainsFunc(lines, func(line logarchive.Line) bool { return line.Timeline == name && enough(line) })
+	simulateArchive(t, func(t *testing.T, s *testBucket) {
+		g := newCluster(t, 1, s.config)
+		g.mustApply(enqueue("q", 5))
+		l := g.leader()
+		b := save(t, l)
+		g.restore(b, OnlineRestore{})
+		g.mustApply(&task.ResumeCluster{})
+		name := logarchive.TimelineName(1)
+		archived := func(what string, enough func(line logarchive.Line) bool) {
+			t.Helper()
+			eventually(t, what, func() bool {
+				lines, err := logarchive.List(t.Context(), s.Bucket, "")
+				return err == nil && slices.ContainsFunc(lines, func(line logarchive.Line) bool { return line.Timeline == name && enough(line) })
+			})
+		}
+		archived("a full backup of the timeline", func(line logarchive.Line) bool { return len(line.Fulls) > 0 })
+		outlived := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: l.config.Now().UnixMicro()}), enqueue("q", 3))
+		f := l.raft.Apply(outlived, 0)
+		if err := f.Error(); err != nil {
+			t.Fatal(err)
+		}
+		g.mustApply(enqueue("q", 1))
+		archived("all entries are archived", func(line logarchive.Line) bool {
+			return len(line.Segments) > 0 && line.Segments[len(line.Segments)-1].Last > f.Index()
 		})
-	}
-	archived("a full backup of the timeline", func(line logarchive.Line) bool { return len(line.Fulls) > 0 })
-	outlived := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: l.config.Now().UnixMicro()}), enqueue("q", 3))
-	var f raft.ApplyFuture
-	eventually(t, "an entry of the old timeline is committed", func() bool {
-		f = l.raft.Apply(outlived, 0)
-		return f.Error() == nil
+		if r := s.replayLine(t, name); r.LiveTasks != b.live+1 {
+			t.Errorf("%d live tasks, want %d", r.LiveTasks, b.live+1)
+		}
 	})
-	g.mustApply(enqueue("q", 1))
-	archived("all entries are archived", func(line logarchive.Line) bool {
-		return len(line.Segments) > 0 && line.Segments[len(line.Segments)-1].Last > f.Index()
-	})
-	if r := s.replayLine(t, name); r.LiveTasks != b.live+1 {
-		t.Errorf("%d live tasks, want %d", r.LiveTasks, b.live+1)
-	}
 }
 
 // TestRecoverAfterRestore checks that the entries that Recover appends take effect in a restored timeline.
@@ -233,12 +215,11 @@ func TestRecoverAfterRestore(t *testing.T) {
 	g.restore(b, OnlineRestore{})
 	last := g.mustApply(enqueue("q", 1)).Items[0].ID
 	l.close(t)
-	if err := offline.Recover(g.configs[0].DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
+	if err := offline.Recover(l.config.DataDir, "", testLogger(t), func(offline.Recovery) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	g.configs[0].ClusterID = ""
-	m := g.restart(0)
-	g.awaitReady(m)
+	m := g.restart(l, anyCluster)
+	wait(t, m.Ready())
 	if id := g.mustApply(enqueue("q", 1)).Items[0].ID; id < last+task.SpareIDs {
 		t.Errorf("got task ID %v, want at least SpareIDs above %v", id, last)
 	}

@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -26,7 +25,7 @@ func (m *member) names(space task.DocumentSpace) (names []string) {
 func (m *member) actions() (actions []string) {
 	m.Machine(func(x *task.Machine) {
 		for _, r := range x.Audit(0, 100) {
-			if r.Code == task.OK { // a restore may have been retried after a leader change
+			if r.Code == task.OK {
 				actions = append(actions, r.Who+": "+r.Action)
 			}
 		}
@@ -37,48 +36,49 @@ func (m *member) actions() (actions []string) {
 // TestRestoreKeepsTokens checks that a restore keeps the cluster's tokens and audit log, including a revocation made during the restore.
 // Other documents must come from the backup.
 func TestRestoreKeepsTokens(t *testing.T) {
-	g := newCluster(t, 3, nil)
-	eventually(t, "the cluster is at the level of documents", func() bool { return g.leader().replica.level() >= task.LevelCorrected })
-	change := func(space task.DocumentSpace, put []string, remove ...string) {
-		for _, name := range put {
-			g.mustApply(&task.PutDocument{Space: space, Name: name})
-		}
-		for _, name := range remove {
-			g.mustApply(&task.DeleteDocument{Space: space, Name: name})
-		}
-	}
-	change(task.SpaceToken, []string{"good", "leaked", "leaked later"})
-	change(task.SpaceAlert, []string{"of the backup"})
-	g.mustApply(&task.SetQueue{Queue: "q"})
-	b := save(t, g.leader())
-	g.mustApply(&task.Audited{Note: task.AuditNote{Who: "eve", Action: "purge"}, Command: &task.PurgeQueue{Queue: "q"}})
-	change(task.SpaceToken, []string{"new"}, "leaked")
-	change(task.SpaceAlert, []string{"new"}, "of the backup")
-	var once sync.Once
-	g.onImage = func(*member) { once.Do(func() { change(task.SpaceToken, nil, "leaked later") }) }
-	g.restore(b, OnlineRestore{Note: &task.AuditNote{Who: "ada", Action: "restore"}})
-	check := func() {
-		t.Helper()
-		g.awaitTimeline(1)
-		g.converge()
-		for _, m := range g.running() {
-			if tokens := m.names(task.SpaceToken); !slices.Equal(tokens, []string{"good", "new"}) {
-				t.Errorf("tokens %q", tokens)
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		change := func(space task.DocumentSpace, put []string, remove ...string) {
+			for _, name := range put {
+				g.mustApply(&task.PutDocument{Space: space, Name: name})
 			}
-			if alerts := m.names(task.SpaceAlert); !slices.Equal(alerts, []string{"of the backup"}) {
-				t.Errorf("alerts %q", alerts)
-			}
-			if actions := m.actions(); !slices.Equal(actions, []string{"eve: purge", "ada: restore"}) {
-				t.Errorf("audit %q", actions)
+			for _, name := range remove {
+				g.mustApply(&task.DeleteDocument{Space: space, Name: name})
 			}
 		}
-	}
-	check()
-	for i := range g.members {
-		g.members[i].close(t)
-		g.restart(i)
-	}
-	check()
+		change(task.SpaceToken, []string{"good", "leaked", "leaked later"})
+		change(task.SpaceAlert, []string{"of the backup"})
+		g.mustApply(&task.SetQueue{Queue: "q"})
+		b := save(t, g.leader())
+		g.mustApply(&task.Audited{Note: task.AuditNote{Who: "eve", Action: "purge"}, Command: &task.PurgeQueue{Queue: "q"}})
+		change(task.SpaceToken, []string{"new"}, "leaked")
+		change(task.SpaceAlert, []string{"new"}, "of the backup")
+		var sent atomic.Int32
+		g.onImage = func(*member) {
+			if sent.Add(1) == 2 {
+				change(task.SpaceToken, nil, "leaked later")
+			}
+		}
+		g.restore(b, OnlineRestore{Note: &task.AuditNote{Who: "ada", Action: "restore"}})
+		check := func() {
+			t.Helper()
+			g.awaitTimeline(1)
+			g.converge()
+			for _, m := range g.running() {
+				if tokens := m.names(task.SpaceToken); !slices.Equal(tokens, []string{"good", "new"}) {
+					t.Errorf("tokens %q", tokens)
+				}
+				if alerts := m.names(task.SpaceAlert); !slices.Equal(alerts, []string{"of the backup"}) {
+					t.Errorf("alerts %q", alerts)
+				}
+				if actions := m.actions(); !slices.Equal(actions, []string{"eve: purge", "ada: restore"}) {
+					t.Errorf("audit %q", actions)
+				}
+			}
+		}
+		check()
+		g.restartAll()
+		check()
+	})
 }
 
 // TestNoCheckpointDuringRestore checks that no checkpoint is taken between a restore entry and the installation of its state. The entry's
@@ -107,24 +107,24 @@ func TestNoCheckpointDuringRestore(t *testing.T) {
 // TestRestoreFailsIfLevelRises checks that a restore that was prepared at a lower feature level is aborted. Such a restore would lower the
 // level, and admit members that do not support the state.
 func TestRestoreFailsIfLevelRises(t *testing.T) {
-	g := newCluster(t, 1, supporting(task.LevelFeatures))
-	for i := 1; i < 3; i++ {
-		g.add(false, nil)
-		g.join(i, true)
-	}
-	old, l := g.members[0], g.members[1]
-	g.awaitReady(l)
-	g.transfer(l)
-	b := save(t, l)
-	var sent atomic.Int32
-	g.onImage = func(*member) {
-		if sent.Add(1) == 2 {
-			g.mustApply(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
+	simulateCluster(t, 1, supporting(task.LevelFeatures), func(t *testing.T, g *testCluster) {
+		for range 2 {
+			g.join(g.add(false, nil), true)
 		}
-	}
-	if _, err := l.Restore(t.Context(), OnlineRestore{Path: b.upload(t, l)}); !errors.Is(err, errLevelRose) && !leaderChanged(err) {
-		t.Errorf("restore: %v", err)
-	}
-	wait(t, old.done)
-	g.awaitTimeline(0)
+		old, l := g.members[0], g.members[1]
+		wait(t, l.Ready())
+		g.transfer(l)
+		b := save(t, l)
+		var sent atomic.Int32
+		g.onImage = func(*member) {
+			if sent.Add(1) == 2 {
+				g.mustApply(&task.RaiseFeatureLevel{Level: task.LevelCorrected})
+			}
+		}
+		if _, err := l.Restore(t.Context(), OnlineRestore{Path: b.upload(t, l)}); !errors.Is(err, errLevelRose) {
+			t.Errorf("restore: %v", err)
+		}
+		wait(t, old.done)
+		g.awaitTimeline(0)
+	})
 }

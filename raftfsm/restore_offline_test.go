@@ -10,15 +10,22 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
 )
 
+// offlineRestore is a restore, and the hosts on which its members will run.
+type offlineRestore struct {
+	offline.Restore
+	hosts []network.Network
+}
+
 // restoreOf returns an offline restore of b into n new data directories.
-func restoreOf(t *testing.T, b backup, n int) *offline.Restore {
+func restoreOf(t *testing.T, b backup, n int) *offlineRestore {
 	t.Helper()
-	r := &offline.Restore{
+	r := &offlineRestore{Restore: offline.Restore{
 		Hash: &b.hash, Why: "a test", Logger: testLogger(t), Now: time.Now, Confirm: func(offline.Summary) error { return nil },
 		Fetch: func(to *os.File) error {
 			from, err := os.Open(b.path)
@@ -29,34 +36,28 @@ func restoreOf(t *testing.T, b backup, n int) *offline.Restore {
 			_, err = io.Copy(to, from)
 			return err
 		},
-	}
+	}}
 	base := t.TempDir()
 	for i := range n {
 		name := string(rune('a' + i))
-		r.Members = append(r.Members, offline.Member{NodeID: name, Address: freeAddr(t), Dir: filepath.Join(base, name)})
+		host, addr := newHost(t)
+		r.hosts = append(r.hosts, host)
+		r.Members = append(r.Members, offline.Member{NodeID: name, Address: addr, Dir: filepath.Join(base, name)})
 	}
 	return r
 }
 
 // startRestored starts the members of a restored cluster.
-func startRestored(t *testing.T, r *offline.Restore) *testCluster {
+func startRestored(t *testing.T, r *offlineRestore) *testCluster {
 	t.Helper()
 	g := &testCluster{t: t}
-	for _, o := range r.Members {
-		c := testConfig(t, o.Dir)
-		c.NodeID, c.RaftAddr, c.Bootstrap, c.ClusterID = o.NodeID, o.Address, false, ""
-		if len(r.Members) > 1 {
-			stableLeader(&c)
-		}
-		g.configs = append(g.configs, c)
-		m := start(t, c)
-		g.mu.Lock()
-		g.members = append(g.members, m)
-		g.mu.Unlock()
-		m.SetDiscoverer(g)
+	for i, o := range r.Members {
+		g.add(false, func(c *Config) {
+			c.DataDir, c.NodeID, c.Network, c.RaftAddr, c.ClusterID = o.Dir, o.NodeID, r.hosts[i], o.Address, ""
+		})
 	}
 	for _, m := range g.members {
-		g.awaitReady(m)
+		wait(t, m.Ready())
 	}
 	return g
 }
@@ -74,86 +75,86 @@ func backupOfStoppedCluster(t *testing.T) (backup, task.Leased) {
 
 // TestRestoreOffline restores a backup into clusters of one and three members.
 func TestRestoreOffline(t *testing.T) {
-	t.Parallel()
-	b, lease := backupOfStoppedCluster(t)
-	clusters := map[string]bool{"test": true}
-	for _, n := range []int{1, 3} {
-		r := restoreOf(t, b, n)
-		done, err := r.Run()
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		b, lease := backupOfStoppedCluster(t)
+		clusters := map[string]bool{"test": true}
+		for _, n := range []int{1, 3} {
+			r := restoreOf(t, b, n)
+			done, err := r.Run()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if clusters[done.ClusterID] || done.Timeline.ID != 1 || done.LiveTasks != b.live {
+				t.Errorf("restored %+v", done)
+			}
+			clusters[done.ClusterID] = true
+			g := startRestored(t, r)
+			g.awaitTimeline(1)
+			g.converge()
+			if got := g.leader().Status(); got.ClusterID != done.ClusterID || len(got.Members) != n {
+				t.Errorf("status %+v", got)
+			}
+			if r := g.mustApply(&task.Finish{Outcomes: []task.Outcome{{ID: lease.ID, Token: lease.Token}}}); r.Items[0].Code != task.StaleToken {
+				t.Errorf("outcome from before the restore: got %+v, want StaleToken", r)
+			}
+			if is, _ := g.suspended(g.leader()); !is {
+				t.Error("the cluster is not suspended")
+			}
+			g.mustApply(&task.ResumeCluster{})
+			g.mustApply(enqueue("q", 1))
+			if _, l := g.leased(); l.Token <= lease.Token {
+				t.Errorf("token %d was given out before", l.Token)
+			}
+			if _, err := r.Run(); !errors.Is(err, store.ErrLocked) {
+				t.Errorf("restore into a running member: got %v, want store.ErrLocked", err)
+			}
+			g.stopAll()
+			if _, err := r.Run(); !errors.Is(err, store.ErrNotEmpty) {
+				t.Errorf("restore into a used directory: got %v, want store.ErrNotEmpty", err)
+			}
 		}
-		if clusters[done.ClusterID] || done.Timeline.ID != 1 || done.LiveTasks != b.live {
-			t.Errorf("restored %+v", done)
-		}
-		clusters[done.ClusterID] = true
-		g := startRestored(t, r)
-		g.awaitTimeline(1)
-		g.converge()
-		if got := g.leader().Status(); got.ClusterID != done.ClusterID || len(got.Members) != n {
-			t.Errorf("status %+v", got)
-		}
-		if r := g.mustApply(&task.Finish{Outcomes: []task.Outcome{{ID: lease.ID, Token: lease.Token}}}); r.Items[0].Code != task.StaleToken {
-			t.Errorf("outcome from before the restore: got %+v, want StaleToken", r)
-		}
-		if is, _ := g.suspended(g.leader()); !is {
-			t.Error("the cluster is not suspended")
-		}
-		g.mustApply(&task.ResumeCluster{})
-		g.mustApply(enqueue("q", 1))
-		if _, l := g.leased(); l.Token <= lease.Token {
-			t.Errorf("token %d was given out before", l.Token)
-		}
-		if _, err := r.Run(); !errors.Is(err, store.ErrLocked) {
-			t.Errorf("restore into a running member: got %v, want store.ErrLocked", err)
-		}
-		for i := range g.members {
-			g.members[i].close(t)
-		}
-		if _, err := r.Run(); !errors.Is(err, store.ErrNotEmpty) {
-			t.Errorf("restore into a used directory: got %v, want store.ErrNotEmpty", err)
-		}
-	}
+	})
 }
 
 // TestInterruptedOfflineRestoreCanBeRepeated checks that no member starts from an interrupted restore, and that running the restore again
 // completes it.
 func TestInterruptedOfflineRestoreCanBeRepeated(t *testing.T) {
-	t.Parallel()
-	b, _ := backupOfStoppedCluster(t)
-	r := restoreOf(t, b, 3)
-	if _, err := r.Run(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := r.Run(); !errors.Is(err, store.ErrNotEmpty) {
-		t.Fatalf("restore into a restored directory: got %v, want store.ErrNotEmpty", err)
-	}
-	id, _, err := store.LoadIdentity(r.Members[0].Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	// Simulate a crash with one directory complete, one marked as unfinished and one missing.
-	mark := filepath.Join(r.Members[1].Dir, "restoring")
-	if err := os.WriteFile(mark, []byte(`{"cluster_id":"`+id.ClusterID+`"}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.RemoveAll(r.Members[2].Dir); err != nil {
-		t.Fatal(err)
-	}
-	c := testConfig(t, r.Members[1].Dir)
-	c.NodeID, c.Bootstrap, c.ClusterID = r.Members[1].NodeID, false, ""
-	if _, err := Open(c); !errors.Is(err, offline.ErrUnfinished) {
-		t.Fatalf("a member starts from an unfinished restore: got %v, want offline.ErrUnfinished", err)
-	}
-	if err := offline.Recover(r.Members[1].Dir, "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrUnfinished) {
-		t.Errorf("recover from an unfinished restore: got %v, want offline.ErrUnfinished", err)
-	}
-	if _, err := r.Run(); err != nil {
-		t.Fatalf("run again: %v", err)
-	}
-	g := startRestored(t, r)
-	g.awaitTimeline(1)
-	g.converge()
+	simulate(t, func(t *testing.T) {
+		b, _ := backupOfStoppedCluster(t)
+		r := restoreOf(t, b, 3)
+		if _, err := r.Run(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := r.Run(); !errors.Is(err, store.ErrNotEmpty) {
+			t.Fatalf("restore into a restored directory: got %v, want store.ErrNotEmpty", err)
+		}
+		id, _, err := store.LoadIdentity(r.Members[0].Dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Simulate a crash with one directory complete, one marked as unfinished and one missing.
+		mark := filepath.Join(r.Members[1].Dir, "restoring")
+		if err := os.WriteFile(mark, []byte(`{"cluster_id":"`+id.ClusterID+`"}`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.RemoveAll(r.Members[2].Dir); err != nil {
+			t.Fatal(err)
+		}
+		c := testConfig(t, r.Members[1].Dir)
+		c.NodeID, c.Bootstrap, c.ClusterID = r.Members[1].NodeID, false, ""
+		if _, err := Open(c); !errors.Is(err, offline.ErrUnfinished) {
+			t.Fatalf("a member starts from an unfinished restore: got %v, want offline.ErrUnfinished", err)
+		}
+		if err := offline.Recover(r.Members[1].Dir, "", testLogger(t), func(offline.Recovery) error { return nil }); !errors.Is(err, offline.ErrUnfinished) {
+			t.Errorf("recover from an unfinished restore: got %v, want offline.ErrUnfinished", err)
+		}
+		if _, err := r.Run(); err != nil {
+			t.Fatalf("run again: %v", err)
+		}
+		g := startRestored(t, r)
+		g.awaitTimeline(1)
+		g.converge()
+	})
 }
 
 // TestFailedOfflineRestoreChangesNothing checks that a refused or failed restore leaves no state or temporary files.
@@ -188,7 +189,7 @@ func TestFailedOfflineRestoreChangesNothing(t *testing.T) {
 			hash := b.hash
 			r := restoreOf(t, backup{b.path, b.hash, b.live}, 2)
 			r.Hash = &hash
-			x.change(r)
+			x.change(&r.Restore)
 			if _, err := r.Run(); !errors.Is(err, x.want) {
 				t.Fatalf("run: %v", err)
 			}
@@ -207,31 +208,33 @@ func TestFailedOfflineRestoreChangesNothing(t *testing.T) {
 // TestOfflineRestoreWithSlowClock checks that a restore on a machine whose clock is far behind does not reuse the IDs and tokens of an
 // earlier restore.
 func TestOfflineRestoreWithSlowClock(t *testing.T) {
-	b, _ := backupOfStoppedCluster(t)
-	r := restoreOf(t, b, 1)
-	if _, err := r.Run(); err != nil {
-		t.Fatal(err)
-	}
-	g := startRestored(t, r)
-	g.mustApply(&task.ResumeCluster{})
-	b = save(t, g.leader())
-	lost := g.mustApply(enqueue("q", 1)).Items[0].ID
-	_, lease := g.leased()
-	g.members[0].close(t)
+	simulate(t, func(t *testing.T) {
+		b, _ := backupOfStoppedCluster(t)
+		r := restoreOf(t, b, 1)
+		if _, err := r.Run(); err != nil {
+			t.Fatal(err)
+		}
+		g := startRestored(t, r)
+		g.mustApply(&task.ResumeCluster{})
+		b = save(t, g.leader())
+		lost := g.mustApply(enqueue("q", 1)).Items[0].ID
+		_, lease := g.leased()
+		g.members[0].close(t)
 
-	r = restoreOf(t, b, 1)
-	r.Now = func() time.Time { return time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC) }
-	if _, err := r.Run(); err != nil {
-		t.Fatal(err)
-	}
-	g = startRestored(t, r)
-	g.mustApply(&task.ResumeCluster{})
-	if id := g.mustApply(enqueue("q", 1)).Items[0].ID; id <= lost {
-		t.Errorf("got task ID %v, want one above %v", id, lost)
-	}
-	if _, l := g.leased(); l.Token <= lease.Token {
-		t.Errorf("got token %d, want one above %d", l.Token, lease.Token)
-	}
+		r = restoreOf(t, b, 1)
+		r.Now = func() time.Time { return time.Now().AddDate(-25, 0, 0) }
+		if _, err := r.Run(); err != nil {
+			t.Fatal(err)
+		}
+		g = startRestored(t, r)
+		g.mustApply(&task.ResumeCluster{})
+		if id := g.mustApply(enqueue("q", 1)).Items[0].ID; id <= lost {
+			t.Errorf("got task ID %v, want one above %v", id, lost)
+		}
+		if _, l := g.leased(); l.Token <= lease.Token {
+			t.Errorf("got token %d, want one above %d", l.Token, lease.Token)
+		}
+	})
 }
 
 // TestRestoreEntryDoesNotAdvancePosition checks that a member's position stays before a restore entry until the state file is swapped.

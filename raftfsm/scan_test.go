@@ -53,7 +53,7 @@ func (f *lockCheckContext) Err() error {
 
 // clusterWithTasks returns a cluster with n pending and n cancelled tasks.
 func clusterWithTasks(t *testing.T, n int) *testCluster {
-	g := newCluster(t, 1, noExpiry)
+	g := newCluster(t, 1, nil)
 	c := &task.Enqueue{}
 	for i := range n {
 		c.Tasks = append(c.Tasks, task.NewTask{Queue: "q", Kind: fmt.Sprint("k", i%7), Priority: uint8(i % 10), Payload: fmt.Appendf(nil, `{"n":%d}`, i)})
@@ -110,7 +110,7 @@ func TestScanEvaluatesOutsideLock(t *testing.T) {
 // lock between portions.
 func TestEachReleasesLockBetweenPortions(t *testing.T) {
 	const n = 300
-	g := newCluster(t, 1, noExpiry)
+	g := newCluster(t, 1, nil)
 	f := newFailingWorker(g, "q")
 	f.deadLetters("q", n, "boom")
 	g.mustApply(enqueue("q", n)) // pending tasks, which the scan must skip

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -31,21 +30,14 @@ func putSchedule(name, expression string, now time.Time, policy task.SchedulePol
 // putAll creates n schedules concurrently, so that they share entries.
 func (g *testCluster) putAll(n int, expression string, policy task.SchedulePolicy) {
 	g.t.Helper()
-	g.mustApply(putSchedule("s0", expression, time.Now(), policy)) // retries until the feature level allows schedules
-	type outcome struct {
-		c   task.Command
-		err error
+	results := make(chan error, n)
+	for i := range n {
+		c := putSchedule(fmt.Sprintf("s%d", i), expression, time.Now(), policy)
+		g.leader().Submit([]task.Command{c}, false, func(_ []task.Result, err error) { results <- err })
 	}
-	results := make(chan outcome, n)
-	for i := 1; i < n; i++ {
-		c := once(putSchedule(fmt.Sprintf("s%d", i), expression, time.Now(), policy))
-		g.leader().Submit([]task.Command{c}, false, func(_ []task.Result, err error) { results <- outcome{c, err} })
-	}
-	for i := 1; i < n; i++ {
-		if r := take(g.t, results); leaderChanged(r.err) {
-			g.mustApply(r.c)
-		} else if r.err != nil {
-			g.t.Fatal(r.err)
+	for range n {
+		if err := take(g.t, results); err != nil {
+			g.t.Fatal(err)
 		}
 	}
 }
@@ -64,118 +56,110 @@ func fired(m *member, name string) (entries []task.LedgerEntry) {
 // TestSchedulesSurviveFailover stops the leader while many schedules fire every second. Each tick must create exactly one task, except a
 // tick that is due when its schedule is paused at the end.
 func TestSchedulesSurviveFailover(t *testing.T) {
-	t.Parallel()
-	n, seconds := 1000, 6
-	if testing.Short() {
-		n, seconds = 200, 4
-	}
-	g := newCluster(t, 3, nil)
-	g.putAll(n, "* * * * * *", task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: 60 * usecond, Ledger: 1000})
-	atLeast := func(entries int) {
-		t.Helper()
-		for i := range n {
-			eventually(t, "ticks fire", func() bool { return len(fired(g.leader(), fmt.Sprintf("s%d", i))) >= entries })
+	simulate(t, func(t *testing.T) {
+		n, seconds := 1000, 6
+		if testing.Short() {
+			n, seconds = 200, 4
 		}
-	}
-	atLeast(seconds / 2)
-	g.leader().close(t)
-	atLeast(seconds)
-	for i := range n {
-		g.mustApply(&task.SetSchedulePaused{Name: fmt.Sprintf("s%d", i), Paused: true})
-	}
-	g.converge()
-	made := map[string]task.ID{} // tasks by tick
-	g.leader().replica.read(func(m *task.Machine) {
-		tasks, _ := m.List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
-		for _, x := range tasks {
-			tick := fmt.Sprint(x.Schedule, x.NominalTime)
-			if made[tick] != 0 || string(x.Payload) != fmt.Sprintf("%s %d", x.Schedule, x.NominalTime/usecond) {
-				t.Errorf("tick %s has task %v and %v, payload %q", tick, made[tick], x.ID, x.Payload)
+		g := newCluster(t, 3, nil)
+		g.putAll(n, "* * * * * *", task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: 60 * usecond, Ledger: 1000})
+		atLeast := func(entries int) {
+			t.Helper()
+			for i := range n {
+				eventually(t, "ticks fire", func() bool { return len(fired(g.leader(), fmt.Sprintf("s%d", i))) >= entries })
 			}
-			made[tick] = x.ID
+		}
+		atLeast(seconds / 2)
+		g.leader().close(t)
+		atLeast(seconds)
+		for i := range n {
+			g.mustApply(&task.SetSchedulePaused{Name: fmt.Sprintf("s%d", i), Paused: true})
+		}
+		g.converge()
+		made := map[string]task.ID{} // tasks by tick
+		g.leader().replica.read(func(m *task.Machine) {
+			tasks, _ := m.List(task.ListFilter{Limit: 1 << 20, Scan: 1 << 20})
+			for _, x := range tasks {
+				tick := fmt.Sprint(x.Schedule, x.NominalTime)
+				if made[tick] != 0 || string(x.Payload) != fmt.Sprintf("%s %d", x.Schedule, x.NominalTime/usecond) {
+					t.Errorf("tick %s has task %v and %v, payload %q", tick, made[tick], x.ID, x.Payload)
+				}
+				made[tick] = x.ID
+			}
+		})
+		ticks := 0
+		for i := range n {
+			name := fmt.Sprintf("s%d", i)
+			entries := fired(g.leader(), name)
+			for j, e := range entries {
+				if j > 0 && e.Nominal != entries[j-1].Nominal+usecond || made[fmt.Sprint(name, e.Nominal)] != e.Task {
+					t.Fatalf("%s: entry %+v after %+v, its task is %v", name, e, entries[max(0, j-1)], made[fmt.Sprint(name, e.Nominal)])
+				}
+				switch {
+				case e.Outcome == task.TickFired && e.Task != 0:
+					ticks++
+				// The tick was due when the schedule was paused.
+				case e.Outcome == task.TickSkipped && e.Code == task.SchedulePaused && j == len(entries)-1:
+				default:
+					t.Fatalf("%s: entry %+v", name, e)
+				}
+			}
+		}
+		if ticks != len(made) {
+			t.Errorf("the ledgers have %d ticks, and there are %d tasks", ticks, len(made))
 		}
 	})
-	ticks := 0
-	for i := range n {
-		name := fmt.Sprintf("s%d", i)
-		entries := fired(g.leader(), name)
-		for j, e := range entries {
-			if j > 0 && e.Nominal != entries[j-1].Nominal+usecond || made[fmt.Sprint(name, e.Nominal)] != e.Task {
-				t.Fatalf("%s: entry %+v after %+v, its task is %v", name, e, entries[max(0, j-1)], made[fmt.Sprint(name, e.Nominal)])
-			}
-			switch {
-			case e.Outcome == task.TickFired && e.Task != 0:
-				ticks++
-			// The tick was due when the schedule was paused.
-			case e.Outcome == task.TickSkipped && e.Code == task.SchedulePaused && j == len(entries)-1:
-			default:
-				t.Fatalf("%s: entry %+v", name, e)
-			}
-		}
-	}
-	if ticks != len(made) {
-		t.Errorf("the ledgers have %d ticks, and there are %d tasks", ticks, len(made))
-	}
 }
 
 // TestSchedulesWithWrongClock restarts a node with a wrong clock. If the clock is behind, no tick may fire twice. If it is far ahead, the
 // misfire policy must decide which ticks fire.
 func TestSchedulesWithWrongClock(t *testing.T) {
-	t.Parallel()
-	dir, now := t.TempDir(), time.Now()
-	const grace = 60 * usecond // longer than a busy machine delays a tick
-	boot := func(offset time.Duration) *member {
-		c := testConfig(t, dir)
-		c.Now = func() time.Time { return time.Now().Add(offset) }
-		m := start(t, c)
-		wait(t, m.Ready())
-		return m
-	}
-	m := boot(0)
-	put := func(c *task.PutSchedule) {
-		eventually(t, "put", func() bool {
-			_, err := m.Propose(t.Context(), c)
-			if err != nil && !errors.Is(err, ErrLevel) {
-				t.Fatal(err)
-			}
-			return err == nil
-		})
-	}
-	put(putSchedule("s", "@every 1s", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000}))
-	hourly := putSchedule("hourly", "@every 1h", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000})
-	put(hourly)
-	eventually(t, "ticks", func() bool { return len(fired(m, "s")) >= 2 })
-	m.close(t)
-
-	m = boot(-time.Hour)
-	before := len(fired(m, "s"))
-	eventually(t, "ticks under a clock that is behind", func() bool { return len(fired(m, "s")) >= before+2 })
-	m.close(t)
-
-	last := time.UnixMicro(hourly.Next).Add(24 * time.Hour)
-	m = boot(time.Until(last) + 30*time.Minute)
-	eventually(t, "ticks under a clock that is ahead", func() bool {
-		entries := fired(m, "s")
-		return entries[len(entries)-1].Late < usecond && entries[len(entries)-1].Nominal > now.Add(23*time.Hour).UnixMicro()
-	})
-	entries := fired(m, "s")
-	for i, e := range entries {
-		if i > 0 && e.Nominal <= entries[i-1].Nominal {
-			t.Errorf("%+v after %+v", e, entries[i-1])
+	simulate(t, func(t *testing.T) {
+		dir, now := t.TempDir(), time.Now()
+		const grace = 60 * usecond
+		boot := func(offset time.Duration) *member {
+			c := testConfig(t, dir)
+			c.Now = func() time.Time { return time.Now().Add(offset) }
+			return startReady(t, c)
 		}
-	}
-	// Only the hourly schedule has an exact result. A tick of the other can exceed the grace period while the node catches up.
-	late := slices.DeleteFunc(fired(m, "hourly"), func(e task.LedgerEntry) bool { return e.Late <= grace })
-	if len(late) != 2 || late[0].Outcome != task.TickMissed || late[1].Outcome != task.TickFired || late[1].Nominal != last.UnixMicro() {
-		t.Errorf("a day later, the late entries are %+v, want one missed range and then the tick of %v", late, last)
-	}
+		m := boot(0)
+		pass(0) // the feature level rises
+		propose(t, m.Node, putSchedule("s", "@every 1s", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000}))
+		hourly := putSchedule("hourly", "@every 1h", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000})
+		propose(t, m.Node, hourly)
+		eventually(t, "ticks", func() bool { return len(fired(m, "s")) >= 2 })
+		m.close(t)
+
+		m = boot(-time.Hour)
+		before := len(fired(m, "s"))
+		eventually(t, "ticks under a clock that is behind", func() bool { return len(fired(m, "s")) >= before+2 })
+		m.close(t)
+
+		last := time.UnixMicro(hourly.Next).Add(24 * time.Hour)
+		m = boot(time.Until(last) + 30*time.Minute)
+		eventually(t, "ticks under a clock that is ahead", func() bool {
+			entries := fired(m, "s")
+			return entries[len(entries)-1].Late < usecond && entries[len(entries)-1].Nominal > now.Add(23*time.Hour).UnixMicro()
+		})
+		entries := fired(m, "s")
+		for i, e := range entries {
+			if i > 0 && e.Nominal <= entries[i-1].Nominal {
+				t.Errorf("%+v after %+v", e, entries[i-1])
+			}
+		}
+		// Only the hourly schedule has an exact result. A tick of the other can exceed the grace period while the node catches up.
+		late := slices.DeleteFunc(fired(m, "hourly"), func(e task.LedgerEntry) bool { return e.Late <= grace })
+		if len(late) != 2 || late[0].Outcome != task.TickMissed || late[1].Outcome != task.TickFired || late[1].Nominal != last.UnixMicro() {
+			t.Errorf("a day later, the late entries are %+v, want one missed range and then the tick of %v", late, last)
+		}
+	})
 }
 
 // BenchmarkSchedulesAtOnce makes 10,000 schedules due in the same second. It reports the time until all tasks exist, and the worst latency
 // of a concurrent enqueue.
 func BenchmarkSchedulesAtOnce(b *testing.B) {
 	const n = 10_000
-	g := newCluster(b, 3, func(c *Config) { c.Raft = RaftConfig{} }) // the default timeouts tolerate a busy machine
+	g := newCluster(b, 3, nil)
 	for range b.N {
 		at := time.Now().Add(20 * time.Second).Truncate(time.Second)
 		g.mustApply(putSchedule("s0", "@daily", time.Now(), task.SchedulePolicy{}))

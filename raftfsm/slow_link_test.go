@@ -14,29 +14,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/task"
-	"github.com/rowlock/rowlock/test/faultproxy"
 )
 
-// relayedCluster is a cluster of three voters with a proxy in front of each.
-type relayedCluster struct {
-	*testCluster
-	relays []*faultproxy.Proxy
-}
-
-func newRelayedCluster(t *testing.T, change func(c *Config)) *relayedCluster {
-	t.Helper()
-	g := &relayedCluster{}
-	g.testCluster = newCluster(t, 3, func(c *Config) {
-		stableLeader(c)
-		g.relays = append(g.relays, newRelay(t, c))
-		if change != nil {
-			change(c)
-		}
-	})
-	return g
-}
+func shortLog(c *Config) { c.Raft.TrailingLogs = minTrailing }
 
 // writeLarge enqueues n tasks of 256 KiB, each in an entry of its own.
 func (g *testCluster) writeLarge(n int) {
@@ -56,9 +37,7 @@ func (g *testCluster) compactAway(index uint64) {
 			g.mustApply(enqueue("q", 1))
 		}
 		l := g.leader()
-		if err := l.checkpoints.take(nil); err != nil {
-			g.t.Fatal(err)
-		}
+		l.takeCheckpoint(g.t)
 		first, _ := l.log.FirstIndex()
 		return first > index+1
 	})
@@ -68,46 +47,43 @@ func (g *testCluster) compactAway(index uint64) {
 func TestFollowerCatchesUpOnSlowLink(t *testing.T) {
 	t.Parallel()
 	for name, snapshots := range map[string]float64{"log": 0, "snapshot": 1} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			g := newRelayedCluster(t, func(c *Config) { c.Raft.silence, c.Raft.TrailingLogs = time.Second, minTrailing })
-			l, f, _ := g.roles()
-			leader, term := g.members[l], g.members[l].raft.CurrentTerm()
-			g.members[f].close(t)
+		t.Run(name, simulated(func(t *testing.T) {
+			g := newCluster(t, 3, shortLog)
+			leader, f, _ := g.roles()
+			term := leader.raft.CurrentTerm()
+			f.close(t)
 			g.writeLarge(6)
 			if snapshots > 0 {
 				g.compactAway(leader.raft.LastIndex())
 			}
-			g.relays[f].Requests.SetRate(600 << 10)
+			g.link(leader, f).SetRate(60 << 10)
 			follower := g.restart(f)
 			eventually(t, "the follower catches up", func() bool { return follower.enqueued("large") == 6 })
 			g.converge()
 			if got := counterValue(follower.metrics.installs); got != snapshots || !leader.leads(term) {
 				t.Errorf("installed %v snapshots, want %v; the leader has stayed: %t", got, snapshots, leader.leads(term))
 			}
-		})
+		}))
 	}
 }
 
 // TestLeaderWaitsForCatchingUpQuorum checks that a leader whose commits wait for a follower stays while that follower makes progress.
 func TestLeaderWaitsForCatchingUpQuorum(t *testing.T) {
-	t.Parallel()
-	g := newRelayedCluster(t, func(c *Config) { c.Raft.silence, c.Raft.stall = 2*time.Second, 2*time.Second })
-	l, f, other := g.roles()
-	leader := g.members[l]
-	g.members[f].close(t)
-	for range 8 * maxAppendEntries { // each request takes a small part of the stall timeout, and all together twice that timeout
-		g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "k", Payload: []byte(strings.Repeat("x", 2000)), Priority: 5}}})
-	}
-	g.relays[f].Requests.SetRate(256 << 10)
-	g.restart(f)
-	eventually(t, "the follower responds", func() bool { return g.members[f].raft.LastIndex() > maxAppendEntries })
-	g.members[other].close(t)
-	stalls := leader.handovers(t, reasonStall)
-	g.mustApply(enqueue("q", 1))
-	if got := leader.handovers(t, reasonStall) - stalls; got != 0 {
-		t.Errorf("the leader stepped down %v times, want 0", got)
-	}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		leader, f, other := g.roles()
+		f.close(t)
+		for range 8 * maxAppendEntries { // each request takes a small part of the stall timeout, and all together twice that timeout
+			g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "k", Payload: []byte(strings.Repeat("x", 2000)), Priority: 5}}})
+		}
+		g.link(leader, f).SetRate(100 << 10)
+		f = g.restart(f)
+		eventually(t, "the follower responds", func() bool { return f.raft.LastIndex() > maxAppendEntries })
+		other.close(t)
+		g.mustApply(enqueue("q", 1))
+		if got := leader.handovers(t, reasonStall); got != 0 {
+			t.Errorf("the leader stepped down %v times, want 0", got)
+		}
+	})
 }
 
 // TestLogIsKeptWhileFollowerCatchesUp checks that the entries after a snapshot outlast its pin, but only while its recipient advances.
@@ -130,50 +106,48 @@ func TestLogIsKeptWhileFollowerCatchesUp(t *testing.T) {
 
 // TestFollowerVotesDuringSnapshot stops a snapshot halfway. The follower must vote meanwhile, and must not keep the partial file.
 func TestFollowerVotesDuringSnapshot(t *testing.T) {
-	t.Parallel()
-	c := testConfig(t, t.TempDir())
-	c.NodeID, c.ClusterID, c.Bootstrap, c.Raft.silence = "b", "test", false, time.Hour
-	f := start(t, c)
-	id, addr := identity.ServerID(f.identity), raft.ServerAddress(f.network.Addr().String())
-	partial := func() bool {
-		files, _ := filepath.Glob(filepath.Join(c.DataDir, "incoming", "*"))
-		return len(files) > 0
-	}
-	rest, _ := io.Pipe()
-	defer rest.Close()
-	old := legacyTransport(t, "test") // a released version
-	go func() {
-		q := &raft.InstallSnapshotRequest{
-			RPCHeader: headerOf("n8~old", old), Term: 5, SnapshotVersion: 1, LastLogIndex: 9, LastLogTerm: 5, Size: 1 << 30,
-			Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+	simulate(t, func(t *testing.T) {
+		f := startEmpty(t, nil)
+		partial := func() bool {
+			files, _ := filepath.Glob(filepath.Join(f.config.DataDir, "incoming", "*"))
+			return len(files) > 0
 		}
-		_ = old.InstallSnapshot(id, addr, q, &raft.InstallSnapshotResponse{}, io.MultiReader(bytes.NewReader(make([]byte, 1<<20)), rest))
-	}()
-	eventually(t, "the snapshot is being received", partial)
-	if granted, err := vote(sender(t, "test"), "n9~sender", f, id, 6); err != nil || !granted {
-		t.Errorf("a vote during the snapshot: got %t, %v; want it granted", granted, err)
-	}
-	_ = rest.Close() // the sender disconnects
-	eventually(t, "the partial snapshot is deleted", func() bool { return !partial() })
+		rest, _ := io.Pipe()
+		defer rest.Close()
+		old := legacyTransport(t, "test") // a released version
+		go func() {
+			q := &raft.InstallSnapshotRequest{
+				RPCHeader: headerOf("n8~old", old), Term: 5, SnapshotVersion: 1, LastLogIndex: 9, LastLogTerm: 5, Size: 1 << 30,
+				Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+			}
+			_ = old.InstallSnapshot(f.id, f.addr, q, &raft.InstallSnapshotResponse{}, io.MultiReader(bytes.NewReader(make([]byte, 1<<20)), rest))
+		}()
+		eventually(t, "the snapshot is being received", partial)
+		if granted, err := vote(sender(t, "test"), "n9~sender", f, f.id, 6); err != nil || !granted {
+			t.Errorf("a vote during the snapshot: got %t, %v; want it granted", granted, err)
+		}
+		_ = rest.Close() // the sender disconnects
+		eventually(t, "the partial snapshot is deleted", func() bool { return !partial() })
+	})
 }
 
 // TestLeaderAbandonsSnapshotOfFrozenFollower checks that the leader releases the copy of its state and the pinned entries.
 func TestLeaderAbandonsSnapshotOfFrozenFollower(t *testing.T) {
-	t.Parallel()
-	g := newRelayedCluster(t, func(c *Config) { c.Raft.silence, c.Raft.TrailingLogs = time.Second, minTrailing })
-	l, f, _ := g.roles()
-	leader := g.members[l]
-	g.members[f].close(t)
-	g.writeLarge(4)
-	g.compactAway(leader.raft.LastIndex())
-	g.relays[f].Requests.SetRate(20 << 10)
-	g.restart(f)
-	eventually(t, "the snapshot is being sent", func() bool { return leader.leaderHealth.sending.Load() > 0 })
-	g.relays[f].Requests.Pause()
-	eventually(t, "the leader gives up", func() bool { return leader.leaderHealth.sending.Load() == 0 })
-	g.relays[f].Requests.SetRate(0)
-	g.relays[f].Requests.Resume()
-	g.converge()
+	simulateCluster(t, 3, shortLog, func(t *testing.T, g *testCluster) {
+		leader, f, _ := g.roles()
+		f.close(t)
+		g.writeLarge(4)
+		g.compactAway(leader.raft.LastIndex())
+		link := g.link(leader, f)
+		link.SetRate(20 << 10)
+		g.restart(f)
+		eventually(t, "the snapshot is being sent", func() bool { return leader.leaderHealth.sending.Load() > 0 })
+		link.Cut()
+		eventually(t, "the leader gives up", func() bool { return leader.leaderHealth.sending.Load() == 0 })
+		link.SetRate(0)
+		link.Heal()
+		g.converge()
+	})
 }
 
 func TestImageTransferEndsOnlyWithoutProgress(t *testing.T) {

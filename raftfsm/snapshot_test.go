@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store"
 )
 
@@ -25,15 +24,10 @@ func newScriptedLeader(t *testing.T, lead, to *member) *scriptedLeader {
 	return &scriptedLeader{transport: tr, t: t, log: lead.log, to: to, header: headerOf("n9~sender", tr), term: lead.raft.CurrentTerm()}
 }
 
-func (p *scriptedLeader) target() (raft.ServerID, raft.ServerAddress) {
-	return identity.ServerID(p.to.identity), raft.ServerAddress(p.to.network.Addr().String())
-}
-
 // install sends a snapshot, and reports whether the follower accepted it.
 func (p *scriptedLeader) install(at store.Position, file []byte) (done bool, err error) {
 	var response raft.InstallSnapshotResponse
-	id, addr := p.target()
-	err = p.InstallSnapshot(id, addr, &raft.InstallSnapshotRequest{
+	err = p.InstallSnapshot(p.to.id, p.to.addr, &raft.InstallSnapshotRequest{
 		RPCHeader: p.header, SnapshotVersion: 1, Term: p.term, LastLogIndex: at.Index, LastLogTerm: at.Term,
 		Configuration: at.Configuration, ConfigurationIndex: at.ConfigurationIndex, Size: int64(len(file)),
 	}, &response, bytes.NewReader(file))
@@ -52,8 +46,7 @@ func (p *scriptedLeader) send(prev store.Position, to, commit uint64) (done bool
 		q.Entries = append(q.Entries, &e)
 	}
 	var response raft.AppendEntriesResponse
-	id, addr := p.target()
-	if err := p.AppendEntries(id, addr, q, &response); err != nil {
+	if err := p.AppendEntries(p.to.id, p.to.addr, q, &response); err != nil {
 		p.t.Fatal(err)
 	}
 	return response.Success
@@ -62,9 +55,7 @@ func (p *scriptedLeader) send(prev store.Position, to, commit uint64) (done bool
 // checkpoint writes a checkpoint, and returns the position and contents of the state file.
 func checkpoint(t *testing.T, m *member) (store.Position, []byte) {
 	t.Helper()
-	if err := m.checkpoints.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t)
 	v, err := m.store.View()
 	if err != nil {
 		t.Fatal(err)
@@ -88,86 +79,92 @@ func sameState(t *testing.T, a, b *member) {
 // TestRepeatedRequestsAfterSnapshot resends requests to a follower that has installed a snapshot, as a leader does after lost responses.
 // The follower must acknowledge entries that it has already applied, and must not install an older snapshot.
 func TestRepeatedRequestsAfterSnapshot(t *testing.T) {
-	c := testConfig(t, t.TempDir())
-	c.ClusterID = "test"
-	lead := startReady(t, c)
-	propose(t, lead.Node, enqueue("q", 1))
-	first, file := checkpoint(t, lead)
-	propose(t, lead.Node, enqueue("q", 1))
-	second, older := checkpoint(t, lead)
-	propose(t, lead.Node, enqueue("q", 1))
-	propose(t, lead.Node, enqueue("q", 1))
-	last := lead.replica.at()
+	simulate(t, func(t *testing.T) {
+		c := testConfig(t, t.TempDir())
+		c.ClusterID = "test"
+		lead := startReady(t, c)
+		propose(t, lead.Node, enqueue("q", 1))
+		first, file := checkpoint(t, lead)
+		propose(t, lead.Node, enqueue("q", 1))
+		second, older := checkpoint(t, lead)
+		propose(t, lead.Node, enqueue("q", 1))
+		propose(t, lead.Node, enqueue("q", 1))
+		last := lead.replica.at()
 
-	f := startEmpty(t, nil)
-	p := newScriptedLeader(t, lead, f)
-	if done, err := p.install(first, file); err != nil || !done {
-		t.Fatalf("install: %t %v", done, err)
-	}
-	wrong := first
-	wrong.Term++
-	if p.send(wrong, last.Index, last.Index) {
-		t.Error("entries with a wrong previous term were accepted")
-	}
-	for range 2 {
-		if !p.send(first, last.Index, last.Index) {
-			t.Error("the entries after the snapshot were rejected")
+		f := startEmpty(t, nil)
+		p := newScriptedLeader(t, lead, f)
+		if done, err := p.install(first, file); err != nil || !done {
+			t.Fatalf("install: %t %v", done, err)
 		}
-	}
-	eventually(t, "the command is applied", func() bool { return f.replica.at().Index == last.Index })
-	if !p.send(store.Position{}, second.Index, last.Index) || !p.send(first, first.Index, last.Index) || !p.send(second, second.Index, last.Index) {
-		t.Error("a request with no new entries was rejected")
-	}
-	if done, err := p.install(second, older); err != nil || !done {
-		t.Errorf("redundant snapshot: got %t, %v; want success", done, err)
-	}
-	sameState(t, lead, f)
-	p.term++ // a new leader whose first request is a snapshot
-	if done, err := p.install(second, older); err == nil || done {
-		t.Error("a state that is older than this member's is installed")
-	}
-	if !p.send(second, last.Index, last.Index) {
-		t.Error("entries after the old snapshot were rejected")
-	}
-	sameState(t, lead, f)
-	if n := counterValue(f.metrics.installs); n != 1 {
-		t.Errorf("%v states were installed, want 1", n)
-	}
-	id := identity.ServerID(f.identity)
-	f.close(t)
-	f = start(t, f.config)
-	if identity.ServerID(f.identity) != id {
-		t.Fatal("the server ID changed")
-	}
-	p.to = f
-	if !p.send(first, last.Index, last.Index) {
-		t.Error("refused after a restart")
-	}
-	eventually(t, "the entries are applied again", func() bool { return f.replica.at().Index == last.Index })
-	sameState(t, lead, f)
+		wrong := first
+		wrong.Term++
+		if p.send(wrong, last.Index, last.Index) {
+			t.Error("entries with a wrong previous term were accepted")
+		}
+		for range 2 {
+			if !p.send(first, last.Index, last.Index) {
+				t.Error("the entries after the snapshot were rejected")
+			}
+		}
+		eventually(t, "the command is applied", func() bool { return f.replica.at().Index == last.Index })
+		if !p.send(store.Position{}, second.Index, last.Index) || !p.send(first, first.Index, last.Index) || !p.send(second, second.Index, last.Index) {
+			t.Error("a request with no new entries was rejected")
+		}
+		if done, err := p.install(second, older); err != nil || !done {
+			t.Errorf("redundant snapshot: got %t, %v; want success", done, err)
+		}
+		sameState(t, lead, f)
+		p.term++ // a new leader whose first request is a snapshot
+		if done, err := p.install(second, older); err == nil || done {
+			t.Error("a state that is older than this member's is installed")
+		}
+		if !p.send(second, last.Index, last.Index) {
+			t.Error("entries after the old snapshot were rejected")
+		}
+		sameState(t, lead, f)
+		if n := counterValue(f.metrics.installs); n != 1 {
+			t.Errorf("%v states were installed, want 1", n)
+		}
+		id := f.id
+		f.close(t)
+		c = f.config
+		c.Network, c.RaftAddr = newHost(t) // the sender's pool has a closed connection to the old address
+		f = start(t, c)
+		if f.id != id {
+			t.Fatal("the server ID changed")
+		}
+		p.to = f
+		if !p.send(first, last.Index, last.Index) {
+			t.Error("refused after a restart")
+		}
+		eventually(t, "the entries are applied again", func() bool { return f.replica.at().Index == last.Index })
+		sameState(t, lead, f)
+	})
 }
 
 // TestCommitIndexIsLimitedToRequest checks that a follower does not commit a deposed leader's entries when the new leader's commit index
 // arrives before the entries that replace them.
 func TestCommitIndexIsLimitedToRequest(t *testing.T) {
-	c := testConfig(t, t.TempDir())
-	c.ClusterID = "test"
-	lead := startReady(t, c)
-	propose(t, lead.Node, enqueue("q", 1))
-	at := lead.replica.at()
-	propose(t, lead.Node, enqueue("lost", 1))
-	lost := lead.replica.at()
-	f := startEmpty(t, nil)
-	p := newScriptedLeader(t, lead, f)
-	if !p.send(store.Position{}, lost.Index, at.Index) {
-		t.Fatal("refused")
-	}
-	eventually(t, "the command is applied", func() bool { return f.replica.at().Index == at.Index })
-	p.term++
-	if !p.send(at, at.Index, lost.Index) {
-		t.Error("refused")
-	}
-	if n := f.raft.CommitIndex(); n != at.Index {
-		t.Errorf("got commit index %d, want %d", n, at.Index)
-	}
+	simulate(t, func(t *testing.T) {
+		c := testConfig(t, t.TempDir())
+		c.ClusterID = "test"
+		lead := startReady(t, c)
+		propose(t, lead.Node, enqueue("q", 1))
+		at := lead.replica.at()
+		propose(t, lead.Node, enqueue("lost", 1))
+		lost := lead.replica.at()
+		f := startEmpty(t, nil)
+		p := newScriptedLeader(t, lead, f)
+		if !p.send(store.Position{}, lost.Index, at.Index) {
+			t.Fatal("refused")
+		}
+		eventually(t, "the command is applied", func() bool { return f.replica.at().Index == at.Index })
+		p.term++
+		if !p.send(at, at.Index, lost.Index) {
+			t.Error("refused")
+		}
+		if n := f.raft.CommitIndex(); n != at.Index {
+			t.Errorf("got commit index %d, want %d", n, at.Index)
+		}
+	})
 }

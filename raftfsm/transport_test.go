@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"errors"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/stream"
 	"github.com/rowlock/rowlock/task"
 )
@@ -23,7 +21,8 @@ type voteTransport interface {
 
 func listenTest(t *testing.T, cluster string) *stream.Layer {
 	t.Helper()
-	s, err := stream.Listen(stream.Config{Addr: "127.0.0.1:0", ClusterID: cluster, Logger: testLogger(t)})
+	host, addr := newHost(t)
+	s, err := stream.Listen(stream.Config{Network: host, Addr: addr, ClusterID: cluster, Logger: testLogger(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +55,7 @@ func headerOf(id string, tr raft.Transport) raft.RPCHeader {
 // vote asks a server for its vote in a term.
 func vote(tr voteTransport, as string, m *member, id raft.ServerID, term uint64) (granted bool, err error) {
 	var response raft.RequestVoteResponse
-	err = tr.RequestVote(id, raft.ServerAddress(m.network.Addr().String()), &raft.RequestVoteRequest{
+	err = tr.RequestVote(id, m.addr, &raft.RequestVoteRequest{
 		RPCHeader: headerOf(as, tr), Candidate: []byte(tr.LocalAddr()), Term: term, LastLogIndex: 1 << 40, LastLogTerm: term, //nolint:staticcheck // as older versions fill it
 	}, &response)
 	return response.Granted, err
@@ -73,7 +72,7 @@ func startEmpty(t *testing.T, form func(Forming) (Founding, error)) *member {
 // TestRequestsForAnotherServerAreRejected checks that every request for another server ID fails and changes no state.
 func TestRequestsForAnotherServerAreRejected(t *testing.T) {
 	m, tr := startEmpty(t, nil), sender(t, "test")
-	id, addr, header := identity.ServerID(m.identity), raft.ServerAddress(m.network.Addr().String()), headerOf("n9~sender", tr)
+	id, addr, header := m.id, m.addr, headerOf("n9~sender", tr)
 	old := raft.ServerID("b~0ld")
 	entries := &raft.AppendEntriesRequest{RPCHeader: header, Term: 5, Entries: []*raft.Log{{Index: 1, Term: 5, Type: raft.LogNoop}}}
 	for name, send := range map[string]func(raft.ServerID) error{
@@ -117,7 +116,7 @@ func TestResponsesFromAnotherServerAreRejected(t *testing.T) {
 	rc := raft.DefaultConfig()
 	rc.LocalID, rc.Logger = "b~new", newRaftLogger(testLogger(t))
 	log := raft.NewInmemStore()
-	r, err := raft.NewRaft(rc, &noMachine{}, log, log, raft.NewDiscardSnapshotStore(), their)
+	r, err := raft.NewRaft(rc, noopFSM{}, log, log, raft.NewDiscardSnapshotStore(), their)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,63 +133,58 @@ func TestResponsesFromAnotherServerAreRejected(t *testing.T) {
 	}
 }
 
-type noMachine struct{}
-
-func (*noMachine) Apply(*raft.Log) any { return nil }
-
-func (*noMachine) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
-
-func (*noMachine) Restore(r io.ReadCloser) error { return r.Close() }
-
 // TestVotesForUnaddressedRequests covers vote requests that name no target. A member and a founder must handle them. An empty server must
 // reject them, because it may be mistaken for its previous incarnation. So must a member of a cluster whose feature level excludes older
 // versions.
 func TestVotesForUnaddressedRequests(t *testing.T) {
-	tr := legacyTransport(t, "test")
-	ask := func(m *member) bool {
-		granted, _ := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1)
-		return granted
-	}
-	if ask(startEmpty(t, nil)) {
-		t.Error("an empty server votes")
-	}
-	founder := startEmpty(t, func(f Forming) (Founding, error) { return Founding{ClusterID: "test"}, f.Promise("test") })
-	if !ask(founder) {
-		t.Error("a founder doesn't vote")
-	}
-	c := testConfig(t, t.TempDir())
-	c.ClusterID, c.SupportedLevel = "test", task.LevelCorrected-1
-	m := startReady(t, c)
-	if _, err := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1); err != nil {
-		t.Errorf("a member rejected an older version's vote request: %v", err)
-	}
-	c = testConfig(t, t.TempDir())
-	c.ClusterID = "test"
-	m = startReady(t, c)
-	eventually(t, "the level rises", func() bool { return m.replica.level() >= task.LevelCorrected })
-	_, err := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1)
-	if err == nil || !strings.Contains(err.Error(), errNoTarget.Error()) {
-		t.Errorf("unaddressed request at a high feature level: got %v, want errNoTarget", err)
-	}
+	simulate(t, func(t *testing.T) {
+		tr := legacyTransport(t, "test")
+		ask := func(m *member) bool {
+			granted, _ := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1)
+			return granted
+		}
+		if ask(startEmpty(t, nil)) {
+			t.Error("an empty server votes")
+		}
+		founder := startEmpty(t, func(f Forming) (Founding, error) { return Founding{ClusterID: "test"}, f.Promise("test") })
+		if !ask(founder) {
+			t.Error("a founder doesn't vote")
+		}
+		c := testConfig(t, t.TempDir())
+		c.ClusterID, c.SupportedLevel = "test", task.LevelCorrected-1
+		m := startReady(t, c)
+		if _, err := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1); err != nil {
+			t.Errorf("a member rejected an older version's vote request: %v", err)
+		}
+		c = testConfig(t, t.TempDir())
+		c.ClusterID = "test"
+		m = startReady(t, c)
+		eventually(t, "the level rises", func() bool { return m.replica.level() >= task.LevelCorrected })
+		_, err := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1)
+		if err == nil || !strings.Contains(err.Error(), errNoTarget.Error()) {
+			t.Errorf("unaddressed request at a high feature level: got %v, want errNoTarget", err)
+		}
+	})
 }
 
 // TestLeaderTracksFollowerIndexes checks that the leader knows each follower's last index, and that a stopped follower falls behind.
 func TestLeaderTracksFollowerIndexes(t *testing.T) {
-	g := newCluster(t, 3, nil)
-	follows := func(m *member) bool {
-		l := g.leader()
-		at, index, ok := l.transport.lastAccepted(identity.ServerID(m.identity))
-		return m == l || ok && index == l.raft.LastIndex() && time.Since(at) < time.Minute
-	}
-	g.mustApply(enqueue("q", 1))
-	eventually(t, "all follow", func() bool { return follows(g.members[0]) && follows(g.members[1]) && follows(g.members[2]) })
-	_, b, c := g.roles()
-	g.members[b].close(t)
-	g.mustApply(enqueue("q", 1))
-	eventually(t, "the other follows", func() bool { return follows(g.members[c]) })
-	if follows(g.members[b]) {
-		t.Error("a member that is gone follows")
-	}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		follows := func(m *member) bool {
+			l := g.leader()
+			at, index, ok := l.transport.lastAccepted(m.id)
+			return m == l || ok && index == l.raft.LastIndex() && time.Since(at) < 2*repeatInterval
+		}
+		g.mustApply(enqueue("q", 1))
+		eventually(t, "all follow", func() bool { return follows(g.members[0]) && follows(g.members[1]) && follows(g.members[2]) })
+		_, b, c := g.roles()
+		b.close(t)
+		g.mustApply(enqueue("q", 1))
+		eventually(t, "the other follows", func() bool { return follows(c) })
+		if follows(b) {
+			t.Error("a member that is gone follows")
+		}
+	})
 }
 
 // TestVotesAndTermsAreStoredInOneWrite checks what is on disk when a member responds, and how many writes that has taken.
@@ -198,7 +192,7 @@ func TestVotesAndTermsAreStoredInOneWrite(t *testing.T) {
 	c, registry := testConfig(t, t.TempDir()), prometheus.NewRegistry()
 	c.NodeID, c.ClusterID, c.Bootstrap, c.Registerer = "b", "test", false, registry
 	m, tr := start(t, c), sender(t, "test")
-	id := identity.ServerID(m.identity)
+	id := m.id
 	expect := func(term, voteTerm, writes uint64) {
 		t.Helper()
 		var got [3]uint64
@@ -229,7 +223,6 @@ func TestVotesAndTermsAreStoredInOneWrite(t *testing.T) {
 	expect(6, 5, 2)
 
 	c, registry = testConfig(t, t.TempDir()), prometheus.NewRegistry()
-	untimed(&c)
 	c.Registerer = registry
 	m = startReady(t, c)
 	expect(2, 2, 2) // the bootstrap, and the candidate's own vote
@@ -239,7 +232,7 @@ func TestVotesAndTermsAreStoredInOneWrite(t *testing.T) {
 // fits the slowest vote until it has a leader.
 func TestElectionWaitsForSlowVotes(t *testing.T) {
 	m, tr := startEmpty(t, nil), sender(t, "test")
-	id, addr, v := identity.ServerID(m.identity), m.transport.LocalAddr(), m.transport.receiver.votes
+	id, addr, v := m.id, m.transport.LocalAddr(), m.transport.receiver.votes
 	for _, writing := range []bool{true, false} {
 		v.writing.Store(writing)
 		var response raft.RequestPreVoteResponse
@@ -253,8 +246,8 @@ func TestElectionWaitsForSlowVotes(t *testing.T) {
 	if got := m.raft.ReloadableConfig().ElectionTimeout; got != 15*time.Second {
 		t.Errorf("after a vote of 5s, the election timeout is %s, want 15s", got)
 	}
-	eventually(t, "a leader resets the timeout", func() bool {
-		_ = tr.AppendEntries(id, addr, &raft.AppendEntriesRequest{RPCHeader: tr.header(), Term: 1}, &raft.AppendEntriesResponse{})
-		return m.raft.ReloadableConfig().ElectionTimeout == m.config.Raft.ElectionTimeout
-	})
+	err := tr.AppendEntries(id, addr, &raft.AppendEntriesRequest{RPCHeader: tr.header(), Term: 1}, &raft.AppendEntriesResponse{})
+	if got := m.raft.ReloadableConfig().ElectionTimeout; err != nil || got != m.config.Raft.ElectionTimeout {
+		t.Errorf("with a leader, the election timeout is %s, want %s: %v", got, m.config.Raft.ElectionTimeout, err)
+	}
 }

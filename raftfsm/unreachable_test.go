@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store"
 )
 
@@ -14,29 +13,27 @@ import (
 // because each failure doubles raft's pause.
 func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(t *testing.T, g *testCluster, leader *member, follower int){
-		"follower returns": func(_ *testing.T, g *testCluster, _ *member, follower int) { g.restart(follower) },
-		"follower returns in a later term": func(t *testing.T, g *testCluster, leader *member, follower int) {
-			editLog(t, g.configs[follower].DataDir, func(log *store.LogStore) {
-				if err := log.SetUint64([]byte("CurrentTerm"), leader.raft.CurrentTerm()+1); err != nil {
+	for name, end := range map[string]func(t *testing.T, g *testCluster, leader, follower *member){
+		"follower returns": func(_ *testing.T, g *testCluster, _, follower *member) { g.restart(follower) },
+		"follower returns in a later term": func(t *testing.T, g *testCluster, leader, follower *member) {
+			editLog(t, follower.config.DataDir, func(log *store.LogStore) {
+				if err := log.SetUint64([]byte(keyTerm), leader.raft.CurrentTerm()+1); err != nil {
 					t.Fatal(err)
 				}
 			})
 			g.restart(follower)
 		},
-		"follower is removed": func(t *testing.T, g *testCluster, leader *member, follower int) {
-			if err := leader.raft.RemoveServer(identity.ServerID(g.members[follower].identity), 0, 0).Error(); err != nil {
+		"follower is removed": func(t *testing.T, g *testCluster, leader, follower *member) {
+			if err := leader.raft.RemoveServer(follower.id, 0, 0).Error(); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"leader stops": func(t *testing.T, _ *testCluster, leader *member, _ int) { leader.close(t) },
+		"leader stops": func(t *testing.T, _ *testCluster, leader, _ *member) { leader.close(t) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(name, simulated(func(t *testing.T) {
 			g := newCluster(t, 3, nil)
-			l, f, _ := g.roles()
-			leader, follower := g.members[l], g.members[f]
-			id, addr := identity.ServerID(follower.identity), raft.ServerAddress(follower.network.Addr().String())
+			leader, follower, _ := g.roles()
+			id, addr := follower.id, follower.addr
 			running := time.Now()
 			follower.close(t)
 			send := func(previous uint64) error {
@@ -66,8 +63,8 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 				}
 				return leader.transport.failures.Load() >= enough
 			})
-			end(t, g, leader, f)
+			end(t, g, leader, follower)
 			wait(t, failed)
-		})
+		}))
 	}
 }

@@ -79,19 +79,13 @@ func fillState(b *testing.B, m *member, megabytes int) {
 				}
 			}
 		}
-		if err := m.checkpoints.take(nil); err != nil {
-			b.Fatal(err)
-		}
+		m.takeCheckpoint(b)
 	}
-	if err := m.checkpoints.take(nil); err != nil {
-		b.Fatal(err)
-	}
+	m.takeCheckpoint(b)
 	for ids := range slices.Chunk(gone, 4000) {
 		propose(b, m.Node, &task.Delete{IDs: ids})
 	}
-	if err := m.checkpoints.take(nil); err != nil {
-		b.Fatal(err)
-	}
+	m.takeCheckpoint(b)
 }
 
 // underLoad enqueues while fn runs, and returns how long each write took.

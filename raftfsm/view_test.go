@@ -14,7 +14,7 @@ func TestDeletedHistoryIsNotServed(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	c.Checkpoints.Interval = time.Hour
 	m := startReady(t, c)
-	session := uint64(propose(t, m.Node, &task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}}).Items[0].ID)
+	session := m.openSession(t, "q")
 	propose(t, m.Node, enqueue("q", 2))
 	leased := propose(t, m.Node, &task.Lease{Session: session, Max: 2}).Leased
 	f := &task.Finish{}
@@ -49,9 +49,7 @@ func TestDeletedHistoryIsNotServed(t *testing.T) {
 			t.Errorf("%s: %v", when, err)
 		}
 	}
-	if err := m.checkpoints.take(nil); err != nil {
-		t.Fatal(err)
-	}
+	m.takeCheckpoint(t)
 	propose(t, m.Node, &task.DeleteFinished{Refs: []task.FinishedRef{{ID: gone, Queue: 1, Sequence: 1}}})
 	check("before the checkpoint")
 	m.replica.mu.Lock()

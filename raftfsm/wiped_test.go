@@ -7,7 +7,6 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -32,72 +31,53 @@ func (l *logCounter) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// fastElections configures short election timeouts.
-func fastElections(c *Config) {
-	c.Raft.HeartbeatTimeout, c.Raft.ElectionTimeout, c.Raft.LeaderLeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 200*time.Millisecond
-}
-
-// roles returns the indexes of the leader and the two followers in a cluster of three.
-func (g *testCluster) roles() (leader, b, c int) {
-	g.t.Helper()
-	l := g.leader()
-	for i, m := range g.members {
-		if m == l {
-			leader = i
-		}
-	}
-	return leader, (leader + 1) % 3, (leader + 2) % 3
-}
-
 // TestWipedMemberDoesNotVote covers a task that members A and B have acknowledged and C lacks. B loses its disk while A is down. C must not
 // be elected with the vote of the empty server at B's address, or the task would be lost.
 func TestWipedMemberDoesNotVote(t *testing.T) {
-	t.Parallel()
-	g := newCluster(t, 3, fastElections)
-	g.mustApply(enqueue("before", 1))
-	g.converge()
-	a, b, c := g.roles()
-	g.members[c].close(t)
-	g.mustApply(enqueue("acknowledged", 1))
-	g.members[a].close(t)
-	g.members[b].close(t)
-	g.configs[b].DataDir = t.TempDir()
-	g.restart(b)
-	refused := &logCounter{text: errOtherServer.Error()}
-	g.configs[c].Logger = refused.logger()
-	m := g.restart(c)
-	eventually(t, "C's vote requests fail, or C leads", func() bool { return refused.n.Load() >= 2 || m.raft.State() == raft.Leader })
-	if m.raft.State() == raft.Leader {
-		t.Error("C was elected with a vote that was meant for B's previous incarnation")
-	}
-	g.restart(a)
-	g.mustApply(enqueue("later", 1))
-	if n := g.leader().enqueued("acknowledged"); n != 1 {
-		t.Errorf("got %d acknowledged tasks, want 1", n)
-	}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		g.mustApply(enqueue("before", 1))
+		g.converge()
+		a, b, c := g.roles()
+		c.close(t)
+		g.mustApply(enqueue("acknowledged", 1))
+		a.close(t)
+		b.close(t)
+		g.restart(b, func(c *Config) { c.DataDir = t.TempDir() })
+		refused := &logCounter{text: errOtherServer.Error()}
+		m := g.restart(c, func(c *Config) { c.Logger = refused.logger() })
+		eventually(t, "C's vote requests fail, or C leads", func() bool { return refused.n.Load() >= 2 || m.raft.State() == raft.Leader })
+		if m.raft.State() == raft.Leader {
+			t.Error("C was elected with a vote that was meant for B's previous incarnation")
+		}
+		g.restart(a)
+		g.mustApply(enqueue("later", 1))
+		if n := g.leader().enqueued("acknowledged"); n != 1 {
+			t.Errorf("got %d acknowledged tasks, want 1", n)
+		}
+	})
 }
 
 // TestMemberWithoutLogLosesIdentity checks that a member that has lost its log and votes refuses to start if it still has a state, and
 // otherwise gets a new incarnation.
 func TestMemberWithoutLogLosesIdentity(t *testing.T) {
-	g := newCluster(t, 3, nil)
-	g.mustApply(enqueue("q", 1))
-	g.converge()
-	_, b, _ := g.roles()
-	m := g.members[b]
-	id, dir := identity.ServerID(m.identity), store.Dir(m.config.DataDir)
-	m.close(t)
-	if err := os.Remove(dir.Log()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Open(g.configs[b]); !errors.Is(err, store.ErrCorrupt) {
-		t.Errorf("Open without the log: got %v, want store.ErrCorrupt", err)
-	}
-	if err := errors.Join(os.Remove(dir.State()), os.RemoveAll(dir.Segments())); err != nil {
-		t.Fatal(err)
-	}
-	m = g.restart(b)
-	if again := identity.ServerID(m.identity); again == id || identity.NodeOf(again) != identity.NodeOf(id) {
-		t.Errorf("got server ID %s, want a new incarnation of %s", again, id)
-	}
+	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
+		g.mustApply(enqueue("q", 1))
+		g.converge()
+		m := g.follower()
+		id, dir := m.id, store.Dir(m.config.DataDir)
+		m.close(t)
+		if err := os.Remove(dir.Log()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(m.config); !errors.Is(err, store.ErrCorrupt) {
+			t.Errorf("Open without the log: got %v, want store.ErrCorrupt", err)
+		}
+		if err := errors.Join(os.Remove(dir.State()), os.RemoveAll(dir.Segments())); err != nil {
+			t.Fatal(err)
+		}
+		m = g.restart(m)
+		if again := m.id; again == id || identity.NodeOf(again) != identity.NodeOf(id) {
+			t.Errorf("got server ID %s, want a new incarnation of %s", again, id)
+		}
+	})
 }

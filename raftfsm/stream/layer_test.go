@@ -9,9 +9,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/test/memnet"
 )
 
 func listen(t *testing.T, cluster, advertise string) *Layer {
@@ -70,22 +73,29 @@ func TestForeignClusterIsRejected(t *testing.T) {
 
 // TestNonMembersDoNotBlockListener checks that connections that send garbage or nothing do not delay a member's connection.
 func TestNonMembersDoNotBlockListener(t *testing.T) {
-	s := listen(t, "c1", "")
-	for _, b := range [][]byte{[]byte("GET / HTTP/1.1\r\n\r\n"), bytes.Repeat([]byte{0xff}, 1<<16), []byte(prefaceRaft), {}} {
-		c, err := net.Dial("tcp", s.Addr().String())
+	synctest.Test(t, func(t *testing.T) {
+		host := memnet.New(0).Host()
+		s, err := Listen(Config{Network: host, Addr: host.Addr(0), ClusterID: "c1", Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
-		_, _ = c.Write(b)
-	}
-	go echo(s)
-	// If connections were handled sequentially, the two stalled connections would delay this dial beyond its timeout.
-	c, err := s.Dial(raft.ServerAddress(s.Addr().String()), 8*time.Second)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = c.Close()
+		defer s.Close()
+		for _, b := range [][]byte{[]byte("GET / HTTP/1.1\r\n\r\n"), bytes.Repeat([]byte{0xff}, 1<<16), []byte(prefaceRaft), {}} {
+			c, err := host.Dial(t.Context(), s.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			_, _ = c.Write(b)
+		}
+		go echo(s)
+		// If connections were handled sequentially, the two stalled connections would delay this dial beyond its timeout.
+		c, err := s.Dial(raft.ServerAddress(s.Addr().String()), 4*memnet.DefaultDelay+time.Millisecond)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = c.Close()
+	})
 }
 
 func TestUnspecifiedAddressRequiresAdvertiseHost(t *testing.T) {
