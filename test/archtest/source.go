@@ -109,7 +109,7 @@ func Smells(packages []Package) ([]string, error) {
 	var broken []string
 	for i := range packages {
 		p := &packages[i]
-		var tests []source
+		var files, tests []source
 		for _, path := range p.files(true) {
 			s, err := parse(path)
 			if err != nil {
@@ -118,6 +118,7 @@ func Smells(packages []Package) ([]string, error) {
 			if s.generated {
 				continue
 			}
+			files = append(files, s)
 			if strings.HasSuffix(path, "_test.go") {
 				tests = append(tests, s)
 			} else if p.Name != "main" {
@@ -126,7 +127,7 @@ func Smells(packages []Package) ([]string, error) {
 				}
 			}
 		}
-		simulated := findBubbles(tests)
+		simulated := findBubbles(files)
 		for _, s := range tests {
 			broken = slices.Concat(broken, s.fixedWaits(simulated), s.shortTimeouts(simulated))
 		}

@@ -91,7 +91,7 @@ func expression(stmt ast.Stmt) string {
 	return ""
 }
 
-// bubbles holds the declarations of a package's test files that run in simulated time.
+// bubbles holds the declarations of a package and its tests that run in simulated time.
 type bubbles map[ast.Decl]bool
 
 // findBubbles returns the declarations that use testing/synctest, directly or through helpers of the same package. A method counts as a
@@ -106,7 +106,9 @@ func findBubbles(files []source) bubbles {
 			simulates := func(node ast.Node) bool {
 				switch n := node.(type) {
 				case *ast.SelectorExpr:
-					return slices.Contains(calls, n) || helpers[helper{s.path, n.Sel.Name}]
+					qualifier, _ := n.X.(*ast.Ident) // an external test names the package
+					return slices.Contains(calls, n) || helpers[helper{s.path, n.Sel.Name}] ||
+						qualifier != nil && helpers[helper{qualifier.Name, n.Sel.Name}]
 				case *ast.CallExpr:
 					name, ok := n.Fun.(*ast.Ident)
 					return ok && helpers[helper{pkg, name.Name}]

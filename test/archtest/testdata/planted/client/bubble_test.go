@@ -1,10 +1,8 @@
 package client_test
 
 import (
+	"m/client"
 	"testing"
-	"testing/synctest"
 )
 
-func simulate(t *testing.T, test func(*testing.T)) { bubble(t, test) }
-
-func bubble(t *testing.T, test func(*testing.T)) { synctest.Test(t, test) }
+func simulate(t *testing.T, test func(*testing.T)) { client.Bubble(t, test) }
