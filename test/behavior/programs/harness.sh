@@ -51,5 +51,18 @@ server() {
   await "curl -f $URL/readyz && http GET /v1/status | jq -e '.body | .feature_level > 0 and .feature_level == .supported_level'"
 }
 
+# build_go FILE compiles a program with the packages in SOURCE to ./app.
+build_go() {
+  echo "{\"Replace\": {\"$SOURCE/cmd/app.go\": \"$PROGRAMS/$1\"}}" >overlay.json
+  go build -C "$SOURCE" -overlay "$PWD/overlay.json" -ldflags='-s -w' -o "$PWD/app" cmd/app.go || exit
+}
+
+# build_typescript FILE checks a program against the types of the SDK in SOURCE, and compiles it to an .mjs file.
+build_typescript() {
+  local tools=$PROGRAMS/../../../sdk/typescript/node_modules
+  mkdir -p node_modules/@rowlock && ln -s "$SOURCE/sdk/typescript" node_modules/@rowlock/sdk && cp "$PROGRAMS/$1" .
+  "$tools/.bin/tsc" --strict --skipLibCheck --module nodenext --target esnext --types node --typeRoots "$tools/@types" "${1##*/}" || exit
+}
+
 . "$PROGRAMS/$1" && declare -F "program_$2" >/dev/null || exit 1
 "program_$2"

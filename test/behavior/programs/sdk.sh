@@ -2,9 +2,16 @@
 
 program_go() {
   server
-  echo "{\"Replace\": {\"$SOURCE/app.go\": \"$PROGRAMS/app.go\"}}" >overlay.json
-  go build -C "$SOURCE" -overlay "$PWD/overlay.json" -ldflags='-s -w' -o "$PWD/app" app.go || exit
+  build_go app.go
   values ./app
+}
+
+program_go_embedded() {
+  since 0.5.0
+  build_go embedded/main.go
+  values ./app
+  server # the command opens the application's directory
+  for state in pending completed; do values "rowlock task list --state $state -o json | jq 'map({queue, payload, result})'"; done
 }
 
 http_sdk() {
@@ -54,9 +61,7 @@ program_python_timeout() {
 program_typescript() {
   since 0.2.0
   http_sdk
-  mkdir -p node_modules/@rowlock && ln -s "$SOURCE/sdk/typescript" node_modules/@rowlock/sdk && cp "$PROGRAMS/app.mts" .
-  tools=$PROGRAMS/../../../sdk/typescript/node_modules
-  "$tools/.bin/tsc" --strict --skipLibCheck --module nodenext --target esnext --types node --typeRoots "$tools/@types" app.mts || exit
+  build_typescript app.mts
   app() { node app.mjs "$1" | sed '/^rowlock: /d'; }
   values app outcomes
   values app cleanup
