@@ -102,14 +102,23 @@ def changes(old: Results, new: Results) -> Iterator[str]:
                 yield f"{step}: {name}: {before} => {after}"
 
 
-def free_ports() -> int:
-    """Return the first of four free ports. They are below those that the kernel and the SDKs' tests choose."""
+@contextlib.contextmanager
+def reserved_ports() -> Iterator[int]:
+    """Reserve four ports and yield the first. They are below those that the kernel and the SDKs' tests choose.
+
+    As in test/process/ports.go, a UDP socket holds each port, so that the Go tests can run at the same time.
+    """
     while True:
         first = next(PORTS)
-        with contextlib.suppress(OSError):
-            for port in range(first, first + 4):
-                socket.create_server(("127.0.0.1", port)).close()
-            return first
+        with contextlib.ExitStack() as held:
+            try:
+                for port in range(first, first + 4):
+                    held.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", port))
+                    socket.create_server(("127.0.0.1", port)).close()
+            except OSError:
+                continue
+            yield first
+            return
 
 
 class Product(NamedTuple):
@@ -122,10 +131,10 @@ class Product(NamedTuple):
     def run(self, program: str) -> tuple[Results, str]:
         """Run a program in an empty directory, and return its results and its log."""
         results: Results = {}
-        with tempfile.TemporaryDirectory(prefix="rowlock-", ignore_cleanup_errors=True) as directory:
+        with tempfile.TemporaryDirectory(prefix="rowlock-", ignore_cleanup_errors=True) as directory, reserved_ports() as port:
             Path(directory, "rowlock").symlink_to(self.binary)
             path = os.pathsep.join([directory, f"{sys.prefix}/bin", os.environ["PATH"]])
-            variables = {"RELEASE": self.version, "SOURCE": str(self.source), "PORT": str(free_ports()), "PATH": path}
+            variables = {"RELEASE": self.version, "SOURCE": str(self.source), "PORT": str(port), "PATH": path}
             code, log = execute(["bash", str(PROGRAMS / "harness.sh"), *program.split(":")], Path(directory), **variables)
             words = iter(Path(directory, "steps").read_text(errors="replace").split("\0"))
         for verb, command, status, output in zip(words, words, words, words, strict=False):

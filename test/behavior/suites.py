@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from jobs import RELEASES, ROOT, Difference, Entry, Job, execute, extract
+from jobs import ROOT, Difference, Entry, Job, execute, extract
 
 TEST_FILES = ("sdk/python/tests/test_*.py", "sdk/python/tests/conformance.py", "sdk/typescript/test/*.test.ts")
 RELEASED = ("sdk/conformance", "sdk/python/tests", "sdk/python/examples", "sdk/typescript/test", "sdk/typescript/examples")
@@ -140,10 +140,10 @@ def write_overlay(tree: Path) -> None:
     Path(f"{tree}.json").write_text(json.dumps({"Replace": hidden | added}))
 
 
-def jobs(scratch: Path, entries: list[Entry], selection: str) -> Iterator[Job]:
-    """Yield the selected jobs of all releases."""
+def jobs(scratch: Path, versions: list[str], entries: list[Entry], selection: str) -> Iterator[Job]:
+    """Yield the selected jobs of the versions, which are in the order of their release."""
     seen = list(tests(ROOT))
-    for version in reversed(RELEASES):
+    for version in reversed(versions):
         assemble(version, tree := scratch / version)
         names: dict[str, list[str]] = {}
         for subject, name, definitions in tests(tree):
