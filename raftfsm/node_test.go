@@ -253,3 +253,26 @@ func TestAppliedIncludesAcknowledgedEntries(t *testing.T) {
 	})
 	wait(t, done)
 }
+
+// TestStopWaitsForAbandonedBarriers checks that a graceful stop leaves no goroutine behind. raft never resolves a barrier that is still
+// queued when it shuts down.
+func TestStopWaitsForAbandonedBarriers(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var d testDisk
+		m := newCluster(t, 1, d.configure("n1")).leader()
+		thaw := d.freeze(t)
+		for range 2 { // the first blocks raft, and the second stays in its queue
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			if err := m.leadership.barrier(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want a timeout", err)
+			}
+			cancel()
+		}
+		m.stop()
+		if pass(time.Second); m.raft.State() == raft.Shutdown {
+			t.Error("raft was shut down with a barrier in its queue")
+		}
+		thaw()
+		m.close(t)
+	})
+}

@@ -78,7 +78,7 @@ func (n *Node) drain(p *runGroups) {
 	p.stopLead()
 	p.leading.Wait()
 	deadline := time.Now().Add(stopTimeout)
-	for !n.proposer.idle() && time.Now().Before(deadline) && n.fatal.get() == nil {
+	for (!n.proposer.idle() || n.leadership.barriers.Load() > 0) && time.Now().Before(deadline) && n.fatal.get() == nil {
 		time.Sleep(time.Millisecond)
 	}
 	n.leadership.lease.wait()
