@@ -144,6 +144,7 @@ func TestConcurrentCopyWithdrawsItsArchives(t *testing.T) {
 	simulateArchive(t, func(t *testing.T, s *testBucket) {
 		c := testConfig(t, t.TempDir())
 		s.configOften(&c)
+		c.Archive.RecheckEvery = time.Second // replaces an archive of the shared history that the other cluster has withdrawn
 		m := startReady(t, c)
 		propose(t, m.Node, enqueue("base", 3))
 		awaitArchived(t, m)

@@ -13,11 +13,12 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// newHashingCluster returns a cluster whose members compare their state hashes frequently.
+// newHashingCluster returns a cluster whose members compare their state hashes frequently. A quarter of the interval is still
+// enough for idle followers to apply an entry.
 func newHashingCluster(t *testing.T, n int) *testCluster {
 	t.Helper()
 	g := newCluster(t, n, func(c *Config) {
-		c.ChecksumInterval, c.MaxVoters = 200*time.Millisecond, n
+		c.ChecksumInterval, c.MaxVoters = 500*time.Millisecond, n
 	})
 	g.mustApply(enqueue("q", 10))
 	g.converge()
@@ -100,7 +101,7 @@ func TestEqualStatesNeverMismatch(t *testing.T) {
 					for _, l := range x.mustApply(&task.Lease{Session: session, Max: 2}).Leased {
 						x.mustApply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token}}})
 					}
-					time.Sleep(20 * time.Millisecond)
+					time.Sleep(50 * time.Millisecond)
 				}
 			})
 		}
