@@ -27,6 +27,7 @@ It also warns of cluster limits and queue quotas that are at least 80% used, and
 14 days. A check that could not be made is rated unknown.
 
 On a worker or producer host, use --client-only to skip checks that need the members' network.
+A simple check gets 3 seconds. On a slow host or link, allow more with --call-timeout.
 
 The exit code is 1 if any finding is rated bad. Warnings do not affect it.`,
 		Example: "  rowlock doctor --addr rowlock-0.rowlock:7300\n  rowlock doctor --client-only\n  rowlock doctor --data-dir /var/lib/rowlock -o json",

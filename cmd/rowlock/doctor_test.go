@@ -51,17 +51,31 @@ func awaitFinding(t *testing.T, addr, cause, fix string, flags ...string) string
 	return ""
 }
 
-// awaitOnlyFinding waits until the doctor reports only the expected finding. On a slow machine, it can also report transient timeouts.
-func awaitOnlyFinding(t *testing.T, addr, cause, fix string, flags ...string) {
+// expectOnlyFinding runs the doctor once, and checks that it reports only the expected finding.
+func expectOnlyFinding(t *testing.T, addr, cause, fix string, flags ...string) {
 	t.Helper()
-	var list []doctor.Finding
-	for end := time.Now().Add(waitTimeout); time.Now().Before(end); <-time.After(50 * time.Millisecond) {
-		list = findings(t, addr, flags...)
-		if len(list) == 1 && strings.Contains(list[0].Found, cause) && strings.Contains(list[0].Mend, fix) {
-			return
-		}
+	list := findings(t, addr, append(flags, "--call-timeout", waitTimeout.String())...)
+	if len(list) != 1 || !strings.Contains(list[0].Found, cause) || !strings.Contains(list[0].Mend, fix) {
+		t.Errorf("want only the finding %q with the fix %q, got %+v", cause, fix, list)
 	}
-	t.Errorf("want only the finding %q with the fix %q, got %+v", cause, fix, list)
+}
+
+// TestDoctorWaitsForCallTimeout examines a member that needs longer to respond than a check gets by default.
+func TestDoctorWaitsForCallTimeout(t *testing.T) {
+	t.Parallel()
+	s := started(t, "dev", "--data-dir", filepath.Join(t.TempDir(), "data"))
+	defer s.stop()
+	proxy, err := faultproxy.Start("127.0.0.1:0", s.API)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+	proxy.Responses.Pause()
+	defer time.AfterFunc(4*time.Second, proxy.Responses.Resume).Stop()
+	_, out, _ := run(t, proxy.Addr(), "doctor", "--client-only", "--call-timeout", waitTimeout.String())
+	if !regexp.MustCompile(`(?m)^ok +health +` + proxy.Addr()).MatchString(out) {
+		t.Errorf("want a healthy member, got:\n%s", out)
+	}
 }
 
 // TestDoctorIdentifiesWrongPort checks that the doctor recognizes a member's HTTP and Raft ports.
@@ -69,7 +83,7 @@ func TestDoctorIdentifiesWrongPort(t *testing.T) {
 	s := started(t, "server", "--data-dir", filepath.Join(t.TempDir(), "data"), "--node-id", "n1", "--bootstrap-expect", "1")
 	defer s.stop()
 	awaitFinding(t, s.HTTP, "the HTTP port of member n1", "--addr "+s.API)
-	awaitOnlyFinding(t, s.Raft, "the Raft port of a member", "", "--client-only")
+	expectOnlyFinding(t, s.Raft, "the Raft port of a member", "", "--client-only")
 }
 
 // TestDoctorReportsFormingCluster examines a server that is waiting for two others to bootstrap a cluster.
@@ -85,7 +99,7 @@ func TestDoctorReportsFormingCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.stop()
-	awaitOnlyFinding(t, s.API, "is waiting to join a cluster", "--bootstrap-expect")
+	expectOnlyFinding(t, s.API, "is waiting to join a cluster", "--bootstrap-expect")
 }
 
 // TestDoctorDiagnosesMemberFailures stops the members of a cluster one by one, and then repairs the cluster by following the doctor's

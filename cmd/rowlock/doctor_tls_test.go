@@ -29,6 +29,6 @@ func TestDoctorIdentifiesWrongPortWithTLS(t *testing.T) {
 		awaitFinding(t, s.HTTP, "the HTTP port", "", flags...)
 		awaitFinding(t, s.Raft, "the Raft port", "", flags...)
 	}
-	awaitOnlyFinding(t, s.API, "this client has no CA", "--tls-ca", "--client-only")
+	expectOnlyFinding(t, s.API, "this client has no CA", "--tls-ca", "--client-only")
 	awaitFinding(t, s.API, "requires a token", "--token-file", ca...)
 }

@@ -99,7 +99,7 @@ func (d *Doctor) listMembers(ctx context.Context, addr string) ([]*rowlockv1.Mem
 		return nil, err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*d.timeout())
 	defer cancel()
 	resp, err := rowlockv1.NewClusterServiceClient(conn).ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 	if err != nil {

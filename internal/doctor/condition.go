@@ -23,7 +23,7 @@ func (d *Doctor) checkDiskFull(ctx context.Context, conn *grpc.ClientConn, m *me
 		return false
 	}
 	fix := fixEnlargeDisk
-	if queue, bytes := largestHistory(ctx, conn); bytes > c.GetDiskReserveBytes()/8 {
+	if queue, bytes := d.largestHistory(ctx, conn); bytes > c.GetDiskReserveBytes()/8 {
 		fix = fmt.Sprintf("shorten retention: rowlock queue set %s --retention 1h (its finished tasks use %s). "+
 			"The space is reclaimed within a minute. Or %s",
 			queue, mebibytes(bytes), fixEnlargeDisk)
@@ -35,8 +35,8 @@ func (d *Doctor) checkDiskFull(ctx context.Context, conn *grpc.ClientConn, m *me
 }
 
 // largestHistory returns the queue whose finished tasks use the most disk space.
-func largestHistory(ctx context.Context, conn *grpc.ClientConn) (queue string, bytes uint64) {
-	ctx, cancel := context.WithTimeout(ctx, 2*dialTimeout)
+func (d *Doctor) largestHistory(ctx context.Context, conn *grpc.ClientConn) (queue string, bytes uint64) {
+	ctx, cancel := context.WithTimeout(ctx, 2*d.timeout())
 	defer cancel()
 	_ = eachQueue(ctx, conn, false, func(q *rowlockv1.Queue) { // The advice is still useful without a queue.
 		if q.GetHistoryBytes() > bytes {

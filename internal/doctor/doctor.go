@@ -38,7 +38,9 @@ type Doctor struct {
 	ClientOnly bool
 	// Search lists local files, directories and glob patterns to search for world-readable secrets.
 	Search []string
-	Now    func() time.Time
+	// Timeout limits a DNS lookup, a connection attempt or a simple request. A value below 3 s means 3 s.
+	Timeout time.Duration
+	Now     func() time.Time
 
 	resolved map[string]bool // host names that were resolved
 	examined map[string]bool // API addresses that were examined
@@ -96,9 +98,9 @@ func (d *Doctor) dial(addr string) (*grpc.ClientConn, error) {
 // http returns a client and the URL scheme for the members' HTTP ports.
 func (d *Doctor) http() (*http.Client, string) {
 	if d.TLS == nil {
-		return &http.Client{Timeout: dialTimeout}, "http"
+		return &http.Client{Timeout: d.timeout()}, "http"
 	}
-	return &http.Client{Timeout: dialTimeout, Transport: &http.Transport{TLSClientConfig: d.TLS.Clone(), DisableKeepAlives: true}}, "https"
+	return &http.Client{Timeout: d.timeout(), Transport: &http.Transport{TLSClientConfig: d.TLS.Clone(), DisableKeepAlives: true}}, "https"
 }
 
 func span(d time.Duration) string {

@@ -34,7 +34,7 @@ func (d *Doctor) work(ctx context.Context) {
 		run  func(context.Context, *grpc.ClientConn) error
 	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}, {"alert", d.alerts}, {"token", d.tokenExpiry}} {
 		if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable { // otherwise it would wait for the same leader
-			ctx, cancel := context.WithTimeout(ctx, 5*dialTimeout)
+			ctx, cancel := context.WithTimeout(ctx, 5*d.timeout())
 			err = check.run(ctx, conn)
 			cancel()
 		}

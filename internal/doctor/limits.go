@@ -108,7 +108,7 @@ func (d *Doctor) queueLimits(ctx context.Context, addr string) error {
 		return err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, scanTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(scanTimeout, d.Timeout))
 	defer cancel()
 	return eachQueue(ctx, conn, true, func(q *rowlockv1.Queue) {
 		d.queueLimit(q.GetName(), "tasks", q.GetScheduled()+q.GetBlocked()+q.GetPending()+q.GetRunning(), q.GetSettings().GetMaxTasks())

@@ -90,7 +90,7 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 
 // health sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether the member can be examined further.
 func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	resp, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	switch {
@@ -112,7 +112,7 @@ func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string)
 func (d *Doctor) measure(ctx context.Context, conn *grpc.ClientConn, m *member) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
 	for calls := 0; calls < minRoundTrips || best > slowRoundTrip && calls < maxRoundTrips; calls++ {
-		bounded, cancel := context.WithTimeout(ctx, dialTimeout)
+		bounded, cancel := context.WithTimeout(ctx, d.timeout())
 		sent := d.Now()
 		resp, err := client.GetStatus(bounded, &rowlockv1.GetStatusRequest{})
 		trip := d.Now().Sub(sent)

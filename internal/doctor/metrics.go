@@ -102,7 +102,7 @@ func (d *Doctor) checkMetrics(ctx context.Context, m *member) {
 
 func (d *Doctor) fetch(ctx context.Context, addr, path string) (metrics, error) {
 	c, scheme := d.http()
-	c.Timeout = scanTimeout
+	c.Timeout = max(scanTimeout, d.Timeout)
 	url := scheme + "://" + addr + path
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

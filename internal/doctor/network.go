@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// dialTimeout limits a DNS lookup, a connection attempt or a simple request.
+	// dialTimeout is the default and the least value of Doctor.Timeout.
 	dialTimeout = 3 * time.Second
 	// scanTimeout limits reading a member's metrics or queue limits, which takes longer with more queues. It equals the server's
 	// timeout for a metrics request.
@@ -21,6 +21,9 @@ const (
 	// expiresSoon and expiresNow are the remaining lifetimes at which a certificate is graded Warning and Bad.
 	expiresSoon, expiresNow = 30 * 24 * time.Hour, 3 * 24 * time.Hour
 )
+
+// timeout returns the limit for a DNS lookup, a connection attempt or a simple request.
+func (d *Doctor) timeout() time.Duration { return max(d.Timeout, dialTimeout) }
 
 // resolve looks up the host in addr, and reports whether the address is usable.
 func (d *Doctor) resolve(ctx context.Context, addr string) bool {
@@ -32,7 +35,7 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	if net.ParseIP(host) != nil || d.resolved[host] {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	start := d.Now()
 	ips, err := net.DefaultResolver.LookupHost(ctx, host)
@@ -52,7 +55,7 @@ func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 	if !d.resolve(ctx, addr) {
 		return false
 	}
-	dialer := net.Dialer{Timeout: dialTimeout}
+	dialer := net.Dialer{Timeout: d.timeout()}
 	start := d.Now()
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -75,7 +78,7 @@ func (d *Doctor) checkTLS(ctx context.Context, addr string) bool {
 	if d.TLS == nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	config := d.TLS.Clone()
 	config.NextProtos = []string{"h2"}

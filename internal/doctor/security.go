@@ -105,7 +105,7 @@ func (d *Doctor) probeAuth(ctx context.Context, addr string, transport credentia
 		return authNoResponse
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	resp, err := rowlockv1.NewAccessServiceClient(conn).WhoAmI(ctx, &rowlockv1.WhoAmIRequest{})
 	switch status.Code(err) {
@@ -241,7 +241,7 @@ func (d *Doctor) fetchSettings(ctx context.Context, addr string) (*rowlockv1.Get
 		return nil, settingsProblem{why: err.Error()}
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	own, err := rowlockv1.NewMaintenanceServiceClient(conn).GetSecurity(ctx, &rowlockv1.GetSecurityRequest{})
 	switch s := status.Convert(err); s.Code() {

@@ -78,7 +78,7 @@ func (d *Doctor) listTokens(ctx context.Context) (list []*rowlockv1.Token, err e
 		return nil, err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, 10*dialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 10*d.timeout())
 	defer cancel()
 	d.owners = map[string]string{}
 	for cursor := ""; ; {

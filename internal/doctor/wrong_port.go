@@ -75,13 +75,13 @@ func (d *Doctor) servesProbes(ctx context.Context, addr string) bool {
 // diagnoseByHandshake identifies a TLS port that does not respond to this client's requests, and reports whether it added a finding. A
 // member's ports differ in the protocols that they negotiate: the API offers only HTTP/2, and the Raft port none.
 func (d *Doctor) diagnoseByHandshake(ctx context.Context, addr string) bool {
-	state, ok := handshake(ctx, addr, "h2")
+	state, ok := d.handshake(ctx, addr, "h2")
 	if !ok {
 		return false
 	}
 	before := len(d.Findings)
 	if slices.ContainsFunc(state.PeerCertificates[0].URIs, func(u *url.URL) bool { return u.String() == cert.MemberURI }) {
-		if older, _ := handshake(ctx, addr, "http/1.1"); older.NegotiatedProtocol != "" {
+		if older, _ := d.handshake(ctx, addr, "http/1.1"); older.NegotiatedProtocol != "" {
 			d.wrongPort(addr, "HTTP port of a member", fixPort)
 		} else if state.NegotiatedProtocol == "" {
 			d.wrongPort(addr, "Raft port of a member", fixPort)
@@ -95,8 +95,8 @@ func (d *Doctor) diagnoseByHandshake(ctx context.Context, addr string) bool {
 }
 
 // handshake offers one protocol to a TLS server. It does not verify the server, which is safe because it sends nothing else.
-func handshake(ctx context.Context, addr, protocol string) (state tls.ConnectionState, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+func (d *Doctor) handshake(ctx context.Context, addr, protocol string) (state tls.ConnectionState, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, d.timeout())
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true, NextProtos: []string{protocol}}}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)

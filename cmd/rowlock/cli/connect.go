@@ -31,6 +31,7 @@ type ClientFlags struct {
 	tls             tlsFlags
 	dir             CredentialsDir
 	callTimeout     time.Duration
+	callTimeoutFlag *pflag.Flag
 	reason          string
 	keys            PayloadKeys // registered only by commands that handle payloads
 	warnedEncrypted bool
@@ -49,7 +50,7 @@ func (p *Program) ClientFlags(flags *pflag.FlagSet) *ClientFlags {
 	f.tls.add(flags)
 	f.dir.Add(flags, "directory with default credentials: "+CredentialCA+" and "+CredentialToken+" for --tls-ca and --token-file, and "+
 		CredentialCert+" and "+CredentialKey+" for --tls-cert and --tls-key")
-	f.addrFlag = flags.Lookup("addr")
+	f.addrFlag, f.callTimeoutFlag = flags.Lookup("addr"), flags.Lookup("call-timeout")
 	Settings(flags, "addr", "token-file", "call-timeout")
 	return f
 }

@@ -22,6 +22,9 @@ func (p *Program) Doctor(f *ClientFlags) (*doctor.Doctor, error) {
 		return nil, err
 	}
 	d := &doctor.Doctor{Credentials: config.CallCredentials, Own: p.Version, Now: p.Now}
+	if f.callTimeoutFlag.Changed { // The flag's default would make the diagnosis of an unreachable cluster slow.
+		d.Timeout = f.callTimeout
+	}
 	if files != nil {
 		d.TLS = files.Client(nil)
 	}
