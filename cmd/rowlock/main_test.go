@@ -160,7 +160,6 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	"capture": captureCommand,
 	"await":   awaitCommand,
 	"oneline": oneLineCommand,
-	"measure": measureCommand,
 }
 
 // codeCommand implements 'code N program args…', which runs a program that must exit with code N.
@@ -177,17 +176,6 @@ func codeCommand(ts *testscript.TestScript, _ bool, args []string) {
 	}
 	if got != want {
 		ts.Fatalf("exit code %d, want %d; stderr: %s", got, want, ts.ReadFile("stderr"))
-	}
-}
-
-// measureCommand implements 'measure program args…', which runs a benchmark. It doubles --duration while that is too short for this machine.
-func measureCommand(ts *testscript.TestScript, _ bool, args []string) {
-	for d := time.Second; ; d *= 2 {
-		err := ts.Exec(args[0], slices.Concat(args[1:], []string{"--duration", d.String()})...)
-		if err == nil || d > time.Minute/2 || !strings.Contains(ts.ReadFile("stderr"), "too few tasks") {
-			ts.Check(err)
-			return
-		}
 	}
 }
 

@@ -13,7 +13,7 @@ const lifecycleProducers = 32
 func (b *bench) lifecycle(ctx context.Context) error {
 	p := &producers{bench: b, limit: int64(b.Tasks), batch: 1}
 	spent := b.meter(ctx)
-	end := time.Now().Add(b.Duration)
+	isOver := timeIsUp(time.Now().Add(b.Duration))
 	group, ctx := errgroup.WithContext(ctx)
 	working, stopWorking := context.WithCancel(ctx)
 	stop := make(chan struct{})
@@ -27,7 +27,7 @@ func (b *bench) lifecycle(ctx context.Context) error {
 			if b.Tasks > 0 {
 				return s.count >= uint64(b.Tasks)
 			}
-			return s.at.After(end)
+			return isOver(s)
 		})
 		if err != nil {
 			return err

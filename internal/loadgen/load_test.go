@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +33,17 @@ func TestRateLeavesOutTheWarmUp(t *testing.T) {
 	for _, samples := range [][]sample{nil, ramp(1, 500), {{}, {}, {}}} {
 		if got, err := rate(samples); !errors.Is(err, errTooShort) {
 			t.Errorf("%d samples: got %g, %v, want %v", len(samples), got, err, errTooShort)
+		}
+	}
+}
+
+func TestRunContinuesUntilItHasARate(t *testing.T) {
+	for name, c := range map[string]struct {
+		samples []sample
+		want    int // the index of the last sample
+	}{"steady": {ramp(9, 500), 3}, "stalled": {ramp(100, 500), 11}, "no progress": {ramp(100, 0), 33}} {
+		if got := slices.IndexFunc(c.samples, timeIsUp(c.samples[2].at)); got != c.want {
+			t.Errorf("%s: the run ended at sample %d, want %d", name, got, c.want)
 		}
 	}
 }

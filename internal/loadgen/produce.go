@@ -89,7 +89,7 @@ func (b *bench) args(sequence uint64) client.Args {
 func (b *bench) produce(ctx context.Context, n, batch int) (float64, error) {
 	p := &producers{bench: b, limit: int64(b.Tasks), batch: batch}
 	spent := b.meter(ctx)
-	end := time.Now().Add(b.Duration)
+	isOver := timeIsUp(time.Now().Add(b.Duration))
 	stop, finished := make(chan struct{}), make(chan struct{})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
@@ -105,7 +105,7 @@ func (b *bench) produce(ctx context.Context, n, batch int) (float64, error) {
 			case <-finished:
 				return true
 			default:
-				return b.Tasks == 0 && s.at.After(end)
+				return b.Tasks == 0 && isOver(s)
 			}
 		})
 		if err != nil {

@@ -12,6 +12,8 @@ const (
 	// warmUp is the initial fraction of a run that is not measured. It is capped at maxWarmUp.
 	warmUp    = 0.15
 	maxWarmUp = 5 * time.Second
+	// maxOvertime is how long a run may continue after its duration to get a rate.
+	maxOvertime = 30 * time.Second
 )
 
 // sample is the value of a counter at one time.
@@ -41,6 +43,19 @@ func watch(ctx context.Context, count func(context.Context) (uint64, error), don
 		case <-ctx.Done():
 			return samples, ctx.Err()
 		}
+	}
+}
+
+// timeIsUp returns a function that takes each sample of a run, and reports whether the run is over. A run continues after end while its
+// samples give no rate, as happens when the machine stalls.
+func timeIsUp(end time.Time) func(sample) bool {
+	var samples []sample
+	return func(s sample) bool {
+		if samples = append(samples, s); !s.at.After(end) {
+			return false
+		}
+		_, err := rate(samples)
+		return err == nil || s.at.Sub(end) > maxOvertime
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/rowlock/rowlock/test/process"
 )
@@ -16,17 +15,11 @@ import (
 func TestBench(t *testing.T) {
 	there := serve(t, t.TempDir(), nil)
 	for name, flags := range map[string][]string{"its own": {"--secure"}, "without credentials": nil, "another": {"--addr", there.API}} {
-		var stdout string
-		for duration := time.Second; stdout == ""; duration *= 2 { // on a busy machine, the command may reject the duration as too short
-			code, out, stderr, err := process.Run(limited(t), binary, process.Options{
-				Args: append([]string{"bench", "lifecycle", "--duration", duration.String(), "--clients", "2", "-o", "json"}, flags...),
-			})
-			if err != nil || code != 0 && !strings.Contains(stderr, "use more tasks or a longer duration") {
-				t.Fatalf("%s: exit code %d, %v: %s", name, code, err, stderr)
-			}
-			if code == 0 {
-				stdout = out
-			}
+		code, stdout, stderr, err := process.Run(limited(t), binary, process.Options{
+			Args: append([]string{"bench", "lifecycle", "--duration", "1s", "--clients", "2", "-o", "json"}, flags...),
+		})
+		if err != nil || code != 0 {
+			t.Fatalf("%s: exit code %d, %v: %s", name, code, err, stderr)
 		}
 		var report struct {
 			LifecyclePerS float64            `json:"lifecycle_per_s"`
