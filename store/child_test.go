@@ -40,6 +40,7 @@ func runChild(role, dir string) error {
 	if role == "repair" {
 		fmt.Println("repairing")
 		_, err := Repair(context.Background(), testOptions(dir))
+		fmt.Println("ended")
 		return errors.Join(err, errors.New("it is done"))
 	}
 	if role == "log" {

@@ -198,26 +198,28 @@ func testRepairSurvivesKill(t *testing.T, kind LogKind) {
 	files := memberFiles(t, kind)
 	files["state.db"] = bytes.ReplaceAll(files["state.db"], bytes.Repeat([]byte{20}, 3000), bytes.Repeat([]byte{21}, 3000))
 	random := rand.New(rand.NewPCG(5, 6))
-	replaced := 0
-	for round := 0; round < 12 || replaced == 0; round++ { // further rounds wait longer, for a slow machine
-		if round == 24 {
-			t.Fatal("no kill came after the state was replaced")
-		}
+	const rounds = 12
+	for round := range rounds {
 		dir := copyFiles(t, files)
 		c := startChild(t, "repair", dir)
 		c.cmd.Stderr = nil
 		c.line(t)
-		time.Sleep(time.Duration(random.IntN(60<<max(round-11, 0))) * time.Millisecond) // fixed wait: the kill comes at a random point
+		last := round == rounds-1
+		if last { // the random kills may all be too early
+			c.line(t)
+		} else {
+			time.Sleep(time.Duration(random.IntN(60)) * time.Millisecond) // fixed wait: the kill comes at a random point
+		}
 		c.kill(t)
 		state, err := os.ReadFile(Dir(dir).State())
 		must(t, err)
 		_, marked, err := Divergence(dir)
 		must(t, err)
-		if !bytes.Equal(state, files["state.db"]) {
-			replaced++
-			if !marked {
-				t.Fatal("the repaired state isn't marked")
-			}
+		switch replaced := !bytes.Equal(state, files["state.db"]); {
+		case replaced && !marked:
+			t.Fatal("the repaired state isn't marked")
+		case last && !replaced:
+			t.Fatal("the repair has ended without replacing the state")
 		}
 		_, err = Repair(t.Context(), testOptions(dir))
 		must(t, err)

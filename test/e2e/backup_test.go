@@ -4,16 +4,21 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -53,6 +58,54 @@ func unfinished(t *testing.T, dest string) []string {
 	return list
 }
 
+// frozenSave starts a save of more than 10 MiB, and freezes it when it has written part of the backup. A relay holds back the rest of the
+// state until then, so the save cannot finish first.
+func frozenSave(t *testing.T, n *process.Node, dest string) *process.Process {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+	frozen := make(chan struct{})
+	defer close(frozen)
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			go relayUpTo(conn, n.API, 10<<20, frozen)
+		}
+	}()
+	save, err := process.Start(binary, process.Options{Args: []string{"backup", "save", "--to", dest, "--addr", listener.Addr().String()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { kill(t, save) })
+	cluster.Eventually(t, "the save has written part of the backup", func(context.Context) (bool, error) {
+		return slices.ContainsFunc(unfinished(t, dest), func(path string) bool {
+			info, err := os.Stat(path)
+			return err == nil && info.Size() > 0
+		}), errors.New(save.Stderr.String())
+	})
+	signal(t, save, syscall.SIGSTOP)
+	return save
+}
+
+// relayUpTo connects conn to addr until either side closes. It holds back the responses beyond limit bytes until resume is closed.
+func relayUpTo(conn net.Conn, addr string, limit int64, resume <-chan struct{}) {
+	defer conn.Close()
+	server, err := net.Dial("tcp", addr)
+	if err != nil {
+		return
+	}
+	go func() {
+		_, _ = io.Copy(server, conn)
+		server.Close()
+	}()
+	if _, err := io.CopyN(conn, server, limit); err == nil {
+		<-resume
+		_, _ = io.Copy(conn, server)
+	}
+}
+
 // TestKilledSaveLeavesNoBackup kills `backup save` partway through, and then kills the server during another save. Neither may leave a file that list
 // or verify accepts as a backup, and the next save must succeed.
 func TestKilledSaveLeavesNoBackup(t *testing.T) {
@@ -60,40 +113,7 @@ func TestKilledSaveLeavesNoBackup(t *testing.T) {
 	n := serve(t, dir, nil)
 	c := connect(t, n)
 	fillState(t, c, 160) // 20 MiB
-	// begin starts a save and freezes it as soon as it has written part of the backup.
-	begin := func() *process.Process {
-		t.Helper()
-		for range 20 { // try again if the save finished before it could be frozen
-			save, err := process.Start(binary, process.Options{Args: []string{"backup", "save", "--to", dest, "--addr", n.API}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { kill(t, save) })
-			for caught := false; !caught; {
-				select {
-				case <-save.Exited():
-					caught = true
-				default:
-					for _, path := range unfinished(t, dest) {
-						if info, err := os.Stat(path); err == nil && info.Size() > 0 {
-							signal(t, save, syscall.SIGSTOP)
-							if len(unfinished(t, dest)) > 0 {
-								return save
-							}
-							signal(t, save, syscall.SIGCONT)
-						}
-					}
-				}
-			}
-			enqueue(t, c, "small", "1") // gives the next backup a different name
-			if err := os.RemoveAll(dest); err != nil {
-				t.Fatal(err)
-			}
-		}
-		t.Fatal("no save could be caught in the middle")
-		return nil
-	}
-	save := begin()
+	save := frozenSave(t, n, dest)
 	kill(t, save)
 	if list := listBackups(t, n, dest); len(list) != 0 {
 		t.Errorf("after a kill there is %+v", list)
@@ -114,7 +134,7 @@ func TestKilledSaveLeavesNoBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	save = begin()
+	save = frozenSave(t, n, dest)
 	before := len(listBackups(t, n, dest))
 	kill(t, n.Process)
 	signal(t, save, syscall.SIGCONT)

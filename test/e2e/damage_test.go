@@ -135,19 +135,21 @@ func TestDamagedPayload(t *testing.T) {
 func TestCheckReportsTasksOnlyInLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	var n *process.Node
-	for tries := 1; ; tries++ {
-		n = serve(t, dir, n)
-		enqueue(t, connect(t, n), "q", "x")
-		kill(t, n.Process)
-		code, stdout, stderr := rowlock(t, n, "check", "--data-dir", dir)
-		if code == 0 && stderr == "" && tries < 5 {
-			continue // the periodic checkpoint (every 10 s) fell between the enqueue and the kill
-		}
-		if code != 0 || !strings.Contains(stderr, "The log has 1 task more") {
-			t.Errorf("exit code %d: %s%s", code, stdout, stderr)
-		}
-		break
+	n := serve(t, dir, nil)
+	stop(t, n.Process)
+	path := filepath.Join(dir, "state.db")
+	earlier, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n = serve(t, dir, n)
+	enqueue(t, connect(t, n), "q", "x")
+	kill(t, n.Process)
+	if err := os.WriteFile(path, earlier, 0o600); err != nil { // undoes any checkpoint that preceded the kill
+		t.Fatal(err)
+	}
+	if code, stdout, stderr := rowlock(t, n, "check", "--data-dir", dir); code != 0 || !strings.Contains(stderr, "The log has 1 task more") {
+		t.Errorf("exit code %d: %s%s", code, stdout, stderr)
 	}
 	n = serve(t, dir, n)
 	stop(t, n.Process)
