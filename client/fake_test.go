@@ -41,13 +41,18 @@ func startFake(t *testing.T) *fakeServer {
 
 func startFakeAt(t *testing.T, addr string) *fakeServer {
 	t.Helper()
+	return startFakeOn(t, func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }, addr)
+}
+
+func startFakeOn(t *testing.T, listen func(addr string) (net.Listener, error), addr string, options ...grpc.ServerOption) *fakeServer {
+	t.Helper()
 	f := &fakeServer{answers: make(map[string]*rowlockv1.EnqueueResponse), kinds: make(map[string]int)}
-	listener, err := net.Listen("tcp", addr)
+	listener, err := listen(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.addr = listener.Addr().String()
-	s := grpc.NewServer()
+	s := grpc.NewServer(options...)
 	rowlockv1.RegisterTaskServiceServer(s, f)
 	done := make(chan struct{})
 	go func() {

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/faultproxy"
+	"github.com/rowlock/rowlock/test/memnet"
 )
 
 // startFreezable returns the address of a proxy for a server, and a function after which the proxy forwards nothing.
@@ -39,6 +43,34 @@ func TestFrozenServerFailsOverEarly(t *testing.T) {
 	defer cancel()
 	if _, err := c.Enqueue(ctx, raw("b")); err != nil || f.count("b") != 1 {
 		t.Errorf("%d tasks, %v", f.count("b"), err)
+	}
+}
+
+// TestWriteLeavesOnlyASilentServer checks that a write fails over within a second if its server is silent, and stays at a slow server
+// that responds to probes.
+func TestWriteLeavesOnlyASilentServer(t *testing.T) {
+	for _, silent := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			slow := grpc.UnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+				time.Sleep(5 * time.Second)
+				return next(ctx, req)
+			})
+			network := memnet.New(1)
+			own, a, b := network.Host(), network.Host(), network.Host()
+			first, second := startFakeOn(t, a.Listen, a.Addr(0), slow), startFakeOn(t, b.Listen, b.Addr(0))
+			c := newClient(t, client.Config{Addrs: []string{first.addr, second.addr}, Dial: own.Dial, OneShot: true})
+			if _, err := c.Enqueue(t.Context(), raw("a")); err != nil {
+				t.Fatal(err)
+			}
+			if silent {
+				network.Link(own, a).Cut()
+			}
+			begin := time.Now()
+			_, err := c.Enqueue(t.Context(), raw("b"))
+			if took, left := time.Since(begin), second.count("b") > 0; err != nil || left != silent || left && took > time.Second {
+				t.Errorf("silent %t: got %v after %s, failed over: %t", silent, err, took, left)
+			}
+		})
 	}
 }
 

@@ -4,18 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"strings"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/memnet"
 )
 
 // deadAddr returns a loopback address at which nothing listens until the test ends. The port is below the ephemeral range, so the system
@@ -94,66 +94,35 @@ func TestUnreachableServerHasKnownOutcome(t *testing.T) {
 	}
 }
 
-// late is a context that expires when the client first logs that no server is reachable.
-type late struct {
-	context.Context // provides Deadline and Value
-	up              chan struct{}
-	once            sync.Once
-}
-
-func (l *late) Done() <-chan struct{} { return l.up }
-
-func (l *late) Err() error {
-	select {
-	case <-l.up:
-		return context.DeadlineExceeded
-	default:
-		return nil
-	}
-}
-
-func (l *late) Write(said []byte) (int, error) {
-	l.once.Do(func() { close(l.up) })
-	return len(said), nil
-}
-
 // TestAbandonedTaskIsNeverSent checks that a task whose caller gave up before any server was reached is not sent when a server appears.
 func TestAbandonedTaskIsNeverSent(t *testing.T) {
 	for name, oneShot := range map[string]bool{"one-shot": true, "session": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			for range 5 {
-				if giveUp(t, oneShot) {
-					return
-				}
-			}
-			t.Error("the outcome or the cause is unknown each time")
-		})
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { giveUp(t, oneShot) }) })
 	}
 }
 
-// giveUp abandons a task between two connection attempts, starts a server, and checks what it receives. It returns false if an attempt was
-// still in progress, because the task's outcome or the cause may then be unknown.
-func giveUp(t *testing.T, oneShot bool) bool {
+// giveUp abandons a task while connections are refused, starts a server, and checks what it receives.
+func giveUp(t *testing.T, oneShot bool) {
 	t.Helper()
-	addr := deadAddr(t)
-	ctx := &late{Context: t.Context(), up: make(chan struct{})}
-	c := newClient(t, client.Config{Addrs: []string{addr}, OneShot: oneShot, Logger: slog.New(slog.NewTextHandler(ctx, nil))})
+	network := memnet.New(1)
+	own, server := network.Host(), network.Host()
+	network.Link(own, server).SetDelay(0, 0) // no attempt is then in progress when the context expires
+	network.Link(server, own).SetDelay(0, 0)
+	c := newClient(t, client.Config{Addrs: []string{server.Addr(7300)}, Dial: own.Dial, OneShot: oneShot})
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
 	_, err := c.Enqueue(ctx, raw("a"))
-	if errors.Is(err, client.ErrUnknownOutcome) || !errors.Is(err, client.ErrUnavailable) {
-		return false
-	}
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "refused") {
+	if !errors.Is(err, client.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "refused") ||
+		errors.Is(err, client.ErrUnknownOutcome) {
 		t.Errorf("got %v, want ErrUnavailable with its cause", err)
 	}
-	f := startFakeAt(t, addr)
+	f := startFakeOn(t, server.Listen, server.Addr(7300))
 	if r, err := c.Enqueue(t.Context(), raw("b")); err != nil || r.ID != "id-of-b" {
 		t.Errorf("%v, %v", r, err)
 	}
 	if n := f.count("a"); n != 0 {
 		t.Errorf("got %d abandoned tasks at the server, want 0", n)
 	}
-	return true
 }
 
 // TestSilentListenerHasKnownOutcome checks that the outcome is also known if an address accepts connections but never sends anything.

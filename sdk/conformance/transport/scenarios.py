@@ -35,12 +35,11 @@ def permanent_responses_are_not_retried(run):
 
 def errors_say_whether_the_request_may_have_been_applied(run):
     nginx = run.nginx()
-    run.connect(nginx.address, retry_for=2)
-    eventually("the client is connected", lambda: errors(run.enqueue([10])) == [None])
+    run.connect(nginx.address, retry_for=0)  # with retries, the time limit could end the last attempt, whose outcome is then unknown
+    assert errors(result := run.enqueue([10])) == [None], result
     for status, expected in ((429, "unavailable"), (502, "unknown_outcome")):
         with nginx.failing(status):
-            # On a busy machine, the last attempt may time out instead.
-            eventually(f"a {status} is {expected}", lambda: errors(run.enqueue([10])) == [expected])  # noqa: B023
+            assert errors(result := run.enqueue([10])) == [expected], result
 
 
 def calls_fail_over(run):
@@ -51,26 +50,14 @@ def calls_fail_over(run):
     run.check_stored()
 
 
-def a_write_leaves_a_silent_server_early(run):
-    def succeeds():  # the ordinary limits for silent servers exceed this retry_for
-        relay, second = run.own(Relay(run.nginx().address)), run.nginx()
-        run.connect(relay.address, second.address, retry_for=1.3)
-        connected = errors(run.enqueue([10])) == [None] and second.count(200) == 0
-        relay.muted = True
-        return connected and errors(run.enqueue([10])) == [None]
-
-    eventually("a write fails over in time", succeeds)  # a busy machine may need several tries
-
-
-def a_slow_write_stays_at_a_server_that_responds(run):
-    def stays():
-        relay, other = run.own(Relay(run.upstream)), run.nginx()
-        run.connect(run.nginx(enqueue_to=relay.address).address, other.address, retry_for=1.3)
-        connected = errors(run.enqueue([10])) == [None]
-        relay.muted = True
-        return connected and errors(run.enqueue([10])) == ["unknown_outcome"] and other.count(200) == 0
-
-    eventually("a slow write stays", stays)  # on a busy machine, a probe may be late
+def a_write_leaves_a_silent_server(run):
+    # Only a probe can end the attempt, whose timeout is 10 s. Each SDK's own tests check the exact limits with a fake clock.
+    relay, second = run.own(Relay(run.nginx().address)), run.nginx()
+    run.connect(relay.address, second.address, retry_for=9.5)
+    assert errors(result := run.enqueue([10])) == [None], result
+    relay.muted = True
+    assert errors(result := run.enqueue([10])) == [None], result
+    run.check_stored()
 
 
 def a_call_stays_at_a_member_that_knows_the_new_leader(run):
@@ -194,8 +181,7 @@ CLIENT = [
     permanent_responses_are_not_retried,
     errors_say_whether_the_request_may_have_been_applied,
     calls_fail_over,
-    a_write_leaves_a_silent_server_early,
-    a_slow_write_stays_at_a_server_that_responds,
+    a_write_leaves_a_silent_server,
     a_call_stays_at_a_member_that_knows_the_new_leader,
     a_broken_tls_handshake_is_retried,
     a_request_whose_response_is_lost_is_applied_once,

@@ -1,60 +1,124 @@
-"""When a long poll leaves its server."""
+"""When a long poll or a write leaves its server. The connections are real, and the clock is fake."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import itertools
 import threading
 import time
 import unittest
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+from unittest import mock
 
-from rowlock import Client, UnknownOutcomeError
+from rowlock import Client, _member, _retry
+from rowlock._wire import TICK
 
-TRIES = 5  # on a busy machine, a probe may be late
+HOLD = 1.75  # seconds; longer than a poll stays at a silent server, and shorter than two intervals between its probes
 
 
-class LongPollTest(unittest.TestCase):
-    def serve(self, name: str) -> tuple[str, list[str]]:
-        """Start a server that responds with its name, and return its address and probes. The first freezes at /v1/freeze."""
-        probes: list[str] = []
-        frozen, ended = threading.Event(), threading.Event()
+class FailoverTest(unittest.TestCase):
+    def setUp(self) -> None:
+        """Advance the clock only while the first server holds a request: one tick for each check, once its probe is answered."""
+        self.now = self.start = time.monotonic() // 1
+        self.holding, self.frozen, self.released = threading.Event(), False, threading.Event()
+        self.requests: dict[str, list[str]] = {"first": [], "second": []}
+        check = _retry.Call.check
+
+        def tick(call: _retry.Call) -> None:
+            if self.holding.is_set() and call.member.endpoint.port == self.first.server_port:
+                self.now += TICK
+            try:
+                check(call)
+            except OSError:
+                self.holding.clear()
+                raise
+            for probe in [t for t in threading.enumerate() if t.name == "rowlock-probe" and t not in others and not self.frozen]:
+                probe.join()
+            if self.now - self.start >= HOLD and not self.frozen:
+                self.holding.clear()
+                self.released.set()
+
+        others, readings = threading.enumerate(), itertools.count()
+        clock = mock.Mock(monotonic=lambda: self.now + next(readings) * 1e-6)  # the client orders events by their times
+        patches: list[Any] = [mock.patch.object(m, "time", clock) for m in (_member, _retry)]
+        for patch in (*patches, mock.patch.object(_retry.Call, "check", tick)):
+            patch.start()
+            self.addCleanup(patch.stop)
+        self.first = self.serve("first")
+        self.addrs = [f"http://127.0.0.1:{s.server_port}" for s in (self.first, self.serve("second"))]
+
+    def serve(self, name: str) -> ThreadingHTTPServer:
+        test = self
 
         class Handler(BaseHTTPRequestHandler):
-            def do_GET(self) -> None:
-                probes.append(self.path)
-                self.do_POST()
-
             def do_POST(self) -> None:
-                if self.path == "/v1/hold":
-                    time.sleep(2)  # fixed wait: longer than a poll stays at a silent server
-                if self.path == "/v1/freeze" and name == "first":
-                    frozen.set()
-                if frozen.is_set():
-                    ended.wait()
-                    return
+                self.rfile.read(int(self.headers["Content-Length"]))
+                test.requests[name].append(self.path)
+                if name == "first" and len(test.requests[name]) == 2:
+                    test.holding.set()
+                    test.released.wait()
+                elif name == "first" and test.frozen and self.path == "/healthz":
+                    test.released.wait()
                 with contextlib.suppress(OSError):
-                    body = f'{{"name":"{name}"}}'
-                    head = f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(body)}"
-                    self.wfile.write(f"{head}\r\n\r\n{body}".encode())
+                    body = '{"results":[{"task_id":"0000000000001"}]}'
+                    self.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+
+            def do_GET(self) -> None:
+                self.do_POST()
 
         server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        for cleanup in (server.server_close, server.shutdown, ended.set):
+        for cleanup in (server.server_close, server.shutdown, self.released.set):
             self.addCleanup(cleanup)
-        return f"http://127.0.0.1:{server.server_port}", probes
+        return server
 
-    def poll(self, path: str) -> tuple[str, int]:
-        """Return the server that responded to a long poll, and how often the first was probed."""
-        (first, probes), (second, _) = self.serve("first"), self.serve("second")
-        with contextlib.closing(Client([first, second])) as client:
+    def poll(self) -> None:
+        with contextlib.closing(Client(self.addrs)) as client:
             client.call("POST", "/v1/connect")
-            try:  # the ordinary limits for silent servers exceed this retry_for
-                return client.call("POST", path, wait=20, retry_for=2.8)["name"], len(probes)
-            except UnknownOutcomeError:
-                return "none", len(probes)
+            client.call("POST", "/v1/poll", wait=20)
 
-    def test_it_leaves_a_silent_server_early(self) -> None:
-        self.assertIn("second", (self.poll("/v1/freeze")[0] for _ in range(TRIES)), "no poll failed over in time")
+    def write(self) -> None:
+        with contextlib.closing(Client(self.addrs)) as client:
+            for _ in range(2):
+                client.enqueue("job")
 
-    def test_it_stays_at_a_server_that_responds_and_probes_once_a_second(self) -> None:
-        self.assertIn(("first", 1), (self.poll("/v1/hold") for _ in range(TRIES)), "no poll stayed with one probe")
+    def awrite(self) -> None:
+        async def write(client: Client) -> None:
+            for _ in range(2):
+                await client.aenqueue("job")
+
+        with contextlib.closing(Client(self.addrs)) as client:
+            asyncio.run(write(client))
+
+    def assert_left_within(self, seconds: float) -> None:
+        self.assertEqual(len(self.requests["second"]), 1)
+        self.assertLessEqual(self.now - self.start, seconds)
+
+    def test_a_poll_leaves_a_silent_server_early(self) -> None:
+        self.frozen = True
+        self.poll()
+        self.assert_left_within(2)
+
+    def test_a_write_leaves_a_silent_server_early(self) -> None:
+        self.frozen = True
+        self.write()
+        self.assert_left_within(1)
+
+    def test_an_async_write_leaves_a_silent_server_early(self) -> None:
+        self.frozen = True
+        self.awrite()
+        self.assert_left_within(1)
+
+    def test_a_poll_stays_at_a_server_that_responds_and_probes_once_a_second(self) -> None:
+        self.poll()
+        self.assertEqual(self.requests, {"first": ["/v1/connect", "/v1/poll", "/healthz"], "second": []})
+
+    def test_a_slow_write_stays_at_a_server_that_responds(self) -> None:
+        self.write()
+        self.assertEqual(self.requests["second"], [])
+
+    def test_a_slow_async_write_stays_at_a_server_that_responds(self) -> None:
+        self.awrite()
+        self.assertEqual(self.requests["second"], [])

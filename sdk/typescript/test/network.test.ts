@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, createServer as createTcpServer } from "node:net";
-import { afterEach, describe, it } from "node:test";
+import { afterEach, describe, it, type TestContext } from "node:test";
 import { Client, type ErrorCode, RowlockError } from "@rowlock/sdk";
 import fc from "fast-check";
 import { freePort } from "./server.js";
@@ -62,21 +62,64 @@ describe("a call", { timeout: 60_000 }, () => {
     assert.deepEqual([first.seen.length, second.seen.length], [1, 2]);
   });
 
-  it("that is a long poll leaves a silent server early", async () => {
-    const { Link } = await import(new URL("../../dist/esm/link.js", import.meta.url).href); // not exported
-    const failsOver = async (): Promise<boolean> => {
-      const [first, second] = [await serve(accept, () => {}), await serve(accept)];
-      // The ordinary limits for silent servers exceed this retryFor.
-      const link = new Link({ urls: [first.url, second.url] }, { retryFor: 2_800, attemptTimeout: 10_000 }, console);
-      const call = { method: "POST", path: "/poll", once: true };
-      await link.call(call);
-      await link.call({ ...call, wait: 20_000 }).catch(is("unknown_outcome"));
-      link.close();
-      return second.seen.length > 0;
+  /**
+   * Makes a write that the first of two servers holds, and returns the simulated milliseconds after which it left that server. The clock
+   * advances only while the write is held and no probe can be answered. A server that is not frozen responds after 1.8 s.
+   */
+  async function timeToLeave(t: TestContext, isFrozen: boolean, wait: number): Promise<number | undefined> {
+    const internal = (name: string) => import(new URL(`../../dist/esm/${name}.js`, import.meta.url).href);
+    const [{ Link }, { Member }, clock] = await Promise.all(["link", "member", "clock"].map(internal));
+    let [now, readings, unanswered] = [0, 0, 0];
+    let held: ServerResponse | undefined;
+    t.mock.method(clock.performance, "now", () => now + readings++ / 1e6); // the client orders events by their times
+    const { send } = Member.prototype;
+    t.mock.method(Member.prototype, "send", async function (this: unknown, request: unknown, isProbe: boolean) {
+      const answerable = Number(!!isProbe && !isFrozen);
+      unanswered += answerable;
+      try {
+        return await send.call(this, request, isProbe);
+      } finally {
+        unanswered -= answerable;
+        if (!isProbe) held = undefined;
+      }
+    });
+    const hold = (res: ServerResponse): void => {
+      held = res;
     };
-    // On a busy machine, a probe may be late.
-    for (let tries = 1; !(await failsOver()); tries++) assert.ok(tries < 5, "no poll failed over in time");
-  });
+    const [first, second] = [await serve(accept, hold, isFrozen ? () => {} : accept), await serve(accept)];
+    // This has the interval of the client's checks, so the two timers alternate.
+    const ticker = setInterval(() => {
+      if (!held || unanswered > 0) return;
+      now += 100;
+      if (isFrozen || now < 1_800) return;
+      accept(held);
+      held = undefined;
+    }, 100);
+    const link = new Link({ urls: [first.url, second.url] }, { retryFor: 30_000, attemptTimeout: 10_000 }, console);
+    try {
+      const call = { method: "POST", path: "/write", once: true };
+      await link.call(call);
+      await link.call({ ...call, wait });
+    } finally {
+      clearInterval(ticker);
+      link.close();
+    }
+    return second.seen.length > 0 ? now : undefined;
+  }
+
+  for (const [what, wait, limit] of [
+    ["write", 0, 1_000],
+    ["long poll", 20_000, 2_000],
+  ] as const) {
+    it(`that is a ${what} leaves a silent server early`, async (t) => {
+      const time = await timeToLeave(t, true, wait);
+      assert.ok(time && time <= limit, `it left after ${time} ms`);
+    });
+
+    it(`that is a slow ${what} stays at a server that responds`, async (t) => {
+      assert.equal(await timeToLeave(t, false, wait), undefined);
+    });
+  }
 
   it("that may have been executed says so, and any other that it wasn't", async () => {
     const outcome = async (answer: (res: ServerResponse) => void): Promise<Client> =>

@@ -74,6 +74,9 @@ func (d *driver) do(ctx context.Context, c *command) result {
 
 func (d *driver) connect(c *command) (err error) {
 	config := client.Config{Addrs: c.Addrs, RetryFor: seconds(c.RetryFor), Logger: slog.New(slog.NewTextHandler(os.Stderr, nil))}
+	if c.RetryFor == 0 {
+		config.RetryFor = -1
+	}
 	if c.CA != "" {
 		if config.TransportCredentials, err = credentials.NewClientTLSFromFile(c.CA, ""); err != nil {
 			return err
