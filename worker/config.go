@@ -61,14 +61,7 @@ type Config struct {
 	// In a testing/synctest bubble, set it to time.Now.
 	Clock func() time.Time
 
-	stuckAfter   time.Duration // the time after its timeout at which a handler is stuck; stopTime if zero
-	timeoutScale int           // see scaled; 1 if zero
-}
-
-// scaled returns an internal timeout multiplied by timeoutScale. Tests that are not about timing raise the scale, because they may run on a
-// busy machine.
-func (c *Config) scaled(usual time.Duration) time.Duration {
-	return usual * time.Duration(max(c.timeoutScale, 1))
+	stuckAfter time.Duration // the time after its timeout at which a handler is stuck; stopTime if zero
 }
 
 // withDefaults validates the configuration and returns a copy with the defaults filled in.

@@ -27,10 +27,10 @@ func (w *Worker) drain() error {
 	}
 	if !lt.await(w.config.GracePeriod, func() bool { return lt.counts.busy == 0 }) {
 		w.config.Logger.Warn("the grace period has expired; releasing running tasks", "running", lt.cancelAll(ErrShutdown))
-		lt.await(w.config.scaled(stopTime), func() bool { return lt.counts.busy == 0 })
+		lt.await(stopTime, func() bool { return lt.counts.busy == 0 })
 	}
 	stuck := lt.abandon()
-	lt.await(w.config.scaled(ackTime), func() bool { return len(lt.leases) == 0 || lt.disconnected })
+	lt.await(ackTime, func() bool { return len(lt.leases) == 0 || lt.disconnected })
 	open := lt.snapshot().Unacknowledged
 	var err error
 	if stuck > 0 {

@@ -33,7 +33,6 @@ func runOut(t *testing.T, c *client.Client, config worker.Config, handler worker
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.SetTimeoutScale(testTimeoutScale)
 	var ran atomic.Int64
 	w.HandleFunc("work", func(ctx context.Context, t *worker.RawTask) error {
 		ran.Add(1)

@@ -2,8 +2,8 @@ package worker
 
 import "time"
 
-// SetTimeoutScale multiplies the worker's internal timeouts; see Config.scaled.
-func (w *Worker) SetTimeoutScale(times int) { w.config.timeoutScale = times }
+// SetTimeoutScale does nothing. The tests of released versions call it, and test/behavior compiles them with this file.
+func (*Worker) SetTimeoutScale(int) {}
 
 // SetStuckAfter sets how long after its timeout a handler counts as stuck.
 func (w *Worker) SetStuckAfter(d time.Duration) { w.config.stuckAfter = d }

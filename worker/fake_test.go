@@ -3,7 +3,6 @@ package worker_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"sync"
 	"testing"
 	"time"
@@ -12,12 +11,15 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/memnet"
 	"github.com/rowlock/rowlock/worker"
 )
 
-// fakeServer simulates network faults. The test scripts the server's side of each stream.
+// fakeServer simulates network faults. The test scripts the server's side of each stream. Its network is in memory, so that the test can
+// have fake time.
 type fakeServer struct {
 	rowlockv1.UnimplementedWorkerServiceServer
+	network *memnet.Network
 	addr    string
 	stop    func()
 	streams chan *fakeStream
@@ -51,12 +53,18 @@ type seen struct {
 
 func startFake(t *testing.T) *fakeServer {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	return startFakeOn(t, memnet.New(1))
+}
+
+func startFakeOn(t *testing.T, network *memnet.Network) *fakeServer {
+	t.Helper()
+	host := network.Host()
+	listener, err := host.Listen(host.Addr(0))
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := grpc.NewServer()
-	f := &fakeServer{addr: listener.Addr().String(), streams: make(chan *fakeStream)}
+	f := &fakeServer{network: network, addr: listener.Addr().String(), streams: make(chan *fakeStream)}
 	rowlockv1.RegisterWorkerServiceServer(s, f)
 	done := make(chan struct{})
 	go func() {
@@ -234,21 +242,18 @@ type running struct {
 	begun  sync.Map // tokens of the tasks whose handlers have begun
 }
 
-// testTimeoutScale multiplies the timeouts of the tests' workers, so that a stalled test machine does not cause failures.
-const testTimeoutScale = 12
-
 // run creates a worker, lets register add its handlers, and runs it until the test ends.
 func run(t *testing.T, f *fakeServer, config worker.Config, register func(*worker.Worker), more ...string) *running {
 	t.Helper()
-	c, err := client.New(client.Config{Addrs: append([]string{f.addr}, more...)})
+	c, err := client.New(client.Config{Addrs: append([]string{f.addr}, more...), Dial: f.network.Host().Dial})
 	if err != nil {
 		t.Fatal(err)
 	}
+	config.Clock = time.Now
 	w, err := worker.New(c, config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.SetTimeoutScale(testTimeoutScale)
 	register(w)
 	ctx, stop := context.WithCancel(context.Background())
 	r := &running{Worker: w, stop: stop, result: make(chan error, 1)}

@@ -192,7 +192,7 @@ func moved(stream rowlockv1.WorkerService_WorkClient) error {
 
 // hello opens or resumes the session.
 func (k *link) hello(stream rowlockv1.WorkerService_WorkClient, cancel context.CancelCauseFunc) (*rowlockv1.WorkResponse, error) {
-	guard := time.AfterFunc(k.config.scaled(min(helloTime<<min(k.helloTimeouts, 3), maxHelloTime)), func() { cancel(errNoResponse) })
+	guard := time.AfterFunc(min(helloTime<<min(k.helloTimeouts, 3), maxHelloTime), func() { cancel(errNoResponse) })
 	defer guard.Stop()
 	hello := &rowlockv1.Hello{Worker: k.info, SessionId: k.session}
 	if k.session != 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
@@ -26,11 +27,14 @@ func connect() *client.Client {
 
 // start runs a worker in the background. stop shuts it down gracefully.
 func start(w *worker.Worker) (stop func()) {
-	w.SetTimeoutScale(testTimeoutScale)
 	ctx, cancel := context.WithCancel(context.Background())
 	result := make(chan error, 1)
 	go func() { result <- w.Run(ctx) }()
 	return func() {
+		// A worker that is stopping waits only a few seconds for the server's acknowledgements.
+		for end := time.Now().Add(time.Minute); w.Stats().Unacknowledged > 0 && time.Now().Before(end); {
+			time.Sleep(time.Millisecond)
+		}
 		cancel()
 		if err := <-result; err != nil {
 			panic(err)

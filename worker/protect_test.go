@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -78,36 +79,38 @@ func (badJSON) MarshalJSON() ([]byte, error) { panic("the marshaller") }
 
 // TestMisbehavingHandlersFailOnlyTheirAttempt checks that the worker keeps running, whatever a handler does.
 func TestMisbehavingHandlersFailOnlyTheirAttempt(t *testing.T) {
-	f := startFake(t)
-	handlers := oddHandlers()
-	run(t, f, worker.Config{Concurrency: 2}, func(w *worker.Worker) {
-		for kind, handler := range handlers {
-			w.HandleFunc(kind, func(_ context.Context, t *worker.RawTask) error {
-				*t = worker.RawTask{} // a handler may overwrite its task
-				return handler()
+	synctest.Test(t, func(t *testing.T) {
+		f := startFake(t)
+		handlers := oddHandlers()
+		run(t, f, worker.Config{Concurrency: 2}, func(w *worker.Worker) {
+			for kind, handler := range handlers {
+				w.HandleFunc(kind, func(_ context.Context, t *worker.RawTask) error {
+					*t = worker.RawTask{} // a handler may overwrite its task
+					return handler()
+				})
+			}
+			w.HandleFunc("good", func(context.Context, *worker.RawTask) error { return nil })
+			w.Use(func(next worker.HandlerFunc) worker.HandlerFunc {
+				return func(ctx context.Context, t *worker.RawTask) error { return next(ctx, t) }
 			})
-		}
-		w.HandleFunc("good", func(context.Context, *worker.RawTask) error { return nil })
-		w.Use(func(next worker.HandlerFunc) worker.HandlerFunc {
-			return func(ctx context.Context, t *worker.RawTask) error { return next(ctx, t) }
 		})
-	})
-	s := f.accept(t)
-	s.welcome(1, time.Minute, true)
-	token := uint64(0)
-	for want := range handlers {
-		token++
-		s.give(want, token)
-		failure := s.outcome(token).GetFailed()
-		if failure == nil || !strings.Contains(failure.GetMessage(), want) || len(failure.GetMessage()) > 4<<10 {
-			t.Errorf("got %.300q, want a failure with %q", failure.GetMessage(), want)
+		s := f.accept(t)
+		s.welcome(1, time.Minute, true)
+		token := uint64(0)
+		for want := range handlers {
+			token++
+			s.give(want, token)
+			failure := s.outcome(token).GetFailed()
+			if failure == nil || !strings.Contains(failure.GetMessage(), want) || len(failure.GetMessage()) > 4<<10 {
+				t.Errorf("got %.300q, want a failure with %q", failure.GetMessage(), want)
+			}
+			s.ack(token)
 		}
-		s.ack(token)
-	}
-	s.give("good", token+1)
-	if o := s.outcome(token + 1); o.GetFailed() != nil {
-		t.Errorf("the next task failed: %v", o)
-	}
+		s.give("good", token+1)
+		if o := s.outcome(token + 1); o.GetFailed() != nil {
+			t.Errorf("the next task failed: %v", o)
+		}
+	})
 }
 
 // panicking is a log handler that calls back into the worker and then panics.
@@ -126,62 +129,65 @@ func (h panicking) WithAttrs([]slog.Attr) slog.Handler { return h }
 
 // TestMisbehavingCallbacksAreContained checks that interceptors and log handlers may panic or call the worker.
 func TestMisbehavingCallbacksAreContained(t *testing.T) {
-	f := startFake(t)
-	calls := 0
-	c, err := client.New(client.Config{Addrs: []string{f.addr}, DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(
-		func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
-			if calls++; calls < 3 {
-				panic("interceptor")
-			}
-			return next(ctx, d, cc, method, o...)
-		})}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	var w *worker.Worker
-	log := slog.New(panicking{slog.DiscardHandler, func() { w.Stats() }})
-	if w, err = worker.New(c, worker.Config{Logger: log}); err != nil {
-		t.Fatal(err)
-	}
-	w.SetTimeoutScale(testTimeoutScale)
-	w.HandleFunc(worker.AnyKind, func(context.Context, *worker.RawTask) error { return errors.New("failed") })
-	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- w.Run(ctx) }()
-	s := f.accept(t)
-	s.welcome(1, time.Minute, true)
-	s.give("a", 1, 2)
-	s.outcome(1)
-	s.outcome(2)
-	s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{Token: 1, Status: &rowlockv1.Status{Code: 9}}}})
-	s.ack(2)
-	stop()
-	s.await("the worker says goodbye", func(seen *seen) bool { return seen.goodbye })
-	if err := receive(t, done); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := startFake(t)
+		calls := 0
+		c, err := client.New(client.Config{Addrs: []string{f.addr}, Dial: f.network.Host().Dial, DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(
+			func(ctx context.Context, d *grpc.StreamDesc, cc *grpc.ClientConn, method string, next grpc.Streamer, o ...grpc.CallOption) (grpc.ClientStream, error) {
+				if calls++; calls < 3 {
+					panic("interceptor")
+				}
+				return next(ctx, d, cc, method, o...)
+			})}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		var w *worker.Worker
+		log := slog.New(panicking{slog.DiscardHandler, func() { w.Stats() }})
+		if w, err = worker.New(c, worker.Config{Logger: log, Clock: time.Now}); err != nil {
+			t.Fatal(err)
+		}
+		w.HandleFunc(worker.AnyKind, func(context.Context, *worker.RawTask) error { return errors.New("failed") })
+		ctx, stop := context.WithCancel(t.Context())
+		done := make(chan error, 1)
+		go func() { done <- w.Run(ctx) }()
+		s := f.accept(t)
+		s.welcome(1, time.Minute, true)
+		s.give("a", 1, 2)
+		s.outcome(1)
+		s.outcome(2)
+		s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{Token: 1, Status: &rowlockv1.Status{Code: 9}}}})
+		s.ack(2)
+		stop()
+		s.await("the worker says goodbye", func(seen *seen) bool { return seen.goodbye })
+		if err := receive(t, done); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestResultsAreCopied checks that a handler can reuse its buffer as soon as SetResult returns.
 func TestResultsAreCopied(t *testing.T) {
-	f := startFake(t)
-	run(t, f, worker.Config{Concurrency: 1}, func(w *worker.Worker) {
-		buf := make([]byte, 0, 100)
-		w.HandleFunc(worker.AnyKind, func(_ context.Context, t *worker.RawTask) error {
-			buf = append(buf[:0], t.ID...)
-			return t.SetResult(buf)
+	synctest.Test(t, func(t *testing.T) {
+		f := startFake(t)
+		run(t, f, worker.Config{Concurrency: 1}, func(w *worker.Worker) {
+			buf := make([]byte, 0, 100)
+			w.HandleFunc(worker.AnyKind, func(_ context.Context, t *worker.RawTask) error {
+				buf = append(buf[:0], t.ID...)
+				return t.SetResult(buf)
+			})
 		})
-	})
-	s := f.accept(t)
-	s.welcome(1, time.Minute, true)
-	s.give("a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
-	s.outcome(9)
-	for token := uint64(1); token < 10; token++ {
-		if got, want := string(s.outcome(token).GetCompleted()), fmt.Sprint("task-", token); got != want {
-			t.Errorf("the result of %s is %q", want, got)
+		s := f.accept(t)
+		s.welcome(1, time.Minute, true)
+		s.give("a", 1, 2, 3, 4, 5, 6, 7, 8, 9)
+		s.outcome(9)
+		for token := uint64(1); token < 10; token++ {
+			if got, want := string(s.outcome(token).GetCompleted()), fmt.Sprint("task-", token); got != want {
+				t.Errorf("the result of %s is %q", want, got)
+			}
 		}
-	}
+	})
 }
 
 // TestInvalidUTF8InConfigIsRefused checks that strings that cannot be sent are refused before the worker connects.

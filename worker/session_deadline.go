@@ -179,7 +179,7 @@ func (w *Worker) monitorSession(ctx context.Context) {
 			return
 		}
 		now := w.checkLeases()
-		w.table.releaseIfStalled(time.Now(), w.config.scaled(stalled))
+		w.table.releaseIfStalled(time.Now(), stalled)
 		w.table.wakeSender()
 		pause := checkInterval
 		if at, ok := w.deadline.end(); ok {

@@ -36,7 +36,7 @@ func (w *Worker) Healthy() error {
 func (w *Worker) enforceTimeout(ctx context.Context, l *lease) (_ context.Context, stop func()) {
 	timeout := l.task.Timeout
 	ctx, cancel := journal.WithDeadline(ctx, time.Now().Add(timeout))
-	replace := time.AfterFunc(timeout+cmp.Or(w.config.stuckAfter, w.config.scaled(stopTime)), func() { w.table.markStuck(l) })
+	replace := time.AfterFunc(timeout+cmp.Or(w.config.stuckAfter, stopTime), func() { w.table.markStuck(l) })
 	return ctx, func() {
 		cancel()
 		replace.Stop()

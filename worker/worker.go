@@ -137,12 +137,12 @@ func (w *Worker) Run(ctx context.Context) error {
 		select {
 		case end := <-refused:
 			err = errors.Join(err, end)
-		case <-time.After(w.config.scaled(leaveTime)):
+		case <-time.After(leaveTime):
 		}
 	case err = <-refused:
 		w.table.drain()
 		w.table.cancelAll(ErrShutdown)
-		w.table.await(w.config.scaled(stopTime), func() bool { return w.table.counts.busy == 0 })
+		w.table.await(stopTime, func() bool { return w.table.counts.busy == 0 })
 	}
 	stop()
 	unlink()
