@@ -65,8 +65,9 @@ type run struct {
 	running   chan error // of a double that is running tasks
 }
 
-// step lets a double run its tasks, in the background because a step may wait for the operator.
-func (r *run) step(ctx context.Context, advance bool) {
+// step advances a double's clock by some milliseconds and lets it run its tasks, in the background because a step may wait for the
+// operator.
+func (r *run) step(ctx context.Context, advance int) {
 	if !r.simulated || r.running != nil {
 		return
 	}
@@ -74,8 +75,8 @@ func (r *run) step(ctx context.Context, advance bool) {
 	r.running = done
 	go func() {
 		var err error
-		if advance {
-			_, err = r.do(ctx, action{Do: "advance", MS: 100})
+		if advance > 0 {
+			_, err = r.do(ctx, action{Do: "advance", MS: advance})
 		}
 		if err == nil && !paused {
 			_, err = r.do(ctx, action{Do: "run"})
@@ -87,11 +88,11 @@ func (r *run) step(ctx context.Context, advance bool) {
 // await polls until cond holds, or the ledger has not grown for a long time. With idle, a double runs no task while cond is called.
 func (r *run) await(ctx context.Context, idle bool, cond func() (bool, error)) error {
 	size, deadline := -1, time.Time{}
-	for round := 0; ; round++ {
-		r.step(ctx, round > 0)
+	for quiet := 0; ; quiet++ { // the rounds since the ledger has grown
+		r.step(ctx, min(quiet*quiet*100, 5000))
 		var poll <-chan time.Time
 		if !r.simulated || !idle {
-			poll = time.After(min(time.Duration(round)*10, 100) * time.Millisecond)
+			poll = time.After(ms(min(quiet*20, 500)))
 		}
 		select {
 		case err := <-r.running:
@@ -106,16 +107,16 @@ func (r *run) await(ctx context.Context, idle bool, cond func() (bool, error)) e
 			return err
 		}
 		if now := len(r.ledger.text()); now != size {
-			size, deadline = now, time.Now().Add(cluster.DefaultTimeout)
+			size, quiet, deadline = now, 0, time.Now().Add(cluster.DefaultTimeout)
 		}
-		if time.Now().After(deadline) || size > maxLedger {
+		if time.Now().After(deadline) || size > maxLedger || quiet > maxQuiet {
 			return errNoEnd
 		}
 	}
 }
 
-// maxLedger stops a task that resumes forever.
-const maxLedger = 500_000
+// maxLedger stops a task that resumes forever, and maxQuiet a double that waits forever while no time passes.
+const maxLedger, maxQuiet = 500_000, 500
 
 var errNoEnd = errors.New("the task makes no progress")
 

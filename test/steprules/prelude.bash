@@ -1,6 +1,7 @@
 # The functions of a handler in the shell. shell_test.go appends the handler, with one command for each op.
 # shellcheck shell=bash
 export ACTOR=sh$$-$RANDOM LEDGER
+export GOGC=off GOMAXPROCS=1 # a step command then starts with a third less CPU time
 SUFFIX=${ROWLOCK_KIND#job}
 declare -A CODES=([11]=busy [12]=declined [100]=fatal [122]=cancelled [123]=child [124]=timeout)
 

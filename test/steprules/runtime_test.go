@@ -8,15 +8,17 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/process"
@@ -29,9 +31,8 @@ const (
 	// workerQueues makes the test binary a Go worker for these queues.
 	workerQueues    = "STEP_RULES_QUEUES"
 	defaultAttempts = 25
-	// runsAtOnce limits the runs of one runtime. Its workers have room for their children too.
-	runsAtOnce, workerSlots = 12, 64
-	runtimesAtOnce          = 3
+	// workerSlots leaves room for the children of all runs.
+	workerSlots = 64
 )
 
 var runtimeNames = []string{
@@ -40,30 +41,30 @@ var runtimeNames = []string{
 
 func TestMain(m *testing.M) {
 	if queues := os.Getenv(workerQueues); queues != "" {
-		fmt.Fprintln(os.Stderr, work(queues))
+		c, err := client.FromEnv()
+		if err == nil {
+			err = work(context.Background(), c, worker.Config{Queues: map[string]int{queues: 1}})
+		}
+		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
 }
 
-func work(queues string) error {
-	c, err := client.FromEnv()
-	if err != nil {
-		return err
-	}
-	w, err := worker.New(c, worker.Config{Queues: map[string]int{queues: 1}, Concurrency: workerSlots})
+func work(ctx context.Context, c *client.Client, config worker.Config) error {
+	config.Concurrency = workerSlots
+	w, err := worker.New(c, config)
 	if err != nil {
 		return err
 	}
 	w.HandleFunc(jobKind, interpret)
-	return w.Run(context.Background())
+	return w.Run(ctx)
 }
 
 // site is the server and the programs that all runtimes share.
 type site struct {
 	dir, binary, sdks string
 	node              *process.Node
-	client            *client.Client
 	runs              atomic.Int64
 }
 
@@ -80,11 +81,9 @@ func must[T any](value T, err error) func(*testing.T) T {
 func newSite(t *testing.T) *site {
 	s := &site{dir: t.TempDir(), sdks: must(filepath.Abs("../../sdk"))(t)}
 	s.binary = must(process.Build(t.Context(), s.dir))(t)
-	s.node = must(process.StartNode(t.Context(), s.binary, nil, "dev", "--data-dir", s.dir+"/data", "--session-ttl", "8s"))(t)
+	s.node = must(process.StartNode(t.Context(), s.binary, nil, "dev", "--data-dir", s.dir+"/data", "--session-ttl", "20s"))(t)
 	t.Cleanup(func() { s.node.Kill() })
-	s.client = must(client.New(client.Config{Addrs: []string{s.node.API}}))(t)
-	t.Cleanup(func() { s.client.Close() })
-	s.rowlock(t, "cluster", "status")
+	s.command(t, s.binary, "cluster", "status", "--addr", s.node.API)
 
 	// The compiled interpreter finds the SDK as an installed package.
 	sdk := s.sdks + "/typescript"
@@ -94,10 +93,6 @@ func newSite(t *testing.T) *site {
 		"--module", "commonjs", "--rootDir", sdk+"/test", "--outDir", s.dir,
 		sdk+"/test/step-rules-handler.ts", sdk+"/test/step-rules-driver.ts")
 	return s
-}
-
-func (s *site) rowlock(t *testing.T, args ...string) {
-	s.command(t, s.binary, append(args, "--addr", s.node.API)...)
 }
 
 func (s *site) command(t *testing.T, program string, args ...string) {
@@ -127,41 +122,19 @@ func (s *site) start(runtime, queues string) (*process.Process, error) {
 	}})
 }
 
-// workers is a worker that is replaced when it is killed. Its queues start with prefix.
+// workers is a worker process that is replaced when it is killed. Its queues start with prefix.
 type workers struct {
-	prefix string
-	start  func() (*process.Process, error)
-
-	mu      sync.Mutex // guards what follows
+	prefix  string
+	start   func() (*process.Process, error)
 	current *process.Process
-	ledgers map[ledger]bool // of the runs that a kill affects
 }
 
-func (w *workers) replace() (err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.current != nil {
-		err = w.current.Kill()
-	}
-	for l := range w.ledgers {
-		err = errors.Join(err, l.add(operator, "killed"))
-	}
-	if err == nil {
+// replace kills the worker, notes that in the ledger of its only run, and starts another.
+func (w *workers) replace(l ledger) (err error) {
+	if err = errors.Join(w.current.Kill(), l.add(operator, "killed")); err == nil {
 		w.current, err = w.start()
 	}
 	return err
-}
-
-// serve notes kills in a ledger until the test ends.
-func (w *workers) serve(t *testing.T, l ledger) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.ledgers[l] = true
-	t.Cleanup(func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.ledgers, l)
-	})
 }
 
 // runtime is a language's runtime on the server, or its test double.
@@ -169,14 +142,19 @@ type runtime struct {
 	*site
 	name, language string
 	simulated      bool
-	steady, victim *workers // on the server
-	driver         string   // the address of a double's
+	client         *client.Client // of the server
+	workers        *workers
+	driver         string // the address of a double's
 }
 
 func (s *site) runtime(t *testing.T, name string) *runtime {
 	r := &runtime{site: s, name: name}
 	if r.language, r.simulated = strings.CutSuffix(name, "-double"); !r.simulated {
-		r.steady, r.victim = r.workers(t), r.workers(t)
+		r.client = must(client.New(client.Config{Addrs: []string{s.node.API}}))(t)
+		t.Cleanup(func() { r.client.Close() })
+		if r.language != "go" {
+			r.workers = r.startWorkers(t)
+		}
 	} else if r.language != "go" {
 		p := must(s.start(r.language, ""))(t)
 		t.Cleanup(func() { p.Kill() })
@@ -189,10 +167,33 @@ func (s *site) runtime(t *testing.T, name string) *runtime {
 	return r
 }
 
-func (r *runtime) workers(t *testing.T) *workers {
-	w := &workers{prefix: fmt.Sprintf("%s.%d.", r.name, r.runs.Add(1)), ledgers: map[ledger]bool{}}
+// isolate calls play with the runtime for one run. A run that kills its worker gets a process of its own: a worker runs one task at a time
+// that has seen a worker die, so the others would wait. All other runs in Go have fake time, and their own server unless they use the double.
+func (r *runtime) isolate(t *testing.T, kills bool, play func(*testing.T, *runtime)) {
+	r = new(*r)
+	if kills {
+		r.workers = r.startWorkers(t)
+	}
+	if kills || r.language != "go" {
+		play(t, r)
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		if !r.simulated {
+			r.client, r.workers = rowlock.OpenTest(t).Client(), &workers{prefix: "go."}
+			config := worker.Config{Queues: map[string]int{"go.*": 1}, Clock: time.Now, Logger: slog.New(slog.DiscardHandler)}
+			ended := make(chan error)
+			go func() { ended <- work(t.Context(), r.client, config) }()
+			t.Cleanup(func() { must(0, <-ended)(t) })
+		}
+		play(t, r)
+	})
+}
+
+func (r *runtime) startWorkers(t *testing.T) *workers {
+	w := &workers{prefix: fmt.Sprintf("%s.%d.", r.name, r.runs.Add(1))}
 	w.start = func() (*process.Process, error) { return r.start(r.language, w.prefix+"*") }
-	must(0, w.replace())(t)
+	w.current = must(w.start())(t)
 	t.Cleanup(func() {
 		if log := w.current.Stderr.String(); t.Failed() && testing.Verbose() {
 			t.Logf("the log of the worker for %s*:\n%s", w.prefix, log)
@@ -207,8 +208,8 @@ func (r *runtime) workers(t *testing.T) *workers {
 	return w
 }
 
-// prepare returns a run of a handler. On a server, it uses a queue of the workers w.
-func (r *runtime) prepare(t *testing.T, w *workers, queue string, handler []op, s settings) *run {
+// prepare returns a run of a handler.
+func (r *runtime) prepare(t *testing.T, queue string, handler []op, s settings) *run {
 	s.MaxAttempts = cmp.Or(s.MaxAttempts, defaultAttempts)
 	l := ledger(fmt.Sprintf("%s/ledger%d", r.dir, r.runs.Add(1)))
 	j := job{Ledger: string(l), Task: mainTask, Started: time.Now().UnixMilli(), Do: handler}
@@ -219,16 +220,15 @@ func (r *runtime) prepare(t *testing.T, w *workers, queue string, handler []op, 
 	case r.simulated:
 		out.target = &inWorkertest{t: t, job: j, timeout: s.Timeout, attempts: s.MaxAttempts}
 	default:
-		w.serve(t, l)
-		queue = w.prefix + queue
+		queue = r.workers.prefix + queue
 		task := client.NewTask{Args: j, Options: taskOptions(queue, filepath.Base(j.Ledger), s)}
 		if r.language == "shell" {
 			task.Args = client.Raw(jobKind, []byte(strconv.Quote(must(writeScript(j))(t))))
 		}
 		if s.QueueLimit > 0 {
-			r.rowlock(t, "queue", "set", queue, "--max-tasks", strconv.Itoa(s.QueueLimit))
+			must(r.client.Queues().Set(t.Context(), queue, client.QueueSettings{MaxTasks: uint64(s.QueueLimit)}))(t)
 		}
-		out.target = &onServer{Client: r.client, task: task, queue: queue, workers: w}
+		out.target = &onServer{Client: r.client, task: task, queue: queue, workers: r.workers, ledger: l}
 	}
 	if !s.NotEnqueued {
 		must(out.do(t.Context(), action{Do: "enqueue"}))(t)

@@ -18,7 +18,7 @@ type scenario struct {
 	Name     string            `json:"name"`
 	Shows    string            `json:"shows"`
 	NotOn    map[string]string `json:"not_on"` // the reasons, by runtime or "doubles"
-	Timed    bool              `json:"timed"`  // the expected outcome requires a step to end before a timer
+	Idles    bool              `json:"idles"`  // it waits for a long timeout
 	Handler  []op              `json:"handler"`
 	Operator []action          `json:"operator"`
 	State    string            `json:"state"`
@@ -48,11 +48,7 @@ func (s scenario) appliesTo(r *runtime) bool {
 func (s scenario) kills() bool { return slices.ContainsFunc(s.Operator, action.kills) }
 
 func (s scenario) play(t *testing.T, rt *runtime) error {
-	w := rt.steady
-	if s.kills() {
-		w = rt.workers(t)
-	}
-	r := rt.prepare(t, w, s.Name, s.Handler, s.settings)
+	r := rt.prepare(t, s.Name, s.Handler, s.settings)
 	var last reply
 	var err error
 	for _, a := range append(slices.Clip(s.Operator), action{Do: "until", Name: s.State}) {
@@ -66,9 +62,6 @@ func (s scenario) play(t *testing.T, rt *runtime) error {
 	}
 	if err == nil {
 		err = s.compare(last, parse(r.ledger.text()))
-	}
-	if err != nil && (s.Timed || s.Timeout > 0 || s.Error == "" && strings.Contains(last.Error, "is not retried")) {
-		err = fmt.Errorf("%w: %w", errStall, err)
 	}
 	if err = r.verdict(s.Handler, err); err != nil {
 		return fmt.Errorf("%s\n%w", s.Shows, err)

@@ -20,13 +20,11 @@ type session struct {
 }
 
 func playSeed(t *testing.T, rt *runtime, seed uint64) error {
-	p, w := generate(seed), rt.steady
+	p := generate(seed)
 	if rt.simulated {
 		p.Faults = slices.DeleteFunc(p.Faults, incident.kills)
-	} else if p.kills() {
-		w = rt.victim
 	}
-	s := &session{run: rt.prepare(t, w, "generated", p.Handler, settings{}), plan: p}
+	s := &session{run: rt.prepare(t, "generated", p.Handler, settings{}), plan: p}
 	err := s.verdict(p.Handler, s.await(t.Context(), true, func() (bool, error) { return s.attend(t.Context()) }))
 	if err == nil {
 		return nil

@@ -19,6 +19,7 @@ type onServer struct {
 	task    client.NewTask
 	queue   string
 	workers *workers
+	ledger  ledger
 	id      string
 }
 
@@ -77,7 +78,7 @@ func (s *onServer) act(ctx context.Context, id string, a action) (reply, error) 
 	case "resume":
 		return reply{}, s.Queues().Resume(ctx, s.queue)
 	case "kill":
-		return reply{}, s.workers.replace()
+		return reply{}, s.workers.replace(s.ledger)
 	}
 	return reply{}, fmt.Errorf("unknown action %q", a.Do)
 }

@@ -8,11 +8,14 @@ from __future__ import annotations
 import json
 import socketserver
 import sys
+import threading
+import time
 import traceback
 from collections.abc import Callable
 from typing import Any
 
 from rowlock import NewTask, NotFoundError, StateError, Worker, task
+from rowlock._steps import replay
 from rowlock.testing import Memory
 from tests.step_rules_handler import DELAYS, ahandle, handle
 
@@ -73,7 +76,27 @@ class Server(socketserver.ThreadingTCPServer):
     request_queue_size = 128
 
 
+class RunningClock:
+    """A clock that stands still while the process cannot run, so that a stalled machine does not use up a replay's time limit."""
+
+    TICK = 0.05
+
+    def __init__(self) -> None:
+        self._last_tick = (time.monotonic(), time.monotonic())  # by this clock and by the real one
+        threading.Thread(target=self._tick, name="rowlock-clock", daemon=True).start()
+
+    def monotonic(self) -> float:
+        own, real = self._last_tick
+        return own + min(time.monotonic() - real, self.TICK)
+
+    def _tick(self) -> None:
+        while True:
+            time.sleep(self.TICK)
+            self._last_tick = (self.monotonic(), time.monotonic())
+
+
 if __name__ == "__main__":
+    vars(replay)["time"] = RunningClock()
     job = task(kind="job")(handle) if sys.argv[1] == "sync" else task(kind="job")(ahandle)
     if sys.argv[2]:
         Worker([job], queues=[sys.argv[2]], concurrency=64).run()
