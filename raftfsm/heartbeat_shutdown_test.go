@@ -29,7 +29,7 @@ func TestShutdownWaitsForHeartbeats(t *testing.T) {
 		written <- m.log.LogStore.SetUint64([]byte("probe"), 1)
 		rpc.Respond(nil, raft.ErrRaftShutdown)
 	})
-	go heartbeat() //nolint:errcheck // the handler fails it
+	go heartbeat() // the handler fails it
 	wait(t, entered)
 	m.close(t)
 	if err := <-written; err != nil {
