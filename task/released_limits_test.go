@@ -6,7 +6,7 @@ import "testing"
 // with another value would compute another state than a 0.3.0 member, so a new value needs a new constant and a new feature level.
 func TestLevel5LimitsAreFrozen(t *testing.T) {
 	const day = 24 * 3600 * second
-	for name, limit := range map[string]struct{ got, want int64 }{
+	checkFrozen(t, frozenLimits{
 		"audit bytes":               {maxAuditBytes, 16 << 20},
 		"audit records":             {maxAudits, 50_000},
 		"audit target":              {maxAuditTarget, 16 << 10},
@@ -44,7 +44,37 @@ func TestLevel5LimitsAreFrozen(t *testing.T) {
 		"tasks per purge step":      {maxPurgeScan, 65_536},
 		"tasks per workflow":        {MaxGraphTasks, 1000},
 		"transitions per command":   {maxTransitions, 4096},
-	} {
+	})
+}
+
+// TestLevel7LimitsAreFrozen pins the further limits that Apply enforces in 0.5.0.
+func TestLevel7LimitsAreFrozen(t *testing.T) {
+	checkFrozen(t, frozenLimits{
+		"bytes per command":          {WorkBytes, 8 << 20},
+		"bytes per lease":            {LeaseBytes, 2 << 20},
+		"bytes reserved for races":   {maxRaceBytes, 80_000},
+		"ended operations":           {maxEndedOperations, 1000},
+		"idempotency key prefix":     {MaxKeyPrefix, 64},
+		"inline payload":             {InlinePayload, 4 << 10},
+		"iterations per journal":     {MaxIterations, 256},
+		"joined batches":             {maxJoined, 1000},
+		"kept runs":                  {KeptRuns, 20},
+		"live runs per schedule":     {MaxScheduleLive, 1000},
+		"messages per task":          {MaxMessages, 1000},
+		"operations":                 {MaxOperations, 100},
+		"recorded runs":              {maxRecordedRuns, 22},
+		"replaced children":          {maxReplacedChildren, 1000},
+		"tasks per later purge step": {maxPurgeStep, 512},
+		"tick ranges":                {maxTickRanges, 16},
+	})
+}
+
+// frozenLimits holds the current and the released value of each limit.
+type frozenLimits map[string]struct{ got, want int64 }
+
+func checkFrozen(t *testing.T, limits frozenLimits) {
+	t.Helper()
+	for name, limit := range limits {
 		if limit.got != limit.want {
 			t.Errorf("%s: got %d, want %d", name, limit.got, limit.want)
 		}
