@@ -14,7 +14,7 @@ COMMIT  ?= $(shell git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X main.buildVersion=$(VERSION) -X main.buildCommit=$(COMMIT)
 
 BUF_VERSION      := v1.75.0
-LINT_VERSION     := v2.15.0
+LINT_VERSION     := v2.12.2
 GEN_GO_VERSION   := v1.36.12
 GEN_GRPC_VERSION := v1.6.2
 GATEWAY_VERSION  := v2.33.0
@@ -32,6 +32,9 @@ SHARED_FLAGS       := -trimpath -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell go env GOFLAGS)) $(SHARED_FLAGS)
 
+# `make lint` runs vet.
+GO_TEST := go test -count=1 -vet=off -ldflags='-s -w'
+
 # `make test` runs the short tests of these packages (slowest first), except the API sweeps and the longest model tests, and one
 # end-to-end test.
 CORE_PACKAGES := raftfsm rpc cmd/rowlock task client store worker store/wal test/archtest
@@ -40,17 +43,22 @@ CORE_E2E      := TestTasksSurviveAKilledLeader
 CORE_TEST     := ROWLOCK_BINARY='$(CURDIR)/bin/rowlock' go test -json -short -vet=off -ldflags='-s -w' -shuffle=on -p 4 -parallel 8 -timeout 1h
 REPORT        := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
 
-NESTED_MODULES := bench/peers test/k8s test/rules test/web
+NESTED_MODULES := bench/peers test/k8s test/k8s/unittest test/rules test/web
+LINT           := $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
 
 # Debian packages that tests need.
 WEB_PACKAGES     := chromium nginx libnginx-mod-stream haproxy
 PEER_PACKAGES    := postgresql redis-server rabbitmq-server beanstalkd strace
 CLUSTER_PACKAGES := iproute2 jq
-GUIDE_PACKAGES   := php-cli
+SDK_PACKAGES     := curl jq postgresql
+GO_PACKAGES      := iproute2 php-cli
+
+CONDA := $(shell command -v micromamba || command -v mamba || command -v conda)
 
 # The race detector needs a C compiler.
-CC_FOUND := $(shell command -v gcc || command -v clang || command -v cc)
-RACE     := $(if $(CC_FOUND),-race,-race=false)
+CC_FOUND  := $(shell command -v gcc || command -v clang || command -v cc)
+RACE      := $(if $(CC_FOUND),-race,-race=false)
+RACE_CORE := $(if $(CC_FOUND),-race=core,-race=false)
 
 # Time per fuzz target in `make fuzz`.
 FUZZTIME ?= 10s
@@ -63,6 +71,10 @@ FLIPS ?= 10000
 BENCH_FLAGS ?= all
 # Flags of `bench/run failover` under `make bench-failover`.
 FAILOVER_FLAGS ?= -trials 50
+# Flags of test/sim under `make sim`.
+SIM_FLAGS ?= -for 1h
+# The parts that `make release-check` runs; see .ci/release-check.
+PARTS ?=
 # Flags of test/chaos under `make chaos`.
 CHAOS_FLAGS ?= -for 5m
 # Flags of test/linearizability under `make prove`.
@@ -80,7 +92,7 @@ RECOVERY_FLAGS ?= -tasks 1000000
 
 .PHONY: help
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Build bin/rowlock
@@ -124,12 +136,24 @@ test: build ## Run the short tests of the core packages, and one test of a three
 	@echo
 	@echo 'Not run: the other Go packages and end-to-end tests, the API sweeps, the longest model tests and the race detector.'
 	@echo '  Run them with: make test-all'
-	@echo 'Not run: the linters, the Python and TypeScript SDKs, the dashboard, Kubernetes, and the skipped tests, which need root.'
-	@echo '  Run everything, as root, with: bash .ci/run'
+	@echo 'Not run: the linters, the Python and TypeScript SDKs, the dashboard, and the skipped tests, which need root.'
+	@echo '  Run them, as root, with: bash .ci/run'
 
 .PHONY: test-all
-test-all: race-note ## Run the short tests of all Go packages with the race detector, and all end-to-end tests
+test-all: race-note ## Run the short tests of all Go packages and all end-to-end tests; the server and the Go SDK with the race detector
+	@.ci/test $(RACE_CORE) -short -timeout 40m
+
+.PHONY: race-test
+race-test: race-note ## Run the same tests with the race detector also in the commands and tools
 	@.ci/test $(RACE) -short -timeout 40m
+
+.PHONY: compile-tests
+compile-tests:
+	@.ci/test $(RACE_CORE) -compile
+
+.PHONY: release-check
+release-check: ## Run what a release must pass besides .ci/run (as root); PARTS='kubernetes hosts' selects parts
+	@.ci/release-check $(PARTS)
 
 .PHONY: test-privileged
 test-privileged: race-note ## Run the tests that need root (full disks, power loss, network namespaces)
@@ -137,33 +161,39 @@ test-privileged: race-note ## Run the tests that need root (full disks, power lo
 	  -run "^(TestChaos|$$(awk '/^github.* root/ {print $$2}' .ci/allowed-skips | paste -sd'|'))\$$"
 
 .PHONY: test-full
-test-full: race-note ## Run all tests at full length, then all mutants
+test-full: race-note ## Run all tests at full length
 	@.ci/test $(RACE) -timeout 60m
-	@$(MAKE) --no-print-directory mutation
 
 .PHONY: test-packages
-test-packages: ## Install the Debian packages that the slower tests need (as root)
-	@.ci/packages $(WEB_PACKAGES) $(PEER_PACKAGES) $(CLUSTER_PACKAGES) $(GUIDE_PACKAGES)
+test-packages: ## Install the Debian packages that the tests of .ci/run need (as root)
+	@.ci/packages $(WEB_PACKAGES) $(SDK_PACKAGES) $(GO_PACKAGES)
+
+# What .ci/run downloads: from the Go module proxy, and from Debian, conda-forge and npm.
+.PHONY: setup-go setup-other
+setup-go: build $(TOOLS)/apidiff $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
+	go mod download && cd test/web && go mod download
+setup-other: test-packages web/node_modules $(addprefix $(TOOLS)/,golangci-lint buf helm-docs)
+	@.ci/sdk-setup $(TOOLS)
 
 .PHONY: race-note
 race-note:
 	@$(if $(CC_FOUND),true,echo 'no C compiler found: testing without the race detector (Debian: apt-get install gcc)' >&2)
 
+# The other nested modules have large dependencies, so the targets that test them also lint them.
 .PHONY: lint
 lint: $(addprefix $(TOOLS)/,golangci-lint buf apidiff) ## Run golangci-lint and buf lint, and check compatibility with the last release
-	for module in . $(NESTED_MODULES); do (cd $$module && $(TOOLS)/golangci-lint run ./...); done
-	go vet -tags faultinject ./cmd/rowlock
+	$(LINT)
+	cd test/web && $(LINT)
 	$(TOOLS)/buf lint
 	@.ci/compatible $(TOOLS)
 
-.PHONY: static-setup
-static-setup: $(addprefix $(TOOLS)/,golangci-lint buf apidiff helm-docs goreleaser cyclonedx-gomod) web/node_modules \
-  $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
-	for module in . $(NESTED_MODULES) test/k8s/unittest; do (cd $$module && go mod download); done
+.PHONY: faultinject-lint
+faultinject-lint:
+	go vet -tags faultinject ./cmd/rowlock
 
 .PHONY: tidy
 tidy: ## Run go mod tidy in every module
-	for module in . $(NESTED_MODULES) test/k8s/unittest; do (cd $$module && go mod tidy); done
+	for module in . $(NESTED_MODULES); do (cd $$module && go mod tidy); done
 
 .PHONY: generate
 generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the dashboard's list of task options and the reference pages
@@ -190,16 +220,27 @@ test/oidc/node_modules: test/oidc/package-lock.json
 oidc-test: test/oidc/node_modules ## Test single sign-on against npm's oidc-provider; needs Node.js 20 or later
 	go test -count=1 -tags oidc ./test/oidc
 
-.PHONY: web-test
-web-test: web/node_modules ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
+.PHONY: web-lint
+web-lint: web/node_modules ## Lint the dashboard
+	cd web && npm run --silent types && npm run --silent lint
+
+.PHONY: web-smoke-test
+web-smoke-test: web/node_modules ## Run the dashboard's unit tests, and open every page in Chromium
 	@.ci/packages $(WEB_PACKAGES)
-	cd web && npm run --silent types && npm run --silent lint && npm test --silent
-	cd test/web && go test -count=1 ./...
+	cd web && npm test --silent
+	cd test/web && $(GO_TEST) -run '^TestDashboard$$' .
+
+.PHONY: web-test
+web-test: web-lint ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
+	@.ci/packages $(WEB_PACKAGES)
+	cd web && npm test --silent
+	cd test/web && $(GO_TEST) ./...
 
 .PHONY: moving-test
-moving-test: peers ## Test migration from asynq and River, the outbox and the peer benchmarks (as root on Debian, installs the peers if missing)
+moving-test: peers $(TOOLS)/golangci-lint ## Test migration from asynq and River, the outbox and the peer benchmarks (as root on Debian, installs the peers if missing)
 	@.ci/packages $(PEER_PACKAGES)
 	go test -count=1 -run 'Outbox|ImportPostgres' ./test/e2e
+	cd bench/peers && $(LINT)
 	cd bench/peers && go test -count=1 ./...
 	go run ./bench/run steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null
 
@@ -207,40 +248,62 @@ moving-test: peers ## Test migration from asynq and River, the outbox and the pe
 peers: build
 	cd bench/peers && go build -o ../../bin/peers/ . github.com/nats-io/nats-server/v2
 
-.PHONY: sdk-test
-sdk-test: build ## Check and test the Python and TypeScript SDKs
-	@.ci/sdk-test $(TOOLS)
+.PHONY: sdk-test python typescript
+sdk-test: python typescript transport-test hosts-test ## Run all checks of the Python and TypeScript SDKs
+python: sdk-lint python-test python-package-test ## Lint, type-check, test and package the Python SDK
+typescript: sdk-lint typescript-test typescript-package-test ## Lint, type-check, test and package the TypeScript SDK
+
+.PHONY: sdk-lint
+sdk-lint: ## Lint the Python and TypeScript SDKs, and check the Python types
+	@.ci/sdk-lint $(TOOLS)
+
+.PHONY: python-test
+python-test: build ## Test the Python SDK on the oldest and newest Python (FILES=tests/test_steps.py)
+	@.ci/sdk-python $(TOOLS) $(FILES)
+
+.PHONY: typescript-test
+typescript-test: build ## Type-check and test the TypeScript SDK
+	@.ci/packages $(SDK_PACKAGES)
+	@.ci/sdk-setup
+	cd sdk/typescript && env ROWLOCK_BINARY="$${ROWLOCK_BINARY:-$(CURDIR)/bin/rowlock}" npm run --silent test
+
+.PHONY: transport-test
+transport-test: build ## Test the transport policy of all SDKs behind nginx
+	@.ci/sdk-transport $(TOOLS)
+
+.PHONY: hosts-test
+hosts-test: build ## Test the SDKs under gunicorn, uWSGI, NestJS, Next.js and other hosts
+	@.ci/sdk-hosts-python $(TOOLS)
+	@.ci/sdk-hosts-node
+
+.PHONY: package-test python-package-test typescript-package-test
+package-test: python-package-test typescript-package-test ## Package the SDKs, install them as documented and use them
+python-package-test: build
+	@.ci/sdk-python $(TOOLS) tests/test_install.py
+typescript-package-test: build
+	@.ci/sdk-package-typescript
 
 .PHONY: step-rules-test
 step-rules-test: build ## Check the rules for durable steps in all runtimes and test doubles; STEP_RULES_FLAGS='-seeds 500' generates more
 	@.ci/sdk-setup $(TOOLS)
-	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock go test -ldflags=-w -vet=off -count=1 -timeout 1h -tags sdks ./test/steprules \
+	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock $(GO_TEST) -timeout 1h -tags sdks ./test/steprules \
 		-tools $(abspath $(TOOLS)) $(STEP_RULES_FLAGS)
 
-.PHONY: behavior-test released-sdk-test
+.PHONY: corpus-test behavior-test released-sdk-test behavior-setup
 released-sdk-test: behavior-test
-behavior-test: build ## Compare users' programs with each release, and run the released SDKs' tests (BEHAVIOR_FLAGS='-k cli.sh')
-	@.ci/packages curl jq postgresql
+corpus-test: behavior-setup ## Compare users' programs with each release, and run the tests of the latest released SDKs
+	@$(TOOLS)/python/bin/python -B test/behavior/run.py --suites latest $(BEHAVIOR_FLAGS)
+behavior-test: behavior-setup ## The same, with the tests of all released SDKs (BEHAVIOR_FLAGS='-k cli.sh')
+	@$(TOOLS)/python/bin/python -B test/behavior/run.py $(BEHAVIOR_FLAGS)
+behavior-setup: build
+	@.ci/packages $(SDK_PACKAGES)
 	@.ci/sdk-setup $(TOOLS)
 	@$(TOOLS)/python/bin/python -B -m doctest test/behavior/{jobs,corpus}.py
-	@$(TOOLS)/python/bin/python -B test/behavior/run.py $(BEHAVIOR_FLAGS)
 
 .PHONY: examples-test steps-test
 steps-test: examples-test
-examples-test: ## Run the programs in examples/; those with durable steps while workers and the leader are killed
-	go test -ldflags=-w -vet=off -count=1 -tags examples -run 'Examples?$$' ./test/e2e
-
-.PHONY: python
-python: build ## Lint, type-check, test and package the Python SDK
-	@.ci/sdk-python $(TOOLS)
-
-.PHONY: typescript
-typescript: build ## Lint, type-check, test and package the TypeScript SDK
-	@.ci/sdk-typescript
-
-.PHONY: transport-test
-transport-test: build ## Test the transport policy of all SDKs behind nginx; run after python and typescript
-	@.ci/sdk-transport $(TOOLS)
+examples-test: build ## Run the programs in examples/; those with durable steps while workers and the leader are killed
+	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock $(GO_TEST) -tags examples -run 'Examples?$$' ./test/e2e
 
 .PHONY: verify
 verify: $(addprefix $(TOOLS)/,buf helm-docs protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) web/node_modules ## Check that generated code is current, go.mod is tidy and code is formatted
@@ -304,6 +367,10 @@ build-faultinject: ## Build bin/rowlock-faultinject, whose clock tests can shift
 	@mkdir -p bin
 	CGO_ENABLED=0 go build -trimpath -tags faultinject -ldflags '$(LDFLAGS)' -o bin/rowlock-faultinject ./cmd/rowlock
 
+.PHONY: sim
+sim: ## Run simulated clusters in fake time under random faults (SIM_FLAGS='-for 24h -seed 7')
+	.ci/in-memory $(GO_TEST) -v -timeout 0 ./test/sim -run '^TestSeeds$$' $(SIM_FLAGS)
+
 .PHONY: chaos
 chaos: build-faultinject ## Kill, freeze, wipe, back up and restore three members under load, and check the guarantees (CHAOS_FLAGS='-seed 7 -for 1m')
 	go run ./test/chaos -rowlock bin/rowlock-faultinject $(CHAOS_FLAGS)
@@ -325,7 +392,8 @@ fuzz: ## Fuzz every decoder for FUZZTIME each
 	done
 
 .PHONY: k8s-test
-k8s-test: ## Test deploy/k8s and deploy/helm with the API server's validation and helm-unittest
+k8s-test: $(TOOLS)/golangci-lint ## Test deploy/k8s and deploy/helm with the API server's validation and helm-unittest
+	cd test/k8s && $(LINT)
 	cd test/k8s && go test -count=1 . && go test -count=1 -run TestEveryBlockRuns ./kubelet
 	cd test/k8s/unittest && go tool helm-unittest --strict ../../../deploy/helm
 
@@ -345,7 +413,8 @@ manifests: $(TOOLS)/helm-docs ## Render deploy/k8s and the chart's README from t
 	cd test/k8s && go test -count=1 -run '^Test(Rendered|Reach)$$' . -update
 
 .PHONY: rules-test
-rules-test: ## Test the alerting rules with Prometheus' rule engine and promtool (on Debian, downloads it if missing)
+rules-test: $(TOOLS)/golangci-lint ## Test the alerting rules with Prometheus' rule engine and promtool (on Debian, downloads it if missing)
+	cd test/rules && $(LINT)
 	@command -v promtool >/dev/null || [ -x $(TOOLS)/promtool ] || .ci/prometheus $(TOOLS)
 	cd test/rules && PATH="$$PATH:$(TOOLS)" go test -count=1 ./...
 
@@ -356,8 +425,9 @@ dashboards-test: ## Test the Grafana dashboards against a Prometheus that scrape
 
 .PHONY: services-test
 services-test: ## Test buckets against MinIO (from conda-forge) and alerts against Alertmanager (Debian's prometheus-alertmanager)
+	@.ci/packages prometheus-alertmanager
 	@command -v prometheus-alertmanager >/dev/null || { echo 'install the package prometheus-alertmanager' >&2; exit 1; }
-	@[ -x $(TOOLS)/conda-minio/bin/minio ] || micromamba create -y -q -p $(TOOLS)/conda-minio -c conda-forge --override-channels minio-server minio-client
+	@[ -x $(TOOLS)/conda-minio/bin/minio ] || $(or $(CONDA),micromamba) create -y -q -p $(TOOLS)/conda-minio -c conda-forge --override-channels minio-server minio-client
 	PATH="$(TOOLS)/conda-minio/bin:$$PATH" go test -count=1 -run '^Test(MinIO|Alertmanager)$$' ./store/bucket ./rpc/alert
 
 .PHONY: mutation faults
@@ -373,17 +443,23 @@ mutation-sample: ## Run a sample of four mutants that rotates with each commit
 clean: ## Remove build output, but not the tools in .bin
 	rm -rf bin
 
-# These take many minutes to compile, so a machine with micromamba gets conda-forge's builds.
+# These take minutes to compile, so a machine with micromamba or conda gets conda-forge's builds. Pin versions that conda-forge has.
 # $(call prebuilt,name,module path,version)
 define prebuilt
 $(TOOLS)/$(1):
 	@mkdir -p $(TOOLS)
-	{ command -v micromamba >/dev/null && micromamba create -y -q -p $(TOOLS)/conda-$(1) -c conda-forge $(1)=$(3:v%=%) && \
+	{ $(or $(CONDA),false) create -y -q -p $(TOOLS)/conda-$(1) -c conda-forge --override-channels $(1)=$(3:v%=%) && \
 	  ln -sf conda-$(1)/bin/$(1) $$@; } || GOBIN=$(TOOLS) CGO_ENABLED=0 go install $(2)@$(3)
 endef
 
+$(eval $(call prebuilt,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,$(LINT_VERSION)))
 $(eval $(call prebuilt,goreleaser,github.com/goreleaser/goreleaser/v2,$(RELEASER_VERSION)))
 $(eval $(call prebuilt,helm-docs,github.com/norwoodj/helm-docs/cmd/helm-docs,$(HELMDOCS_VERSION)))
+
+# Buf publishes its own builds on npm.
+$(TOOLS)/buf:
+	{ npm install --prefix $(TOOLS)/npm-buf --ignore-scripts --no-audit --no-fund --loglevel error @bufbuild/buf@$(BUF_VERSION:v%=%) && \
+	  ln -sf npm-buf/node_modules/.bin/buf $@; } || GOBIN=$(TOOLS) go install github.com/bufbuild/buf/cmd/buf@$(BUF_VERSION)
 
 # $(call tool,name,module path,version)
 define tool
@@ -391,11 +467,9 @@ $(TOOLS)/$(1):
 	GOBIN=$(TOOLS) CGO_ENABLED=0 go install -trimpath $(2)@$(3)
 endef
 
-$(eval $(call tool,buf,github.com/bufbuild/buf/cmd/buf,$(BUF_VERSION)))
 $(eval $(call tool,apidiff,golang.org/x/exp/cmd/apidiff,$(APIDIFF_VERSION)))
 $(eval $(call tool,cyclonedx-gomod,github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod,$(SBOM_VERSION)))
 $(eval $(call tool,govulncheck,golang.org/x/vuln/cmd/govulncheck,$(VULN_VERSION)))
-$(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,$(LINT_VERSION)))
 $(eval $(call tool,protoc-gen-go,google.golang.org/protobuf/cmd/protoc-gen-go,$(GEN_GO_VERSION)))
 $(eval $(call tool,protoc-gen-go-grpc,google.golang.org/grpc/cmd/protoc-gen-go-grpc,$(GEN_GRPC_VERSION)))
 $(eval $(call tool,protoc-gen-grpc-gateway,github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway,$(GATEWAY_VERSION)))

@@ -1,4 +1,5 @@
-# What .ci/run checks, and what needs databases of vulnerabilities. Actions are pinned by commit: tags can be moved.
+# Runs .ci/run for every change, the release checks every week, and the checks that need databases of vulnerabilities.
+# Actions are pinned by commit: tags can be moved.
 name: CI
 on:
   push:
@@ -6,6 +7,7 @@ on:
   pull_request:
   schedule:
     - cron: "23 4 * * 1" # vulnerabilities become known without a push
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -13,7 +15,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 40
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
@@ -22,16 +24,16 @@ jobs:
       - uses: actions/setup-go@4b73464bb391d4059bd26b0524d20df3927bd417 # v6.3.0
         with:
           go-version-file: go.mod
-      - run: bash .ci/run
+      - run: sudo env "PATH=$PATH" bash .ci/run # root installs packages and mounts file systems
 
-  weekly:
-    if: github.event_name == 'schedule'
+  release-check:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 240
+    timeout-minutes: ${{ matrix.part == 'long' && 300 || 120 }}
     strategy:
       fail-fast: false
       matrix:
-        target: [test-privileged, mutation, cluster-test, rollout-test, fuzz, prove]
+        part: [kubernetes, peers, services, conformance, behavior, browser, hosts, packaging, go, mutants, long]
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
@@ -40,7 +42,7 @@ jobs:
       - uses: actions/setup-go@4b73464bb391d4059bd26b0524d20df3927bd417 # v6.3.0
         with:
           go-version-file: go.mod
-      - run: sudo env "PATH=$PATH" make ${{ matrix.target }}
+      - run: sudo env "PATH=$PATH" make release-check PARTS=${{ matrix.part }}
 
   vulnerabilities:
     runs-on: ubuntu-latest

@@ -16,7 +16,7 @@ var executors = map[string]string{
 	"debian":     ".ci/reproducible",
 	"go":         "test/release/install_test.go",
 	"python":     "sdk/python/tests/test_install.py",
-	"typescript": ".ci/sdk-typescript",
+	"typescript": ".ci/sdk-package-typescript",
 }
 
 const unpublished = "not published yet"
