@@ -174,19 +174,6 @@ func model() porcupine.Model {
 	}
 }
 
-// events converts operations to porcupine's format. An operation without a response ends after all others.
-func events(operations []Operation) []porcupine.Operation {
-	list := make([]porcupine.Operation, len(operations))
-	for i := range operations {
-		o := &operations[i]
-		list[i] = porcupine.Operation{Input: o, Call: int64(o.Call), Return: int64(o.Return)}
-		if o.Answer == Unknown {
-			list[i].Return = math.MaxInt64
-		}
-	}
-	return list
-}
-
 func describe(operations []Operation) string {
 	slices.SortFunc(operations, func(a, b Operation) int { return int(a.Call - b.Call) })
 	var b strings.Builder
