@@ -373,7 +373,7 @@ sim: ## Run simulated clusters in fake time under random faults (SIM_FLAGS='-for
 
 .PHONY: chaos
 chaos: build-faultinject ## Kill, freeze, wipe, back up and restore three members under load, and check the guarantees (CHAOS_FLAGS='-seed 7 -for 1m')
-	go run ./test/chaos -rowlock bin/rowlock-faultinject $(CHAOS_FLAGS)
+	go run ./test/chaos/run -rowlock bin/rowlock-faultinject $(CHAOS_FLAGS)
 
 .PHONY: prove
 prove: build-faultinject ## Check many short histories under faults for linearizability (PROVE_FLAGS='-for 15m -side 4')

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"strings"
@@ -124,12 +124,12 @@ func TestLedgerDetectsViolations(t *testing.T) {
 
 // TestEveryStepCanBeChosen checks that every step can be found by its name and has a positive weight.
 func TestEveryStepCanBeChosen(t *testing.T) {
-	for _, name := range stepNames() {
-		if s := stepNamed(name); s == nil || s.weight < 1 || s.do == nil {
+	for _, name := range stepNames(false) {
+		if s := stepNamed(name); s.name != name || s.long < 1 || s.do == nil || (s.single > 0) != (s.title != "") {
 			t.Errorf("step %s: %+v", name, s)
 		}
 	}
-	if stepNamed("unknown") != nil {
-		t.Error("there is a step of any name")
+	if err := (config{binary: ".", length: time.Second, plan: []string{"unknown"}}).check(); err == nil {
+		t.Error("-plan accepts a step of any name")
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -14,6 +14,14 @@ import (
 
 // unique returns a name or request ID that the run has not used yet.
 func (r *run) unique(prefix string) string { return fmt.Sprintf("%s-%d", prefix, r.names.Add(1)) }
+
+// retry calls do until it succeeds, because other faults may be in progress.
+func (r *run) retry(what string, do func(context.Context) error) error {
+	if err := retry(r.ctx, r.cluster.recovery, do); err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return nil
+}
 
 // request repeats an idempotent call until it succeeds, through each of the given members in turn, or through all if none is given.
 func (r *run) request(what string, do func(context.Context, grpc.ClientConnInterface) error, members ...int) error {
@@ -119,6 +127,18 @@ func (r *run) leader() (leader int, status *rowlockv1.GetStatusResponse, err err
 		return errors.New("no member leads")
 	})
 	return leader, status, err
+}
+
+// awaitLevel waits until the cluster has reached a feature level. It returns false if ctx is done first.
+func (r *run) awaitLevel(ctx context.Context, level uint32) bool {
+	for i := 0; ; i++ {
+		if status, _ := r.statusOf(i % size); status.GetFeatureLevel() >= level {
+			return true
+		}
+		if !r.rest(ctx, queryPause) {
+			return false
+		}
+	}
 }
 
 // others returns the members other than i.

@@ -1,26 +1,19 @@
-package main
+package chaos
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
+	"net"
 	"slices"
-	"strconv"
-	"strings"
-	"sync"
-	"sync/atomic"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/process"
 )
 
 const (
@@ -28,232 +21,124 @@ const (
 
 	// recoveryTimeout limits the wait for a member to start or for the cluster to recover. It is long because the machine may be overloaded.
 	recoveryTimeout = 2 * time.Minute
-	// commandTimeout limits each rowlock command.
-	commandTimeout = 3 * time.Minute
-	queryPause     = 100 * time.Millisecond
-	queryTimeout   = 5 * time.Second
+	queryPause      = 100 * time.Millisecond
+	queryTimeout    = 5 * time.Second
 )
 
-// testCluster is the cluster under test. It saves and checks the log of every run of a member, and detects unexpected exits.
-type testCluster struct {
-	*cluster.Cluster
-	dir     string             // holds the data directories
-	logs    string             // the directory for the members' logs
-	conns   []*grpc.ClientConn // one per member, for calls without retries
-	network *isolatedNetwork   // nil if the members listen on loopback
+// Cluster is three members, named n0 to n2, that a run disrupts. They are processes, or simulated by test/sim.
+type Cluster interface {
+	// Addrs returns the API addresses, and Dial connects a client to one of them. Faults of links do not affect clients.
+	Addrs() []string
+	Dial(ctx context.Context, addr string) (net.Conn, error)
 
-	memoryLimit atomic.Int64 // the --memory-limit of smallMember from its next start on; 0 means none
+	// Start starts the given members, or all if none is given, and waits until they are ready.
+	Start(ctx context.Context, members ...int) error
+	// Kill ends a member as SIGKILL does, and Stop as SIGTERM does. Both fail if it had exited by itself.
+	Kill(i int) error
+	Stop(ctx context.Context, i int) error
+	// Wipe deletes the data of a member that is not running.
+	Wipe(i int) error
+	// Close kills all members. It fails if one had exited by itself.
+	Close() error
 
-	mu       sync.Mutex             // guards the fields below
-	expected map[*process.Node]bool // the runs whose exit is expected
-	runs     int                    // numbers the log files
+	// SetCut starts or stops dropping the packets from one member to another.
+	SetCut(ctx context.Context, from, to int, cut bool) error
+	// SetRate limits the links between a member and the others, in bits per second. 0 removes the limit.
+	SetRate(ctx context.Context, i int, rate uint64) error
+	// SetRoundTrip delays the packets between all members. 0 removes the delay.
+	SetRoundTrip(ctx context.Context, d time.Duration) error
+	// SetClock sets a member's wall clock to the right time plus offset.
+	SetClock(i int, offset time.Duration) error
+	// SetDiskDelay delays each of a member's fsyncs, and DelayedWrites counts the delayed ones of all members.
+	SetDiskDelay(i int, d time.Duration)
+	DelayedWrites() int64
+
+	// Restore restores the archived state as of a time into a second cluster, which it does not start.
+	Restore(ctx context.Context, at time.Time) (Cluster, error)
 }
 
-// newCluster allocates the members and starts none of them. If network is not nil, each gets its own network namespace and disk.
-func newCluster(network *isolatedNetwork, binary, dir, logs string, flags ...string) (*testCluster, error) {
-	members, err := cluster.New(binary, dir, size, flags...)
-	if err != nil {
-		return nil, err
-	}
-	c := &testCluster{Cluster: members, dir: dir, logs: logs, network: network, expected: map[*process.Node]bool{}}
-	c.Timeout, c.Customize = recoveryTimeout, c.customize
-	for i, m := range c.Members {
-		m.DataDir = filepath.Join(dir, m.ID, "data")
-		if network != nil {
-			if err := network.mount(i, filepath.Dir(m.DataDir)); err != nil {
-				return nil, err
-			}
-			m.API, m.Raft, m.HTTP = addressOf(i)+":7300", addressOf(i)+":7301", addressOf(i)+":7302"
-		}
-		conn, err := grpc.NewClient(m.API, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: queryPause, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 3 * queryPause},
-			MinConnectTimeout: time.Second,
-		}))
+// connected is a Cluster with a connection to each member, for calls without retries.
+type connected struct {
+	Cluster
+	conns    []*grpc.ClientConn
+	recovery time.Duration // limits the wait for the cluster to recover
+}
+
+func (r *run) connect(c Cluster) (*connected, error) {
+	all := &connected{Cluster: c, recovery: r.scaled(recoveryTimeout)}
+	for _, addr := range c.Addrs() {
+		conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(c.Dial),
+			grpc.WithConnectParams(grpc.ConnectParams{
+				Backoff:           backoff.Config{BaseDelay: queryPause, Multiplier: 1.5, Jitter: 0.2, MaxDelay: r.scaled(3 * queryPause)},
+				MinConnectTimeout: time.Second,
+			}))
 		if err != nil {
+			all.disconnect()
 			return nil, err
 		}
-		c.conns = append(c.conns, conn)
+		all.conns = append(all.conns, conn)
 	}
-	return c, nil
+	return all, nil
 }
 
-// customize completes the command of member i. Member 0 uses a different log store from the others, so that a run covers both.
-func (c *testCluster) customize(i int, cmd *cluster.Command) {
-	logStore := "wal"
-	if i == 0 {
-		logStore = "bolt"
+func (c *connected) disconnect() {
+	for _, conn := range c.conns {
+		conn.Close()
 	}
-	cmd.Args = slices.Concat(cmd.Args, []string{"--log-store", logStore}, c.memoryFlags(i))
-	cmd.Env = append(cmd.Env, clockOffsetVariable+"="+c.file(i, "clock"))
-	if c.network != nil { // --insecure is safe because nothing else can reach this network
-		cmd.Path, cmd.Args = "ip", slices.Concat([]string{"netns", "exec", name(i), cmd.Path}, cmd.Args, []string{"--insecure"})
-	}
-	cmd.Path, cmd.Args = "sh", slices.Concat([]string{"-c", `echo $$ >"$0" && exec "$@"`, c.file(i, "pid"), cmd.Path}, cmd.Args)
 }
 
-// file returns the path of a file about member i. It is not on the member's disk, which may be full.
-func (c *testCluster) file(i int, extension string) string {
-	return filepath.Join(c.logs, fmt.Sprintf("%s-%s.%s", filepath.Base(c.dir), name(i), extension))
+// addrsFrom returns the API addresses, rotated to begin with member first.
+func (c *connected) addrsFrom(first int) []string {
+	addrs := c.Addrs()
+	return slices.Concat(addrs[first%size:], addrs[:first%size])
 }
 
-// signal signals member i, which must be running. Unlike Node, it also reaches a member that is not ready yet.
-func (c *testCluster) signal(i int, s syscall.Signal) error {
-	text, err := os.ReadFile(c.file(i, "pid"))
-	if err != nil {
+// awaitHealthy waits until all members are healthy voters, one of them leads, and there are no other members.
+func (c *connected) awaitHealthy(ctx context.Context) error {
+	asked := 0
+	err := retry(ctx, c.recovery, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+		defer cancel()
+		asked++
+		reply, err := rowlockv1.NewClusterServiceClient(c.conns[asked%size]).ListMembers(ctx, &rowlockv1.ListMembersRequest{})
+		members := reply.GetMembers()
+		leads := slices.ContainsFunc(members, func(m *rowlockv1.MemberState) bool { return m.GetMember().GetLeader() })
+		if err == nil && (len(members) != size || !leads || slices.ContainsFunc(members, unhealthy)) {
+			err = fmt.Errorf("got the members %v", members)
+		}
 		return err
-	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	})
 	if err != nil {
-		return err
+		return fmt.Errorf("wait for %d healthy voters: %w", size, err)
 	}
-	return syscall.Kill(pid, s)
+	return nil
+}
+
+func unhealthy(m *rowlockv1.MemberState) bool {
+	return m.GetMember().GetRole() != "voter" || !m.GetHealthy() || !m.GetCondition().GetFollows()
 }
 
 func name(i int) string { return fmt.Sprintf("n%d", i) }
 
-// kill sends SIGKILL to member i, and saves and checks its log. It fails if the member had already exited unexpectedly.
-func (c *testCluster) kill(i int) error {
-	n := c.Node(i)
-	if n.Process == nil {
-		return nil
-	}
-	c.mu.Lock()
-	again := c.expected[n]
-	c.expected[n] = true
-	c.runs++
-	file := filepath.Join(c.logs, fmt.Sprintf("%s-%s-%d.log", filepath.Base(c.dir), name(i), c.runs))
-	c.mu.Unlock()
-	if again {
-		return nil
-	}
-	if early := exitError(n); early != nil {
-		return fmt.Errorf("member %s: %w", name(i), early)
-	}
-	if err := n.Kill(); err != nil {
-		return err
-	}
-	log := n.Stderr.String()
-	if err := os.WriteFile(file, []byte(log), 0o600); err != nil {
-		return err
-	}
-	return checkLog(name(i), log)
-}
-
-// expectExit records that the exit of member i was expected.
-func (c *testCluster) expectExit(i int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.expected[c.Node(i)] = true
-}
-
-// checkLog returns an error if a log reports diverged state, a panic or a fatal error.
-func checkLog(member, log string) error {
-	for line := range strings.Lines(log) {
-		for _, sign := range []string{"state differs", "states differ", "panic: ", "fatal error: "} {
-			if strings.Contains(line, sign) {
-				return fmt.Errorf("member %s logged: %s", member, strings.TrimSpace(line))
-			}
+// retry calls do until it succeeds. After the timeout, it returns cluster.ErrTimeout with the last error.
+func retry(ctx context.Context, timeout time.Duration, do func(context.Context) error) error {
+	return cluster.Until(ctx, timeout, func(ctx context.Context) (bool, error) {
+		err := do(ctx)
+		if err != nil {
+			pause(ctx, queryPause)
 		}
-	}
-	return nil
-}
-
-// exitError returns an error with the last log lines if n has exited.
-func exitError(n *process.Node) error {
-	select {
-	case <-n.Exited():
-		lines := strings.Split(strings.TrimSpace(n.Stderr.String()), "\n")
-		return fmt.Errorf("unexpected exit; last log lines:\n%s", strings.Join(lines[max(0, len(lines)-15):], "\n"))
-	default:
-		return nil
-	}
-}
-
-// checkAlive returns an error if any member has exited unexpectedly.
-func (c *testCluster) checkAlive() error {
-	for i := range size {
-		n := c.Node(i)
-		c.mu.Lock()
-		expected := n.Process == nil || c.expected[n]
-		c.mu.Unlock()
-		if expected {
-			continue
-		}
-		if err := exitError(n); err != nil {
-			return fmt.Errorf("member %s: %w", name(i), err)
-		}
-	}
-	return nil
-}
-
-// end kills all members and releases the cluster's resources.
-func (c *testCluster) end() error {
-	var errs []error
-	for i := range size {
-		errs = append(errs, c.kill(i))
-		_ = c.conns[i].Close() // the member is gone
-	}
-	return errors.Join(append(errs, c.Close())...)
-}
-
-// commandResult is the exit code and output of a command.
-type commandResult struct {
-	code           int
-	stdout, stderr string
-}
-
-// short returns the end of the output as one line.
-func (a commandResult) short() string {
-	text := strings.Join(strings.Fields(a.stdout+" "+a.stderr), " ")
-	if len(text) > 160 {
-		text = "…" + strings.ToValidUTF8(text[len(text)-160:], "")
-	}
-	return text
-}
-
-// command runs a rowlock command with the addresses of all members, listing the given member first.
-func (c *testCluster) command(ctx context.Context, through int, args ...string) (commandResult, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, commandTimeout, fmt.Errorf("%w after %s", cluster.ErrTimeout, commandTimeout))
-	defer cancel()
-	code, stdout, stderr, err := process.Run(ctx, c.Binary, process.Options{
-		Args: args, Env: []string{"ROWLOCK_ADDR=" + strings.Join(c.AddrsFrom(through), ","), "TMPDIR=" + filepath.Dir(c.dir)},
+		return err == nil, err
 	})
-	if err != nil {
-		return commandResult{}, fmt.Errorf("rowlock %s: %w", strings.Join(args, " "), err)
-	}
-	return commandResult{code, stdout, stderr}, nil
 }
 
-// status holds the fields of `rowlock cluster status` that the restore steps need.
-type status struct {
-	AppliedIndex   uint64    `json:"applied_index"`
-	SuspendedSince time.Time `json:"suspended_since"`
-	Timeline       struct {
-		ID string `json:"id"`
-	} `json:"timeline"`
-}
-
-// status returns the status of member i.
-func (c *testCluster) status(ctx context.Context, i int) (s status, err error) {
-	a, err := c.command(ctx, i, "cluster", "status", "-o", "json", "--addr", c.Members[i].API)
-	if err == nil && a.code != 0 {
-		err = fmt.Errorf("status of %s: exit code %d: %s", name(i), a.code, a.stderr)
-	}
-	if err != nil {
-		return s, err
-	}
-	return s, json.Unmarshal([]byte(a.stdout), &s)
-}
-
-// awaitHealthy waits until all members are healthy voters, one of them leads, and there are no other members.
-func (c *testCluster) awaitHealthy(ctx context.Context) error {
-	_, err := c.AwaitVoters(ctx, c.AddrList(), size)
-	return err
-}
-
-// until is cluster.Until for a condition that reports no error.
+// until is like retry for a condition that reports no error.
 func until(ctx context.Context, timeout time.Duration, cond func(context.Context) bool) error {
-	return cluster.Until(ctx, timeout, func(ctx context.Context) (bool, error) { return cond(ctx), nil })
+	return retry(ctx, timeout, func(ctx context.Context) error {
+		if !cond(ctx) {
+			return errors.New("the condition does not hold")
+		}
+		return nil
+	})
 }
 
 // pause waits for d. It returns false if ctx is done first.

@@ -1,13 +1,13 @@
-// Chaos runs three real members under load, injects faults and operator actions, and keeps an external ledger of everything that the
-// cluster acknowledges. It exits with code 1 at the first violation of docs/GUARANTEES.md.
+// Package chaos runs three members under load, injects faults and operator actions, and keeps an external ledger of everything that the
+// cluster acknowledges. A run ends at the first violation of docs/GUARANTEES.md. The members are processes, or simulated (see Simulation).
 //
-//	go run ./test/chaos -rowlock bin/rowlock [-for 5m] [-seed N] [-plan kill,restore,…] [-dir DIRECTORY]
+//	go run ./test/chaos/run -rowlock bin/rowlock [-for 5m] [-seed N] [-plan kill,restore,…] [-dir DIRECTORY]
 //
 // The load consists of plain tasks, run by an SDK worker and by unary workers that hold some leases too long; workflows and batches with
 // callbacks, whose tasks fail, snooze and are dead-lettered; a queue with a limit; a schedule; and clients that wait for tasks. The steps
-// are in steps.go: SIGKILL of one or all members, SIGSTOP, network partitions, full disks, wiped disks with and without another member
+// are in steps.go: SIGKILL of one or all members, SIGTERM, SIGSTOP, network partitions, full disks, wiped disks with and without another member
 // down, wrong clocks, slow links, changing delay, slow fsyncs, freezes during snapshot transfers, bulk cancellations of the largest values,
-// rebuilds, leadership transfers, backups, log archives, test restores, restores into a second cluster and into the cluster itself,
+// replaced members, rebuilds, leadership transfers, backups, log archives, test restores, restores into a second cluster and into the cluster itself,
 // vacuum, check, purges followed by imports, worker evictions, and operator actions on queues and dead letters. Many steps also kill, pause
 // or depose a member.
 //
@@ -33,7 +33,7 @@
 // Wrong clocks need a binary that was built with -tags faultinject. Steps that are not possible are skipped, and reported at startup.
 //
 // -single selects a short run, which test/linearizability repeats. Clients enqueue, lease, finish, cancel, retry, delete, reset and read
-// single tasks under two concurrent faults (faults.go). Every response is recorded, and test/history checks that the history is
+// single tasks under two concurrent faults. Every response is recorded, and test/history checks that the history is
 // linearizable. After each leader change, every acknowledged task is looked up. Other tasks record steps, spawn children, sleep and wait
 // for signals: no acknowledged entry may change or vanish, no child may be created twice, no stale lease may write, and all must complete.
 // Sessions are short, and the outcomes of expired leases must be refused, also those of SDK workers (single_sdk.go). The healed cluster must
@@ -41,4 +41,4 @@
 //
 // A seed determines the steps, their order, and the members, pauses and faults involved, but not process timing, so reproducing a violation
 // may take several runs. After a violation, the data directories, archives and logs are kept at the printed location.
-package main
+package chaos

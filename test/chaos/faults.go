@@ -1,77 +1,14 @@
-package main
+package chaos
 
 import (
 	"cmp"
 	"errors"
 	"math/rand/v2"
-	"os"
 	"syscall"
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// fault is a disruption that may overlap with others. A run with -single injects faults instead of steps.
-type fault struct {
-	step   string // the name for -plan, which is that of the corresponding step
-	name   string // the name in reports, and for -without
-	weight int
-	needs  requirement
-	alone  bool // no other fault may overlap with it, because it checks that the cluster makes progress
-	do     func(*run, *rand.Rand) error
-}
-
-func allFaults() []fault {
-	return []fault{
-		{"kill", "killed members", 10, needsNothing, false, (*run).killOne},
-		{"kill-all", "all members killed", 2, needsNothing, false, (*run).killAll},
-		{"stop", "frozen members", 8, needsNothing, false, (*run).freezeOne},
-		{"transfer", "leaders deposed", 6, needsNothing, false, (*run).transfer},
-		{"cut", "members cut off in one direction", 10, needsIsolation, false, (*run).cutOneWay},
-		{"cut-off", "members cut off", 6, needsIsolation, false, (*run).cutOff},
-		{"full-disk", "full disks", 6, needsIsolation, false, (*run).fillDisk},
-		{"full-memory", "full memory", 6, needsNothing, false, (*run).fillMemory},
-		{"wipe-away", "wiped disks with another member away", 4, needsNothing, false, (*run).wipeWithPeerDown},
-		{"clock-ahead", "wrong clocks, ahead", 4, needsTestClock, false, (*run).clockAhead},
-		{"clock-behind", "wrong clocks, behind", 3, needsTestClock, false, (*run).clockBehind},
-		{"slow-link", "slow links", 4, needsThrottle, false, (*run).slowLink},
-		{"slow-catch-up", "followers catching up over slow links", 1, needsThrottle, true, (*run).catchUpSlowly},
-		{"jitter", "links with changing delay and jitter", 6, needsDelay, false, (*run).jitter},
-		{"delay-rise", "bulk writes after a rise in delay", 1, needsDelay, true, (*run).raiseDelay},
-		{"slow-disk", "slow fsyncs", 6, needsSlowDisks, false, (*run).slowDisk},
-		{"slow-election", "elections with slow fsyncs", 3, needsSlowDisks, true, (*run).electSlowly},
-		{"snapshot-leader", "leaders frozen while sending a snapshot", 1, needsNothing, true, (*run).freezeSender},
-		{"snapshot-follower", "followers frozen while receiving a snapshot", 1, needsNothing, true, (*run).freezeReceiver},
-		{"largest", "bulk cancellations of the largest values", 1, needsNothing, true, (*run).cancelLargest},
-	}
-}
-
-// faultSteps returns the names that -plan accepts with -single.
-func faultSteps() (list []string) {
-	for _, f := range allFaults() {
-		list = append(list, f.step)
-	}
-	return list
-}
-
-// pickFault returns a weighted random choice among the possible faults.
-func pickFault(random *rand.Rand, possible func(*fault) bool) *fault {
-	var list []fault
-	total := 0
-	for _, f := range allFaults() {
-		if possible(&f) {
-			list = append(list, f)
-			total += f.weight
-		}
-	}
-	at := random.IntN(total)
-	for i := range list {
-		if at -= list[i].weight; at < 0 {
-			return &list[i]
-		}
-	}
-	panic("unreachable: the weights are the total")
-}
 
 // lockMembers excludes other faults from the given members until release is called.
 func (r *run) lockMembers(members ...int) (release func()) {
@@ -89,20 +26,31 @@ func (r *run) lockMembers(members ...int) (release func()) {
 	}
 }
 
+// setFrozen stops or continues member i. A simulation cannot freeze a member, and cuts it off instead; the caller must then hold
+// partitionLock.
+func (r *run) setFrozen(i int, frozen bool) error {
+	switch {
+	case r.simulated():
+		return r.setCuts(linksOf(i), frozen)
+	case frozen:
+		return r.processes.Node(i).Signal(syscall.SIGSTOP)
+	}
+	return r.processes.Node(i).Signal(syscall.SIGCONT)
+}
+
 // freeze stops member i for the duration gap, and calls last just before the member continues.
 func (r *run) freeze(i int, gap time.Duration, last func() error) error {
-	n := r.cluster.Node(i)
-	if err := n.Signal(syscall.SIGSTOP); err != nil {
+	if err := r.setFrozen(i, true); err != nil {
 		return err
 	}
 	pause(r.ctx, gap)
-	return errors.Join(last(), n.Signal(syscall.SIGCONT))
+	return errors.Join(last(), r.setFrozen(i, false))
 }
 
 // cutOneWay drops the packets from a member to both peers, from both peers to the member, or from the member to one peer. Clients can still
 // reach it.
 func (r *run) cutOneWay(random *rand.Rand) error {
-	i, how, gap := random.IntN(size), random.IntN(3), 300*time.Millisecond+upTo(random, 2200*time.Millisecond)
+	i, how, gap := random.IntN(size), random.IntN(3), 300*time.Millisecond+r.lasting(random, 2200*time.Millisecond)
 	next, last := (i+1)%size, (i+2)%size
 	r.say("what %s %s is lost for %s", name(i), []string{"sends", "is sent", "sends to " + name(next)}[how], gap.Round(time.Millisecond))
 	switch how {
@@ -115,56 +63,62 @@ func (r *run) cutOneWay(random *rand.Rand) error {
 }
 
 func (r *run) cutOff(random *rand.Rand) error {
-	i, gap := random.IntN(size), 300*time.Millisecond+upTo(random, 2200*time.Millisecond)
-	next, last := (i+1)%size, (i+2)%size
+	i, gap := random.IntN(size), 300*time.Millisecond+r.lasting(random, 2200*time.Millisecond)
 	r.say("%s and the others don't reach each other for %s", name(i), gap.Round(time.Millisecond))
-	return r.partition(gap, [2]int{i, next}, [2]int{i, last}, [2]int{next, i}, [2]int{last, i})
+	return r.partition(gap, linksOf(i)...)
+}
+
+// linksOf returns the directions between member i and the others.
+func linksOf(i int) [][2]int {
+	next, last := others(i)[0], others(i)[1]
+	return [][2]int{{i, next}, {i, last}, {next, i}, {last, i}}
 }
 
 // partition drops the packets in each direction {from, to} for the duration gap.
 func (r *run) partition(gap time.Duration, directions ...[2]int) error {
 	r.partitionLock.Lock() // one partition at a time, because healing one would also end the other
 	defer r.partitionLock.Unlock()
-	var errs []error
-	for _, d := range directions {
-		errs = append(errs, r.cluster.network.cut(r.ctx, d[0], d[1]))
-	}
+	err := r.setCuts(directions, true)
 	pause(r.ctx, gap)
+	return errors.Join(err, r.setCuts(directions, false))
+}
+
+func (r *run) setCuts(directions [][2]int, cut bool) (err error) {
 	for _, d := range directions {
-		errs = append(errs, r.cluster.network.heal(r.ctx, d[0], d[1]))
+		err = errors.Join(err, r.cluster.SetCut(r.ctx, d[0], d[1], cut))
 	}
-	return errors.Join(errs...)
+	return err
 }
 
 func (r *run) fillDisk(random *rand.Rand) error {
-	i, gap := random.IntN(size), 300*time.Millisecond+upTo(random, 2200*time.Millisecond)
+	i, gap := random.IntN(size), 300*time.Millisecond+r.lasting(random, 2200*time.Millisecond)
 	defer r.lockMembers(i)()
 	r.say("the disk of %s is full for %s", name(i), gap.Round(time.Millisecond))
-	if err := r.cluster.network.fill(i); err != nil {
+	if err := r.processes.network.fill(i); err != nil {
 		return err
 	}
 	pause(r.ctx, gap)
-	return r.cluster.network.empty(i)
+	return r.processes.network.empty(i)
 }
 
 // withSlowDisks adds 100 to 300 ms to each fsync of the given members while do runs. Other faults may hit the same members.
 func (r *run) withSlowDisks(random *rand.Rand, members []int, do func() error) error {
 	r.diskLock.Lock()
 	defer r.diskLock.Unlock()
-	delay, before := time.Duration(1+random.IntN(3))*100*time.Millisecond, r.disks.delayed.Load()
+	delay, before := time.Duration(1+random.IntN(3))*100*time.Millisecond, r.cluster.DelayedWrites()
 	r.say("each fsync of the members %d takes %s", members, delay)
 	for _, i := range members {
-		r.disks.setDelay(i, delay)
-		defer r.disks.setDelay(i, 0)
+		r.cluster.SetDiskDelay(i, delay)
+		defer r.cluster.SetDiskDelay(i, 0)
 	}
-	if err := do(); err != nil || r.disks.delayed.Load() > before {
+	if err := do(); err != nil || r.cluster.DelayedWrites() > before {
 		return err
 	}
 	return errNotInjected
 }
 
 func (r *run) slowDisk(random *rand.Rand) error {
-	members, gap := random.Perm(size)[:1+random.IntN(size)], time.Second+upTo(random, r.atMost(8*time.Second))
+	members, gap := random.Perm(size)[:1+random.IntN(size)], time.Second+r.lasting(random, 8*time.Second)
 	return r.withSlowDisks(random, members, func() error { pause(r.ctx, gap); return nil })
 }
 
@@ -179,7 +133,7 @@ func (r *run) electSlowly(random *rand.Rand) error {
 	}
 	queue := r.unique("election")
 	err = r.withSlowDisks(random, others(leader), func() error {
-		if err := r.cluster.kill(leader); err != nil {
+		if err := r.cluster.Kill(leader); err != nil {
 			return err
 		}
 		began := time.Now()
@@ -204,19 +158,26 @@ func (r *run) wipeWithPeerDown(random *rand.Rand) error {
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil { // if a member already lacks data, the wipe could leave too few copies
 		return err
 	}
+	r.partitionLock.Lock()
+	defer r.partitionLock.Unlock()
 	r.say("freeze %s for %s, then wipe %s while %s is away for %s", name(late), missed.Round(time.Millisecond), name(i), name(last), gap.Round(time.Millisecond))
 	if err := r.freeze(late, missed, func() error {
-		if err := r.cluster.kill(i); err != nil {
+		if err := r.cluster.Kill(i); err != nil {
 			return err
 		}
 		if dead {
-			return r.cluster.kill(last)
+			return r.cluster.Kill(last)
 		}
-		return r.cluster.Node(last).Signal(syscall.SIGSTOP)
+		return r.setFrozen(last, true)
 	}); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(r.cluster.Members[i].DataDir); err != nil {
+	if !dead && r.simulated() { // continuing late has healed its link to last
+		if err := r.setFrozen(last, true); err != nil {
+			return err
+		}
+	}
+	if err := r.cluster.Wipe(i); err != nil {
 		return err
 	}
 	empty := make(chan error, 1)
@@ -226,7 +187,7 @@ func (r *run) wipeWithPeerDown(random *rand.Rand) error {
 	if dead {
 		err = r.cluster.Start(r.ctx, last)
 	} else {
-		err = r.cluster.Node(last).Signal(syscall.SIGCONT)
+		err = r.setFrozen(last, false)
 	}
 	if err := errors.Join(err, <-empty); err != nil {
 		return err

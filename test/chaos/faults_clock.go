@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -41,8 +40,7 @@ func hasTestClock(binary string) bool {
 
 // setClock steps the wall clock of member i to the right time plus offset, and waits until the member reports that time.
 func (r *run) setClock(i int, offset time.Duration) error {
-	path := r.cluster.file(i, "clock")
-	if err := errors.Join(os.WriteFile(path+".new", []byte(offset.String()), 0o600), os.Rename(path+".new", path)); err != nil {
+	if err := r.cluster.SetClock(i, offset); err != nil {
 		return err
 	}
 	return r.retry("set the clock of "+name(i), func(context.Context) error {
@@ -66,7 +64,7 @@ func (r *run) clockBehind(random *rand.Rand) error {
 func (r *run) wrongClock(random *rand.Rand, offset time.Duration) error {
 	r.clockLock.Lock() // the clocks of a majority must be right
 	defer r.clockLock.Unlock()
-	i, onLeader, restart, gap := random.IntN(size), random.IntN(2) == 0, random.IntN(3) == 0, 2*time.Second+upTo(random, time.Second)
+	i, onLeader, restart, gap := random.IntN(size), random.IntN(2) == 0, random.IntN(3) == 0, 2*time.Second+r.lasting(random, time.Second)
 	before, err := r.newWitnesses()
 	if err == nil && onLeader {
 		i, _, err = r.leader()
@@ -92,7 +90,7 @@ func (r *run) wrongClock(random *rand.Rand, offset time.Duration) error {
 	if err := <-created; err != nil {
 		return err
 	}
-	if !r.single { // A leader's clock takes as long to slew back as it took to drift, and restore points need the exact time.
+	if r.meets(needsArchive) { // A leader's clock takes as long to slew back as it took to drift, and restore points need the exact time.
 		pause(r.ctx, gap)
 		r.resumed = time.Now()
 	}
@@ -108,7 +106,7 @@ func (r *run) withWrongClock(i int, offset time.Duration, restart bool, gap time
 	}
 	started := make(chan error, 1)
 	if restart {
-		if err := r.cluster.kill(i); err != nil {
+		if err := r.cluster.Kill(i); err != nil {
 			return err
 		}
 		go func() { started <- r.cluster.Start(r.ctx, i) }() // it may not become ready until its clock is right

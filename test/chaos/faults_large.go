@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"bytes"
@@ -45,20 +45,13 @@ func (r *run) enqueueLargest(queue string, payload []byte, n int, members ...int
 	return ids, nil
 }
 
-// shrinkAndCancelLargest is like cancelLargest, but limits the small member's memory only during this step.
-func (r *run) shrinkAndCancelLargest(random *rand.Rand) error {
-	if err := r.restartWithLimit(stepMemoryLimit); err != nil {
-		return err
-	}
-	if err := r.cancelLargest(random); err != nil {
-		return err
-	}
-	return r.restartWithLimit(0)
-}
-
 // cancelLargest fills a queue with values of the largest size, completes one task, and cancels and deletes the others in bulk. It may kill
 // a member during the cancellation. The values must stay intact, and the small member within its memory.
 func (r *run) cancelLargest(random *rand.Rand) error {
+	return firstError(r.limitMemory(stepMemoryLimit), func() error { return r.cancelWithinMemory(random) }, r.limitMemory(0))
+}
+
+func (r *run) cancelWithinMemory(random *rand.Rand) error {
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
@@ -185,11 +178,11 @@ func (r *run) checkLargest(ids []string, completed string, value []byte) error {
 // watchMemory reports a violation if the small member exceeds its limit by more than memoryMargin before stop is called.
 func (r *run) watchMemory() (stop func()) {
 	ctx, cancel := context.WithCancel(r.ctx)
-	allowed, peak := r.cluster.memoryLimit.Load()+memoryMargin, make(chan int64)
+	allowed, peak := r.processes.memoryLimit.Load()+memoryMargin, make(chan int64)
 	go func() {
 		var most int64
 		for pause(ctx, 10*time.Millisecond) {
-			if most = max(most, anonymousMemory(r.cluster.Node(smallMember).PID())); most > allowed {
+			if most = max(most, anonymousMemory(r.processes.Node(smallMember).PID())); most > allowed {
 				r.violation(fmt.Errorf("with values of the largest size, %s uses %d MiB of memory, want at most %d MiB",
 					name(smallMember), most>>20, allowed>>20))
 			}

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -31,15 +31,15 @@ const (
 func (r *run) withSlowLink(i int, rate uint64, do func() error) error {
 	r.linkLock.Lock()
 	defer r.linkLock.Unlock()
-	if err := r.cluster.network.throttle(r.ctx, i, rate); err != nil {
+	if err := r.cluster.SetRate(r.ctx, i, rate); err != nil {
 		return err
 	}
-	return errors.Join(do(), r.cluster.network.unthrottle(context.WithoutCancel(r.ctx), i))
+	return errors.Join(do(), r.cluster.SetRate(context.WithoutCancel(r.ctx), i, 0))
 }
 
 // slowLink briefly gives any member a link that may be too slow for the load.
 func (r *run) slowLink(random *rand.Rand) error {
-	i, rate, gap := random.IntN(size), uint64(mbit/4)<<random.IntN(5), 500*time.Millisecond+upTo(random, r.atMost(8*time.Second))
+	i, rate, gap := random.IntN(size), uint64(mbit/4)<<random.IntN(5), 500*time.Millisecond+r.lasting(random, 8*time.Second)
 	r.say("the link of %s carries %d kbit/s for %s", name(i), rate/1000, gap.Round(time.Millisecond))
 	return r.withSlowLink(i, rate, func() error { pause(r.ctx, gap); return nil })
 }
@@ -48,21 +48,21 @@ func (r *run) slowLink(random *rand.Rand) error {
 func (r *run) withDelay(do func() error) error {
 	r.partitionLock.Lock() // delayed packets would bypass a partition
 	defer r.partitionLock.Unlock()
-	network := r.cluster.network
-	network.setRoundTrip(nearRoundTrip)
-	if err := network.divert(r.ctx, "add"); err != nil {
+	if err := r.cluster.SetRoundTrip(r.ctx, nearRoundTrip); err != nil {
 		return err
 	}
-	return errors.Join(do(), network.divert(context.WithoutCancel(r.ctx), "del"))
+	return errors.Join(do(), r.cluster.SetRoundTrip(context.WithoutCancel(r.ctx), 0))
 }
 
 // jitter changes the round trip at random, at an interval between 10 and 640 ms.
 func (r *run) jitter(random *rand.Rand) error {
-	every, gap := 10*time.Millisecond<<random.IntN(7), time.Second+upTo(random, r.atMost(8*time.Second))
+	every, gap := 10*time.Millisecond<<random.IntN(7), time.Second+r.lasting(random, 8*time.Second)
 	return r.withDelay(func() error {
 		r.say("the round trip changes every %s for %s", every, gap.Round(time.Millisecond))
 		for began := time.Now(); time.Since(began) < gap && pause(r.ctx, every); {
-			r.cluster.network.setRoundTrip(nearRoundTrip + upTo(random, farRoundTrip-nearRoundTrip))
+			if err := r.cluster.SetRoundTrip(r.ctx, nearRoundTrip+upTo(random, farRoundTrip-nearRoundTrip)); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
@@ -85,7 +85,7 @@ func (r *run) raiseDelay(random *rand.Rand) error {
 		if err := r.discard(t.GetQueue()); err != nil {
 			return err
 		}
-		r.cluster.network.setRoundTrip(farRoundTrip)
+		r.processes.network.setRoundTrip(farRoundTrip)
 		began = time.Now()
 		err := within(r.ctx, progressBound+near, "replicate after a rise in delay", func(ctx context.Context) error {
 			_, err := enqueueOnce(ctx, r.cluster.conns[leader], fmt.Sprint(t.GetQueue(), "-far-", written), t)
@@ -159,7 +159,7 @@ func (r *run) killFollower(random *rand.Rand) (follower int, err error) {
 	}
 	follower = others(leader)[random.IntN(size-1)]
 	r.say("kill -9 follower %s", name(follower))
-	return follower, r.cluster.kill(follower)
+	return follower, r.cluster.Kill(follower)
 }
 
 // awaitApplied waits until member i has applied the entry at index.

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"cmp"
@@ -69,7 +69,7 @@ func (r *run) writeWithout(frozen int, queue string, gap time.Duration) error {
 	}
 	r.say("the other two accepted a write after %s", time.Since(began).Round(time.Millisecond))
 	pause(r.ctx, gap)
-	return r.cluster.signal(frozen, syscall.SIGCONT)
+	return r.processes.signal(frozen, syscall.SIGCONT)
 }
 
 // outrun writes until the leader has compacted the entries that the stopped member late needs. It returns the leader's last index.
@@ -101,14 +101,14 @@ func (r *run) freezeWhileReceiving(late int, goal uint64, sender bool) (frozen i
 		if !sender {
 			frozen = late
 		}
-		if err := r.cluster.signal(frozen, syscall.SIGSTOP); err != nil {
+		if err := r.processes.signal(frozen, syscall.SIGSTOP); err != nil {
 			return err
 		}
 		if received := r.receivedBytes(late); received > 0 {
 			r.say("SIGSTOP %s after %s has received %d bytes of a snapshot", name(frozen), name(late), received)
 			return nil
 		}
-		return cmp.Or(r.cluster.signal(frozen, syscall.SIGCONT), errNotInjected)
+		return cmp.Or(r.processes.signal(frozen, syscall.SIGCONT), errNotInjected)
 	}
 	if !r.meets(needsThrottle) {
 		err = freeze()
@@ -136,7 +136,7 @@ func (r *run) awaitSnapshot(i int, goal uint64) (leader int, err error) {
 
 // receivedBytes returns the size of the snapshot that member i has received so far, or 0 if it is not receiving one.
 func (r *run) receivedBytes(i int) (n int64) {
-	paths, _ := filepath.Glob(filepath.Join(store.Dir(r.cluster.Members[i].DataDir).Incoming(), "image*")) // the pattern is valid
+	paths, _ := filepath.Glob(filepath.Join(store.Dir(r.processes.Members[i].DataDir).Incoming(), "image*")) // the pattern is valid
 	for _, path := range paths {
 		if info, err := os.Stat(path); err == nil {
 			n += info.Size()

@@ -1,14 +1,16 @@
-package main
+package chaos
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // drainTimeout limits how long the workers may take to finish the remaining tasks.
@@ -21,8 +23,9 @@ const (
 	onComplete = "on_complete"
 )
 
-// finish stops the producers, lets the workers finish, and runs all final checks.
-func (r *run) finish(l *load) error {
+// finish stops the producers, lets the workers finish, and checks the ledger.
+func (l *load) finish() error {
+	r := l.run
 	r.say("final checks")
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
@@ -37,21 +40,13 @@ func (r *run) finish(l *load) error {
 	}
 	l.leave()
 	l.workers.Wait()
-	checks := []func() error{
-		func() error { return r.audit(r.ctx, true) }, r.checkAllCompleted, r.checkNoDuplicates, r.checkCallbacks, r.checkTicks, r.checkHashes, r.checkBackups, r.cluster.checkAlive,
-	}
-	for _, check := range checks {
-		if err := check(); err != nil {
-			return err
-		}
-	}
-	return context.Cause(r.ctx)
+	return firstError(func() error { return r.audit(r.ctx, true) }, r.checkAllCompleted, r.checkNoDuplicates, r.checkCallbacks, r.checkTicks)
 }
 
 // awaitDrained waits until the queues whose tasks never fail are empty.
 func (r *run) awaitDrained() error {
 	var left error
-	err := until(r.ctx, drainTimeout, func(ctx context.Context) bool {
+	err := until(r.ctx, r.scaled(drainTimeout), func(ctx context.Context) bool {
 		left = nil
 		for _, name := range []string{plainQueue, streamQueue, limitedQueue, callbackQueue, tickQueue, waitedQueue} {
 			q, err := r.client.Queues().Get(ctx, name)
@@ -70,7 +65,7 @@ func (r *run) awaitDrained() error {
 		return left == nil
 	})
 	if err != nil {
-		return fmt.Errorf("tasks remain after %s: %w", drainTimeout, errors.Join(left, err))
+		return fmt.Errorf("tasks remain after %s: %w", r.scaled(drainTimeout), errors.Join(left, err))
 	}
 	r.say("drained")
 	return nil
@@ -178,7 +173,7 @@ func (r *run) checkCallbacks() error {
 	return nil
 }
 
-// checkTicks checks that no tick of the schedule created two tasks.
+// checkTicks checks that no tick of the schedule created two tasks, and that none was lost unless there was a restore.
 func (r *run) checkTicks() error {
 	made := map[time.Time]string{}
 	err := r.eachTask(tickQueue, func(t *client.TaskInfo) error {
@@ -189,56 +184,60 @@ func (r *run) checkTicks() error {
 		return nil
 	})
 	r.say("%d ticks", len(made))
+	times := slices.SortedFunc(maps.Keys(made), time.Time.Compare)
+	for i := 1; i < len(times) && err == nil && r.ledger.epoch() == 0; i++ {
+		if times[i].Sub(times[i-1]) != r.scaled(time.Second) {
+			err = fmt.Errorf("no tick between %s and %s made a task", times[i-1], times[i])
+		}
+	}
 	return err
 }
 
 // agreeTimeout limits the wait for the members of a nearly idle cluster to reach the same log index.
 const agreeTimeout = 2 * time.Minute
 
-// checkHashes checks that `rowlock check` finds no problem, and that all members have the same state hash at the same index.
+// checkHashes checks that no member finds a problem in its files, and that all have the same state hash at the same index.
 func (r *run) checkHashes() error {
 	var (
-		problem error
-		hash    string
+		sums     [size]*rowlockv1.CheckSummary
+		findings []*rowlockv1.CheckFinding
 	)
-	err := until(r.ctx, agreeTimeout, func(ctx context.Context) bool {
-		a, err := r.cluster.command(ctx, 0, "check", "-o", "json")
-		if err != nil || a.code == unavailable {
-			return false
-		}
-		var list []struct {
-			Member, Hash string
-			Index        uint64
-		}
-		if err := json.Unmarshal([]byte(a.stdout), &list); err != nil || a.code != 0 || len(list) != size {
-			problem = fmt.Errorf("check: exit code %d: %s%s", a.code, a.stdout, a.stderr)
-			return true
-		}
-		for _, m := range list[1:] {
-			if m.Index != list[0].Index {
-				return false // an entry was applied between the checks
+	err := retry(r.ctx, agreeTimeout, func(ctx context.Context) error {
+		for i, conn := range r.cluster.conns {
+			stream, err := rowlockv1.NewMaintenanceServiceClient(conn).CheckMember(ctx, &rowlockv1.CheckMemberRequest{})
+			for sums[i] = nil; err == nil && sums[i] == nil; {
+				var news *rowlockv1.CheckMemberResponse
+				if news, err = stream.Recv(); news.GetFinding() != nil {
+					findings = append(findings, news.GetFinding())
+				}
+				sums[i] = news.GetSummary()
 			}
-			if m.Hash != list[0].Hash {
-				problem = fmt.Errorf("at entry %d the members' states differ: %s", m.Index, a.stdout)
+			if err == nil && sums[i].GetIndex() != sums[0].GetIndex() {
+				err = errors.New("the members are not at the same index")
+			}
+			if err != nil {
+				return err
 			}
 		}
-		hash = list[0].Hash
-		return true
+		return nil
 	})
-	if err != nil {
-		return fmt.Errorf("the members do not reach the same index: %w", err)
+	switch {
+	case len(findings) > 0:
+		return fmt.Errorf("the members' checks find %v", findings)
+	case err != nil:
+		return fmt.Errorf("check the members: %w", err)
+	case sums[1].GetHash() != sums[0].GetHash() || sums[2].GetHash() != sums[0].GetHash():
+		return fmt.Errorf("the members' states differ: %v", sums)
 	}
-	if problem == nil {
-		r.say("check finds nothing; all states have the hash %s", hash)
-	}
-	return problem
+	r.say("check finds nothing; all states have the hash %s", sums[0].GetHash())
+	return nil
 }
 
 // checkBackups checks that a restore drill reproduces the members' state, and that the archived log of every timeline can be replayed.
 func (r *run) checkBackups() error {
 	var drill commandResult
 	err := until(r.ctx, agreeTimeout, func(ctx context.Context) bool {
-		a, err := r.cluster.command(ctx, 0, "backup", "drill")
+		a, err := r.processes.command(ctx, 0, "backup", "drill")
 		drill = a
 		return err == nil && a.code != unavailable && a.code != refused // the leader may have just changed
 	})
@@ -249,7 +248,7 @@ func (r *run) checkBackups() error {
 	if err := r.operateOr(nil, "backup", "verify", "latest", "--from", r.dest); err != nil {
 		return err
 	}
-	a, err := r.cluster.command(r.ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
+	a, err := r.processes.command(r.ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
 	if err != nil {
 		return err
 	}

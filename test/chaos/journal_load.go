@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/history"
 )
 
@@ -46,7 +47,10 @@ func (l *journalLoad) begin(s *single) {
 // produceJournals enqueues tasks and signals a random recent one, so that signals arrive early, on time, twice or too late.
 func (c *caller) produceJournals(ctx context.Context) {
 	ledger := c.journals.ledger
-	for n := 0; pause(ctx, 100*time.Millisecond); n++ {
+	if !c.awaitLevel(ctx, task.LevelSteps) {
+		return
+	}
+	for n := 0; c.rest(ctx, 100*time.Millisecond); n++ {
 		if len(ledger.parents)-int(c.journals.finished.Load()) >= journalBacklog {
 			continue
 		}
@@ -81,7 +85,7 @@ func (c *caller) produceJournals(ctx context.Context) {
 // workJournals runs tasks. After any error it closes its session, which releases any lease that it may hold. It sends no
 // heartbeats, so its sessions also expire in the middle of tasks.
 func (c *caller) workJournals() {
-	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, 50*time.Millisecond) {
+	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, c.scaled(50*time.Millisecond)) {
 		var session uint64
 		_, err := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			opened, err := rowlockv1.NewWorkerServiceClient(conn).OpenSession(ctx, &rowlockv1.OpenSessionRequest{Worker: &rowlockv1.WorkerInfo{
@@ -100,7 +104,7 @@ func (c *caller) workJournals() {
 				_, err := rowlockv1.NewWorkerServiceClient(conn).CloseSession(ctx, &rowlockv1.CloseSessionRequest{SessionId: session})
 				return err
 			})
-			if o.Answer != history.Unknown || !pause(c.load.ctx, 50*time.Millisecond) {
+			if o.Answer != history.Unknown || !pause(c.load.ctx, c.scaled(50*time.Millisecond)) {
 				break
 			}
 		}
@@ -110,7 +114,7 @@ func (c *caller) workJournals() {
 // runJournal leases one task and runs it until it suspends or completes.
 func (c *caller) runJournal(ctx context.Context, conn grpc.ClientConnInterface, session uint64) error {
 	workers, steps := rowlockv1.NewWorkerServiceClient(conn), rowlockv1.NewStepServiceClient(conn)
-	leased, err := workers.Lease(ctx, &rowlockv1.LeaseRequest{SessionId: session, WaitSeconds: 0.2})
+	leased, err := workers.Lease(ctx, &rowlockv1.LeaseRequest{SessionId: session, WaitSeconds: c.scaled(pollTime).Seconds()})
 	if len(leased.GetTasks()) == 0 {
 		return err
 	}
@@ -178,12 +182,6 @@ func (c *caller) writeJournal(ctx context.Context, steps rowlockv1.StepServiceCl
 		waits = waits || e.GetState() == rowlockv1.JournalEntry_pending
 	}
 	return waits, nil
-}
-
-func (c *caller) violationIf(err error) {
-	if err != nil {
-		c.violation(err)
-	}
 }
 
 // finish waits until every task has completed, which shows that none missed its wake-up, and checks each final journal.

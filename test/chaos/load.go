@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -58,15 +58,25 @@ func (r *run) startLoad(ctx context.Context) (*load, error) {
 	l := &load{run: r}
 	l.work, l.leave = context.WithCancel(ctx)
 	l.produce, l.stop = context.WithCancel(l.work)
+	var err error
+	if r.client, err = client.New(client.Config{Addrs: r.cluster.Addrs(), Dial: r.cluster.Dial}); err != nil {
+		return l, err
+	}
+	l.clients = append(l.clients, r.client)
+	gap, waiting := 10*time.Millisecond, waiters
+	if r.simulated() { // other loads run too
+		gap, waiting = 100*time.Millisecond, 3
+	}
 	if _, err := r.client.Queues().Set(ctx, limitedQueue, client.QueueSettings{MaxRunning: limitedRunning}, "max_running"); err != nil {
 		return l, err
 	}
-	if _, err := r.client.Schedules().Put(ctx, scheduleName, "@every 1s", client.Raw("tick", []byte(`{}`)),
-		client.OnOverlap(client.OverlapAllow), client.TaskOptions(client.Queue(tickQueue))); err != nil {
+	if _, err := r.client.Schedules().Put(ctx, scheduleName, "@every "+r.scaled(time.Second).String(), client.Raw("tick", []byte(`{}`)),
+		client.OnOverlap(client.OverlapAllow), client.CatchUp(1000), client.TaskOptions(client.Queue(tickQueue), client.MaxWorkerDeaths(100))); err != nil {
 		return l, err
 	}
+	r.resumed = time.Now() // restore points must follow the creation of the schedule
 	for p := range plainProducers {
-		if err := l.producer(p, fmt.Sprintf("p%d", p), []string{plainQueue, streamQueue, limitedQueue}[p%3], 10*time.Millisecond); err != nil {
+		if err := l.producer(p, fmt.Sprintf("p%d", p), []string{plainQueue, streamQueue, limitedQueue}[p%3], gap); err != nil {
 			return l, err
 		}
 	}
@@ -74,8 +84,8 @@ func (r *run) startLoad(ctx context.Context) (*load, error) {
 	if err != nil {
 		return l, err
 	}
-	l.producers.Go(func() { l.mix(c) })
-	for range waiters {
+	l.producers.Go(func() { l.mix(c, gap) })
+	for range waiting {
 		l.producers.Go(func() {
 			for l.produce.Err() == nil {
 				l.wait(c)
@@ -89,12 +99,12 @@ func (r *run) startLoad(ctx context.Context) (*load, error) {
 			}
 		})
 	}
-	return l, l.startWorker()
+	return l, l.startMixedWorker()
 }
 
 // connect returns a client that tries the given member first. It is closed with the load.
 func (l *load) connect(first int) (*client.Client, error) {
-	c, err := client.New(client.Config{Addrs: l.cluster.AddrsFrom(first), RetryFor: 8 * time.Second})
+	c, err := l.newClient(first, l.cluster.Dial)
 	if err == nil {
 		l.clients = append(l.clients, c)
 	}
@@ -128,7 +138,7 @@ func (l *load) producer(first int, name, queue string, gap time.Duration) error 
 			} else if err := l.ledger.accept(receipt.ID, queue, true, began, epoch); err != nil {
 				l.violation(err)
 			}
-			pause(l.produce, gap)
+			l.rest(l.produce, gap)
 		}
 	})
 	return nil
@@ -138,10 +148,10 @@ func (l *load) producer(first int, name, queue string, gap time.Duration) error 
 func (l *load) wait(c *client.Client) {
 	began, epoch := time.Now(), l.ledger.epoch()
 	receipt, err := c.Enqueue(l.produce, client.Raw("waited", []byte(`{}`)), client.Queue(waitedQueue), client.MaxWorkerDeaths(100),
-		client.Delay(time.Duration(rand.IntN(5000))*time.Millisecond))
+		client.Delay(rand.N(l.scaled(5*time.Second))))
 	if err != nil {
 		l.failed("enqueue", err)
-		pause(l.produce, 100*time.Millisecond)
+		l.rest(l.produce, 100*time.Millisecond)
 		return
 	}
 	if err := l.ledger.accept(receipt.ID, waitedQueue, true, began, epoch); err != nil {
@@ -180,7 +190,7 @@ func (l *load) unary() {
 		WorkerId: "unary", Queues: []*rowlockv1.QueueWeight{{Queue: plainQueue}},
 	}})
 	if err != nil {
-		pause(ctx, 50*time.Millisecond)
+		pause(ctx, l.scaled(50*time.Millisecond))
 		return
 	}
 	for ctx.Err() == nil {
@@ -188,7 +198,7 @@ func (l *load) unary() {
 			return
 		}
 		began := time.Now()
-		leased, err := api.Lease(ctx, &rowlockv1.LeaseRequest{SessionId: session.GetSessionId(), MaxTasks: 10, WaitSeconds: 0.5})
+		leased, err := api.Lease(ctx, &rowlockv1.LeaseRequest{SessionId: session.GetSessionId(), MaxTasks: 10, WaitSeconds: l.scaled(500 * time.Millisecond).Seconds()})
 		if err != nil {
 			return
 		}
@@ -228,44 +238,27 @@ func (r *run) checkStaleOutcome(ctx context.Context, api rowlockv1.WorkerService
 	r.tally.add("stale outcomes refused")
 }
 
-// startWorker starts the SDK worker. Each outcome is a function of the task's ID and attempt.
-func (l *load) startWorker() error {
-	c, err := l.connect(1)
+// startMixedWorker starts the SDK worker. Each outcome is a function of the task's ID and attempt.
+func (l *load) startMixedWorker() error {
+	c, err := l.newClient(1, l.cluster.Dial)
 	if err != nil {
 		return err
 	}
-	w, err := worker.New(c, worker.Config{
-		Queues: map[string]int{streamQueue: 4, mixQueue: 4, limitedQueue: 2, callbackQueue: 1, tickQueue: 1, waitedQueue: 1}, Concurrency: 8, Name: "sdk", GracePeriod: 5 * time.Second,
-	})
-	if err != nil {
-		return err
-	}
-	w.Use(func(next worker.HandlerFunc) worker.HandlerFunc {
-		return func(ctx context.Context, t *worker.RawTask) error {
-			if err := l.ledger.token(t.ID, t.Token); err != nil {
-				l.violation(err)
+	handle := func(ctx context.Context, t *worker.RawTask) error {
+		l.violationIf(l.ledger.token(t.ID, t.Token))
+		if t.Kind == "step" {
+			switch crc32.ChecksumIEEE(fmt.Appendf(nil, "%s %d", t.ID, t.Attempt)) % 16 {
+			case 0, 1:
+				return errors.New("not this time")
+			case 2:
+				return worker.Permanent(errors.New("never"))
+			case 3:
+				pause(ctx, l.scaled(time.Second)) // long enough to be running during a leader change
 			}
-			return next(ctx, t)
-		}
-	})
-	for _, kind := range []string{numbered{}.Kind(), "callback", "tick", "waited"} {
-		w.HandleFunc(kind, func(_ context.Context, t *worker.RawTask) error { return t.SetResult("done") })
-	}
-	w.HandleFunc("step", func(ctx context.Context, t *worker.RawTask) error {
-		switch crc32.ChecksumIEEE(fmt.Appendf(nil, "%s %d", t.ID, t.Attempt)) % 16 {
-		case 0, 1:
-			return errors.New("not this time")
-		case 2:
-			return worker.Permanent(errors.New("never"))
-		case 3:
-			pause(ctx, time.Second) // long enough to be running during a leader change
 		}
 		return t.SetResult("done")
-	})
-	l.workers.Go(func() {
-		if err := w.Run(l.work); err != nil && l.work.Err() == nil {
-			l.violation(fmt.Errorf("the worker of the SDK has ended: %w", err))
-		}
-	})
-	return nil
+	}
+	return l.startWorker(l.work, &l.workers, c, worker.Config{
+		Queues: map[string]int{streamQueue: 4, mixQueue: 4, limitedQueue: 2, callbackQueue: 1, tickQueue: 1, waitedQueue: 1}, Concurrency: 8, Name: "mixed", GracePeriod: 5 * time.Second,
+	}, map[string]worker.HandlerFunc{numbered{}.Kind(): handle, "callback": handle, "tick": handle, "waited": handle, "step": handle})
 }

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -20,15 +20,15 @@ func mixOptions(n int, more ...client.Option) []client.Option {
 func mixed() client.Args { return client.Raw("step", []byte(`{}`)) }
 
 // mix enqueues workflows, batches and tasks with many options, in turn.
-func (l *load) mix(c *client.Client) {
+func (l *load) mix(c *client.Client, gap time.Duration) {
 	kinds := []func(context.Context, *client.Client, int) error{l.batch, l.workflow, l.options, l.workflow}
 	for n := 0; l.produce.Err() == nil; n++ {
-		ctx, cancel := context.WithTimeout(l.produce, 10*time.Second)
+		ctx, cancel := context.WithTimeout(l.produce, l.scaled(10*time.Second))
 		if err := kinds[n%len(kinds)](ctx, c, n); err != nil {
 			l.failed("mix", err)
 		}
 		cancel()
-		pause(l.produce, 40*time.Millisecond)
+		l.rest(l.produce, 4*gap)
 	}
 }
 

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 const (
 	// progressBound is the time within which a cluster with a working quorum must make progress.
 	progressBound = 30 * time.Second
-	progressTick  = 10 * time.Millisecond
+	progressTick  = 50 * time.Millisecond
 	// attemptTimeout limits one attempt to observe progress.
 	attemptTimeout = 10 * time.Second
 )
@@ -56,18 +56,19 @@ func within(ctx context.Context, bound time.Duration, what string, attempt func(
 	}
 }
 
-// progress is like request, but it is a violation if the call does not succeed within progressBound.
+// progress is like request, but it is a violation if the call does not succeed within progressBound. At a slow pace, the bound is longer,
+// because progress may have to wait for a session to expire.
 func (r *run) progress(what string, do func(context.Context, grpc.ClientConnInterface) error, members ...int) error {
-	return within(r.ctx, progressBound, what, r.inTurn(do, members))
+	return within(r.ctx, r.scaled(progressBound), what, r.inTurn(do, members))
 }
 
 // checkWrite checks that one of the members accepts a task within progressBound.
 func (r *run) checkWrite(when string, t *rowlockv1.NewTask, members ...int) (id string, err error) {
 	request := r.unique("progress")
-	err = r.progress("enqueue "+when, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err = within(r.ctx, progressBound, "enqueue "+when, r.inTurn(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		id, err = enqueueOnce(ctx, conn, request, t)
 		return err
-	}, members...)
+	}, members))
 	return id, err
 }
 
@@ -103,7 +104,7 @@ func (s *single) checkHealed() error {
 // drain waits until all tasks of a queue have finished. The total time depends on the backlog and on the harness's own workers, so only
 // a gap of progressBound between their leases is a violation.
 func (r *run) drain(queue string, leases *atomic.Int64) error {
-	for began := time.Now(); time.Since(began) < recoveryTimeout; pause(r.ctx, queryPause) {
+	for began := time.Now(); time.Since(began) < r.cluster.recovery; pause(r.ctx, r.scaled(queryPause)) {
 		before, empty := leases.Load(), false
 		err := r.progress("lease a task of "+queue, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			page, err := rowlockv1.NewTaskServiceClient(conn).ListTasks(ctx, &rowlockv1.ListTasksRequest{Queue: queue, Limit: 1})
@@ -117,7 +118,7 @@ func (r *run) drain(queue string, leases *atomic.Int64) error {
 			return err
 		}
 	}
-	return fmt.Errorf("drain %s: %w after %s", queue, cluster.ErrTimeout, recoveryTimeout)
+	return fmt.Errorf("drain %s: %w after %s", queue, cluster.ErrTimeout, r.cluster.recovery)
 }
 
 // checkSessionsExpire checks that no session is left within progressBound. All workers must have stopped.

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"errors"
@@ -6,16 +6,20 @@ import (
 	"slices"
 )
 
-// requirement is what a step or fault needs besides a cluster.
+// requirement is a set of what a step needs besides a cluster.
 type requirement int
 
+const needsNothing requirement = 0
+
 const (
-	needsNothing   requirement = iota
-	needsIsolation             // an isolatedNetwork
-	needsThrottle              // an isolatedNetwork whose links can be throttled
-	needsTestClock             // a binary whose clock can be shifted
-	needsDelay                 // an isolatedNetwork with a delay line
-	needsSlowDisks             // a kernel that supports slowDisks
+	needsProcesses   requirement = 1 << iota // real processes, not a simulation
+	needsCuts                                // links that can be cut; processes need an isolatedNetwork
+	needsThrottle                            // links that can be throttled
+	needsDelay                               // links that can be delayed
+	needsTestClock                           // clocks that can be shifted
+	needsSlowDisks                           // fsyncs that can be delayed
+	needsArchive                             // a log archive, and the ledger of a long run
+	needsLargeValues                         // a feature level that is not held
 )
 
 // errNotInjected means that a step or fault missed the moment that it was waiting for. That is no violation, but it must not be counted.
@@ -23,22 +27,21 @@ var errNotInjected = errors.New("the moment for the fault was missed")
 
 // findRequirements records which requirements this machine and binary meet, and why they do not meet the others.
 func (r *run) findRequirements(isolation error) {
-	r.met = map[requirement]bool{needsIsolation: isolation == nil, needsTestClock: hasTestClock(r.binary)}
-	r.leftOut = isolation
+	r.met, r.leftOut = needsProcesses|needsLargeValues, isolation
 	if isolation == nil {
-		if err := errors.Join(r.cluster.network.throttle(r.ctx, 0, mbit), r.cluster.network.unthrottle(r.ctx, 0)); err != nil {
-			r.leftOut = errors.Join(errors.New("slow links are left out"), err)
-		}
-	}
-	r.met[needsThrottle] = r.leftOut == nil
-	if isolation == nil {
-		r.prepare(needsDelay, "delayed links", func() error { return r.cluster.network.openDelayLine(r.ctx) })
+		r.met |= needsCuts
+		r.prepare(needsThrottle, "slow links", func() error {
+			return errors.Join(r.processes.SetRate(r.ctx, 0, mbit), r.processes.SetRate(r.ctx, 0, 0))
+		})
+		r.prepare(needsDelay, "delayed links", func() error { return r.processes.network.openDelayLine(r.ctx) })
 	}
 	r.prepare(needsSlowDisks, "slow fsyncs", func() (err error) {
-		r.disks, err = newSlowDisks(r.cluster.dir, r.cancel)
+		r.processes.disks, err = newSlowDisks(r.processes.dir, r.cancel)
 		return err
 	})
-	if !r.met[needsTestClock] {
+	if hasTestClock(r.binary) {
+		r.met |= needsTestClock
+	} else {
 		r.leftOut = errors.Join(r.leftOut, errors.New("wrong clocks are left out: build the binary with -tags faultinject"))
 	}
 	if r.leftOut != nil {
@@ -48,13 +51,15 @@ func (r *run) findRequirements(isolation error) {
 
 // prepare sets up a requirement, unless the plan has no use for it.
 func (r *run) prepare(need requirement, faults string, setUp func() error) {
-	if len(r.plan) > 0 && !slices.ContainsFunc(r.plan, func(step string) bool { return stepNamed(step).needs == need }) {
+	uses := func(step string) bool { return stepNamed(step).needs&need != 0 }
+	if need != needsThrottle && len(r.plan) > 0 && !slices.ContainsFunc(r.plan, uses) { // snapshot transfers are throttled if possible
 		return
 	}
-	err := setUp()
-	if r.met[need] = err == nil; err != nil {
+	if err := setUp(); err != nil {
 		r.leftOut = errors.Join(r.leftOut, fmt.Errorf("%s are left out: %w", faults, err))
+	} else {
+		r.met |= need
 	}
 }
 
-func (r *run) meets(need requirement) bool { return need == needsNothing || r.met[need] }
+func (r *run) meets(need requirement) bool { return r.met&need == need }

@@ -1,17 +1,17 @@
-package main
+package chaos
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/longlock"
 )
 
 // timeFormat is the format of times in the output.
@@ -24,49 +24,47 @@ type run struct {
 	cancel context.CancelCauseFunc
 	began  time.Time
 
-	cluster *testCluster
-	client  *client.Client // used by audits and unary workers
-	disks   *slowDisks     // nil unless needsSlowDisks is met
-	ledger  *ledger
-	tally   *tally
-	dest    string // the destination of backups and the log archive
+	*pace
+	say func(format string, args ...any)
 
-	memberLocks   [size]sync.Mutex // held while a fault affects that member
-	partitionLock sync.Mutex       // held during a network partition or delay
-	clockLock     sync.Mutex       // held while a member's clock is wrong
-	linkLock      sync.Mutex       // held while a link is slow
-	diskLock      sync.Mutex       // held while disks are slow
+	cluster   *connected
+	processes *processes     // nil in a simulation
+	client    *client.Client // used by audits and unary workers
+	ledger    *ledger
+	tally     *tally
+	dest      string // the destination of backups and the log archive
+
+	memberLocks   [size]longlock.Mutex // held while a fault affects that member
+	partitionLock longlock.Mutex       // held during a network partition or delay
+	clockLock     longlock.Mutex       // held while a member's clock is wrong
+	linkLock      longlock.Mutex       // held while a link is slow
+	diskLock      longlock.Mutex       // held while disks are slow
 
 	names atomic.Int64 // see unique
 
-	ballast sync.Mutex // held while memory is being filled and freed
+	ballast longlock.Mutex // held while memory is being filled and freed
 
 	resumed   time.Time       // when the cluster was last resumed; earlier times belong to other timelines
 	timelines map[string]bool // the IDs of the timelines seen after restores
 	restoring atomic.Bool     // set while a restore may be missing from the ledger
-	beside    int             // the number of second clusters restored so far
-	met       map[requirement]bool
-	leftOut   error // why some faults are unavailable on this machine; may be nil
-
-	mu  sync.Mutex // guards out
-	out io.Writer
+	met       requirement     // all that are met
+	leftOut   error           // why some faults are unavailable on this machine; may be nil
 }
 
-func newRun(ctx context.Context, c config, out io.Writer) *run {
-	r := &run{config: c, began: time.Now(), ledger: newLedger(), tally: newTally(), dest: filepath.Join(c.dir, "archives"), timelines: map[string]bool{}, out: out}
+func newRun(ctx context.Context, c config, say func(string, ...any)) *run {
+	r := &run{config: c, began: time.Now(), ledger: newLedger(), tally: newTally(), dest: filepath.Join(c.dir, "archives"), timelines: map[string]bool{}, pace: newPace(1), say: say}
 	r.ctx, r.cancel = context.WithCancelCause(ctx)
 	return r
 }
 
-// say prints a line, prefixed with the elapsed time.
-func (r *run) say(format string, args ...any) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	fmt.Fprintf(r.out, "%7.1f s  %s\n", time.Since(r.began).Seconds(), fmt.Sprintf(format, args...))
-}
-
 // violation ends the run with a violation.
 func (r *run) violation(err error) { r.cancel(err) }
+
+func (r *run) violationIf(err error) {
+	if err != nil {
+		r.violation(err)
+	}
+}
 
 // play starts the cluster and the load, runs the steps, and performs the final checks.
 func (r *run) play() (err error) {
@@ -81,23 +79,20 @@ func (r *run) play() (err error) {
 	if err := r.cluster.Start(r.ctx); err != nil {
 		return err
 	}
+	r.met |= needsArchive
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
-	if r.client, err = client.New(client.Config{Addrs: r.cluster.Addrs()}); err != nil {
-		return err
-	}
-	defer r.client.Close()
 	l, err := r.startLoad(r.ctx)
-	if l != nil {
-		defer l.end()
-	}
-	r.resumed = time.Now() // restore points must follow the creation of the schedule
+	defer l.end()
 	if err == nil {
 		err = r.steps()
 	}
 	if err == nil {
-		err = r.finish(l)
+		err = l.finish()
+	}
+	if err == nil {
+		err = firstError(r.checkHashes, r.checkBackups, r.processes.checkAlive)
 	}
 	if cause := context.Cause(r.ctx); cause != nil {
 		return cause // report the violation, not the errors that it caused
@@ -109,7 +104,7 @@ func (r *run) play() (err error) {
 func (r *run) steps() error {
 	for n := 0; ; n++ {
 		random := rand.New(rand.NewPCG(r.seed, uint64(n)))
-		s := pick(random)
+		s := pick(random, func(s *step) int { return s.long })
 		if len(r.plan) > 0 {
 			if n == len(r.plan) {
 				return nil
@@ -130,7 +125,7 @@ func (r *run) steps() error {
 		if err := r.count("step "+s.name, s.do(r, random)); err != nil {
 			return fmt.Errorf("step %d, %s: %w", n, s.name, err)
 		}
-		if err := r.cluster.checkAlive(); err != nil {
+		if err := r.processes.checkAlive(); err != nil {
 			return fmt.Errorf("after step %d, %s: %w", n, s.name, err)
 		}
 	}
@@ -152,5 +147,18 @@ func (r *run) summarize() {
 		accepted, completed := r.ledger.counts()
 		r.say("%d enqueues and %d completions are in the ledger; done:", accepted, completed)
 	}
-	r.tally.print(r.out)
+	r.tally.print(os.Stdout)
+}
+
+// simulated reports whether the run is in fake time.
+func (r *run) simulated() bool { return r.processes == nil }
+
+// firstError calls the checks in order until one fails.
+func firstError(checks ...func() error) error {
+	for _, check := range checks {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"cmp"
@@ -8,16 +8,15 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/cluster"
-	"github.com/rowlock/rowlock/test/faultproxy"
 	"github.com/rowlock/rowlock/test/history"
 )
 
@@ -26,6 +25,8 @@ const (
 	lanes = 2
 	// maxMissed is the number of faults that may miss their moment before a history without a fault gives up.
 	maxMissed = 3
+	// hurryTime is how long the load of a slow simulation runs at full speed around the start of a fault.
+	hurryTime = 40 * time.Millisecond
 )
 
 // errHarness marks a failure that says nothing about the cluster.
@@ -38,16 +39,17 @@ type single struct {
 	load     singleLoad
 	journals journalLoad
 	sdk      sdkLoad
-	proxies  []*faultproxy.Proxy // closed after the load has ended
-	report   report
-	overlap  sync.RWMutex // held during a fault; exclusively if the fault must be alone
+	mixed    *load      // only in a simulation
+	orders   *orderLoad // likewise
+	report   Report
+	overlap  longlock.Mutex // held during a fault; exclusively if the fault must be alone
 
 	ready            time.Time    // when startup ended
 	injected, missed atomic.Int64 // count faults
 }
 
-// report is the result that test/linearizability reads.
-type report struct {
+// Report is the result of a run with -single or of a simulation.
+type Report struct {
 	Seed          uint64         `json:"seed"`
 	Seconds       float64        `json:"seconds"`
 	Faults        map[string]int `json:"faults"`
@@ -62,7 +64,7 @@ type report struct {
 }
 
 // record files err, which may be nil, as an error of the harness, a timeout of the harness or a violation. It returns err with that label.
-func (r *report) record(err error) error {
+func (r *Report) record(err error) error {
 	field := &r.Error
 	switch {
 	case err == nil:
@@ -78,21 +80,13 @@ func (r *report) record(err error) error {
 	return err
 }
 
+func newSingle(r *run) *single { return &single{run: r, history: history.New()} }
+
 // playSingle performs a run with -single and writes its report.
 func (r *run) playSingle() error {
-	s := &single{run: r, history: history.New()}
+	s := newSingle(r)
 	err := s.playAndCheck()
-	s.report.Seed, s.report.Seconds = r.seed, time.Since(r.began).Seconds()
-	s.report.Faults, s.report.Counts = map[string]int{}, r.tally.counts()
-	for _, f := range allFaults() {
-		if s.possible(&f) {
-			s.report.Faults[f.name] = s.report.Counts[f.name] // even 0, so that the table shows which faults were never injected
-			delete(s.report.Counts, f.name)
-		}
-	}
-	if r.leftOut != nil {
-		s.report.LeftOut = r.leftOut.Error()
-	}
+	s.completeReport()
 	if r.reportTo == "" {
 		return err
 	}
@@ -103,27 +97,39 @@ func (r *run) playSingle() error {
 	return errors.Join(err, bad)
 }
 
+func (s *single) completeReport() {
+	s.report.Seed, s.report.Seconds = s.seed, time.Since(s.began).Seconds()
+	s.report.Faults, s.report.Counts = map[string]int{}, s.tally.counts()
+	for _, f := range allSteps() {
+		if s.possible(&f) {
+			s.report.Faults[f.title] = s.report.Counts[f.title] // even 0, so that the table shows which faults were never injected
+			delete(s.report.Counts, f.title)
+		}
+	}
+	if s.leftOut != nil {
+		s.report.LeftOut = s.leftOut.Error()
+	}
+}
+
 // playAndCheck checks the history and the members' logs however the run ends, so that a timeout hides no violation.
 func (s *single) playAndCheck() error {
 	if err := s.createCluster("--session-ttl", singleSessionTTL.String()); err != nil {
 		return s.report.record(fmt.Errorf("%w: %w", errHarness, err))
 	}
-	err := s.play()
-	for _, proxy := range s.proxies {
-		proxy.Close()
-	}
+	err := firstError(s.start, s.play)
 	err = errors.Join(s.report.record(cmp.Or(context.Cause(s.ctx), err)), s.report.record(s.checkHistory()))
 	return errors.Join(err, s.report.record(s.close(err != nil)))
 }
 
-func (s *single) play() error {
-	if !slices.ContainsFunc(allFaults(), func(f fault) bool { return s.possible(&f) }) {
+func (s *single) start() error {
+	if !slices.ContainsFunc(allSteps(), func(f step) bool { return s.possible(&f) }) {
 		return errors.Join(fmt.Errorf("%w: none of the selected faults is possible", errHarness), s.leftOut)
 	}
-	s.cluster.memoryLimit.Store(singleMemoryLimit)
-	if err := s.cluster.Start(s.ctx); err != nil {
-		return err
-	}
+	s.processes.memoryLimit.Store(singleMemoryLimit)
+	return s.cluster.Start(s.ctx)
+}
+
+func (s *single) play() (err error) {
 	if err := s.cluster.awaitHealthy(s.ctx); err != nil {
 		return err
 	}
@@ -132,6 +138,16 @@ func (s *single) play() error {
 	s.journals.begin(s)
 	if err := s.sdk.begin(s); err != nil {
 		return fmt.Errorf("%w: %w", errHarness, err)
+	}
+	if s.simulated() {
+		s.mixed, err = s.startLoad(s.ctx)
+		defer s.mixed.end()
+		if err == nil {
+			s.orders, err = s.startOrders()
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %w", errHarness, err)
+		}
 	}
 	events := &watcher{caller: s.caller(0), states: map[string]rowlockv1.Task_State{}}
 	watching, unwatch := context.WithCancel(s.ctx)
@@ -168,48 +184,64 @@ func (s *single) timeIsUp() bool {
 func (s *single) injectFaults(lane uint64) {
 	for n := uint64(0); !s.timeIsUp(); n++ {
 		random := rand.New(rand.NewPCG(s.seed, lane<<32|n))
-		f := pickFault(random, s.possible)
-		pause(s.ctx, 100*time.Millisecond+upTo(random, 600*time.Millisecond))
+		f := s.pick(random)
+		pause(s.ctx, s.factor*(100*time.Millisecond+upTo(random, 600*time.Millisecond)))
 		s.inject(f, random)
 	}
 }
 
 // inject injects a fault when the other lanes allow it, unless the time is up by then.
-func (s *single) inject(f *fault, random *rand.Rand) {
-	lock := s.overlap.RLocker()
+func (s *single) inject(f *step, random *rand.Rand) {
 	if f.alone {
-		lock = &s.overlap
+		s.overlap.Lock()
+		defer s.overlap.Unlock()
+	} else {
+		s.overlap.RLock()
+		defer s.overlap.RUnlock()
 	}
-	lock.Lock()
-	defer lock.Unlock()
 	if s.timeIsUp() {
 		return
 	}
+	s.hurry(hurryTime)
+	pause(s.ctx, upTo(random, hurryTime/2))
 	err := f.do(s.run, random)
 	if errors.Is(err, errNotInjected) {
 		s.missed.Add(1)
 	} else {
 		s.injected.Add(1)
 	}
-	if err := s.count(f.name, err); err != nil {
-		s.cancel(fmt.Errorf("%s: %w", f.name, err)) // before another lane finds the cluster in this state
+	if err := s.count(f.title, err); err != nil {
+		s.cancel(fmt.Errorf("%s: %w", f.title, err)) // before another lane finds the cluster in this state
 	}
 }
 
+func (s *single) pick(random *rand.Rand) *step {
+	return pick(random, func(f *step) int {
+		if !s.possible(f) {
+			return 0
+		}
+		return f.single
+	})
+}
+
 // possible reports whether a fault is available on this machine and selected by -plan and -without.
-func (s *single) possible(f *fault) bool {
+func (s *single) possible(f *step) bool {
 	for word := range strings.SplitSeq(s.without, ",") {
-		if word != "" && strings.Contains(f.name, word) {
+		if word != "" && strings.Contains(f.title, word) {
 			return false
 		}
 	}
-	return s.meets(f.needs) && (len(s.plan) == 0 || slices.Contains(s.plan, f.step))
+	return f.single > 0 && s.meets(f.needs) && (len(s.plan) == 0 || slices.Contains(s.plan, f.name))
 }
 
 // finish stops the load and runs the final checks.
 func (s *single) finish(events *watcher) error {
 	s.journals.stop()
 	s.sdk.stop()
+	if s.simulated() {
+		s.orders.stop()
+		s.mixed.stop()
+	}
 	if err := s.checkHealed(); err != nil {
 		return err
 	}
@@ -219,7 +251,12 @@ func (s *single) finish(events *watcher) error {
 	if err := cmp.Or(s.sdk.finish(s.run), s.journals.finish(s.run)); err != nil {
 		return err
 	}
-	fenced := until(s.ctx, recoveryTimeout, func(context.Context) bool { return s.tally.counts()[lateOutcomes] > 0 })
+	if s.simulated() {
+		if err := firstError(s.orders.finish, s.mixed.finish); err != nil {
+			return err
+		}
+	}
+	fenced := until(s.ctx, s.cluster.recovery, func(context.Context) bool { return s.tally.counts()[lateOutcomes] > 0 })
 	s.load.end()
 	if err := s.checkSessionsExpire(); err != nil { // an expiry after the audit would change the tasks' states
 		return err
@@ -243,33 +280,4 @@ func (s *single) checkHistory() error {
 		return fmt.Errorf("%w: %w", cluster.ErrTimeout, r.Err())
 	}
 	return r.Err()
-}
-
-// createCluster creates the run's cluster, in an isolatedNetwork if possible.
-func (r *run) createCluster(flags ...string) (err error) {
-	dir, logs := filepath.Join(r.dir, "group"), filepath.Join(r.dir, "logs")
-	for _, d := range []string{dir, logs, r.dest} {
-		if err := os.MkdirAll(d, 0o750); err != nil {
-			return err
-		}
-	}
-	network, isolation := newIsolatedNetwork(r.ctx)
-	if r.cluster, err = newCluster(network, r.binary, dir, logs, flags...); err != nil {
-		return err
-	}
-	r.findRequirements(isolation)
-	return nil
-}
-
-// close stops the cluster. If the run failed or -keep is set, it copies the members' temporary disks before unmounting them.
-func (r *run) close(wrong bool) error {
-	err := r.cluster.end()
-	if r.cluster.network == nil {
-		return err
-	}
-	keep := ""
-	if r.keep || wrong || err != nil || r.ctx.Err() != nil {
-		keep = filepath.Join(r.dir, "kept")
-	}
-	return errors.Join(err, r.cluster.network.end(keep))
 }

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -28,6 +28,8 @@ const (
 	lateOutcomes = "outcomes sent after their leases had expired"
 	// callTimeout is the timeout of one call.
 	callTimeout = 1500 * time.Millisecond
+	// pollTime is how long a worker waits for tasks in one call.
+	pollTime = 200 * time.Millisecond
 	// repeats is the maximum number of retries of a call that gets no response.
 	repeats = 3
 	// recentTasks is the maximum number of recent tasks that clients read and change.
@@ -110,7 +112,7 @@ func (s *single) caller(at int) *caller { return &caller{s, at % size} }
 
 // call makes one attempt, and returns an operation with its times and outcome.
 func (c *caller) call(do func(context.Context, grpc.ClientConnInterface) error) (o history.Operation, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), callTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), c.scaled(callTimeout))
 	defer cancel()
 	o.Call = c.history.Now()
 	err = do(ctx, c.cluster.conns[c.at])
@@ -133,7 +135,7 @@ func (c *caller) callWithRetries(do func(context.Context, grpc.ClientConnInterfa
 		if o.Answer != history.Unknown || n == repeats || rand.IntN(4) == 0 {
 			return o
 		}
-		pause(c.load.ctx, 50*time.Millisecond)
+		pause(c.load.ctx, c.scaled(50*time.Millisecond))
 	}
 }
 
@@ -163,7 +165,7 @@ func itemOutcome(s *rowlockv1.Status) history.Answer {
 func (c *caller) produce(name string) {
 	for n := 0; c.load.ctx.Err() == nil; n++ {
 		c.enqueueTasks(fmt.Sprintf("enqueue-%s-%d", name, n), singleQueue, 1+rand.IntN(12))
-		pause(c.load.ctx, 60*time.Millisecond)
+		c.rest(c.load.ctx, 60*time.Millisecond)
 	}
 }
 
@@ -198,7 +200,7 @@ func (c *caller) enqueueTasks(requestID, queue string, n int) {
 
 // work opens one session after another and runs tasks in each.
 func (c *caller) work() {
-	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, 50*time.Millisecond) {
+	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, c.scaled(50*time.Millisecond)) {
 		if w := c.openSession(singleQueue); w != nil {
 			c.load.opened(w.session)
 			w.run()
@@ -210,7 +212,7 @@ func (c *caller) work() {
 // stall repeatedly leases tasks and lets its session expire. Other workers then lease some of those tasks. The rest are in a queue that no
 // other worker serves, so that their outcomes must be refused although no newer token exists.
 func (c *caller) stall() {
-	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, 50*time.Millisecond) {
+	for ; c.load.ctx.Err() == nil; pause(c.load.ctx, c.scaled(50*time.Millisecond)) {
 		queue := c.unique("stalled")
 		if w := c.openSession(queue, singleQueue); w != nil {
 			c.enqueueTasks(queue, queue, 3)
@@ -242,7 +244,7 @@ func (c *caller) openSession(queues ...string) *unaryWorker {
 // awaitSessionEnd waits until a linearizable read finds no session with this ID or worker name. It returns false if ctx is done first. A
 // refused heartbeat would prove less, because the leader refuses heartbeats before the expiry is committed.
 func (c *caller) awaitSessionEnd(ctx context.Context, worker string) bool {
-	for pause(ctx, queryPause) {
+	for pause(ctx, c.scaled(queryPause)) {
 		o, _ := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			_, err := rowlockv1.NewWorkerServiceClient(conn).GetWorker(ctx, &rowlockv1.GetWorkerRequest{Worker: worker})
 			return err
@@ -296,7 +298,7 @@ func (w *unaryWorker) run() {
 // them takes effect. It returns the number of outcomes that got a response.
 func (w *unaryWorker) abandon() (answered int) {
 	// The session may expire a third of the TTL after its last renewal, which is the least that a new leader grants.
-	w.history.Ended(w.session, history.Operation{Action: history.End, Call: w.renewed + singleSessionTTL/3})
+	w.history.Ended(w.session, history.Operation{Action: history.End, Call: w.renewed + w.scaled(singleSessionTTL)/3})
 	if len(w.held) == 0 || !w.awaitSessionEnd(w.load.ctx, strconv.FormatUint(w.session, 10)) {
 		return 0
 	}
@@ -312,7 +314,7 @@ func (w *unaryWorker) abandon() (answered int) {
 func (w *unaryWorker) lease() bool {
 	var reply *rowlockv1.LeaseResponse
 	o, err := w.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		reply, err = rowlockv1.NewWorkerServiceClient(conn).Lease(ctx, &rowlockv1.LeaseRequest{SessionId: w.session, MaxTasks: 8, WaitSeconds: 0.2})
+		reply, err = rowlockv1.NewWorkerServiceClient(conn).Lease(ctx, &rowlockv1.LeaseRequest{SessionId: w.session, MaxTasks: 8, WaitSeconds: w.scaled(pollTime).Seconds()})
 		return err
 	})
 	if o.Answer == history.Refused && reason(err) == "unknown_session" {
@@ -320,7 +322,7 @@ func (w *unaryWorker) lease() bool {
 	}
 	if o.Answer != history.Done {
 		w.history.Lost(o.Call)
-		pause(w.load.ctx, 50*time.Millisecond)
+		pause(w.load.ctx, w.scaled(50*time.Millisecond))
 		return true
 	}
 	o.Action = history.Lease
@@ -336,7 +338,7 @@ func (w *unaryWorker) lease() bool {
 
 // heartbeat reports the held leases, at most four times per TTL. It returns false if the session has ended.
 func (w *unaryWorker) heartbeat() bool {
-	if w.history.Now()-w.renewed < singleSessionTTL/4 {
+	if w.history.Now()-w.renewed < w.scaled(singleSessionTTL)/4 {
 		return true
 	}
 	request := &rowlockv1.HeartbeatRequest{SessionId: w.session}
@@ -398,7 +400,7 @@ func (w *unaryWorker) outcome(task string, token uint64) {
 		case n == repeats: // Keep the lease while the outcome is unknown, because the cluster reclaims any lease that a heartbeat omits.
 			return
 		}
-		pause(w.load.ctx, 50*time.Millisecond)
+		pause(w.load.ctx, w.scaled(50*time.Millisecond))
 	}
 }
 

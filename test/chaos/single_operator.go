@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 func (c *caller) operate() {
 	doubtful, corrects := map[string]bool{}, false
 	for n := 0; c.load.ctx.Err() == nil; n++ {
-		pause(c.load.ctx, 30*time.Millisecond)
+		c.rest(c.load.ctx, 30*time.Millisecond)
 		if n%60 == 59 {
 			c.evict()
 			continue
@@ -143,16 +143,16 @@ func (c *caller) watch() {
 	for c.load.ctx.Err() == nil {
 		id := c.load.any()
 		if id == "" {
-			pause(c.load.ctx, 50*time.Millisecond)
+			c.rest(c.load.ctx, 50*time.Millisecond)
 			continue
 		}
 		var reply *rowlockv1.WaitTaskResponse
 		o, _ := c.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-			reply, err = rowlockv1.NewWatchServiceClient(conn).WaitTask(ctx, &rowlockv1.WaitTaskRequest{Id: id, WaitSeconds: 0.5})
+			reply, err = rowlockv1.NewWatchServiceClient(conn).WaitTask(ctx, &rowlockv1.WaitTaskRequest{Id: id, WaitSeconds: c.scaled(500 * time.Millisecond).Seconds()})
 			return err
 		})
 		c.recordRead(id, o, reply.GetTask())
-		pause(c.load.ctx, 10*time.Millisecond)
+		c.rest(c.load.ctx, 10*time.Millisecond)
 	}
 }
 
@@ -162,7 +162,7 @@ func (c *caller) probe(member int) {
 	var reads sync.WaitGroup
 	defer reads.Wait()
 	last := ""
-	for pause(c.load.ctx, 150*time.Millisecond) { // with callTimeout, this limits the concurrent reads to ten
+	for c.rest(c.load.ctx, 150*time.Millisecond) { // with callTimeout, this limits the concurrent reads to ten
 		id := c.load.newest()
 		if id == last { // many overlapping calls on one task make its history slow to check
 			continue
@@ -176,7 +176,7 @@ func (c *caller) probe(member int) {
 func (s *single) auditChanges(ctx context.Context) error {
 	var term uint64
 	leader := ""
-	for pause(ctx, 100*time.Millisecond) {
+	for pause(ctx, s.scaled(100*time.Millisecond)) {
 		for i := range size {
 			ask, cancel := context.WithTimeout(ctx, 3*queryPause)
 			now, err := rowlockv1.NewClusterServiceClient(s.cluster.conns[i]).GetStatus(ask, &rowlockv1.GetStatusRequest{})
@@ -208,7 +208,7 @@ func (s *single) auditAll(ctx context.Context, why string) (found map[string]his
 		for cursor, more := "", true; more; more = cursor != "" {
 			var page *rowlockv1.ListTasksResponse
 			var o history.Operation
-			err := until(ctx, recoveryTimeout, func(context.Context) bool {
+			err := until(ctx, s.cluster.recovery, func(context.Context) bool {
 				o, _ = c.call(func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 					page, err = rowlockv1.NewTaskServiceClient(conn).ListTasks(ctx, &rowlockv1.ListTasksRequest{
 						Queue: singleQueue, States: states, Limit: 1000, Cursor: cursor,

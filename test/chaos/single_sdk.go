@@ -1,10 +1,9 @@
-package main
+package chaos
 
 import (
 	"cmp"
 	"context"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -15,9 +14,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/faultproxy"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -37,8 +34,9 @@ type sdkLoad struct {
 	acknowledged []string // task IDs
 	expired      []uint64 // the tokens of leases that expired before their outcomes could arrive
 
-	mu     sync.Mutex          // guards tokens
-	tokens map[string][]uint64 // the tokens under which each task's handler ran
+	mu      sync.Mutex                 // guards the fields below
+	tokens  map[string][]uint64        // the tokens under which each task's handler ran
+	running map[string]context.Context // of each task's last handler
 }
 
 func newSDKTask() *rowlockv1.NewTask {
@@ -49,22 +47,16 @@ func (l *sdkLoad) begin(s *single) error {
 	var ctx context.Context
 	ctx, l.stop = context.WithCancel(s.load.ctx)
 	l.tokens = map[string][]uint64{}
-	link := &workerLink{proxies: map[string]*faultproxy.Proxy{}, returning: make(chan uint64), paused: make(chan struct{})}
-	for _, addr := range s.cluster.Addrs() {
-		proxy, err := faultproxy.Start("127.0.0.1:0", addr)
-		if err != nil {
-			return err
-		}
-		link.proxies[addr], s.proxies = proxy, append(s.proxies, proxy)
-	}
+	l.running = map[string]context.Context{}
+	link := &workerLink{heldLink: heldLink{connect: s.cluster.Dial}, returning: make(chan uint64), paused: make(chan struct{})}
 	l.stopped.Go(func() { l.produce(ctx, s.caller(1)) })
 	l.stopped.Go(func() { l.cutOff(ctx, s.caller(2), link) })
 	s.load.wait.Go(l.stopped.Wait)
-	return cmp.Or(l.startWorker(s, "sdk", func(uint64) {}), l.startWorker(s, cutOffWorker, link.beforeOutcome, grpc.WithContextDialer(link.dial)))
+	return cmp.Or(l.startWorker(s, "sdk", s.cluster.Dial, func(uint64) {}), l.startWorker(s, cutOffWorker, link.dial, link.beforeOutcome))
 }
 
 func (l *sdkLoad) produce(ctx context.Context, c *caller) {
-	for pause(ctx, 100*time.Millisecond) {
+	for c.rest(ctx, 100*time.Millisecond) {
 		request := c.unique(sdkQueue)
 		c.callWithRetries(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			id, err := enqueueOnce(ctx, conn, request, newSDKTask())
@@ -76,43 +68,41 @@ func (l *sdkLoad) produce(ctx context.Context, c *caller) {
 	}
 }
 
-func (l *sdkLoad) startWorker(s *single, name string, beforeOutcome func(token uint64), options ...grpc.DialOption) error {
-	quiet := slog.New(slog.DiscardHandler)
-	c, err := client.New(client.Config{Addrs: s.cluster.AddrsFrom(rand.IntN(size)), DialOptions: options, Logger: quiet})
+func (l *sdkLoad) startWorker(s *single, name string, dial func(context.Context, string) (net.Conn, error), beforeOutcome func(token uint64)) error {
+	c, err := s.newClient(rand.IntN(size), dial)
 	if err != nil {
 		return err
 	}
-	w, err := worker.New(c, worker.Config{Name: name, Queues: map[string]int{sdkQueue: 1}, GracePeriod: -1, Logger: quiet})
-	if err != nil {
-		return cmp.Or(err, c.Close())
-	}
-	w.HandleFunc(sdkQueue, func(ctx context.Context, t *worker.RawTask) error {
-		l.leases.Add(1)
-		l.mu.Lock()
-		l.tokens[t.ID] = append(l.tokens[t.ID], t.Token)
-		l.mu.Unlock()
-		pause(ctx, rand.N(time.Second)) // the handler reports success even if it is cancelled
+	handle := func(ctx context.Context, t *worker.RawTask) error {
+		length := rand.N(s.scaled(time.Second))
+		if overlaps := l.start(ctx, t); overlaps && s.simulated() { // a real process may be too busy to cancel a handler in time
+			s.violation(fmt.Errorf("task %s runs under token %d, and its previous handler has not been cancelled", t.ID, t.Token))
+		} else if s.simulated() && rand.IntN(4) == 0 {
+			length *= 6 // up to two sessions
+		}
+		pause(ctx, length) // the handler reports success even if it is cancelled
 		beforeOutcome(t.Token)
 		return t.SetResult(t.Token)
-	})
-	s.load.wait.Go(func() {
-		defer c.Close()
-		if err := w.Run(s.load.ctx); s.load.ctx.Err() == nil {
-			s.violation(fmt.Errorf("worker %s stopped by itself: %w", name, err))
-		}
-	})
-	return nil
+	}
+	config := worker.Config{Name: name, Queues: map[string]int{sdkQueue: 1}, GracePeriod: -1}
+	return s.startWorker(s.load.ctx, &s.load.wait, c, config, map[string]worker.HandlerFunc{sdkQueue: handle})
 }
 
-// workerLink carries all connections of one worker.
+// start records that a handler runs, and reports whether the context of the task's previous handler is still live.
+func (l *sdkLoad) start(ctx context.Context, t *worker.RawTask) (overlaps bool) {
+	l.leases.Add(1)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	previous := l.running[t.ID]
+	l.tokens[t.ID], l.running[t.ID] = append(l.tokens[t.ID], t.Token), ctx
+	return previous != nil && previous.Err() == nil
+}
+
+// workerLink is the link of the worker that is cut off.
 type workerLink struct {
-	proxies   map[string]*faultproxy.Proxy // by API address
-	returning chan uint64                  // the token of a handler that is about to return
-	paused    chan struct{}                // lets that handler return
-}
-
-func (k *workerLink) dial(ctx context.Context, addr string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", k.proxies[addr].Addr())
+	heldLink
+	returning chan uint64   // the token of a handler that is about to return
+	paused    chan struct{} // lets that handler return
 }
 
 // beforeOutcome lets a cut begin, if one is due.
@@ -126,24 +116,20 @@ func (k *workerLink) beforeOutcome(token uint64) {
 
 // cutOff repeatedly holds back a worker's requests from just before an outcome until its session has expired, and then delivers them.
 func (l *sdkLoad) cutOff(ctx context.Context, c *caller, link *workerLink) {
-	for pause(ctx, rand.N(singleSessionTTL)) {
+	for pause(ctx, rand.N(c.scaled(singleSessionTTL))) {
 		var token uint64
 		select {
 		case token = <-link.returning:
 		case <-ctx.Done():
 			return
 		}
-		for _, proxy := range link.proxies {
-			proxy.Requests.Pause()
-		}
+		release := link.hold()
 		link.paused <- struct{}{}
 		if c.awaitSessionEnd(ctx, cutOffWorker) {
 			l.expired = append(l.expired, token)
 			c.tally.add("SDK workers cut off until their sessions expired")
 		}
-		for _, proxy := range link.proxies {
-			proxy.Requests.Resume()
-		}
+		release()
 	}
 }
 

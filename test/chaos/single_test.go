@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
-	"github.com/rowlock/rowlock/test/cluster"
 	"github.com/rowlock/rowlock/test/history"
 )
 
@@ -53,25 +52,19 @@ func TestWatcherDetectsMissedEvents(t *testing.T) {
 
 // TestFaultSelection checks that exactly the available faults that -without does not exclude can be chosen.
 func TestFaultSelection(t *testing.T) {
-	s := &single{run: &run{config: config{without: "killed,frozen"}, cluster: &testCluster{}}}
+	s := &single{run: &run{config: config{without: "killed,frozen"}, met: needsProcesses}}
 	var possible []string
-	for _, f := range allFaults() {
-		if f.weight < 1 || f.do == nil {
-			t.Errorf("fault %s can't be chosen", f.name)
-		}
-		if stepNamed(f.step) == nil {
-			t.Errorf("fault %s has no step named %s", f.name, f.step)
-		}
+	for _, f := range allSteps() {
 		if s.possible(&f) {
-			possible = append(possible, f.step)
+			possible = append(possible, f.name)
 		}
 	}
-	if got := fmt.Sprint(possible); got != "[transfer full-memory wipe-away largest]" {
+	if got := fmt.Sprint(possible); got != "[restart transfer replace wipe-away full-memory largest]" {
 		t.Errorf("possible without namespaces, kills and freezes: %s", got)
 	}
-	s.plan, s.met = []string{"clock-ahead", "slow-link"}, map[requirement]bool{needsTestClock: true}
+	s.plan, s.met = []string{"clock-ahead", "slow-link"}, needsTestClock
 	for seed := range uint64(20) {
-		if got := pickFault(rand.New(rand.NewPCG(seed, 0)), s.possible).step; got != "clock-ahead" {
+		if got := s.pick(rand.New(rand.NewPCG(seed, 0))).name; got != "clock-ahead" {
 			t.Errorf("got the fault %s, want the only one that is planned and possible", got)
 		}
 	}
@@ -100,7 +93,7 @@ func TestProgressBound(t *testing.T) {
 				}
 				return nil
 			})
-			var r report
+			var r Report
 			if !errors.Is(r.record(err), c.want) || (r.Violation != "") != (c.want != nil) {
 				t.Errorf("%s: got %+v, want %v", name, r, c.want)
 			}
@@ -111,8 +104,8 @@ func TestProgressBound(t *testing.T) {
 // TestTimeoutIsNoViolation checks that a timeout of the harness is reported as such, and hides no violation.
 func TestTimeoutIsNoViolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var r report
-		err := newRun(t.Context(), config{}, io.Discard).retry("read", func(context.Context) error { return io.EOF })
+		var r Report
+		err := retry(t.Context(), recoveryTimeout, func(context.Context) error { return io.EOF })
 		if r.record(err) == nil || r.Timeout == "" || r.Violation != "" {
 			t.Errorf("got %+v, want only a timeout", r)
 		}
@@ -122,12 +115,18 @@ func TestTimeoutIsNoViolation(t *testing.T) {
 	})
 }
 
+// unaffected is a cluster whose members can be killed and started without any effect.
+type unaffected struct{ Cluster }
+
+func (unaffected) Kill(int) error                      { return nil }
+func (unaffected) Start(context.Context, ...int) error { return nil }
+
 // TestHistoryNeedsFault checks that a slow startup leaves a history its full time, and that a history without a fault is an error.
 func TestHistoryNeedsFault(t *testing.T) {
 	for length, want := range map[time.Duration]error{time.Millisecond: errHarness, time.Second: nil} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &single{run: newRun(t.Context(), config{single: true, length: length, plan: []string{"transfer"}}, io.Discard)}
-			s.cluster = &testCluster{Cluster: &cluster.Cluster{Binary: "true"}} // the fault only runs a command
+			s := newSingle(newRun(t.Context(), config{single: true, length: length, plan: []string{"kill"}}, t.Logf))
+			s.cluster = &connected{Cluster: unaffected{}}
 			time.Sleep(time.Minute)
 			if err := s.report.record(s.runLanes()); !errors.Is(err, want) || s.report.Violation != "" {
 				t.Errorf("-for %s: got %v, want %v", length, err, want)
@@ -153,6 +152,33 @@ func TestSDKOutcomes(t *testing.T) {
 		l := sdkLoad{tokens: map[string][]uint64{"T": c.ran}, expired: c.expired}
 		if err := l.check("T", &rowlockv1.Task{State: rowlockv1.Task_completed, Token: c.token, Result: []byte(c.result)}); (err == nil) != c.ok {
 			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+// TestOrderOutcomes checks that an order passes only if it was charged, or was cancelled on request and holds no reservation.
+func TestOrderOutcomes(t *testing.T) {
+	const completed, cancelled = rowlockv1.Task_completed, rowlockv1.Task_cancelled
+	for _, c := range []struct {
+		state       rowlockv1.Task_State
+		steps       string
+		request, ok bool
+	}{
+		{completed, "reserve charge", true, true},
+		{cancelled, "reserve release", true, true},
+		{cancelled, "", true, true},
+		{completed, "reserve", false, false},
+		{completed, "reserve charge release", true, false},
+		{cancelled, "reserve", true, false},
+		{cancelled, "", false, false},
+		{rowlockv1.Task_dead_letter, "reserve charge", false, false},
+	} {
+		l := orderLoad{steps: map[[2]string]recordedResult{}}
+		for _, step := range strings.Fields(c.steps) {
+			l.steps[[2]string{"T", step}] = recordedResult{}
+		}
+		if err := l.check("T", c.state, c.request); (err == nil) != c.ok {
+			t.Errorf("%+v: got %v", c, err)
 		}
 	}
 }

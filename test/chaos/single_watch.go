@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -42,7 +42,7 @@ func (f *watcher) follow(ctx context.Context) {
 			f.mu.Unlock()
 			f.tally.add("watches that had to restart")
 		}
-		pause(ctx, queryPause)
+		pause(ctx, f.scaled(queryPause))
 	}
 }
 
@@ -50,10 +50,10 @@ func (f *watcher) follow(ctx context.Context) {
 func (f *watcher) listen(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	alive := time.AfterFunc(idleTimeout, cancel)
+	alive := time.AfterFunc(f.scaled(idleTimeout), cancel)
 	defer alive.Stop()
 	stream, err := rowlockv1.NewWatchServiceClient(f.cluster.conns[f.at]).Watch(ctx, &rowlockv1.WatchRequest{
-		Queue: singleQueue, After: f.position, HeartbeatSeconds: 1,
+		Queue: singleQueue, After: f.position, HeartbeatSeconds: f.scaled(time.Second).Seconds(),
 	})
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (f *watcher) listen(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		alive.Reset(idleTimeout)
+		alive.Reset(f.scaled(idleTimeout))
 		for _, e := range news.GetEvents() {
 			if err := f.see(e); err != nil {
 				f.violation(err)

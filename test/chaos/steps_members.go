@@ -1,38 +1,64 @@
-package main
+package chaos
 
 import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"sync"
-	"syscall"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/history"
 )
-
-// upTo returns a random duration less than most.
-func upTo(random *rand.Rand, most time.Duration) time.Duration {
-	return time.Duration(random.Int64N(int64(most)))
-}
-
-// atMost caps the duration of a fault with -single, whose runs are short.
-func (r *run) atMost(most time.Duration) time.Duration {
-	if r.single {
-		return min(most, 2500*time.Millisecond)
-	}
-	return most
-}
 
 // killOne kills a member and starts it again after a while.
 func (r *run) killOne(random *rand.Rand) error {
-	i, gap := random.IntN(size), upTo(random, r.atMost(3*time.Second))
+	i, gap := random.IntN(size), r.lasting(random, 3*time.Second)
 	defer r.lockMembers(i)()
 	r.say("kill -9 %s for %s", name(i), gap.Round(time.Millisecond))
-	if err := r.cluster.kill(i); err != nil {
+	if err := r.cluster.Kill(i); err != nil {
 		return err
 	}
 	pause(r.ctx, gap)
 	return r.cluster.Start(r.ctx, i)
+}
+
+// restart stops a member gracefully and starts it again after a while.
+func (r *run) restart(random *rand.Rand) error {
+	i, gap := random.IntN(size), r.lasting(random, 3*time.Second)
+	defer r.lockMembers(i)()
+	r.say("SIGTERM %s for %s", name(i), gap.Round(time.Millisecond))
+	if err := r.cluster.Stop(r.ctx, i); err != nil {
+		return err
+	}
+	pause(r.ctx, gap)
+	return r.cluster.Start(r.ctx, i)
+}
+
+// replace removes a running member, leaves the cluster with two voters for a while, and lets the member join again with an empty disk.
+func (r *run) replace(random *rand.Rand) error {
+	i, gap := random.IntN(size), r.lasting(random, 3*time.Second)
+	defer r.lockMembers(0, 1, 2)()
+	if err := r.cluster.awaitHealthy(r.ctx); err != nil {
+		return err
+	}
+	r.say("remove %s for %s", name(i), gap.Round(time.Millisecond))
+	err := r.request("remove "+name(i), func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		_, err := rowlockv1.NewClusterServiceClient(conn).RemoveMember(ctx, &rowlockv1.RemoveMemberRequest{Id: name(i)})
+		if outcomeOf(err) == history.Missing { // an earlier attempt has succeeded
+			return nil
+		}
+		return err
+	}, others(i)...)
+	if err != nil {
+		return err
+	}
+	pause(r.ctx, gap)
+	return firstError(func() error { return r.wipeNow(i) }, func() error { return r.cluster.awaitHealthy(r.ctx) })
 }
 
 // killAll kills all members, so that acknowledged writes survive only on their disks.
@@ -40,7 +66,7 @@ func (r *run) killAll(random *rand.Rand) error {
 	defer r.lockMembers(0, 1, 2)()
 	r.say("kill -9 of all members")
 	for _, i := range random.Perm(size) {
-		if err := r.cluster.kill(i); err != nil {
+		if err := r.cluster.Kill(i); err != nil {
 			return err
 		}
 	}
@@ -49,7 +75,7 @@ func (r *run) killAll(random *rand.Rand) error {
 
 // freezeOne freezes a member for a random time, which may exceed the leader's lease and the session TTL.
 func (r *run) freezeOne(random *rand.Rand) error {
-	i, gap := random.IntN(size), upTo(random, r.atMost(8*time.Second))
+	i, gap := random.IntN(size), r.lasting(random, 8*time.Second)
 	defer r.lockMembers(i)()
 	r.say("SIGSTOP %s for %s", name(i), gap.Round(time.Millisecond))
 	return r.freeze(i, gap, nothing)
@@ -69,10 +95,10 @@ func (r *run) wipe(random *rand.Rand) error {
 }
 
 func (r *run) wipeNow(i int) error {
-	if err := r.cluster.kill(i); err != nil {
+	if err := r.cluster.Kill(i); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(r.cluster.Members[i].DataDir); err != nil {
+	if err := r.cluster.Wipe(i); err != nil {
 		return err
 	}
 	return r.cluster.Start(r.ctx, i)
@@ -88,13 +114,13 @@ func (r *run) rebuild(random *rand.Rand) error {
 }
 
 func (r *run) rebuildNow(i int) error {
-	if err := r.cluster.kill(i); err != nil {
+	if err := r.cluster.Kill(i); err != nil {
 		return err
 	}
 	var a commandResult
 	err := until(r.ctx, recoveryTimeout, func(context.Context) bool {
 		var err error
-		a, err = r.cluster.command(r.ctx, i+1, "cluster", "rebuild", "--data-dir", r.cluster.Members[i].DataDir, "--yes")
+		a, err = r.processes.command(r.ctx, i+1, "cluster", "rebuild", "--data-dir", r.processes.Members[i].DataDir, "--yes")
 		return err == nil && a.code != unavailable // the killed member may have been the leader
 	})
 	if err != nil {
@@ -104,15 +130,26 @@ func (r *run) rebuildNow(i int) error {
 	if a.code != 0 {
 		return fmt.Errorf("rebuild %s: exit code %d: %s", name(i), a.code, a.stderr)
 	}
+	return r.startAndAwaitHealthy(i)
+}
+
+func (r *run) startAndAwaitHealthy(i int) error {
 	if err := r.cluster.Start(r.ctx, i); err != nil {
 		return err
 	}
 	return r.cluster.awaitHealthy(r.ctx)
 }
 
-// transfer transfers the leadership.
+// transfer asks the leader to transfer its leadership to any other member.
 func (r *run) transfer(*rand.Rand) error {
-	return r.operate("cluster", "transfer-leader")
+	ctx, cancel := context.WithTimeout(r.ctx, r.scaled(queryTimeout))
+	defer cancel()
+	reply, err := rowlockv1.NewClusterServiceClient(r.cluster.conns[rand.IntN(size)]).TransferLeadership(ctx, &rowlockv1.TransferLeadershipRequest{})
+	r.say("transfer the leadership: to %q, error %v", reply.GetLeaderId(), err)
+	if grpcstatus.Code(err) == codes.Internal { // other faults may prevent the transfer
+		return err
+	}
+	return nil
 }
 
 // trouble is a fault that hits one member during another operation.
@@ -161,20 +198,16 @@ func (r *run) trouble(t trouble) error {
 	if t.kind >= troubles || !pause(r.ctx, t.after) {
 		return nil
 	}
-	switch n := r.cluster.Node(t.member); t.kind {
+	switch t.kind {
 	case killed:
-		if err := r.cluster.kill(t.member); err != nil {
+		if err := r.cluster.Kill(t.member); err != nil {
 			return err
 		}
 		return r.cluster.Start(r.ctx, t.member)
 	case wiped:
 		return r.wipeNow(t.member)
 	case stopped:
-		if err := n.Signal(syscall.SIGSTOP); err != nil {
-			return err
-		}
-		pause(r.ctx, 3*time.Second)
-		return n.Signal(syscall.SIGCONT)
+		return r.freeze(t.member, 3*time.Second, nothing)
 	case deposed:
 		return r.transfer(nil)
 	}

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const (
 	stepMemoryLimit   = 160 << 20
 )
 
-func (c *testCluster) memoryFlags(i int) []string {
+func (c *processes) memoryFlags(i int) []string {
 	limit := c.memoryLimit.Load()
 	if i != smallMember || limit == 0 {
 		return nil
@@ -31,34 +31,27 @@ func (c *testCluster) memoryFlags(i int) []string {
 	return []string{"--memory-limit", fmt.Sprintf("%dMiB", limit>>20)}
 }
 
-// restartWithLimit restarts the small member with a memory limit, or without one if limit is 0.
-func (r *run) restartWithLimit(limit int64) error {
-	r.cluster.memoryLimit.Store(limit)
-	if err := r.cluster.kill(smallMember); err != nil {
-		return err
+// limitMemory returns a function that restarts the small member with a memory limit, or without one if limit is 0. Under a permanent limit,
+// the load of a long run would eventually fill the member. With -single, the limit is permanent and the function does nothing.
+func (r *run) limitMemory(limit int64) func() error {
+	if r.single {
+		return nothing
 	}
-	if err := r.cluster.Start(r.ctx, smallMember); err != nil {
-		return err
+	return func() error {
+		r.processes.memoryLimit.Store(limit)
+		if err := r.cluster.Kill(smallMember); err != nil {
+			return err
+		}
+		return r.startAndAwaitHealthy(smallMember)
 	}
-	return r.cluster.awaitHealthy(r.ctx)
-}
-
-// shrinkAndFillMemory is like fillMemory, but limits the member's memory only during this step. Under a permanent limit, the normal load of
-// a long run would eventually fill the member.
-func (r *run) shrinkAndFillMemory(random *rand.Rand) error {
-	if err := r.restartWithLimit(stepMemoryLimit); err != nil {
-		return err
-	}
-	return r.withFullMemory(random, func() error { return r.restartWithLimit(0) })
 }
 
 // fillMemory enqueues large filler tasks (ballast) until new tasks are refused, and may kill a member whose memory is full. Tasks must be
 // accepted again after a purge.
 func (r *run) fillMemory(random *rand.Rand) error {
-	return r.withFullMemory(random, nothing)
-}
-
-func (r *run) withFullMemory(random *rand.Rand, afterPurge func() error) error {
+	if err := r.limitMemory(stepMemoryLimit)(); err != nil {
+		return err
+	}
 	r.ballast.Lock()
 	defer r.ballast.Unlock()
 	c, err := client.New(client.Config{Addrs: r.cluster.Addrs(), RetryFor: queryTimeout})
@@ -76,7 +69,7 @@ func (r *run) withFullMemory(random *rand.Rand, afterPurge func() error) error {
 	} else if err := r.killOne(random); err != nil {
 		return err
 	}
-	if err := errors.Join(r.purgeBallast(c, accepted), afterPurge()); err != nil {
+	if err := errors.Join(r.purgeBallast(c, accepted), r.limitMemory(0)()); err != nil {
 		return err
 	}
 	return r.retry("enqueue after the purge", func(ctx context.Context) error {
@@ -140,13 +133,4 @@ func (r *run) purgeBallast(c *client.Client, accepted uint64) error {
 		}
 		return err
 	})
-}
-
-// retry calls do until it succeeds, because other faults may be in progress.
-func (r *run) retry(what string, do func(context.Context) error) error {
-	var last error
-	if err := until(r.ctx, recoveryTimeout, func(ctx context.Context) bool { last = do(ctx); return last == nil }); err != nil {
-		return fmt.Errorf("%s: %w", what, errors.Join(err, last))
-	}
-	return nil
 }

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"bytes"
@@ -35,7 +35,7 @@ func (r *run) operate(args ...string) error {
 
 // operateOr runs a command whose exit code must be 0 or in codes.
 func (r *run) operateOr(codes []int, args ...string) error {
-	a, err := r.cluster.command(r.ctx, 0, args...)
+	a, err := r.processes.command(r.ctx, 0, args...)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (r *run) pauseQueue(random *rand.Rand) error {
 	}
 	pause(r.ctx, upTo(random, time.Second))
 	return until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
-		a, err := r.cluster.command(ctx, 0, "queue", "resume", queue)
+		a, err := r.processes.command(ctx, 0, "queue", "resume", queue)
 		return err == nil && a.code == 0
 	})
 }
@@ -120,7 +120,7 @@ func (r *run) purge(random *rand.Rand) error {
 			return err
 		}
 		err = until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
-			if a, err := r.cluster.command(ctx, 0, "queue", "purge", purgedQueue, "--yes"); err != nil || a.code != 0 {
+			if a, err := r.processes.command(ctx, 0, "queue", "purge", purgedQueue, "--yes"); err != nil || a.code != 0 {
 				return false
 			}
 			left, err := r.liveTasks(purgedQueue)
@@ -176,7 +176,7 @@ func (r *run) liveTasks(queue string) (map[string]*client.TaskInfo, error) {
 }
 
 // evictWorker ends the session of the SDK worker, which then opens a new one.
-func (r *run) evictWorker(*rand.Rand) error { return r.operate("workers", "evict", "sdk", "--yes") }
+func (r *run) evictWorker(*rand.Rand) error { return r.operate("workers", "evict", "mixed", "--yes") }
 
 // save takes a backup under load, possibly during a fault.
 func (r *run) save(random *rand.Rand) error {

@@ -1,19 +1,19 @@
-package main
+package chaos
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/bucket"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/store/archive"
+	"github.com/rowlock/rowlock/store/logarchive"
 )
 
 // coverTimeout limits the wait for the archive to cover a restore point. It allows for members that have just been killed.
@@ -48,15 +48,13 @@ func (r *run) chooseRestorePoint(random *rand.Rand) (time.Time, bool) {
 
 // coverage returns the newest span of time that the archive covers.
 func (r *run) coverage(ctx context.Context) (from, to time.Time, err error) {
-	a, err := r.cluster.command(ctx, 0, "backup", "coverage", "--from", r.dest, "-o", "json")
+	dest, err := bucket.OpenDir(r.dest)
 	if err != nil {
 		return from, to, err
 	}
-	var spans []struct {
-		From, To struct{ Time time.Time }
-	}
-	if err := json.Unmarshal([]byte(a.stdout), &spans); err != nil || len(spans) == 0 {
-		return from, to, errors.Join(err, fmt.Errorf("coverage: exit code %d: %s", a.code, a.short()))
+	spans, err := logarchive.Spans(ctx, dest, "", archive.Keys{})
+	if err != nil || len(spans) == 0 {
+		return from, to, errors.Join(err, errors.New("the archive covers nothing"))
 	}
 	last := spans[len(spans)-1]
 	return last.From.Time, last.To.Time, nil
@@ -68,33 +66,26 @@ func (r *run) restoreSecondCluster(random *rand.Rand) error {
 	if !ok {
 		return nil
 	}
-	r.beside++
-	dir := filepath.Join(r.dir, fmt.Sprintf("beside-%d", r.beside))
-	g, err := newCluster(nil, r.binary, dir, r.cluster.logs)
+	second, err := r.cluster.Restore(r.ctx, at)
 	if err != nil {
 		return err
 	}
-	args := []string{"backup", "restore", "--from", r.dest, "--to-time", at.UTC().Format(time.RFC3339Nano), "--yes"}
-	for i := range size {
-		args = append(args, "--member", fmt.Sprintf("%s=%s=%s", name(i), g.Members[i].Raft, g.Members[i].DataDir))
-	}
-	if err := r.operateOr(nil, args...); err != nil {
-		return err
-	}
-	if err := errors.Join(r.auditSecondCluster(g, at), g.end()); err != nil {
-		return err
-	}
-	return os.RemoveAll(dir)
+	return errors.Join(r.auditSecondCluster(second, at), second.Close())
 }
 
-func (r *run) auditSecondCluster(g *testCluster, at time.Time) error {
+func (r *run) auditSecondCluster(second Cluster, at time.Time) error {
+	g, err := r.connect(second)
+	if err != nil {
+		return err
+	}
+	defer g.disconnect()
 	if err := g.Start(r.ctx); err != nil {
 		return err
 	}
 	if err := g.awaitHealthy(r.ctx); err != nil {
 		return err
 	}
-	c, err := client.New(client.Config{Addrs: g.Addrs()})
+	c, err := client.New(client.Config{Addrs: g.Addrs(), Dial: g.Dial})
 	if err != nil {
 		return err
 	}
@@ -120,7 +111,7 @@ func (r *run) restoreCluster(random *rand.Rand) error {
 	var a commandResult
 	r.say("restore to %s %s", at.Format(timeFormat), t)
 	err := r.during(t, func() (err error) {
-		a, err = r.cluster.command(r.ctx, 0, "backup", "restore", "--from", r.dest, "--to-time", at.UTC().Format(time.RFC3339Nano), "--yes", "-o", "json")
+		a, err = r.processes.command(r.ctx, 0, "backup", "restore", "--from", r.dest, "--to-time", at.UTC().Format(time.RFC3339Nano), "--yes", "-o", "json")
 		return err
 	})
 	if err != nil {
@@ -146,7 +137,7 @@ func (r *run) restoreCluster(random *rand.Rand) error {
 	if killAgain {
 		pause(r.ctx, gap)
 		r.say("kill -9 %s while the cluster is suspended", name(victim))
-		if err := r.cluster.kill(victim); err != nil {
+		if err := r.cluster.Kill(victim); err != nil {
 			return err
 		}
 		if err := r.cluster.Start(r.ctx, victim); err != nil {
@@ -170,12 +161,12 @@ func (r *run) rebuildIfImageLost(t trouble) error {
 	if r.cluster.awaitHealthy(ctx) == nil {
 		return nil
 	}
-	n := r.cluster.Node(t.member)
+	n := r.processes.Node(t.member)
 	if end := exitError(n); end == nil || !strings.Contains(end.Error(), raftfsm.ErrNoImage.Error()) {
 		return nil // later checks report any other problem
 	}
 	r.tally.add("members that had lost the file of a restore")
-	r.cluster.expectExit(t.member)
+	r.processes.expectExit(t.member)
 	return r.rebuildNow(t.member)
 }
 
@@ -190,7 +181,7 @@ func (r *run) outcome(a commandResult) (s status, came bool, err error) {
 	}
 	err = until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
 		for i := range size {
-			of, err := r.cluster.status(ctx, i)
+			of, err := r.processes.status(ctx, i)
 			if err != nil || i > 0 && (of.Timeline != s.Timeline || of.SuspendedSince != s.SuspendedSince) {
 				return false
 			}
@@ -212,7 +203,7 @@ func (r *run) outcome(a commandResult) (s status, came bool, err error) {
 // resume resumes the restored cluster.
 func (r *run) resume() error {
 	err := until(r.ctx, recoveryTimeout, func(ctx context.Context) bool {
-		a, err := r.cluster.command(ctx, 0, "cluster", "resume", "--yes")
+		a, err := r.processes.command(ctx, 0, "cluster", "resume", "--yes")
 		return err == nil && a.code == 0
 	})
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 // TestChaos runs a few steps of `make chaos`: a kill -9 and a restore into the cluster under load. Without -short, it also checks one
 // history of `make prove`.
 func TestChaos(t *testing.T) {
-	chaos, err := process.BuildTool(t.Context(), t.TempDir(), "./test/chaos")
+	chaos, err := process.BuildTool(t.Context(), t.TempDir(), "./test/chaos/run")
 	if err != nil {
 		t.Fatal(err)
 	}

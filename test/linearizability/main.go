@@ -42,7 +42,7 @@ func main() {
 	flag.DurationVar(&c.length, "length", 14*time.Second, "how long each history injects faults, after startup")
 	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().Unix()), "the first history's seed; later histories increment it")
 	flag.StringVar(&c.without, "without", "", "skip the faults whose names contain one of these comma-separated words")
-	flag.StringVar(&c.plan, "plan", "", "inject only these comma-separated faults; 'go run ./test/chaos -h' lists them")
+	flag.StringVar(&c.plan, "plan", "", "inject only these comma-separated faults; 'go run ./test/chaos/run -h' lists them")
 	flag.StringVar(&c.dir, "dir", "", "where to make the directory of this run (default: the system's directory for temporary files)")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -63,7 +63,7 @@ func (c config) run(ctx context.Context) (err error) {
 		return err
 	}
 	c.chaos = filepath.Join(c.dir, "chaos")
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", c.chaos, "./test/chaos").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, "go", "build", "-o", c.chaos, "./test/chaos/run").CombinedOutput(); err != nil {
 		return fmt.Errorf("build test/chaos: %w\n%s", err, out)
 	}
 	var (

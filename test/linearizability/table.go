@@ -15,25 +15,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rowlock/rowlock/test/chaos"
 	"github.com/rowlock/rowlock/test/process"
 )
 
 // historyTimeout is how much longer than its nominal length a history may take. It is generous because test/chaos has its own timeouts.
 const historyTimeout = 15 * time.Minute
 
-// report is the result of one history. It mirrors the type report in test/chaos.
+// report is the result of one history.
 type report struct {
-	Seed          uint64         `json:"seed"`
-	Faults        map[string]int `json:"faults"`
-	Counts        map[string]int `json:"counts"`
-	LeaderChanges int            `json:"leader_changes"`
-	Tasks         int            `json:"tasks"`
-	Operations    int            `json:"operations"`
-	Violation     string         `json:"violation"`
-	Timeout       string         `json:"timeout"`
-	Error         string         `json:"error"`
-	LeftOut       string         `json:"left_out"`
-
+	chaos.Report
 	output string // of test/chaos
 }
 
@@ -49,7 +40,7 @@ func (c config) history(ctx context.Context, seed uint64) *report {
 	if ctx.Err() != nil {
 		return nil
 	}
-	r := &report{Seed: seed, output: stdout + stderr}
+	r := &report{Report: chaos.Report{Seed: seed}, output: stdout + stderr}
 	if text, bad := os.ReadFile(file); bad == nil {
 		err = cmp.Or(err, json.Unmarshal(text, r))
 	}

@@ -22,7 +22,7 @@ func Build(ctx context.Context, dir string, tags ...string) (string, error) {
 	return build(ctx, root, "./cmd/rowlock", filepath.Join(dir, "rowlock"), tags...)
 }
 
-// BuildTool builds another program of this module, such as ./test/chaos, into dir, and returns its path.
+// BuildTool builds another program of this module, such as ./test/chaos/run, into dir, and returns its path.
 func BuildTool(ctx context.Context, dir, source string) (string, error) {
 	root, err := moduleRoot(ctx)
 	if err != nil {

@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"testing"
@@ -8,7 +8,7 @@ import (
 
 // TestUnexpectedExitIsViolation checks that a member's exit is a violation unless it was expected.
 func TestUnexpectedExitIsViolation(t *testing.T) {
-	g, err := newCluster(nil, "/bin/sh", t.TempDir(), t.TempDir())
+	g, err := newProcesses(nil, "/bin/sh", t.TempDir(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestUnexpectedExitIsViolation(t *testing.T) {
 	if err := g.checkAlive(); err != nil {
 		t.Error(err)
 	}
-	if err := g.kill(0); err != nil {
+	if err := g.Kill(0); err != nil {
 		t.Error(err)
 	}
 }

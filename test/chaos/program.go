@@ -1,4 +1,4 @@
-package main
+package chaos
 
 import (
 	"context"
@@ -28,14 +28,15 @@ type config struct {
 	reportTo string // the file for the report of -single; may be empty
 }
 
-func main() {
+// Main runs the program of `make chaos`, and returns its exit code.
+func Main() int {
 	var c config
 	plan := ""
 	flag.StringVar(&c.binary, "rowlock", "bin/rowlock", "the binary")
 	flag.DurationVar(&c.length, "for", 5*time.Minute, "how long to run steps")
 	flag.Uint64Var(&c.seed, "seed", uint64(time.Now().UnixNano()), "determines the steps (default: the time)")
-	flag.StringVar(&plan, "plan", "", "do these steps, once each and in this order, comma-separated: "+strings.Join(stepNames(), ", ")+
-		"\nwith -single: inject only these faults, at random: "+strings.Join(faultSteps(), ", "))
+	flag.StringVar(&plan, "plan", "", "do these steps, once each and in this order, comma-separated: "+strings.Join(stepNames(false), ", ")+
+		"\nwith -single: inject only these faults, at random: "+strings.Join(stepNames(true), ", "))
 	flag.StringVar(&c.dir, "dir", "", "where to make the directory of this run (default: the system's directory for temporary files)")
 	flag.BoolVar(&c.keep, "keep", false, "keep the run's files even if it succeeds")
 	flag.BoolVar(&c.single, "single", false, "run briefly with independent tasks and concurrent faults, and check that the history is linearizable")
@@ -43,7 +44,7 @@ func main() {
 	flag.StringVar(&c.reportTo, "report", "", "with -single: write a JSON report to this file")
 	flag.Parse()
 	if code, ran := runIsolated(); ran {
-		os.Exit(code)
+		return code
 	}
 	if plan != "" {
 		c.plan = strings.Split(plan, ",")
@@ -53,8 +54,9 @@ func main() {
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
-		os.Exit(1)
+		return 1
 	}
+	return 0
 }
 
 // run performs one run in a new directory, which it removes after a success unless c.keep is set.
@@ -68,7 +70,10 @@ func (c config) run(ctx context.Context) (err error) {
 	if c.dir, err = os.MkdirTemp(c.dir, "rowlock-chaos-"); err != nil {
 		return err
 	}
-	r := newRun(ctx, c, os.Stdout)
+	began := time.Now()
+	r := newRun(ctx, c, func(format string, args ...any) {
+		fmt.Printf("%7.1f s  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
+	})
 	err = r.play()
 	r.summarize()
 	if ctx.Err() != nil {
@@ -93,10 +98,7 @@ func (c config) check() error {
 	if c.length <= 0 {
 		return fmt.Errorf("-for %s: want more than 0", c.length)
 	}
-	names := stepNames()
-	if c.single {
-		names = faultSteps()
-	}
+	names := stepNames(c.single)
 	for _, name := range c.plan {
 		if !slices.Contains(names, name) {
 			return fmt.Errorf("-plan: no step is named %q: %s", name, strings.Join(names, ", "))
@@ -118,4 +120,36 @@ func (c config) flags() string {
 		flags += " -plan " + strings.Join(c.plan, ",")
 	}
 	return flags
+}
+
+// createCluster creates the run's cluster, in an isolatedNetwork if possible.
+func (r *run) createCluster(flags ...string) (err error) {
+	dir, logs := filepath.Join(r.dir, "group"), filepath.Join(r.dir, "logs")
+	for _, d := range []string{dir, logs, r.dest} {
+		if err := os.MkdirAll(d, 0o750); err != nil {
+			return err
+		}
+	}
+	network, isolation := newIsolatedNetwork(r.ctx)
+	if r.processes, err = newProcesses(network, r.binary, dir, logs, flags...); err != nil {
+		return err
+	}
+	r.processes.archives = r.dest
+	r.findRequirements(isolation)
+	r.cluster, err = r.connect(r.processes)
+	return err
+}
+
+// close stops the cluster. If the run failed or -keep is set, it copies the members' temporary disks before unmounting them.
+func (r *run) close(wrong bool) error {
+	r.cluster.disconnect()
+	err := r.cluster.Close()
+	if r.processes.network == nil {
+		return err
+	}
+	keep := ""
+	if r.keep || wrong || err != nil || r.ctx.Err() != nil {
+		keep = filepath.Join(r.dir, "kept")
+	}
+	return errors.Join(err, r.processes.network.end(keep))
 }
