@@ -35,13 +35,11 @@ export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell go env GOFLAGS)) $(SH
 # `make lint` runs vet.
 GO_TEST := go test -count=1 -vet=off -ldflags='-s -w'
 
-# `make test` runs the short tests of these packages (slowest first), except the API sweeps and the longest model tests, and one
-# end-to-end test.
-CORE_PACKAGES := raftfsm rpc cmd/rowlock task client store worker store/wal test/archtest
-CORE_OMITTED  := Test(RequestCostOf.*|BoundaryValues|Graphs|BatchResultsModel|Churn)
-CORE_E2E      := TestTasksSurviveAKilledLeader
-CORE_TEST     := ROWLOCK_BINARY='$(CURDIR)/bin/rowlock' go test -json -short -vet=off -ldflags='-s -w' -shuffle=on -p 4 -parallel 8 -timeout 1h
-REPORT        := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
+# With empty caches, `make test` must take no longer than `make demo`. Compiling the server uses most of that time, so it links only two
+# packages: the simulated clusters, and the state machine with these tests.
+CORE_TASK := ^Test(Transcripts|Model)$$
+CORE_TEST := $(GO_TEST) -json -short -shuffle=on -timeout 30m
+REPORT    := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
 
 NESTED_MODULES := bench/peers test/k8s test/k8s/unittest test/rules test/web
 LINT           := $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
@@ -130,13 +128,13 @@ vulnerabilities: $(TOOLS)/govulncheck ## Report reachable known vulnerabilities 
 
 .PHONY: test test-quick
 test-quick: test
-test: build ## Run the short tests of the core packages, and one test of a three-member cluster
-	@{ $(CORE_TEST) -skip '^$(CORE_OMITTED)$$' $(addprefix ./,$(CORE_PACKAGES)) && \
-	   $(CORE_TEST) -run '^$(CORE_E2E)$$' ./test/e2e; } | $(REPORT)
+test: ## Test simulated clusters under faults, and the state machine against its model
+	@go list -test -export ./test/sim ./task >/dev/null # compiles both in parallel
+	@{ $(CORE_TEST) -run '$(CORE_TASK)' ./task && .ci/in-memory $(CORE_TEST) ./test/sim; } | $(REPORT)
 	@echo
-	@echo 'Not run: the other Go packages and end-to-end tests, the API sweeps, the longest model tests and the race detector.'
+	@echo 'Not run: the other Go tests, the end-to-end tests and the race detector.'
 	@echo '  Run them with: make test-all'
-	@echo 'Not run: the linters, the Python and TypeScript SDKs, the dashboard, and the skipped tests, which need root.'
+	@echo 'Not run: the linters, the Python and TypeScript SDKs and the dashboard.'
 	@echo '  Run them, as root, with: bash .ci/run'
 
 .PHONY: test-all
