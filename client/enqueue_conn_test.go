@@ -285,6 +285,25 @@ func TestEnqueueConnMovesToLeader(t *testing.T) {
 	leader.warm(t, c)
 }
 
+func TestDialOpensAllConnections(t *testing.T) {
+	f := startConnFake(t, nil)
+	var dials atomic.Int64
+	c, err := client.New(client.Config{Addrs: []string{"tunnel.invalid"}, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+		if dials.Add(1); addr != "tunnel.invalid:7300" {
+			t.Errorf("got the address %s, want tunnel.invalid:7300", addr)
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", f.addr)
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	f.warm(t, c)
+	if n := dials.Load(); n < 2 {
+		t.Errorf("got %d calls of Dial, want one for gRPC and one for the enqueue connection", n)
+	}
+}
+
 func TestInterceptorsSeeEveryEnqueue(t *testing.T) {
 	f := startConnFake(t, nil)
 	c := f.connectTo(t, client.Config{DialOptions: []grpc.DialOption{grpc.WithUserAgent("mine")}})
