@@ -14,6 +14,8 @@ type mutant struct {
 	path string // the patch's absolute path
 	rule string
 	test []string // arguments of go test
+	// survey means that the test is not the mutant's own. A miss is then expected, and not worth confirming with a second build.
+	survey bool
 }
 
 // readMutants reads the patches of a directory, in the order of their names.

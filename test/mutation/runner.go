@@ -109,7 +109,7 @@ func (r *runner) close() {
 func (r *runner) test(ctx context.Context, m mutant) (verdict, string) {
 	control := r.combined.control(ctx, m)
 	if control.passed && !control.empty() && r.switchable[m.name] {
-		if v := r.combined.run(ctx, m, testFlags(m.test), switchVariable+"="+m.name).verdict(); v.passes() {
+		if v := r.combined.run(ctx, m, testFlags(m.test), switchVariable+"="+m.name).verdict(); v.passes() || m.survey {
 			return v, ""
 		}
 	}
