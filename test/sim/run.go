@@ -2,6 +2,8 @@ package sim
 
 import (
 	"cmp"
+	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -14,16 +16,27 @@ type Config struct {
 	Members int
 	// Seed determines the jitter of the network and the disks.
 	Seed uint64
-	// Backups makes the members archive the log, and take a full backup every five minutes, in Cluster.Destination.
+	// Backups makes the members archive the log, and take a full backup every five minutes, in Cluster.Destination. Set it in any
+	// test that reads backups; such tests run one at a time.
 	Backups bool
 	// Configure, if set, changes a member's configuration each time that it starts.
 	Configure func(m *Member, c *server.Config)
 }
 
+// archiveReaders is held by a run that reads archives, until it has emptied all pools. store/archive keeps zstd decoders in a pool, and a
+// decoder has a channel that only the bubble that created it may use.
+var archiveReaders sync.Mutex
+
 // Run starts a cluster in a new bubble, waits until all its members are voters, and calls scenario. It then stops the programs and the
 // members. The test fails if a member exited by itself, unless the scenario has called Member.Exit.
 func Run(t *testing.T, config Config, scenario func(t *testing.T, c *Cluster)) {
 	t.Helper()
+	if config.Backups {
+		archiveReaders.Lock()
+		defer archiveReaders.Unlock()
+		defer runtime.GC()
+		defer runtime.GC() // a sync.Pool keeps its contents for one collection
+	}
 	events := &timeline{seed: config.Seed}
 	defer events.watchForHang(t.Name())()
 	synctest.Test(t, func(t *testing.T) {

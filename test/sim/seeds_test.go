@@ -3,11 +3,7 @@ package sim_test
 import (
 	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"runtime"
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +17,7 @@ import (
 var (
 	span      = flag.Duration("for", 0, "run seeds until this much fake time has passed in all (default: the short run, or only -seed)")
 	firstSeed = flag.Uint64("seed", 0, "the first seed; later runs increment it (default with -for: the time)")
+	reportTo  = flag.String("report", "", "write the seed's report to this file; -for uses it")
 )
 
 // runLength is the time for which a run at full pace injects faults.
@@ -52,33 +49,21 @@ func settingsOf(seed uint64) settings {
 
 // TestSeeds runs the loads, faults and checks of test/chaos.
 func TestSeeds(t *testing.T) {
-	var total totals
-	if *span == 0 {
-		seeds := shortSeeds
-		if *firstSeed != 0 {
-			seeds = []uint64{*firstSeed}
-		}
-		for _, seed := range seeds {
-			t.Run(fmt.Sprint(seed), func(t *testing.T) { t.Parallel(); playSeed(t, seed, &total) })
-		}
+	t.Parallel()
+	seeds := shortSeeds
+	switch {
+	case *span > 0:
+		playForLong(t)
 		return
+	case *firstSeed != 0:
+		seeds = []uint64{*firstSeed}
 	}
-	if total.next = *firstSeed; total.next == 0 {
-		total.next = uint64(time.Now().Unix())
+	for _, seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { playSeed(t, seed) })
 	}
-	var lanes sync.WaitGroup
-	for range runtime.GOMAXPROCS(0) {
-		lanes.Go(func() {
-			for seed, ok := total.nextSeed(); ok && !t.Failed(); seed, ok = total.nextSeed() {
-				t.Run(fmt.Sprint(seed), func(t *testing.T) { playSeed(t, seed, &total) })
-			}
-		})
-	}
-	lanes.Wait()
-	t.Log(total.summary())
 }
 
-func playSeed(t *testing.T, seed uint64, total *totals) {
+func playSeed(t *testing.T, seed uint64) {
 	s := settingsOf(seed)
 	run := chaos.Simulation{Seed: seed, Pace: s.pace, Length: time.Duration(s.pace) * runLength, LevelHeld: s.heldLevel > 0}
 	var began time.Time
@@ -96,51 +81,15 @@ func playSeed(t *testing.T, seed uint64, total *totals) {
 			err = c.VerifyBackups(t.Context())
 		}
 		if err != nil {
-			t.Errorf("%v\nThe same faults again: make sim SIM_FLAGS='-seed %d'", err, seed)
+			t.Errorf("%v\n%s", err, again(seed))
 		}
 		t.Logf("%+v: %.0f s, %d operations", s, report.Seconds, report.Operations)
-		total.add(report)
+		if *reportTo != "" {
+			saveReport(t, report)
+		}
 	})
 }
 
-// totals adds up the reports of a long run.
-type totals struct {
-	mu     sync.Mutex // guards the fields below
-	next   uint64
-	time   time.Duration
-	counts map[string]int
-}
-
-func (a *totals) nextSeed() (seed uint64, ok bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.next++
-	return a.next - 1, a.time < *span
-}
-
-func (a *totals) add(r chaos.Report) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.counts == nil {
-		a.counts = map[string]int{}
-	}
-	a.time += time.Duration(r.Seconds * float64(time.Second))
-	a.counts["seeds"]++
-	a.counts["operations checked for linearizability"] += r.Operations
-	a.counts["changes of the leader"] += r.LeaderChanges
-	for what, n := range r.Counts {
-		a.counts[what] += n
-	}
-	for fault, n := range r.Faults {
-		a.counts["faults"] += n
-		a.counts["faults: "+fault] += n
-	}
-}
-
-func (a *totals) summary() string {
-	text := fmt.Sprintf("%s simulated\n", a.time.Round(time.Second))
-	for _, what := range slices.Sorted(maps.Keys(a.counts)) {
-		text += fmt.Sprintf("%8d %s\n", a.counts[what], what)
-	}
-	return text
+func again(seed uint64) string {
+	return fmt.Sprintf("The same faults again: make sim SIM_FLAGS='-seed %d'", seed)
 }
