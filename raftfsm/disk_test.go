@@ -244,8 +244,8 @@ func fillDisk(t *testing.T, dir string, leave uint64) (remove func()) {
 // TestRecoversFromFullDisk fills the disk of a running node. On a nearly full disk, new tasks are refused but completions succeed. On a
 // full disk, the node waits, and it resumes when space is freed.
 func TestRecoversFromFullDisk(t *testing.T) {
+	dir, _ := disktest.Small(t, 96<<20)
 	simulate(t, func(t *testing.T) {
-		dir, _ := disktest.Small(t, 96<<20)
 		c := testConfig(t, filepath.Join(dir, "data"))
 		c.MinFree = 24 << 20
 		c.Checkpoints.Interval = 20 * time.Millisecond

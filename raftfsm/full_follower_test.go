@@ -20,8 +20,8 @@ import (
 // TestFollowerRecoversFromFullDisk checks that a follower resumes replication when space is freed, so that the cluster again tolerates the
 // loss of another member.
 func TestFollowerRecoversFromFullDisk(t *testing.T) {
+	dir, _ := disktest.Small(t, 64<<20)
 	simulate(t, func(t *testing.T) {
-		dir, _ := disktest.Small(t, 64<<20)
 		refused := &logCounter{text: "failed to append to logs"}
 		g := newCluster(t, 3, func(c *Config) {
 			if c.NodeID == "n3" {
@@ -60,8 +60,8 @@ func TestFollowerRecoversFromFullDisk(t *testing.T) {
 // TestUnwrittenConfigurationStopsLeader checks that a leader stops if it has no space for a configuration entry, because raft would count
 // votes by that configuration. After a restart, it must have the cluster's configuration.
 func TestUnwrittenConfigurationStopsLeader(t *testing.T) {
+	dir, _ := disktest.Small(t, 64<<20)
 	simulate(t, func(t *testing.T) {
-		dir, _ := disktest.Small(t, 64<<20)
 		g := newCluster(t, 3, func(c *Config) {
 			if c.NodeID == "n1" {
 				c.DataDir, c.Logger = filepath.Join(dir, "data"), slog.New(slog.DiscardHandler) // logs would repeat the large address

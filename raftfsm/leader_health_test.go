@@ -135,8 +135,8 @@ func TestStalledLeaderStepsDown(t *testing.T) {
 // TestFullLeaderRecovers fills the leader's real disk. The cluster must keep accepting tasks under another leader, and the member must be
 // able to lead again once space is freed.
 func TestFullLeaderRecovers(t *testing.T) {
+	dir, _ := disktest.Small(t, 96<<20)
 	simulate(t, func(t *testing.T) {
-		dir, _ := disktest.Small(t, 96<<20)
 		g := newCluster(t, 3, func(c *Config) {
 			if c.NodeID == "n1" {
 				c.DataDir, c.MinFree = filepath.Join(dir, "data"), 16<<20

@@ -59,8 +59,8 @@ func TestEntryIsNotAppliedBeforeLeaderWritesIt(t *testing.T) {
 // TestTailOnFullDisk checks that entries that a leader cannot write for lack of space remain readable for replication, but are neither
 // acknowledged to another leader nor advertised as committed. They must be written once space is freed.
 func TestTailOnFullDisk(t *testing.T) {
+	dir, _ := disktest.Small(t, 64<<20)
 	simulate(t, func(t *testing.T) {
-		dir, _ := disktest.Small(t, 64<<20)
 		data := filepath.Join(dir, "data")
 		m := startReady(t, testConfig(t, data))
 		m.close(t)
