@@ -130,6 +130,6 @@ func run(ctx context.Context) error {
 func main() {
 	if err := run(context.Background()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1) //nolint:forbidigo // the exit code is a recorded result
+		os.Exit(1)
 	}
 }
