@@ -170,6 +170,7 @@ test-packages: ## Install the Debian packages that the tests of .ci/run need (as
 .PHONY: setup-go setup-other
 setup-go: build $(TOOLS)/apidiff $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
 	go mod download && cd test/web && go mod download
+	@go mod tidy -diff >/dev/null || true # fetches what `make verify` needs, which reports the difference
 setup-other: test-packages web/node_modules $(addprefix $(TOOLS)/,golangci-lint buf helm-docs)
 	@.ci/sdk-setup $(TOOLS)
 
