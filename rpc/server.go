@@ -159,6 +159,10 @@ func (s *Server) listen() (err error) {
 // close releases the resources that New acquired.
 func (s *Server) close() error {
 	err := errors.Join(s.apiListener.Close(), s.httpListener.Close(), s.inner.Close(), s.local.Close())
+	if s.grpc != nil { // their workers have started
+		s.grpc.Stop()
+		s.members.Stop()
+	}
 	if s.http != nil {
 		err = errors.Join(err, s.http.Close())
 	}
