@@ -23,112 +23,117 @@ import (
 
 // TestAlertIsRepeatedForAlertmanager checks that a firing alert is sent once a minute, so that it never reaches its end time.
 func TestAlertIsRepeatedForAlertmanager(t *testing.T) {
-	var ahead, got atomic.Int64
-	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alertInterval = now, time.Hour })
+	var got, endsAt atomic.Int64
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var alerts []struct{ EndsAt time.Time }
-		if err := json.NewDecoder(r.Body).Decode(&alerts); err != nil || len(alerts) != 1 || alerts[0].EndsAt.Sub(now()) < 5*time.Minute {
-			t.Errorf("got %+v and %v, want one alert that ends later", alerts, err)
+		if err := json.NewDecoder(r.Body).Decode(&alerts); err != nil || len(alerts) != 1 {
+			t.Errorf("got %+v and %v, want one alert", alerts, err)
+			return
 		}
 		got.Add(1)
+		endsAt.Store(alerts[0].EndsAt.Unix())
 	}))
-	defer hook.Close()
-	dead := uint64(0)
-	put := &pb.PutAlertRequest{Name: "a", Queues: []string{"mail"}, DeadLetters: &dead, Format: "alertmanager", Url: hook.URL}
-	if _, err := pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), put); err != nil {
-		t.Fatal(err)
-	}
-	m.deadLetter("mail", m.session("mail"), "x")
-	for want := int64(1); want <= 3; want++ {
-		m.server.alerts.Look(t.Context())
-		m.server.alerts.Look(t.Context())
-		if got.Load() != want {
-			t.Fatalf("got %d messages, want %d", got.Load(), want)
+	t.Cleanup(hook.Close)
+	simulateMember(t, func(t *testing.T, m *member) {
+		dead := uint64(0)
+		put := &pb.PutAlertRequest{Name: "a", Queues: []string{"mail"}, DeadLetters: &dead, Format: "alertmanager", Url: hook.URL}
+		m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), put))
+		m.deadLetter("mail", m.session("mail"), "x")
+		for i := range 3 * time.Minute / alert.LookEvery {
+			m.look()
+			left := time.Until(time.Unix(endsAt.Load(), 0))
+			if want := 1 + int64(i*alert.LookEvery/time.Minute); got.Load() != want || left < 5*time.Minute {
+				t.Fatalf("got %d messages and an end in %s, want %d and at least 5 minutes", got.Load(), left, want)
+			}
 		}
-		ahead.Add(int64(time.Minute + time.Second))
-	}
+	})
 }
 
 // events removes and returns a hook's PagerDuty events, such as "trigger pager/schedule/nightly".
 func (h *hook) events() (list []string) {
-	for _, e := range h.got {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, e := range h.received {
 		list = append(list, fmt.Sprint(e["event_action"], " ", strings.SplitN(fmt.Sprint(e["dedup_key"]), "/", 3)[2]))
 	}
-	h.got = nil
+	h.received = nil
 	return list
 }
 
 // TestPagerDutyIncidentsAreResolved covers the incident of 0.4.0, a test, and more and larger causes than a record can hold.
 func TestPagerDutyIncidentsAreResolved(t *testing.T) {
-	t.Parallel()
-	m, h, problems := startExamined(t, t.TempDir()), newHook(t), &fixedProblems{}
-	keeper := alert.New(m.node, m.server.cfg.Now, m.server.cfg.Logger)
-	keeper.WatchSchedules(problems)
-	expect := func(count int, last ...string) {
-		t.Helper()
-		keeper.Look(t.Context())
-		m.ahead.Add(int64(3 * time.Minute))
-		if got := h.events(); len(got) != count || !slices.Equal(got[count-len(last):], last) {
-			t.Fatalf("got %q, want %d events that end with %q", got, count, last)
+	h := newHook(t)
+	simulateMember(t, func(t *testing.T, m *member) {
+		problems := m.fixProblems()
+		expect := func(count int, last ...string) {
+			t.Helper()
+			for begun := time.Now(); len(h.got()) == 0 && since(begun) <= resolveDelay; {
+				m.look()
+			}
+			if got := h.events(); len(got) != count || !slices.Equal(got[count-len(last):], last) {
+				t.Fatalf("got %q, want %d events that end with %q", got, count, last)
+			}
 		}
-	}
-	old := `{"schedules":["*"],"format":"pagerduty","url":"` + h.URL + `?routing_key=k","changed_at":"2026-12-27T10:00:00Z","causes":[` +
-		`{"queue":"q","condition":"schedule","value":1,"since":"2026-12-27T10:00:10Z","schedule":"old","verdict":"failing"}]}`
-	m.must(m.node.Propose(m.ctx(), &task.PutDocument{Space: task.SpaceAlert, Name: "a", Body: []byte(old)}))
-	expect(2, "trigger a/schedule/old", "resolve a")
-	expect(1, "resolve a/schedule/old")
-	m.must(pb.NewAlertServiceClient(m.conn).TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "a"}))
-	expect(1, "trigger a/test")
-	expect(1, "resolve a/test")
-	for i := range 51 {
-		problems.list = append(problems.list, alert.ScheduleProblem{Name: fmt.Sprint(i), Reason: strings.Repeat("<", 999), Queues: []string{"q"}})
-	}
-	expect(51, "trigger a/schedule/49", "trigger a/omitted")
-	problems.list = problems.list[1:]
-	expect(1, "resolve a/schedule/0")
-	expect(2, "resolve a/omitted", "trigger a/schedule/50")
+		old := `{"schedules":["*"],"format":"pagerduty","url":"` + h.URL + `?routing_key=k","changed_at":"2026-12-27T10:00:00Z","causes":[` +
+			`{"queue":"q","condition":"schedule","value":1,"since":"2026-12-27T10:00:10Z","schedule":"old","verdict":"failing"}]}`
+		m.must(m.node.Propose(m.ctx(), &task.PutDocument{Space: task.SpaceAlert, Name: "a", Body: []byte(old)}))
+		expect(2, "trigger a/schedule/old", "resolve a")
+		expect(1, "resolve a/schedule/old")
+		m.must(pb.NewAlertServiceClient(m.conn).TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "a"}))
+		expect(1, "trigger a/test")
+		expect(1, "resolve a/test")
+		var list []alert.ScheduleProblem
+		for i := range 51 {
+			list = append(list, alert.ScheduleProblem{Name: fmt.Sprint(i), Reason: strings.Repeat("<", 999), Queues: []string{"q"}})
+		}
+		problems.list.Store(&list)
+		expect(51, "trigger a/schedule/49", "trigger a/omitted")
+		problems.list.Store(new(list[1:]))
+		expect(1, "resolve a/schedule/0")
+		expect(1, "trigger a/schedule/50")
+		expect(1, "resolve a/omitted")
+	})
 }
 
 // TestAbandonedIncidentsAreResolved checks that a receiver's incidents end when their alert is deleted or gets another receiver.
 func TestAbandonedIncidentsAreResolved(t *testing.T) {
-	t.Parallel()
-	m, first, second := startExamined(t, t.TempDir()), newHook(t), newHook(t)
-	alerts := pb.NewAlertServiceClient(m.conn)
-	put := func(h *hook) {
-		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", DeadLetters: new(uint64), Format: "pagerduty", Url: h.URL + "?routing_key=k"}))
-	}
-	expect := func(h *hook, want ...string) {
-		t.Helper()
-		m.server.alerts.Look(t.Context())
-		if got := h.events(); !slices.Equal(got, want) {
-			t.Fatalf("got %q, want %q", got, want)
+	first, second := newHook(t), newHook(t)
+	simulateMember(t, func(t *testing.T, m *member) {
+		alerts := pb.NewAlertServiceClient(m.conn)
+		put := func(h *hook) {
+			m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", DeadLetters: new(uint64), Format: "pagerduty", Url: h.URL + "?routing_key=k"}))
 		}
-	}
-	m.deadLetter("q", m.session("q"), "x")
-	put(first)
-	expect(first, "trigger a/dead_letters/q")
-	put(first)
-	expect(first)
-	put(second)
-	expect(first, "resolve a/dead_letters/q")
-	m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "a"}))
-	put(second)
-	expect(second, "trigger a/dead_letters/q", "resolve a/dead_letters/q", "trigger a/dead_letters/q")
+		expect := func(h *hook, want ...string) {
+			t.Helper()
+			m.look()
+			if got := h.events(); !slices.Equal(got, want) {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+		m.deadLetter("q", m.session("q"), "x")
+		put(first)
+		expect(first, "trigger a/dead_letters/q")
+		put(first)
+		expect(first)
+		put(second)
+		expect(first, "resolve a/dead_letters/q")
+		m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "a"}))
+		put(second)
+		expect(second, "trigger a/dead_letters/q", "resolve a/dead_letters/q", "trigger a/dead_letters/q")
 
-	m.must(alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "a"}))
-	m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "a"}))
-	second.broken.Store(true)
-	expect(second, "trigger a/test", "resolve a/dead_letters/q", "resolve a/test")
-	second.broken.Store(false)
-	expect(second, "resolve a/dead_letters/q", "resolve a/test")
-	expect(second)
+		m.must(alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "a"}))
+		m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "a"}))
+		second.broken.Store(true)
+		expect(second, "trigger a/test", "resolve a/dead_letters/q", "resolve a/test")
+		second.broken.Store(false)
+		expect(second, "resolve a/dead_letters/q", "resolve a/test")
+		expect(second)
+	})
 }
 
 // TestAbandonedIncidentsDoNotWaitForOtherReceivers has two receivers, each of which responds only once the other has its resolution too.
 func TestAbandonedIncidentsDoNotWaitForOtherReceivers(t *testing.T) {
-	t.Parallel()
-	m, both := startExamined(t, t.TempDir()), make(chan struct{})
+	both := make(chan struct{})
 	var arrived, resolved atomic.Int32
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); !strings.Contains(string(body), `"resolve"`) {
@@ -140,23 +145,25 @@ func TestAbandonedIncidentsDoNotWaitForOtherReceivers(t *testing.T) {
 		select {
 		case <-both:
 			resolved.Add(1)
-		case <-r.Context().Done():
+		case <-time.After(testTimeout):
 		}
 	}))
-	defer hook.Close()
-	alerts, names := pb.NewAlertServiceClient(m.conn), []string{"a", "b"}
-	m.deadLetter("q", m.session("q"), "x")
-	for _, name := range names {
-		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: name, DeadLetters: new(uint64), Format: "pagerduty", Url: hook.URL + "?routing_key=" + name}))
-	}
-	m.server.alerts.Look(t.Context())
-	for _, name := range names {
-		m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: name}))
-	}
-	m.server.alerts.Look(t.Context())
-	if got := resolved.Load(); got != 2 {
-		t.Errorf("got %d resolutions, want 2", got)
-	}
+	t.Cleanup(hook.Close)
+	simulateMember(t, func(t *testing.T, m *member) {
+		alerts, names := pb.NewAlertServiceClient(m.conn), []string{"a", "b"}
+		m.deadLetter("q", m.session("q"), "x")
+		for _, name := range names {
+			m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: name, DeadLetters: new(uint64), Format: "pagerduty", Url: hook.URL + "?routing_key=" + name}))
+		}
+		m.look()
+		for _, name := range names {
+			m.must(alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: name}))
+		}
+		m.look()
+		if got := resolved.Load(); got != 2 {
+			t.Errorf("got %d resolutions, want 2", got)
+		}
+	})
 }
 
 // fatedJob is a schedule with its own queue and worker.
@@ -227,30 +234,17 @@ var fates = []fate{
 // TestEveryBadRunIsReportedOnce gives random schedules random fates, while the webhook fails and three members change their leader.
 // A bad run must open one incident as soon as the webhook works, and a good run none. Every incident must be resolved.
 func TestEveryBadRunIsReportedOnce(t *testing.T) {
-	t.Parallel()
 	for seed := range uint64(3) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { checkFates(t, rand.New(rand.NewPCG(seed, 0))) })
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			h := newHook(t)
+			simulate(t, func(t *testing.T) { checkFates(t, h, rand.New(rand.NewPCG(seed, 0))) })
+		})
 	}
 }
 
-// failOver makes another member than the first the leader.
-func failOver(group []*member) (leader *member, followers []*member) {
-	group[0].handOver()
-	var i int
-	group[0].until("another member leads", func() bool {
-		i = slices.IndexFunc(group, func(m *member) bool { return m != group[0] && m.server.workers.Stats().Leads })
-		return i > 0
-	})
-	return group[i], slices.Concat(group[:i], group[i+1:])
-}
-
-func checkFates(t *testing.T, random *rand.Rand) {
-	h, began := newHook(t), time.Now()
-	var ahead atomic.Int64
-	options := []memberOption{stableLeader, withTTL(time.Hour), func(n *raftfsm.Config, c *Config) {
-		n.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-		c.Now, c.alertInterval = n.Now, time.Hour
-	}}
+func checkFates(t *testing.T, h *hook, random *rand.Rand) {
+	var clock skewedClock
+	began, options := time.Now(), []memberOption{withTTL(time.Hour), func(n *raftfsm.Config, c *Config) { n.Now, c.Now = clock.now, clock.now }}
 	m := start(t, options...)
 	m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), &pb.PutAlertRequest{
 		Name: "a", Schedules: []string{"*"}, Queues: []string{"job*"}, Format: "pagerduty", Url: h.URL + "?routing_key=k",
@@ -269,12 +263,15 @@ func checkFates(t *testing.T, random *rand.Rand) {
 	var got []string
 	failover := 1 + random.IntN(4)
 	for stage, seconds := range []time.Duration{0, 90, 60, 1500, 1, 180, 180} {
-		ahead.Add(int64(seconds * time.Second))
+		h.broken.Store(stage < 5 && random.IntN(3) == 0)
+		clock.ahead.Add(int64(seconds * time.Second))
 		now := m.server.cfg.Now()
 		m.until("the cluster follows the clock", func() bool { return m.node.Now().After(now) })
 		var followers []*member // only for one stage, because a jump of several clocks can move the leadership at any time
 		if stage == failover {
-			m, followers = failOver(growGroup(t, m, 3, options...))
+			group := growGroup(t, m, 3, options...)
+			m = m.handOver(group)
+			followers = slices.DeleteFunc(group, func(f *member) bool { return f == m })
 		}
 		for _, i := range order {
 			j := &jobs[i]
@@ -288,13 +285,12 @@ func checkFates(t *testing.T, random *rand.Rand) {
 				j.do("another")
 			}
 		}
-		h.broken.Store(stage < 5 && random.IntN(3) == 0)
 		for _, f := range followers {
-			f.server.alerts.Look(t.Context()) // it must send nothing
-			m.until("a follower is removed", func() bool { return m.node.Remove(m.ctx(), f.node.Status().NodeID) == nil })
+			f.look() // it must send nothing
+			m.check(m.node.Remove(m.ctx(), f.node.Status().NodeID))
 			f.stop()
 		}
-		m.server.alerts.Look(t.Context())
+		m.look()
 		events := h.events()
 		if h.broken.Load() {
 			continue

@@ -4,12 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -17,14 +18,18 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/alert"
+	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// hook is a webhook server that records its notifications.
+// hook is a webhook server that records its notifications. It uses a real socket, on which the sender checks the address, so a test must
+// start it outside its bubble. Fake time stands still during a request.
 type hook struct {
 	*httptest.Server
-	got    []map[string]any
 	broken atomic.Bool
+
+	mu       sync.Mutex // guards received
+	received []map[string]any
 }
 
 func newHook(t *testing.T) *hook {
@@ -35,7 +40,9 @@ func newHook(t *testing.T) *hook {
 		if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
 			t.Error(err)
 		}
-		h.got = append(h.got, m)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.received = append(h.received, m)
 		if h.broken.Load() {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
@@ -44,225 +51,253 @@ func newHook(t *testing.T) *hook {
 	return h
 }
 
+func (h *hook) got() []map[string]any {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.received
+}
+
+// look waits until the member has evaluated its alerts once more, and has sent their notifications.
+func (m *member) look() {
+	time.Sleep(alert.LookEvery - time.Since(m.started)%alert.LookEvery + 100*time.Millisecond)
+	synctest.Wait()
+}
+
+// resolveDelay is how long a condition must be false before its cause is resolved.
+const resolveDelay = 2 * time.Minute
+
 // last returns the status of the newest notification, and the number of notifications.
 func (h *hook) last() (string, int) {
-	if len(h.got) == 0 {
+	if len(h.got()) == 0 {
 		return "", 0
 	}
-	status, _ := h.got[len(h.got)-1]["status"].(string)
-	return status, len(h.got)
+	status, _ := h.got()[len(h.got())-1]["status"].(string)
+	return status, len(h.got())
 }
 
 // TestAlertFiresAndResolves checks that a webhook gets one notification when an alert starts firing for a queue and one when it is
-// resolved, even across a leader change, and that a failed notification is resent.
+// resolved, even across a restart, and that a failed notification is resent.
 func TestAlertFiresAndResolves(t *testing.T) {
-	var ahead atomic.Int64
-	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alertInterval = now, time.Hour })
-	alerts, h := pb.NewAlertServiceClient(m.conn), newHook(t)
-	dead := uint64(0)
-	put := &pb.PutAlertRequest{Name: "dead", Queues: []string{"mail*"}, DeadLetters: &dead, Url: h.URL + "/secret"}
-	response, err := alerts.PutAlert(m.ctx(), put)
-	if err != nil || response.GetAlert().GetWebhook() != h.URL+"/…" {
-		t.Fatalf("got %v, error %v", response, err)
-	}
-	leader := m.server.alerts
-	expect := func(step, want string, messages int) {
-		t.Helper()
-		leader.Look(t.Context())
-		if status, n := h.last(); status != want || n != messages {
-			t.Fatalf("%s: the last of %d messages says %q, want %d, %q: %v", step, n, status, messages, want, h.got)
+	h, dir := newHook(t), t.TempDir()
+	simulate(t, func(t *testing.T) {
+		m := startIn(t, dir)
+		alerts := pb.NewAlertServiceClient(m.conn)
+		dead := uint64(0)
+		put := &pb.PutAlertRequest{Name: "dead", Queues: []string{"mail*"}, DeadLetters: &dead, Url: h.URL + "/secret"}
+		response, err := alerts.PutAlert(m.ctx(), put)
+		if err != nil || response.GetAlert().GetWebhook() != h.URL+"/…" {
+			t.Fatalf("got %v, error %v", response, err)
 		}
-	}
-	expect("nothing is wrong", "", 0)
-	m.deadLetter("other", m.session("other"), "x")
-	expect("another queue's dead letter", "", 0)
-	ids := m.deadLetter("mail", m.session("mail"), "x")
-	expect("a dead letter", "firing", 1)
-	expect("the same", "firing", 1)
-	put.Url = "" // keep the current URL
-	if _, err := alerts.PutAlert(m.ctx(), put); err != nil {
-		t.Fatal(err)
-	}
-	expect("put again", "firing", 1)
-	leader = alert.New(m.node, now, slog.New(slog.DiscardHandler)) // simulate a new leader
-	expect("the next leader", "firing", 1)
+		expect := func(step, want string, messages int) {
+			t.Helper()
+			m.look()
+			if status, n := h.last(); status != want || n != messages {
+				t.Fatalf("%s: the last of %d messages says %q, want %d, %q: %v", step, n, status, messages, want, h.got())
+			}
+		}
+		expect("nothing is wrong", "", 0)
+		m.deadLetter("other", m.session("other"), "x")
+		expect("another queue's dead letter", "", 0)
+		ids := m.deadLetter("mail", m.session("mail"), "x")
+		expect("a dead letter", "firing", 1)
+		expect("the same", "firing", 1)
+		put.Url = "" // keep the current URL
+		m.must(alerts.PutAlert(m.ctx(), put))
+		expect("put again", "firing", 1)
+		m.stop()
+		m = startIn(t, dir)
+		alerts = pb.NewAlertServiceClient(m.conn)
+		expect("the next leader", "firing", 1)
 
-	h.broken.Store(true)
-	more := m.deadLetter("mail2", m.session("mail2"), "x")
-	expect("a second queue", "firing", 2)
-	if got := m.metric("rowlock_alerts_undelivered"); got != 1 {
-		t.Errorf("got %v undelivered alerts, want 1", got)
-	}
-	list, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
-	if err != nil || len(list.GetAlerts()) != 1 || !strings.Contains(list.GetAlerts()[0].GetProblem(), "500") || len(list.GetAlerts()[0].GetCauses()) != 2 {
-		t.Fatalf("got %v, error %v", list, err)
-	}
-	h.broken.Store(false)
-	expect("it is sent again", "firing", 3)
-	if h.got[1]["id"] != h.got[2]["id"] || h.got[0]["id"] == h.got[1]["id"] {
-		t.Errorf("the messages are %v, %v and %v", h.got[0]["id"], h.got[1]["id"], h.got[2]["id"])
-	}
+		h.broken.Store(true)
+		more := m.deadLetter("mail2", m.session("mail2"), "x")
+		expect("a second queue", "firing", 2)
+		if got := m.metric("rowlock_alerts_undelivered"); got != 1 {
+			t.Errorf("got %v undelivered alerts, want 1", got)
+		}
+		list, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
+		if err != nil || len(list.GetAlerts()) != 1 || !strings.Contains(list.GetAlerts()[0].GetProblem(), "500") || len(list.GetAlerts()[0].GetCauses()) != 2 {
+			t.Fatalf("got %v, error %v", list, err)
+		}
+		h.broken.Store(false)
+		expect("it is sent again", "firing", 3)
+		if h.got()[1]["id"] != h.got()[2]["id"] || h.got()[0]["id"] == h.got()[1]["id"] {
+			t.Errorf("the messages are %v, %v and %v", h.got()[0]["id"], h.got()[1]["id"], h.got()[2]["id"])
+		}
 
-	m.delete(ids...)
-	expect("it may come back", "firing", 3)
-	ahead.Add(int64(3 * time.Minute))
-	expect("one cause is over", "firing", 4)
-	want := "Rowlock alert dead no longer fires for:\n- dead_letters mail\nRowlock alert dead still fires:\n- mail2: 1 dead letters"
-	if got := h.got[3]["text"]; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
-	m.delete(more...)
-	ahead.Add(int64(3 * time.Minute))
-	expect("it is over", "resolved", 5)
-	expect("and stays so", "resolved", 5)
-	if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); err != nil {
-		t.Error(err)
-	}
-	if status, n := h.last(); status != "test" || n != 6 {
-		t.Errorf("the last of %d messages says %q", n, status)
-	}
-	if _, err := alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "dead"}); err != nil {
-		t.Error(err)
-	}
-	if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); status.Code(err) != codes.NotFound {
-		t.Errorf("an alert that was deleted: %v, want NotFound", err)
-	}
+		m.delete(ids...)
+		time.Sleep(resolveDelay - 2*alert.LookEvery)
+		expect("it may come back", "firing", 3)
+		expect("one cause is over", "firing", 4)
+		want := "Rowlock alert dead no longer fires for:\n- dead_letters mail\nRowlock alert dead still fires:\n- mail2: 1 dead letters"
+		if got := h.got()[3]["text"]; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		m.delete(more...)
+		time.Sleep(resolveDelay - alert.LookEvery)
+		expect("it is over", "resolved", 5)
+		expect("and stays so", "resolved", 5)
+		if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); err != nil {
+			t.Error(err)
+		}
+		if status, n := h.last(); status != "test" || n != 6 {
+			t.Errorf("the last of %d messages says %q", n, status)
+		}
+		if _, err := alerts.DeleteAlert(m.ctx(), &pb.DeleteAlertRequest{Name: "dead"}); err != nil {
+			t.Error(err)
+		}
+		if _, err := alerts.TestAlert(m.ctx(), &pb.TestAlertRequest{Name: "dead"}); status.Code(err) != codes.NotFound {
+			t.Errorf("an alert that was deleted: %v, want NotFound", err)
+		}
+	})
 }
 
 // TestAlertConditions checks the age and failure rate conditions. The failure rate requires a minimum number of attempts.
 func TestAlertConditions(t *testing.T) {
-	var ahead atomic.Int64
-	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now, c.alertInterval = now, time.Hour })
-	alerts, h := pb.NewAlertServiceClient(m.conn), newHook(t)
-	age, rate := 60.0, 0.5
-	if _, err := alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", AgeSeconds: &age, FailureRate: &rate, Url: h.URL}); err != nil {
-		t.Fatal(err)
-	}
-	poll := func(want int) {
-		t.Helper()
-		m.server.alerts.Look(t.Context())
-		if _, n := h.last(); n != want {
-			t.Fatalf("%d messages, want %d: %v", n, want, h.got)
+	h := newHook(t)
+	simulateMember(t, func(t *testing.T, m *member) {
+		alerts := pb.NewAlertServiceClient(m.conn)
+		age, rate := 60.0, 0.5
+		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", AgeSeconds: &age, FailureRate: &rate, Url: h.URL}))
+		poll := func(want int) {
+			t.Helper()
+			m.look()
+			if _, n := h.last(); n != want {
+				t.Fatalf("%d messages, want %d: %v", n, want, h.got())
+			}
 		}
-	}
-	m.enqueue(some(1, "old")...)
-	poll(0)
-	ahead.Add(int64(2 * time.Minute))
-	poll(1)
-	session := m.session("fails")
-	m.deadLetter("fails", session, "1", "2", "3")
-	poll(1)
-	m.deadLetter("fails", session, "1", "2", "3", "4", "5", "6", "7", "8", "9")
-	poll(2)
-	causes, _ := json.Marshal(h.got[1]["causes"])
-	if !strings.Contains(string(causes), `"failure_rate/fails"`) || !strings.Contains(string(causes), `"age_seconds/old"`) {
-		t.Errorf("it fires for %s", causes)
-	}
+		m.enqueue(some(1, "old")...)
+		time.Sleep(time.Minute - alert.LookEvery)
+		poll(0)
+		poll(1)
+		session := m.session("fails")
+		m.deadLetter("fails", session, "1", "2", "3")
+		poll(1)
+		m.deadLetter("fails", session, "1", "2", "3", "4", "5", "6", "7", "8", "9")
+		poll(2)
+		causes, _ := json.Marshal(h.got()[1]["causes"])
+		if !strings.Contains(string(causes), `"failure_rate/fails"`) || !strings.Contains(string(causes), `"age_seconds/old"`) {
+			t.Errorf("it fires for %s", causes)
+		}
+	})
 }
 
 // TestInvalidAlertsAreRejected checks that errors name the invalid field and do not quote the URL's secret.
 func TestInvalidAlertsAreRejected(t *testing.T) {
-	m, h := start(t), newHook(t)
-	alerts := pb.NewAlertServiceClient(m.conn)
-	rate, age, dead := 5.0, 1.0, uint64(1)
-	for want, req := range map[string]*pb.PutAlertRequest{
-		"name":         {DeadLetters: &dead, Url: h.URL + "/secret"},
-		"a condition":  {Name: "a", Url: h.URL + "/secret"},
-		"failure_rate": {Name: "a", FailureRate: &rate, Url: h.URL + "/secret"},
-		"age_seconds":  {Name: "a", AgeSeconds: &age, Url: h.URL + "/secret"},
-		"url is":       {Name: "a", DeadLetters: &dead},
-		"url:":         {Name: "a", DeadLetters: &dead, Url: "ftp" + h.URL[4:] + "/secret"},
-		"format":       {Name: "a", DeadLetters: &dead, Format: "xml", Url: h.URL + "/secret"},
-		"queues":       {Name: "a", DeadLetters: &dead, Queues: []string{"a b"}, Url: h.URL + "/secret"},
-	} {
-		_, err := alerts.PutAlert(m.ctx(), req)
-		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %v", want, err)
+	h := newHook(t)
+	simulateMember(t, func(t *testing.T, m *member) {
+		alerts := pb.NewAlertServiceClient(m.conn)
+		rate, age, dead := 5.0, 1.0, uint64(1)
+		for want, req := range map[string]*pb.PutAlertRequest{
+			"name":         {DeadLetters: &dead, Url: h.URL + "/secret"},
+			"a condition":  {Name: "a", Url: h.URL + "/secret"},
+			"failure_rate": {Name: "a", FailureRate: &rate, Url: h.URL + "/secret"},
+			"age_seconds":  {Name: "a", AgeSeconds: &age, Url: h.URL + "/secret"},
+			"url is":       {Name: "a", DeadLetters: &dead},
+			"url:":         {Name: "a", DeadLetters: &dead, Url: "ftp" + h.URL[4:] + "/secret"},
+			"format":       {Name: "a", DeadLetters: &dead, Format: "xml", Url: h.URL + "/secret"},
+			"queues":       {Name: "a", DeadLetters: &dead, Queues: []string{"a b"}, Url: h.URL + "/secret"},
+		} {
+			_, err := alerts.PutAlert(m.ctx(), req)
+			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+				t.Errorf("%s: %v", want, err)
+			}
 		}
-	}
+	})
 }
 
 // TestBackupAlert checks that broken backups fire the alerts that cover all queues, and that an unknown verdict does not resolve them.
 func TestBackupAlert(t *testing.T) {
-	t.Parallel()
-	var backups atomic.Pointer[BackupStatus]
-	backups.Store(&BackupStatus{})
-	m := startExamined(t, t.TempDir(), func(_ *raftfsm.Config, c *Config) { c.Backups = func() BackupStatus { return *backups.Load() } })
-	alerts, all, some := pb.NewAlertServiceClient(m.conn), newHook(t), newHook(t)
-	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "all", Schedules: []string{"*"}, Url: all.URL}))
-	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "some", Schedules: []string{"*"}, Queues: []string{"mail"}, Url: some.URL}))
-	working := BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Hour}
-	for i, step := range []struct {
-		backups  BackupStatus
-		messages int
-		text     string
-	}{
-		{BackupStatus{}, 0, ""},
-		{BackupStatus{Problem: "no space"}, 1, "no space"},
-		{BackupStatus{}, 1, "no space"},
-		{working, 2, "is over"},
-		{BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Minute}, 3, "A backup is due every 1m"},
-	} {
-		backups.Store(&step.backups)
-		m.ahead.Add(int64(3 * time.Minute))
-		m.server.alerts.Look(t.Context())
-		if n := len(all.got); n != step.messages || n > 0 && !strings.Contains(fmt.Sprint(all.got[n-1]["text"]), step.text) {
-			t.Fatalf("step %d: got %v, want %d messages, the last with %q", i, all.got, step.messages, step.text)
+	all, some := newHook(t), newHook(t)
+	simulate(t, func(t *testing.T) {
+		var backups atomic.Pointer[BackupStatus]
+		backups.Store(&BackupStatus{})
+		m := start(t, func(_ *raftfsm.Config, c *Config) { c.Backups = func() BackupStatus { return *backups.Load() } })
+		alerts := pb.NewAlertServiceClient(m.conn)
+		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "all", Schedules: []string{"*"}, Url: all.URL}))
+		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "some", Schedules: []string{"*"}, Queues: []string{"mail"}, Url: some.URL}))
+		working := BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Hour}
+		for i, step := range []struct {
+			backups  BackupStatus
+			messages int
+			text     string
+		}{
+			{BackupStatus{}, 0, ""},
+			{BackupStatus{Problem: "no space"}, 1, "no space"},
+			{BackupStatus{}, 1, "no space"},
+			{working, 2, "is over"},
+			{BackupStatus{Listed: true, Checked: true, Last: time.Now(), Every: time.Minute}, 3, "A backup is due every 1m"},
+		} {
+			backups.Store(&step.backups)
+			time.Sleep(resolveDelay)
+			m.look()
+			if n := len(all.got()); n != step.messages || n > 0 && !strings.Contains(fmt.Sprint(all.got()[n-1]["text"]), step.text) {
+				t.Fatalf("step %d: got %v, want %d messages, the last with %q", i, all.got(), step.messages, step.text)
+			}
 		}
-	}
-	if len(some.got) != 0 {
-		t.Errorf("an alert for one queue got %v, want nothing", some.got)
-	}
+		if len(some.got()) != 0 {
+			t.Errorf("an alert for one queue got %v, want nothing", some.got())
+		}
+	})
 }
 
 // TestNotificationListsCurrentCauses checks that a notification omits repaired schedules, and has one cause for each of the others.
 func TestNotificationListsCurrentCauses(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir())
-	alerts, h := pb.NewAlertServiceClient(m.conn), newHook(t)
-	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "cron", Schedules: []string{"*"}, Url: h.URL}))
-	session := m.session("reports")
-	fail := func(name string) {
-		m.trigger(name)
-		m.kill(m.leaseNext(session), "boom")
-	}
-	problems := &fixedProblems{}
-	for _, name := range []string{"a", "b"} {
-		m.must(m.schedules().PutSchedule(m.ctx(), daily(name)))
-	}
-	expect := func(want string) {
-		t.Helper()
-		m.ahead.Add(int64(time.Second))
-		m.server.alerts.Look(t.Context())
-		var last struct{ Causes []alert.Cause }
-		text, _ := json.Marshal(h.got[len(h.got)-1])
-		m.must(nil, json.Unmarshal(text, &last))
-		if len(last.Causes) != 1 || last.Causes[0].Schedule+" "+last.Causes[0].Verdict != want {
-			t.Fatalf("got the causes %+v, want only %s", last.Causes, want)
+	h := newHook(t)
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
+		alerts := pb.NewAlertServiceClient(m.conn)
+		problems := m.fixProblems()
+		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "cron", Schedules: []string{"*"}, Url: h.URL}))
+		session := m.session("reports")
+		fail := func(name string) {
+			m.trigger(name)
+			m.kill(m.leaseNext(session), "boom")
 		}
-	}
-	fail("a")
-	expect("a failing")
-	m.trigger("a")
-	m.completeWith(m.leaseNext(session), nil)
-	fail("b")
-	expect("b failing")
-	m.server.alerts.WatchSchedules(problems)
-	for _, verdict := range []string{"stopped", "failing"} {
-		problems.list = []alert.ScheduleProblem{{Name: "b", Verdict: verdict, Queues: []string{"reports"}}}
-		expect("b " + verdict)
-	}
+		for _, name := range []string{"a", "b"} {
+			m.must(m.schedules().PutSchedule(m.ctx(), daily(name)))
+		}
+		expect := func(want string) {
+			t.Helper()
+			m.look()
+			var last struct{ Causes []alert.Cause }
+			text, _ := json.Marshal(h.got()[len(h.got())-1])
+			m.check(json.Unmarshal(text, &last))
+			if len(last.Causes) != 1 || last.Causes[0].Schedule+" "+last.Causes[0].Verdict != want {
+				t.Fatalf("got the causes %+v, want only %s", last.Causes, want)
+			}
+		}
+		fail("a")
+		expect("a failing")
+		m.trigger("a")
+		m.completeWith(m.leaseNext(session), nil)
+		fail("b")
+		expect("b failing")
+		for _, verdict := range []string{"stopped", "failing"} {
+			problems.list.Store(&[]alert.ScheduleProblem{{Name: "b", Verdict: verdict, Queues: []string{"reports"}}})
+			expect("b " + verdict)
+		}
+	})
 }
 
-// fixedProblems reports the unhealthy schedules that a test chooses.
+// fixedProblems reports the unhealthy schedules that a test chooses, and until then the real ones.
 type fixedProblems struct {
-	list []alert.ScheduleProblem
+	real diagnosis.Watch
+	list atomic.Pointer[[]alert.ScheduleProblem]
 }
 
-func (f *fixedProblems) Unhealthy(context.Context) ([]alert.ScheduleProblem, error) {
-	return f.list, nil
+// fixProblems must be called before the first alert is created.
+func (m *member) fixProblems() *fixedProblems {
+	f := &fixedProblems{real: diagnosis.Watch{Node: m.node, Now: time.Now}}
+	m.server.alerts.WatchSchedules(f)
+	return f
+}
+
+func (f *fixedProblems) Unhealthy(ctx context.Context) ([]alert.ScheduleProblem, error) {
+	if list := f.list.Load(); list != nil {
+		return *list, nil
+	}
+	return f.real.Unhealthy(ctx)
 }
 
 func (*fixedProblems) Evidence(context.Context, string) (lastError, output string) { return "", "" }

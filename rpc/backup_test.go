@@ -33,14 +33,10 @@ type saved struct {
 func (m *member) save() saved {
 	m.t.Helper()
 	stream, err := m.backups().SaveBackup(m.ctx(), &pb.SaveBackupRequest{})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	out := saved{path: filepath.Join(m.t.TempDir(), "image")}
 	f, err := os.Create(out.path)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	defer f.Close()
 	for {
 		response, err := stream.Recv()
@@ -54,86 +50,82 @@ func (m *member) save() saved {
 		case response.GetVerdict() != nil:
 			out.verdict = response.GetVerdict()
 		default:
-			if _, err := f.Write(response.GetData()); err != nil {
-				m.t.Fatal(err)
-			}
+			m.must(f.Write(response.GetData()))
 		}
 	}
 }
 
 // TestSaveBackup takes a backup from each of two members. Each sends its own state, and both agree on its hash.
 func TestSaveBackup(t *testing.T) {
-	t.Parallel()
-	group := startGroup(t, 2)
-	for range 3 {
-		group[0].enqueue(&pb.NewTask{Queue: "mail"})
-	}
-	for i, m := range group {
-		m.until("all tasks are here", func() bool {
-			var live uint64
-			m.node.Machine(func(x *task.Machine) { live = x.LiveTasks() })
-			return live == 3
-		})
-		got := m.save()
-		h := got.header
-		if h.GetNodeId() != fmt.Sprintf("n%d", i+1) || h.GetLiveTasks() != 3 || h.GetQueues() != 1 || h.GetVersion() != "test" || h.GetClusterId() == "" {
-			t.Errorf("header %v", h)
+	simulate(t, func(t *testing.T) {
+		group := startGroup(t, 2)
+		for range 3 {
+			group[0].enqueue(&pb.NewTask{Queue: "mail"})
 		}
-		if info, err := os.Stat(got.path); err != nil || info.Size() != h.GetSize() {
-			t.Errorf("%d bytes were announced: %v, %v", h.GetSize(), info, err)
+		for i, m := range group {
+			m.until("all tasks are here", func() bool {
+				var live uint64
+				m.node.Machine(func(x *task.Machine) { live = x.LiveTasks() })
+				return live == 3
+			})
+			got := m.save()
+			h := got.header
+			if h.GetNodeId() != fmt.Sprintf("n%d", i+1) || h.GetLiveTasks() != 3 || h.GetQueues() != 1 || h.GetVersion() != "test" || h.GetClusterId() == "" {
+				t.Errorf("header %v", h)
+			}
+			if info, err := os.Stat(got.path); err != nil || info.Size() != h.GetSize() {
+				t.Errorf("%d bytes were announced: %v, %v", h.GetSize(), info, err)
+			}
+			if v := got.verdict; !v.GetAgreed() || v.GetIndex() < h.GetIndex() {
+				t.Errorf("verdict %v on %d", v, h.GetIndex())
+			}
 		}
-		if v := got.verdict; !v.GetAgreed() || v.GetIndex() < h.GetIndex() {
-			t.Errorf("verdict %v on %d", v, h.GetIndex())
-		}
-	}
+	})
 }
 
 // TestConcurrentBackupsAreLimited checks the limit on a member's concurrent backups, and that a disconnected client frees its slot and
 // leaves no file.
 func TestConcurrentBackupsAreLimited(t *testing.T) {
-	t.Parallel()
-	var dir string
-	m := start(t, func(n *raftfsm.Config, _ *Config) { dir = n.DataDir })
-	payload := make([]byte, 0, 200<<10) // incompressible; together they exceed the flow control window
-	for i := 0; len(payload) < 200<<10; i++ {
-		payload = fmt.Appendf(payload, "%08x", crc32.ChecksumIEEE([]byte{byte(i), byte(i >> 8)}))
-	}
-	for range 60 {
-		m.enqueue(&pb.NewTask{Queue: "mail", Payload: payload})
-	}
-	ctx, cancel := context.WithCancel(m.ctx())
-	defer cancel()
-	for range maxBackups {
-		stream, err := m.backups().SaveBackup(ctx, &pb.SaveBackupRequest{})
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		var dir string
+		m := start(t, func(n *raftfsm.Config, _ *Config) { dir = n.DataDir })
+		payload := make([]byte, 0, 200<<10) // incompressible; together they exceed the flow control window
+		for i := 0; len(payload) < 200<<10; i++ {
+			payload = fmt.Appendf(payload, "%08x", crc32.ChecksumIEEE([]byte{byte(i), byte(i >> 8)}))
 		}
-		if first, err := stream.Recv(); err != nil || first.GetHeader().GetSize() < 2*members.Window {
-			t.Fatalf("got %v, error %v", first, err)
+		for range 60 {
+			m.enqueue(&pb.NewTask{Queue: "mail", Payload: payload})
 		}
-	}
-	refused := func() error {
 		ctx, cancel := context.WithCancel(m.ctx())
 		defer cancel()
-		stream, err := m.backups().SaveBackup(ctx, &pb.SaveBackupRequest{})
-		if err == nil {
-			_, err = stream.Recv()
+		for range maxBackups {
+			stream, err := m.backups().SaveBackup(ctx, &pb.SaveBackupRequest{})
+			m.check(err)
+			if first, err := stream.Recv(); err != nil || first.GetHeader().GetSize() < 2*members.Window {
+				t.Fatalf("got %v, error %v", first, err)
+			}
 		}
-		return err
-	}
-	if err := refused(); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "another member") {
-		t.Errorf("one too many: %v", err)
-	}
-	cancel()
-	m.until("the places are free again", func() bool { return len(m.server.backups.slots) == 0 })
-	if got := m.save(); !got.verdict.GetAgreed() {
-		t.Errorf("verdict %v", got.verdict)
-	}
-	m.until("no temporary files remain", func() bool {
-		left, err := os.ReadDir(filepath.Join(dir, "incoming"))
-		if err != nil {
-			t.Fatal(err)
+		refused := func() error {
+			ctx, cancel := context.WithCancel(m.ctx())
+			defer cancel()
+			stream, err := m.backups().SaveBackup(ctx, &pb.SaveBackupRequest{})
+			if err == nil {
+				_, err = stream.Recv()
+			}
+			return err
 		}
-		return len(left) == 0
+		if err := refused(); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "another member") {
+			t.Errorf("one too many: %v", err)
+		}
+		cancel()
+		m.until("the places are free again", func() bool { return len(m.server.backups.slots) == 0 })
+		if got := m.save(); !got.verdict.GetAgreed() {
+			t.Errorf("verdict %v", got.verdict)
+		}
+		m.until("no temporary files remain", func() bool {
+			left, err := os.ReadDir(filepath.Join(dir, "incoming"))
+			m.check(err)
+			return len(left) == 0
+		})
 	})
 }

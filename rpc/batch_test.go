@@ -17,315 +17,283 @@ const missingID = "0ZZZZZZZZZZZZ"
 func (m *member) createBatch(req *pb.CreateBatchRequest) *pb.Batch {
 	m.t.Helper()
 	out, err := m.batches.CreateBatch(m.ctx(), req)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return out.GetBatch()
 }
 
 func (m *member) batch(id string) *pb.Batch {
 	m.t.Helper()
 	out, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{Id: id})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return out.GetBatch()
 }
 
 // TestBatchLifecycle follows a batch through the API, and checks its counts, its callbacks, and the batch fields of its tasks and leases.
 func TestBatchLifecycle(t *testing.T) {
-	m := start(t)
-	b := m.createBatch(&pb.CreateBatchRequest{
-		Name:      "nightly",
-		OnSuccess: &pb.NewTask{Queue: "ops", Kind: "report", Payload: []byte("well done")}, OnDeath: &pb.NewTask{Queue: "ops", Kind: "alert"},
-	})
-	if b.GetState() != pb.Batch_open || b.GetName() != "nightly" || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting || b.GetOnComplete() != nil {
-		t.Errorf("a new batch: %v", b)
-	}
-	ids := m.enqueue(&pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q"})
-	if got := m.get(ids[0]).GetBatchId(); got != b.GetId() {
-		t.Errorf("the task's batch is %q", got)
-	}
-	if got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), Limit: 1}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
-		t.Errorf("the batch's tasks: %v", got)
-	}
-	s := m.session("q", "ops")
-	for _, l := range m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}) {
-		if (l.GetId() != ids[2]) != (l.GetRelated().GetBatchId() == b.GetId()) {
-			t.Errorf("leased: %v", l)
+	simulateMember(t, func(t *testing.T, m *member) {
+		b := m.createBatch(&pb.CreateBatchRequest{
+			Name:      "nightly",
+			OnSuccess: &pb.NewTask{Queue: "ops", Kind: "report", Payload: []byte("well done")}, OnDeath: &pb.NewTask{Queue: "ops", Kind: "alert"},
+		})
+		if b.GetState() != pb.Batch_open || b.GetName() != "nightly" || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting || b.GetOnComplete() != nil {
+			t.Errorf("a new batch: %v", b)
 		}
-		if l.GetId() == ids[0] {
-			if got := m.batch(b.GetId()); got.GetRunning() == 0 || got.GetTotal() != 2 {
-				t.Errorf("while it runs: %v", got)
+		ids := m.enqueue(&pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q"})
+		if got := m.get(ids[0]).GetBatchId(); got != b.GetId() {
+			t.Errorf("the task's batch is %q", got)
+		}
+		if got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), Limit: 1}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
+			t.Errorf("the batch's tasks: %v", got)
+		}
+		s := m.session("q", "ops")
+		for _, l := range m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}) {
+			if (l.GetId() != ids[2]) != (l.GetRelated().GetBatchId() == b.GetId()) {
+				t.Errorf("leased: %v", l)
 			}
+			if l.GetId() == ids[0] {
+				if got := m.batch(b.GetId()); got.GetRunning() == 0 || got.GetTotal() != 2 {
+					t.Errorf("while it runs: %v", got)
+				}
+			}
+			m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 		}
-		if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}); err != nil {
-			t.Fatal(err)
+		for range 2 { // closing is idempotent
+			out, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
+			m.check(err)
+			b = out.GetBatch()
 		}
-	}
-	for range 2 { // closing is idempotent
-		out, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
-		if err != nil {
-			t.Fatal(err)
+		if b.GetState() != pb.Batch_ended || b.GetCompleted() != 2 || b.GetEndedAt() == nil || b.GetOnSuccess().GetState() != pb.BatchCallback_enqueued ||
+			b.GetOnDeath().GetState() != pb.BatchCallback_waiting {
+			t.Errorf("in the end: %v", b)
 		}
-		b = out.GetBatch()
-	}
-	if b.GetState() != pb.Batch_ended || b.GetCompleted() != 2 || b.GetEndedAt() == nil || b.GetOnSuccess().GetState() != pb.BatchCallback_enqueued ||
-		b.GetOnDeath().GetState() != pb.BatchCallback_waiting {
-		t.Errorf("in the end: %v", b)
-	}
-	call := m.get(b.GetOnSuccess().GetTaskId())
-	if call.GetCallbackOf() != b.GetId() || call.GetCallback() != "on_success" || string(call.GetPayload()) != "well done" || call.GetBatchId() != "" {
-		t.Errorf("the callback: %v", call)
-	}
-	if l := m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}); len(l) != 1 || l[0].GetRelated().GetCallbackOf() != b.GetId() || l[0].GetRelated().GetCallback() != "on_success" {
-		t.Errorf("the callback as its worker sees it: %v", l)
-	}
-	if got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), States: []pb.Task_State{pb.Task_completed}}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
-		t.Errorf("the batch's finished tasks: %v", got)
-	}
+		call := m.get(b.GetOnSuccess().GetTaskId())
+		if call.GetCallbackOf() != b.GetId() || call.GetCallback() != "on_success" || string(call.GetPayload()) != "well done" || call.GetBatchId() != "" {
+			t.Errorf("the callback: %v", call)
+		}
+		if l := m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3}); len(l) != 1 || l[0].GetRelated().GetCallbackOf() != b.GetId() || l[0].GetRelated().GetCallback() != "on_success" {
+			t.Errorf("the callback as its worker sees it: %v", l)
+		}
+		if got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), States: []pb.Task_State{pb.Task_completed}}); fmt.Sprint(got) != fmt.Sprint(ids[:2]) {
+			t.Errorf("the batch's finished tasks: %v", got)
+		}
+	})
 }
 
 // TestCancelBatch checks that cancelling a batch cancels its tasks and suppresses on_success, and that a rejected callback reports the
 // reason.
 func TestCancelBatch(t *testing.T) {
-	m := start(t)
-	if _, err := m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "shut"}); err != nil {
-		t.Fatal(err)
-	}
-	b := m.createBatch(&pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ops"}, OnComplete: &pb.NewTask{Queue: "shut"}})
-	tasks := some(50, "q")
-	for _, n := range tasks {
-		n.BatchId = b.GetId()
-	}
-	m.enqueue(tasks...)
-	req := &pb.CancelBatchRequest{Id: b.GetId(), RequestId: "stop it"}
-	for range 2 { // the retry gets the recorded response
-		out, err := m.batches.CancelBatch(m.ctx(), req)
-		if err != nil || out.GetTasks() != 50 || !out.GetBatch().GetCancelRequested() {
-			t.Errorf("got %v, error %v", out, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.must(m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "shut"}))
+		b := m.createBatch(&pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ops"}, OnComplete: &pb.NewTask{Queue: "shut"}})
+		tasks := some(50, "q")
+		for _, n := range tasks {
+			n.BatchId = b.GetId()
 		}
-	}
-	m.until("all are cancelled", func() bool { return m.batch(b.GetId()).GetState() == pb.Batch_ended })
-	b = m.batch(b.GetId())
-	if b.GetCancelled() != 50 || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting {
-		t.Errorf("got %v", b)
-	}
-	if c := b.GetOnComplete(); c.GetState() != pb.BatchCallback_retrying || c.GetError().GetReason() != "draining" || c.GetTaskId() != "" {
-		t.Errorf("a callback for a queue that is drained: %v", c)
-	}
+		m.enqueue(tasks...)
+		req := &pb.CancelBatchRequest{Id: b.GetId(), RequestId: "stop it"}
+		for range 2 { // the retry gets the recorded response
+			out, err := m.batches.CancelBatch(m.ctx(), req)
+			if err != nil || out.GetTasks() != 50 || !out.GetBatch().GetCancelRequested() {
+				t.Errorf("got %v, error %v", out, err)
+			}
+		}
+		m.until("all are cancelled", func() bool { return m.batch(b.GetId()).GetState() == pb.Batch_ended })
+		b = m.batch(b.GetId())
+		if b.GetCancelled() != 50 || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting {
+			t.Errorf("got %v", b)
+		}
+		if c := b.GetOnComplete(); c.GetState() != pb.BatchCallback_retrying || c.GetError().GetReason() != "draining" || c.GetTaskId() != "" {
+			t.Errorf("a callback for a queue that is drained: %v", c)
+		}
+	})
 }
 
 func TestListBatches(t *testing.T) {
-	m := start(t)
-	var want, got []string
-	for n := range 5 {
-		want = append(want, m.createBatch(&pb.CreateBatchRequest{RequestId: fmt.Sprint(n)}).GetId())
-	}
-	if again := m.createBatch(&pb.CreateBatchRequest{RequestId: "4"}); again.GetId() != want[4] {
-		t.Errorf("the same call again made %v", again)
-	}
-	for req := (&pb.ListBatchesRequest{Limit: 2}); ; {
-		out, err := m.batches.ListBatches(m.ctx(), req)
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		var want, got []string
+		for n := range 5 {
+			want = append(want, m.createBatch(&pb.CreateBatchRequest{RequestId: fmt.Sprint(n)}).GetId())
 		}
-		for _, b := range out.GetBatches() {
-			got = append(got, b.GetId())
+		if again := m.createBatch(&pb.CreateBatchRequest{RequestId: "4"}); again.GetId() != want[4] {
+			t.Errorf("the same call again made %v", again)
 		}
-		if req.Cursor = out.GetNextCursor(); req.Cursor == "" {
-			break
+		for req := (&pb.ListBatchesRequest{Limit: 2}); ; {
+			out, err := m.batches.ListBatches(m.ctx(), req)
+			m.check(err)
+			for _, b := range out.GetBatches() {
+				got = append(got, b.GetId())
+			}
+			if req.Cursor = out.GetNextCursor(); req.Cursor == "" {
+				break
+			}
 		}
-	}
-	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("%v, want %v", got, want)
-	}
+		if fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("%v, want %v", got, want)
+		}
+	})
 }
 
 func TestInvalidBatchRequestsAreRejected(t *testing.T) {
-	m := start(t)
-	ops := func() *pb.NewTask { return &pb.NewTask{Queue: "ops"} }
-	full := func() *pb.NewTask {
-		labels := map[string]string{}
-		for i := range message.MaxLabels {
-			labels[fmt.Sprint(i)] = strings.Repeat("x", message.MaxLabelValue)
+	simulateMember(t, func(t *testing.T, m *member) {
+		ops := func() *pb.NewTask { return &pb.NewTask{Queue: "ops"} }
+		full := func() *pb.NewTask {
+			labels := map[string]string{}
+			for i := range message.MaxLabels {
+				labels[fmt.Sprint(i)] = strings.Repeat("x", message.MaxLabelValue)
+			}
+			return &pb.NewTask{Queue: "ops", Payload: make([]byte, message.MaxCallbackPayload), Labels: labels}
 		}
-		return &pb.NewTask{Queue: "ops", Payload: make([]byte, message.MaxCallbackPayload), Labels: labels}
-	}
-	inBatch, depends, large := ops(), ops(), ops()
-	inBatch.BatchId, depends.DependsOn, large.Payload = missingID, []string{missingID}, make([]byte, message.MaxCallbackPayload+1)
-	for want, req := range map[string]*pb.CreateBatchRequest{
-		"on_success.queue is required: the queue's name":   {OnSuccess: &pb.NewTask{Kind: "x"}},
-		"on_death.queue \"-\" is not a valid queue name":   {OnDeath: &pb.NewTask{Queue: "-"}},
-		"on_complete.batch_id is not allowed: a callback":  {OnComplete: inBatch},
-		"on_success.depends_on is not allowed: a callback": {OnSuccess: depends},
-		"on_success.payload has 16385 bytes, but may have": {OnSuccess: large},
-		"on_success, on_death and on_complete take":        {OnSuccess: full(), OnDeath: full(), OnComplete: full()},
-		"name has 129 bytes":                               {Name: strings.Repeat("x", 129)},
-		"request_id has 65 bytes":                          {RequestId: strings.Repeat("x", 65)},
-		"idle_timeout_seconds must be 1 to 31622400 (366":  {IdleTimeoutSeconds: 0.5},
-		"seconds must be 1 to 31622400 (366 days), or":     {IdleTimeoutSeconds: 366*24*3600 + 1},
-		"idle_timeout_seconds must not be negative":        {IdleTimeoutSeconds: -1},
-	} {
-		_, err := m.batches.CreateBatch(m.ctx(), req)
-		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
-			t.Errorf("refused with %v, want %q", err, want)
+		inBatch, depends, large := ops(), ops(), ops()
+		inBatch.BatchId, depends.DependsOn, large.Payload = missingID, []string{missingID}, make([]byte, message.MaxCallbackPayload+1)
+		for want, req := range map[string]*pb.CreateBatchRequest{
+			"on_success.queue is required: the queue's name":   {OnSuccess: &pb.NewTask{Kind: "x"}},
+			"on_death.queue \"-\" is not a valid queue name":   {OnDeath: &pb.NewTask{Queue: "-"}},
+			"on_complete.batch_id is not allowed: a callback":  {OnComplete: inBatch},
+			"on_success.depends_on is not allowed: a callback": {OnSuccess: depends},
+			"on_success.payload has 16385 bytes, but may have": {OnSuccess: large},
+			"on_success, on_death and on_complete take":        {OnSuccess: full(), OnDeath: full(), OnComplete: full()},
+			"name has 129 bytes":                               {Name: strings.Repeat("x", 129)},
+			"request_id has 65 bytes":                          {RequestId: strings.Repeat("x", 65)},
+			"idle_timeout_seconds must be 1 to 31622400 (366":  {IdleTimeoutSeconds: 0.5},
+			"seconds must be 1 to 31622400 (366 days), or":     {IdleTimeoutSeconds: 366*24*3600 + 1},
+			"idle_timeout_seconds must not be negative":        {IdleTimeoutSeconds: -1},
+		} {
+			_, err := m.batches.CreateBatch(m.ctx(), req)
+			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
+				t.Errorf("refused with %v, want %q", err, want)
+			}
 		}
-	}
-	if out, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{}); err != nil || len(out.GetBatches()) != 0 {
-		t.Errorf("a refused call made %v, %v", out, err)
-	}
-	for _, callback := range []*pb.NewTask{
-		{Queue: "q", Dependencies: []*pb.Dependency{{TaskId: missingID}}}, {Queue: "q", OnParentFailure: pb.ParentFailure_cancel},
-	} {
-		if _, err := m.batches.CreateBatch(m.ctx(), &pb.CreateBatchRequest{OnDeath: callback}); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("a callback that waits for other tasks: %v, want InvalidArgument", err)
+		if out, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{}); err != nil || len(out.GetBatches()) != 0 {
+			t.Errorf("a refused call made %v, %v", out, err)
 		}
-	}
-	closed := m.createBatch(&pb.CreateBatchRequest{}).GetId()
-	if _, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: closed, RequestId: "used"}); err != nil {
-		t.Fatal(err)
-	}
-	out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{
-		{Queue: "q", BatchId: closed}, {Queue: "q", BatchId: missingID}, {Queue: "q"},
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, want := range []string{"batch_closed", "no_such_batch", ""} {
-		if got := out.GetResults()[i].GetError(); got.GetReason() != want || want != "" && !strings.HasPrefix(got.GetMessage(), "batch_id: ") {
-			t.Errorf("task %d is refused with %v, want %s", i, got, want)
+		for _, callback := range []*pb.NewTask{
+			{Queue: "q", Dependencies: []*pb.Dependency{{TaskId: missingID}}}, {Queue: "q", OnParentFailure: pb.ParentFailure_cancel},
+		} {
+			if _, err := m.batches.CreateBatch(m.ctx(), &pb.CreateBatchRequest{OnDeath: callback}); status.Code(err) != codes.InvalidArgument {
+				t.Errorf("a callback that waits for other tasks: %v, want InvalidArgument", err)
+			}
 		}
-	}
-	if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", BatchId: "x"}}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("an ID that is none: %v, want InvalidArgument", err)
-	}
-	other := m.createBatch(&pb.CreateBatchRequest{}).GetId()
-	for what, c := range map[string]struct {
-		call func() error
-		code codes.Code
-	}{
-		"get unknown":    {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{Id: missingID}); return err }, codes.NotFound},
-		"get without ID": {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{}); return err }, codes.InvalidArgument},
-		"close unknown": {func() error {
-			_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: missingID})
-			return err
-		}, codes.NotFound},
-		"cancel unknown": {func() error {
-			_, err := m.batches.CancelBatch(m.ctx(), &pb.CancelBatchRequest{Id: missingID})
-			return err
-		}, codes.NotFound},
-		"used request ID": {func() error {
-			_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: other, RequestId: "used"})
-			return err
-		}, codes.AlreadyExists},
-		"list limit": {func() error {
-			_, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{Limit: 1001})
-			return err
-		}, codes.InvalidArgument},
-		"list cursor": {func() error {
-			_, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{Cursor: "x"})
-			return err
-		}, codes.InvalidArgument},
-	} {
-		if err := c.call(); status.Code(err) != c.code {
-			t.Errorf("%s: %v", what, err)
+		closed := m.createBatch(&pb.CreateBatchRequest{}).GetId()
+		m.must(m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: closed, RequestId: "used"}))
+		out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{
+			{Queue: "q", BatchId: closed}, {Queue: "q", BatchId: missingID}, {Queue: "q"},
+		}})
+		m.check(err)
+		for i, want := range []string{"batch_closed", "no_such_batch", ""} {
+			if got := out.GetResults()[i].GetError(); got.GetReason() != want || want != "" && !strings.HasPrefix(got.GetMessage(), "batch_id: ") {
+				t.Errorf("task %d is refused with %v, want %s", i, got, want)
+			}
 		}
-	}
+		if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", BatchId: "x"}}}); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("an ID that is none: %v, want InvalidArgument", err)
+		}
+		other := m.createBatch(&pb.CreateBatchRequest{}).GetId()
+		for what, c := range map[string]struct {
+			call func() error
+			code codes.Code
+		}{
+			"get unknown":    {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{Id: missingID}); return err }, codes.NotFound},
+			"get without ID": {func() error { _, err := m.batches.GetBatch(m.ctx(), &pb.GetBatchRequest{}); return err }, codes.InvalidArgument},
+			"close unknown": {func() error {
+				_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: missingID})
+				return err
+			}, codes.NotFound},
+			"cancel unknown": {func() error {
+				_, err := m.batches.CancelBatch(m.ctx(), &pb.CancelBatchRequest{Id: missingID})
+				return err
+			}, codes.NotFound},
+			"used request ID": {func() error {
+				_, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: other, RequestId: "used"})
+				return err
+			}, codes.AlreadyExists},
+			"list limit": {func() error {
+				_, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{Limit: 1001})
+				return err
+			}, codes.InvalidArgument},
+			"list cursor": {func() error {
+				_, err := m.batches.ListBatches(m.ctx(), &pb.ListBatchesRequest{Cursor: "x"})
+				return err
+			}, codes.InvalidArgument},
+		} {
+			if err := c.call(); status.Code(err) != c.code {
+				t.Errorf("%s: %v", what, err)
+			}
+		}
+	})
 }
 
 // TestRejectedCallbackIsRetried checks that a callback whose queue is full, or whose unique key is taken, reports the reason and is
 // enqueued once it can be.
 func TestRejectedCallbackIsRetried(t *testing.T) {
-	t.Parallel()
-	m := start(t)
-	m.set("ops", &pb.QueueSettings{MaxTasks: 1})
-	in := m.enqueue(&pb.NewTask{Queue: "ops", UniqueKey: "report"})[0]
-	b := m.createBatch(&pb.CreateBatchRequest{
-		OnSuccess: &pb.NewTask{Queue: "ops", UniqueKey: "report"}, OnComplete: &pb.NewTask{Queue: "ops"},
-	})
-	out, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	taken, full := out.GetBatch().GetOnSuccess(), out.GetBatch().GetOnComplete()
-	if taken.GetState() != pb.BatchCallback_retrying || taken.GetError().GetReason() != "unique_taken" || taken.GetTaskId() != in || taken.GetNextAt() == nil {
-		t.Errorf("whose key is taken: %v", taken)
-	}
-	if full.GetState() != pb.BatchCallback_retrying || full.GetError().GetReason() != "queue_full" || full.GetRefusals() == 0 || full.GetNextAt() == nil {
-		t.Errorf("whose queue is full: %v", full)
-	}
-	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{in}}); err != nil {
-		t.Fatal(err)
-	}
-	var first *pb.BatchCallback
-	m.until("the first is enqueued", func() bool {
-		b = m.batch(b.GetId())
-		for _, c := range []*pb.BatchCallback{b.GetOnSuccess(), b.GetOnComplete()} {
-			if c.GetState() == pb.BatchCallback_enqueued {
-				first = c
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.set("ops", &pb.QueueSettings{MaxTasks: 1})
+		in := m.enqueue(&pb.NewTask{Queue: "ops", UniqueKey: "report"})[0]
+		b := m.createBatch(&pb.CreateBatchRequest{
+			OnSuccess: &pb.NewTask{Queue: "ops", UniqueKey: "report"}, OnComplete: &pb.NewTask{Queue: "ops"},
+		})
+		out, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()})
+		m.check(err)
+		taken, full := out.GetBatch().GetOnSuccess(), out.GetBatch().GetOnComplete()
+		if taken.GetState() != pb.BatchCallback_retrying || taken.GetError().GetReason() != "unique_taken" || taken.GetTaskId() != in || taken.GetNextAt() == nil {
+			t.Errorf("whose key is taken: %v", taken)
+		}
+		if full.GetState() != pb.BatchCallback_retrying || full.GetError().GetReason() != "queue_full" || full.GetRefusals() == 0 || full.GetNextAt() == nil {
+			t.Errorf("whose queue is full: %v", full)
+		}
+		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{in}}))
+		var first *pb.BatchCallback
+		m.until("the first is enqueued", func() bool {
+			b = m.batch(b.GetId())
+			for _, c := range []*pb.BatchCallback{b.GetOnSuccess(), b.GetOnComplete()} {
+				if c.GetState() == pb.BatchCallback_enqueued {
+					first = c
+				}
 			}
+			return first != nil
+		})
+		m.set("ops", &pb.QueueSettings{MaxTasks: 2})
+		m.until("both are enqueued", func() bool {
+			b = m.batch(b.GetId())
+			return b.GetOnSuccess().GetState() == pb.BatchCallback_enqueued && b.GetOnComplete().GetState() == pb.BatchCallback_enqueued
+		})
+		if c := b.GetOnSuccess(); c.GetError() != nil || c.GetNextAt() != nil || m.get(c.GetTaskId()).GetCallbackOf() != b.GetId() {
+			t.Errorf("in the end: %v", c)
 		}
-		return first != nil
 	})
-	m.set("ops", &pb.QueueSettings{MaxTasks: 2})
-	m.until("both are enqueued", func() bool {
-		b = m.batch(b.GetId())
-		return b.GetOnSuccess().GetState() == pb.BatchCallback_enqueued && b.GetOnComplete().GetState() == pb.BatchCallback_enqueued
-	})
-	if c := b.GetOnSuccess(); c.GetError() != nil || c.GetNextAt() != nil || m.get(c.GetTaskId()).GetCallbackOf() != b.GetId() {
-		t.Errorf("in the end: %v", c)
-	}
-}
-
-// keptBatch returns an open batch with one waiting task. On a slow machine the batch can expire before the task is added, so it retries.
-func (m *member) keptBatch() *pb.Batch {
-	m.t.Helper()
-	var b *pb.Batch
-	m.until("a task comes in time", func() bool {
-		b = m.createBatch(&pb.CreateBatchRequest{IdleTimeoutSeconds: 1})
-		out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "idle", BatchId: b.GetId()}}})
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		return out.GetResults()[0].GetError() == nil
-	})
-	return b
 }
 
 // TestBatchExpires checks that an idle batch closes by itself, and enqueues on_complete but not on_success.
 func TestBatchExpires(t *testing.T) {
-	t.Parallel()
-	m := start(t)
-	kept := m.keptBatch()
-	b := m.createBatch(&pb.CreateBatchRequest{
-		OnSuccess: &pb.NewTask{Queue: "ops"}, OnComplete: &pb.NewTask{Queue: "ops"}, IdleTimeoutSeconds: 1,
+	simulateMember(t, func(t *testing.T, m *member) {
+		kept := m.createBatch(&pb.CreateBatchRequest{IdleTimeoutSeconds: 1})
+		m.enqueue(&pb.NewTask{Queue: "idle", BatchId: kept.GetId()})
+		b := m.createBatch(&pb.CreateBatchRequest{
+			OnSuccess: &pb.NewTask{Queue: "ops"}, OnComplete: &pb.NewTask{Queue: "ops"}, IdleTimeoutSeconds: 1,
+		})
+		week := m.createBatch(&pb.CreateBatchRequest{})
+		if b.GetIdleTimeoutSeconds() != 1 || b.GetExpiresAt() == nil || b.GetExpired() {
+			t.Errorf("a new batch: %v", b)
+		}
+		if got := week.GetExpiresAt().AsTime().Sub(week.GetCreatedAt().AsTime()).Hours(); got != 7*24 {
+			t.Errorf("a batch without a time expires after %v h", got)
+		}
+		m.until("it has expired", func() bool { return m.batch(b.GetId()).GetExpired() })
+		b = m.batch(b.GetId())
+		if b.GetState() != pb.Batch_ended || b.GetExpiresAt() != nil || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting ||
+			b.GetOnComplete().GetState() != pb.BatchCallback_enqueued {
+			t.Errorf("in the end: %v", b)
+		}
+		if kept = m.batch(kept.GetId()); kept.GetState() != pb.Batch_open || kept.GetExpiresAt() != nil {
+			t.Errorf("one with a task that waits: %v", kept)
+		}
 	})
-	week := m.createBatch(&pb.CreateBatchRequest{})
-	if b.GetIdleTimeoutSeconds() != 1 || b.GetExpiresAt() == nil || b.GetExpired() {
-		t.Errorf("a new batch: %v", b)
-	}
-	if got := week.GetExpiresAt().AsTime().Sub(week.GetCreatedAt().AsTime()).Hours(); got != 7*24 {
-		t.Errorf("a batch without a time expires after %v h", got)
-	}
-	m.until("it has expired", func() bool { return m.batch(b.GetId()).GetExpired() })
-	b = m.batch(b.GetId())
-	if b.GetState() != pb.Batch_ended || b.GetExpiresAt() != nil || b.GetOnSuccess().GetState() != pb.BatchCallback_waiting ||
-		b.GetOnComplete().GetState() != pb.BatchCallback_enqueued {
-		t.Errorf("in the end: %v", b)
-	}
-	if kept = m.batch(kept.GetId()); kept.GetState() != pb.Batch_open || kept.GetExpiresAt() != nil {
-		t.Errorf("one with a task that waits: %v", kept)
-	}
 }
 
 // counted returns the value of a counter without labels.
 func (m *member) counted(name string) float64 {
 	m.t.Helper()
 	families, err := m.registry.Gather()
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	for _, f := range families {
 		if f.GetName() == name {
 			return f.GetMetric()[0].GetCounter().GetValue()
@@ -337,11 +305,11 @@ func (m *member) counted(name string) float64 {
 
 // TestBatchMetrics checks that each rejection of a callback and each expired batch is counted.
 func TestBatchMetrics(t *testing.T) {
-	t.Parallel()
-	m := start(t)
-	m.set("ops", &pb.QueueSettings{MaxTasks: 1})
-	m.enqueue(&pb.NewTask{Queue: "ops"})
-	m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}, IdleTimeoutSeconds: 1})
-	m.until("the batch has expired", func() bool { return m.counted("rowlock_batches_expired_total") == 1 })
-	m.until("its callback is refused again", func() bool { return m.counted("rowlock_batch_callback_refusals_total") >= 2 })
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.set("ops", &pb.QueueSettings{MaxTasks: 1})
+		m.enqueue(&pb.NewTask{Queue: "ops"})
+		m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}, IdleTimeoutSeconds: 1})
+		m.until("the batch has expired", func() bool { return m.counted("rowlock_batches_expired_total") == 1 })
+		m.until("its callback is refused again", func() bool { return m.counted("rowlock_batch_callback_refusals_total") >= 2 })
+	})
 }

@@ -41,7 +41,7 @@ var boundaryTemplates = [][2]string{
 	{"WorkflowService.EnqueueGraph", `{"tasks":[{"queue":$QUEUE,"ref":"a"},{"queue":$QUEUE,"ref":"b","dependencies":[{"ref":"a"}]}]}`},
 	{"BatchService.CreateBatch", `{"on_complete":$TASK}`},
 	{"ScheduleService.PutSchedule", `{"name":$QUEUE,"spec":{"expression":"0 0 1 * *"},"task":$TASK}`},
-	{"ScheduleService.BackfillSchedule", `{"name":"s","from":"2020-01-01T00:00:00Z","to":"2020-03-01T00:00:00Z","max_ticks":5}`},
+	{"ScheduleService.BackfillSchedule", `{"name":"s","from":"1999-01-01T00:00:00Z","to":"1999-03-01T00:00:00Z","max_ticks":5}`},
 	{"OperationService.StartOperation", `{"action":"retry","selection":{"queue":$QUEUE,"states":["scheduled"]}}`},
 	{"WorkerService.OpenSession", `{"worker":{"worker_id":"w","queues":[{"queue":$QUEUE}]}}`},
 	{"WorkerService.Heartbeat", `{"session_id":$SESSION,"held":[{$LEASE}],"progress":[{$LEASE}]}`},
@@ -167,41 +167,40 @@ func boundaryCases(t *testing.T, r *rand.Rand) (cases []boundaryCase) {
 // 40 days later so that its timers fire. Whatever the API accepts must be applied without a panic, keep every invariant, and load from
 // the state file with the same hash.
 func TestBoundaryValues(t *testing.T) {
-	t.Parallel()
-	cases := boundaryCases(t, rand.New(rand.NewPCG(*boundarySeed, 0)))
-	accepted := 0
-	for round := range slices.Chunk(cases, 500) {
-		dir := t.TempDir()
-		m := startIn(t, dir)
-		_, err := m.node.Propose(m.ctx(), &task.AdvanceCounters{Spare: uint64(len(round))}) // leaves IDs for $FREE
-		if err == nil {
-			_, err = pb.NewScheduleServiceClient(m.conn).PutSchedule(m.ctx(), &pb.PutScheduleRequest{
-				Name: "s", Spec: &pb.ScheduleSpec{Expression: "0 0 1 * *"}, Task: &pb.NewTask{Queue: "q"},
-			})
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		w := newBoundaryWorker(m)
-		for i, c := range round {
-			if w.send(c, i) {
-				accepted++
-				w.failTasks()
+	simulate(t, func(t *testing.T) {
+		cases := boundaryCases(t, rand.New(rand.NewPCG(*boundarySeed, 0)))
+		accepted := 0
+		for round := range slices.Chunk(cases, 500) {
+			dir := t.TempDir()
+			m := startIn(t, dir)
+			_, err := m.node.Propose(m.ctx(), &task.AdvanceCounters{Spare: uint64(len(round))}) // leaves IDs for $FREE
+			if err == nil {
+				_, err = pb.NewScheduleServiceClient(m.conn).PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+					Name: "s", Spec: &pb.ScheduleSpec{Expression: "0 0 1 * *"}, Task: &pb.NewTask{Queue: "q"},
+				})
 			}
+			m.check(err)
+			w := newBoundaryWorker(m)
+			for i, c := range round {
+				if w.send(c, i) {
+					accepted++
+					w.failTasks()
+				}
+			}
+			w.checkAndStop()
+			w = newBoundaryWorker(startIn(t, dir, func(n *raftfsm.Config, _ *Config) {
+				n.Now = func() time.Time { return time.Now().AddDate(0, 0, 40) }
+			}))
+			_, err = w.node.Propose(w.ctx(), &task.Tick{})
+			w.check(err)
+			w.failTasks()
+			w.checkAndStop()
 		}
-		w.checkAndStop()
-		w = newBoundaryWorker(startIn(t, dir, func(n *raftfsm.Config, _ *Config) {
-			n.Now = func() time.Time { return time.Now().AddDate(0, 0, 40) }
-		}))
-		_, err = w.node.Propose(w.ctx(), &task.Tick{})
-		w.must(err)
-		w.failTasks()
-		w.checkAndStop()
-	}
-	t.Logf("seed %d: the API accepted %d of %d requests", *boundarySeed, accepted, len(cases))
-	if accepted < len(cases)/10 {
-		t.Error("too few requests reached the state machine")
-	}
+		t.Logf("seed %d: the API accepted %d of %d requests", *boundarySeed, accepted, len(cases))
+		if accepted < len(cases)/10 {
+			t.Error("too few requests reached the state machine")
+		}
+	})
 }
 
 // boundaryWorker is a member with a worker session for all queues of the test.
@@ -215,20 +214,13 @@ func newBoundaryWorker(m *member) *boundaryWorker {
 		Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "q*"}}},
 	})
 	w := &boundaryWorker{m, out.GetSessionId()}
-	w.must(err)
+	w.check(err)
 	return w
-}
-
-func (w *boundaryWorker) must(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
 }
 
 func (w *boundaryWorker) lease(n uint32) []*pb.LeasedTask {
 	out, err := w.workers.Lease(w.ctx(), &pb.LeaseRequest{SessionId: w.session, MaxTasks: n})
-	w.must(err)
+	w.check(err)
 	return out.GetTasks()
 }
 
@@ -246,7 +238,7 @@ func (w *boundaryWorker) send(c boundaryCase, n int) bool {
 	text := strings.NewReplacer("$TASK", `{"queue":"`+queue+`"}`, "$QUEUE", `"`+queue+`"`, "$ID", `"`+id+`"`, "$LEASE", lease,
 		"$FREE", `"`+task.ID(n+1).String()+`"`, "$SESSION", fmt.Sprint(w.session)).Replace(c.template)
 	req := dynamicpb.NewMessage(c.method.Input())
-	w.must(protojson.Unmarshal([]byte(text), req))
+	w.check(protojson.Unmarshal([]byte(text), req))
 	for _, change := range c.changes {
 		change.apply(req)
 	}
@@ -275,14 +267,14 @@ func (w *boundaryWorker) failTasks() {
 			_, err = w.workers.Fail(w.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: "m"}})
 		}
 		if code := status.Code(err); code != codes.FailedPrecondition && code != codes.NotFound {
-			w.must(err)
+			w.check(err)
 		}
 	}
 }
 
 func (w *boundaryWorker) checkAndStop() {
 	result, err := w.node.Check(w.ctx(), func(string) {})
-	w.must(err)
+	w.check(err)
 	for _, f := range result.Findings {
 		w.t.Error(f)
 	}

@@ -7,11 +7,12 @@ import (
 )
 
 func TestStatusOfMember(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(2, "q")...)
-	out, err := m.cluster.GetStatus(m.ctx(), &pb.GetStatusRequest{})
-	if err != nil || out.GetNodeId() != "n1" || out.GetRole() != "leader" || out.GetLeaderId() != "n1" || out.GetVersion() != "test" ||
-		out.GetLiveTasks() != 2 || len(out.GetMembers()) != 1 || out.GetMembers()[0].GetRole() != "voter" || !out.GetMembers()[0].GetLeader() {
-		t.Errorf("got %v, error %v", out, err)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(2, "q")...)
+		out, err := m.cluster.GetStatus(m.ctx(), &pb.GetStatusRequest{})
+		if err != nil || out.GetNodeId() != "n1" || out.GetRole() != "leader" || out.GetLeaderId() != "n1" || out.GetVersion() != "test" ||
+			out.GetLiveTasks() != 2 || len(out.GetMembers()) != 1 || out.GetMembers()[0].GetRole() != "voter" || !out.GetMembers()[0].GetLeader() {
+			t.Errorf("got %v, error %v", out, err)
+		}
+	})
 }

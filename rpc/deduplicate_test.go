@@ -82,53 +82,54 @@ func (o *queueOwner) cannotUseProducer(req *pb.EnqueueRequest) {
 }
 
 func TestRequestIDsAreScopedToTheCaller(t *testing.T) {
-	t.Parallel()
-	group, root := startGuarded(t, 2)
-	m := group[1] // a follower, so that every request is forwarded
-	mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")
-	order := &pb.EnqueueRequest{RequestId: "order-7"}
-	letter, invoice := mail.enqueue(order, ""), billing.enqueue(order, "")
-	mail.lease(letter, false)
-	billing.lease(invoice, false)
-	producer := mail.openProducer()
-	billing.cannotUseProducer(producer)
-	produced := mail.enqueue(producer, "")
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 2)
+		m := group[1] // a follower, so that every request is forwarded
+		mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")
+		order := &pb.EnqueueRequest{RequestId: "order-7"}
+		letter, invoice := mail.enqueue(order, ""), billing.enqueue(order, "")
+		mail.lease(letter, false)
+		billing.lease(invoice, false)
+		producer := mail.openProducer()
+		billing.cannotUseProducer(producer)
+		produced := mail.enqueue(producer, "")
 
-	rotate := &pb.RotateTokenRequest{Name: "mail", OverlapSeconds: new(0.0)}
-	rotated, err := pb.NewAccessServiceClient(m.conn).RotateToken(withToken(m.ctx(), root), rotate)
-	if err != nil {
-		t.Fatal(err)
-	}
-	mail.token = rotated.GetSecret()
-	mail.enqueue(order, letter)
-	mail.enqueue(producer, produced)
-	mail.lease(letter, true)
-	order.FirstSentAt = timestamppb.New(time.Now().Add(-48 * time.Hour)) // refused unless the scoped response is found
-	billing.enqueue(order, invoice)
+		rotate := &pb.RotateTokenRequest{Name: "mail", OverlapSeconds: new(0.0)}
+		rotated, err := pb.NewAccessServiceClient(m.conn).RotateToken(withToken(m.ctx(), root), rotate)
+		m.check(err)
+		mail.token = rotated.GetSecret()
+		mail.enqueue(order, letter)
+		mail.enqueue(producer, produced)
+		mail.lease(letter, true)
+		order.FirstSentAt = timestamppb.New(time.Now().Add(-48 * time.Hour)) // refused unless the scoped response is found
+		billing.enqueue(order, invoice)
+	})
 }
 
 func TestRequestIDsSurviveTheUpgrade(t *testing.T) {
-	dir := t.TempDir()
-	root, _ := access.NewToken()
-	guarded := func(_ *raftfsm.Config, c *Config) {
-		c.Bootstrap = access.Bootstrap{Hashes: []access.Hash{access.HashOf(root)}, Token: root}
-	}
-	m := startIn(t, dir, guarded, withSupportedLevel(task.LevelCorrected))
-	mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")
-	order, producer := &pb.EnqueueRequest{RequestId: "order-7"}, mail.openProducer()
-	letter, produced := mail.enqueue(order, ""), mail.enqueue(producer, "")
-	mail.lease(letter, false)
-	m.stop()
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		root, _ := access.NewToken()
+		guarded := func(_ *raftfsm.Config, c *Config) {
+			c.Bootstrap = access.Bootstrap{Hashes: []access.Hash{access.HashOf(root)}, Token: root}
+		}
+		m := startIn(t, dir, guarded, withSupportedLevel(task.LevelCorrected))
+		mail, billing := newQueueOwner(m, root, "mail"), newQueueOwner(m, root, "billing")
+		order, producer := &pb.EnqueueRequest{RequestId: "order-7"}, mail.openProducer()
+		letter, produced := mail.enqueue(order, ""), mail.enqueue(producer, "")
+		mail.lease(letter, false)
+		m.stop()
 
-	m = startIn(t, dir, guarded)
-	mail.m, billing.m = m, m
-	invoice := billing.enqueue(order, "")
-	billing.enqueue(order, invoice)
-	billing.lease(invoice, false)
-	mail.enqueue(order, letter)
-	mail.lease(letter, true)
-	mail.enqueue(producer, produced)
-	billing.cannotUseProducer(producer)
+		m = startIn(t, dir, guarded)
+		mail.m, billing.m = m, m
+		invoice := billing.enqueue(order, "")
+		billing.enqueue(order, invoice)
+		billing.lease(invoice, false)
+		mail.enqueue(order, letter)
+		mail.lease(letter, true)
+		mail.enqueue(producer, produced)
+		billing.cannotUseProducer(producer)
+	})
 }
 
 func TestRequestIDsImplyAReplayedField(t *testing.T) {

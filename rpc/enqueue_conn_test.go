@@ -29,11 +29,7 @@ type wireClient struct {
 }
 
 func (m *member) dialEnqueue(token string) (*wireClient, error) {
-	conn, err := net.Dial("tcp", m.server.APIAddr())
-	if err != nil {
-		return nil, err
-	}
-	m.t.Cleanup(func() { conn.Close() })
+	conn := m.dial(m.server.APIAddr())
 	conn.SetDeadline(time.Now().Add(4 * testTimeout))
 	c := &wireClient{Conn: conn, in: bufio.NewReader(conn)}
 	io.WriteString(c, enqueuewire.Hello)
@@ -44,16 +40,14 @@ func (m *member) dialEnqueue(token string) (*wireClient, error) {
 	if token != "" {
 		token = "Bearer " + token
 	}
-	_, err = c.exchange(enqueuewire.AppendText(nil, enqueuewire.Open, token))
+	_, err := c.exchange(enqueuewire.AppendText(nil, enqueuewire.Open, token))
 	return c, err
 }
 
 func (m *member) enqueueConn(token string) *wireClient {
 	m.t.Helper()
 	c, err := m.dialEnqueue(token)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return c
 }
 
@@ -89,176 +83,180 @@ func oneTask(queue, requestID string) *pb.EnqueueRequest {
 }
 
 func TestEnqueueConnMatchesUnaryEnqueue(t *testing.T) {
-	m := start(t)
-	s := m.enqueueConn("")
-	first, err := s.send(oneTask("q", "a"))
-	if err != nil || s.leader != "" || first.Replayed != nil {
-		t.Fatalf("got %v, error %v", first, err)
-	}
-	id := first.GetResults()[0].GetTaskId()
-	if got := m.get(id).GetQueue(); got != "q" {
-		t.Errorf("queue %q", got)
-	}
-	again, err := s.send(oneTask("q", "a"))
-	if err != nil || !again.GetReplayed() || again.GetResults()[0].GetTaskId() != id {
-		t.Errorf("retry on the connection: %v, %v", again, err)
-	}
-	if unary, err := m.tasks.Enqueue(m.ctx(), oneTask("q", "a")); err != nil || unary.GetResults()[0].GetTaskId() != id {
-		t.Errorf("unary retry: %v, %v", unary, err)
-	}
-	if next, err := s.send(oneTask("q", "b")); err != nil || next.Replayed != nil {
-		t.Errorf("a new request after a replayed one: %v, %v", next, err)
-	}
-	if held := m.metric("rowlock_api_request_memory_bytes"); held != 0 {
-		t.Errorf("an idle connection holds %v bytes, want 0", held)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		s := m.enqueueConn("")
+		first, err := s.send(oneTask("q", "a"))
+		if err != nil || s.leader != "" || first.Replayed != nil {
+			t.Fatalf("got %v, error %v", first, err)
+		}
+		id := first.GetResults()[0].GetTaskId()
+		if got := m.get(id).GetQueue(); got != "q" {
+			t.Errorf("queue %q", got)
+		}
+		again, err := s.send(oneTask("q", "a"))
+		if err != nil || !again.GetReplayed() || again.GetResults()[0].GetTaskId() != id {
+			t.Errorf("retry on the connection: %v, %v", again, err)
+		}
+		if unary, err := m.tasks.Enqueue(m.ctx(), oneTask("q", "a")); err != nil || unary.GetResults()[0].GetTaskId() != id {
+			t.Errorf("unary retry: %v, %v", unary, err)
+		}
+		if next, err := s.send(oneTask("q", "b")); err != nil || next.Replayed != nil {
+			t.Errorf("a new request after a replayed one: %v, %v", next, err)
+		}
+		if held := m.metric("rowlock_api_request_memory_bytes"); held != 0 {
+			t.Errorf("an idle connection holds %v bytes, want 0", held)
+		}
 
-	_, want := m.tasks.Enqueue(m.ctx(), oneTask("not a queue", ""))
-	requests, failures := m.metric("api_requests_total"), m.metric("rowlock_api_responses_total")
-	if _, got := s.send(oneTask("not a queue", "")); got == nil || got.Error() != want.Error() {
-		t.Errorf("got %v, want %v", got, want)
-	}
-	if r, f := m.metric("api_requests_total")-requests, m.metric("rowlock_api_responses_total")-failures; r != 1 || f != 1 {
-		t.Errorf("a failed request counts as %v requests and %v failures", r, f)
-	}
-	if _, err := s.send(oneTask("q", "c")); err != nil {
-		t.Errorf("after a failed request: %v", err)
-	}
+		_, want := m.tasks.Enqueue(m.ctx(), oneTask("not a queue", ""))
+		requests, failures := m.metric("api_requests_total"), m.metric("rowlock_api_responses_total")
+		if _, got := s.send(oneTask("not a queue", "")); got == nil || got.Error() != want.Error() {
+			t.Errorf("got %v, want %v", got, want)
+		}
+		if r, f := m.metric("api_requests_total")-requests, m.metric("rowlock_api_responses_total")-failures; r != 1 || f != 1 {
+			t.Errorf("a failed request counts as %v requests and %v failures", r, f)
+		}
+		if _, err := s.send(oneTask("q", "c")); err != nil {
+			t.Errorf("after a failed request: %v", err)
+		}
+	})
 }
 
 func TestEnqueueConnBadFrames(t *testing.T) {
-	m := start(t)
-	s := m.enqueueConn("")
-	for _, body := range []string{"", "\x0a\x7f", "\x0a\x03\x0a\x01\xff"} {
-		if _, err := s.exchange(enqueuewire.AppendText(nil, enqueuewire.Request, body)); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%q: %v, want InvalidArgument", body, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		s := m.enqueueConn("")
+		for _, body := range []string{"", "\x0a\x7f", "\x0a\x03\x0a\x01\xff"} {
+			if _, err := s.exchange(enqueuewire.AppendText(nil, enqueuewire.Request, body)); status.Code(err) != codes.InvalidArgument {
+				t.Errorf("%q: %v, want InvalidArgument", body, err)
+			}
 		}
-	}
-	if _, err := s.send(oneTask("q", "")); err != nil {
-		t.Errorf("after malformed requests: %v", err)
-	}
-	for _, frame := range []string{"\x03\x7f\xff\xff\xff", "\x01\x00\x00\x00\x00", "GET / HTTP/1.1\r\n\r\n"} {
-		if _, err := m.enqueueConn("").exchange([]byte(frame)); !errors.Is(err, errClosing) {
-			t.Errorf("%q: %v", frame, err)
+		if _, err := s.send(oneTask("q", "")); err != nil {
+			t.Errorf("after malformed requests: %v", err)
 		}
-	}
-	// A request that ends early is not applied, even if the part that arrived can be decoded.
-	two := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q"}, {Queue: "q"}}}
-	frame, _ := enqueuewire.AppendMessage(nil, enqueuewire.Request, two)
-	s.Write(frame[:len(frame)-proto.Size(two)/2])
-	s.Close()
-	m.until("the connections are closed", func() bool { return m.metric("rowlock_api_enqueue_connections") == 0 })
-	if n, held := m.count("q"), m.metric("rowlock_api_request_memory_bytes"); n != 1 || held != 0 {
-		t.Errorf("%d tasks exist, and %v bytes are held", n, held)
-	}
+		for _, frame := range []string{"\x03\x7f\xff\xff\xff", "\x01\x00\x00\x00\x00", "GET / HTTP/1.1\r\n\r\n"} {
+			if _, err := m.enqueueConn("").exchange([]byte(frame)); !errors.Is(err, errClosing) {
+				t.Errorf("%q: %v", frame, err)
+			}
+		}
+		// A request that ends early is not applied, even if the part that arrived can be decoded.
+		two := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q"}, {Queue: "q"}}}
+		frame, _ := enqueuewire.AppendMessage(nil, enqueuewire.Request, two)
+		s.Write(frame[:len(frame)-proto.Size(two)/2])
+		s.Close()
+		m.until("the connections are closed", func() bool { return m.metric("rowlock_api_enqueue_connections") == 0 })
+		if n, held := m.count("q"), m.metric("rowlock_api_request_memory_bytes"); n != 1 || held != 0 {
+			t.Errorf("%d tasks exist, and %v bytes are held", n, held)
+		}
+	})
 }
 
 // Enqueue connections are optional, so they must leave connections for other clients.
 func TestEnqueueConnLimit(t *testing.T) {
-	m := start(t, func(_ *raftfsm.Config, c *Config) {
-		c.concurrency = defaultConcurrencyLimits()
-		c.concurrency.conns = 4
+	simulate(t, func(t *testing.T) {
+		m := start(t, func(_ *raftfsm.Config, c *Config) {
+			c.concurrency = defaultConcurrencyLimits()
+			c.concurrency.conns = 4
+		})
+		first := m.enqueueConn("")
+		if _, err := m.dialEnqueue(""); !errors.Is(err, errDeclined) {
+			t.Errorf("a second connection: %v", err)
+		}
+		m.enqueue(&pb.NewTask{Queue: "q"})
+		first.Close()
+		m.until("only gRPC is connected", func() bool { return m.server.apiConns.open.Load() == 1 && m.server.enqueues.Count() == 0 })
+		m.enqueueConn("")
 	})
-	first := m.enqueueConn("")
-	if _, err := m.dialEnqueue(""); !errors.Is(err, errDeclined) {
-		t.Errorf("a second connection: %v", err)
-	}
-	m.enqueue(&pb.NewTask{Queue: "q"})
-	first.Close()
-	m.until("only gRPC is connected", func() bool { return m.server.apiConns.open.Load() == 1 && m.server.enqueues.Count() == 0 })
-	m.enqueueConn("")
 }
 
 func TestEnqueueConnAuthorizesEachRequest(t *testing.T) {
-	t.Parallel()
-	group, root := startGuarded(t, 2)
-	tokens := pb.NewAccessServiceClient(group[0].conn)
-	create := func(name string, rate float64) string {
-		grants := []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}}
-		made, err := tokens.CreateToken(withToken(group[0].ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: grants, MaxRate: rate})
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 2)
+		tokens := pb.NewAccessServiceClient(group[0].conn)
+		create := func(name string, rate float64) string {
+			grants := []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}}
+			made, err := tokens.CreateToken(withToken(group[0].ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: grants, MaxRate: rate})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return made.GetSecret()
 		}
-		return made.GetSecret()
-	}
-	for i, m := range group {
-		name, leader := "t"+string(rune('0'+i)), ""
-		if i > 0 {
-			leader = group[0].server.APIAddr()
-			m.until("the leader's address is known", func() bool { return m.node.LeaderAPI() == leader })
-		}
-		token := create(name, 0)
-		for token, want := range map[string]codes.Code{token: codes.PermissionDenied, create(name+"-slow", 0.001): codes.ResourceExhausted} {
+		for i, m := range group {
+			name, leader := "t"+string(rune('0'+i)), ""
+			if i > 0 {
+				leader = group[0].server.APIAddr()
+				m.until("the leader's address is known", func() bool { return m.node.LeaderAPI() == leader })
+			}
+			token := create(name, 0)
+			for token, want := range map[string]codes.Code{token: codes.PermissionDenied, create(name+"-slow", 0.001): codes.ResourceExhausted} {
+				s := m.enqueueConn(token)
+				if resp, err := s.send(oneTask("mine", "")); err != nil || s.leader != leader {
+					t.Fatalf("member %d: %v, %v", i, resp, err)
+				}
+				if _, err := s.send(oneTask("theirs", "")); status.Code(err) != want {
+					t.Errorf("member %d: %v, want %s", i, err, want)
+				}
+			}
 			s := m.enqueueConn(token)
-			if resp, err := s.send(oneTask("mine", "")); err != nil || s.leader != leader {
-				t.Fatalf("member %d: %v, %v", i, resp, err)
+			if _, err := tokens.RevokeToken(withToken(m.ctx(), root), &pb.RevokeTokenRequest{Name: name}); err != nil {
+				t.Fatal(err)
 			}
-			if _, err := s.send(oneTask("theirs", "")); status.Code(err) != want {
-				t.Errorf("member %d: %v, want %s", i, err, want)
+			if resp, err := s.send(oneTask("mine", "")); status.Code(err) != codes.Unauthenticated {
+				t.Errorf("member %d, after the revocation: %v, %v, want Unauthenticated", i, resp, err)
+			}
+			if _, err := s.exchange(nil); !errors.Is(err, errClosing) {
+				t.Errorf("member %d kept the connection of a revoked token: %v", i, err)
 			}
 		}
-		s := m.enqueueConn(token)
-		if _, err := tokens.RevokeToken(withToken(m.ctx(), root), &pb.RevokeTokenRequest{Name: name}); err != nil {
-			t.Fatal(err)
+		for _, token := range []string{"", "wrong"} {
+			if _, err := group[0].dialEnqueue(token); status.Code(err) != codes.Unauthenticated {
+				t.Errorf("with the token %q: %v, want Unauthenticated", token, err)
+			}
 		}
-		if resp, err := s.send(oneTask("mine", "")); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("member %d, after the revocation: %v, %v, want Unauthenticated", i, resp, err)
-		}
-		if _, err := s.exchange(nil); !errors.Is(err, errClosing) {
-			t.Errorf("member %d kept the connection of a revoked token: %v", i, err)
-		}
-	}
-	for _, token := range []string{"", "wrong"} {
-		if _, err := group[0].dialEnqueue(token); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("with the token %q: %v, want Unauthenticated", token, err)
-		}
-	}
+	})
 }
 
 // A stopping member responds to every request that it has applied, and ends its enqueue connections instead of waiting for them.
 func TestEnqueueConnWhileStopping(t *testing.T) {
-	dir := t.TempDir()
-	m := startIn(t, dir, func(_ *raftfsm.Config, c *Config) { c.StopTimeout = time.Hour })
-	idle, busy := m.enqueueConn(""), m.enqueueConn("")
-	acknowledged := uint64(0)
-	for {
-		if _, err := busy.send(oneTask("q", "")); errors.Is(err, errClosing) {
-			break
-		} else if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		m := startIn(t, dir, func(_ *raftfsm.Config, c *Config) { c.StopTimeout = time.Hour })
+		idle, busy := m.enqueueConn(""), m.enqueueConn("")
+		acknowledged := uint64(0)
+		for {
+			if _, err := busy.send(oneTask("q", "")); errors.Is(err, errClosing) {
+				break
+			} else if err != nil {
+				t.Fatal(err)
+			}
+			if acknowledged++; acknowledged == 20 {
+				go m.stop()
+			}
 		}
-		if acknowledged++; acknowledged == 20 {
-			go m.stop()
+		if _, err := idle.exchange(nil); !errors.Is(err, errClosing) {
+			t.Errorf("the idle connection ended with %v", err)
 		}
-	}
-	if _, err := idle.exchange(nil); !errors.Is(err, errClosing) {
-		t.Errorf("the idle connection ended with %v", err)
-	}
-	m.stop()
-	m = startIn(t, dir)
-	if resp, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"}); err != nil || resp.GetQueue().GetPending() != acknowledged {
-		t.Errorf("%d tasks were acknowledged: %v, %v", acknowledged, resp, err)
-	}
+		m.stop()
+		m = startIn(t, dir)
+		if resp, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"}); err != nil || resp.GetQueue().GetPending() != acknowledged {
+			t.Errorf("%d tasks were acknowledged: %v, %v", acknowledged, resp, err)
+		}
+	})
 }
 
 // A client that stops in the middle of its handshake or of a request does not keep a member from stopping.
 func TestEnqueueConnStalledClient(t *testing.T) {
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.StopTimeout = time.Hour })
-	m.enqueueConn("").Write(enqueuewire.AppendText(nil, enqueuewire.Request, "abc")[:6])
-	unopened, err := net.Dial("tcp", m.server.APIAddr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer unopened.Close()
-	io.WriteString(unopened, enqueuewire.Hello)
-	m.until("both are connected", func() bool { return m.server.enqueues.Count() == 2 })
-	go m.stop()
-	m.until("both are closed", func() bool { return m.server.enqueues.Count() == 0 })
+	simulate(t, func(t *testing.T) {
+		m := start(t, func(_ *raftfsm.Config, c *Config) { c.StopTimeout = time.Hour })
+		m.enqueueConn("").Write(enqueuewire.AppendText(nil, enqueuewire.Request, "abc")[:6])
+		io.WriteString(m.dial(m.server.APIAddr()), enqueuewire.Hello)
+		m.until("both are connected", func() bool { return m.server.enqueues.Count() == 2 })
+		go m.stop()
+		m.until("both are closed", func() bool { return m.server.enqueues.Count() == 0 })
+	})
 }
 
 // BenchmarkEnqueueRequest measures one small request. The allocations include the client's.
 func BenchmarkEnqueueRequest(b *testing.B) {
-	m := start(b)
+	m := start(b, overTCP)
 	req := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 200)}}}
 	for name, open := range map[string]func() func() bool{
 		"unary": func() func() bool {

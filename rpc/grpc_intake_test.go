@@ -31,175 +31,183 @@ func withRequestMemory(size int64) memberOption {
 
 // TestAuthenticationPrecedesDecoding sends no message over gRPC, so a server that read first would never respond.
 func TestAuthenticationPrecedesDecoding(t *testing.T) {
-	group, _ := startGuarded(t, 2)
-	unknown, _ := access.NewToken()
-	for _, m := range group {
-		for name := range methodsOf(t, m.server.grpc) {
-			if !strings.HasPrefix(name, "/rowlock.v1.") {
-				continue
-			}
-			for _, ctx := range []context.Context{m.ctx(), withToken(m.ctx(), unknown)} {
-				stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, name)
-				if err == nil {
-					err = stream.RecvMsg(&pb.Task{})
+	simulate(t, func(t *testing.T) {
+		group, _ := startGuarded(t, 2)
+		unknown, _ := access.NewToken()
+		for _, m := range group {
+			for name := range methodsOf(t, m.server.grpc) {
+				if !strings.HasPrefix(name, "/rowlock.v1.") {
+					continue
 				}
-				if status.Code(err) != codes.Unauthenticated {
-					t.Fatalf("%s: %v, want Unauthenticated", name, err)
+				for _, ctx := range []context.Context{m.ctx(), withToken(m.ctx(), unknown)} {
+					stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, name)
+					if err == nil {
+						err = stream.RecvMsg(&pb.Task{})
+					}
+					if status.Code(err) != codes.Unauthenticated {
+						t.Fatalf("%s: %v, want Unauthenticated", name, err)
+					}
+				}
+			}
+			for _, r := range allRoutes(t) {
+				if r.path == "/v1/sign-in" || r.path == "/v1/session" {
+					continue
+				}
+				if code := m.sendHTTP(r.method, r.path+"?unknown=1", "this is not JSON"); code != http.StatusUnauthorized {
+					t.Errorf("%s %s: status %d", r.method, r.path, code)
 				}
 			}
 		}
-		for _, r := range allRoutes(t) {
-			if r.path == "/v1/sign-in" || r.path == "/v1/session" {
-				continue
-			}
-			if code := m.sendHTTP(r.method, r.path+"?unknown=1", "this is not JSON"); code != http.StatusUnauthorized {
-				t.Errorf("%s %s: status %d", r.method, r.path, code)
-			}
-		}
-	}
+	})
 }
 
 func TestWaitingAuthenticationsAreLimited(t *testing.T) {
-	group, root := startGuarded(t, 2)
-	follower, mayWait := group[1], false
-	follower.until("the leader is known", func() bool { return follower.node.OtherLeader() != "" })
-	i := &interceptor{guard: access.New(access.Config{
-		Node: follower.node, Bootstrap: follower.server.cfg.Bootstrap, Now: time.Now, Logger: follower.server.cfg.Logger,
-		CatchUp: func(ctx context.Context) error {
-			mayWait = ctx.Err() == nil
-			return ctx.Err()
-		},
-	})}
-	i.authenticating.Store(maxWaitingAuthentications)
-	unknown, _ := access.NewToken()
-	for token, want := range map[string]codes.Code{root: codes.OK, unknown: codes.Unavailable} {
-		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("authorization", "Bearer "+token))
-		if err := i.authenticate(ctx, pb.TaskService_Enqueue_FullMethodName); fault.Status(err).Code() != want || mayWait {
-			t.Errorf("got %v, want %v; may wait: %t", err, want, mayWait)
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 2)
+		follower, mayWait := group[1], false
+		follower.until("the leader is known", func() bool { return follower.node.OtherLeader() != "" })
+		i := &interceptor{guard: access.New(access.Config{
+			Node: follower.node, Bootstrap: follower.server.cfg.Bootstrap, Now: time.Now, Logger: follower.server.cfg.Logger,
+			CatchUp: func(ctx context.Context) error {
+				mayWait = ctx.Err() == nil
+				return ctx.Err()
+			},
+		})}
+		i.authenticating.Store(maxWaitingAuthentications)
+		unknown, _ := access.NewToken()
+		for token, want := range map[string]codes.Code{root: codes.OK, unknown: codes.Unavailable} {
+			ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs("authorization", "Bearer "+token))
+			if err := i.authenticate(ctx, pb.TaskService_Enqueue_FullMethodName); fault.Status(err).Code() != want || mayWait {
+				t.Errorf("got %v, want %v; may wait: %t", err, want, mayWait)
+			}
 		}
-	}
+	})
 }
 
 func TestListsAreBoundedOnEveryPath(t *testing.T) {
-	group := startGroup(t, 2)
-	leader, follower := group[0], group[1]
-	peer, err := follower.server.peers.Conn(follower.node.OtherLeader())
-	if err != nil {
-		t.Fatal(err)
-	}
-	const n, limit = 500_000, 16 << 20
-	tasks := listShape((&pb.EnqueueRequest{}).ProtoReflect().Descriptor().Fields().ByName("tasks"), n)
-	outcomes := listShape((&pb.WorkRequest{}).ProtoReflect().Descriptor().Fields().ByName("outcomes"), n)
-	for path, conn := range map[string]grpc.ClientConnInterface{"leader": leader.conn, "follower": follower.conn, "Raft port": peer} {
-		for method, s := range map[string]shape{pb.TaskService_Enqueue_FullMethodName: tasks, pb.WorkerService_Work_FullMethodName: outcomes} {
-			for _, compression := range []string{"identity", gzip.Name} {
-				got := allocated(limit, func() { err = sendRaw(leader.ctx(), conn, method, s.wire, grpc.UseCompressor(compression)) })
-				if got > limit || status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "too many elements") {
-					t.Errorf("%s, %s, %s: allocated %d: %v", path, method, compression, got, err)
+	simulateAlone(t, func(t *testing.T) {
+		group := startGroup(t, 2)
+		leader, follower := group[0], group[1]
+		peer, err := follower.server.peers.Conn(follower.node.OtherLeader())
+		leader.check(err)
+		const n, limit = 500_000, 16 << 20
+		tasks := listShape((&pb.EnqueueRequest{}).ProtoReflect().Descriptor().Fields().ByName("tasks"), n)
+		outcomes := listShape((&pb.WorkRequest{}).ProtoReflect().Descriptor().Fields().ByName("outcomes"), n)
+		for path, conn := range map[string]grpc.ClientConnInterface{"leader": leader.conn, "follower": follower.conn, "Raft port": peer} {
+			for method, s := range map[string]shape{pb.TaskService_Enqueue_FullMethodName: tasks, pb.WorkerService_Work_FullMethodName: outcomes} {
+				for _, compression := range []string{"identity", gzip.Name} {
+					got := allocated(limit, func() { err = sendRaw(leader.ctx(), conn, method, s.wire, grpc.UseCompressor(compression)) })
+					if got > limit || status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "too many elements") {
+						t.Errorf("%s, %s, %s: allocated %d: %v", path, method, compression, got, err)
+					}
 				}
 			}
 		}
-	}
-	if code, text := follower.call("POST", "/v1/tasks", "{"+tasks.json+"}"); code != 400 || !strings.Contains(text, "too many elements") {
-		t.Errorf("HTTP: %d %s", code, text)
-	}
+		if code, text := follower.call("POST", "/v1/tasks", "{"+tasks.json+"}"); code != 400 || !strings.Contains(text, "too many elements") {
+			t.Errorf("HTTP: %d %s", code, text)
+		}
+	})
 }
 
 func TestCompressedRequests(t *testing.T) {
-	m := start(t)
-	enqueue := func(payload []byte) (*pb.EnqueueResponse, error) {
-		return m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: payload}}}, grpc.UseCompressor(gzip.Name))
-	}
-	payload := bytes.Repeat([]byte("rowlock"), 30_000)
-	if out, err := enqueue(payload); err != nil || !bytes.Equal(m.get(out.GetResults()[0].GetTaskId()).GetPayload(), payload) {
-		t.Errorf("the payload was not stored intact: %v", err)
-	}
-	if _, err := enqueue(make([]byte, 2*message.MaxMessage)); fault.Reason(status.Convert(err)) != "too_large" {
-		t.Errorf("a message that expands beyond the limit: %v", err)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		enqueue := func(payload []byte) (*pb.EnqueueResponse, error) {
+			return m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: payload}}}, grpc.UseCompressor(gzip.Name))
+		}
+		payload := bytes.Repeat([]byte("rowlock"), 30_000)
+		if out, err := enqueue(payload); err != nil || !bytes.Equal(m.get(out.GetResults()[0].GetTaskId()).GetPayload(), payload) {
+			t.Errorf("the payload was not stored intact: %v", err)
+		}
+		if _, err := enqueue(make([]byte, 2*message.MaxMessage)); fault.Reason(status.Convert(err)) != "too_large" {
+			t.Errorf("a message that expands beyond the limit: %v", err)
+		}
+	})
 }
 
 // TestStalledSenderIsEvicted fills the budget with a request that never completes.
 func TestStalledSenderIsEvicted(t *testing.T) {
-	t.Parallel()
 	for _, protocol := range []string{"HTTP", "gRPC"} {
 		t.Run(protocol, func(t *testing.T) {
-			m := start(t, withRequestMemory(256<<10))
-			transport := &http.Transport{Protocols: new(http.Protocols)}
-			defer transport.CloseIdleConnections()
-			transport.Protocols.SetHTTP1(protocol == "HTTP")
-			transport.Protocols.SetUnencryptedHTTP2(protocol == "gRPC")
-			address := m.server.HTTPAddr() + "/v1/tasks"
-			if protocol == "gRPC" {
-				address = m.server.APIAddr() + pb.TaskService_Enqueue_FullMethodName
-			}
-			body, feed := io.Pipe()
-			defer feed.Close()
-			go feed.Write(append(binary.BigEndian.AppendUint32([]byte{0}, 1<<20), make([]byte, 100<<10)...))
-			r, _ := http.NewRequestWithContext(m.ctx(), "POST", "http://"+address, body)
-			r.Header.Set("Content-Type", "application/grpc")
-			responses := make(chan *http.Response, 1)
-			go func() {
-				response, _ := transport.RoundTrip(r)
-				responses <- response
-			}()
-			m.until("the stalled request is charged", func() bool { return m.metric("rowlock_api_request_memory_bytes") > 100<<10 })
-
-			_, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: m.enqueue(some(1, "q")...)[0], Token: 1, Result: make([]byte, 64<<10)})
-			if status.Code(err) != codes.FailedPrecondition || m.metric("rowlock_api_requests_shed_total") != 0 {
-				t.Errorf("an outcome did not reach its handler undisturbed: %v", err)
-			}
-			large := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 100<<10)}}}
-			m.until("a large request is admitted", func() bool {
-				if _, err = m.tasks.Enqueue(m.life, large); err != nil && fault.Reason(status.Convert(err)) != "overloaded" {
-					t.Fatal(err)
+			simulate(t, func(t *testing.T) {
+				m := start(t, withRequestMemory(256<<10))
+				transport := m.http.Transport.(*http.Transport).Clone()
+				transport.Protocols = new(http.Protocols)
+				defer transport.CloseIdleConnections()
+				transport.Protocols.SetHTTP1(protocol == "HTTP")
+				transport.Protocols.SetUnencryptedHTTP2(protocol == "gRPC")
+				address := m.server.HTTPAddr() + "/v1/tasks"
+				if protocol == "gRPC" {
+					address = m.server.APIAddr() + pb.TaskService_Enqueue_FullMethodName
 				}
-				return err == nil
+				body, feed := io.Pipe()
+				defer feed.Close()
+				go feed.Write(append(binary.BigEndian.AppendUint32([]byte{0}, 1<<20), make([]byte, 100<<10)...))
+				r, _ := http.NewRequestWithContext(m.ctx(), "POST", "http://"+address, body)
+				r.Header.Set("Content-Type", "application/grpc")
+				responses := make(chan *http.Response, 1)
+				go func() {
+					response, _ := transport.RoundTrip(r)
+					responses <- response
+				}()
+				m.until("the stalled request is charged", func() bool { return m.metric("rowlock_api_request_memory_bytes") > 100<<10 })
+
+				_, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: m.enqueue(some(1, "q")...)[0], Token: 1, Result: make([]byte, 64<<10)})
+				if status.Code(err) != codes.FailedPrecondition || m.metric("rowlock_api_requests_shed_total") != 0 {
+					t.Errorf("an outcome did not reach its handler undisturbed: %v", err)
+				}
+				large := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 100<<10)}}}
+				m.until("a large request is admitted", func() bool {
+					if _, err = m.tasks.Enqueue(m.life, large); err != nil && fault.Reason(status.Convert(err)) != "overloaded" {
+						t.Fatal(err)
+					}
+					return err == nil
+				})
+				if got := <-responses; got == nil || got.StatusCode != http.StatusTooManyRequests && got.Header.Get("Grpc-Status") != "8" {
+					t.Errorf("the stalled request got %+v", got)
+				}
+				m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
 			})
-			if got := <-responses; got == nil || got.StatusCode != http.StatusTooManyRequests && got.Header.Get("Grpc-Status") != "8" {
-				t.Errorf("the stalled request got %+v", got)
-			}
-			m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
 		})
 	}
 }
 
 // TestBurstIsServedByRetries sends far more at once than the budget holds. Each request must be applied exactly once.
 func TestBurstIsServedByRetries(t *testing.T) {
-	m := start(t, withRequestMemory(1<<20))
-	const clients = 32
-	request := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 200<<10)}}}
-	var group sync.WaitGroup
-	for range clients {
-		group.Go(func() {
-			_, err := m.tasks.Enqueue(m.life, request)
-			for err != nil && fault.Reason(status.Convert(err)) == "overloaded" {
-				_, err = m.tasks.Enqueue(m.life, request)
-			}
-			if err != nil {
-				t.Error(err)
-			}
+	simulate(t, func(t *testing.T) {
+		m := start(t, withRequestMemory(1<<20))
+		const clients = 32
+		request := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 200<<10)}}}
+		var group sync.WaitGroup
+		for range clients {
+			group.Go(func() {
+				_, err := m.tasks.Enqueue(m.life, request)
+				for err != nil && fault.Reason(status.Convert(err)) == "overloaded" {
+					_, err = m.tasks.Enqueue(m.life, request)
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		group.Wait()
+		out, err := pb.NewOperationServiceClient(m.conn).CountOperation(m.ctx(), &pb.CountOperationRequest{
+			Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q"},
 		})
-	}
-	group.Wait()
-	out, err := pb.NewOperationServiceClient(m.conn).CountOperation(m.ctx(), &pb.CountOperationRequest{
-		Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q"},
+		if err != nil || out.GetMatched() != clients {
+			t.Errorf("%d tasks were enqueued, want %d: %v", out.GetMatched(), clients, err)
+		}
 	})
-	if err != nil || out.GetMatched() != clients {
-		t.Errorf("%d tasks were enqueued, want %d: %v", out.GetMatched(), clients, err)
-	}
 }
 
 func TestReflectionStreamsAreLimited(t *testing.T) {
-	m := start(t)
-	for i := range maxReflectionStreams + 1 {
-		stream, err := reflectionpb.NewServerReflectionClient(m.conn).ServerReflectionInfo(m.ctx())
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		for i := range maxReflectionStreams + 1 {
+			stream, err := reflectionpb.NewServerReflectionClient(m.conn).ServerReflectionInfo(m.ctx())
+			m.check(err)
+			stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
+			if _, err := stream.Recv(); (err == nil) != (i < maxReflectionStreams) {
+				t.Errorf("stream %d: %v", i, err)
+			}
 		}
-		stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}})
-		if _, err := stream.Recv(); (err == nil) != (i < maxReflectionStreams) {
-			t.Errorf("stream %d: %v", i, err)
-		}
-	}
+	})
 }

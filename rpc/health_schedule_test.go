@@ -18,32 +18,22 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
+// skewedClock is a clock that a test moves, to make it wrong or to skip more time than it is worth simulating.
+type skewedClock struct{ ahead atomic.Int64 }
+
+func (c *skewedClock) now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
+
 // examined is a member whose API clock can be moved ahead.
 type examined struct {
 	*member
-	ahead atomic.Int64
+	skewedClock
 }
 
-func startExamined(t *testing.T, dir string, options ...memberOption) *examined {
+func startExamined(t *testing.T, options ...memberOption) *examined {
 	t.Helper()
 	m := &examined{}
-	m.member = startIn(t, dir, append(options, withTTL(time.Hour), func(_ *raftfsm.Config, c *Config) {
-		c.Now, c.alertInterval = func() time.Time { return time.Now().Add(time.Duration(m.ahead.Load())) }, time.Hour
-	})...)
-	m.awaitLevel()
+	m.member = start(t, append(options, func(_ *raftfsm.Config, c *Config) { c.Now = m.now })...)
 	return m
-}
-
-func (m *member) awaitLevel() {
-	m.t.Helper()
-	m.until("the feature level", func() bool { st := m.node.Status(); return st.FeatureLevel == st.SupportedLevel })
-}
-
-func (m *member) must(_ any, err error) {
-	m.t.Helper()
-	if err != nil {
-		m.t.Fatal(err)
-	}
 }
 
 // putEverySecond stores a schedule whose queue has the schedule's name.
@@ -105,321 +95,329 @@ func strip(h *pb.ScheduleHealth) string {
 
 // TestScheduleHealthFollowsItsRuns takes a schedule through the ways in which a run can wait, fail and recover.
 func TestScheduleHealthFollowsItsRuns(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir())
-	put := daily("nightly")
-	put.Task.Backoff = &pb.Backoff{DelaysSeconds: []float64{3600}}
-	m.must(m.schedules().PutSchedule(m.ctx(), put))
-	m.hasHealth("nightly", "new", "has not run yet")
-	m.trigger("nightly")
-	m.hasHealth("nightly", "no_worker", "No worker that serves queue reports")
-	session := m.session("reports")
-	l := m.leaseNext(session)
-	m.hasHealth("nightly", "new", "has not ended")
-	m.failWith(l, "disk full")
-	m.hasHealth("nightly", "failing", "disk full")
-	m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{l.GetId()}}))
-	m.completeWith(m.leaseNext(session), nil)
-	m.hasHealth("nightly", "ok", "on a retry")
-
-	m.trigger("nightly")
-	l = m.leaseNext(session)
-	m.kill(l, "Traceback (most recent call last):\n  File \"job.py\", line 1\nKeyError: no such table")
-	if h := m.health("nightly"); !strings.HasPrefix(h.GetReason(), "KeyError: no such table") || h.GetSince() == nil {
-		t.Errorf("got %v, want a reason that leads with the exception, and a time", h)
-	}
-	if h := m.hasHealth("nightly", "failing", "no such table"); h.GetTaskId() != l.GetId() || !h.GetUnhealthy() {
-		t.Errorf("got %v, want it to be unhealthy because of task %s", h, l.GetId())
-	}
-	m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{l.GetId()}}))
-	m.completeWith(m.leaseNext(session), nil)
-	m.hasHealth("nightly", "ok", "on a retry")
-
-	for range 2 {
+	simulateMember(t, func(t *testing.T, m *member) {
+		put := daily("nightly")
+		put.Task.Backoff = &pb.Backoff{DelaysSeconds: []float64{3600}}
+		m.must(m.schedules().PutSchedule(m.ctx(), put))
+		m.hasHealth("nightly", "new", "has not run yet")
 		m.trigger("nightly")
-		m.cancelAll(m.health("nightly").GetLastRun().GetTaskId())
-		m.hasHealth("nightly", "unknown", "cancelled")
-	}
-	m.must(m.schedules().PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: "nightly"}))
-	if got, want := strip(m.hasHealth("nightly", "paused", "")), "cancelled cancelled succeeded succeeded"; got != want {
-		t.Errorf("the recent runs are %q, want %q", got, want)
-	}
+		m.hasHealth("nightly", "no_worker", "No worker that serves queue reports")
+		session := m.session("reports")
+		l := m.leaseNext(session)
+		m.hasHealth("nightly", "new", "has not ended")
+		m.failWith(l, "disk full")
+		m.hasHealth("nightly", "failing", "disk full")
+		m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{l.GetId()}}))
+		m.completeWith(m.leaseNext(session), nil)
+		m.hasHealth("nightly", "ok", "on a retry")
+
+		m.trigger("nightly")
+		l = m.leaseNext(session)
+		m.kill(l, "Traceback (most recent call last):\n  File \"job.py\", line 1\nKeyError: no such table")
+		if h := m.health("nightly"); !strings.HasPrefix(h.GetReason(), "KeyError: no such table") || h.GetSince() == nil {
+			t.Errorf("got %v, want a reason that leads with the exception, and a time", h)
+		}
+		if h := m.hasHealth("nightly", "failing", "no such table"); h.GetTaskId() != l.GetId() || !h.GetUnhealthy() {
+			t.Errorf("got %v, want it to be unhealthy because of task %s", h, l.GetId())
+		}
+		m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{l.GetId()}}))
+		m.completeWith(m.leaseNext(session), nil)
+		m.hasHealth("nightly", "ok", "on a retry")
+
+		for range 2 {
+			m.trigger("nightly")
+			m.cancelAll(m.health("nightly").GetLastRun().GetTaskId())
+			m.hasHealth("nightly", "unknown", "cancelled")
+		}
+		m.must(m.schedules().PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: "nightly"}))
+		if got, want := strip(m.hasHealth("nightly", "paused", "")), "cancelled cancelled succeeded succeeded"; got != want {
+			t.Errorf("the recent runs are %q, want %q", got, want)
+		}
+	})
 }
 
 func TestScheduleHealthOfTicks(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir())
-	hung, failed, cut := m.session("hung"), m.session("failed"), m.session("cut")
-	m.must(m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "refused"}))
-	m.putEverySecond(&pb.PutScheduleRequest{Name: "refused"})
-	m.putEverySecond(&pb.PutScheduleRequest{Name: "hung"})
-	m.putEverySecond(&pb.PutScheduleRequest{Name: "failed", MaxFailures: 1})
-	m.putEverySecond(&pb.PutScheduleRequest{Name: "cut", Overlap: pb.Overlap_terminate})
-	m.putEverySecond(&pb.PutScheduleRequest{Name: "once", MaxRuns: 1})
-	m.putEverySecond(&pb.PutScheduleRequest{Name: "patient", DeadlineSeconds: 3600})
-	m.putEverySecond(&pb.PutScheduleRequest{Name: "stale", MaxRuns: 1, Task: &pb.NewTask{TtlSeconds: 1}})
-	l := m.leaseNext(hung)
-	m.kill(m.leaseNext(failed), "boom")
-	m.leaseNext(cut)
-	m.completeWith(m.leaseNext(m.session("once")), nil)
+	simulateMember(t, func(t *testing.T, m *member) {
+		hung, failed, cut := m.session("hung"), m.session("failed"), m.session("cut")
+		m.must(m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "refused"}))
+		m.putEverySecond(&pb.PutScheduleRequest{Name: "refused"})
+		m.putEverySecond(&pb.PutScheduleRequest{Name: "hung"})
+		m.putEverySecond(&pb.PutScheduleRequest{Name: "failed", MaxFailures: 1})
+		m.putEverySecond(&pb.PutScheduleRequest{Name: "cut", Overlap: pb.Overlap_terminate})
+		m.putEverySecond(&pb.PutScheduleRequest{Name: "once", MaxRuns: 1})
+		m.putEverySecond(&pb.PutScheduleRequest{Name: "patient", DeadlineSeconds: 3600})
+		m.putEverySecond(&pb.PutScheduleRequest{Name: "stale", MaxRuns: 1, Task: &pb.NewTask{TtlSeconds: 1}})
+		l := m.leaseNext(hung)
+		m.kill(m.leaseNext(failed), "boom")
+		m.leaseNext(cut)
+		m.completeWith(m.leaseNext(m.session("once")), nil)
 
-	m.hasHealth("failed", "stopped", "boom")
-	m.hasHealth("once", "finished", "")
-	m.awaitHealth("refused", "overdue", "was refused")
-	m.awaitHealth("cut", "overdue", "a later tick cancelled it")
-	h := m.awaitHealth("hung", "blocked", "has been running on worker w1")
-	if h.GetTaskId() != l.GetId() || h.GetLostTicks() == 0 || strip(h) != "skipped running" {
-		t.Errorf("got %v, want ticks that were skipped because of task %s", h, l.GetId())
-	}
-	m.awaitHealth("patient", "no_worker", "skipped")
-	m.awaitHealth("stale", "no_worker", "time to live expired")
-	m.hasHealth("stale", "no_worker", "No worker that serves queue stale")
-	m.session("stale")
-	m.hasHealth("stale", "failing", "did not start")
-	problems, err := diagnosis.Watch{Node: m.node, Now: time.Now}.Unhealthy(m.ctx())
-	var reported []string
-	for _, p := range problems {
-		reported = append(reported, p.Name)
-	}
-	if want := []string{"cut", "failed", "hung", "refused", "stale"}; err != nil || !slices.Equal(reported, want) {
-		t.Errorf("alerts get %v and error %v, want %v", reported, err, want)
-	}
+		m.hasHealth("failed", "stopped", "boom")
+		m.hasHealth("once", "finished", "")
+		m.awaitHealth("refused", "overdue", "was refused")
+		m.awaitHealth("cut", "overdue", "a later tick cancelled it")
+		h := m.awaitHealth("hung", "blocked", "has been running on worker w1")
+		if h.GetTaskId() != l.GetId() || h.GetLostTicks() == 0 || strip(h) != "skipped running" {
+			t.Errorf("got %v, want ticks that were skipped because of task %s", h, l.GetId())
+		}
+		m.awaitHealth("patient", "no_worker", "skipped")
+		m.awaitHealth("stale", "no_worker", "time to live expired")
+		m.hasHealth("stale", "no_worker", "No worker that serves queue stale")
+		m.session("stale")
+		m.hasHealth("stale", "failing", "did not start")
+		problems, err := diagnosis.Watch{Node: m.node, Now: time.Now}.Unhealthy(m.ctx())
+		var reported []string
+		for _, p := range problems {
+			reported = append(reported, p.Name)
+		}
+		if want := []string{"cut", "failed", "hung", "refused", "stale"}; err != nil || !slices.Equal(reported, want) {
+			t.Errorf("alerts get %v and error %v, want %v", reported, err, want)
+		}
+	})
 }
 
 func TestScheduleHealthOfMissedTicks(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir())
-	noon := time.Now().Add(-12 * time.Hour).UTC().Truncate(time.Hour)
-	m.must(m.node.Propose(m.ctx(), &task.PutSchedule{ // as after an outage that covered its tick
-		Name: "late", Spec: task.ScheduleSpec{Expression: fmt.Sprintf("0 %d * * *", noon.Hour())}, Template: task.NewTask{Queue: "q"},
-		Policy: task.SchedulePolicy{Misfire: task.MisfireSkip, Grace: time.Minute.Microseconds()}, Next: noon.UnixMicro(), Due: noon.UnixMicro(),
-	}))
-	if h := m.awaitHealth("late", "overdue", "missed 1 tick"); h.GetLastRun() != nil || strip(h) != "missed" {
-		t.Errorf("got %v, want one missed tick and no run", h)
-	}
-	m.trigger("late")
-	m.completeWith(m.leaseNext(m.session("q")), nil)
-	m.hasHealth("late", "ok", "")
-	m.ahead.Store(int64(13 * time.Hour))
-	m.hasHealth("late", "overdue", "has not fired")
+	simulate(t, func(t *testing.T) {
+		m := startExamined(t)
+		noon := time.Now().Add(-12 * time.Hour).UTC().Truncate(time.Hour)
+		m.must(m.node.Propose(m.ctx(), &task.PutSchedule{ // as after an outage that covered its tick
+			Name: "late", Spec: task.ScheduleSpec{Expression: fmt.Sprintf("0 %d * * *", noon.Hour())}, Template: task.NewTask{Queue: "q"},
+			Policy: task.SchedulePolicy{Misfire: task.MisfireSkip, Grace: time.Minute.Microseconds()}, Next: noon.UnixMicro(), Due: noon.UnixMicro(),
+		}))
+		if h := m.awaitHealth("late", "overdue", "missed 1 tick"); h.GetLastRun() != nil || strip(h) != "missed" {
+			t.Errorf("got %v, want one missed tick and no run", h)
+		}
+		m.trigger("late")
+		m.completeWith(m.leaseNext(m.session("q")), nil)
+		m.hasHealth("late", "ok", "")
+		m.ahead.Store(int64(13 * time.Hour))
+		m.hasHealth("late", "overdue", "has not fired")
+	})
 }
 
 func TestScheduleDeadlineAndSlowRun(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir())
-	put := daily("nightly")
-	put.DeadlineSeconds = 0.5
-	if _, err := m.schedules().PutSchedule(m.ctx(), put); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("a deadline of half a second: got %v, want InvalidArgument", err)
-	}
-	put.DeadlineSeconds = 7200
-	stored, err := m.schedules().PutSchedule(m.ctx(), put)
-	m.must(stored, err)
-	m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{Name: "nightly", Schedule: stored.GetSchedule()}))
-	session := m.session("reports")
-	for range 3 { // enough for a usual duration
+	simulate(t, func(t *testing.T) {
+		m := startExamined(t)
+		put := daily("nightly")
+		put.DeadlineSeconds = 0.5
+		if _, err := m.schedules().PutSchedule(m.ctx(), put); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("a deadline of half a second: got %v, want InvalidArgument", err)
+		}
+		put.DeadlineSeconds = 7200
+		stored, err := m.schedules().PutSchedule(m.ctx(), put)
+		m.must(stored, err)
+		m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{Name: "nightly", Schedule: stored.GetSchedule()}))
+		session := m.session("reports")
+		for range 3 { // enough for a usual duration
+			m.trigger("nightly")
+			m.completeWith(m.leaseNext(session), nil)
+		}
+		m.trigger("nightly")
+		l := m.leaseNext(session)
+		if h := m.hasHealth("nightly", "ok", ""); h.GetSlow() || h.GetUsualSeconds() == 0 {
+			t.Errorf("got %v, want a usual duration and no slow run", h)
+		}
+		m.ahead.Store(int64(time.Hour))
+		if h := m.hasHealth("nightly", "ok", ""); !h.GetSlow() || !h.GetLastRun().GetSlow() {
+			t.Errorf("after an hour: got %v, want a slow run", h)
+		}
+		m.ahead.Store(int64(3 * time.Hour))
+		m.hasHealth("nightly", "overdue", "the deadline has passed")
+		m.cancelAll(l.GetId())
+		m.hasHealth("nightly", "overdue", "cancelled")
 		m.trigger("nightly")
 		m.completeWith(m.leaseNext(session), nil)
-	}
-	m.trigger("nightly")
-	l := m.leaseNext(session)
-	if h := m.hasHealth("nightly", "ok", ""); h.GetSlow() || h.GetUsualSeconds() == 0 {
-		t.Errorf("got %v, want a usual duration and no slow run", h)
-	}
-	m.ahead.Store(int64(time.Hour))
-	if h := m.hasHealth("nightly", "ok", ""); !h.GetSlow() || !h.GetLastRun().GetSlow() {
-		t.Errorf("after an hour: got %v, want a slow run", h)
-	}
-	m.ahead.Store(int64(3 * time.Hour))
-	m.hasHealth("nightly", "overdue", "the deadline has passed")
-	m.cancelAll(l.GetId())
-	m.hasHealth("nightly", "overdue", "cancelled")
-	m.trigger("nightly")
-	m.completeWith(m.leaseNext(session), nil)
-	m.hasHealth("nightly", "ok", "")
+		m.hasHealth("nightly", "ok", "")
+	})
 }
 
 func TestScheduleHealthOfGroups(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir())
-	for name, put := range map[string]*pb.PutScheduleRequest{
-		"flow":  {Workflow: &pb.ScheduledWorkflow{Tasks: []*pb.NewTask{{Queue: "flow.a", Ref: "a"}, {Queue: "flow.b", Ref: "b"}}}},
-		"batch": {Batch: &pb.ScheduledBatch{Tasks: []*pb.NewTask{{Queue: "batch.a"}, {Queue: "batch.b"}}}},
-	} {
-		put.Name, put.Spec = name, onceADay()
-		m.must(m.schedules().PutSchedule(m.ctx(), put))
-		a := m.session(name + ".a")
-		m.trigger(name)
-		m.hasHealth(name, "no_worker", "queue "+name+".b")
-		b := m.session(name + ".b")
-		dead := m.leaseNext(b)
-		m.kill(dead, "boom")
-		m.hasHealth(name, "failing", "boom")
-		m.completeWith(m.leaseNext(a), nil)
-		if h := m.hasHealth(name, "failing", "boom"); h.GetTaskId() != dead.GetId() || h.GetLastRun().GetTaskId() != "" {
-			t.Errorf("%s: got %v, want the group as its run, and its task %s", name, h, dead.GetId())
-		}
-		m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{dead.GetId()}}))
-		m.completeWith(m.leaseNext(b), nil)
-		m.hasHealth(name, "ok", "on a retry")
+	simulateMember(t, func(t *testing.T, m *member) {
+		for name, put := range map[string]*pb.PutScheduleRequest{
+			"flow":  {Workflow: &pb.ScheduledWorkflow{Tasks: []*pb.NewTask{{Queue: "flow.a", Ref: "a"}, {Queue: "flow.b", Ref: "b"}}}},
+			"batch": {Batch: &pb.ScheduledBatch{Tasks: []*pb.NewTask{{Queue: "batch.a"}, {Queue: "batch.b"}}}},
+		} {
+			put.Name, put.Spec = name, onceADay()
+			m.must(m.schedules().PutSchedule(m.ctx(), put))
+			a := m.session(name + ".a")
+			m.trigger(name)
+			m.hasHealth(name, "no_worker", "queue "+name+".b")
+			b := m.session(name + ".b")
+			dead := m.leaseNext(b)
+			m.kill(dead, "boom")
+			m.hasHealth(name, "failing", "boom")
+			m.completeWith(m.leaseNext(a), nil)
+			if h := m.hasHealth(name, "failing", "boom"); h.GetTaskId() != dead.GetId() || h.GetLastRun().GetTaskId() != "" {
+				t.Errorf("%s: got %v, want the group as its run, and its task %s", name, h, dead.GetId())
+			}
+			m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{dead.GetId()}}))
+			m.completeWith(m.leaseNext(b), nil)
+			m.hasHealth(name, "ok", "on a retry")
 
-		m.trigger(name)
-		m.cancelAll(m.leaseNext(a).GetId(), m.leaseNext(b).GetId())
-		m.hasHealth(name, "unknown", "cancelled")
-	}
+			m.trigger(name)
+			m.cancelAll(m.leaseNext(a).GetId(), m.leaseNext(b).GetId())
+			m.hasHealth(name, "unknown", "cancelled")
+		}
+	})
 }
 
 // TestScheduledBatchThatGrows checks that a run ends with a task that one of its own tasks added, and that the state can then be loaded.
 func TestScheduledBatchThatGrows(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	m := startExamined(t, dir)
-	m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
-		Name: "crawl", Spec: onceADay(), Batch: &pb.ScheduledBatch{Tasks: []*pb.NewTask{{Queue: "q"}}},
-	}))
-	m.trigger("crawl")
-	session := m.session("q")
-	l := m.leaseNext(session)
-	batch := m.health("crawl").GetLastRun().GetBatchId()
-	m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_child, Name: "more", Child: &pb.NewTask{Queue: "q", BatchId: batch}})
-	m.completeWith(l, nil)
-	m.completeWith(m.leaseNext(session), nil)
-	m.hasHealth("crawl", "ok", "")
-	m.stop()
-	startExamined(t, dir).hasHealth("crawl", "ok", "")
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		m := startIn(t, dir)
+		m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+			Name: "crawl", Spec: onceADay(), Batch: &pb.ScheduledBatch{Tasks: []*pb.NewTask{{Queue: "q"}}},
+		}))
+		m.trigger("crawl")
+		session := m.session("q")
+		l := m.leaseNext(session)
+		batch := m.health("crawl").GetLastRun().GetBatchId()
+		m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_child, Name: "more", Child: &pb.NewTask{Queue: "q", BatchId: batch}})
+		m.completeWith(l, nil)
+		m.completeWith(m.leaseNext(session), nil)
+		m.hasHealth("crawl", "ok", "")
+		m.stop()
+		startIn(t, dir).hasHealth("crawl", "ok", "")
+	})
 }
 
 // TestLastSuccessOutlivesHistory checks that neither the ledger, the recorded runs nor a restart limit how far back a success is known.
 func TestLastSuccessOutlivesHistory(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	m := startExamined(t, dir)
-	put := daily("nightly")
-	put.HistoryTicks = 1
-	m.must(m.schedules().PutSchedule(m.ctx(), put))
-	session := m.session("reports")
-	m.trigger("nightly")
-	good := m.leaseNext(session)
-	m.completeWith(good, nil)
-	for range 2 * task.KeptRuns {
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		m := startIn(t, dir)
+		put := daily("nightly")
+		put.HistoryTicks = 1
+		m.must(m.schedules().PutSchedule(m.ctx(), put))
+		session := m.session("reports")
 		m.trigger("nightly")
-		m.kill(m.leaseNext(session), "boom")
-	}
-	m.stop()
-	h := startExamined(t, dir).hasHealth("nightly", "failing", "boom")
-	if h.GetLastSuccess().GetTaskId() != good.GetId() || strip(h) != strings.TrimSpace(strings.Repeat("failed ", task.KeptRuns)) {
-		t.Errorf("the last success is %v and the runs are %q, want task %s and only failures", h.GetLastSuccess(), strip(h), good.GetId())
-	}
+		good := m.leaseNext(session)
+		m.completeWith(good, nil)
+		for range 2 * task.KeptRuns {
+			m.trigger("nightly")
+			m.kill(m.leaseNext(session), "boom")
+		}
+		m.stop()
+		h := startIn(t, dir).hasHealth("nightly", "failing", "boom")
+		if h.GetLastSuccess().GetTaskId() != good.GetId() || strip(h) != strings.TrimSpace(strings.Repeat("failed ", task.KeptRuns)) {
+			t.Errorf("the last success is %v and the runs are %q, want task %s and only failures", h.GetLastSuccess(), strip(h), good.GetId())
+		}
+	})
 }
 
 // TestScheduleHealthOfEarlierLevel checks runs that ended at level 5, whose outcomes are known only while their tasks are kept.
 func TestScheduleHealthOfEarlierLevel(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	m := startExamined(t, dir, func(n *raftfsm.Config, _ *Config) { n.SupportedLevel = task.LevelScheduleHealth - 1 })
-	session, last := m.session("reports"), map[string]*pb.LeasedTask{}
-	for _, name := range []string{"good", "bad", "gone"} {
-		m.must(m.schedules().PutSchedule(m.ctx(), daily(name)))
-		m.trigger(name)
-		last[name] = m.leaseNext(session)
-	}
-	m.completeWith(last["good"], nil)
-	m.kill(last["bad"], "boom")
-	m.kill(last["gone"], "boom")
-	m.delete(last["gone"].GetId())
-	m.stop()
-	m = startExamined(t, dir)
-	if h := m.hasHealth("good", "ok", ""); h.GetLastSuccess().GetTaskId() != last["good"].GetId() {
-		t.Errorf("the last success is %v, want task %s", h.GetLastSuccess(), last["good"].GetId())
-	}
-	m.hasHealth("bad", "failing", "boom")
-	m.hasHealth("gone", "unknown", "no longer known")
-	m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{last["bad"].GetId()}}))
-	m.completeWith(m.leaseNext(m.session("reports")), nil)
-	m.hasHealth("bad", "ok", "on a retry")
+	simulate(t, func(t *testing.T) {
+		dir := t.TempDir()
+		m := startIn(t, dir, func(n *raftfsm.Config, _ *Config) { n.SupportedLevel = task.LevelScheduleHealth - 1 })
+		session, last := m.session("reports"), map[string]*pb.LeasedTask{}
+		for _, name := range []string{"good", "bad", "gone"} {
+			m.must(m.schedules().PutSchedule(m.ctx(), daily(name)))
+			m.trigger(name)
+			last[name] = m.leaseNext(session)
+		}
+		m.completeWith(last["good"], nil)
+		m.kill(last["bad"], "boom")
+		m.kill(last["gone"], "boom")
+		m.delete(last["gone"].GetId())
+		m.stop()
+		m = startIn(t, dir)
+		if h := m.hasHealth("good", "ok", ""); h.GetLastSuccess().GetTaskId() != last["good"].GetId() {
+			t.Errorf("the last success is %v, want task %s", h.GetLastSuccess(), last["good"].GetId())
+		}
+		m.hasHealth("bad", "failing", "boom")
+		m.hasHealth("gone", "unknown", "no longer known")
+		m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{last["bad"].GetId()}}))
+		m.completeWith(m.leaseNext(m.session("reports")), nil)
+		m.hasHealth("bad", "ok", "on a retry")
+	})
 }
 
 // TestUnhealthyAmongManySchedules checks the filter across pages, and that metrics with few labels still count every unhealthy schedule.
 func TestUnhealthyAmongManySchedules(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir(), func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 2 })
-	var puts errgroup.Group
-	puts.SetLimit(64)
-	c, ctx := m.schedules(), m.ctx()
-	for i := range 2*diagnosis.ExaminedAtOnce + 50 {
-		puts.Go(func() error { _, err := c.PutSchedule(ctx, daily(fmt.Sprintf("s%03d", i))); return err })
-	}
-	m.must(nil, puts.Wait())
-	want := []string{"s007", "s099", "s100", "s249"}
-	for _, name := range want {
-		m.trigger(name)
-	}
-	var got []string
-	for req, more := (&pb.ListSchedulesRequest{Limit: 3, Unhealthy: true}), true; more; more = req.GetCursor() != "" {
-		page, err := c.ListSchedules(m.ctx(), req)
-		m.must(page, err)
-		for _, s := range page.GetSchedules() {
-			got = append(got, s.GetName()+strings.TrimPrefix(strip(s.GetHealth()), "waiting"))
+	simulate(t, func(t *testing.T) {
+		m := start(t, func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 2 })
+		var puts errgroup.Group
+		puts.SetLimit(64)
+		c, ctx := m.schedules(), m.ctx()
+		for i := range 2*diagnosis.ExaminedAtOnce + 50 {
+			puts.Go(func() error { _, err := c.PutSchedule(ctx, daily(fmt.Sprintf("s%03d", i))); return err })
 		}
-		req.Cursor = page.GetNextCursor()
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("the unhealthy schedules are %v, want %v", got, want)
-	}
-	values := series(t, m.registry)
-	for name, want := range map[string]float64{
-		"rowlock_schedules_by_verdict no_worker": 4, "rowlock_schedules_by_verdict new": 246, "rowlock_schedule_unhealthy _other": 2,
-		"rowlock_schedule_unhealthy s007": 1, "rowlock_schedule_verdict s099 no_worker": 1, "rowlock_schedule_verdict s000 new": 0,
-	} {
-		if values[name] != want {
-			t.Errorf("%s is %v, want %v", name, values[name], want)
+		m.check(puts.Wait())
+		want := []string{"s007", "s099", "s100", "s249"}
+		for _, name := range want {
+			m.trigger(name)
 		}
-	}
+		var got []string
+		for req, more := (&pb.ListSchedulesRequest{Limit: 3, Unhealthy: true}), true; more; more = req.GetCursor() != "" {
+			page, err := c.ListSchedules(m.ctx(), req)
+			m.must(page, err)
+			for _, s := range page.GetSchedules() {
+				got = append(got, s.GetName()+strings.TrimPrefix(strip(s.GetHealth()), "waiting"))
+			}
+			req.Cursor = page.GetNextCursor()
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("the unhealthy schedules are %v, want %v", got, want)
+		}
+		values := series(t, m.registry)
+		for name, want := range map[string]float64{
+			"rowlock_schedules_by_verdict no_worker": 4, "rowlock_schedules_by_verdict new": 246, "rowlock_schedule_unhealthy _other": 2,
+			"rowlock_schedule_unhealthy s007": 1, "rowlock_schedule_verdict s099 no_worker": 1, "rowlock_schedule_verdict s000 new": 0,
+		} {
+			if values[name] != want {
+				t.Errorf("%s is %v, want %v", name, values[name], want)
+			}
+		}
+	})
 }
 
 func TestScheduleAlert(t *testing.T) {
-	t.Parallel()
-	m := startExamined(t, t.TempDir())
-	alerts, full, brief := pb.NewAlertServiceClient(m.conn), newHook(t), newHook(t)
-	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "full", Schedules: []string{"night*"}, Url: full.URL}))
-	m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "brief", Schedules: []string{"night*"}, Url: brief.URL, OmitOutput: true}))
-	expect := func(step, want string, messages int) {
-		t.Helper()
-		m.server.alerts.Look(t.Context())
-		if got, n := full.last(); got != want || n != messages {
-			t.Fatalf("%s: the last of %d messages says %q, want %d, %q: %v", step, n, got, messages, want, full.got)
+	full, brief := newHook(t), newHook(t)
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
+		alerts := pb.NewAlertServiceClient(m.conn)
+		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "full", Schedules: []string{"night*"}, Url: full.URL}))
+		m.must(alerts.PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "brief", Schedules: []string{"night*"}, Url: brief.URL, OmitOutput: true}))
+		expect := func(step, want string, messages int) {
+			t.Helper()
+			m.look()
+			if got, n := full.last(); got != want || n != messages {
+				t.Fatalf("%s: the last of %d messages says %q, want %d, %q: %v", step, n, got, messages, want, full.got())
+			}
 		}
-	}
-	m.must(m.schedules().PutSchedule(m.ctx(), daily("nightly")))
-	m.must(m.schedules().PutSchedule(m.ctx(), daily("other")))
-	m.trigger("nightly")
-	expect("a worker may still start", "", 0)
-	session := m.session("reports")
-	l := m.leaseNext(session)
-	m.trigger("other")
-	m.kill(m.leaseNext(session), "boom")
-	expect("another schedule fails", "", 0)
+		m.must(m.schedules().PutSchedule(m.ctx(), daily("nightly")))
+		m.must(m.schedules().PutSchedule(m.ctx(), daily("other")))
+		m.trigger("nightly")
+		expect("a worker may still start", "", 0)
+		session := m.session("reports")
+		l := m.leaseNext(session)
+		m.trigger("other")
+		m.kill(m.leaseNext(session), "boom")
+		expect("another schedule fails", "", 0)
 
-	data := []byte("first\n" + strings.Repeat("line\n", 20) + "password rejected\n")
-	m.write(&pb.OutputChunk{TaskId: l.GetId(), Queue: "reports", Token: l.GetToken(), Attempt: 1, Sequence: 1, Data: data})
-	m.kill(l, "exit status 3")
-	expect("the run fails", "firing", 1)
-	text := fmt.Sprint(full.got[0]["text"])
-	parts := map[string]bool{"schedule nightly: failing": true, "exit status 3": true, "password rejected": true, "first": false}
-	for part, want := range parts {
-		if strings.Contains(text, part) != want {
-			t.Errorf("the message has %q: got %t, want %t: %s", part, !want, want, text)
+		data := []byte("first\n" + strings.Repeat("line\n", 20) + "password rejected\n")
+		m.write(&pb.OutputChunk{TaskId: l.GetId(), Queue: "reports", Token: l.GetToken(), Attempt: 1, Sequence: 1, Data: data})
+		m.kill(l, "exit status 3")
+		expect("the run fails", "firing", 1)
+		text := fmt.Sprint(full.got()[0]["text"])
+		parts := map[string]bool{"schedule nightly: failing": true, "exit status 3": true, "password rejected": true, "first": false}
+		for part, want := range parts {
+			if strings.Contains(text, part) != want {
+				t.Errorf("the message has %q: got %t, want %t: %s", part, !want, want, text)
+			}
 		}
-	}
-	list, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
-	m.must(list, err)
-	for _, text := range []string{fmt.Sprint(brief.got), list.String()} {
-		if !strings.Contains(text, "nightly") || strings.Contains(text, "password") || strings.Contains(text, "exit status") {
-			t.Errorf("got %s, want the schedule without its error and output", text)
+		list, err := alerts.ListAlerts(m.ctx(), &pb.ListAlertsRequest{})
+		m.must(list, err)
+		for _, text := range []string{fmt.Sprint(brief.got()), list.String()} {
+			if !strings.Contains(text, "nightly") || strings.Contains(text, "password") || strings.Contains(text, "exit status") {
+				t.Errorf("got %s, want the schedule without its error and output", text)
+			}
 		}
-	}
-	m.trigger("nightly")
-	m.completeWith(m.leaseNext(session), nil)
-	m.ahead.Store(int64(5 * time.Minute))
-	expect("the next run succeeds", "resolved", 2)
+		m.trigger("nightly")
+		m.completeWith(m.leaseNext(session), nil)
+		time.Sleep(resolveDelay)
+		expect("the next run succeeds", "resolved", 2)
+	})
 }

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"io"
-	"net/http"
 	"strings"
 	"testing"
 
@@ -11,47 +10,43 @@ import (
 
 // TestHTTPWritesOnEveryMember checks the status of valid, unauthorized and malformed writes at the leader and at a follower.
 func TestHTTPWritesOnEveryMember(t *testing.T) {
-	t.Parallel()
-	group, root := startGuarded(t, 2)
-	made, err := pb.NewAccessServiceClient(group[0].conn).CreateToken(withToken(group[0].ctx(), root), &pb.CreateTokenRequest{
-		Name: "a", Grants: []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	mine := `{"tasks":[{"queue":"mine"}]}`
-	tooLarge := `{"tasks":[{"queue":"mine","payload":"` + strings.Repeat("A", 7<<20) + `"}]}`
-	for _, c := range []struct {
-		path, body, header, value string
-		want                      int
-	}{
-		{"/v1/tasks", mine, "", "", 200},
-		{"/v1/tasks", "\ufeff" + mine, "", "", 200},
-		{"/v1/tasks", mine, "Authorization", "Bearer wrong", 401},
-		{"/v1/tasks", mine, "Grpc-Timeout", "soon", 400},
-		{"/v1/tasks", `{"tasks":[{"queue":"theirs"}]}`, "", "", 403},
-		{"/v1/tasks", `{"tasks":[{"queue":"mine","depends_on":["0000000000ZZZ"]}]}`, "", "", 403},
-		{"/v1/tasks", `{"queue":"mine"}`, "", "", 400},
-		{"/v1/tasks", "", "", "", 400},
-		{"/v1/tasks", tooLarge, "", "", 429},
-		{"/v1/journals:write", `{}`, "", "", 403},
-		{"/v1/journals:write", `{}`, "Authorization", "Bearer " + root, 400},
-	} {
-		for i, m := range group {
-			r, _ := http.NewRequestWithContext(m.ctx(), "POST", "http://"+m.server.HTTPAddr()+c.path, strings.NewReader(c.body))
-			r.Header.Set("Authorization", "Bearer "+made.GetSecret())
-			if c.header != "" {
-				r.Header.Set(c.header, c.value)
-			}
-			resp, err := http.DefaultClient.Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			text, _ := io.ReadAll(resp.Body)
-			resp.Body.Close()
-			if resp.StatusCode != c.want || resp.Header.Get("Content-Type") != "application/json" {
-				t.Errorf("member %d, %s %.60s: got %d %s, want %d with JSON", i, c.path, c.body, resp.StatusCode, text, c.want)
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 2)
+		made, err := pb.NewAccessServiceClient(group[0].conn).CreateToken(withToken(group[0].ctx(), root), &pb.CreateTokenRequest{
+			Name: "a", Grants: []*pb.Grant{{Role: "producer", Queues: []string{"mine"}}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mine := `{"tasks":[{"queue":"mine"}]}`
+		tooLarge := `{"tasks":[{"queue":"mine","payload":"` + strings.Repeat("A", 7<<20) + `"}]}`
+		for _, c := range []struct {
+			path, body, header, value string
+			want                      int
+		}{
+			{"/v1/tasks", mine, "", "", 200},
+			{"/v1/tasks", "\ufeff" + mine, "", "", 200},
+			{"/v1/tasks", mine, "Authorization", "Bearer wrong", 401},
+			{"/v1/tasks", mine, "Grpc-Timeout", "soon", 400},
+			{"/v1/tasks", `{"tasks":[{"queue":"theirs"}]}`, "", "", 403},
+			{"/v1/tasks", `{"tasks":[{"queue":"mine","depends_on":["0000000000ZZZ"]}]}`, "", "", 403},
+			{"/v1/tasks", `{"queue":"mine"}`, "", "", 400},
+			{"/v1/tasks", "", "", "", 400},
+			{"/v1/tasks", tooLarge, "", "", 429},
+			{"/v1/journals:write", `{}`, "", "", 403},
+			{"/v1/journals:write", `{}`, "Authorization", "Bearer " + root, 400},
+		} {
+			for i, m := range group {
+				header := []string{"Authorization", "Bearer " + made.GetSecret()}
+				if c.header != "" {
+					header = append(header, c.header, c.value)
+				}
+				resp := m.request("POST", c.path, c.body, header...)
+				text, _ := io.ReadAll(resp.Body)
+				if resp.StatusCode != c.want || resp.Header.Get("Content-Type") != "application/json" {
+					t.Errorf("member %d, %s %.60s: got %d %s, want %d with JSON", i, c.path, c.body, resp.StatusCode, text, c.want)
+				}
 			}
 		}
-	}
+	})
 }

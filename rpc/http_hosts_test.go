@@ -8,51 +8,51 @@ import (
 )
 
 func TestHostAndOrigin(t *testing.T) {
-	allowing := func(hosts ...string) *member {
-		return start(t, func(_ *raftfsm.Config, c *Config) { c.AllowedHosts = hosts })
-	}
-	plain, proxied, unchecked := allowing(), allowing("Proxy.example", "localhost:8080"), allowing("*")
-	guarded, _ := startGuarded(t, 1)
-	optional, _ := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) { c.Anonymous = true })
-	for i, c := range []struct {
-		server             *member
-		path, host, origin string
-		want               int
-	}{
-		{plain, "/v1/queues", "127.0.0.1:7302", "", 200},
-		{plain, "/v1/queues", "[::1]:9000", "http://[::1]:9000", 200},
-		{plain, "/v1/queues", "LOCALHOST.", "", 200},
-		{plain, "/v1/queues", "rowlock.localhost", "http://rowlock.localhost", 200},
-		{plain, "/v1/queues", "other.example", "", 403},
-		{plain, "/v1/queues", "localhost.other.example", "", 403},
-		{plain, "/v1/queues", "127.0.0.1.other.example", "", 403},
-		{plain, "/v1/queues", "localhost:7302", "http://other.example", 403},
-		{plain, "/v1/queues", "localhost:7302", "http://localhost:3000", 403},
-		{plain, "/v1/queues", "localhost:7302", "http://192.0.2.1:7302", 403},
-		{plain, "/v1/queues", "localhost:7302", "null", 403},
-		{plain, "/v1/events", "other.example", "", 403},
-		{plain, "/metrics", "other.example", "", 403},
-		{plain, "/healthz", "other.example", "", 200},
-		{proxied, "/v1/queues", "proxy.example", "http://proxy.example:8080", 200},
-		{proxied, "/v1/queues", "127.0.0.1:7302", "https://proxy.example", 200},
-		{proxied, "/v1/queues", "127.0.0.1:7302", "http://localhost:8080", 200},
-		{proxied, "/v1/queues", "127.0.0.1:7302", "http://localhost:3000", 403},
-		{proxied, "/v1/queues", "proxy.example", "http://other.example", 403},
-		{unchecked, "/v1/queues", "other.example", "", 200},
-		{guarded[0], "/v1/queues", "other.example", "", 401},
-		{optional[0], "/v1/queues", "other.example", "", 403},
-	} {
-		r, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+c.server.server.HTTPAddr()+c.path, nil)
-		r.Host = c.host
-		r.Header.Set("Origin", c.origin)
-		response, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		allowing := func(hosts ...string) *member {
+			return start(t, func(_ *raftfsm.Config, c *Config) { c.AllowedHosts = hosts })
 		}
-		if response.Body.Close(); response.StatusCode != c.want {
-			t.Errorf("%d: %s with Host %q and Origin %q: status %d, want %d", i, c.path, c.host, c.origin, response.StatusCode, c.want)
+		plain, proxied, unchecked := allowing(), allowing("Proxy.example", "localhost:8080"), allowing("*")
+		guarded, _ := startGuarded(t, 1)
+		optional, _ := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) { c.Anonymous = true })
+		for i, c := range []struct {
+			server             *member
+			path, host, origin string
+			want               int
+		}{
+			{plain, "/v1/queues", "127.0.0.1:7302", "", 200},
+			{plain, "/v1/queues", "[::1]:9000", "http://[::1]:9000", 200},
+			{plain, "/v1/queues", "LOCALHOST.", "", 200},
+			{plain, "/v1/queues", "rowlock.localhost", "http://rowlock.localhost", 200},
+			{plain, "/v1/queues", "other.example", "", 403},
+			{plain, "/v1/queues", "localhost.other.example", "", 403},
+			{plain, "/v1/queues", "127.0.0.1.other.example", "", 403},
+			{plain, "/v1/queues", "localhost:7302", "http://other.example", 403},
+			{plain, "/v1/queues", "localhost:7302", "http://localhost:3000", 403},
+			{plain, "/v1/queues", "localhost:7302", "http://192.0.2.1:7302", 403},
+			{plain, "/v1/queues", "localhost:7302", "null", 403},
+			{plain, "/v1/events", "other.example", "", 403},
+			{plain, "/metrics", "other.example", "", 403},
+			{plain, "/healthz", "other.example", "", 200},
+			{proxied, "/v1/queues", "proxy.example", "http://proxy.example:8080", 200},
+			{proxied, "/v1/queues", "127.0.0.1:7302", "https://proxy.example", 200},
+			{proxied, "/v1/queues", "127.0.0.1:7302", "http://localhost:8080", 200},
+			{proxied, "/v1/queues", "127.0.0.1:7302", "http://localhost:3000", 403},
+			{proxied, "/v1/queues", "proxy.example", "http://other.example", 403},
+			{unchecked, "/v1/queues", "other.example", "", 200},
+			{guarded[0], "/v1/queues", "other.example", "", 401},
+			{optional[0], "/v1/queues", "other.example", "", 403},
+		} {
+			r, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+c.server.server.HTTPAddr()+c.path, nil)
+			r.Host = c.host
+			r.Header.Set("Origin", c.origin)
+			response, err := c.server.http.Do(r)
+			c.server.check(err)
+			if response.Body.Close(); response.StatusCode != c.want {
+				t.Errorf("%d: %s with Host %q and Origin %q: status %d, want %d", i, c.path, c.host, c.origin, response.StatusCode, c.want)
+			}
 		}
-	}
+	})
 }
 
 func TestInvalidAllowedHosts(t *testing.T) {

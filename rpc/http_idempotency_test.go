@@ -8,47 +8,39 @@ import (
 )
 
 func TestIdempotencyKey(t *testing.T) {
-	m := start(t)
-	replayed := func(path, key, body string) bool {
-		t.Helper()
-		req, err := http.NewRequestWithContext(m.ctx(), http.MethodPost, "http://"+m.server.HTTPAddr()+path, strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		replayed := func(path, key, body string) bool {
+			t.Helper()
+			resp := m.request(http.MethodPost, path, body, "Idempotency-Key", key)
+			var out struct{ Replayed bool }
+			if err := json.NewDecoder(resp.Body).Decode(&out); err != nil || resp.StatusCode != http.StatusOK {
+				t.Fatalf("%s with key %q: %s, %v", path, key, resp.Status, err)
+			}
+			return out.Replayed
 		}
-		req.Header.Set("Idempotency-Key", key)
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
+		const tasks = `{"tasks": [{"queue": "q"}]`
+		long := strings.Repeat("k", 254)
+		for i, c := range []struct {
+			path, key, body string
+			want            bool
+		}{
+			{"/v1/tasks", "a", tasks + "}", false},
+			{"/v1/tasks", "a", tasks + "}", true},
+			{"/v1/tasks", `"a"`, tasks + "}", true},
+			{"/v1/tasks", "", tasks + `, "request_id": "a"}`, true},
+			{"/v1/tasks", "a", tasks + `, "request_id": "b"}`, false},
+			{"/v1/tasks", long + "1", tasks + "}", false},
+			{"/v1/tasks", long + "2", tasks + "}", false},
+			{"/v1/tasks", long + "1", tasks + "}", true},
+			{"/v1/tasks", "\xff", tasks + "}", false},
+			{"/v1/tasks", "\xff", tasks + "}", true},
+			{"/v1/batches", "c", "", false},
+			{"/v1/batches", "c", "", true},
+			{"/v1/queues/q:pause", "d", "{}", false},
+		} {
+			if got := replayed(c.path, c.key, c.body); got != c.want {
+				t.Errorf("request %d: replayed is %t", i, got)
+			}
 		}
-		defer resp.Body.Close()
-		var out struct{ Replayed bool }
-		if err := json.NewDecoder(resp.Body).Decode(&out); err != nil || resp.StatusCode != http.StatusOK {
-			t.Fatalf("%s with key %q: %s, %v", path, key, resp.Status, err)
-		}
-		return out.Replayed
-	}
-	const tasks = `{"tasks": [{"queue": "q"}]`
-	long := strings.Repeat("k", 254)
-	for i, c := range []struct {
-		path, key, body string
-		want            bool
-	}{
-		{"/v1/tasks", "a", tasks + "}", false},
-		{"/v1/tasks", "a", tasks + "}", true},
-		{"/v1/tasks", `"a"`, tasks + "}", true},
-		{"/v1/tasks", "", tasks + `, "request_id": "a"}`, true},
-		{"/v1/tasks", "a", tasks + `, "request_id": "b"}`, false},
-		{"/v1/tasks", long + "1", tasks + "}", false},
-		{"/v1/tasks", long + "2", tasks + "}", false},
-		{"/v1/tasks", long + "1", tasks + "}", true},
-		{"/v1/tasks", "\xff", tasks + "}", false},
-		{"/v1/tasks", "\xff", tasks + "}", true},
-		{"/v1/batches", "c", "", false},
-		{"/v1/batches", "c", "", true},
-		{"/v1/queues/q:pause", "d", "{}", false},
-	} {
-		if got := replayed(c.path, c.key, c.body); got != c.want {
-			t.Errorf("request %d: replayed is %t", i, got)
-		}
-	}
+	})
 }

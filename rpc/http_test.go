@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	_ "net/http/pprof"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,25 +22,30 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
+// request sends an HTTP request. The header is a list of names and values. The response's body stays open until the test ends.
+func (m *member) request(method, path, body string, header ...string) *http.Response {
+	m.t.Helper()
+	req, err := http.NewRequestWithContext(m.ctx(), method, "http://"+m.server.HTTPAddr()+path, strings.NewReader(body))
+	m.check(err)
+	for pair := range slices.Chunk(header, 2) {
+		req.Header.Set(pair[0], pair[1])
+	}
+	resp, err := m.http.Do(req)
+	m.check(err)
+	m.t.Cleanup(func() { resp.Body.Close() })
+	return resp
+}
+
 // call sends an HTTP request with curl's default content type, and returns the status code and body.
 func (m *member) call(method, path, body string) (int, string) {
 	m.t.Helper()
-	req, err := http.NewRequestWithContext(m.ctx(), method, "http://"+m.server.HTTPAddr()+path, strings.NewReader(body))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	var header []string
 	if body != "" {
-		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		header = []string{"Content-Type", "application/x-www-form-urlencoded"}
 	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	defer resp.Body.Close()
+	resp := m.request(method, path, body, header...)
 	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return resp.StatusCode, string(b)
 }
 
@@ -60,229 +65,227 @@ func (m *member) json(method, path, body string) map[string]any {
 
 // TestTaskLifecycleOverHTTP takes a task through its lifecycle over HTTP, as a shell script with curl would.
 func TestTaskLifecycleOverHTTP(t *testing.T) {
-	m := start(t)
-	out := m.json("POST", "/v1/tasks", `{"tasks": [{"queue": "mail", "kind": "send", "payload_json": {"to": ["a", "b"], "n": 1}}, {"queue": "mail"}], "request_id": "r1"}`)
-	results := out["results"].([]any)
-	id, other := results[0].(map[string]any)["task_id"].(string), results[1].(map[string]any)["task_id"].(string)
+	simulateMember(t, func(t *testing.T, m *member) {
+		out := m.json("POST", "/v1/tasks", `{"tasks": [{"queue": "mail", "kind": "send", "payload_json": {"to": ["a", "b"], "n": 1}}, {"queue": "mail"}], "request_id": "r1"}`)
+		results := out["results"].([]any)
+		id, other := results[0].(map[string]any)["task_id"].(string), results[1].(map[string]any)["task_id"].(string)
 
-	got := m.json("GET", "/v1/tasks/"+id, "")["task"].(map[string]any)
-	if got["state"] != "pending" || got["priority"] != 5.0 || got["retry_count"] != 0.0 || got["payload"] != "eyJ0byI6IFsiYSIsICJiIl0sICJuIjogMX0=" {
-		t.Errorf("task %v", got)
-	}
-	if got := m.json("GET", "/v1/tasks?queue=mail&states=pending&limit=1", ""); len(got["tasks"].([]any)) != 1 || got["next_cursor"] == "" {
-		t.Errorf("list %v", got)
-	}
-	if got := m.json("GET", "/v1/tasks/"+id+":explain", "")["summary"].(string); !strings.Contains(got, "no worker") {
-		t.Errorf("explained: %s", got)
-	}
-	session := m.json("POST", "/v1/sessions", `{"worker": {"worker_id": "curl", "queues": [{"queue": "mail"}]}}`)["session_id"].(string)
-	leased := m.json("POST", "/v1/sessions/"+session+":lease", `{"max_tasks": 2, "wait_seconds": 1}`)["tasks"].([]any)
-	first, second := leased[0].(map[string]any), leased[1].(map[string]any)
-	if first["id"] != id || second["id"] != other {
-		t.Fatalf("leased %v", leased)
-	}
-	m.json("POST", "/v1/sessions/"+session+":heartbeat", fmt.Sprintf(`{"held": [{"task_id": %q, "token": %q}]}`, id, first["token"]))
-	m.json("POST", "/v1/tasks/"+id+":complete", fmt.Sprintf(`{"token": %q, "result": "b2s="}`, first["token"]))
-	failed := m.json("POST", "/v1/tasks/"+other+":fail", fmt.Sprintf(`{"token": %s, "failure": {"message": "no", "permanent": true}}`, second["token"]))
-	if failed["state"] != "dead_letter" {
-		t.Errorf("failed: %v", failed)
-	}
-	if got := m.json("POST", "/v1/tasks/"+other+":retry", `{}`); len(got["results"].([]any)) != 1 {
-		t.Errorf("retried: %v", got)
-	}
-	m.json("POST", "/v1/tasks/"+other+":cancel", "{}")
-	m.json("DELETE", "/v1/tasks/"+other, "")
-	if code, _ := m.call("GET", "/v1/tasks/"+other, ""); code != http.StatusNotFound {
-		t.Errorf("a deleted task: %d", code)
-	}
-	m.json("DELETE", "/v1/sessions/"+session, "")
-	m.json("PUT", "/v1/queues/mail", `{"settings": {"max_attempts": 7}}`)
-	m.json("POST", "/v1/queues/mail:pause", "{}")
-	queue := m.json("GET", "/v1/queues/mail", "")["queue"].(map[string]any)
-	if queue["paused"] != true || queue["settings"].(map[string]any)["max_attempts"] != 7.0 || queue["completed_total"] != "1" {
-		t.Errorf("queue %v", queue)
-	}
-	if got := m.json("GET", "/v1/queues", ""); len(got["queues"].([]any)) != 1 {
-		t.Errorf("queues %v", got)
-	}
-	if got := m.json("GET", "/v1/status", ""); got["role"] != "leader" {
-		t.Errorf("status %v", got)
-	}
-	if got := m.json("GET", "/v1/workers", ""); len(got["workers"].([]any)) != 0 {
-		t.Errorf("workers %v", got)
-	}
-	if got := m.json("POST", "/v1/producers", `{"name": "x"}`); got["producer_id"] != "1" {
-		t.Errorf("producer %v", got)
-	}
+		got := m.json("GET", "/v1/tasks/"+id, "")["task"].(map[string]any)
+		if got["state"] != "pending" || got["priority"] != 5.0 || got["retry_count"] != 0.0 || got["payload"] != "eyJ0byI6IFsiYSIsICJiIl0sICJuIjogMX0=" {
+			t.Errorf("task %v", got)
+		}
+		if got := m.json("GET", "/v1/tasks?queue=mail&states=pending&limit=1", ""); len(got["tasks"].([]any)) != 1 || got["next_cursor"] == "" {
+			t.Errorf("list %v", got)
+		}
+		if got := m.json("GET", "/v1/tasks/"+id+":explain", "")["summary"].(string); !strings.Contains(got, "no worker") {
+			t.Errorf("explained: %s", got)
+		}
+		session := m.json("POST", "/v1/sessions", `{"worker": {"worker_id": "curl", "queues": [{"queue": "mail"}]}}`)["session_id"].(string)
+		leased := m.json("POST", "/v1/sessions/"+session+":lease", `{"max_tasks": 2, "wait_seconds": 1}`)["tasks"].([]any)
+		first, second := leased[0].(map[string]any), leased[1].(map[string]any)
+		if first["id"] != id || second["id"] != other {
+			t.Fatalf("leased %v", leased)
+		}
+		m.json("POST", "/v1/sessions/"+session+":heartbeat", fmt.Sprintf(`{"held": [{"task_id": %q, "token": %q}]}`, id, first["token"]))
+		m.json("POST", "/v1/tasks/"+id+":complete", fmt.Sprintf(`{"token": %q, "result": "b2s="}`, first["token"]))
+		failed := m.json("POST", "/v1/tasks/"+other+":fail", fmt.Sprintf(`{"token": %s, "failure": {"message": "no", "permanent": true}}`, second["token"]))
+		if failed["state"] != "dead_letter" {
+			t.Errorf("failed: %v", failed)
+		}
+		if got := m.json("POST", "/v1/tasks/"+other+":retry", `{}`); len(got["results"].([]any)) != 1 {
+			t.Errorf("retried: %v", got)
+		}
+		m.json("POST", "/v1/tasks/"+other+":cancel", "{}")
+		m.json("DELETE", "/v1/tasks/"+other, "")
+		if code, _ := m.call("GET", "/v1/tasks/"+other, ""); code != http.StatusNotFound {
+			t.Errorf("a deleted task: %d", code)
+		}
+		m.json("DELETE", "/v1/sessions/"+session, "")
+		m.json("PUT", "/v1/queues/mail", `{"settings": {"max_attempts": 7}}`)
+		m.json("POST", "/v1/queues/mail:pause", "{}")
+		queue := m.json("GET", "/v1/queues/mail", "")["queue"].(map[string]any)
+		if queue["paused"] != true || queue["settings"].(map[string]any)["max_attempts"] != 7.0 || queue["completed_total"] != "1" {
+			t.Errorf("queue %v", queue)
+		}
+		if got := m.json("GET", "/v1/queues", ""); len(got["queues"].([]any)) != 1 {
+			t.Errorf("queues %v", got)
+		}
+		if got := m.json("GET", "/v1/status", ""); got["role"] != "leader" {
+			t.Errorf("status %v", got)
+		}
+		if got := m.json("GET", "/v1/workers", ""); len(got["workers"].([]any)) != 0 {
+			t.Errorf("workers %v", got)
+		}
+		if got := m.json("POST", "/v1/producers", `{"name": "x"}`); got["producer_id"] != "1" {
+			t.Errorf("producer %v", got)
+		}
+	})
 }
 
 // Every invalid request gets one clear JSON error.
 func TestGatewayErrors(t *testing.T) {
-	m := start(t)
-	id := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "u"})[0]
-	big := fmt.Sprintf(`{"tasks": [{"queue": "q", "payload": "%s"}]}`, strings.Repeat("A", httpapi.MaxBody))
-	for name, c := range map[string]struct {
-		method, path, body string
-		code               int
-		status, message    string
-	}{
-		"unknown field":        {"POST", "/v1/tasks", `{"tasks": [{"queu": "q"}]}`, 400, "INVALID_ARGUMENT", `unknown field "queu"`},
-		"wrong type":           {"POST", "/v1/tasks", `{"tasks": [{"queue": 5}]}`, 400, "INVALID_ARGUMENT", `tasks[0].queue 5: quote the string: "5"`},
-		"not JSON":             {"POST", "/v1/tasks", "\x00\xff", 400, "INVALID_ARGUMENT", "invalid request body"},
-		"half JSON":            {"POST", "/v1/tasks", `{"tasks": [`, 400, "INVALID_ARGUMENT", "invalid request body"},
-		"bad base64":           {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "payload": "*"}]}`, 400, "INVALID_ARGUMENT", `tasks[0].payload "*": want bytes in base64`},
-		"validated":            {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "delay_seconds": -1}]}`, 400, "INVALID_ARGUMENT", "delay_seconds must not be negative"},
-		"large body":           {"POST", "/v1/tasks", big, 413, "INVALID_ARGUMENT", "too large"},
-		"field without unit":   {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "delay": "5m"}]}`, 400, "INVALID_ARGUMENT", `unknown field "delay": use delay_seconds`},
-		"payload of JSON":      {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "payload": {"a": 1}}]}`, 400, "INVALID_ARGUMENT", `JSON goes into payload_json`},
-		"unknown query":        {"GET", "/v1/tasks?colour=red", "", 400, "INVALID_ARGUMENT", `unknown field "colour"`},
-		"bad query":            {"GET", "/v1/tasks?limit=x", "", 400, "INVALID_ARGUMENT", "limit"},
-		"bad state":            {"GET", "/v1/tasks?states=asleep", "", 400, "INVALID_ARGUMENT", `states "asleep": want scheduled, blocked, pending, `},
-		"a second value":       {"POST", "/v1/tasks", `{"tasks": [{"queue": "q"}]} {"tasks": []}`, 400, "INVALID_ARGUMENT", "unexpected data after the JSON value"},
-		"a name twice":         {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "queue": "r"}]}`, 400, "INVALID_ARGUMENT", "tasks[0]: queue is given twice"},
-		"half a character":     {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "kind": "\ud83d"}]}`, 400, "INVALID_ARGUMENT", `tasks[0].kind: \ud83d is an unpaired surrogate`},
-		"another encoding":     {"POST", "/v1/tasks", "{\"tasks\": [{\"queue\": \"q\", \"kind\": \"J\xfcrgen\"}]}", 400, "INVALID_ARGUMENT", "not UTF-8: the byte 0xFC"},
-		"typographic quotes":   {"POST", "/v1/tasks", `{“tasks”: []}`, 400, "INVALID_ARGUMENT", "typographic quote"},
-		"nested too deeply":    {"POST", "/v1/tasks", `{"tasks": ` + strings.Repeat("[", 10_001) + strings.Repeat("]", 10_001) + `}`, 400, "INVALID_ARGUMENT", "nested too deeply"},
-		"a path in Latin-1":    {"GET", "/v1/queues/J%fcrgen", "", 400, "INVALID_ARGUMENT", "name isn't valid UTF-8"},
-		"a time without zone":  {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "run_at": "2030-01-31 08:00"}]}`, 400, "INVALID_ARGUMENT", "no time zone: write a time such as 2030-01-31T08:00:00Z"},
-		"no such task":         {"GET", "/v1/tasks/0000000000ZZZ", "", 404, "NOT_FOUND", "no task 0000000000ZZZ"},
-		"bad ID":               {"GET", "/v1/tasks/x", "", 400, "INVALID_ARGUMENT", "not a task ID"},
-		"no such path":         {"GET", "/v1/nothing", "", 404, "NOT_FOUND", "/openapi.json"},
-		"no such page":         {"GET", "/nothing", "", 404, "NOT_FOUND", "/openapi.json"},
-		"wrong method":         {"PATCH", "/v1/tasks", "", 405, "UNIMPLEMENTED", "PATCH"},
-		"stale token":          {"POST", "/v1/tasks/" + id + ":complete", `{"token": 77}`, 400, "FAILED_PRECONDITION", "no longer held"},
-		"bad session":          {"POST", "/v1/sessions/x:lease", `{}`, 400, "INVALID_ARGUMENT", "session_id in the path is not a number"},
-		"the stream by HTTP":   {"POST", "/rowlock.v1.WorkerService/Work", `{}`, 404, "NOT_FOUND", ""},
-		"payload and its twin": {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "payload": "AA==", "payload_json": 1}]}`, 400, "INVALID_ARGUMENT", "mutually exclusive"},
-	} {
-		code, body := m.call(c.method, c.path, c.body)
-		var e httpapi.ErrorBody
-		dec := json.NewDecoder(strings.NewReader(body))
-		dec.DisallowUnknownFields()
-		if err := dec.Decode(&e); err != nil {
-			t.Errorf("%s: %d %q: %v", name, code, body, err)
-			continue
+	simulateMember(t, func(t *testing.T, m *member) {
+		id := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "u"})[0]
+		big := fmt.Sprintf(`{"tasks": [{"queue": "q", "payload": "%s"}]}`, strings.Repeat("A", httpapi.MaxBody))
+		for name, c := range map[string]struct {
+			method, path, body string
+			code               int
+			status, message    string
+		}{
+			"unknown field":        {"POST", "/v1/tasks", `{"tasks": [{"queu": "q"}]}`, 400, "INVALID_ARGUMENT", `unknown field "queu"`},
+			"wrong type":           {"POST", "/v1/tasks", `{"tasks": [{"queue": 5}]}`, 400, "INVALID_ARGUMENT", `tasks[0].queue 5: quote the string: "5"`},
+			"not JSON":             {"POST", "/v1/tasks", "\x00\xff", 400, "INVALID_ARGUMENT", "invalid request body"},
+			"half JSON":            {"POST", "/v1/tasks", `{"tasks": [`, 400, "INVALID_ARGUMENT", "invalid request body"},
+			"bad base64":           {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "payload": "*"}]}`, 400, "INVALID_ARGUMENT", `tasks[0].payload "*": want bytes in base64`},
+			"validated":            {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "delay_seconds": -1}]}`, 400, "INVALID_ARGUMENT", "delay_seconds must not be negative"},
+			"large body":           {"POST", "/v1/tasks", big, 413, "INVALID_ARGUMENT", "too large"},
+			"field without unit":   {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "delay": "5m"}]}`, 400, "INVALID_ARGUMENT", `unknown field "delay": use delay_seconds`},
+			"payload of JSON":      {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "payload": {"a": 1}}]}`, 400, "INVALID_ARGUMENT", `JSON goes into payload_json`},
+			"unknown query":        {"GET", "/v1/tasks?colour=red", "", 400, "INVALID_ARGUMENT", `unknown field "colour"`},
+			"bad query":            {"GET", "/v1/tasks?limit=x", "", 400, "INVALID_ARGUMENT", "limit"},
+			"bad state":            {"GET", "/v1/tasks?states=asleep", "", 400, "INVALID_ARGUMENT", `states "asleep": want scheduled, blocked, pending, `},
+			"a second value":       {"POST", "/v1/tasks", `{"tasks": [{"queue": "q"}]} {"tasks": []}`, 400, "INVALID_ARGUMENT", "unexpected data after the JSON value"},
+			"a name twice":         {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "queue": "r"}]}`, 400, "INVALID_ARGUMENT", "tasks[0]: queue is given twice"},
+			"half a character":     {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "kind": "\ud83d"}]}`, 400, "INVALID_ARGUMENT", `tasks[0].kind: \ud83d is an unpaired surrogate`},
+			"another encoding":     {"POST", "/v1/tasks", "{\"tasks\": [{\"queue\": \"q\", \"kind\": \"J\xfcrgen\"}]}", 400, "INVALID_ARGUMENT", "not UTF-8: the byte 0xFC"},
+			"typographic quotes":   {"POST", "/v1/tasks", `{“tasks”: []}`, 400, "INVALID_ARGUMENT", "typographic quote"},
+			"nested too deeply":    {"POST", "/v1/tasks", `{"tasks": ` + strings.Repeat("[", 10_001) + strings.Repeat("]", 10_001) + `}`, 400, "INVALID_ARGUMENT", "nested too deeply"},
+			"a path in Latin-1":    {"GET", "/v1/queues/J%fcrgen", "", 400, "INVALID_ARGUMENT", "name isn't valid UTF-8"},
+			"a time without zone":  {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "run_at": "2030-01-31 08:00"}]}`, 400, "INVALID_ARGUMENT", "no time zone: write a time such as 2030-01-31T08:00:00Z"},
+			"no such task":         {"GET", "/v1/tasks/0000000000ZZZ", "", 404, "NOT_FOUND", "no task 0000000000ZZZ"},
+			"bad ID":               {"GET", "/v1/tasks/x", "", 400, "INVALID_ARGUMENT", "not a task ID"},
+			"no such path":         {"GET", "/v1/nothing", "", 404, "NOT_FOUND", "/openapi.json"},
+			"no such page":         {"GET", "/nothing", "", 404, "NOT_FOUND", "/openapi.json"},
+			"wrong method":         {"PATCH", "/v1/tasks", "", 405, "UNIMPLEMENTED", "PATCH"},
+			"stale token":          {"POST", "/v1/tasks/" + id + ":complete", `{"token": 77}`, 400, "FAILED_PRECONDITION", "no longer held"},
+			"bad session":          {"POST", "/v1/sessions/x:lease", `{}`, 400, "INVALID_ARGUMENT", "session_id in the path is not a number"},
+			"the stream by HTTP":   {"POST", "/rowlock.v1.WorkerService/Work", `{}`, 404, "NOT_FOUND", ""},
+			"payload and its twin": {"POST", "/v1/tasks", `{"tasks": [{"queue": "q", "payload": "AA==", "payload_json": 1}]}`, 400, "INVALID_ARGUMENT", "mutually exclusive"},
+		} {
+			code, body := m.call(c.method, c.path, c.body)
+			var e httpapi.ErrorBody
+			dec := json.NewDecoder(strings.NewReader(body))
+			dec.DisallowUnknownFields()
+			if err := dec.Decode(&e); err != nil {
+				t.Errorf("%s: %d %q: %v", name, code, body, err)
+				continue
+			}
+			if code != c.code || e.Status != c.status || e.Reason == "" || !strings.Contains(e.Message, c.message) || strings.ContainsAny(e.Message, "\n\u00a0") {
+				t.Errorf("%s: %d %+v", name, code, e)
+			}
 		}
-		if code != c.code || e.Status != c.status || e.Reason == "" || !strings.Contains(e.Message, c.message) || strings.ContainsAny(e.Message, "\n\u00a0") {
-			t.Errorf("%s: %d %+v", name, code, e)
+		// A large body without a Content-Length is also rejected.
+		req, err := http.NewRequestWithContext(m.ctx(), "POST", "http://"+m.server.HTTPAddr()+"/v1/tasks", io.MultiReader(strings.NewReader(big)))
+		m.check(err)
+		resp, err := m.http.Do(req)
+		if err == nil {
+			defer resp.Body.Close()
+			if resp.StatusCode != http.StatusRequestEntityTooLarge {
+				t.Errorf("a large body in chunks: %d", resp.StatusCode)
+			}
 		}
-	}
-	// A large body without a Content-Length is also rejected.
-	req, err := http.NewRequestWithContext(m.ctx(), "POST", "http://"+m.server.HTTPAddr()+"/v1/tasks", io.MultiReader(strings.NewReader(big)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err == nil {
-		defer resp.Body.Close()
-		if resp.StatusCode != http.StatusRequestEntityTooLarge {
-			t.Errorf("a large body in chunks: %d", resp.StatusCode)
-		}
-	}
+	})
 }
 
 // A second server starts in the same process while the first serves requests. This test is meant for the race detector.
 func TestSecondServerStartsWithoutRace(t *testing.T) {
-	m := start(t)
-	started := make(chan struct{})
-	go func() {
-		defer close(started)
-		c := m.server.cfg
-		c.Registerer, c.APIAddr, c.HTTPAddr = nil, "127.0.0.1:0", "127.0.0.1:0"
-		second, err := New(c)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		_ = second.close() // release its listeners
-	}()
-	m.json("GET", "/v1/tasks?limit=1", "")
-	<-started
-	m.json("GET", "/v1/tasks?limit=1", "")
+	simulateMember(t, func(t *testing.T, m *member) {
+		started := make(chan struct{})
+		go func() {
+			defer close(started)
+			c := m.server.cfg
+			c.Registerer, c.APIAddr, c.HTTPAddr = nil, "127.0.0.1:0", "127.0.0.1:0"
+			second, err := New(c)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			_ = second.close() // release its listeners
+		}()
+		m.json("GET", "/v1/tasks?limit=1", "")
+		<-started
+		m.json("GET", "/v1/tasks?limit=1", "")
+	})
 }
 
 func TestProbesAndMetrics(t *testing.T) {
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Pprof = true })
-	m.enqueue(some(3, "q")...)
-	m.call("GET", "/v1/tasks/0000000000ZZZ", "")
-	for path, want := range map[string]string{
-		"/healthz": "ok", "/readyz": "ready", "/openapi.json": `"swagger": "2.0"`, "/debug/pprof/": "goroutine",
-	} {
-		if code, body := m.call("GET", path, ""); code != http.StatusOK || !strings.Contains(body, want) {
-			t.Errorf("%s: %d %s", path, code, body)
+	simulate(t, func(t *testing.T) {
+		m := start(t, func(_ *raftfsm.Config, c *Config) { c.Pprof = true })
+		m.enqueue(some(3, "q")...)
+		m.call("GET", "/v1/tasks/0000000000ZZZ", "")
+		for path, want := range map[string]string{
+			"/healthz": "ok", "/readyz": "ready", "/openapi.json": `"swagger": "2.0"`, "/debug/pprof/": "goroutine",
+		} {
+			if code, body := m.call("GET", path, ""); code != http.StatusOK || !strings.Contains(body, want) {
+				t.Errorf("%s: %d %s", path, code, body)
+			}
 		}
-	}
-	_, metrics := m.call("GET", "/metrics", "")
-	for _, want := range []string{
-		`task_queue_size{queue="q"} 3`,
-		`api_requests_total{method="Enqueue",service="rowlock.v1.TaskService"} 1`,
-		`api_errors_total{method="Enqueue",service="rowlock.v1.TaskService"} 0`,
-		`api_requests_total{method="GetTask",service="rowlock.v1.TaskService"} 1`,
-		`api_errors_total{method="GetTask",service="rowlock.v1.TaskService"} 0`,
-		`rowlock_api_responses_total{code="NotFound",method="GetTask",service="rowlock.v1.TaskService"} 1`,
-		`api_request_duration_seconds_count{method="Enqueue",service="rowlock.v1.TaskService"} 1`,
-	} {
-		if !strings.Contains(metrics, want+"\n") {
-			t.Errorf("no %s in the metrics", want)
+		_, metrics := m.call("GET", "/metrics", "")
+		for _, want := range []string{
+			`task_queue_size{queue="q"} 3`,
+			`api_requests_total{method="Enqueue",service="rowlock.v1.TaskService"} 1`,
+			`api_errors_total{method="Enqueue",service="rowlock.v1.TaskService"} 0`,
+			`api_requests_total{method="GetTask",service="rowlock.v1.TaskService"} 1`,
+			`api_errors_total{method="GetTask",service="rowlock.v1.TaskService"} 0`,
+			`rowlock_api_responses_total{code="NotFound",method="GetTask",service="rowlock.v1.TaskService"} 1`,
+			`api_request_duration_seconds_count{method="Enqueue",service="rowlock.v1.TaskService"} 1`,
+		} {
+			if !strings.Contains(metrics, want+"\n") {
+				t.Errorf("no %s in the metrics", want)
+			}
 		}
-	}
-	if code, body := m.call("POST", "/debug/pprof/symbol", "0x1"); code != http.StatusOK {
-		t.Errorf("got %d %s for a POST of symbols, want 200", code, body)
-	}
-	if code, _ := start(t).call("GET", "/debug/pprof/", ""); code != http.StatusNotFound {
-		t.Errorf("pprof is served without having been asked for: %d", code)
-	}
+		if code, body := m.call("POST", "/debug/pprof/symbol", "0x1"); code != http.StatusOK {
+			t.Errorf("got %d %s for a POST of symbols, want 200", code, body)
+		}
+		if code, _ := start(t).call("GET", "/debug/pprof/", ""); code != http.StatusNotFound {
+			t.Errorf("pprof is served without having been asked for: %d", code)
+		}
+	})
 }
 
 func TestHealthAndReflection(t *testing.T) {
-	m := start(t)
-	m.until("serving", func() bool {
-		out, err := healthpb.NewHealthClient(m.conn).Check(m.ctx(), &healthpb.HealthCheckRequest{Service: "rowlock.v1.TaskService"})
-		return err == nil && out.GetStatus() == healthpb.HealthCheckResponse_SERVING
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.until("serving", func() bool {
+			out, err := healthpb.NewHealthClient(m.conn).Check(m.ctx(), &healthpb.HealthCheckRequest{Service: "rowlock.v1.TaskService"})
+			return err == nil && out.GetStatus() == healthpb.HealthCheckResponse_SERVING
+		})
+		stream, err := reflectionpb.NewServerReflectionClient(m.conn).ServerReflectionInfo(m.ctx())
+		m.check(err)
+		m.check(stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}}))
+		out, err := stream.Recv()
+		if err != nil || !strings.Contains(out.String(), "rowlock.v1.WorkerService") {
+			t.Errorf("got %v, error %v", out, err)
+		}
 	})
-	stream, err := reflectionpb.NewServerReflectionClient(m.conn).ServerReflectionInfo(m.ctx())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := stream.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}}); err != nil {
-		t.Fatal(err)
-	}
-	out, err := stream.Recv()
-	if err != nil || !strings.Contains(out.String(), "rowlock.v1.WorkerService") {
-		t.Errorf("got %v, error %v", out, err)
-	}
 }
 
 // The server survives garbage on either port, and oversized messages.
 func TestMalformedInputIsRejected(t *testing.T) {
-	m := start(t)
-	for _, addr := range []string{m.server.APIAddr(), m.server.HTTPAddr()} {
-		for _, junk := range [][]byte{
-			bytes.Repeat([]byte{0xff}, 64<<10), []byte("GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("y", 2*httpapi.MaxHeader) + "\r\n\r\n"),
-			[]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff"), {0},
-		} {
-			conn, err := net.DialTimeout("tcp", addr, testTimeout)
-			if err != nil {
-				t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		for _, addr := range []string{m.server.APIAddr(), m.server.HTTPAddr()} {
+			for _, junk := range [][]byte{
+				bytes.Repeat([]byte{0xff}, 64<<10), []byte("GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("y", 2*httpapi.MaxHeader) + "\r\n\r\n"),
+				[]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff"), {0},
+			} {
+				conn := m.dial(addr)
+				_, _ = conn.Write(junk) // the server may close the connection first
+				_ = conn.Close()
 			}
-			_, _ = conn.Write(junk) // the server may close the connection first
-			_ = conn.Close()
 		}
-	}
-	huge := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 32<<20)}}}
-	if _, err := m.tasks.Enqueue(m.ctx(), huge); status.Code(err) != codes.ResourceExhausted {
-		t.Errorf("a huge message: %v, want ResourceExhausted", err)
-	}
-	var raw []byte
-	err := m.conn.Invoke(m.ctx(), "/rowlock.v1.TaskService/Enqueue", []byte("\xff\xff\xff"), &raw, grpc.ForceCodec(rawCodec{}))
-	if status.Code(err) != codes.Internal && status.Code(err) != codes.InvalidArgument {
-		t.Errorf("a message that isn't protobuf: %v", err)
-	}
-	if err := m.conn.Invoke(m.ctx(), "/rowlock.v1.TaskService/Nothing", &pb.GetTaskRequest{}, &pb.GetTaskResponse{}); status.Code(err) != codes.Unimplemented {
-		t.Errorf("an unknown method: %v, want Unimplemented", err)
-	}
-	m.enqueue(some(1, "q")...)
+		huge := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 32<<20)}}}
+		if _, err := m.tasks.Enqueue(m.ctx(), huge); status.Code(err) != codes.ResourceExhausted {
+			t.Errorf("a huge message: %v, want ResourceExhausted", err)
+		}
+		var raw []byte
+		err := m.conn.Invoke(m.ctx(), "/rowlock.v1.TaskService/Enqueue", []byte("\xff\xff\xff"), &raw, grpc.ForceCodec(rawCodec{}))
+		if status.Code(err) != codes.Internal && status.Code(err) != codes.InvalidArgument {
+			t.Errorf("a message that isn't protobuf: %v", err)
+		}
+		if err := m.conn.Invoke(m.ctx(), "/rowlock.v1.TaskService/Nothing", &pb.GetTaskRequest{}, &pb.GetTaskResponse{}); status.Code(err) != codes.Unimplemented {
+			t.Errorf("an unknown method: %v, want Unimplemented", err)
+		}
+		m.enqueue(some(1, "q")...)
+	})
 }
 
 // rawCodec sends bytes without encoding them.
@@ -293,40 +296,38 @@ func (rawCodec) Unmarshal(b []byte, v any) error { *v.(*[]byte) = b; return nil 
 func (rawCodec) Name() string                    { return "proto" }
 
 func TestInvalidConfigIsRejected(t *testing.T) {
-	m := start(t)
-	good := m.server.cfg
-	good.Registerer, good.APIAddr, good.HTTPAddr = nil, "127.0.0.1:0", "127.0.0.1:0"
-	for name, spoil := range map[string]func(*Config){
-		"no node":      func(c *Config) { c.Node = nil },
-		"no logger":    func(c *Config) { c.Logger = nil },
-		"bad address":  func(c *Config) { c.APIAddr = "nowhere" },
-		"bad limits":   func(c *Config) { c.Limits.Held = 1 << 20 },
-		"port in use":  func(c *Config) { c.HTTPAddr = m.server.HTTPAddr() },
-		"same metrics": func(c *Config) { c.Registerer = m.registry },
-	} {
-		c := good
-		spoil(&c)
-		if s, err := New(c); err == nil {
-			t.Errorf("%s: accepted", name)
-			_ = s.close()
+	simulateMember(t, func(t *testing.T, m *member) {
+		good := m.server.cfg
+		good.Registerer, good.APIAddr, good.HTTPAddr = nil, "127.0.0.1:0", "127.0.0.1:0"
+		for name, spoil := range map[string]func(*Config){
+			"no node":      func(c *Config) { c.Node = nil },
+			"no logger":    func(c *Config) { c.Logger = nil },
+			"bad address":  func(c *Config) { c.APIAddr = "nowhere" },
+			"bad limits":   func(c *Config) { c.Limits.Held = 1 << 20 },
+			"port in use":  func(c *Config) { c.HTTPAddr = m.server.HTTPAddr() },
+			"same metrics": func(c *Config) { c.Registerer = m.registry },
+		} {
+			c := good
+			spoil(&c)
+			if s, err := New(c); err == nil {
+				t.Errorf("%s: accepted", name)
+				_ = s.close()
+			}
 		}
-	}
+	})
 }
 
 // TestActivityOverHTTP checks the HTTP route of the activity history.
 func TestActivityOverHTTP(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(3, "q")...)
-	response, err := http.Get("http://" + m.server.HTTPAddr() + "/v1/activity?seconds=60")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	var told struct {
-		Step    float64  `json:"step_seconds"`
-		Pending []uint32 `json:"pending"`
-	}
-	if err := json.NewDecoder(response.Body).Decode(&told); err != nil || response.StatusCode != http.StatusOK || told.Step != 10 {
-		t.Errorf("status %d, %+v, %v", response.StatusCode, told, err)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(3, "q")...)
+		response := m.request("GET", "/v1/activity?seconds=60", "")
+		var told struct {
+			Step    float64  `json:"step_seconds"`
+			Pending []uint32 `json:"pending"`
+		}
+		if err := json.NewDecoder(response.Body).Decode(&told); err != nil || response.StatusCode != http.StatusOK || told.Step != 10 {
+			t.Errorf("status %d, %+v, %v", response.StatusCode, told, err)
+		}
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
@@ -26,36 +25,33 @@ func (m *member) enqueueLarge(n, queues, size int) (ids []string) {
 func TestLargeHistoryIsListedCompletely(t *testing.T) {
 	for _, queues := range []int{1, 16} { // the first reads of 16 queues exceed maxReadAhead
 		t.Run(fmt.Sprint(queues, " queues"), func(t *testing.T) {
-			t.Parallel()
-			m := start(t, withoutCheckpoints)
-			ids := m.enqueueLarge(32, queues, 600<<10)
-			for i, id := range ids {
-				if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}}); err != nil {
-					t.Fatal(err)
+			simulate(t, func(t *testing.T) {
+				m := start(t, withoutCheckpoints)
+				ids := m.enqueueLarge(32, queues, 600<<10)
+				for i, id := range ids {
+					m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}}))
+					if i == 26 {
+						m.save() // writes a checkpoint
+					}
 				}
-				if i == 26 {
-					m.save() // writes a checkpoint
+				m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids[8:14]}))
+				want := slices.Delete(ids, 8, 14)
+				for name, req := range map[string]*pb.ListTasksRequest{
+					"oldest first":           {},
+					"newest first":           {NewestFirst: true},
+					"filtered":               {Where: `priority >= 0`},
+					"filtered, newest first": {Where: filter.Search("q"), NewestFirst: true},
+				} {
+					req.States = []pb.Task_State{pb.Task_cancelled}
+					got := m.listIDs(req)
+					if slices.Reverse(got); !req.GetNewestFirst() {
+						slices.Sort(got)
+					}
+					if !slices.Equal(got, want) {
+						t.Errorf("%s: got %v, want %v", name, got, want)
+					}
 				}
-			}
-			if _, err := m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids[8:14]}); err != nil {
-				t.Fatal(err)
-			}
-			want := slices.Delete(ids, 8, 14)
-			for name, req := range map[string]*pb.ListTasksRequest{
-				"oldest first":           {},
-				"newest first":           {NewestFirst: true},
-				"filtered":               {Where: `priority >= 0`},
-				"filtered, newest first": {Where: filter.Search("q"), NewestFirst: true},
-			} {
-				req.States = []pb.Task_State{pb.Task_cancelled}
-				got := m.listIDs(req)
-				if slices.Reverse(got); !req.GetNewestFirst() {
-					slices.Sort(got)
-				}
-				if !slices.Equal(got, want) {
-					t.Errorf("%s: got %v, want %v", name, got, want)
-				}
-			}
+			})
 		})
 	}
 }
@@ -64,9 +60,7 @@ func (m *member) listIDs(req *pb.ListTasksRequest) (ids []string) {
 	m.t.Helper()
 	for {
 		page, err := m.tasks.ListTasks(m.ctx(), req)
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		m.check(err)
 		for _, t := range page.GetTasks() {
 			ids = append(ids, t.GetId())
 		}
@@ -81,49 +75,47 @@ func (m *member) listIDs(req *pb.ListTasksRequest) (ids []string) {
 func TestStreamReceivesAllLargeTasks(t *testing.T) {
 	for _, level := range []uint32{5, task.SupportedLevel} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			t.Parallel()
-			const n = 24
-			m := start(t, withSupportedLevel(level))
-			m.enqueueLarge(n, 1, 1<<20)
-			w := m.work(hello("q0"), n)
-			w.until(func() bool { return len(w.tasks) == n })
-			again := 0
-			for _, leased := range w.tasks {
-				if leased.GetAttempt() != 1 {
-					t.Errorf("task %s has attempt %d, want 1", leased.GetId(), leased.GetAttempt())
+			simulate(t, func(t *testing.T) {
+				const n = 24
+				m := start(t, withSupportedLevel(level))
+				m.enqueueLarge(n, 1, 1<<20)
+				w := m.work(hello("q0"), n)
+				w.until(func() bool { return len(w.tasks) == n })
+				again := 0
+				for _, leased := range w.tasks {
+					if leased.GetAttempt() != 1 {
+						t.Errorf("task %s has attempt %d, want 1", leased.GetId(), leased.GetAttempt())
+					}
+					if leased.GetRedelivered() {
+						again++
+					}
 				}
-				if leased.GetRedelivered() {
-					again++
+				if (again > 0) != (level == 5) || m.late() > 0 {
+					t.Errorf("%d tasks were leased twice, with %v late wake-ups; want some only at level 5, and none", again, m.late())
 				}
-			}
-			if (again > 0) != (level == 5) || m.late() > 0 {
-				t.Errorf("%d tasks were leased twice, with %v late wake-ups; want some only at level 5, and none", again, m.late())
-			}
+			})
 		})
 	}
 }
 
 func TestOperationStepsAreBoundedByBytes(t *testing.T) {
-	t.Parallel()
-	const n = 3 * task.WorkBytes >> 20
-	m := start(t, func(c *raftfsm.Config, _ *Config) { c.Checkpoints.Interval = time.Hour })
-	m.enqueueLarge(n, 1, 1<<20)
-	started, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{
-		Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q0"},
+	simulate(t, func(t *testing.T) {
+		const n = 3 * task.WorkBytes >> 20
+		m := start(t, withoutCheckpoints, withSlowLog)
+		m.enqueueLarge(n, 1, 1<<20)
+		started, err := m.operations().StartOperation(m.ctx(), &pb.StartOperationRequest{
+			Action: pb.Operation_cancel, Selection: &pb.Selection{Queue: "q0"},
+		})
+		m.check(err)
+		m.ended(started.GetOperation().GetId())
+		page, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, OmitPayload: true})
+		m.check(err)
+		steps := map[time.Time]int{} // the tasks of one step finish at the same time
+		for _, finished := range page.GetTasks() {
+			steps[finished.GetFinishedAt().AsTime()]++
+		}
+		if len(page.GetTasks()) != n || len(steps) < 3 {
+			t.Errorf("got %d cancelled tasks in the steps %v, want %d in at least 3", len(page.GetTasks()), steps, n)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.ended(started.GetOperation().GetId())
-	page, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, OmitPayload: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	steps := map[time.Time]int{} // the tasks of one step finish at the same time
-	for _, finished := range page.GetTasks() {
-		steps[finished.GetFinishedAt().AsTime()]++
-	}
-	if len(page.GetTasks()) != n || len(steps) < 3 {
-		t.Errorf("got %d cancelled tasks in the steps %v, want %d in at least 3", len(page.GetTasks()), steps, n)
-	}
 }

@@ -13,60 +13,49 @@ import (
 
 // TestLongCallsOfOneTeamLeaveRoomForAnother fills the limits on waiting requests and on long HTTP requests with one team's token.
 func TestLongCallsOfOneTeamLeaveRoomForAnother(t *testing.T) {
-	t.Parallel()
-	const limit = 2
-	group, root := startGuarded(t, 1, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: limit, http: limit, perLane: 100}))
-	m := group[0]
-	ctx, cancel := context.WithCancel(m.ctx())
-	defer cancel()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		const limit = 2
+		group, root := startGuarded(t, 1, withConcurrency(concurrencyLimits{streams: 100, long: 100, waiting: limit, http: limit, perLane: 100}))
+		m := group[0]
+		ctx, cancel := context.WithCancel(m.ctx())
+		defer cancel()
+		// calls returns a function for each kind of long call that a team can make.
+		calls := func(queue string) map[string]func(seconds float64) bool {
+			grants := []*pb.Grant{{Role: "producer", Queues: []string{queue + "*"}}, {Role: "worker", Queues: []string{queue + "*"}}}
+			token, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(ctx, root), &pb.CreateTokenRequest{Name: queue, Grants: grants})
+			m.check(err)
+			as := withToken(ctx, token.GetSecret())
+			enqueued, err := m.tasks.Enqueue(as, &pb.EnqueueRequest{Tasks: some(1, queue)})
+			m.check(err)
+			session, err := m.workers.OpenSession(as, &pb.OpenSessionRequest{Worker: hello(queue + ".idle").GetWorker()})
+			m.check(err)
+			return map[string]func(float64) bool{
+				"WaitTask": func(seconds float64) bool {
+					_, err := pb.NewWatchServiceClient(m.conn).WaitTask(as, &pb.WaitTaskRequest{Id: enqueued.GetResults()[0].GetTaskId(), WaitSeconds: seconds})
+					return status.Code(err) != codes.ResourceExhausted
+				},
+				"Lease": func(seconds float64) bool {
+					_, err := m.workers.Lease(as, &pb.LeaseRequest{SessionId: session.GetSessionId(), WaitSeconds: seconds})
+					return status.Code(err) != codes.ResourceExhausted
+				},
+				"HTTP": func(float64) bool {
+					return m.request(http.MethodGet, "/v1/events", "", "Authorization", "Bearer "+token.GetSecret()).StatusCode == http.StatusOK
+				},
+			}
 		}
-	}
-	// calls returns a function for each kind of long call that a team can make.
-	calls := func(queue string) map[string]func(seconds float64) bool {
-		grants := []*pb.Grant{{Role: "producer", Queues: []string{queue + "*"}}, {Role: "worker", Queues: []string{queue + "*"}}}
-		token, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(ctx, root), &pb.CreateTokenRequest{Name: queue, Grants: grants})
-		check(err)
-		as := withToken(ctx, token.GetSecret())
-		enqueued, err := m.tasks.Enqueue(as, &pb.EnqueueRequest{Tasks: some(1, queue)})
-		check(err)
-		session, err := m.workers.OpenSession(as, &pb.OpenSessionRequest{Worker: hello(queue + ".idle").GetWorker()})
-		check(err)
-		return map[string]func(float64) bool{
-			"WaitTask": func(seconds float64) bool {
-				_, err := pb.NewWatchServiceClient(m.conn).WaitTask(as, &pb.WaitTaskRequest{Id: enqueued.GetResults()[0].GetTaskId(), WaitSeconds: seconds})
-				return status.Code(err) != codes.ResourceExhausted
-			},
-			"Lease": func(seconds float64) bool {
-				_, err := m.workers.Lease(as, &pb.LeaseRequest{SessionId: session.GetSessionId(), WaitSeconds: seconds})
-				return status.Code(err) != codes.ResourceExhausted
-			},
-			"HTTP": func(float64) bool {
-				req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.server.HTTPAddr()+"/v1/events", nil)
-				check(err)
-				req.Header.Set("Authorization", "Bearer "+token.GetSecret())
-				resp, err := http.DefaultClient.Do(req)
-				check(err)
-				t.Cleanup(func() { _ = resp.Body.Close() })
-				return resp.StatusCode == http.StatusOK
-			},
+		billing, mail := calls("billing"), calls("mail")
+		for range limit {
+			go billing["WaitTask"](60)
+			go billing["Lease"](60)
+			billing["HTTP"](0)
 		}
-	}
-	billing, mail := calls("billing"), calls("mail")
-	for range limit {
-		go billing["WaitTask"](60)
-		go billing["Lease"](60)
-		billing["HTTP"](0)
-	}
-	m.until("billing waits", func() bool {
-		return m.metric("rowlock_task_waiters") == limit && m.server.workers.Stats().Takers == limit
+		m.until("billing waits", func() bool {
+			return m.metric("rowlock_task_waiters") == limit && m.server.workers.Stats().Takers == limit
+		})
+		for name := range billing {
+			if same, other := billing[name](0.001), mail[name](0.001); same || !other {
+				t.Errorf("%s: got admitted = %t for the same team and %t for another, want false and true", name, same, other)
+			}
+		}
 	})
-	for name := range billing {
-		if same, other := billing[name](0.001), mail[name](0.001); same || !other {
-			t.Errorf("%s: got admitted = %t for the same team and %t for another, want false and true", name, same, other)
-		}
-	}
 }

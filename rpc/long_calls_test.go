@@ -8,13 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -33,137 +32,128 @@ func (m *member) short(what, id string) {
 // TestLongCallsAreLimitedPerConnection fills a connection with long requests of every kind. A further long request is rejected, and a short
 // one succeeds.
 func TestLongCallsAreLimitedPerConnection(t *testing.T) {
-	m := start(t, withConcurrency(concurrencyLimits{streams: 5, long: 4, waiting: 100, http: 100, perLane: 100}))
-	id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
-	ctx, cancel := context.WithCancel(m.ctx())
-	defer cancel()
-	watches := pb.NewWatchServiceClient(m.conn)
-	go func() { _, _ = watches.WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 60}) }()         // until cancel
-	go func() { _, _ = m.workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 60}) }() // until cancel
-	m.until("both wait", func() bool { return m.metric("rowlock_task_waiters") == 1 && m.server.workers.Stats().Takers == 1 })
-	watching, err := watches.Watch(ctx, &pb.WatchRequest{})
-	if err == nil {
-		_, err = watching.Recv()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.work(hello("idle"), 1)
-
-	for _, beyond := range []struct {
-		what string
-		call func() error
-	}{
-		{"WaitTask", func() error {
-			_, err := watches.WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 5})
-			return err
-		}},
-		{"Lease", func() error {
-			_, err := m.workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 5})
-			return err
-		}},
-		{"Watch", func() error {
-			s, err := watches.Watch(ctx, &pb.WatchRequest{})
-			if err == nil {
-				_, err = s.Recv()
-			}
-			return err
-		}},
-		{"Work", func() error {
-			s, err := m.workers.Work(ctx)
-			if err == nil {
-				_, err = s.Recv()
-			}
-			return err
-		}},
-	} {
-		if s := status.Convert(beyond.call()); s.Code() != codes.ResourceExhausted || fault.Reason(s) != fault.ReasonWaiters {
-			t.Fatalf("%s beyond the bound: %v", beyond.what, s)
+	simulate(t, func(t *testing.T) {
+		m := start(t, withConcurrency(concurrencyLimits{streams: 5, long: 4, waiting: 100, http: 100, perLane: 100}))
+		id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
+		ctx, cancel := context.WithCancel(m.ctx())
+		defer cancel()
+		watches := pb.NewWatchServiceClient(m.conn)
+		go func() { _, _ = watches.WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 60}) }()         // until cancel
+		go func() { _, _ = m.workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 60}) }() // until cancel
+		m.until("both wait", func() bool { return m.metric("rowlock_task_waiters") == 1 && m.server.workers.Stats().Takers == 1 })
+		watching, err := watches.Watch(ctx, &pb.WatchRequest{})
+		if err == nil {
+			_, err = watching.Recv()
 		}
-	}
-	m.short("long ones", id)
-	if got := m.lease(&pb.LeaseRequest{SessionId: session}); len(got) != 0 { // a Lease request without a wait is short
-		t.Errorf("leased %v", got)
-	}
-	cancel() // frees their slots
-	m.until("others may wait", func() bool {
-		_, err := watches.WaitTask(m.ctx(), &pb.WaitTaskRequest{Id: id, WaitSeconds: 0.001})
-		return err == nil
+		m.check(err)
+		m.work(hello("idle"), 1)
+
+		for _, beyond := range []struct {
+			what string
+			call func() error
+		}{
+			{"WaitTask", func() error {
+				_, err := watches.WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 5})
+				return err
+			}},
+			{"Lease", func() error {
+				_, err := m.workers.Lease(ctx, &pb.LeaseRequest{SessionId: session, WaitSeconds: 5})
+				return err
+			}},
+			{"Watch", func() error {
+				s, err := watches.Watch(ctx, &pb.WatchRequest{})
+				if err == nil {
+					_, err = s.Recv()
+				}
+				return err
+			}},
+			{"Work", func() error {
+				s, err := m.workers.Work(ctx)
+				if err == nil {
+					_, err = s.Recv()
+				}
+				return err
+			}},
+		} {
+			if s := status.Convert(beyond.call()); s.Code() != codes.ResourceExhausted || fault.Reason(s) != fault.ReasonWaiters {
+				t.Fatalf("%s beyond the bound: %v", beyond.what, s)
+			}
+		}
+		m.short("long ones", id)
+		if got := m.lease(&pb.LeaseRequest{SessionId: session}); len(got) != 0 { // a Lease request without a wait is short
+			t.Errorf("leased %v", got)
+		}
+		cancel() // frees their slots
+		m.until("others may wait", func() bool {
+			_, err := watches.WaitTask(m.ctx(), &pb.WaitTaskRequest{Id: id, WaitSeconds: 0.001})
+			return err == nil
+		})
 	})
 }
 
 // TestLongCallsAreLimitedOverHTTP checks the same limits for the gateway, whose requests share its in-process connections.
 func TestLongCallsAreLimitedOverHTTP(t *testing.T) {
-	m := start(t, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 3, http: 5, perLane: 2}))
-	id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
-	ctx, cancel := context.WithCancel(m.ctx())
-	defer cancel()
-	base := "http://" + m.server.HTTPAddr()
-	get := func(path string) *http.Response {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
-		if err != nil {
-			t.Error(err)
-			return &http.Response{}
+	simulate(t, func(t *testing.T) {
+		m := start(t, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 3, http: 5, perLane: 2}))
+		id, session := m.enqueue(some(1, "q")...)[0], m.session("idle")
+		ctx, cancel := context.WithCancel(m.ctx())
+		defer cancel()
+		base := "http://" + m.server.HTTPAddr()
+		get := func(path string) *http.Response {
+			req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
+			if err != nil {
+				t.Error(err)
+				return &http.Response{}
+			}
+			resp, err := m.http.Do(req)
+			if err != nil {
+				return &http.Response{} // the test has ended
+			}
+			_ = resp.Body.Close()
+			return resp
 		}
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			return &http.Response{} // the test has ended
+		for range 3 {
+			go get("/v1/tasks/" + id + ":wait?wait_seconds=60")
 		}
-		_ = resp.Body.Close()
-		return resp
-	}
-	for range 3 {
-		go get("/v1/tasks/" + id + ":wait?wait_seconds=60")
-	}
-	m.until("three wait for a task", func() bool { return m.metric("rowlock_task_waiters") == 3 })
-	// The member's limit on waiters is reached, although the HTTP limit is not.
-	if resp := get("/v1/tasks/" + id + ":wait?wait_seconds=60"); resp.StatusCode != http.StatusTooManyRequests || resp.Header.Get("Retry-After") == "" {
-		t.Errorf("a fourth: %v", resp)
-	}
-	for range 2 {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/v1/events?heartbeat_seconds=1", nil)
-		if err != nil {
-			t.Fatal(err)
+		m.until("three wait for a task", func() bool { return m.metric("rowlock_task_waiters") == 3 })
+		// The member's limit on waiters is reached, although the HTTP limit is not.
+		if resp := get("/v1/tasks/" + id + ":wait?wait_seconds=60"); resp.StatusCode != http.StatusTooManyRequests || resp.Header.Get("Retry-After") == "" {
+			t.Errorf("a fourth: %v", resp)
 		}
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
+		for range 2 {
+			resp := m.request(http.MethodGet, "/v1/events?heartbeat_seconds=1", "")
+			if _, err := io.ReadFull(resp.Body, make([]byte, 8)); err != nil || resp.StatusCode != http.StatusOK {
+				t.Fatalf("events: %d %v", resp.StatusCode, err)
+			}
 		}
-		defer resp.Body.Close()
-		if _, err := io.ReadFull(resp.Body, make([]byte, 8)); err != nil || resp.StatusCode != http.StatusOK {
-			t.Fatalf("events: %d %v", resp.StatusCode, err)
+		if resp := get("/v1/events"); resp.StatusCode != http.StatusTooManyRequests || !resp.Close {
+			t.Errorf("a sixth long call: %v", resp)
 		}
-	}
-	if resp := get("/v1/events"); resp.StatusCode != http.StatusTooManyRequests || !resp.Close {
-		t.Errorf("a sixth long call: %v", resp)
-	}
-	if code, text := m.call("POST", fmt.Sprintf("/v1/sessions/%d:lease", session), `{"wait_seconds": 60}`); code != http.StatusTooManyRequests {
-		t.Errorf("a waiting Lease: %d %s", code, text)
-	}
-	if got := m.json("GET", "/v1/tasks/"+id, ""); !strings.Contains(got["task"].(map[string]any)["id"].(string), id) {
-		t.Errorf("got %v", got)
-	}
+		if code, text := m.call("POST", fmt.Sprintf("/v1/sessions/%d:lease", session), `{"wait_seconds": 60}`); code != http.StatusTooManyRequests {
+			t.Errorf("a waiting Lease: %d %s", code, text)
+		}
+		if got := m.json("GET", "/v1/tasks/"+id, ""); !strings.Contains(got["task"].(map[string]any)["id"].(string), id) {
+			t.Errorf("got %v", got)
+		}
+	})
 }
 
 // TestForwardedLongCallsDoNotBlockShortOnes checks that a follower can still forward short requests while long ones exceed the leader's
 // limit for one connection.
 func TestForwardedLongCallsDoNotBlockShortOnes(t *testing.T) {
-	t.Parallel()
-	group := startGroup(t, 2, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 100, http: 100, perLane: 2}))
-	lead, follower := group[0], group[1]
-	id := follower.enqueue(some(1, "q")...)[0]
-	ctx, cancel := context.WithCancel(lead.ctx())
-	defer cancel()
-	for range 5 {
-		conn, err := grpc.NewClient(follower.server.APIAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		group := startGroup(t, 2, withConcurrency(concurrencyLimits{streams: 2, long: 2, waiting: 100, http: 100, perLane: 2}))
+		lead, follower := group[0], group[1]
+		id := follower.enqueue(some(1, "q")...)[0]
+		ctx, cancel := context.WithCancel(lead.ctx())
+		defer cancel()
+		for range 5 {
+			conn := rpctest.GRPC(t, follower.server.cfg.Network, follower.server.APIAddr())
+			go func() { // ends with the test
+				_, _ = pb.NewWatchServiceClient(conn).WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 60})
+			}()
 		}
-		defer conn.Close()
-		go func() { // ends with the test
-			_, _ = pb.NewWatchServiceClient(conn).WaitTask(ctx, &pb.WaitTaskRequest{Id: id, WaitSeconds: 60})
-		}()
-	}
-	lead.until("all wait at the leader", func() bool { return lead.metric("rowlock_task_waiters") == 5 })
-	follower.short("waiting ones at the leader", id)
+		lead.until("all wait at the leader", func() bool { return lead.metric("rowlock_task_waiters") == 5 })
+		follower.short("waiting ones at the leader", id)
+	})
 }

@@ -13,45 +13,40 @@ import (
 )
 
 func TestVacuumMember(t *testing.T) {
-	m := start(t)
-	c := pb.NewMaintenanceServiceClient(m.conn)
-	for name, x := range map[string]struct {
-		req  *pb.VacuumMemberRequest
-		code codes.Code
-		text string
-	}{
-		"other member": {&pb.VacuumMemberRequest{Member: "n2"}, codes.FailedPrecondition, "this is member n1, not n2"},
-		"no file":      {&pb.VacuumMemberRequest{Files: []string{"state", "journal"}}, codes.InvalidArgument, "files[1]"},
-		"twice":        {&pb.VacuumMemberRequest{Files: []string{"log", "log"}}, codes.InvalidArgument, "files[1]"},
-		"rate":         {&pb.VacuumMemberRequest{BytesPerSecond: -1}, codes.InvalidArgument, "bytes_per_second"},
-	} {
-		stream, err := c.VacuumMember(m.ctx(), x.req)
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		c := pb.NewMaintenanceServiceClient(m.conn)
+		for name, x := range map[string]struct {
+			req  *pb.VacuumMemberRequest
+			code codes.Code
+			text string
+		}{
+			"other member": {&pb.VacuumMemberRequest{Member: "n2"}, codes.FailedPrecondition, "this is member n1, not n2"},
+			"no file":      {&pb.VacuumMemberRequest{Files: []string{"state", "journal"}}, codes.InvalidArgument, "files[1]"},
+			"twice":        {&pb.VacuumMemberRequest{Files: []string{"log", "log"}}, codes.InvalidArgument, "files[1]"},
+			"rate":         {&pb.VacuumMemberRequest{BytesPerSecond: -1}, codes.InvalidArgument, "bytes_per_second"},
+		} {
+			stream, err := c.VacuumMember(m.ctx(), x.req)
+			m.check(err)
+			_, err = stream.Recv()
+			if s := status.Convert(err); s.Code() != x.code || !strings.Contains(s.Message(), x.text) {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
-		_, err = stream.Recv()
-		if s := status.Convert(err); s.Code() != x.code || !strings.Contains(s.Message(), x.text) {
-			t.Errorf("%s: %v", name, err)
+		stream, err := c.VacuumMember(m.ctx(), &pb.VacuumMemberRequest{Member: "n1"})
+		m.check(err)
+		var done []string
+		for {
+			r, err := stream.Recv()
+			if errors.Is(err, io.EOF) {
+				break
+			}
+			m.check(err)
+			if r.GetDone() && r.GetAfterBytes() > 0 {
+				done = append(done, r.GetFile())
+			}
 		}
-	}
-	stream, err := c.VacuumMember(m.ctx(), &pb.VacuumMemberRequest{Member: "n1"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var done []string
-	for {
-		r, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			break
+		if strings.Join(done, " ") != "state log" {
+			t.Errorf("done are %q", done)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		if r.GetDone() && r.GetAfterBytes() > 0 {
-			done = append(done, r.GetFile())
-		}
-	}
-	if strings.Join(done, " ") != "state log" {
-		t.Errorf("done are %q", done)
-	}
+	})
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // TestCountStopsAtItsTimeLimit checks that a count that runs out of time is marked incomplete, and that one that needs no scan is exact
-// regardless.
+// regardless. It runs in real time, because only computation uses up the limit.
 func TestCountStopsAtItsTimeLimit(t *testing.T) {
 	m := start(t)
 	const n = 700
@@ -18,9 +18,7 @@ func TestCountStopsAtItsTimeLimit(t *testing.T) {
 		out, err := pb.NewOperationServiceClient(m.conn).CountOperation(m.ctx(), &pb.CountOperationRequest{
 			Action: pb.Operation_cancel, Selection: &pb.Selection{Where: where}, WithinSeconds: within,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		m.check(err)
 		return out
 	}
 	const slow = `[1].exists(x, x == 1)`

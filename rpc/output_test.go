@@ -3,7 +3,6 @@ package rpc
 import (
 	"slices"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -29,9 +28,7 @@ func wrote(t *pb.LeasedTask, sequence uint32, text string) *pb.OutputChunk {
 func (m *member) write(chunks ...*pb.OutputChunk) (reasons []string) {
 	m.t.Helper()
 	out, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: chunks})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	for _, r := range out.GetRefused() {
 		reasons = append(reasons, r.GetStatus().GetReason())
 	}
@@ -45,9 +42,7 @@ func (m *member) read(req *pb.GetOutputRequest) (text string, last *pb.GetOutput
 	req = proto.CloneOf(req)
 	for {
 		out, err := m.output().GetOutput(m.ctx(), req)
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		m.check(err)
 		for _, c := range out.GetChunks() {
 			text += string(c.GetData())
 		}
@@ -60,139 +55,132 @@ func (m *member) read(req *pb.GetOutputRequest) (text string, last *pb.GetOutput
 	}
 }
 
-// readAll repeats read until every member responds in time.
+// readAll is read with a check that every member responded.
 func (m *member) readAll(req *pb.GetOutputRequest) (text string, last *pb.GetOutputResponse) {
 	m.t.Helper()
-	m.until("every member responds", func() bool {
-		text, last = m.read(req)
-		return len(last.GetMissingMembers()) == 0
-	})
+	if text, last = m.read(req); len(last.GetMissingMembers()) > 0 {
+		m.t.Fatalf("%v did not respond", last.GetMissingMembers())
+	}
 	return text, last
 }
 
 // TestOutputIsMergedFromAllMembers checks that output that two attempts wrote to several members can be read from any member, in order and
 // without duplicates, and that it is deleted with its task.
 func TestOutputIsMergedFromAllMembers(t *testing.T) {
-	t.Parallel()
-	group := startGroup(t, 3)
-	lead, second, third := group[0], group[1], group[2]
-	id := lead.enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{0.001}}})[0]
-	w := second.work(hello("q"), 1)
-	w.until(func() bool { return len(w.tasks) == 1 })
-	first := w.tasks[0]
-	// A follower may learn of the lease after the worker.
-	if refused := third.write(wrote(first, 1, "1a ")); refused != nil {
-		t.Fatalf("refused: %v", refused)
-	}
-	second.write(wrote(first, 1, "1a "), wrote(first, 2, "1b ")) // the worker got no response and resent to another member
-	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}}}})
-	w.until(func() bool { return len(w.tasks) == 2 })
-	again := w.tasks[1]
-	// The last output of an attempt can arrive after the next attempt has begun.
-	if refused := lead.write(wrote(again, 1, "2a "), wrote(first, 3, "1c ")); refused != nil {
-		t.Fatalf("refused: %v", refused)
-	}
-	for _, m := range group {
-		if text, out := m.readAll(&pb.GetOutputRequest{Id: id, LimitBytes: 4}); text != "1a 1b 1c 2a " || out.GetState() != pb.Task_running {
-			t.Errorf("%s reads %q, %v", m.node.Status().NodeID, text, out)
+	simulate(t, func(t *testing.T) {
+		group := startGroup(t, 3)
+		lead, second, third := group[0], group[1], group[2]
+		id := lead.enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{0.001}}})[0]
+		w := second.work(hello("q"), 1)
+		w.until(func() bool { return len(w.tasks) == 1 })
+		first := w.tasks[0]
+		// A follower may learn of the lease after the worker.
+		if refused := third.write(wrote(first, 1, "1a ")); refused != nil {
+			t.Fatalf("refused: %v", refused)
 		}
-	}
-	if text, _ := lead.readAll(&pb.GetOutputRequest{Id: id, Attempt: 2}); text != "2a " {
-		t.Errorf("the second attempt wrote %q", text)
-	}
-	if text, out := lead.readAll(&pb.GetOutputRequest{Id: id, Last: true, LimitBytes: 1}); text != "2a " || !out.GetMore() {
-		t.Errorf("the last page is %q, more: %t", text, out.GetMore())
-	}
-
-	third.stop()
-	lead.until("it is missing", func() bool {
-		text, out := lead.read(&pb.GetOutputRequest{Id: id})
-		return text == "1a 1b 1c 2a " && slices.Equal(out.GetMissingMembers(), []string{"n3"})
-	})
-
-	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: again.GetToken(), Result: &pb.Outcome_Completed{}}}})
-	w.until(func() bool { return len(w.acked) == 2 })
-	if _, err := lead.tasks.DeleteTasks(lead.ctx(), &pb.DeleteTasksRequest{Ids: []string{id}}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := lead.output().GetOutput(lead.ctx(), &pb.GetOutputRequest{Id: id}); status.Code(err) != codes.NotFound {
-		t.Errorf("of a deleted task: %v, want NotFound", err)
-	}
-	number, err := task.ParseID(id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range []*member{lead, second} {
-		m.until("the output is erased", func() bool {
-			if err := m.node.SweepOutput(m.ctx()); err != nil {
-				t.Fatal(err)
+		second.write(wrote(first, 1, "1a "), wrote(first, 2, "1b ")) // the worker got no response and resent to another member
+		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no"}}}}})
+		w.until(func() bool { return len(w.tasks) == 2 })
+		again := w.tasks[1]
+		// The last output of an attempt can arrive after the next attempt has begun.
+		if refused := lead.write(wrote(again, 1, "2a "), wrote(first, 3, "1c ")); refused != nil {
+			t.Fatalf("refused: %v", refused)
+		}
+		for _, m := range group {
+			if text, out := m.readAll(&pb.GetOutputRequest{Id: id, LimitBytes: 4}); text != "1a 1b 1c 2a " || out.GetState() != pb.Task_running {
+				t.Errorf("%s reads %q, %v", m.node.Status().NodeID, text, out)
 			}
-			records, _, err := m.node.ReadOutput(raftfsm.OutputQuery{Task: uint64(number), Bytes: 1000})
-			return len(records) == 0 && err == nil
-		})
-	}
+		}
+		if text, _ := lead.readAll(&pb.GetOutputRequest{Id: id, Attempt: 2}); text != "2a " {
+			t.Errorf("the second attempt wrote %q", text)
+		}
+		if text, out := lead.readAll(&pb.GetOutputRequest{Id: id, Last: true, LimitBytes: 1}); text != "2a " || !out.GetMore() {
+			t.Errorf("the last page is %q, more: %t", text, out.GetMore())
+		}
+
+		third.stop()
+		if text, out := lead.read(&pb.GetOutputRequest{Id: id}); text != "1a 1b 1c 2a " || !slices.Equal(out.GetMissingMembers(), []string{"n3"}) {
+			t.Errorf("without n3: got %q, %v", text, out)
+		}
+
+		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{TaskId: id, Token: again.GetToken(), Result: &pb.Outcome_Completed{}}}})
+		w.until(func() bool { return len(w.acked) == 2 })
+		lead.must(lead.tasks.DeleteTasks(lead.ctx(), &pb.DeleteTasksRequest{Ids: []string{id}}))
+		if _, err := lead.output().GetOutput(lead.ctx(), &pb.GetOutputRequest{Id: id}); status.Code(err) != codes.NotFound {
+			t.Errorf("of a deleted task: %v, want NotFound", err)
+		}
+		number, err := task.ParseID(id)
+		lead.check(err)
+		for _, m := range []*member{lead, second} {
+			m.until("the output is erased", func() bool {
+				lead.check(m.node.SweepOutput(m.ctx()))
+				records, _, err := m.node.ReadOutput(raftfsm.OutputQuery{Task: uint64(number), Bytes: 1000})
+				return len(records) == 0 && err == nil
+			})
+		}
+	})
 }
 
 // TestInvalidOutputIsRejected checks that output for an unknown lease, or beyond the limits, is not stored.
 func TestInvalidOutputIsRejected(t *testing.T) {
-	now := time.Now()
-	m := start(t, func(_ *raftfsm.Config, c *Config) { c.Now = func() time.Time { return now } })
-	m.enqueue(&pb.NewTask{Queue: "q"})
-	w := m.work(hello("q"), 1)
-	w.until(func() bool { return len(w.tasks) == 1 })
-	leased := w.tasks[0]
-	for name, change := range map[string]func(*pb.OutputChunk){
-		"a token that there never was": func(c *pb.OutputChunk) { c.Token += 1000 },
-		"another task":                 func(c *pb.OutputChunk) { c.TaskId = "0000000000009" },
-		"another queue":                func(c *pb.OutputChunk) { c.Queue = "other" },
-		"an attempt to come":           func(c *pb.OutputChunk) { c.Attempt = 7 },
-	} {
-		c := wrote(leased, 1, "x")
-		change(c)
-		if refused := m.write(c); !slices.Equal(refused, []string{"stale_token"}) {
-			t.Errorf("%s: refused for %v", name, refused)
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(&pb.NewTask{Queue: "q"})
+		w := m.work(hello("q"), 1)
+		w.until(func() bool { return len(w.tasks) == 1 })
+		leased := w.tasks[0]
+		for name, change := range map[string]func(*pb.OutputChunk){
+			"a token that there never was": func(c *pb.OutputChunk) { c.Token += 1000 },
+			"another task":                 func(c *pb.OutputChunk) { c.TaskId = "0000000000009" },
+			"another queue":                func(c *pb.OutputChunk) { c.Queue = "other" },
+			"an attempt to come":           func(c *pb.OutputChunk) { c.Attempt = 7 },
+		} {
+			c := wrote(leased, 1, "x")
+			change(c)
+			if refused := m.write(c); !slices.Equal(refused, []string{"stale_token"}) {
+				t.Errorf("%s: refused for %v", name, refused)
+			}
 		}
-	}
-	big := wrote(leased, 1, string(make([]byte, 200<<10)))
-	if _, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{big}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("a large chunk: %v, want InvalidArgument", err)
-	}
-	if _, err := m.output().GetOutput(m.ctx(), &pb.GetOutputRequest{Id: leased.GetId(), After: "here"}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("an odd position: %v, want InvalidArgument", err)
-	}
-	// Output beyond the rate limit is replaced by a count of dropped bytes.
-	const size, chunks = 100 << 10, 60
-	for i := range uint32(chunks) {
-		m.write(wrote(leased, i+1, string(make([]byte, size))))
-	}
-	kept, dropped := 0, 0
-	req := &pb.GetOutputRequest{Id: leased.GetId()}
-	for more := true; more; {
-		out, err := m.output().GetOutput(m.ctx(), req)
-		if err != nil {
-			t.Fatal(err)
+		big := wrote(leased, 1, string(make([]byte, 200<<10)))
+		if _, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{big}}); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("a large chunk: %v, want InvalidArgument", err)
 		}
-		for _, c := range out.GetChunks() {
-			kept, dropped = kept+len(c.GetData()), dropped+int(c.GetDroppedBytes())
+		if _, err := m.output().GetOutput(m.ctx(), &pb.GetOutputRequest{Id: leased.GetId(), After: "here"}); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("an odd position: %v, want InvalidArgument", err)
 		}
-		req.After, more = out.GetPosition(), out.GetMore()
-	}
-	if kept+dropped != size*chunks || kept > 4<<20 || kept < 3<<20 {
-		t.Errorf("%d bytes are kept and %d dropped, of %d", kept, dropped, size*chunks)
-	}
+		// Output beyond the rate limit is replaced by a count of dropped bytes.
+		const size, chunks = 100 << 10, 60
+		for i := range uint32(chunks) {
+			m.write(wrote(leased, i+1, string(make([]byte, size))))
+		}
+		kept, dropped := 0, 0
+		req := &pb.GetOutputRequest{Id: leased.GetId()}
+		for more := true; more; {
+			out, err := m.output().GetOutput(m.ctx(), req)
+			m.check(err)
+			for _, c := range out.GetChunks() {
+				kept, dropped = kept+len(c.GetData()), dropped+int(c.GetDroppedBytes())
+			}
+			req.After, more = out.GetPosition(), out.GetMore()
+		}
+		if kept+dropped != size*chunks || kept > 4<<20 || kept < 3<<20 {
+			t.Errorf("%d bytes are kept and %d dropped, of %d", kept, dropped, size*chunks)
+		}
+	})
 }
 
 // TestOutputCanBeDisabled checks that a member that stores no output rejects writes, and still serves reads.
 func TestOutputCanBeDisabled(t *testing.T) {
-	m := start(t, func(c *raftfsm.Config, _ *Config) { c.Output.Bytes = -1 })
-	id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-	w := m.work(hello("q"), 1)
-	w.until(func() bool { return len(w.tasks) == 1 })
-	_, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{wrote(w.tasks[0], 1, "x")}})
-	if fault.Reason(status.Convert(err)) != "no_output" {
-		t.Errorf("write: %v", err)
-	}
-	if text, _ := m.read(&pb.GetOutputRequest{Id: id}); text != "" {
-		t.Errorf("read %q", text)
-	}
+	simulate(t, func(t *testing.T) {
+		m := start(t, func(c *raftfsm.Config, _ *Config) { c.Output.Bytes = -1 })
+		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+		w := m.work(hello("q"), 1)
+		w.until(func() bool { return len(w.tasks) == 1 })
+		_, err := m.output().WriteOutput(m.ctx(), &pb.WriteOutputRequest{Chunks: []*pb.OutputChunk{wrote(w.tasks[0], 1, "x")}})
+		if fault.Reason(status.Convert(err)) != "no_output" {
+			t.Errorf("write: %v", err)
+		}
+		if text, _ := m.read(&pb.GetOutputRequest{Id: id}); text != "" {
+			t.Errorf("read %q", text)
+		}
+	})
 }

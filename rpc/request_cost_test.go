@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net"
 	"net/http"
 	"regexp"
 	"runtime"
@@ -18,7 +17,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -215,11 +213,9 @@ func allRoutes(t *testing.T) (routes []route) {
 // sendHTTP sends a body as curl -d does, and returns the status. It returns 0 if the server closed the connection first.
 func (m *member) sendHTTP(method, path, body string) int {
 	r, err := http.NewRequestWithContext(m.life, method, "http://"+m.server.HTTPAddr()+path, strings.NewReader(body))
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	response, err := http.DefaultClient.Do(r)
+	response, err := m.http.Do(r)
 	if err != nil {
 		return 0
 	}
@@ -230,79 +226,76 @@ func (m *member) sendHTTP(method, path, body string) int {
 func withoutCheckpoints(n *raftfsm.Config, _ *Config) { n.Checkpoints.Interval = time.Hour }
 
 func TestRequestCostOfEveryRPC(t *testing.T) {
-	m := start(t, withoutCheckpoints)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go m.server.members.Serve(listener)
-	peer, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer peer.Close()
-	methods := methodsOf(t, m.server.grpc)
-	maps.Copy(methods, methodsOf(t, m.server.members))
-	for _, name := range slices.Sorted(maps.Keys(methods)) {
-		conn := m.conn
-		if methods[name].Parent().Name() == "PeerService" {
-			conn = peer
+	simulateAlone(t, func(t *testing.T) {
+		m := start(t, withoutCheckpoints)
+		peer := m.serve(m.server.members)
+		methods := methodsOf(t, m.server.grpc)
+		maps.Copy(methods, methodsOf(t, m.server.members))
+		for _, name := range slices.Sorted(maps.Keys(methods)) {
+			conn := m.conn
+			if methods[name].Parent().Name() == "PeerService" {
+				conn = peer
+			}
+			requestShapes(methods[name].Input(), func(s shape) {
+				checkCost(t, name+" "+s.name, len(s.wire), s.elements, func() { sendRaw(m.life, conn, name, s.wire) })
+			})
 		}
-		requestShapes(methods[name].Input(), func(s shape) {
-			checkCost(t, name+" "+s.name, len(s.wire), s.elements, func() { sendRaw(m.life, conn, name, s.wire) })
-		})
-	}
-	m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
+		m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
+	})
 }
 
 func TestRequestCostOfEveryRoute(t *testing.T) {
-	m := start(t, withoutCheckpoints)
-	form, calls := strings.Repeat("a=1&", shapeSize/4), `{"calls":[`+strings.Repeat("{},", shapeSize/3)+`{}]}`
-	covered := map[protoreflect.MessageDescriptor]bool{}
-	for _, r := range allRoutes(t) {
-		check := func(name, query, body string, elements int) {
-			checkCost(t, r.method+" "+r.path+" "+name, len(query)+len(body), elements, func() { m.sendHTTP(r.method, r.path+query, body) })
+	simulateAlone(t, func(t *testing.T) {
+		m := start(t, withoutCheckpoints)
+		form, calls := strings.Repeat("a=1&", shapeSize/4), `{"calls":[`+strings.Repeat("{},", shapeSize/3)+`{}]}`
+		covered := map[protoreflect.MessageDescriptor]bool{}
+		for _, r := range allRoutes(t) {
+			check := func(name, query, body string, elements int) {
+				checkCost(t, r.method+" "+r.path+" "+name, len(query)+len(body), elements, func() { m.sendHTTP(r.method, r.path+query, body) })
+			}
+			check("form", "", form, 0)
+			check("query", "?states="+strings.Repeat("1,", 9999)+"1", "", 10_000)
+			if r.input == nil {
+				check("calls", "", calls, 0)
+			} else if r.hasBody && !covered[r.input] {
+				covered[r.input] = testing.Short() // several routes share a message
+				requestShapes(r.input, func(s shape) { check(s.name, "", "{"+s.json+"}", s.elements) })
+			}
 		}
-		check("form", "", form, 0)
-		check("query", "?states="+strings.Repeat("1,", 9999)+"1", "", 10_000)
-		if r.input == nil {
-			check("calls", "", calls, 0)
-		} else if r.hasBody && !covered[r.input] {
-			covered[r.input] = testing.Short() // several routes share a message
-			requestShapes(r.input, func(s shape) { check(s.name, "", "{"+s.json+"}", s.elements) })
-		}
-	}
-	m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
+		m.until("all memory is released", func() bool { return m.metric("rowlock_api_request_memory_bytes") == 0 })
+	})
 }
 
 // TestRequestCostOfLargestBatches covers requests that succeed, including their replication and their responses.
 func TestRequestCostOfLargestBatches(t *testing.T) {
-	m := start(t, withoutCheckpoints, withRequestMemory(1<<20))
-	labels, labelled := map[string]string{}, 10_000
-	if testing.Short() {
-		labelled = 1000
-	}
-	for i := range message.MaxLabels {
-		labels["k"+strconv.Itoa(i)] = "v"
-	}
-	for name, tasks := range map[string][]*pb.NewTask{
-		"tasks":    slices.Repeat([]*pb.NewTask{{Queue: "q"}}, 10_000),
-		"labels":   slices.Repeat([]*pb.NewTask{{Queue: "q", Labels: labels}}, labelled),
-		"payloads": slices.Repeat([]*pb.NewTask{{Queue: "q", Payload: make([]byte, 255<<10)}}, 16),
-	} {
-		request := &pb.EnqueueRequest{Tasks: tasks}
-		wire, _ := proto.Marshal(request)
-		text, _ := protojson.Marshal(request)
-		body, elements := string(text), len(tasks)*(1+len(tasks[0].GetLabels()))
-		checkCost(t, "gRPC "+name, len(wire), elements, func() {
-			if err := sendRaw(m.life, m.conn, pb.TaskService_Enqueue_FullMethodName, wire); err != nil {
-				t.Error(name, err)
-			}
-		})
-		checkCost(t, "HTTP "+name, len(body), elements, func() {
-			if code := m.sendHTTP("POST", "/v1/tasks", body); code != http.StatusOK {
-				t.Error(name, code)
-			}
-		})
-	}
+	simulateAlone(t, func(t *testing.T) {
+		m := start(t, withoutCheckpoints, withRequestMemory(1<<20))
+		labels, labelled := map[string]string{}, 10_000
+		if testing.Short() {
+			labelled = 1000
+		}
+		for i := range message.MaxLabels {
+			labels["k"+strconv.Itoa(i)] = "v"
+		}
+		for name, tasks := range map[string][]*pb.NewTask{
+			"tasks":    slices.Repeat([]*pb.NewTask{{Queue: "q"}}, 10_000),
+			"labels":   slices.Repeat([]*pb.NewTask{{Queue: "q", Labels: labels}}, labelled),
+			"payloads": slices.Repeat([]*pb.NewTask{{Queue: "q", Payload: make([]byte, 255<<10)}}, 16),
+		} {
+			request := &pb.EnqueueRequest{Tasks: tasks}
+			wire, _ := proto.Marshal(request)
+			text, _ := protojson.Marshal(request)
+			body, elements := string(text), len(tasks)*(1+len(tasks[0].GetLabels()))
+			checkCost(t, "gRPC "+name, len(wire), elements, func() {
+				if err := sendRaw(m.life, m.conn, pb.TaskService_Enqueue_FullMethodName, wire); err != nil {
+					t.Error(name, err)
+				}
+			})
+			checkCost(t, "HTTP "+name, len(body), elements, func() {
+				if code := m.sendHTTP("POST", "/v1/tasks", body); code != http.StatusOK {
+					t.Error(name, code)
+				}
+			})
+		}
+	})
 }

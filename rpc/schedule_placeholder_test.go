@@ -39,47 +39,41 @@ func TestPlaceholderWarnings(t *testing.T) {
 // TestScheduleLocalDate fires a schedule by tick, trigger and backfill. It uses two zones, so that at any time at least one has a different
 // date from UTC.
 func TestScheduleLocalDate(t *testing.T) {
-	t.Parallel()
-	m := start(t)
-	c, ctx := m.schedules(), m.ctx()
-	for _, name := range []string{"Pacific/Kiritimati", "Pacific/Pago_Pago"} {
-		zone, _ := time.LoadLocation(name)
-		req := &pb.PutScheduleRequest{
-			Name: strings.TrimPrefix(name, "Pacific/"), Spec: &pb.ScheduleSpec{Expression: "@every 1s", TimeZone: name},
-			Overlap: pb.Overlap_allow,
-			Task: &pb.NewTask{
-				Queue: "q", Payload: []byte("{{nominal_date}}"), UniqueKey: "{{schedule}}/{{nominal_unix}}",
-				UniqueMode: pb.UniqueMode_replace,
-			},
-		}
-		put, err := c.PutSchedule(ctx, req)
-		if err != nil || put.GetSchedule().GetDescription() != "Every second" {
-			t.Fatal(put, err)
-		}
-		if _, err := c.TriggerSchedule(ctx, &pb.TriggerScheduleRequest{Name: req.GetName()}); err != nil {
-			t.Fatal(err)
-		}
-		past := timestamppb.New(time.Date(2020, 1, 1, 10, 30, 0, 0, time.UTC))
-		if _, err := c.BackfillSchedule(ctx, &pb.BackfillScheduleRequest{Name: req.GetName(), From: past, To: past}); err != nil {
-			t.Fatal(err)
-		}
-		origins := map[string]bool{}
-		m.until("a tick of each origin", func() bool {
-			history, err := c.ListScheduleHistory(ctx, &pb.ListScheduleHistoryRequest{Name: req.GetName()})
-			if err != nil {
-				t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		c, ctx := m.schedules(), m.ctx()
+		for _, name := range []string{"Pacific/Kiritimati", "Pacific/Pago_Pago"} {
+			zone, _ := time.LoadLocation(name)
+			req := &pb.PutScheduleRequest{
+				Name: strings.TrimPrefix(name, "Pacific/"), Spec: &pb.ScheduleSpec{Expression: "@every 1s", TimeZone: name},
+				Overlap: pb.Overlap_allow,
+				Task: &pb.NewTask{
+					Queue: "q", Payload: []byte("{{nominal_date}}"), UniqueKey: "{{schedule}}/{{nominal_unix}}",
+					UniqueMode: pb.UniqueMode_replace,
+				},
 			}
-			for _, tick := range history.GetTicks() {
-				if tick.GetOutcome() != "fired" {
-					continue
-				}
-				got, want := m.get(tick.GetTaskId()), tick.GetNominalAt().AsTime().In(zone).Format(time.DateOnly)
-				if string(got.GetPayload()) != want || strings.Contains(got.GetUniqueKey(), "{") {
-					t.Fatalf("%s in %s: payload %s and key %s, want %s", tick.GetOrigin(), name, got.GetPayload(), got.GetUniqueKey(), want)
-				}
-				origins[tick.GetOrigin()] = true
+			put, err := c.PutSchedule(ctx, req)
+			if err != nil || put.GetSchedule().GetDescription() != "Every second" {
+				t.Fatal(put, err)
 			}
-			return len(origins) == 3
-		})
-	}
+			m.must(c.TriggerSchedule(ctx, &pb.TriggerScheduleRequest{Name: req.GetName()}))
+			past := timestamppb.New(time.Date(1999, 1, 1, 10, 30, 0, 0, time.UTC))
+			m.must(c.BackfillSchedule(ctx, &pb.BackfillScheduleRequest{Name: req.GetName(), From: past, To: past}))
+			origins := map[string]bool{}
+			m.until("a tick of each origin", func() bool {
+				history, err := c.ListScheduleHistory(ctx, &pb.ListScheduleHistoryRequest{Name: req.GetName()})
+				m.check(err)
+				for _, tick := range history.GetTicks() {
+					if tick.GetOutcome() != "fired" {
+						continue
+					}
+					got, want := m.get(tick.GetTaskId()), tick.GetNominalAt().AsTime().In(zone).Format(time.DateOnly)
+					if string(got.GetPayload()) != want || strings.Contains(got.GetUniqueKey(), "{") {
+						t.Fatalf("%s in %s: payload %s and key %s, want %s", tick.GetOrigin(), name, got.GetPayload(), got.GetUniqueKey(), want)
+					}
+					origins[tick.GetOrigin()] = true
+				}
+				return len(origins) == 3
+			})
+		}
+	})
 }

@@ -11,50 +11,47 @@ import (
 
 // TestScopedTokenAtFollower covers the requests that a follower authorizes itself instead of forwarding them.
 func TestScopedTokenAtFollower(t *testing.T) {
-	t.Parallel()
-	group, root := startGuarded(t, 2)
-	lead, follower := group[0], group[1]
-	admin := withToken(lead.ctx(), root)
-	token, err := pb.NewAccessServiceClient(lead.conn).CreateToken(admin, &pb.CreateTokenRequest{
-		Name: "mail", Grants: []*pb.Grant{{Role: "reader", Queues: []string{"mail.*"}}},
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 2)
+		lead, follower := group[0], group[1]
+		admin := withToken(lead.ctx(), root)
+		token, err := pb.NewAccessServiceClient(lead.conn).CreateToken(admin, &pb.CreateTokenRequest{
+			Name: "mail", Grants: []*pb.Grant{{Role: "reader", Queues: []string{"mail.*"}}},
+		})
+		lead.check(err)
+		mail := withToken(lead.ctx(), token.GetSecret())
+		if _, err := pb.NewActivityServiceClient(follower.conn).GetActivity(mail, &pb.GetActivityRequest{}); err != nil {
+			t.Errorf("activity: %v", err)
+		}
+		enqueued, err := lead.tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "billing.in"}, {Queue: "mail.out"}}})
+		lead.check(err)
+		foreign, own := enqueued.GetResults()[0].GetTaskId(), enqueued.GetResults()[1].GetTaskId()
+		watch := func(ids ...string) ([]*pb.Event, error) {
+			stream, err := pb.NewWatchServiceClient(follower.conn).Watch(mail, &pb.WatchRequest{Ids: ids, After: "oldest"})
+			var reply *pb.WatchResponse
+			for err == nil && len(reply.GetEvents()) == 0 {
+				reply, err = stream.Recv()
+			}
+			return reply.GetEvents(), err
+		}
+		for _, ids := range [][]string{{own}, nil} { // the follower may not have the task yet
+			if events, err := watch(ids...); err != nil || len(events) != 1 || events[0].GetTaskId() != own {
+				t.Errorf("watch %v: %v, %v", ids, events, err)
+			}
+		}
+		if _, err := watch(foreign); status.Code(err) != codes.PermissionDenied {
+			t.Errorf("watch a foreign task: %v, want PermissionDenied", err)
+		}
+		for id, want := range map[string]codes.Code{own: codes.OK, foreign: codes.PermissionDenied} {
+			if _, err := follower.tasks.GetTask(mail, &pb.GetTaskRequest{Id: id, Stale: true}); status.Code(err) != want {
+				t.Errorf("stale read: %v, want %s", err, want)
+			}
+		}
+		if list, err := follower.tasks.ListTasks(mail, &pb.ListTasksRequest{Stale: true}); err != nil || len(list.GetTasks()) != 1 {
+			t.Errorf("stale list: %v, %v", list, err)
+		}
+		if _, err := pb.NewAlertServiceClient(follower.conn).ListAlerts(admin, &pb.ListAlertsRequest{}); err != nil {
+			t.Errorf("alerts: %v", err)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	mail := withToken(lead.ctx(), token.GetSecret())
-	if _, err := pb.NewActivityServiceClient(follower.conn).GetActivity(mail, &pb.GetActivityRequest{}); err != nil {
-		t.Errorf("activity: %v", err)
-	}
-	enqueued, err := lead.tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "billing.in"}, {Queue: "mail.out"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	foreign, own := enqueued.GetResults()[0].GetTaskId(), enqueued.GetResults()[1].GetTaskId()
-	watch := func(ids ...string) ([]*pb.Event, error) {
-		stream, err := pb.NewWatchServiceClient(follower.conn).Watch(mail, &pb.WatchRequest{Ids: ids, After: "oldest"})
-		var reply *pb.WatchResponse
-		for err == nil && len(reply.GetEvents()) == 0 {
-			reply, err = stream.Recv()
-		}
-		return reply.GetEvents(), err
-	}
-	for _, ids := range [][]string{{own}, nil} { // the follower may not have the task yet
-		if events, err := watch(ids...); err != nil || len(events) != 1 || events[0].GetTaskId() != own {
-			t.Errorf("watch %v: %v, %v", ids, events, err)
-		}
-	}
-	if _, err := watch(foreign); status.Code(err) != codes.PermissionDenied {
-		t.Errorf("watch a foreign task: %v, want PermissionDenied", err)
-	}
-	for id, want := range map[string]codes.Code{own: codes.OK, foreign: codes.PermissionDenied} {
-		if _, err := follower.tasks.GetTask(mail, &pb.GetTaskRequest{Id: id, Stale: true}); status.Code(err) != want {
-			t.Errorf("stale read: %v, want %s", err, want)
-		}
-	}
-	if list, err := follower.tasks.ListTasks(mail, &pb.ListTasksRequest{Stale: true}); err != nil || len(list.GetTasks()) != 1 {
-		t.Errorf("stale list: %v, %v", list, err)
-	}
-	if _, err := pb.NewAlertServiceClient(follower.conn).ListAlerts(admin, &pb.ListAlertsRequest{}); err != nil {
-		t.Errorf("alerts: %v", err)
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -17,9 +18,7 @@ func childIn(queue, name string) *pb.JournalWrite {
 func (m *member) failWith(l *pb.LeasedTask, text string) {
 	m.t.Helper()
 	req := &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken(), Failure: &pb.Failure{Message: text}}
-	if _, err := m.workers.Fail(m.ctx(), req); err != nil {
-		m.t.Fatal(err)
-	}
+	m.must(m.workers.Fail(m.ctx(), req))
 }
 
 // outcomes describes entries as "name state value", separated by commas.
@@ -36,9 +35,7 @@ func (m *member) listSteps(id string) (entries []*pb.JournalEntry, pages int) {
 	req := &pb.ListStepsRequest{TaskId: id}
 	for {
 		out, err := m.steps().ListSteps(m.ctx(), req)
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		m.check(err)
 		entries, pages = append(entries, out.GetJournal().GetEntries()...), pages+1
 		if !out.GetJournal().GetMore() {
 			return entries, pages
@@ -59,62 +56,66 @@ func (m *member) hasSteps(id, want string) {
 }
 
 func TestHistoryShowsChildrenThatOutlivedTheirParent(t *testing.T) {
-	m := start(t)
-	id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-	l := m.leaseNext(m.session("q"))
-	entries := m.record(l, childIn("c", "done"), childIn("c", "dead"), childIn("c", "cancelled"),
-		childIn("c", "deleted"), childIn("c", "live"))
-	m.completeWith(l, nil)
-	worker := m.session("c")
-	m.completeWith(m.leaseNext(worker), []byte("result"))
-	m.failWith(m.leaseNext(worker), "broken")
-	m.cancelAll(entries[2].GetChildId())
-	m.delete(entries[3].GetChildId())
-	m.hasSteps(id, "done done result, dead failed broken, cancelled cancelled, "+
-		"deleted failed the task is no longer live, and its outcome is unknown, live pending")
+	simulateMember(t, func(t *testing.T, m *member) {
+		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.leaseNext(m.session("q"))
+		entries := m.record(l, childIn("c", "done"), childIn("c", "dead"), childIn("c", "cancelled"),
+			childIn("c", "deleted"), childIn("c", "live"))
+		m.completeWith(l, nil)
+		worker := m.session("c")
+		m.completeWith(m.leaseNext(worker), []byte("result"))
+		m.failWith(m.leaseNext(worker), "broken")
+		m.cancelAll(entries[2].GetChildId())
+		m.delete(entries[3].GetChildId())
+		m.hasSteps(id, "done done result, dead failed broken, cancelled cancelled, "+
+			"deleted failed the task is no longer live, and its outcome is unknown, live pending")
+	})
 }
 
 func TestHistoryShowsChildrenThatWereCancelledWithTheirParent(t *testing.T) {
-	m := start(t)
-	id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-	l := m.leaseNext(m.session("q"))
-	const children = 1001 // more than one page can look up
-	for _, part := range [][2]int{{0, 1000}, {1000, children}} {
-		var writes []*pb.JournalWrite
-		for i := part[0]; i < part[1]; i++ {
-			writes = append(writes, childIn("c", fmt.Sprint(i)))
+	simulateMember(t, func(t *testing.T, m *member) {
+		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.leaseNext(m.session("q"))
+		const children = 1001 // more than one page can look up
+		for _, part := range [][2]int{{0, 1000}, {1000, children}} {
+			var writes []*pb.JournalWrite
+			for i := part[0]; i < part[1]; i++ {
+				writes = append(writes, childIn("c", fmt.Sprint(i)))
+			}
+			m.record(l, writes...)
 		}
-		m.record(l, writes...)
-	}
-	m.suspendAll(l)
-	m.cancelAll(id)
-	m.until("the children are cancelled", func() bool {
-		out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "c"})
-		return err == nil && out.GetQueue().GetPending() == 0
+		m.suspendAll(l)
+		m.cancelAll(id)
+		m.until("the children are cancelled", func() bool {
+			out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "c"})
+			return err == nil && out.GetQueue().GetPending() == 0
+		})
+		entries, pages := m.listSteps(id)
+		if n := strings.Count(outcomes(entries), "cancelled"); n != children || len(entries) != children || pages != 2 {
+			t.Errorf("%d of %d entries in %d pages are cancelled", n, len(entries), pages)
+		}
+		if e := m.get(id).GetJournal().GetEntries()[0]; e.GetState() != pb.JournalEntry_cancelled || e.GetFinishedAt() == nil {
+			t.Errorf("first entry of the task: %v", e)
+		}
 	})
-	entries, pages := m.listSteps(id)
-	if n := strings.Count(outcomes(entries), "cancelled"); n != children || len(entries) != children || pages != 2 {
-		t.Errorf("%d of %d entries in %d pages are cancelled", n, len(entries), pages)
-	}
-	if e := m.get(id).GetJournal().GetEntries()[0]; e.GetState() != pb.JournalEntry_cancelled || e.GetFinishedAt() == nil {
-		t.Errorf("first entry of the task: %v", e)
-	}
 }
 
 func TestListStepsReadsAFinishedTaskOnce(t *testing.T) {
-	m := start(t)
-	id := m.enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 1<<20)})[0]
-	l := m.leaseNext(m.session("q"))
-	m.record(l, stepOf("a", nil))
-	m.completeWith(l, nil)
-	least := uint64(math.MaxUint64) // other goroutines can only add to a sample
-	m.until("a request copies the payload only once", func() bool {
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		m.listSteps(id)
-		runtime.ReadMemStats(&after)
-		least = min(least, after.TotalAlloc-before.TotalAlloc)
-		return least < 2<<20
+	simulateAlone(t, func(t *testing.T) {
+		m := start(t)
+		id := m.enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 1<<20)})[0]
+		l := m.leaseNext(m.session("q"))
+		m.record(l, stepOf("a", nil))
+		m.completeWith(l, nil)
+		least := uint64(math.MaxUint64) // other goroutines can only add to a sample
+		m.until("a request copies the payload only once", func() bool {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			m.listSteps(id)
+			runtime.ReadMemStats(&after)
+			least = min(least, after.TotalAlloc-before.TotalAlloc)
+			return least < 2<<20
+		})
 	})
 }
 
@@ -126,59 +127,60 @@ func exportFamily(t *testing.T) []*pb.Task {
 	from.record(l, childIn("good", "good"), childIn("bad", "bad"))
 	from.suspendAll(l)
 	list, err := from.tasks.ListTasks(from.ctx(), &pb.ListTasksRequest{Where: "priority == 5"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	from.check(err)
 	return list.GetTasks()
 }
 
 // TestImportOfChildrenInAnyOrder imports each task in a separate request, into clusters in which some of the IDs are taken.
 func TestImportOfChildrenInAnyOrder(t *testing.T) {
-	family := exportFamily(t)
+	var family []*pb.Task
+	simulateAlone(t, func(t *testing.T) { family = exportFamily(t) })
 	// Lower case imports the parent, the good child or the bad child. Upper case runs it. x enqueues an unrelated task.
 	for _, test := range []struct{ taken, events string }{
 		{"", "pPxgGbB"}, {"", "gGbBp"}, {"p", "pPgbBG"}, {"p", "gbpPGB"}, {"p", "gGbBp"}, {"gb", "pPbBgG"}, {"pgb", "gGpPbB"},
 	} {
 		t.Run(test.taken+"/"+test.events, func(t *testing.T) {
-			t.Parallel()
-			m := start(t)
-			if test.taken != "" {
-				for i, id := range m.enqueue(&pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}) {
-					if !strings.Contains(test.taken, "pgb"[i:i+1]) {
-						m.delete(id)
+			simulateMember(t, func(t *testing.T, m *member) {
+				time.Sleep(time.Second) // an import recognizes a task by its ID and the time of its creation
+				if test.taken != "" {
+					for i, id := range m.enqueue(&pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}) {
+						if !strings.Contains(test.taken, "pgb"[i:i+1]) {
+							m.delete(id)
+						}
 					}
 				}
-			}
-			for _, event := range test.events {
-				switch event {
-				case 'x':
-					m.enqueue(&pb.NewTask{Queue: "other"})
-				case 'P':
-					m.suspendAll(m.leaseNext(m.session("q")))
-				case 'G':
-					m.completeWith(m.leaseNext(m.session("good")), []byte("result"))
-				case 'B':
-					m.failWith(m.leaseNext(m.session("bad")), "broken")
-				default:
-					line := family[strings.IndexRune("pgb", event)]
-					r := m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{line}})[0]
-					if r.GetError() != nil || (r.GetNewId() != "") != strings.ContainsRune(test.taken, event) {
-						t.Fatal(r)
+				for _, event := range test.events {
+					switch event {
+					case 'x':
+						m.enqueue(&pb.NewTask{Queue: "other"})
+					case 'P':
+						m.suspendAll(m.leaseNext(m.session("q")))
+					case 'G':
+						m.completeWith(m.leaseNext(m.session("good")), []byte("result"))
+					case 'B':
+						m.failWith(m.leaseNext(m.session("bad")), "broken")
+					default:
+						line := family[strings.IndexRune("pgb", event)]
+						r := m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{line}})[0]
+						if r.GetError() != nil || (r.GetNewId() != "") != strings.ContainsRune(test.taken, event) {
+							t.Fatal(r)
+						}
 					}
 				}
-			}
-			if got := outcomes(m.leaseNext(m.session("q")).GetJournal().GetEntries()); got != "good done result, bad failed broken" {
-				t.Errorf("journal: %s", got)
-			}
+				if got := outcomes(m.leaseNext(m.session("q")).GetJournal().GetEntries()); got != "good done result, bad failed broken" {
+					t.Errorf("journal: %s", got)
+				}
+			})
 		})
 	}
 }
 
 func TestExplainAChildThatIsNotImportedYet(t *testing.T) {
-	m := start(t)
-	id := m.importTasks(&pb.ImportTasksRequest{Tasks: exportFamily(t)[:1]})[0].GetId()
-	m.suspendAll(m.leaseNext(m.session("q")))
-	if _, text := m.call("GET", "/v1/tasks/"+id+":explain", ""); !strings.Contains(text, "which fails unless it is imported by") {
-		t.Errorf("explanation: %s", text)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		id := m.importTasks(&pb.ImportTasksRequest{Tasks: exportFamily(t)[:1]})[0].GetId()
+		m.suspendAll(m.leaseNext(m.session("q")))
+		if _, text := m.call("GET", "/v1/tasks/"+id+":explain", ""); !strings.Contains(text, "which fails unless it is imported by") {
+			t.Errorf("explanation: %s", text)
+		}
+	})
 }

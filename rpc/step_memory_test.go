@@ -12,59 +12,54 @@ import (
 
 // TestStepsAtFullMemory lets 40 tasks record steps until each is told to pause or memory is far beyond the budget. No write may be refused.
 func TestStepsAtFullMemory(t *testing.T) {
-	t.Parallel()
-	m := start(t, func(c *raftfsm.Config, _ *Config) { c.Memory.Limit = raftfsm.MinMemoryLimit })
-	session := m.session("q")
-	var leases []*pb.LeasedTask
-	for range 40 {
-		m.enqueue(&pb.NewTask{Queue: "q"})
-		leases = append(leases, m.leaseNext(session))
-	}
-	var paused *pb.LeasedTask
-	for round := 0; paused == nil; round++ {
-		if round == 100 {
-			t.Fatal("no task was told to pause after 30 MB of steps")
+	simulate(t, func(t *testing.T) {
+		m := start(t, func(c *raftfsm.Config, _ *Config) { c.Memory.Limit = raftfsm.MinMemoryLimit })
+		session := m.session("q")
+		var leases []*pb.LeasedTask
+		for range 40 {
+			m.enqueue(&pb.NewTask{Queue: "q"})
+			leases = append(leases, m.leaseNext(session))
 		}
-		req := &pb.WriteJournalRequest{}
-		for i := range 1000 {
-			l, w := leases[i%len(leases)], stepOf(fmt.Sprint(round, "/", i, strings.Repeat("x", 240)), nil)
-			w.TaskId, w.Token = l.GetId(), l.GetToken()
-			req.Writes = append(req.Writes, w)
-		}
-		out, err := m.steps().WriteJournal(m.ctx(), req)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, r := range out.GetResults() {
-			if r.GetError() != nil {
-				t.Fatalf("a step that has run: got %v, want it to be recorded", r.GetError())
+		var paused *pb.LeasedTask
+		for round := 0; paused == nil; round++ {
+			if round == 100 {
+				t.Fatal("no task was told to pause after 30 MB of steps")
 			}
-			if r.GetPauseSeconds() > 0 {
-				paused = leases[i%len(leases)]
+			req := &pb.WriteJournalRequest{}
+			for i := range 1000 {
+				l, w := leases[i%len(leases)], stepOf(fmt.Sprint(round, "/", i, strings.Repeat("x", 240)), nil)
+				w.TaskId, w.Token = l.GetId(), l.GetToken()
+				req.Writes = append(req.Writes, w)
 			}
+			out, err := m.steps().WriteJournal(m.ctx(), req)
+			m.check(err)
+			for i, r := range out.GetResults() {
+				if r.GetError() != nil {
+					t.Fatalf("a step that has run: got %v, want it to be recorded", r.GetError())
+				}
+				if r.GetPauseSeconds() > 0 {
+					paused = leases[i%len(leases)]
+				}
+			}
+			beat := &pb.HeartbeatRequest{SessionId: session}
+			for _, l := range leases {
+				beat.Held = append(beat.Held, &pb.HeldLease{TaskId: l.GetId(), Token: l.GetToken()})
+			}
+			m.must(m.workers.Heartbeat(m.ctx(), beat))
 		}
-		beat := &pb.HeartbeatRequest{SessionId: session}
-		for _, l := range leases {
-			beat.Held = append(beat.Held, &pb.HeldLease{TaskId: l.GetId(), Token: l.GetToken()})
-		}
-		if _, err := m.workers.Heartbeat(m.ctx(), beat); err != nil {
-			t.Fatal(err)
-		}
-	}
 
-	snooze := func(l *pb.LeasedTask, seconds float64) {
-		if _, err := m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{TaskId: l.GetId(), Token: l.GetToken(), DelaySeconds: seconds}); err != nil {
-			t.Fatal(err)
+		snooze := func(l *pb.LeasedTask, seconds float64) {
+			m.must(m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{TaskId: l.GetId(), Token: l.GetToken(), DelaySeconds: seconds}))
 		}
-	}
-	snooze(paused, 0.001)
-	again := m.leaseNext(session)
-	if again.GetPauseSeconds() == 0 || again.GetAttempt() != 1 {
-		t.Errorf("the next lease: got pause %v and attempt %d, want a pause and attempt 1", again.GetPauseSeconds(), again.GetAttempt())
-	}
-	snooze(again, 3600)
-	why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: again.GetId()})
-	if !slices.ContainsFunc(why.GetReasons(), func(r *pb.Reason) bool { return r.GetCode() == "memory_full" }) {
-		t.Errorf("explanation: got %v and %v, want the reason memory_full", why, err)
-	}
+		snooze(paused, 0.001)
+		again := m.leaseNext(session)
+		if again.GetPauseSeconds() == 0 || again.GetAttempt() != 1 {
+			t.Errorf("the next lease: got pause %v and attempt %d, want a pause and attempt 1", again.GetPauseSeconds(), again.GetAttempt())
+		}
+		snooze(again, 3600)
+		why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: again.GetId()})
+		if !slices.ContainsFunc(why.GetReasons(), func(r *pb.Reason) bool { return r.GetCode() == "memory_full" }) {
+			t.Errorf("explanation: got %v and %v, want the reason memory_full", why, err)
+		}
+	})
 }

@@ -29,16 +29,10 @@ func (m *member) oneOfEach() map[string]string {
 		ids[name] = m.enqueue(t)[0]
 	}
 	leased := m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 3})
-	if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: ids["completed"], Token: leased[0].GetToken()}); err != nil {
-		m.t.Fatal(err)
-	}
+	m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: ids["completed"], Token: leased[0].GetToken()}))
 	_, err := m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: ids["dead"], Token: leased[1].GetToken(), Failure: &pb.Failure{Message: "broken", Permanent: true}})
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{ids["cancelled"]}}); err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
+	m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{ids["cancelled"]}}))
 	ids["missing"] = task.ID(1 << 50).String()
 	return ids
 }
@@ -104,173 +98,167 @@ func TestChangesInEveryState(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := start(t)
-			ids := m.oneOfEach()
-			var list, names []string
-			for name, id := range ids {
-				list, names = append(list, id), append(names, name)
-			}
-			for round := range 2 { // the retry gets the same response
-				results, err := c.call(m, list, "request")
-				if err != nil {
-					t.Fatal(err)
+			simulateMember(t, func(t *testing.T, m *member) {
+				ids := m.oneOfEach()
+				var list, names []string
+				for name, id := range ids {
+					list, names = append(list, id), append(names, name)
 				}
-				for i, r := range results {
-					if got := codes.Code(r.GetError().GetCode()); got != c.want[names[i]] || r.GetId() != list[i] {
-						t.Errorf("round %d, %s: %v, want %v", round, names[i], r, c.want[names[i]])
+				for round := range 2 { // the retry gets the same response
+					results, err := c.call(m, list, "request")
+					m.check(err)
+					for i, r := range results {
+						if got := codes.Code(r.GetError().GetCode()); got != c.want[names[i]] || r.GetId() != list[i] {
+							t.Errorf("round %d, %s: %v, want %v", round, names[i], r, c.want[names[i]])
+						}
 					}
 				}
-			}
-			for name, want := range c.after {
-				out, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[name]})
-				if want == pb.Task_unspecified {
-					if status.Code(err) != codes.NotFound {
-						t.Errorf("%s is still there: %v, %v, want NotFound", name, out, err)
+				for name, want := range c.after {
+					out, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: ids[name]})
+					if want == pb.Task_unspecified {
+						if status.Code(err) != codes.NotFound {
+							t.Errorf("%s is still there: %v, %v, want NotFound", name, out, err)
+						}
+					} else if out.GetTask().GetState() != want {
+						t.Errorf("%s is %v, want %v", name, out.GetTask().GetState(), want)
 					}
-				} else if out.GetTask().GetState() != want {
-					t.Errorf("%s is %v, want %v", name, out.GetTask().GetState(), want)
 				}
-			}
+			})
 		})
 	}
 }
 
 // A finished task is retried as a new task that refers to it, once per request ID.
 func TestRetryFinished(t *testing.T) {
-	m := start(t)
-	ids := m.oneOfEach()
-	var first string
-	for range 2 {
-		out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{ids["completed"]}, RequestId: "again"})
-		if err != nil || out.GetResults()[0].GetNewId() == "" {
-			t.Fatalf("got %v, error %v", out, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		ids := m.oneOfEach()
+		var first string
+		for range 2 {
+			out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{ids["completed"]}, RequestId: "again"})
+			if err != nil || out.GetResults()[0].GetNewId() == "" {
+				t.Fatalf("got %v, error %v", out, err)
+			}
+			if id := out.GetResults()[0].GetNewId(); first == "" {
+				first = id
+			} else if id != first {
+				t.Errorf("the repeated call made a second task")
+			}
 		}
-		if id := out.GetResults()[0].GetNewId(); first == "" {
-			first = id
-		} else if id != first {
-			t.Errorf("the repeated call made a second task")
+		got := m.get(first)
+		if got.GetState() != pb.Task_pending || got.GetRetryOf() != ids["completed"] || string(got.GetPayload()) != "completed" ||
+			got.GetLabels()["name"] != "completed" {
+			t.Errorf("the new task: %v", got)
 		}
-	}
-	got := m.get(first)
-	if got.GetState() != pb.Task_pending || got.GetRetryOf() != ids["completed"] || string(got.GetPayload()) != "completed" ||
-		got.GetLabels()["name"] != "completed" {
-		t.Errorf("the new task: %v", got)
-	}
+	})
 }
 
 // Tasks that are retried together keep their dependencies, in whatever order the request lists them.
 func TestRetryChildFirst(t *testing.T) {
-	m := start(t)
-	s := m.session("q")
-	out, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
-		{Ref: "parent", Queue: "q"}, {Ref: "child", Queue: "q", Dependencies: []*pb.Dependency{{Ref: "parent"}}},
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	parent, child := out.GetTaskIds()["parent"], out.GetTaskIds()["child"]
-	l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-	if _, err := m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: parent, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}); err != nil {
-		t.Fatal(err)
-	}
-	m.until("the child has died", func() bool { return m.get(child).GetState() == pb.Task_dead_letter })
-	retried, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{child, parent}})
-	if err != nil || retried.GetResults()[0].GetId() != child || retried.GetResults()[1].GetId() != parent {
-		t.Fatalf("got %v, error %v", retried, err)
-	}
-	if got := m.get(child); got.GetState() != pb.Task_blocked {
-		t.Errorf("the child is %v", got.GetState())
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		s := m.session("q")
+		out, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
+			{Ref: "parent", Queue: "q"}, {Ref: "child", Queue: "q", Dependencies: []*pb.Dependency{{Ref: "parent"}}},
+		}})
+		m.check(err)
+		parent, child := out.GetTaskIds()["parent"], out.GetTaskIds()["child"]
+		l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
+		m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: parent, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}))
+		m.until("the child has died", func() bool { return m.get(child).GetState() == pb.Task_dead_letter })
+		retried, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{child, parent}})
+		if err != nil || retried.GetResults()[0].GetId() != child || retried.GetResults()[1].GetId() != parent {
+			t.Fatalf("got %v, error %v", retried, err)
+		}
+		if got := m.get(child); got.GetState() != pb.Task_blocked {
+			t.Errorf("the child is %v", got.GetState())
+		}
+	})
 }
 
 // A finished task can be retried or corrected while its own unique window still holds the key. The new task inherits the rest of the
 // window.
 func TestRetryWithinWindow(t *testing.T) {
-	m := start(t)
-	s := m.session("q")
-	wanted := &pb.NewTask{Queue: "q", UniqueKey: "k", UniqueWindowSeconds: 3600, UniqueMode: pb.UniqueMode_return}
-	last := m.enqueue(wanted)[0]
-	for _, again := range []func() ([]*pb.TaskResult, error){
-		func() ([]*pb.TaskResult, error) {
-			out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{last}})
-			return out.GetResults(), err
-		},
-		func() ([]*pb.TaskResult, error) {
-			out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: last, Payload: []byte("x")}}})
-			return out.GetResults(), err
-		},
-	} {
+	simulateMember(t, func(t *testing.T, m *member) {
+		s := m.session("q")
+		wanted := &pb.NewTask{Queue: "q", UniqueKey: "k", UniqueWindowSeconds: 3600, UniqueMode: pb.UniqueMode_return}
+		last := m.enqueue(wanted)[0]
+		for _, again := range []func() ([]*pb.TaskResult, error){
+			func() ([]*pb.TaskResult, error) {
+				out, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{last}})
+				return out.GetResults(), err
+			},
+			func() ([]*pb.TaskResult, error) {
+				out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: last, Payload: []byte("x")}}})
+				return out.GetResults(), err
+			},
+		} {
+			l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
+			m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}))
+			results, err := again()
+			if err != nil || results[0].GetError().GetCode() != 0 || results[0].GetNewId() == "" {
+				t.Fatalf("got %v, error %v", results, err)
+			}
+			last = results[0].GetNewId()
+		}
 		l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-		if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}); err != nil {
-			t.Fatal(err)
+		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}))
+		if got := m.enqueue(wanted)[0]; got != last {
+			t.Errorf("within the window the key is held by %s, want %s", got, last)
 		}
-		results, err := again()
-		if err != nil || results[0].GetError().GetCode() != 0 || results[0].GetNewId() == "" {
-			t.Fatalf("got %v, error %v", results, err)
-		}
-		last = results[0].GetNewId()
-	}
-	l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-	if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: last, Token: l.GetToken()}); err != nil {
-		t.Fatal(err)
-	}
-	if got := m.enqueue(wanted)[0]; got != last {
-		t.Errorf("within the window the key is held by %s, want %s", got, last)
-	}
+	})
 }
 
 // At this feature level, a correction creates a new task that refers to the old one, which keeps its payload. A retried request creates no
 // second task.
 func TestCorrectReplacesTaskBelowLevel5(t *testing.T) {
-	m := start(t, withSupportedLevel(task.LevelCorrected))
-	ids := m.oneOfEach()
-	kept := m.enqueue(&pb.NewTask{Queue: "each", UniqueKey: "k"})[0]
-	list := []*pb.Correction{
-		{Id: ids["dead"], Payload: []byte("right"), Queue: "other", Priority: proto.Uint32(9), TimeoutSeconds: proto.Float64(7)},
-		{Id: ids["scheduled"], Payload: []byte{}}, {Id: ids["completed"], Queue: "other"}, {Id: ids["running"], Queue: "other"},
-		{Id: kept, Queue: "other"}, {Id: ids["missing"], Queue: "other"},
-	}
-	want := []codes.Code{codes.OK, codes.OK, codes.OK, codes.FailedPrecondition, codes.FailedPrecondition, codes.NotFound}
-	var first []string
-	for range 2 {
-		out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: list, RequestId: "again"})
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		m := start(t, withSupportedLevel(task.LevelCorrected))
+		ids := m.oneOfEach()
+		kept := m.enqueue(&pb.NewTask{Queue: "each", UniqueKey: "k"})[0]
+		list := []*pb.Correction{
+			{Id: ids["dead"], Payload: []byte("right"), Queue: "other", Priority: proto.Uint32(9), TimeoutSeconds: proto.Float64(7)},
+			{Id: ids["scheduled"], Payload: []byte{}}, {Id: ids["completed"], Queue: "other"}, {Id: ids["running"], Queue: "other"},
+			{Id: kept, Queue: "other"}, {Id: ids["missing"], Queue: "other"},
 		}
-		var made []string
-		for i, r := range out.GetResults() {
-			if codes.Code(r.GetError().GetCode()) != want[i] || (r.GetNewId() != "") != (want[i] == codes.OK) {
-				t.Errorf("correction %d: %v", i, r)
+		want := []codes.Code{codes.OK, codes.OK, codes.OK, codes.FailedPrecondition, codes.FailedPrecondition, codes.NotFound}
+		var first []string
+		for range 2 {
+			out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: list, RequestId: "again"})
+			m.check(err)
+			var made []string
+			for i, r := range out.GetResults() {
+				if codes.Code(r.GetError().GetCode()) != want[i] || (r.GetNewId() != "") != (want[i] == codes.OK) {
+					t.Errorf("correction %d: %v", i, r)
+				}
+				made = append(made, r.GetNewId())
 			}
-			made = append(made, r.GetNewId())
+			if first == nil {
+				first = made
+			}
+			if !slices.Equal(first, made) {
+				t.Errorf("the repeated call made %v, the first one %v", made, first)
+			}
 		}
-		if first == nil {
-			first = made
+		got, old := m.get(first[0]), m.get(ids["dead"])
+		if got.GetState() != pb.Task_pending || got.GetRetryOf() != ids["dead"] || string(got.GetPayload()) != "right" || got.GetQueue() != "other" ||
+			got.GetPriority() != 9 || got.GetTimeoutSeconds() != 7 || got.GetLabels()["name"] != "dead" {
+			t.Errorf("the corrected task: %v", got)
 		}
-		if !slices.Equal(first, made) {
-			t.Errorf("the repeated call made %v, the first one %v", made, first)
+		if old.GetState() != pb.Task_cancelled || string(old.GetPayload()) != "dead" || len(old.GetErrors()) != 1 {
+			t.Errorf("the old one: %v", old)
 		}
-	}
-	got, old := m.get(first[0]), m.get(ids["dead"])
-	if got.GetState() != pb.Task_pending || got.GetRetryOf() != ids["dead"] || string(got.GetPayload()) != "right" || got.GetQueue() != "other" ||
-		got.GetPriority() != 9 || got.GetTimeoutSeconds() != 7 || got.GetLabels()["name"] != "dead" {
-		t.Errorf("the corrected task: %v", got)
-	}
-	if old.GetState() != pb.Task_cancelled || string(old.GetPayload()) != "dead" || len(old.GetErrors()) != 1 {
-		t.Errorf("the old one: %v", old)
-	}
-	if late, was := m.get(first[1]), m.get(ids["scheduled"]); late.GetState() != pb.Task_pending || len(late.GetPayload()) != 0 || was.GetState() != pb.Task_cancelled {
-		t.Errorf("one that waited: %v, and now %v", was, late)
-	}
-	other, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: first[0], PayloadJson: structpb.NewNumberValue(7)}}})
-	if err != nil || string(m.get(other.GetResults()[0].GetNewId()).GetPayload()) != "7" {
-		t.Errorf("with a payload in JSON: %v, %v", other, err)
-	}
-	for _, wrong := range []*pb.Correction{{Id: ids["dead"]}, {Id: ids["dead"], Priority: proto.Uint32(10)}, {Id: ids["dead"], Queue: "a b"}, {Queue: "q"}} {
-		if _, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{wrong}}); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%v: %v, want InvalidArgument", wrong, err)
+		if late, was := m.get(first[1]), m.get(ids["scheduled"]); late.GetState() != pb.Task_pending || len(late.GetPayload()) != 0 || was.GetState() != pb.Task_cancelled {
+			t.Errorf("one that waited: %v, and now %v", was, late)
 		}
-	}
+		other, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: first[0], PayloadJson: structpb.NewNumberValue(7)}}})
+		if err != nil || string(m.get(other.GetResults()[0].GetNewId()).GetPayload()) != "7" {
+			t.Errorf("with a payload in JSON: %v, %v", other, err)
+		}
+		for _, wrong := range []*pb.Correction{{Id: ids["dead"]}, {Id: ids["dead"], Priority: proto.Uint32(10)}, {Id: ids["dead"], Queue: "a b"}, {Queue: "q"}} {
+			if _, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{wrong}}); status.Code(err) != codes.InvalidArgument {
+				t.Errorf("%v: %v, want InvalidArgument", wrong, err)
+			}
+		}
+	})
 }
 
 // A retried request returns the tasks that it created earlier, even if more of its tasks have become correctable since.
@@ -290,15 +278,11 @@ func testCorrectRetryKeepsEarlierResults(t *testing.T, level memberOption, other
 		out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{RequestId: "again", Corrections: []*pb.Correction{
 			{Id: ids["running"], Payload: []byte("1")}, {Id: ids[other], Payload: []byte("2")},
 		}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		m.check(err)
 		return out.GetResults()
 	}
 	first := call()
-	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{ids["running"]}}); err != nil {
-		t.Fatal(err)
-	}
+	m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{ids["running"]}}))
 	second := call()
 	if codes.Code(first[0].GetError().GetCode()) != codes.FailedPrecondition || first[1].GetNewId() == "" || second[1].GetNewId() != first[1].GetNewId() {
 		t.Errorf("%v, and then %v", first, second)
@@ -325,7 +309,6 @@ func TestCorrectRacesWithLease(t *testing.T) { atCorrectionLevels(t, testCorrect
 func testCorrectRacesWithLease(t *testing.T, level memberOption) {
 	for _, ends := range []bool{false, true} {
 		m := start(t, level)
-		m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
 		session, id := m.session("q"), m.enqueue(&pb.NewTask{Queue: "q", Payload: []byte("old")})[0]
 		var ran []string
 		tasks := &taskService{limits: m.server.cfg.Limits, now: time.Now, node: &busyNode{Node: m.node, meanwhile: func() {
@@ -359,23 +342,16 @@ func TestCorrectInWorkflowOrBatch(t *testing.T) { atCorrectionLevels(t, testCorr
 
 func testCorrectInWorkflowOrBatch(t *testing.T, level memberOption) {
 	m := start(t, level)
-	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
 	b := m.createBatch(&pb.CreateBatchRequest{OnSuccess: &pb.NewTask{Queue: "ops", Kind: "report"}})
 	row := m.enqueue(&pb.NewTask{Queue: "q", Payload: []byte("bad"), BatchId: b.GetId(), MaxAttempts: 1})[0]
 	graph, err := m.workflows().EnqueueGraph(m.ctx(), &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
 		{Ref: "ship", Queue: "q", Payload: []byte("bad"), MaxAttempts: 1}, {Ref: "mail", Queue: "q", Dependencies: []*pb.Dependency{{Ref: "ship"}}},
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()}); err != nil {
-		t.Fatal(err)
-	}
+	m.check(err)
+	m.must(m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
 	ship, session := graph.GetTaskIds()["ship"], m.session("q", "r", "ops")
 	for _, l := range m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 5}) {
-		if _, err := m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken()}); err != nil {
-			t.Fatal(err)
-		}
+		m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 	}
 	correct := &pb.CorrectTasksRequest{RequestId: "twice", Corrections: []*pb.Correction{
 		{Id: row, Payload: []byte("good")}, {Id: ship, Payload: []byte("good"), Queue: "r", Priority: proto.Uint32(8), TimeoutSeconds: proto.Float64(7)},
@@ -391,16 +367,12 @@ func testCorrectInWorkflowOrBatch(t *testing.T, level memberOption) {
 	if got := m.get(ship); got.GetQueue() != "r" || got.GetPriority() != 8 || got.GetTimeoutSeconds() != 7 || len(got.GetErrors()) != 1 {
 		t.Errorf("the corrected step: %v", got)
 	}
-	if _, err := m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{graph.GetTaskIds()["mail"]}}); err != nil {
-		t.Fatal(err)
-	}
+	m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{graph.GetTaskIds()["mail"]}}))
 	for _, l := range leased {
 		if string(l.GetPayload()) != "good" {
 			t.Errorf("runs with %q", l.GetPayload())
 		}
-		if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}); err != nil {
-			t.Fatal(err)
-		}
+		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken()}))
 	}
 	if len(leased) != 2 {
 		t.Errorf("these ran: %v", leased)
@@ -417,13 +389,10 @@ func TestCorrectWithTakenKey(t *testing.T) { atCorrectionLevels(t, testCorrectWi
 
 func testCorrectWithTakenKey(t *testing.T, level memberOption) {
 	m := start(t, level)
-	m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= task.LevelCorrected })
 	s := m.session("q")
 	dead := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
 	l := m.lease(&pb.LeaseRequest{SessionId: s})[0]
-	if _, err := m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: dead, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}); err != nil {
-		t.Fatal(err)
-	}
+	m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: dead, Token: l.GetToken(), Failure: &pb.Failure{Permanent: true}}))
 	m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})
 	out, err := m.tasks.CorrectTasks(m.ctx(), &pb.CorrectTasksRequest{Corrections: []*pb.Correction{{Id: dead, Payload: []byte("x")}}})
 	if err != nil || codes.Code(out.GetResults()[0].GetError().GetCode()) != codes.AlreadyExists || out.GetResults()[0].GetNewId() != "" {
@@ -435,58 +404,58 @@ func testCorrectWithTakenKey(t *testing.T, level memberOption) {
 }
 
 func TestReschedule(t *testing.T) {
-	m := start(t)
-	ids := m.oneOfEach()
-	for name, c := range map[string]struct {
-		req  *pb.RescheduleTaskRequest
-		want codes.Code
-	}{
-		"later":        {&pb.RescheduleTaskRequest{Id: ids["pending"], DelaySeconds: 100}, codes.OK},
-		"now":          {&pb.RescheduleTaskRequest{Id: ids["scheduled"]}, codes.OK},
-		"priority":     {&pb.RescheduleTaskRequest{Id: ids["scheduled"], Priority: proto.Uint32(9)}, codes.OK},
-		"running":      {&pb.RescheduleTaskRequest{Id: ids["running"]}, codes.FailedPrecondition},
-		"completed":    {&pb.RescheduleTaskRequest{Id: ids["completed"]}, codes.FailedPrecondition},
-		"missing":      {&pb.RescheduleTaskRequest{Id: ids["missing"]}, codes.NotFound},
-		"bad priority": {&pb.RescheduleTaskRequest{Id: ids["pending"], Priority: proto.Uint32(10)}, codes.InvalidArgument},
-		"negative":     {&pb.RescheduleTaskRequest{Id: ids["pending"], DelaySeconds: -1}, codes.InvalidArgument},
-		"no ID":        {&pb.RescheduleTaskRequest{}, codes.InvalidArgument},
-	} {
-		if _, err := m.tasks.RescheduleTask(m.ctx(), c.req); status.Code(err) != c.want {
-			t.Errorf("%s: %v, want %v", name, err, c.want)
+	simulateMember(t, func(t *testing.T, m *member) {
+		ids := m.oneOfEach()
+		for name, c := range map[string]struct {
+			req  *pb.RescheduleTaskRequest
+			want codes.Code
+		}{
+			"later":        {&pb.RescheduleTaskRequest{Id: ids["pending"], DelaySeconds: 100}, codes.OK},
+			"now":          {&pb.RescheduleTaskRequest{Id: ids["scheduled"]}, codes.OK},
+			"priority":     {&pb.RescheduleTaskRequest{Id: ids["scheduled"], Priority: proto.Uint32(9)}, codes.OK},
+			"running":      {&pb.RescheduleTaskRequest{Id: ids["running"]}, codes.FailedPrecondition},
+			"completed":    {&pb.RescheduleTaskRequest{Id: ids["completed"]}, codes.FailedPrecondition},
+			"missing":      {&pb.RescheduleTaskRequest{Id: ids["missing"]}, codes.NotFound},
+			"bad priority": {&pb.RescheduleTaskRequest{Id: ids["pending"], Priority: proto.Uint32(10)}, codes.InvalidArgument},
+			"negative":     {&pb.RescheduleTaskRequest{Id: ids["pending"], DelaySeconds: -1}, codes.InvalidArgument},
+			"no ID":        {&pb.RescheduleTaskRequest{}, codes.InvalidArgument},
+		} {
+			if _, err := m.tasks.RescheduleTask(m.ctx(), c.req); status.Code(err) != c.want {
+				t.Errorf("%s: %v, want %v", name, err, c.want)
+			}
 		}
-	}
-	if got := m.get(ids["pending"]); got.GetState() != pb.Task_scheduled || got.GetRunAt() == nil {
-		t.Errorf("put off: %v", got)
-	}
-	if got := m.get(ids["scheduled"]); got.GetPriority() != 9 {
-		t.Errorf("preferred: %v", got)
-	}
+		if got := m.get(ids["pending"]); got.GetState() != pb.Task_scheduled || got.GetRunAt() == nil {
+			t.Errorf("put off: %v", got)
+		}
+		if got := m.get(ids["scheduled"]); got.GetPriority() != 9 {
+			t.Errorf("preferred: %v", got)
+		}
+	})
 }
 
 func TestInterruptionsAreKept(t *testing.T) {
-	for level, want := range map[uint32]int{task.LevelCorrected: 0, task.SupportedLevel: 5} {
-		m := start(t, withSupportedLevel(level))
-		m.until("the feature level", func() bool { return m.node.Status().FeatureLevel >= level })
-		ids, session := m.enqueue(some(1, "q")...), m.session("q")
-		var last *pb.Task
-		for range 6 {
-			m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 1})
-			last = m.get(ids[0])
-			if _, err := m.tasks.ResetTasks(m.ctx(), &pb.ResetTasksRequest{Ids: ids}); err != nil {
-				t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		for level, want := range map[uint32]int{task.LevelCorrected: 0, task.SupportedLevel: 5} {
+			m := start(t, withSupportedLevel(level))
+			ids, session := m.enqueue(some(1, "q")...), m.session("q")
+			var last *pb.Task
+			for range 6 {
+				m.lease(&pb.LeaseRequest{SessionId: session, MaxTasks: 1})
+				last = m.get(ids[0])
+				m.must(m.tasks.ResetTasks(m.ctx(), &pb.ResetTasksRequest{Ids: ids}))
+			}
+			m.cancelAll(ids...)
+			got := m.get(ids[0]).GetInterruptions()
+			if len(got) != want {
+				t.Fatalf("level %d: got %v, want %d interruptions", level, got, want)
+			}
+			if want == 0 {
+				continue
+			}
+			if i := got[want-1]; !i.GetStartedAt().AsTime().Equal(last.GetStartedAt().AsTime()) || i.GetAttempt() != 1 ||
+				i.GetWorkerId() != last.GetWorkerId() || i.GetEndedAt().AsTime().Before(i.GetStartedAt().AsTime()) {
+				t.Errorf("the last interruption is %v, for the lease of %v", i, last)
 			}
 		}
-		m.cancelAll(ids...)
-		got := m.get(ids[0]).GetInterruptions()
-		if len(got) != want {
-			t.Fatalf("level %d: got %v, want %d interruptions", level, got, want)
-		}
-		if want == 0 {
-			continue
-		}
-		if i := got[want-1]; !i.GetStartedAt().AsTime().Equal(last.GetStartedAt().AsTime()) || i.GetAttempt() != 1 ||
-			i.GetWorkerId() != last.GetWorkerId() || i.GetEndedAt().AsTime().Before(i.GetStartedAt().AsTime()) {
-			t.Errorf("the last interruption is %v, for the lease of %v", i, last)
-		}
-	}
+	})
 }

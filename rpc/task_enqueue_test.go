@@ -20,9 +20,7 @@ import (
 func (m *member) producer() uint64 {
 	m.t.Helper()
 	out, err := m.tasks.OpenProducer(m.ctx(), &pb.OpenProducerRequest{Name: "test"})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return out.GetProducerId()
 }
 
@@ -30,178 +28,167 @@ func (m *member) producer() uint64 {
 func (m *member) count(queue string) uint64 {
 	m.t.Helper()
 	out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: queue})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return out.GetQueue().GetEnqueuedTotal()
 }
 
 // A request that is sent twice is applied once, even if it is split into several parts.
 func TestRetriedEnqueueIsAppliedOnce(t *testing.T) {
-	m := start(t)
-	producer := m.producer()
-	long := strings.Repeat("r", message.MaxRequestID)
-	for name, identify := range map[string]func(*pb.EnqueueRequest){
-		"producer":        func(r *pb.EnqueueRequest) { r.ProducerId, r.Sequence = producer, 1 },
-		"request":         func(r *pb.EnqueueRequest) { r.RequestId = "request" },
-		"long-request-id": func(r *pb.EnqueueRequest) { r.RequestId = long },
-	} {
-		req := &pb.EnqueueRequest{Tasks: some(5000, name)}
-		for _, x := range req.Tasks {
-			x.Payload = make([]byte, 300)
-		}
-		identify(req)
-		var ids [2][]string
-		for i := range ids {
-			out, err := m.tasks.Enqueue(m.ctx(), req)
-			if err != nil {
-				t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		producer := m.producer()
+		long := strings.Repeat("r", message.MaxRequestID)
+		for name, identify := range map[string]func(*pb.EnqueueRequest){
+			"producer":        func(r *pb.EnqueueRequest) { r.ProducerId, r.Sequence = producer, 1 },
+			"request":         func(r *pb.EnqueueRequest) { r.RequestId = "request" },
+			"long-request-id": func(r *pb.EnqueueRequest) { r.RequestId = long },
+		} {
+			req := &pb.EnqueueRequest{Tasks: some(5000, name)}
+			for _, x := range req.Tasks {
+				x.Payload = make([]byte, 300)
 			}
-			for _, r := range out.GetResults() {
-				if r.GetError() != nil || r.GetTaskId() == "" {
-					t.Fatalf("%s: %v", name, r)
+			identify(req)
+			var ids [2][]string
+			for i := range ids {
+				out, err := m.tasks.Enqueue(m.ctx(), req)
+				m.check(err)
+				for _, r := range out.GetResults() {
+					if r.GetError() != nil || r.GetTaskId() == "" {
+						t.Fatalf("%s: %v", name, r)
+					}
+					ids[i] = append(ids[i], r.GetTaskId())
 				}
-				ids[i] = append(ids[i], r.GetTaskId())
+			}
+			if fmt.Sprint(ids[0]) != fmt.Sprint(ids[1]) || len(ids[0]) != 5000 {
+				t.Errorf("%s: the repeated call got other IDs", name)
+			}
+			if n := m.count(name); n != 5000 {
+				t.Errorf("%s: %d tasks", name, n)
 			}
 		}
-		if fmt.Sprint(ids[0]) != fmt.Sprint(ids[1]) || len(ids[0]) != 5000 {
-			t.Errorf("%s: the repeated call got other IDs", name)
-		}
-		if n := m.count(name); n != 5000 {
-			t.Errorf("%s: %d tasks", name, n)
-		}
-	}
+	})
 }
 
 func TestEnqueueIdentity(t *testing.T) {
-	m := start(t)
-	producer := m.producer()
-	one := some(1, "q")
-	for name, c := range map[string]struct {
-		req  *pb.EnqueueRequest
-		code codes.Code
-	}{
-		"both":             {&pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 1, RequestId: "x"}, codes.InvalidArgument},
-		"no sequence":      {&pb.EnqueueRequest{Tasks: one, ProducerId: producer}, codes.InvalidArgument},
-		"no producer":      {&pb.EnqueueRequest{Tasks: one, Sequence: 1}, codes.InvalidArgument},
-		"acked ahead":      {&pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 1, AckedBelow: 2}, codes.InvalidArgument},
-		"long request ID":  {&pb.EnqueueRequest{Tasks: one, RequestId: strings.Repeat("r", 65)}, codes.InvalidArgument},
-		"unknown producer": {&pb.EnqueueRequest{Tasks: one, ProducerId: 9999, Sequence: 1}, codes.FailedPrecondition},
-	} {
-		if _, err := m.tasks.Enqueue(m.ctx(), c.req); status.Code(err) != c.code {
-			t.Errorf("%s: %v", name, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		producer := m.producer()
+		one := some(1, "q")
+		for name, c := range map[string]struct {
+			req  *pb.EnqueueRequest
+			code codes.Code
+		}{
+			"both":             {&pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 1, RequestId: "x"}, codes.InvalidArgument},
+			"no sequence":      {&pb.EnqueueRequest{Tasks: one, ProducerId: producer}, codes.InvalidArgument},
+			"no producer":      {&pb.EnqueueRequest{Tasks: one, Sequence: 1}, codes.InvalidArgument},
+			"acked ahead":      {&pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 1, AckedBelow: 2}, codes.InvalidArgument},
+			"long request ID":  {&pb.EnqueueRequest{Tasks: one, RequestId: strings.Repeat("r", 65)}, codes.InvalidArgument},
+			"unknown producer": {&pb.EnqueueRequest{Tasks: one, ProducerId: 9999, Sequence: 1}, codes.FailedPrecondition},
+		} {
+			if _, err := m.tasks.Enqueue(m.ctx(), c.req); status.Code(err) != c.code {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
-	}
-	if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 5, AckedBelow: 5}); err != nil {
-		t.Fatal(err)
-	}
-	_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 4})
-	if s := status.Convert(err); s.Code() != codes.FailedPrecondition || fault.Reason(s) != "sequence_forgotten" {
-		t.Errorf("a sequence whose response was discarded: %v", err)
-	}
-	// A request ID that another method used is not mistaken for this request's.
-	if _, err := m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: "q", RequestId: "shared"}); err != nil {
-		t.Fatal(err)
-	}
-	_, err = m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, RequestId: "shared"})
-	if status.Code(err) != codes.AlreadyExists {
-		t.Errorf("a request ID of another call: %v, want AlreadyExists", err)
-	}
+		m.must(m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 5, AckedBelow: 5}))
+		_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, ProducerId: producer, Sequence: 4})
+		if s := status.Convert(err); s.Code() != codes.FailedPrecondition || fault.Reason(s) != "sequence_forgotten" {
+			t.Errorf("a sequence whose response was discarded: %v", err)
+		}
+		// A request ID that another method used is not mistaken for this request's.
+		m.must(m.queues.PauseQueue(m.ctx(), &pb.PauseQueueRequest{Name: "q", RequestId: "shared"}))
+		_, err = m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: one, RequestId: "shared"})
+		if status.Code(err) != codes.AlreadyExists {
+			t.Errorf("a request ID of another call: %v, want AlreadyExists", err)
+		}
+	})
 }
 
 // TestLateRetryIsRejected checks that a retry is not applied if the original request may have been forgotten.
 func TestLateRetryIsRejected(t *testing.T) {
-	m := start(t)
-	again := func(request string, ago time.Duration) error {
-		_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: some(1, "q"), RequestId: request, FirstSentAt: timestamppb.New(time.Now().Add(-ago))})
-		return err
-	}
-	if err := errors.Join(again("a", 0), again("a", 25*time.Hour), again("b", 23*time.Hour)); err != nil {
-		t.Error(err)
-	}
-	if s := status.Convert(again("c", 25*time.Hour)); s.Code() != codes.FailedPrecondition || fault.Reason(s) != "request_forgotten" {
-		t.Errorf("one that may have been forgotten: %v", s)
-	}
-	if code := status.Code(again("", 0)); code != codes.InvalidArgument {
-		t.Errorf("without a name: %v, want InvalidArgument", code)
-	}
-	if n := m.count("q"); n != 2 {
-		t.Errorf("%d tasks, want 2", n)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		again := func(request string, ago time.Duration) error {
+			_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: some(1, "q"), RequestId: request, FirstSentAt: timestamppb.New(time.Now().Add(-ago))})
+			return err
+		}
+		if err := errors.Join(again("a", 0), again("a", 25*time.Hour), again("b", 23*time.Hour)); err != nil {
+			t.Error(err)
+		}
+		if s := status.Convert(again("c", 25*time.Hour)); s.Code() != codes.FailedPrecondition || fault.Reason(s) != "request_forgotten" {
+			t.Errorf("one that may have been forgotten: %v", s)
+		}
+		if code := status.Code(again("", 0)); code != codes.InvalidArgument {
+			t.Errorf("without a name: %v, want InvalidArgument", code)
+		}
+		if n := m.count("q"); n != 2 {
+			t.Errorf("%d tasks, want 2", n)
+		}
+	})
 }
 
 func TestUniqueModes(t *testing.T) {
-	m := start(t)
-	first := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
-	try := func(mode pb.UniqueMode) *pb.EnqueueResult {
-		out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", UniqueKey: "k", UniqueMode: mode}}})
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		first := m.enqueue(&pb.NewTask{Queue: "q", UniqueKey: "k"})[0]
+		try := func(mode pb.UniqueMode) *pb.EnqueueResult {
+			out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", UniqueKey: "k", UniqueMode: mode}}})
+			m.check(err)
+			return out.GetResults()[0]
 		}
-		return out.GetResults()[0]
-	}
-	for _, mode := range []pb.UniqueMode{pb.UniqueMode_unique_default, pb.UniqueMode_reject} {
-		r := try(mode)
-		if codes.Code(r.GetError().GetCode()) != codes.AlreadyExists || r.GetTaskId() != first || !r.GetExisting() ||
-			!strings.Contains(r.GetError().GetMessage(), first) || r.GetError().GetReason() != "unique_taken" {
-			t.Errorf("%v: %v", mode, r)
+		for _, mode := range []pb.UniqueMode{pb.UniqueMode_unique_default, pb.UniqueMode_reject} {
+			r := try(mode)
+			if codes.Code(r.GetError().GetCode()) != codes.AlreadyExists || r.GetTaskId() != first || !r.GetExisting() ||
+				!strings.Contains(r.GetError().GetMessage(), first) || r.GetError().GetReason() != "unique_taken" {
+				t.Errorf("%v: %v", mode, r)
+			}
 		}
-	}
-	if r := try(pb.UniqueMode_return); r.GetError() != nil || r.GetTaskId() != first || !r.GetExisting() {
-		t.Errorf("return: %v", r)
-	}
-	r := try(pb.UniqueMode_replace)
-	if r.GetError() != nil || r.GetTaskId() == first || r.GetExisting() {
-		t.Errorf("replace: %v", r)
-	}
-	if got := m.get(first); got.GetState() != pb.Task_cancelled || got.GetReason() != "replaced" {
-		t.Errorf("the replaced task: %v", got)
-	}
+		if r := try(pb.UniqueMode_return); r.GetError() != nil || r.GetTaskId() != first || !r.GetExisting() {
+			t.Errorf("return: %v", r)
+		}
+		r := try(pb.UniqueMode_replace)
+		if r.GetError() != nil || r.GetTaskId() == first || r.GetExisting() {
+			t.Errorf("replace: %v", r)
+		}
+		if got := m.get(first); got.GetState() != pb.Task_cancelled || got.GetReason() != "replaced" {
+			t.Errorf("the replaced task: %v", got)
+		}
+	})
 }
 
 // Each child gets the result that matches its parent, which is live, completed, cancelled or missing.
 func TestEnqueueResolvesParents(t *testing.T) {
-	m := start(t)
-	s := m.session("parents")
-	ids := m.enqueue(some(4, "parents")...)
-	live, done, cancelled := ids[1], ids[0], ids[2]
-	leased := m.lease(&pb.LeaseRequest{SessionId: s})
-	if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: done, Token: leased[0].GetToken()}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{cancelled}}); err != nil {
-		t.Fatal(err)
-	}
-	child := func(parents ...string) *pb.NewTask { return &pb.NewTask{Queue: "q", DependsOn: parents} }
-	req := &pb.EnqueueRequest{
-		Tasks:     []*pb.NewTask{child(live), child(done), child(done, live), child(cancelled), child(task.ID(1 << 40).String()), child()},
-		RequestId: "parents",
-	}
-	var before []*pb.EnqueueResult
-	for range 2 {
-		out, err := m.tasks.Enqueue(m.ctx(), req)
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		s := m.session("parents")
+		ids := m.enqueue(some(4, "parents")...)
+		live, done, cancelled := ids[1], ids[0], ids[2]
+		leased := m.lease(&pb.LeaseRequest{SessionId: s})
+		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: done, Token: leased[0].GetToken()}))
+		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{cancelled}}))
+		child := func(parents ...string) *pb.NewTask { return &pb.NewTask{Queue: "q", DependsOn: parents} }
+		req := &pb.EnqueueRequest{
+			Tasks:     []*pb.NewTask{child(live), child(done), child(done, live), child(cancelled), child(task.ID(1 << 40).String()), child()},
+			RequestId: "parents",
 		}
-		r := out.GetResults()
-		for i, want := range []codes.Code{codes.OK, codes.OK, codes.OK, codes.FailedPrecondition, codes.NotFound, codes.OK} {
-			if codes.Code(r[i].GetError().GetCode()) != want {
-				t.Errorf("child %d: %v, want %v", i, r[i].GetError(), want)
+		var before []*pb.EnqueueResult
+		for range 2 {
+			out, err := m.tasks.Enqueue(m.ctx(), req)
+			m.check(err)
+			r := out.GetResults()
+			for i, want := range []codes.Code{codes.OK, codes.OK, codes.OK, codes.FailedPrecondition, codes.NotFound, codes.OK} {
+				if codes.Code(r[i].GetError().GetCode()) != want {
+					t.Errorf("child %d: %v, want %v", i, r[i].GetError(), want)
+				}
+			}
+			if before != nil && r[1].GetTaskId() != before[1].GetTaskId() {
+				t.Error("the repeated call made new children")
+			}
+			before = r
+		}
+		for i, want := range map[int]pb.Task_State{0: pb.Task_blocked, 1: pb.Task_pending, 2: pb.Task_blocked, 5: pb.Task_pending} {
+			if got := m.get(before[i].GetTaskId()); got.GetState() != want {
+				t.Errorf("child %d is %v, want %v", i, got.GetState(), want)
 			}
 		}
-		if before != nil && r[1].GetTaskId() != before[1].GetTaskId() {
-			t.Error("the repeated call made new children")
+		if n := m.count("q"); n != 4 {
+			t.Errorf("%d tasks, want 4", n)
 		}
-		before = r
-	}
-	for i, want := range map[int]pb.Task_State{0: pb.Task_blocked, 1: pb.Task_pending, 2: pb.Task_blocked, 5: pb.Task_pending} {
-		if got := m.get(before[i].GetTaskId()); got.GetState() != want {
-			t.Errorf("child %d is %v, want %v", i, got.GetState(), want)
-		}
-	}
-	if n := m.count("q"); n != 4 {
-		t.Errorf("%d tasks, want 4", n)
-	}
+	})
 }
 
 func TestEnqueueIsSplitIntoParts(t *testing.T) {
@@ -238,41 +225,34 @@ func TestEnqueueIsSplitIntoParts(t *testing.T) {
 }
 
 func TestDebounce(t *testing.T) {
-	m := start(t)
-	bad := func(field string, n *pb.NewTask) {
-		n.Queue, n.UniqueMode = "q", pb.UniqueMode_debounce
-		_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{n}})
-		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), field) {
-			t.Errorf("%s: %v", field, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		bad := func(field string, n *pb.NewTask) {
+			n.Queue, n.UniqueMode = "q", pb.UniqueMode_debounce
+			_, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{n}})
+			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), field) {
+				t.Errorf("%s: %v", field, err)
+			}
 		}
-	}
-	bad("unique_key", &pb.NewTask{DelaySeconds: 1})
-	bad("delay_seconds", &pb.NewTask{UniqueKey: "k"})
-	bad("unique_window_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 1, UniqueWindowSeconds: 1})
-	bad("debounce_max_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 2, DebounceMaxSeconds: 1})
-	if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", DebounceMaxSeconds: 1}}}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("debounce_max_seconds alone: %v, want InvalidArgument", err)
-	}
-	call := func(payload string) (r *pb.EnqueueResult) {
-		m.until("the feature level allows debouncing", func() bool {
+		bad("unique_key", &pb.NewTask{DelaySeconds: 1})
+		bad("delay_seconds", &pb.NewTask{UniqueKey: "k"})
+		bad("unique_window_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 1, UniqueWindowSeconds: 1})
+		bad("debounce_max_seconds", &pb.NewTask{UniqueKey: "k", DelaySeconds: 2, DebounceMaxSeconds: 1})
+		if _, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", DebounceMaxSeconds: 1}}}); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("debounce_max_seconds alone: %v, want InvalidArgument", err)
+		}
+		call := func(payload string) *pb.EnqueueResult {
 			out, err := m.tasks.Enqueue(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{
 				Queue: "q", UniqueKey: "k", UniqueMode: pb.UniqueMode_debounce, DelaySeconds: 3600, DebounceMaxSeconds: 7200, Payload: []byte(payload),
 			}}})
-			if err != nil && fault.Reason(status.Convert(err)) != "feature_level" {
-				t.Fatal(err)
-			}
-			if err == nil {
-				r = out.GetResults()[0]
-			}
-			return err == nil
-		})
-		return r
-	}
-	first, second := call("a"), call("b")
-	if first.GetExisting() || !second.GetExisting() || first.GetTaskId() != second.GetTaskId() || second.GetError() != nil {
-		t.Errorf("%v, %v", first, second)
-	}
-	if got := m.get(first.GetTaskId()); string(got.GetPayload()) != "b" || got.GetState() != pb.Task_scheduled {
-		t.Errorf("got %v", got)
-	}
+			m.check(err)
+			return out.GetResults()[0]
+		}
+		first, second := call("a"), call("b")
+		if first.GetExisting() || !second.GetExisting() || first.GetTaskId() != second.GetTaskId() || second.GetError() != nil {
+			t.Errorf("%v, %v", first, second)
+		}
+		if got := m.get(first.GetTaskId()); string(got.GetPayload()) != "b" || got.GetState() != pb.Task_scheduled {
+			t.Errorf("got %v", got)
+		}
+	})
 }

@@ -18,18 +18,14 @@ import (
 func (m *member) importTasks(req *pb.ImportTasksRequest) []*pb.ImportResult {
 	m.t.Helper()
 	out, err := m.tasks.ImportTasks(m.ctx(), req)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return out.GetResults()
 }
 
 func (m *member) delete(ids ...string) {
 	m.t.Helper()
 	out, err := m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	for _, r := range out.GetResults() {
 		if r.GetError() != nil {
 			m.t.Fatal(r)
@@ -47,313 +43,317 @@ func importReasons(results []*pb.ImportResult) (reasons []string) {
 
 // TestImportIsExact exports, deletes and imports tasks in several live states, and checks that they are unchanged.
 func TestImportIsExact(t *testing.T) {
-	m := start(t)
-	rich := &pb.NewTask{
-		Queue: "q", Kind: "k", Payload: []byte{0, 0xff, '\n'}, Priority: proto.Uint32(0), DelaySeconds: 3600, MaxAttempts: 7, MaxWorkerDeaths: 2,
-		TimeoutSeconds: 12.5, TtlSeconds: 7200, UniqueKey: "u", UniqueWindowSeconds: 9000, FairKey: "tenant", Labels: map[string]string{"a": "b"},
-		TraceContext: "00-1-2-01", Backoff: &pb.Backoff{InitialSeconds: 2, MaximumSeconds: 60, Multiplier: 1.5},
-		SingletonKey: "s", StickyKey: "st", Require: map[string]string{"zone": "x"},
-	}
-	parent := m.enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
-	child := &pb.NewTask{
-		Queue: "q", Kind: "child", Dependencies: []*pb.Dependency{{TaskId: parent, When: pb.Dependency_any}}, OnParentFailure: pb.ParentFailure_cancel,
-	}
-	ids := append(m.enqueue(rich, child), m.oneOfEach()["dead"])
-	before := map[string]*pb.Task{}
-	var tasks []*pb.Task
-	for _, id := range ids {
-		before[id] = m.get(id)
-		tasks = append(tasks, before[id])
-	}
-	m.delete(ids...)
-	for range 2 { // the retry gets the recorded response
-		for i, r := range m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, RequestId: "import"}) {
-			if r.GetError() != nil || r.GetId() != ids[i] || r.GetState() != tasks[i].GetState() {
-				t.Fatalf("got %v", r)
+	simulateMember(t, func(t *testing.T, m *member) {
+		rich := &pb.NewTask{
+			Queue: "q", Kind: "k", Payload: []byte{0, 0xff, '\n'}, Priority: proto.Uint32(0), DelaySeconds: 3600, MaxAttempts: 7, MaxWorkerDeaths: 2,
+			TimeoutSeconds: 12.5, TtlSeconds: 7200, UniqueKey: "u", UniqueWindowSeconds: 9000, FairKey: "tenant", Labels: map[string]string{"a": "b"},
+			TraceContext: "00-1-2-01", Backoff: &pb.Backoff{InitialSeconds: 2, MaximumSeconds: 60, Multiplier: 1.5},
+			SingletonKey: "s", StickyKey: "st", Require: map[string]string{"zone": "x"},
+		}
+		parent := m.enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
+		child := &pb.NewTask{
+			Queue: "q", Kind: "child", Dependencies: []*pb.Dependency{{TaskId: parent, When: pb.Dependency_any}}, OnParentFailure: pb.ParentFailure_cancel,
+		}
+		ids := append(m.enqueue(rich, child), m.oneOfEach()["dead"])
+		before := map[string]*pb.Task{}
+		var tasks []*pb.Task
+		for _, id := range ids {
+			before[id] = m.get(id)
+			tasks = append(tasks, before[id])
+		}
+		m.delete(ids...)
+		for range 2 { // the retry gets the recorded response
+			for i, r := range m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, RequestId: "import"}) {
+				if r.GetError() != nil || r.GetId() != ids[i] || r.GetState() != tasks[i].GetState() {
+					t.Fatalf("got %v", r)
+				}
 			}
 		}
-	}
-	for id, want := range before {
-		want.Token, want.StartedAt = 0, nil // these belonged to its former lease
-		if got := m.get(id); !proto.Equal(got, want) {
-			t.Errorf("put back:\n got %v\nwant %v", got, want)
+		for id, want := range before {
+			want.Token, want.StartedAt = 0, nil // these belonged to its former lease
+			if got := m.get(id); !proto.Equal(got, want) {
+				t.Errorf("put back:\n got %v\nwant %v", got, want)
+			}
 		}
-	}
-	if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks})); strings.Join(got, " ") != "task_exists task_exists task_exists" {
-		t.Fatalf("once more: %v", got)
-	}
+		if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks})); strings.Join(got, " ") != "task_exists task_exists task_exists" {
+			t.Fatalf("once more: %v", got)
+		}
+	})
 }
 
 // TestImportStates imports tasks that were exported in every state.
 func TestImportStates(t *testing.T) {
-	m := start(t)
-	one := func(n int, state pb.Task_State) *pb.Task {
-		return &pb.Task{
-			Id: task.ID(n).String(), Queue: "q", State: state, Attempt: 3, RetryCount: 2, MaxAttempts: 5,
-			Errors: []*pb.TaskError{{Attempt: 2, Cause: "failed", Message: "no"}},
+	simulateMember(t, func(t *testing.T, m *member) {
+		one := func(n int, state pb.Task_State) *pb.Task {
+			return &pb.Task{
+				Id: task.ID(n).String(), Queue: "q", State: state, Attempt: 3, RetryCount: 2, MaxAttempts: 5,
+				Errors: []*pb.TaskError{{Attempt: 2, Cause: "failed", Message: "no"}},
+			}
 		}
-	}
-	all := []*pb.Task{
-		one(11, pb.Task_pending), one(12, pb.Task_scheduled), one(13, pb.Task_running), one(14, pb.Task_completed), one(15, pb.Task_cancelled),
-		one(16, pb.Task_dead_letter), one(17, pb.Task_blocked),
-	}
-	all[6].DependsOn = []string{task.ID(9).String()}
-	dry := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: all, DryRun: true}))
-	want := "   finished finished  parent_missing"
-	if strings.Join(dry, " ") != want {
-		t.Fatalf("dry run: %q", dry)
-	}
-	if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: all[0].GetId()}); status.Code(err) != codes.NotFound {
-		t.Fatalf("a dry run changes something: %v, want NotFound", err)
-	}
-	if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: all})); strings.Join(got, " ") != want {
-		t.Fatalf("%q", got)
-	}
-	for id, attempt := range map[int]uint32{11: 3, 12: 3, 13: 2, 16: 3} {
-		got := m.get(task.ID(id).String())
-		state := pb.Task_pending
-		if id == 16 {
-			state = pb.Task_dead_letter
+		all := []*pb.Task{
+			one(11, pb.Task_pending), one(12, pb.Task_scheduled), one(13, pb.Task_running), one(14, pb.Task_completed), one(15, pb.Task_cancelled),
+			one(16, pb.Task_dead_letter), one(17, pb.Task_blocked),
 		}
-		if got.GetState() != state || got.GetAttempt() != attempt || got.GetRetryCount() != 2 || len(got.GetErrors()) != 1 {
-			t.Errorf("task %d: %v", id, got)
+		all[6].DependsOn = []string{task.ID(9).String()}
+		dry := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: all, DryRun: true}))
+		want := "   finished finished  parent_missing"
+		if strings.Join(dry, " ") != want {
+			t.Fatalf("dry run: %q", dry)
 		}
-	}
-	rerun := m.importTasks(&pb.ImportTasksRequest{Tasks: all[3:5], Rerun: true})
-	if got := importReasons(rerun); strings.Join(got, "") != "" {
-		t.Fatalf("rerun: %v", rerun)
-	}
-	if got := m.get(all[3].GetId()); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 || got.GetRetryCount() != 0 {
-		t.Fatalf("rerun: %v", got)
-	}
-	if next := m.enqueue(&pb.NewTask{Queue: "q"})[0]; next <= all[5].GetId() {
-		t.Fatalf("a new task has the ID %s, below imported ones", next)
-	}
+		if _, err := m.tasks.GetTask(m.ctx(), &pb.GetTaskRequest{Id: all[0].GetId()}); status.Code(err) != codes.NotFound {
+			t.Fatalf("a dry run changes something: %v, want NotFound", err)
+		}
+		if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: all})); strings.Join(got, " ") != want {
+			t.Fatalf("%q", got)
+		}
+		for id, attempt := range map[int]uint32{11: 3, 12: 3, 13: 2, 16: 3} {
+			got := m.get(task.ID(id).String())
+			state := pb.Task_pending
+			if id == 16 {
+				state = pb.Task_dead_letter
+			}
+			if got.GetState() != state || got.GetAttempt() != attempt || got.GetRetryCount() != 2 || len(got.GetErrors()) != 1 {
+				t.Errorf("task %d: %v", id, got)
+			}
+		}
+		rerun := m.importTasks(&pb.ImportTasksRequest{Tasks: all[3:5], Rerun: true})
+		if got := importReasons(rerun); strings.Join(got, "") != "" {
+			t.Fatalf("rerun: %v", rerun)
+		}
+		if got := m.get(all[3].GetId()); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 || got.GetRetryCount() != 0 {
+			t.Fatalf("rerun: %v", got)
+		}
+		if next := m.enqueue(&pb.NewTask{Queue: "q"})[0]; next <= all[5].GetId() {
+			t.Fatalf("a new task has the ID %s, below imported ones", next)
+		}
+	})
 }
 
 // TestImportConflicts checks which existing tasks an import replaces, and the errors for the others.
 func TestImportConflicts(t *testing.T) {
-	m := start(t)
-	ids := m.oneOfEach()
-	parent := m.enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
-	m.enqueue(&pb.NewTask{Queue: "each", DependsOn: []string{parent}}, &pb.NewTask{Queue: "other", UniqueKey: "k"})
-	var tasks []*pb.Task
-	for _, id := range []string{ids["pending"], ids["scheduled"], ids["dead"], ids["running"], ids["completed"], ids["cancelled"], parent} {
-		tasks = append(tasks, &pb.Task{Id: id, Queue: "again", State: pb.Task_pending, Payload: []byte("again")})
-	}
-	holder := m.enqueue(&pb.NewTask{Queue: "other", UniqueKey: "l"})[0]
-	tasks = append(tasks, &pb.Task{Id: task.ID(1000).String(), Queue: "other", State: pb.Task_pending, UniqueKey: "l"},
-		&pb.Task{Id: task.ID(1 << 60).String(), Queue: "other", State: pb.Task_pending})
-	results := m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, OnConflict: pb.ImportTasksRequest_replace})
-	want := "   task_exists task_exists task_exists has_dependants unique_taken id_out_of_range"
-	if got := strings.Join(importReasons(results), " "); got != want {
-		t.Fatalf("replace:\n got %q\nwant %q", got, want)
-	}
-	if results[7].GetHolderId() != holder || results[4].GetState() != pb.Task_completed || results[3].GetState() != pb.Task_running {
-		t.Fatalf("what is in the way: %v", results)
-	}
-	for _, name := range []string{"pending", "scheduled", "dead"} {
-		if got := m.get(ids[name]); got.GetQueue() != "again" || got.GetState() != pb.Task_pending || string(got.GetPayload()) != "again" {
-			t.Errorf("replaced %s: %v", name, got)
+	simulateMember(t, func(t *testing.T, m *member) {
+		ids := m.oneOfEach()
+		parent := m.enqueue(&pb.NewTask{Queue: "later", DelaySeconds: 3600})[0]
+		m.enqueue(&pb.NewTask{Queue: "each", DependsOn: []string{parent}}, &pb.NewTask{Queue: "other", UniqueKey: "k"})
+		var tasks []*pb.Task
+		for _, id := range []string{ids["pending"], ids["scheduled"], ids["dead"], ids["running"], ids["completed"], ids["cancelled"], parent} {
+			tasks = append(tasks, &pb.Task{Id: id, Queue: "again", State: pb.Task_pending, Payload: []byte("again")})
 		}
-	}
+		holder := m.enqueue(&pb.NewTask{Queue: "other", UniqueKey: "l"})[0]
+		tasks = append(tasks, &pb.Task{Id: task.ID(1000).String(), Queue: "other", State: pb.Task_pending, UniqueKey: "l"},
+			&pb.Task{Id: task.ID(1 << 60).String(), Queue: "other", State: pb.Task_pending})
+		results := m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, OnConflict: pb.ImportTasksRequest_replace})
+		want := "   task_exists task_exists task_exists has_dependants unique_taken id_out_of_range"
+		if got := strings.Join(importReasons(results), " "); got != want {
+			t.Fatalf("replace:\n got %q\nwant %q", got, want)
+		}
+		if results[7].GetHolderId() != holder || results[4].GetState() != pb.Task_completed || results[3].GetState() != pb.Task_running {
+			t.Fatalf("what is in the way: %v", results)
+		}
+		for _, name := range []string{"pending", "scheduled", "dead"} {
+			if got := m.get(ids[name]); got.GetQueue() != "again" || got.GetState() != pb.Task_pending || string(got.GetPayload()) != "again" {
+				t.Errorf("replaced %s: %v", name, got)
+			}
+		}
+	})
 }
 
 // TestImportParentAndChild imports a parent and its child, with the child listed first.
 func TestImportParentAndChild(t *testing.T) {
-	m := start(t)
-	parent := m.enqueue(&pb.NewTask{Queue: "q", Kind: "parent"})[0]
-	child := m.enqueue(&pb.NewTask{Queue: "q", Kind: "child", DependsOn: []string{parent}})[0]
-	tasks := []*pb.Task{m.get(child), m.get(parent)}
-	m.delete(child, parent)
-	if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks[:1]})); got[0] != "parent_missing" {
-		t.Fatalf("a child without its parent: %v", got)
-	}
-	if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks})); strings.Join(got, "") != "" {
-		t.Fatal(got)
-	}
-	leased := m.lease(&pb.LeaseRequest{SessionId: m.session("q"), MaxTasks: 2})
-	if len(leased) != 1 || leased[0].GetId() != parent {
-		t.Fatalf("leased: %v", leased)
-	}
-	if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: parent, Token: leased[0].GetToken()}); err != nil {
-		t.Fatal(err)
-	}
-	m.until("the child is pending", func() bool { return m.get(child).GetState() == pb.Task_pending })
+	simulateMember(t, func(t *testing.T, m *member) {
+		parent := m.enqueue(&pb.NewTask{Queue: "q", Kind: "parent"})[0]
+		child := m.enqueue(&pb.NewTask{Queue: "q", Kind: "child", DependsOn: []string{parent}})[0]
+		tasks := []*pb.Task{m.get(child), m.get(parent)}
+		m.delete(child, parent)
+		if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks[:1]})); got[0] != "parent_missing" {
+			t.Fatalf("a child without its parent: %v", got)
+		}
+		if got := importReasons(m.importTasks(&pb.ImportTasksRequest{Tasks: tasks})); strings.Join(got, "") != "" {
+			t.Fatal(got)
+		}
+		leased := m.lease(&pb.LeaseRequest{SessionId: m.session("q"), MaxTasks: 2})
+		if len(leased) != 1 || leased[0].GetId() != parent {
+			t.Fatalf("leased: %v", leased)
+		}
+		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: parent, Token: leased[0].GetToken()}))
+		m.until("the child is pending", func() bool { return m.get(child).GetState() == pb.Task_pending })
+	})
 }
 
 // TestConcurrentImportsImportEachTaskOnce runs several concurrent imports of the same tasks.
 func TestConcurrentImportsImportEachTaskOnce(t *testing.T) {
-	m := start(t)
-	const n, callers = 600, 3
-	var tasks []*pb.Task
-	for i := range n {
-		tasks = append(tasks, &pb.Task{Id: task.ID(10 + i).String(), Queue: "q", State: pb.Task_pending, Payload: make([]byte, 2000)})
-	}
-	var wg sync.WaitGroup
-	back := make([]int, callers)
-	for c := range callers {
-		wg.Go(func() {
-			out, err := m.tasks.ImportTasks(m.ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			for _, reason := range importReasons(out.GetResults()) {
-				switch reason {
-				case "":
-					back[c]++
-				case "task_exists":
-				default:
-					t.Errorf("refused: %s", reason)
+	simulateMember(t, func(t *testing.T, m *member) {
+		const n, callers = 600, 3
+		var tasks []*pb.Task
+		for i := range n {
+			tasks = append(tasks, &pb.Task{Id: task.ID(10 + i).String(), Queue: "q", State: pb.Task_pending, Payload: make([]byte, 2000)})
+		}
+		var wg sync.WaitGroup
+		back := make([]int, callers)
+		for c := range callers {
+			wg.Go(func() {
+				out, err := m.tasks.ImportTasks(m.ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
+				if err != nil {
+					t.Error(err)
+					return
 				}
-			}
-		})
-	}
-	wg.Wait()
-	if sum := back[0] + back[1] + back[2]; sum != n || m.count("q") != n {
-		t.Fatalf("%d tasks came back %v times, and the queue has %d", n, back, m.count("q"))
-	}
+				for _, reason := range importReasons(out.GetResults()) {
+					switch reason {
+					case "":
+						back[c]++
+					case "task_exists":
+					default:
+						t.Errorf("refused: %s", reason)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		if sum := back[0] + back[1] + back[2]; sum != n || m.count("q") != n {
+			t.Fatalf("%d tasks came back %v times, and the queue has %d", n, back, m.count("q"))
+		}
+	})
 }
 
 // TestInvalidImportsAreRejected checks that an invalid task fails the whole request, with one sentence that names the field.
 func TestInvalidImportsAreRejected(t *testing.T) {
-	m := start(t)
-	good := func(change func(*pb.Task)) []*pb.Task {
-		one := &pb.Task{Id: task.ID(7).String(), Queue: "q", State: pb.Task_pending}
-		change(one)
-		return []*pb.Task{one}
-	}
-	for want, req := range map[string]*pb.ImportTasksRequest{
-		"tasks is required":        {},
-		"id is required":           {Tasks: good(func(t *pb.Task) { t.Id = "" })},
-		"not a task ID":            {Tasks: good(func(t *pb.Task) { t.Id = "nothing" })},
-		"IDs start at 1":           {Tasks: good(func(t *pb.Task) { t.Id = task.ID(0).String() })},
-		"state is required":        {Tasks: good(func(t *pb.Task) { t.State = 0 })},
-		"queue is required":        {Tasks: good(func(t *pb.Task) { t.Queue = "" })},
-		"origin_queue":             {Tasks: good(func(t *pb.Task) { t.OriginQueue = "no queue" })},
-		"read without its payload": {Tasks: good(func(t *pb.Task) { t.PayloadBytes = 3 })},
-		"priority must be":         {Tasks: good(func(t *pb.Task) { t.Priority = 10 })},
-		"errors[0].cause":          {Tasks: good(func(t *pb.Task) { t.Errors = []*pb.TaskError{{Cause: "bad luck"}} })},
-		"reason":                   {Tasks: good(func(t *pb.Task) { t.State, t.Reason = pb.Task_dead_letter, "bad luck" })},
-		"missing from dependencies": {Tasks: good(func(t *pb.Task) {
-			t.State = pb.Task_blocked
-			t.DependsOn = []string{task.ID(3).String()}
-			t.Dependencies = []*pb.Dependency{{TaskId: task.ID(4).String()}}
-		})},
-		"on_conflict 9":                         {OnConflict: 9, Tasks: good(func(*pb.Task) {})},
-		"at most 1000":                          {Tasks: make([]*pb.Task, 1001)},
-		"worker_deaths must be":                 {Tasks: good(func(t *pb.Task) { t.WorkerDeaths = 256 })},
-		"tasks[1].id":                           {Tasks: append(good(func(*pb.Task) {}), &pb.Task{})},
-		"enqueued_at must be between the years": {Tasks: good(func(t *pb.Task) { t.EnqueuedAt = &timestamppb.Timestamp{Seconds: -1} })},
-	} {
-		_, err := m.tasks.ImportTasks(m.ctx(), req)
-		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
-			t.Errorf("want %q, got %v", want, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		good := func(change func(*pb.Task)) []*pb.Task {
+			one := &pb.Task{Id: task.ID(7).String(), Queue: "q", State: pb.Task_pending}
+			change(one)
+			return []*pb.Task{one}
 		}
-	}
+		for want, req := range map[string]*pb.ImportTasksRequest{
+			"tasks is required":        {},
+			"id is required":           {Tasks: good(func(t *pb.Task) { t.Id = "" })},
+			"not a task ID":            {Tasks: good(func(t *pb.Task) { t.Id = "nothing" })},
+			"IDs start at 1":           {Tasks: good(func(t *pb.Task) { t.Id = task.ID(0).String() })},
+			"state is required":        {Tasks: good(func(t *pb.Task) { t.State = 0 })},
+			"queue is required":        {Tasks: good(func(t *pb.Task) { t.Queue = "" })},
+			"origin_queue":             {Tasks: good(func(t *pb.Task) { t.OriginQueue = "no queue" })},
+			"read without its payload": {Tasks: good(func(t *pb.Task) { t.PayloadBytes = 3 })},
+			"priority must be":         {Tasks: good(func(t *pb.Task) { t.Priority = 10 })},
+			"errors[0].cause":          {Tasks: good(func(t *pb.Task) { t.Errors = []*pb.TaskError{{Cause: "bad luck"}} })},
+			"reason":                   {Tasks: good(func(t *pb.Task) { t.State, t.Reason = pb.Task_dead_letter, "bad luck" })},
+			"missing from dependencies": {Tasks: good(func(t *pb.Task) {
+				t.State = pb.Task_blocked
+				t.DependsOn = []string{task.ID(3).String()}
+				t.Dependencies = []*pb.Dependency{{TaskId: task.ID(4).String()}}
+			})},
+			"on_conflict 9":                         {OnConflict: 9, Tasks: good(func(*pb.Task) {})},
+			"at most 1000":                          {Tasks: make([]*pb.Task, 1001)},
+			"worker_deaths must be":                 {Tasks: good(func(t *pb.Task) { t.WorkerDeaths = 256 })},
+			"tasks[1].id":                           {Tasks: append(good(func(*pb.Task) {}), &pb.Task{})},
+			"enqueued_at must be between the years": {Tasks: good(func(t *pb.Task) { t.EnqueuedAt = &timestamppb.Timestamp{Seconds: -1} })},
+		} {
+			_, err := m.tasks.ImportTasks(m.ctx(), req)
+			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
+				t.Errorf("want %q, got %v", want, err)
+			}
+		}
+	})
 }
 
 // TestImportFromAnotherCluster imports tasks into a cluster that has used their IDs for its own tasks. No task may be mistaken for another,
 // and dependencies must be preserved. A second import must recognize every task, whatever has happened to it or to the task that had its
 // ID.
 func TestImportFromAnotherCluster(t *testing.T) {
-	from, to := start(t), start(t)
-	later := func(kind string, more ...string) *pb.NewTask {
-		return &pb.NewTask{Queue: "q", Kind: kind, DelaySeconds: 3600, DependsOn: more}
-	}
-	own := to.enqueue(later("own"), later("own"), later("own"), later("own"), later("own"), later("own"))
-	parent := from.enqueue(later("parent"))[0]
-	ids := append(from.enqueue(later("child", parent), later("child", parent)), parent)
-	ids = append(ids, from.oneOfEach()["dead"])
-	var tasks []*pb.Task
-	for _, id := range ids {
-		tasks = append(tasks, from.get(id))
-	}
-	dry := to.importTasks(&pb.ImportTasksRequest{Tasks: tasks, DryRun: true})
-	if got := strings.Join(importReasons(dry), " "); got != "parent_missing parent_missing  " || dry[0].GetMissingParentIds()[0] != parent {
-		t.Errorf("a dry run, of each task alone: %q, %v", got, dry)
-	}
-	moved := map[string]string{}
-	take := func(in []*pb.Task, want string, parents ...*pb.ImportTasksRequest_Parent) {
-		t.Helper()
-		results := to.importTasks(&pb.ImportTasksRequest{Tasks: in, Parents: parents, OnConflict: pb.ImportTasksRequest_replace, RequestId: fmt.Sprint(len(moved), want)})
-		if got := strings.Join(importReasons(results), " "); got != want {
-			t.Fatalf("%q, want %q: %v", got, want, results)
+	simulate(t, func(t *testing.T) {
+		from, to := start(t), start(t)
+		later := func(kind string, more ...string) *pb.NewTask {
+			return &pb.NewTask{Queue: "q", Kind: kind, DelaySeconds: 3600, DependsOn: more}
 		}
-		for i, r := range results {
-			if r.GetId() != in[i].GetId() || r.GetNewId() == r.GetId() || moved[r.GetId()] != "" && moved[r.GetId()] != r.GetNewId() {
-				t.Errorf("task %s: %v, it was %s before", in[i].GetId(), r, moved[r.GetId()])
+		own := to.enqueue(later("own"), later("own"), later("own"), later("own"), later("own"), later("own"))
+		parent := from.enqueue(later("parent"))[0]
+		ids := append(from.enqueue(later("child", parent), later("child", parent)), parent)
+		ids = append(ids, from.oneOfEach()["dead"])
+		var tasks []*pb.Task
+		for _, id := range ids {
+			tasks = append(tasks, from.get(id))
+		}
+		dry := to.importTasks(&pb.ImportTasksRequest{Tasks: tasks, DryRun: true})
+		if got := strings.Join(importReasons(dry), " "); got != "parent_missing parent_missing  " || dry[0].GetMissingParentIds()[0] != parent {
+			t.Errorf("a dry run, of each task alone: %q, %v", got, dry)
+		}
+		moved := map[string]string{}
+		take := func(in []*pb.Task, want string, parents ...*pb.ImportTasksRequest_Parent) {
+			t.Helper()
+			results := to.importTasks(&pb.ImportTasksRequest{Tasks: in, Parents: parents, OnConflict: pb.ImportTasksRequest_replace, RequestId: fmt.Sprint(len(moved), want)})
+			if got := strings.Join(importReasons(results), " "); got != want {
+				t.Fatalf("%q, want %q: %v", got, want, results)
 			}
-			moved[r.GetId()] = r.GetNewId()
+			for i, r := range results {
+				if r.GetId() != in[i].GetId() || r.GetNewId() == r.GetId() || moved[r.GetId()] != "" && moved[r.GetId()] != r.GetNewId() {
+					t.Errorf("task %s: %v, it was %s before", in[i].GetId(), r, moved[r.GetId()])
+				}
+				moved[r.GetId()] = r.GetNewId()
+			}
 		}
-	}
-	take(tasks[2:], " ")
-	take(tasks[:1], "parent_missing")
-	take(tasks[:2], " ", &pb.ImportTasksRequest_Parent{Id: parent, EnqueuedAt: tasks[2].GetEnqueuedAt()})
-	for i, id := range own {
-		if got := to.get(id); got.GetKind() != "own" {
-			t.Errorf("the cluster's own task %d is %v", i, got)
+		take(tasks[2:], " ")
+		take(tasks[:1], "parent_missing")
+		take(tasks[:2], " ", &pb.ImportTasksRequest_Parent{Id: parent, EnqueuedAt: tasks[2].GetEnqueuedAt()})
+		for i, id := range own {
+			if got := to.get(id); got.GetKind() != "own" {
+				t.Errorf("the cluster's own task %d is %v", i, got)
+			}
 		}
-	}
-	for i, was := range tasks {
-		here := was.GetId()
-		if id := moved[here]; id != "" {
-			here = id
+		for i, was := range tasks {
+			here := was.GetId()
+			if id := moved[here]; id != "" {
+				here = id
+			}
+			got := to.get(here)
+			if got.GetKind() != was.GetKind() || got.GetState() != was.GetState() || i < 2 && got.GetDependsOn()[0] != moved[parent] {
+				t.Errorf("%v has become %v", was, got)
+			}
 		}
-		got := to.get(here)
-		if got.GetKind() != was.GetKind() || got.GetState() != was.GetState() || i < 2 && got.GetDependsOn()[0] != moved[parent] {
-			t.Errorf("%v has become %v", was, got)
+		if moved[parent] == "" {
+			t.Error("no task had to move")
 		}
-	}
-	if moved[parent] == "" {
-		t.Error("no task had to move")
-	}
 
-	// End the child and delete the task that had its ID. A second import must still create no duplicates.
-	if _, err := to.tasks.CancelTasks(to.ctx(), &pb.CancelTasksRequest{Ids: []string{moved[ids[0]], ids[0]}}); err != nil {
-		t.Fatal(err)
-	}
-	to.delete(ids[0], parent)
-	before := to.count("q")
-	again := to.importTasks(&pb.ImportTasksRequest{Tasks: tasks})
-	if got := strings.Join(importReasons(again), " "); got != "task_exists task_exists task_exists task_exists" || to.count("q") != before {
-		t.Errorf("once more: %q: %v", got, again)
-	}
-	if next := to.enqueue(later("own"))[0]; next <= moved[parent] {
-		t.Errorf("a new task has the ID %s, below imported ones", next)
-	}
+		// End the child and delete the task that had its ID. A second import must still create no duplicates.
+		from.must(to.tasks.CancelTasks(to.ctx(), &pb.CancelTasksRequest{Ids: []string{moved[ids[0]], ids[0]}}))
+		to.delete(ids[0], parent)
+		before := to.count("q")
+		again := to.importTasks(&pb.ImportTasksRequest{Tasks: tasks})
+		if got := strings.Join(importReasons(again), " "); got != "task_exists task_exists task_exists task_exists" || to.count("q") != before {
+			t.Errorf("once more: %q: %v", got, again)
+		}
+		if next := to.enqueue(later("own"))[0]; next <= moved[parent] {
+			t.Errorf("a new task has the ID %s, below imported ones", next)
+		}
+	})
 }
 
 // TestConcurrentImportsFromSeveralClusters concurrently imports tasks with the same IDs from several clusters while others are enqueued,
 // and checks that none is lost.
 func TestConcurrentImportsFromSeveralClusters(t *testing.T) {
-	t.Parallel()
-	m := start(t)
-	const n, clusters = 300, 4
-	var wg sync.WaitGroup
-	for c := range clusters {
+	simulateMember(t, func(t *testing.T, m *member) {
+		const n, clusters = 300, 4
+		var wg sync.WaitGroup
+		for c := range clusters {
+			wg.Go(func() {
+				var tasks []*pb.Task
+				for i := range n {
+					tasks = append(tasks, &pb.Task{
+						Id: task.ID(1 + i).String(), Queue: "q", State: pb.Task_pending, Payload: make([]byte, 2000),
+						EnqueuedAt: &timestamppb.Timestamp{Seconds: int64(1000 + c)},
+					})
+				}
+				out, err := m.tasks.ImportTasks(m.ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
+				if err != nil || strings.Join(importReasons(out.GetResults()), "") != "" {
+					t.Errorf("cluster %d: %v, %v", c, err, importReasons(out.GetResults()))
+				}
+			})
+		}
 		wg.Go(func() {
-			var tasks []*pb.Task
-			for i := range n {
-				tasks = append(tasks, &pb.Task{
-					Id: task.ID(1 + i).String(), Queue: "q", State: pb.Task_pending, Payload: make([]byte, 2000),
-					EnqueuedAt: &timestamppb.Timestamp{Seconds: int64(1000 + c)},
-				})
-			}
-			out, err := m.tasks.ImportTasks(m.ctx(), &pb.ImportTasksRequest{Tasks: tasks, RequestId: fmt.Sprint(c)})
-			if err != nil || strings.Join(importReasons(out.GetResults()), "") != "" {
-				t.Errorf("cluster %d: %v, %v", c, err, importReasons(out.GetResults()))
+			for range n {
+				m.enqueue(&pb.NewTask{Queue: "q"})
 			}
 		})
-	}
-	wg.Go(func() {
-		for range n {
-			m.enqueue(&pb.NewTask{Queue: "q"})
+		wg.Wait()
+		if got := m.count("q"); got != n*(clusters+1) {
+			t.Errorf("%d tasks are there, want %d", got, n*(clusters+1))
 		}
 	})
-	wg.Wait()
-	if got := m.count("q"); got != n*(clusters+1) {
-		t.Errorf("%d tasks are there, want %d", got, n*(clusters+1))
-	}
 }

@@ -19,9 +19,7 @@ func (m *member) all(req *pb.ListTasksRequest) (ids []string) {
 	req = proto.Clone(req).(*pb.ListTasksRequest)
 	for range 1000 {
 		out, err := m.tasks.ListTasks(m.ctx(), req)
-		if err != nil {
-			m.t.Fatal(err)
-		}
+		m.check(err)
 		if len(out.GetTasks()) > int(req.GetLimit()) && req.GetLimit() > 0 {
 			m.t.Fatalf("a page of %d tasks, at most %d were asked for", len(out.GetTasks()), req.GetLimit())
 		}
@@ -37,179 +35,170 @@ func (m *member) all(req *pb.ListTasksRequest) (ids []string) {
 }
 
 func TestListTasks(t *testing.T) {
-	m := start(t)
-	each := m.oneOfEach()
-	other := m.enqueue(some(25, "other")...)
-	list := func(names ...string) (ids []string) {
-		for _, n := range names {
-			ids = append(ids, each[n])
+	simulateMember(t, func(t *testing.T, m *member) {
+		each := m.oneOfEach()
+		other := m.enqueue(some(25, "other")...)
+		list := func(names ...string) (ids []string) {
+			for _, n := range names {
+				ids = append(ids, each[n])
+			}
+			return ids
 		}
-		return ids
-	}
-	states := func(s ...pb.Task_State) []pb.Task_State { return s }
-	for name, c := range map[string]struct {
-		req  *pb.ListTasksRequest
-		want []string
-	}{
-		"live":      {&pb.ListTasksRequest{Queue: "each"}, list("dead", "running", "pending", "scheduled")},
-		"all live":  {&pb.ListTasksRequest{Limit: 7}, append(list("dead", "running", "pending", "scheduled"), other...)},
-		"pending":   {&pb.ListTasksRequest{States: states(pb.Task_pending), Queue: "each"}, list("pending")},
-		"finished":  {&pb.ListTasksRequest{States: states(pb.Task_completed, pb.Task_cancelled), Limit: 1}, list("completed", "cancelled")},
-		"completed": {&pb.ListTasksRequest{States: states(pb.Task_completed), Queue: "each"}, list("completed")},
-		"none":      {&pb.ListTasksRequest{States: states(pb.Task_completed), Queue: "other"}, nil},
-		"kind":      {&pb.ListTasksRequest{Kind: "scheduled"}, list("scheduled")},
-		"worker":    {&pb.ListTasksRequest{WorkerId: "w1", States: states(pb.Task_running)}, list("running")},
-		"fresh":     {&pb.ListTasksRequest{OlderThanSeconds: 3600}, nil},
-		"stale":     {&pb.ListTasksRequest{Queue: "other", Stale: true, Limit: 10}, other},
-	} {
-		if got := m.all(c.req); fmt.Sprint(got) != fmt.Sprint(c.want) {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
+		states := func(s ...pb.Task_State) []pb.Task_State { return s }
+		for name, c := range map[string]struct {
+			req  *pb.ListTasksRequest
+			want []string
+		}{
+			"live":      {&pb.ListTasksRequest{Queue: "each"}, list("dead", "running", "pending", "scheduled")},
+			"all live":  {&pb.ListTasksRequest{Limit: 7}, append(list("dead", "running", "pending", "scheduled"), other...)},
+			"pending":   {&pb.ListTasksRequest{States: states(pb.Task_pending), Queue: "each"}, list("pending")},
+			"finished":  {&pb.ListTasksRequest{States: states(pb.Task_completed, pb.Task_cancelled), Limit: 1}, list("completed", "cancelled")},
+			"completed": {&pb.ListTasksRequest{States: states(pb.Task_completed), Queue: "each"}, list("completed")},
+			"none":      {&pb.ListTasksRequest{States: states(pb.Task_completed), Queue: "other"}, nil},
+			"kind":      {&pb.ListTasksRequest{Kind: "scheduled"}, list("scheduled")},
+			"worker":    {&pb.ListTasksRequest{WorkerId: "w1", States: states(pb.Task_running)}, list("running")},
+			"fresh":     {&pb.ListTasksRequest{OlderThanSeconds: 3600}, nil},
+			"stale":     {&pb.ListTasksRequest{Queue: "other", Stale: true, Limit: 10}, other},
+		} {
+			if got := m.all(c.req); fmt.Sprint(got) != fmt.Sprint(c.want) {
+				t.Errorf("%s: %v, want %v", name, got, c.want)
+			}
 		}
-	}
-	m.until("running for a while", func() bool {
-		return len(m.all(&pb.ListTasksRequest{OlderThanSeconds: 0.05})) == 1
+		m.until("running for a while", func() bool {
+			return len(m.all(&pb.ListTasksRequest{OlderThanSeconds: 0.05})) == 1
+		})
 	})
 }
 
 // Finished tasks are listed with their payloads and results, whether they are still in memory or on disk.
 func TestListFinished(t *testing.T) {
-	t.Parallel()
-	m := start(t)
-	s := m.session("q")
-	var want []string
-	for round := range 4 {
-		want = append(want, m.enqueue(some(50, "q")...)...)
-		for _, l := range m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 50}) {
-			if _, err := m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), Result: []byte("r")}); err != nil {
-				t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		s := m.session("q")
+		var want []string
+		for round := range 4 {
+			want = append(want, m.enqueue(some(50, "q")...)...)
+			for _, l := range m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 50}) {
+				m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), Result: []byte("r")}))
+			}
+			if round == 1 {
+				before := m.node.Status().DurableIndex
+				m.until("a checkpoint", func() bool { return m.node.Status().DurableIndex > before })
 			}
 		}
-		if round == 1 {
-			before := m.node.Status().DurableIndex
-			m.until("a checkpoint", func() bool { return m.node.Status().DurableIndex > before })
+		req := &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_completed}, Queue: "q", Limit: 30}
+		if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("%d tasks, want %d", len(got), len(want))
 		}
-	}
-	req := &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_completed}, Queue: "q", Limit: 30}
-	if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("%d tasks, want %d", len(got), len(want))
-	}
-	out, err := m.tasks.ListTasks(m.ctx(), req)
-	if err != nil || string(out.GetTasks()[0].GetPayload()) != "payload 0" || string(out.GetTasks()[0].GetResult()) != "r" {
-		t.Errorf("got %v, error %v", out.GetTasks()[0], err)
-	}
+		out, err := m.tasks.ListTasks(m.ctx(), req)
+		if err != nil || string(out.GetTasks()[0].GetPayload()) != "payload 0" || string(out.GetTasks()[0].GetResult()) != "r" {
+			t.Errorf("got %v, error %v", out.GetTasks()[0], err)
+		}
+	})
 }
 
 // Finished tasks are found after a long run of deleted tasks that are still on disk.
 func TestListSkipsDeletedTasks(t *testing.T) {
-	m := start(t)
-	ids := m.enqueue(some(700, "q")...)
-	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}); err != nil {
-		t.Fatal(err)
-	}
-	m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
-	if _, err := m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids[:600]}); err != nil {
-		t.Fatal(err)
-	}
-	req := &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, Queue: "q", Limit: 1000}
-	for _, where := range []string{"", `queue == "q"`} {
-		req.Where = where
-		if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(ids[600:]) {
-			t.Errorf("where %q: %d tasks, want 100", where, len(got))
+	simulateMember(t, func(t *testing.T, m *member) {
+		ids := m.enqueue(some(700, "q")...)
+		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids}))
+		m.until("a checkpoint", func() bool { s := m.node.Status(); return s.DurableIndex >= s.AppliedIndex })
+		m.must(m.tasks.DeleteTasks(m.ctx(), &pb.DeleteTasksRequest{Ids: ids[:600]}))
+		req := &pb.ListTasksRequest{States: []pb.Task_State{pb.Task_cancelled}, Queue: "q", Limit: 1000}
+		for _, where := range []string{"", `queue == "q"`} {
+			req.Where = where
+			if got := m.all(req); fmt.Sprint(got) != fmt.Sprint(ids[600:]) {
+				t.Errorf("where %q: %d tasks, want 100", where, len(got))
+			}
 		}
-	}
+	})
 }
 
 // A page of large tasks stays within the size that clients accept.
 func TestListOfLargeTasksIsPaged(t *testing.T) {
-	m := start(t)
-	for range 20 {
-		m.enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 250<<10)})
-	}
-	if got := m.all(&pb.ListTasksRequest{Queue: "q", Limit: 1000}); len(got) != 20 {
-		t.Errorf("%d tasks, want 20", len(got))
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		for range 20 {
+			m.enqueue(&pb.NewTask{Queue: "q", Payload: make([]byte, 250<<10)})
+		}
+		if got := m.all(&pb.ListTasksRequest{Queue: "q", Limit: 1000}); len(got) != 20 {
+			t.Errorf("%d tasks, want 20", len(got))
+		}
+	})
 }
 
 func TestInvalidListsAreRejected(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(5, "q")...)
-	out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Limit: 2})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, req := range map[string]*pb.ListTasksRequest{
-		"limit":          {Limit: 1001},
-		"queue":          {Queue: "?"},
-		"cursor":         {Cursor: "garbage"},
-		"another cursor": {Cursor: out.GetNextCursor(), Queue: "q"},
-		"mixed states":   {States: []pb.Task_State{pb.Task_pending, pb.Task_completed}},
-		"no state":       {States: []pb.Task_State{pb.Task_unspecified}},
-		"unknown state":  {States: []pb.Task_State{99}},
-		"old finished":   {OlderThanSeconds: 5, States: []pb.Task_State{pb.Task_completed}},
-		"negative age":   {OlderThanSeconds: -5},
-	} {
-		if _, err := m.tasks.ListTasks(m.ctx(), req); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%s: %v, want InvalidArgument", name, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(5, "q")...)
+		out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Limit: 2})
+		m.check(err)
+		for name, req := range map[string]*pb.ListTasksRequest{
+			"limit":          {Limit: 1001},
+			"queue":          {Queue: "?"},
+			"cursor":         {Cursor: "garbage"},
+			"another cursor": {Cursor: out.GetNextCursor(), Queue: "q"},
+			"mixed states":   {States: []pb.Task_State{pb.Task_pending, pb.Task_completed}},
+			"no state":       {States: []pb.Task_State{pb.Task_unspecified}},
+			"unknown state":  {States: []pb.Task_State{99}},
+			"old finished":   {OlderThanSeconds: 5, States: []pb.Task_State{pb.Task_completed}},
+			"negative age":   {OlderThanSeconds: -5},
+		} {
+			if _, err := m.tasks.ListTasks(m.ctx(), req); status.Code(err) != codes.InvalidArgument {
+				t.Errorf("%s: %v, want InvalidArgument", name, err)
+			}
 		}
-	}
+	})
 }
 
 // TestFilteredListHasPosition checks that a filtered page has a position, and that a watch from it misses no later event.
 func TestFilteredListHasPosition(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(5, "q")...)
-	for _, states := range [][]pb.Task_State{nil, {pb.Task_completed}} {
-		out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Queue: "q", Where: `priority >= 0`, States: states})
-		if err != nil || out.GetPosition() == "" {
-			t.Fatalf("the position of a filtered list is %q, %v", out.GetPosition(), err)
-		}
-		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
-		stream, err := pb.NewWatchServiceClient(m.conn).Watch(m.ctx(), &pb.WatchRequest{Queue: "q", After: out.GetPosition()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		for seen := false; !seen; {
-			message, err := stream.Recv()
-			if err != nil {
-				t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(5, "q")...)
+		for _, states := range [][]pb.Task_State{nil, {pb.Task_completed}} {
+			out, err := m.tasks.ListTasks(m.ctx(), &pb.ListTasksRequest{Queue: "q", Where: `priority >= 0`, States: states})
+			if err != nil || out.GetPosition() == "" {
+				t.Fatalf("the position of a filtered list is %q, %v", out.GetPosition(), err)
 			}
-			for _, e := range message.GetEvents() {
-				seen = seen || e.GetTaskId() == id
+			id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+			stream, err := pb.NewWatchServiceClient(m.conn).Watch(m.ctx(), &pb.WatchRequest{Queue: "q", After: out.GetPosition()})
+			m.check(err)
+			for seen := false; !seen; {
+				message, err := stream.Recv()
+				m.check(err)
+				for _, e := range message.GetEvents() {
+					seen = seen || e.GetTaskId() == id
+				}
 			}
 		}
-	}
+	})
 }
 
 // TestFilteredListOfBatch checks that a filter and a batch ID both restrict the list.
 func TestFilteredListOfBatch(t *testing.T) {
-	m := start(t)
-	b := m.createBatch(&pb.CreateBatchRequest{})
-	ids := m.enqueue(
-		&pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q", BatchId: b.GetId(), Priority: new(uint32(9))},
-		&pb.NewTask{Queue: "q", Priority: new(uint32(9))},
-	)
-	got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), Where: "priority == 9"})
-	if fmt.Sprint(got) != fmt.Sprint(ids[1:2]) {
-		t.Errorf("the batch's tasks of priority 9 are %v, want %v", got, ids[1:2])
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		b := m.createBatch(&pb.CreateBatchRequest{})
+		ids := m.enqueue(
+			&pb.NewTask{Queue: "q", BatchId: b.GetId()}, &pb.NewTask{Queue: "q", BatchId: b.GetId(), Priority: new(uint32(9))},
+			&pb.NewTask{Queue: "q", Priority: new(uint32(9))},
+		)
+		got := m.all(&pb.ListTasksRequest{BatchId: b.GetId(), Where: "priority == 9"})
+		if fmt.Sprint(got) != fmt.Sprint(ids[1:2]) {
+			t.Errorf("the batch's tasks of priority 9 are %v, want %v", got, ids[1:2])
+		}
+	})
 }
 
 // TestListEndsInTime checks that a page that runs out of time returns a cursor for the rest.
 func TestListEndsInTime(t *testing.T) {
-	m := start(t)
-	ids := m.enqueue(some(200, "q")...)
-	l, err := newListing(&pb.ListTasksRequest{Where: "priority >= 0", Limit: 1000})
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &page{listing: l, until: time.Now()}
-	if err := p.readWhere(m.ctx(), m.node, false); err != nil {
-		t.Fatal(err)
-	}
-	if len(p.tasks) == 0 || len(p.tasks) == len(ids) || p.next == "" || p.seen == 0 {
-		t.Fatalf("found %d tasks, looked at %d, next %q: want a part of them, and a cursor", len(p.tasks), p.seen, p.next)
-	}
-	if got := m.all(&pb.ListTasksRequest{Where: l.filter.String(), Cursor: p.next}); !slices.Equal(got, ids[len(p.tasks):]) {
-		t.Errorf("the cursor returns %d tasks, want the remaining %d", len(got), len(ids)-len(p.tasks))
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		ids := m.enqueue(some(200, "q")...)
+		l, err := newListing(&pb.ListTasksRequest{Where: "priority >= 0", Limit: 1000})
+		m.check(err)
+		p := &page{listing: l, until: time.Now().Add(-time.Nanosecond)}
+		m.check(p.readWhere(m.ctx(), m.node, false))
+		if len(p.tasks) == 0 || len(p.tasks) == len(ids) || p.next == "" || p.seen == 0 {
+			t.Fatalf("found %d tasks, looked at %d, next %q: want a part of them, and a cursor", len(p.tasks), p.seen, p.next)
+		}
+		if got := m.all(&pb.ListTasksRequest{Where: l.filter.String(), Cursor: p.next}); !slices.Equal(got, ids[len(p.tasks):]) {
+			t.Errorf("the cursor returns %d tasks, want the remaining %d", len(got), len(ids)-len(p.tasks))
+		}
+	})
 }

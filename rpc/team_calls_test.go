@@ -35,21 +35,18 @@ func TestConcurrencyFollowsMemoryLimit(t *testing.T) {
 
 // TestShortCallsOfOneTeamAreLimited has one team send more concurrent requests than it may, while others send theirs.
 func TestShortCallsOfOneTeamAreLimited(t *testing.T) {
-	t.Parallel()
-	limits := defaultConcurrencyLimits()
-	limits.short = 4
-	group, root := startGuarded(t, 1, withConcurrency(limits))
-	m, tokens := group[0], map[string]string{"root": root}
-	for _, team := range []string{"billing", "mail"} {
-		req := &pb.CreateTokenRequest{Name: team, Grants: []*pb.Grant{{Role: "producer", Queues: []string{team}}}}
-		token, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), req)
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		limits := defaultConcurrencyLimits()
+		limits.short = 4
+		group, root := startGuarded(t, 1, withConcurrency(limits), withSlowLog)
+		m, tokens := group[0], map[string]string{"root": root}
+		for _, team := range []string{"billing", "mail"} {
+			req := &pb.CreateTokenRequest{Name: team, Grants: []*pb.Grant{{Role: "producer", Queues: []string{team}}}}
+			token, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), req)
+			m.check(err)
+			tokens[team] = token.GetSecret()
 		}
-		tokens[team] = token.GetSecret()
-	}
-	var refused atomic.Bool
-	m.until("billing is refused", func() bool {
+		var refused atomic.Bool
 		var calls sync.WaitGroup
 		for team, n := range map[string]int{"billing": 50, "mail": 1, "root": 50} {
 			ctx := withToken(m.ctx(), tokens[team])
@@ -64,8 +61,9 @@ func TestShortCallsOfOneTeamAreLimited(t *testing.T) {
 				})
 			}
 		}
-		calls.Wait()
-		return refused.Load()
+		if calls.Wait(); !refused.Load() {
+			t.Error("no request of billing was refused")
+		}
 	})
 }
 

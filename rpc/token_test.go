@@ -2,8 +2,6 @@ package rpc
 
 import (
 	"context"
-	"net"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,44 +33,39 @@ func startGuarded(t *testing.T, size int, options ...memberOption) ([]*member, s
 // TestRevocationEndsRequestsAndStreams checks that a new token is valid on every member immediately, and that revoking, rotating or
 // narrowing it takes effect on all members and ends its open streams.
 func TestRevocationEndsRequestsAndStreams(t *testing.T) {
-	t.Parallel()
-	group, root := startGuarded(t, 2)
-	lead, follower := group[0], group[1]
-	tokens := pb.NewAccessServiceClient(follower.conn)
-	all := []*pb.Grant{{Role: "operator"}, {Role: "worker"}}
-	for name, end := range map[string]func() error{
-		"revoked": func() error {
-			_, err := tokens.RevokeToken(withToken(lead.ctx(), root), &pb.RevokeTokenRequest{Name: "revoked"})
-			return err
-		},
-		"rotated": func() error {
-			at := 0.0
-			_, err := tokens.RotateToken(withToken(lead.ctx(), root), &pb.RotateTokenRequest{Name: "rotated", OverlapSeconds: &at})
-			return err
-		},
-		"narrowed": func() error {
-			_, err := tokens.SetGrants(withToken(lead.ctx(), root), &pb.SetGrantsRequest{Name: "narrowed", Grants: []*pb.Grant{{Role: "admin"}}})
-			return err
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 2)
+		lead, follower := group[0], group[1]
+		tokens := pb.NewAccessServiceClient(follower.conn)
+		all := []*pb.Grant{{Role: "operator"}, {Role: "worker"}}
+		for name, end := range map[string]func() error{
+			"revoked": func() error {
+				_, err := tokens.RevokeToken(withToken(lead.ctx(), root), &pb.RevokeTokenRequest{Name: "revoked"})
+				return err
+			},
+			"rotated": func() error {
+				at := 0.0
+				_, err := tokens.RotateToken(withToken(lead.ctx(), root), &pb.RotateTokenRequest{Name: "rotated", OverlapSeconds: &at})
+				return err
+			},
+			"narrowed": func() error {
+				_, err := tokens.SetGrants(withToken(lead.ctx(), root), &pb.SetGrantsRequest{Name: "narrowed", Grants: []*pb.Grant{{Role: "admin"}}})
+				return err
+			},
+		} {
 			made, err := tokens.CreateToken(withToken(lead.ctx(), root), &pb.CreateTokenRequest{Name: name, Grants: all})
-			if err != nil {
-				t.Fatal(err)
-			}
+			lead.check(err)
 			token := made.GetSecret()
 			var ends []func() error
 			for _, m := range group {
 				if _, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{}); err != nil {
-					t.Fatalf("a new token: %v", err)
+					t.Fatalf("%s: a new token: %v", name, err)
 				}
 				watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), token), &pb.WatchRequest{})
 				if err == nil {
 					_, err = watch.Recv()
 				}
-				if err != nil {
-					t.Fatal(err)
-				}
+				lead.check(err)
 				work, err := m.workers.Work(withToken(m.ctx(), token))
 				if err == nil {
 					err = work.Send(&pb.WorkRequest{Hello: hello("q")})
@@ -80,9 +73,7 @@ func TestRevocationEndsRequestsAndStreams(t *testing.T) {
 				if err == nil {
 					_, err = work.Recv()
 				}
-				if err != nil {
-					t.Fatal(err)
-				}
+				lead.check(err)
 				ends = append(ends, func() error {
 					for {
 						if _, err := watch.Recv(); err != nil {
@@ -97,12 +88,10 @@ func TestRevocationEndsRequestsAndStreams(t *testing.T) {
 					}
 				})
 			}
-			if err := end(); err != nil {
-				t.Fatal(err)
-			}
+			lead.check(end())
 			for i, wait := range ends {
 				if err := wait(); status.Code(err) != codes.Unauthenticated {
-					t.Errorf("stream %d ended with %v, want Unauthenticated", i, err)
+					t.Errorf("%s: stream %d ended with %v, want Unauthenticated", name, i, err)
 				}
 			}
 			want := codes.Unauthenticated
@@ -111,216 +100,195 @@ func TestRevocationEndsRequestsAndStreams(t *testing.T) {
 			}
 			for _, m := range group {
 				if _, err := m.queues.ListQueues(withToken(m.ctx(), token), &pb.ListQueuesRequest{}); status.Code(err) != want {
-					t.Errorf("a later request: %v, want %s", err, want)
+					t.Errorf("%s: a later request: %v, want %s", name, err, want)
 				}
 			}
-		})
-	}
+		}
+	})
 }
 
 // TestForgedIdentityIsRejected checks that a client cannot pose as a member by setting headers.
 func TestForgedIdentityIsRejected(t *testing.T) {
-	t.Parallel()
-	group, _ := startGuarded(t, 2)
-	for _, m := range group {
-		for _, headers := range [][]string{
-			{access.IdentityHeader, "member"},
-			{access.IdentityHeader, "member", members.ForwardedHeader, "1"},
-			{access.IdentityHeader, "member", "authorization", "Bearer x"},
-			{"authorization", "Bearer"},
-			{"authorization", "Basic eA=="},
-		} {
-			ctx := metadata.AppendToOutgoingContext(m.ctx(), headers...)
-			if _, err := m.queues.ListQueues(ctx, &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
-				t.Errorf("%v: %v, want Unauthenticated", headers, err)
+	simulate(t, func(t *testing.T) {
+		group, _ := startGuarded(t, 2)
+		for _, m := range group {
+			for _, headers := range [][]string{
+				{access.IdentityHeader, "member"},
+				{access.IdentityHeader, "member", members.ForwardedHeader, "1"},
+				{access.IdentityHeader, "member", "authorization", "Bearer x"},
+				{"authorization", "Bearer"},
+				{"authorization", "Basic eA=="},
+			} {
+				ctx := metadata.AppendToOutgoingContext(m.ctx(), headers...)
+				if _, err := m.queues.ListQueues(ctx, &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
+					t.Errorf("%v: %v, want Unauthenticated", headers, err)
+				}
 			}
 		}
-	}
+	})
 }
 
 // A member's forwarded request is retryable, not denied, until the feature level allows the leader to trust the forwarder.
 func TestForwardedIdentityBeforeItsLevel(t *testing.T) {
-	group, _ := startGuarded(t, 1, withSupportedLevel(task.LevelAudit-1))
-	m := group[0]
-	peers := members.NewPeers(m.node, members.LongLane)
-	defer peers.Close()
-	conn, err := peers.Conn(m.node.Status().Address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for identity, want := range map[string]codes.Code{"member": codes.Unavailable, "other": codes.Unauthenticated} {
-		ctx := metadata.AppendToOutgoingContext(m.ctx(), members.ForwardedHeader, "1", access.IdentityHeader, identity)
-		if _, err := pb.NewClusterServiceClient(conn).JoinCluster(ctx, &pb.JoinClusterRequest{}); status.Code(err) != want {
-			t.Errorf("identity %q: got %v, want %s", identity, err, want)
-		}
-	}
-}
-
-// TestTokensExpire advances a single server's clock past a token's expiry.
-func TestTokensExpire(t *testing.T) {
-	var running atomic.Pointer[raftfsm.Node]
-	var ahead atomic.Int64
-	group, root := startGuarded(t, 1, func(n *raftfsm.Config, c *Config) {
-		n.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-		c.AgreedNow = func() time.Time {
-			if n := running.Load(); n != nil {
-				return n.Now()
+	simulate(t, func(t *testing.T) {
+		group, _ := startGuarded(t, 1, withSupportedLevel(task.LevelAudit-1))
+		m := group[0]
+		peers := members.NewPeers(m.node, members.LongLane)
+		defer peers.Close()
+		conn, err := peers.Conn(m.node.Status().Address)
+		m.check(err)
+		for identity, want := range map[string]codes.Code{"member": codes.Unavailable, "other": codes.Unauthenticated} {
+			ctx := metadata.AppendToOutgoingContext(m.ctx(), members.ForwardedHeader, "1", access.IdentityHeader, identity)
+			if _, err := pb.NewClusterServiceClient(conn).JoinCluster(ctx, &pb.JoinClusterRequest{}); status.Code(err) != want {
+				t.Errorf("identity %q: got %v, want %s", identity, err, want)
 			}
-			return time.Now()
 		}
 	})
-	m := group[0]
-	running.Store(m.node)
-	tokens := pb.NewAccessServiceClient(m.conn)
-	made, err := tokens.CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, TtlSeconds: 3600})
-	if err != nil {
-		t.Fatal(err)
-	}
-	watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), made.GetSecret()), &pb.WatchRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := watch.Recv(); err != nil {
-		t.Fatal(err)
-	}
-	if n := m.server.guard.Expiring(); n != 0 {
-		t.Errorf("got %d expiring tokens at the start of the lifetime, want 0", n)
-	}
-	ahead.Store(int64(50 * time.Minute))
-	if n := m.server.guard.Expiring(); n != 1 {
-		t.Errorf("got %d expiring tokens in the last quarter of the lifetime, want 1", n)
-	}
-	ahead.Store(int64(time.Hour))
-	for err == nil {
-		_, err = watch.Recv()
-	}
-	if status.Code(err) != codes.Unauthenticated {
-		t.Errorf("its stream ended with %v, want Unauthenticated", err)
-	}
-	if _, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
-		t.Errorf("a call an hour later: %v, want Unauthenticated", err)
-	}
-	// Rotation creates a new token with the same lifetime.
-	next, err := tokens.RotateToken(withToken(m.ctx(), root), &pb.RotateTokenRequest{Name: "a"})
-	if err != nil || len(next.GetToken().GetSecrets()) != 1 {
-		t.Fatalf("got %v, error %v", next, err)
-	}
-	if s := next.GetToken().GetSecrets()[0]; s.GetExpiresAt().AsTime().Sub(s.GetCreatedAt().AsTime()) != time.Hour {
-		t.Errorf("the new token is %v", s)
-	}
+}
+
+func TestTokensExpire(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 1)
+		m := group[0]
+		tokens := pb.NewAccessServiceClient(m.conn)
+		made, err := tokens.CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, TtlSeconds: 60})
+		m.check(err)
+		watch, err := pb.NewWatchServiceClient(m.conn).Watch(withToken(m.ctx(), made.GetSecret()), &pb.WatchRequest{})
+		m.check(err)
+		m.must(watch.Recv())
+		if n := m.server.guard.Expiring(); n != 0 {
+			t.Errorf("got %d expiring tokens at the start of the lifetime, want 0", n)
+		}
+		time.Sleep(50 * time.Second)
+		if n := m.server.guard.Expiring(); n != 1 {
+			t.Errorf("got %d expiring tokens in the last quarter of the lifetime, want 1", n)
+		}
+		time.Sleep(10 * time.Second)
+		for err == nil {
+			_, err = watch.Recv()
+		}
+		if status.Code(err) != codes.Unauthenticated {
+			t.Errorf("its stream ended with %v, want Unauthenticated", err)
+		}
+		if _, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{}); status.Code(err) != codes.Unauthenticated {
+			t.Errorf("a call after the expiry: %v, want Unauthenticated", err)
+		}
+		// Rotation creates a new token with the same lifetime.
+		next, err := tokens.RotateToken(withToken(m.ctx(), root), &pb.RotateTokenRequest{Name: "a"})
+		if err != nil || len(next.GetToken().GetSecrets()) != 1 {
+			t.Fatalf("got %v, error %v", next, err)
+		}
+		if s := next.GetToken().GetSecrets()[0]; s.GetExpiresAt().AsTime().Sub(s.GetCreatedAt().AsTime()) != time.Minute {
+			t.Errorf("the new token is %v", s)
+		}
+	})
 }
 
 // TestTokenRequestsAreIdempotent retries create and rotate requests as if their responses had been lost.
 func TestTokenRequestsAreIdempotent(t *testing.T) {
-	m := start(t)
-	tokens := pb.NewAccessServiceClient(m.conn)
-	token, id := access.NewToken()
-	req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, Hash: access.HashOf(token).String(), Id: id}
-	for range 2 {
-		if made, err := tokens.CreateToken(m.ctx(), req); err != nil || made.GetSecret() != "" || len(made.GetToken().GetSecrets()) != 1 {
-			t.Errorf("got %v, error %v", made, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		tokens := pb.NewAccessServiceClient(m.conn)
+		token, id := access.NewToken()
+		req := &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}, Hash: access.HashOf(token).String(), Id: id}
+		for range 2 {
+			if made, err := tokens.CreateToken(m.ctx(), req); err != nil || made.GetSecret() != "" || len(made.GetToken().GetSecrets()) != 1 {
+				t.Errorf("got %v, error %v", made, err)
+			}
 		}
-	}
-	next, nextID := access.NewToken()
-	for range 2 {
-		made, err := tokens.RotateToken(m.ctx(), &pb.RotateTokenRequest{Name: "a", Hash: access.HashOf(next).String(), Id: nextID})
-		if err != nil || len(made.GetToken().GetSecrets()) != 2 {
-			t.Errorf("got %v, error %v", made, err)
+		next, nextID := access.NewToken()
+		for range 2 {
+			made, err := tokens.RotateToken(m.ctx(), &pb.RotateTokenRequest{Name: "a", Hash: access.HashOf(next).String(), Id: nextID})
+			if err != nil || len(made.GetToken().GetSecrets()) != 2 {
+				t.Errorf("got %v, error %v", made, err)
+			}
 		}
-	}
-	if _, err := tokens.CreateToken(m.ctx(), &pb.CreateTokenRequest{Name: "a", Grants: req.GetGrants()}); status.Code(err) != codes.AlreadyExists {
-		t.Errorf("another token with the same name: %v, want AlreadyExists", err)
-	}
+		if _, err := tokens.CreateToken(m.ctx(), &pb.CreateTokenRequest{Name: "a", Grants: req.GetGrants()}); status.Code(err) != codes.AlreadyExists {
+			t.Errorf("another token with the same name: %v, want AlreadyExists", err)
+		}
+	})
 }
 
 // TestAnonymousCallersAreAdmitted checks the mode in which a running cluster enables tokens gradually.
 func TestAnonymousCallersAreAdmitted(t *testing.T) {
-	group, root := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) { c.Anonymous = true })
-	m := group[0]
-	m.enqueue(&pb.NewTask{Queue: "q"})
-	if n := m.metric("rowlock_api_calls_without_token_total"); n != 1 {
-		t.Errorf("%g calls without a token were counted, want 1", n)
-	}
-	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for token, want := range map[string]codes.Code{made.GetSecret(): codes.PermissionDenied, "made up": codes.Unauthenticated} {
-		if _, err := m.queues.PauseQueue(withToken(m.ctx(), token), &pb.PauseQueueRequest{Name: "q"}); status.Code(err) != want {
-			t.Errorf("a token that is shown counts: %v, want %s", err, want)
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 1, func(_ *raftfsm.Config, c *Config) { c.Anonymous = true })
+		m := group[0]
+		m.enqueue(&pb.NewTask{Queue: "q"})
+		if n := m.metric("rowlock_api_calls_without_token_total"); n != 1 {
+			t.Errorf("%g calls without a token were counted, want 1", n)
 		}
-	}
+		made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{Name: "a", Grants: []*pb.Grant{{Role: "reader"}}})
+		m.check(err)
+		for token, want := range map[string]codes.Code{made.GetSecret(): codes.PermissionDenied, "made up": codes.Unauthenticated} {
+			if _, err := m.queues.PauseQueue(withToken(m.ctx(), token), &pb.PauseQueueRequest{Name: "q"}); status.Code(err) != want {
+				t.Errorf("a token that is shown counts: %v, want %s", err, want)
+			}
+		}
+	})
 }
 
 // TestTokenRateLimit checks that a token's rate limit is enforced, except for heartbeats.
 func TestTokenRateLimit(t *testing.T) {
-	group, root := startGuarded(t, 1)
-	m := group[0]
-	made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{
-		Name: "a", Grants: []*pb.Grant{{Role: "reader"}, {Role: "worker"}}, MaxRate: 0.001,
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 1)
+		m := group[0]
+		made, err := pb.NewAccessServiceClient(m.conn).CreateToken(withToken(m.ctx(), root), &pb.CreateTokenRequest{
+			Name: "a", Grants: []*pb.Grant{{Role: "reader"}, {Role: "worker"}}, MaxRate: 0.001,
+		})
+		m.check(err)
+		for _, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
+			_, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{})
+			if status.Code(err) != want {
+				t.Errorf("%v, want %s", err, want)
+			}
+			if want != codes.OK && len(status.Convert(err).Details()) < 2 {
+				t.Errorf("the error has no retry delay: %v", status.Convert(err).Details())
+			}
+		}
+		session, _ := m.workers.OpenSession(withToken(m.ctx(), root), &pb.OpenSessionRequest{Worker: hello("q").GetWorker()})
+		for range 3 {
+			if _, err := m.workers.Heartbeat(withToken(m.ctx(), made.GetSecret()), &pb.HeartbeatRequest{SessionId: session.GetSessionId()}); err != nil {
+				t.Error(err)
+			}
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, want := range []codes.Code{codes.OK, codes.ResourceExhausted} {
-		_, err := m.queues.ListQueues(withToken(m.ctx(), made.GetSecret()), &pb.ListQueuesRequest{})
-		if status.Code(err) != want {
-			t.Errorf("%v, want %s", err, want)
-		}
-		if want != codes.OK && len(status.Convert(err).Details()) < 2 {
-			t.Errorf("the error has no retry delay: %v", status.Convert(err).Details())
-		}
-	}
-	session, _ := m.workers.OpenSession(withToken(m.ctx(), root), &pb.OpenSessionRequest{Worker: hello("q").GetWorker()})
-	for range 3 {
-		if _, err := m.workers.Heartbeat(withToken(m.ctx(), made.GetSecret()), &pb.HeartbeatRequest{SessionId: session.GetSessionId()}); err != nil {
-			t.Error(err)
-		}
-	}
 }
 
 // TestConnectionsAreLimited exceeds the connection limit. Existing connections keep working, and closing one frees a slot.
 func TestConnectionsAreLimited(t *testing.T) {
-	m := start(t, func(_ *raftfsm.Config, c *Config) {
-		c.concurrency = defaultConcurrencyLimits()
-		c.concurrency.conns = 2
-	})
-	m.enqueue(&pb.NewTask{Queue: "q"})
-	dial := func() net.Conn {
-		conn, err := net.Dial("tcp", m.server.APIAddr())
-		if err != nil {
-			t.Fatal(err)
+	simulate(t, func(t *testing.T) {
+		m := start(t, func(_ *raftfsm.Config, c *Config) {
+			c.concurrency = defaultConcurrencyLimits()
+			c.concurrency.conns = 2
+		})
+		m.enqueue(&pb.NewTask{Queue: "q"})
+		second := m.dial(m.server.APIAddr())
+		m.until("the second is counted", func() bool { return m.server.apiConns.open.Load() == 2 })
+		third := m.dial(m.server.APIAddr())
+		if _, err := third.Read(make([]byte, 1)); err == nil {
+			t.Error("a third connection was served")
 		}
-		return conn
-	}
-	second := dial()
-	m.until("the second is counted", func() bool { return m.server.apiConns.open.Load() == 2 })
-	third := dial()
-	defer third.Close()
-	if _, err := third.Read(make([]byte, 1)); err == nil {
-		t.Error("a third connection was served")
-	}
-	m.enqueue(&pb.NewTask{Queue: "q"})
-	second.Close()
-	m.until("a connection slot is free", func() bool { return m.server.apiConns.open.Load() == 1 })
-	if n := m.metric("rowlock_api_connections_refused_total"); n != 1 {
-		t.Errorf("%g connections were refused, want 1", n)
-	}
+		m.enqueue(&pb.NewTask{Queue: "q"})
+		second.Close()
+		m.until("a connection slot is free", func() bool { return m.server.apiConns.open.Load() == 1 })
+		if n := m.metric("rowlock_api_connections_refused_total"); n != 1 {
+			t.Errorf("%g connections were refused, want 1", n)
+		}
+	})
 }
 
 // TestFollowerForwardsMemberIdentity checks that a member's request to a follower's Raft port is not denied by the leader. A member that
 // starts sends its first request before it knows the leader.
 func TestFollowerForwardsMemberIdentity(t *testing.T) {
-	t.Parallel()
-	group, _ := startGuarded(t, 2)
-	lead, follower := group[0], group[1]
-	peers := members.NewPeers(lead.node, members.LongLane)
-	defer peers.Close()
-	conn, err := peers.Conn(follower.node.Status().Address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := pb.NewClusterServiceClient(conn).JoinCluster(lead.ctx(), &pb.JoinClusterRequest{}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("got %v, want the handler's InvalidArgument", err)
-	}
+	simulate(t, func(t *testing.T) {
+		group, _ := startGuarded(t, 2)
+		lead, follower := group[0], group[1]
+		peers := members.NewPeers(lead.node, members.LongLane)
+		defer peers.Close()
+		conn, err := peers.Conn(follower.node.Status().Address)
+		lead.check(err)
+		if _, err := pb.NewClusterServiceClient(conn).JoinCluster(lead.ctx(), &pb.JoinClusterRequest{}); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("got %v, want the handler's InvalidArgument", err)
+		}
+	})
 }

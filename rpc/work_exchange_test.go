@@ -21,9 +21,7 @@ import (
 func (m *member) exchange(req *pb.ExchangeRequest) *pb.ExchangeResponse {
 	m.t.Helper()
 	out, err := m.workers.Exchange(m.ctx(), req)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	return out
 }
 
@@ -56,187 +54,195 @@ func leaseTokens(tasks []*pb.LeasedTask) (list []uint64) {
 }
 
 func TestExchangeIsOneEntryAndSafeToRetry(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(900, "q")...)
-	s := m.session("q")
-	held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 10}).GetTasks()
-	const rounds = 20
-	before := m.node.Applied()
-	var req *pb.ExchangeRequest
-	for i := range rounds {
-		req = &pb.ExchangeRequest{SessionId: s, Outcomes: completions(held, nil), MaxTasks: 10, RequestId: fmt.Sprint(i)}
-		out := m.exchange(req)
-		if !slices.Equal(out.GetAcked(), leaseTokens(held)) || len(out.GetTasks()) != 10 || out.GetTasks()[0].GetRedelivered() {
-			t.Fatalf("round %d: %v", i, out)
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(900, "q")...)
+		s := m.session("q")
+		held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 10}).GetTasks()
+		const rounds = 20
+		before := m.node.Applied()
+		var req *pb.ExchangeRequest
+		for i := range rounds {
+			req = &pb.ExchangeRequest{SessionId: s, Outcomes: completions(held, nil), MaxTasks: 10, RequestId: fmt.Sprint(i)}
+			out := m.exchange(req)
+			if !slices.Equal(out.GetAcked(), leaseTokens(held)) || len(out.GetTasks()) != 10 || out.GetTasks()[0].GetRedelivered() {
+				t.Fatalf("round %d: %v", i, out)
+			}
+			held = out.GetTasks()
 		}
-		held = out.GetTasks()
-	}
-	if n := m.node.Applied() - before; n >= 2*rounds-1 { // the leader adds a few entries of its own
-		t.Errorf("%d exchanges took %d entries", rounds, n)
-	}
-	again := m.exchange(req)
-	if len(again.GetAcked()) != 10 || !again.GetReplayed() || !slices.Equal(leaseTokens(again.GetTasks()), leaseTokens(held)) {
-		t.Errorf("retry: %v", again)
-	}
+		if n := m.node.Applied() - before; n >= 2*rounds-1 { // the leader adds a few entries of its own
+			t.Errorf("%d exchanges took %d entries", rounds, n)
+		}
+		again := m.exchange(req)
+		if len(again.GetAcked()) != 10 || !again.GetReplayed() || !slices.Equal(leaseTokens(again.GetTasks()), leaseTokens(held)) {
+			t.Errorf("retry: %v", again)
+		}
+	})
 }
 
 func TestExchangeOutcomes(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(7, "q")...)
-	s := m.session("q")
-	held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 6}).GetTasks()
-	held = append(held, m.exchange(&pb.ExchangeRequest{SessionId: m.session("q"), MaxTasks: 1}).GetTasks()...)
-	list := completions(held, nil)
-	list[0].Result = &pb.Outcome_CompletedJson{CompletedJson: structpb.NewStringValue("ok")}
-	list[1].Result = &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no", Permanent: true}}
-	list[2].Result = &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 3600}
-	list[3].Result = &pb.Outcome_Crashed{Crashed: "SIGSEGV"}
-	list[4].Result = &pb.Outcome_Completed{Completed: make([]byte, 1<<20+1)}
-	list[5].Token += 100
-	for range 2 {
-		out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: list})
-		var reasons []string
-		for _, r := range out.GetRefused() {
-			reasons = append(reasons, r.GetStatus().GetReason())
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(7, "q")...)
+		s := m.session("q")
+		held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 6}).GetTasks()
+		held = append(held, m.exchange(&pb.ExchangeRequest{SessionId: m.session("q"), MaxTasks: 1}).GetTasks()...)
+		list := completions(held, nil)
+		list[0].Result = &pb.Outcome_CompletedJson{CompletedJson: structpb.NewStringValue("ok")}
+		list[1].Result = &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no", Permanent: true}}
+		list[2].Result = &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 3600}
+		list[3].Result = &pb.Outcome_Crashed{Crashed: "SIGSEGV"}
+		list[4].Result = &pb.Outcome_Completed{Completed: make([]byte, 1<<20+1)}
+		list[5].Token += 100
+		for range 2 {
+			out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: list})
+			var reasons []string
+			for _, r := range out.GetRefused() {
+				reasons = append(reasons, r.GetStatus().GetReason())
+			}
+			if !slices.Equal(out.GetAcked(), leaseTokens(held[:4])) || !slices.Equal(reasons, []string{"invalid", "stale_token", "stale_token"}) {
+				t.Fatalf("got %v", out)
+			}
 		}
-		if !slices.Equal(out.GetAcked(), leaseTokens(held[:4])) || !slices.Equal(reasons, []string{"invalid", "stale_token", "stale_token"}) {
-			t.Fatalf("got %v", out)
+		for i, want := range []pb.Task_State{
+			pb.Task_completed, pb.Task_dead_letter, pb.Task_scheduled, pb.Task_pending, pb.Task_running, pb.Task_running, pb.Task_running,
+		} {
+			if got := m.get(held[i].GetId()); got.GetState() != want || i == 0 && string(got.GetResult()) != `"ok"` {
+				t.Errorf("task %d: %v, want %v", i, got, want)
+			}
 		}
-	}
-	for i, want := range []pb.Task_State{
-		pb.Task_completed, pb.Task_dead_letter, pb.Task_scheduled, pb.Task_pending, pb.Task_running, pb.Task_running, pb.Task_running,
-	} {
-		if got := m.get(held[i].GetId()); got.GetState() != want || i == 0 && string(got.GetResult()) != `"ok"` {
-			t.Errorf("task %d: %v, want %v", i, got, want)
-		}
-	}
+	})
 }
 
 func TestExchangeSplitsLargeOutcomes(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(21, "q")...)
-	s := m.session("q")
-	held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 20}).GetTasks()
-	out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(held, make([]byte, 64<<10)), MaxTasks: 5})
-	if !slices.Equal(out.GetAcked(), leaseTokens(held)) || len(out.GetTasks()) != 1 {
-		t.Errorf("%d acknowledged, %d tasks", len(out.GetAcked()), len(out.GetTasks()))
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(21, "q")...)
+		s := m.session("q")
+		held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 20}).GetTasks()
+		out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(held, make([]byte, 64<<10)), MaxTasks: 5})
+		if !slices.Equal(out.GetAcked(), leaseTokens(held)) || len(out.GetTasks()) != 1 {
+			t.Errorf("%d acknowledged, %d tasks", len(out.GetAcked()), len(out.GetTasks()))
+		}
+	})
 }
 
 func TestExchangeDuringLongPoll(t *testing.T) {
-	m := start(t)
-	m.enqueue(some(1, "q")...)
-	s := m.session("q")
-	held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1}).GetTasks()
-	poll := m.poll(s, "poll")
-	// The test's deadline is shorter than these waits together.
-	for range 5 {
-		m.exchange(&pb.ExchangeRequest{SessionId: s, Started: leaseTokens(held), MaxTasks: 1, WaitSeconds: 60})
-		out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(held, nil), MaxTasks: 1, WaitSeconds: 60})
-		if len(out.GetAcked()) != 1 {
-			t.Fatalf("got %v", out)
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(1, "q")...)
+		s := m.session("q")
+		held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1}).GetTasks()
+		poll := m.poll(s, "poll")
+		// The test's deadline is shorter than these waits together.
+		for range 5 {
+			m.exchange(&pb.ExchangeRequest{SessionId: s, Started: leaseTokens(held), MaxTasks: 1, WaitSeconds: 60})
+			out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(held, nil), MaxTasks: 1, WaitSeconds: 60})
+			if len(out.GetAcked()) != 1 {
+				t.Fatalf("got %v", out)
+			}
 		}
-	}
-	m.enqueue(some(1, "q")...)
-	first := (<-poll).GetTasks()
-	retried := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1, WaitSeconds: 60, RequestId: "poll"}).GetTasks()
-	if len(first) != 1 || !slices.Equal(leaseTokens(retried), leaseTokens(first)) {
-		t.Errorf("the poll got %v and its retry %v", first, retried)
-	}
+		m.enqueue(some(1, "q")...)
+		first := (<-poll).GetTasks()
+		retried := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1, WaitSeconds: 60, RequestId: "poll"}).GetTasks()
+		if len(first) != 1 || !slices.Equal(leaseTokens(retried), leaseTokens(first)) {
+			t.Errorf("the poll got %v and its retry %v", first, retried)
+		}
 
-	poll = m.poll(s, "")
-	if _, err := m.workers.DrainWorker(m.ctx(), &pb.DrainWorkerRequest{Worker: fmt.Sprint(s)}); err != nil {
-		t.Fatal(err)
-	}
-	if out := <-poll; !out.GetDrain() {
-		t.Errorf("poll of a drained session: %v", out)
-	}
-	m.enqueue(some(1, "q")...)
-	out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(first, nil), MaxTasks: 1})
-	if !out.GetDrain() || len(out.GetAcked()) != 1 || len(out.GetTasks()) != 0 {
-		t.Errorf("exchange of a drained session: %v", out)
-	}
+		poll = m.poll(s, "")
+		m.must(m.workers.DrainWorker(m.ctx(), &pb.DrainWorkerRequest{Worker: fmt.Sprint(s)}))
+		if out := <-poll; !out.GetDrain() {
+			t.Errorf("poll of a drained session: %v", out)
+		}
+		m.enqueue(some(1, "q")...)
+		out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: completions(first, nil), MaxTasks: 1})
+		if !out.GetDrain() || len(out.GetAcked()) != 1 || len(out.GetTasks()) != 0 {
+			t.Errorf("exchange of a drained session: %v", out)
+		}
+	})
 }
 
 func TestExchangeCountsDeathsOfStartedTasks(t *testing.T) {
-	t.Parallel()
-	m := start(t, withTTL(8*time.Second))
-	m.enqueue(some(2, "q")...)
-	s := m.session("q")
-	held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 2}).GetTasks()
-	m.exchange(&pb.ExchangeRequest{SessionId: s, Started: leaseTokens(held[:1])})
-	m.until("the session expires", func() bool { return m.get(held[0].GetId()).GetState() == pb.Task_pending })
-	if _, err := m.workers.Exchange(m.ctx(), &pb.ExchangeRequest{SessionId: s}); fault.Reason(status.Convert(err)) != "unknown_session" {
-		t.Errorf("exchange of an expired session: %v", err)
-	}
-	again := m.exchange(&pb.ExchangeRequest{SessionId: m.session("q"), MaxTasks: 2}).GetTasks()
-	if len(again) != 2 {
-		t.Fatalf("got %v", again)
-	}
-	for _, l := range again {
-		if started := l.GetId() == held[0].GetId(); !l.GetRedelivered() || (l.GetWorkerDeaths() == 1) != started {
-			t.Errorf("started %t: %v", started, l)
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(some(2, "q")...)
+		s := m.session("q")
+		held := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 2}).GetTasks()
+		m.exchange(&pb.ExchangeRequest{SessionId: s, Started: leaseTokens(held[:1])})
+		time.Sleep(31 * time.Second)
+		if _, err := m.workers.Exchange(m.ctx(), &pb.ExchangeRequest{SessionId: s}); fault.Reason(status.Convert(err)) != "unknown_session" {
+			t.Errorf("exchange of an expired session: %v", err)
 		}
-	}
+		again := m.exchange(&pb.ExchangeRequest{SessionId: m.session("q"), MaxTasks: 2}).GetTasks()
+		if len(again) != 2 {
+			t.Fatalf("got %v", again)
+		}
+		for _, l := range again {
+			if started := l.GetId() == held[0].GetId(); !l.GetRedelivered() || (l.GetWorkerDeaths() == 1) != started {
+				t.Errorf("started %t: %v", started, l)
+			}
+		}
+	})
 }
 
 func TestCrashOutcomeQuarantines(t *testing.T) {
-	m := start(t)
-	id, s := m.enqueue(some(1, "q")...)[0], m.session("q")
-	held, crashes := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1}).GetTasks(), 0
-	for ; len(held) > 0 && crashes < 10; crashes++ {
-		list := completions(held, nil)
-		list[0].Result = &pb.Outcome_Crashed{Crashed: "SIGSEGV"}
-		held = m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: list, MaxTasks: 1}).GetTasks()
-	}
-	got := m.get(id)
-	if crashes != 3 || got.GetState() != pb.Task_dead_letter || got.GetWorkerDeaths() != 3 || got.GetErrors()[0].GetMessage() != "SIGSEGV" {
-		t.Errorf("after %d crashes: %v", crashes, got)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		id, s := m.enqueue(some(1, "q")...)[0], m.session("q")
+		held, crashes := m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1}).GetTasks(), 0
+		for ; len(held) > 0 && crashes < 10; crashes++ {
+			list := completions(held, nil)
+			list[0].Result = &pb.Outcome_Crashed{Crashed: "SIGSEGV"}
+			held = m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: list, MaxTasks: 1}).GetTasks()
+		}
+		got := m.get(id)
+		if crashes != 3 || got.GetState() != pb.Task_dead_letter || got.GetWorkerDeaths() != 3 || got.GetErrors()[0].GetMessage() != "SIGSEGV" {
+			t.Errorf("after %d crashes: %v", crashes, got)
+		}
+	})
 }
 
 func TestCrashOutcomeDuringUpgrade(t *testing.T) {
-	m := start(t, withSupportedLevel(task.LevelCorrected))
-	id, s := m.enqueue(some(1, "q")...)[0], m.session("q")
-	list := completions(m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1}).GetTasks(), nil)
-	list[0].Result = &pb.Outcome_Crashed{Crashed: "SIGSEGV"}
-	out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: list})
-	if got := m.get(id); len(out.GetAcked()) != 1 || got.GetRetryCount() != 1 || got.GetWorkerDeaths() != 0 {
-		t.Errorf("%v: %v", out, got)
-	}
+	simulate(t, func(t *testing.T) {
+		m := start(t, withSupportedLevel(task.LevelCorrected))
+		id, s := m.enqueue(some(1, "q")...)[0], m.session("q")
+		list := completions(m.exchange(&pb.ExchangeRequest{SessionId: s, MaxTasks: 1}).GetTasks(), nil)
+		list[0].Result = &pb.Outcome_Crashed{Crashed: "SIGSEGV"}
+		out := m.exchange(&pb.ExchangeRequest{SessionId: s, Outcomes: list})
+		if got := m.get(id); len(out.GetAcked()) != 1 || got.GetRetryCount() != 1 || got.GetWorkerDeaths() != 0 {
+			t.Errorf("%v: %v", out, got)
+		}
+	})
 }
 
 func TestExchangeLimits(t *testing.T) {
-	m := start(t)
-	s := m.session("q")
-	for name, req := range map[string]*pb.ExchangeRequest{
-		"session_id":   {},
-		"started":      {SessionId: s, Started: make([]uint64, message.MaxHeld+1)},
-		"outcomes":     {SessionId: s, Outcomes: completions(make([]*pb.LeasedTask, message.MaxOutcomes+1), nil)},
-		"max_tasks":    {SessionId: s, MaxTasks: message.MaxLeaseCall + 1},
-		"wait_seconds": {SessionId: s, WaitSeconds: 61},
-		"too large":    {SessionId: s, MaxTasks: 1, WaitSeconds: 1, RequestId: strings.Repeat("x", 5<<10)},
-	} {
-		if _, err := m.workers.Exchange(m.ctx(), req); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s: %v", name, err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		s := m.session("q")
+		for name, req := range map[string]*pb.ExchangeRequest{
+			"session_id":   {},
+			"started":      {SessionId: s, Started: make([]uint64, message.MaxHeld+1)},
+			"outcomes":     {SessionId: s, Outcomes: completions(make([]*pb.LeasedTask, message.MaxOutcomes+1), nil)},
+			"max_tasks":    {SessionId: s, MaxTasks: message.MaxLeaseCall + 1},
+			"wait_seconds": {SessionId: s, WaitSeconds: 61},
+			"too large":    {SessionId: s, MaxTasks: 1, WaitSeconds: 1, RequestId: strings.Repeat("x", 5<<10)},
+		} {
+			if _, err := m.workers.Exchange(m.ctx(), req); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), name) {
+				t.Errorf("%s: %v", name, err)
+			}
 		}
-	}
+	})
 }
 
 func TestExchangeOverHTTPThroughFollower(t *testing.T) {
-	group := startGroup(t, 2)
-	lead, follower := group[0], group[1]
-	id := lead.enqueue(some(1, "q")...)[0]
-	path := fmt.Sprintf("/v1/sessions/%d:exchange", lead.session("q"))
-	leased := follower.json("POST", path, `{"max_tasks": 5, "wait_seconds": 30}`)["tasks"].([]any)[0].(map[string]any)
-	outcome := fmt.Sprintf(`{"outcomes": [{"task_id": %q, "token": %q, "completed_json": {"n": 9007199254740993}`, id, leased["token"])
-	if code, text := follower.call("POST", path, outcome+`, "released": true}]}`); code != http.StatusBadRequest {
-		t.Errorf("two results: %d %s", code, text)
-	}
-	if acked := follower.json("POST", path, outcome+"}]}")["acked"].([]any); len(acked) != 1 || acked[0] != leased["token"] {
-		t.Errorf("acked %v", acked)
-	}
-	if got := string(lead.get(id).GetResult()); got != `{"n": 9007199254740993}` {
-		t.Errorf("result %s", got)
-	}
+	simulate(t, func(t *testing.T) {
+		group := startGroup(t, 2)
+		lead, follower := group[0], group[1]
+		id := lead.enqueue(some(1, "q")...)[0]
+		path := fmt.Sprintf("/v1/sessions/%d:exchange", lead.session("q"))
+		leased := follower.json("POST", path, `{"max_tasks": 5, "wait_seconds": 30}`)["tasks"].([]any)[0].(map[string]any)
+		outcome := fmt.Sprintf(`{"outcomes": [{"task_id": %q, "token": %q, "completed_json": {"n": 9007199254740993}`, id, leased["token"])
+		if code, text := follower.call("POST", path, outcome+`, "released": true}]}`); code != http.StatusBadRequest {
+			t.Errorf("two results: %d %s", code, text)
+		}
+		if acked := follower.json("POST", path, outcome+"}]}")["acked"].([]any); len(acked) != 1 || acked[0] != leased["token"] {
+			t.Errorf("acked %v", acked)
+		}
+		if got := string(lead.get(id).GetResult()); got != `{"n": 9007199254740993}` {
+			t.Errorf("result %s", got)
+		}
+	})
 }

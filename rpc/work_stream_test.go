@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,7 +14,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/rowlock/rowlock/raftfsm"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/rpc/work"
 	"github.com/rowlock/rowlock/task"
@@ -47,12 +45,9 @@ func hello(queues ...string) *pb.Hello {
 // work opens a stream.
 func (m *member) work(h *pb.Hello, capacity uint32) *workerEnd {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*testTimeout)
-	m.t.Cleanup(cancel)
+	ctx, cancel := context.WithCancel(m.ctx())
 	stream, err := m.workers.Work(ctx)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	m.check(err)
 	w := &workerEnd{m: m, stream: stream, cancel: cancel, refused: map[uint64]*pb.Status{}, revoked: map[uint64]string{}, stopping: map[uint64]int{}}
 	w.send(&pb.WorkRequest{Hello: h, Capacity: proto.Uint32(capacity)})
 	for w.welcome == nil {
@@ -150,380 +145,376 @@ func some(n int, queue string) []*pb.NewTask {
 }
 
 func TestWorkStream(t *testing.T) {
-	t.Parallel()
-	m := start(t)
-	w := m.work(hello("q"), 10)
-	ids := m.enqueue(some(3, "q")...)
-	w.until(func() bool { return len(w.tasks) == 3 })
-	if got := w.tasks[0]; got.GetId() != ids[0] || string(got.GetPayload()) != "payload 0" || got.GetAttempt() != 1 || got.GetKind() != "k" {
-		t.Fatalf("leased %v", got)
-	}
-	w.send(&pb.WorkRequest{
-		Started:  []uint64{w.tasks[0].GetToken()},
-		Progress: []*pb.LeaseProgress{{TaskId: ids[2], Token: w.tasks[2].GetToken(), Percent: 40, Message: "on it"}},
-		Outcomes: []*pb.Outcome{
-			completed(w.tasks[0], "done"),
-			{TaskId: ids[1], Token: w.tasks[1].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no", Permanent: true}}},
-		},
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 10)
+		ids := m.enqueue(some(3, "q")...)
+		w.until(func() bool { return len(w.tasks) == 3 })
+		if got := w.tasks[0]; got.GetId() != ids[0] || string(got.GetPayload()) != "payload 0" || got.GetAttempt() != 1 || got.GetKind() != "k" {
+			t.Fatalf("leased %v", got)
+		}
+		w.send(&pb.WorkRequest{
+			Started:  []uint64{w.tasks[0].GetToken()},
+			Progress: []*pb.LeaseProgress{{TaskId: ids[2], Token: w.tasks[2].GetToken(), Percent: 40, Message: "on it"}},
+			Outcomes: []*pb.Outcome{
+				completed(w.tasks[0], "done"),
+				{TaskId: ids[1], Token: w.tasks[1].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "no", Permanent: true}}},
+			},
+		})
+		w.until(func() bool { return len(w.acked) == 2 })
+		if got := m.get(ids[0]); got.GetState() != pb.Task_completed || string(got.GetResult()) != "done" || got.GetWorkerId() != "w1" {
+			t.Errorf("completed: %v", got)
+		}
+		if got := m.get(ids[1]); got.GetState() != pb.Task_dead_letter || got.GetReason() != "failed" || got.GetErrors()[0].GetMessage() != "no" {
+			t.Errorf("failed: %v", got)
+		}
+		m.until("progress is recorded", func() bool { return m.get(ids[2]).GetProgress().GetPercent() == 40 })
+		w.send(&pb.WorkRequest{Goodbye: true})
+		if s := w.end(); s != nil {
+			t.Errorf("after goodbye the stream ended with %v, want nil", s)
+		}
+		if got := m.get(ids[2]); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 {
+			t.Errorf("after goodbye: %v", got)
+		}
+		if n := m.late(); n != 0 {
+			t.Errorf("%v late wake-ups, want 0", n)
+		}
 	})
-	w.until(func() bool { return len(w.acked) == 2 })
-	if got := m.get(ids[0]); got.GetState() != pb.Task_completed || string(got.GetResult()) != "done" || got.GetWorkerId() != "w1" {
-		t.Errorf("completed: %v", got)
-	}
-	if got := m.get(ids[1]); got.GetState() != pb.Task_dead_letter || got.GetReason() != "failed" || got.GetErrors()[0].GetMessage() != "no" {
-		t.Errorf("failed: %v", got)
-	}
-	m.until("progress is recorded", func() bool { return m.get(ids[2]).GetProgress().GetPercent() == 40 })
-	w.send(&pb.WorkRequest{Goodbye: true})
-	if s := w.end(); s != nil {
-		t.Errorf("after goodbye the stream ended with %v, want nil", s)
-	}
-	if got := m.get(ids[2]); got.GetState() != pb.Task_pending || got.GetAttempt() != 0 {
-		t.Errorf("after goodbye: %v", got)
-	}
-	if n := m.late(); n != 0 {
-		t.Errorf("%v late wake-ups, want 0", n)
-	}
 }
 
 // A resent outcome is acknowledged again. An outcome with a different token is refused.
 func TestResentOutcome(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 10)
-	ids := m.enqueue(some(3, "q")...)
-	w.until(func() bool { return len(w.tasks) == 3 })
-	failed := &pb.Outcome{TaskId: ids[1], Token: w.tasks[1].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{RetryAfterSeconds: 60}}}
-	snoozed := &pb.Outcome{TaskId: ids[2], Token: w.tasks[2].GetToken(), Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 60}}
-	for range 2 {
-		w.acked = nil
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "done"), failed, snoozed}})
-		w.until(func() bool { return len(w.acked) == 3 })
-	}
-	if got := m.get(ids[1]); got.GetRetryCount() != 1 {
-		t.Errorf("a failure that was sent twice counts %d times, want 1", got.GetRetryCount())
-	}
-	for name, o := range map[string]*pb.Outcome{
-		"another token":           {TaskId: ids[0], Token: w.tasks[0].GetToken() + 100, Result: &pb.Outcome_Completed{}},
-		"another outcome":         {TaskId: ids[2], Token: w.tasks[2].GetToken(), Result: &pb.Outcome_Completed{}},
-		"failure of what is done": {TaskId: ids[0], Token: w.tasks[0].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{}}},
-	} {
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{o}})
-		w.until(func() bool { return w.refused[o.GetToken()] != nil })
-		if s := w.refused[o.GetToken()]; codes.Code(s.GetCode()) != codes.FailedPrecondition || s.GetReason() != "stale_token" {
-			t.Errorf("%s: %v", name, s)
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 10)
+		ids := m.enqueue(some(3, "q")...)
+		w.until(func() bool { return len(w.tasks) == 3 })
+		failed := &pb.Outcome{TaskId: ids[1], Token: w.tasks[1].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{RetryAfterSeconds: 60}}}
+		snoozed := &pb.Outcome{TaskId: ids[2], Token: w.tasks[2].GetToken(), Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 60}}
+		for range 2 {
+			w.acked = nil
+			w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "done"), failed, snoozed}})
+			w.until(func() bool { return len(w.acked) == 3 })
 		}
-		delete(w.refused, o.GetToken())
-	}
+		if got := m.get(ids[1]); got.GetRetryCount() != 1 {
+			t.Errorf("a failure that was sent twice counts %d times, want 1", got.GetRetryCount())
+		}
+		for name, o := range map[string]*pb.Outcome{
+			"another token":           {TaskId: ids[0], Token: w.tasks[0].GetToken() + 100, Result: &pb.Outcome_Completed{}},
+			"another outcome":         {TaskId: ids[2], Token: w.tasks[2].GetToken(), Result: &pb.Outcome_Completed{}},
+			"failure of what is done": {TaskId: ids[0], Token: w.tasks[0].GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{}}},
+		} {
+			w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{o}})
+			w.until(func() bool { return w.refused[o.GetToken()] != nil })
+			if s := w.refused[o.GetToken()]; codes.Code(s.GetCode()) != codes.FailedPrecondition || s.GetReason() != "stale_token" {
+				t.Errorf("%s: %v", name, s)
+			}
+			delete(w.refused, o.GetToken())
+		}
+	})
 }
 
 func TestInvalidOutcomesAreRefused(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 10)
-	ids := m.enqueue(some(1, "q")...)
-	w.until(func() bool { return len(w.tasks) == 1 })
-	token := w.tasks[0].GetToken()
-	for name, o := range map[string]*pb.Outcome{
-		"no task ID":     {Token: token, Result: &pb.Outcome_Released{}},
-		"bad task ID":    {TaskId: "x", Token: token, Result: &pb.Outcome_Released{}},
-		"no result":      {TaskId: ids[0], Token: token},
-		"large result":   {TaskId: ids[0], Token: token, Result: &pb.Outcome_Completed{Completed: make([]byte, 1<<20+1)}},
-		"negative delay": {TaskId: ids[0], Token: token, Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: -1}},
-	} {
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{o}})
-		w.until(func() bool { return w.refused[token] != nil })
-		if s := w.refused[token]; codes.Code(s.GetCode()) != codes.InvalidArgument {
-			t.Errorf("%s: %v", name, s)
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 10)
+		ids := m.enqueue(some(1, "q")...)
+		w.until(func() bool { return len(w.tasks) == 1 })
+		token := w.tasks[0].GetToken()
+		for name, o := range map[string]*pb.Outcome{
+			"no task ID":     {Token: token, Result: &pb.Outcome_Released{}},
+			"bad task ID":    {TaskId: "x", Token: token, Result: &pb.Outcome_Released{}},
+			"no result":      {TaskId: ids[0], Token: token},
+			"large result":   {TaskId: ids[0], Token: token, Result: &pb.Outcome_Completed{Completed: make([]byte, 1<<20+1)}},
+			"negative delay": {TaskId: ids[0], Token: token, Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: -1}},
+		} {
+			w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{o}})
+			w.until(func() bool { return w.refused[token] != nil })
+			if s := w.refused[token]; codes.Code(s.GetCode()) != codes.InvalidArgument {
+				t.Errorf("%s: %v", name, s)
+			}
+			delete(w.refused, token)
 		}
-		delete(w.refused, token)
-	}
-	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "")}})
-	w.until(func() bool { return slices.Contains(w.acked, token) })
+		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "")}})
+		w.until(func() bool { return slices.Contains(w.acked, token) })
+	})
 }
 
 func TestCapacity(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 2)
-	m.enqueue(some(20, "q")...)
-	w.until(func() bool { return len(w.tasks) == 2 })
-	q := func() *pb.Queue {
-		out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"})
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 2)
+		m.enqueue(some(20, "q")...)
+		w.until(func() bool { return len(w.tasks) == 2 })
+		q := func() *pb.Queue {
+			out, err := m.queues.GetQueue(m.ctx(), &pb.GetQueueRequest{Name: "q"})
+			m.check(err)
+			return out.GetQueue()
 		}
-		return out.GetQueue()
-	}
-	if got := q(); got.GetRunning() != 2 || got.GetPending() != 18 || got.GetWorkers() != 1 {
-		t.Fatalf("with a capacity of 2: %v", got)
-	}
-	w.send(&pb.WorkRequest{Capacity: proto.Uint32(5)})
-	w.until(func() bool { return len(w.tasks) == 5 })
-	w.send(&pb.WorkRequest{Capacity: proto.Uint32(3), Outcomes: []*pb.Outcome{completed(w.tasks[0], ""), completed(w.tasks[1], "")}})
-	w.until(func() bool { return len(w.acked) == 2 })
-	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[2], "")}})
-	w.until(func() bool { return len(w.tasks) == 6 })
-	if got := q(); got.GetRunning() != 3 {
-		t.Errorf("with a capacity of 3: %v", got)
-	}
-	w.send(&pb.WorkRequest{Capacity: proto.Uint32(0)})
-	for _, l := range w.tasks[3:] {
-		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(l, "")}})
-	}
-	w.until(func() bool { return len(w.acked) == 6 })
-	if got := q(); got.GetRunning() != 0 || got.GetPending() != 14 || len(w.tasks) != 6 {
-		t.Errorf("with no capacity: %v", got)
-	}
-	w.send(&pb.WorkRequest{Capacity: proto.Uint32(100)})
-	w.until(func() bool { return len(w.tasks) == 20 })
+		if got := q(); got.GetRunning() != 2 || got.GetPending() != 18 || got.GetWorkers() != 1 {
+			t.Fatalf("with a capacity of 2: %v", got)
+		}
+		w.send(&pb.WorkRequest{Capacity: proto.Uint32(5)})
+		w.until(func() bool { return len(w.tasks) == 5 })
+		w.send(&pb.WorkRequest{Capacity: proto.Uint32(3), Outcomes: []*pb.Outcome{completed(w.tasks[0], ""), completed(w.tasks[1], "")}})
+		w.until(func() bool { return len(w.acked) == 2 })
+		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[2], "")}})
+		w.until(func() bool { return len(w.tasks) == 6 })
+		if got := q(); got.GetRunning() != 3 {
+			t.Errorf("with a capacity of 3: %v", got)
+		}
+		w.send(&pb.WorkRequest{Capacity: proto.Uint32(0)})
+		for _, l := range w.tasks[3:] {
+			w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(l, "")}})
+		}
+		w.until(func() bool { return len(w.acked) == 6 })
+		if got := q(); got.GetRunning() != 0 || got.GetPending() != 14 || len(w.tasks) != 6 {
+			t.Errorf("with no capacity: %v", got)
+		}
+		w.send(&pb.WorkRequest{Capacity: proto.Uint32(100)})
+		w.until(func() bool { return len(w.tasks) == 20 })
+	})
 }
 
 // A worker that reconnects resumes its session, and its list determines which leases it keeps.
 func TestResumeReconcilesLeases(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 3)
-	ids := m.enqueue(some(3, "q")...)
-	w.until(func() bool { return len(w.tasks) == 3 })
-	w.cancel()
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 3)
+		ids := m.enqueue(some(3, "q")...)
+		w.until(func() bool { return len(w.tasks) == 3 })
+		w.cancel()
 
-	h := hello("q")
-	h.SessionId = w.welcome.GetSessionId()
-	gone := &pb.HeldLease{TaskId: ids[0], Token: w.tasks[0].GetToken() + 1000}
-	h.Held = append(held(w.tasks[0], w.tasks[1]), gone) // the third was lost with the stream
-	again := m.work(h, 2)
-	if again.welcome.GetFresh() || again.welcome.GetSessionId() != h.GetSessionId() {
-		t.Fatalf("welcomed with %v", again.welcome)
-	}
-	again.until(func() bool { return again.revoked[gone.GetToken()] == "unknown" })
-	m.until("the lost lease is released", func() bool {
-		got := m.get(ids[2])
-		return got.GetState() == pb.Task_pending && got.GetAttempt() == 0
+		h := hello("q")
+		h.SessionId = w.welcome.GetSessionId()
+		gone := &pb.HeldLease{TaskId: ids[0], Token: w.tasks[0].GetToken() + 1000}
+		h.Held = append(held(w.tasks[0], w.tasks[1]), gone) // the third was lost with the stream
+		again := m.work(h, 2)
+		if again.welcome.GetFresh() || again.welcome.GetSessionId() != h.GetSessionId() {
+			t.Fatalf("welcomed with %v", again.welcome)
+		}
+		again.until(func() bool { return again.revoked[gone.GetToken()] == "unknown" })
+		m.until("the lost lease is released", func() bool {
+			got := m.get(ids[2])
+			return got.GetState() == pb.Task_pending && got.GetAttempt() == 0
+		})
+		again.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "a"), completed(w.tasks[1], "b")}})
+		again.until(func() bool { return len(again.acked) == 2 && len(again.tasks) == 1 })
+		if again.tasks[0].GetId() != ids[2] || again.tasks[0].GetAttempt() != 1 {
+			t.Errorf("then leased %v", again.tasks[0])
+		}
 	})
-	again.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "a"), completed(w.tasks[1], "b")}})
-	again.until(func() bool { return len(again.acked) == 2 && len(again.tasks) == 1 })
-	if again.tasks[0].GetId() != ids[2] || again.tasks[0].GetAttempt() != 1 {
-		t.Errorf("then leased %v", again.tasks[0])
-	}
 }
 
 func TestResumeUnknownSession(t *testing.T) {
-	m := start(t)
-	h := hello("q")
-	h.SessionId = 12345
-	h.Held = []*pb.HeldLease{{TaskId: "0000000000001", Token: 7}}
-	w := m.work(h, 1)
-	if !w.welcome.GetFresh() || w.welcome.GetSessionId() == 12345 {
-		t.Errorf("welcomed with %v", w.welcome)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		h := hello("q")
+		h.SessionId = 12345
+		h.Held = []*pb.HeldLease{{TaskId: "0000000000001", Token: 7}}
+		w := m.work(h, 1)
+		if !w.welcome.GetFresh() || w.welcome.GetSessionId() == 12345 {
+			t.Errorf("welcomed with %v", w.welcome)
+		}
+	})
 }
 
 func TestNewerStreamWins(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 1)
-	h := hello("q")
-	h.SessionId = w.welcome.GetSessionId()
-	newer := m.work(h, 1)
-	if s := w.end(); s.Code() != codes.Aborted {
-		t.Errorf("the older stream ended with %v, want Aborted", s)
-	}
-	m.enqueue(some(1, "q")...)
-	newer.until(func() bool { return len(newer.tasks) == 1 })
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 1)
+		h := hello("q")
+		h.SessionId = w.welcome.GetSessionId()
+		newer := m.work(h, 1)
+		if s := w.end(); s.Code() != codes.Aborted {
+			t.Errorf("the older stream ended with %v, want Aborted", s)
+		}
+		m.enqueue(some(1, "q")...)
+		newer.until(func() bool { return len(newer.tasks) == 1 })
+	})
 }
 
 // A lease that the worker does not list is released after UnlistedFor, without counting an attempt.
 func TestUnlistedLease(t *testing.T) {
-	now := time.Now()
-	var later atomic.Int64 // offset of the server's clock from now
-	m := start(t, func(_ *raftfsm.Config, c *Config) {
-		c.Now = func() time.Time { return now.Add(time.Duration(later.Load())) }
-	})
-	w := m.work(hello("q"), 2)
-	ids := m.enqueue(some(2, "q")...)
-	w.until(func() bool { return len(w.tasks) == 2 })
-	beat := func(sequence uint64, list bool) *pb.BeatAck {
-		b := &pb.Beat{Sequence: sequence, Digest: digestOf(w.tasks[0])}
-		if list {
-			b.HasList, b.Held = true, held(w.tasks[0])
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 2)
+		ids := m.enqueue(some(2, "q")...)
+		w.until(func() bool { return len(w.tasks) == 2 })
+		beat := func(sequence uint64, list bool) *pb.BeatAck {
+			b := &pb.Beat{Sequence: sequence, Digest: digestOf(w.tasks[0])}
+			if list {
+				b.HasList, b.Held = true, held(w.tasks[0])
+			}
+			n := len(w.beats)
+			w.send(&pb.WorkRequest{Beat: b})
+			w.until(func() bool { return len(w.beats) > n })
+			return w.beats[n]
 		}
-		n := len(w.beats)
-		w.send(&pb.WorkRequest{Beat: b})
-		w.until(func() bool { return len(w.beats) > n })
-		return w.beats[n]
-	}
-	if ack := beat(1, false); !ack.GetWantList() || ack.GetSequence() != 1 {
-		t.Fatalf("with different digests: got %v, want a request for the list", ack)
-	}
-	if ack := beat(2, true); ack.GetWantList() {
-		t.Fatalf("after sending the list: got %v, want no request for it", ack)
-	}
-	if got := m.get(ids[1]); got.GetState() != pb.Task_running {
-		t.Fatalf("released at once: %v", got)
-	}
-	later.Store(int64(work.UnlistedFor))
-	beat(3, true)
-	m.until("the lease is released", func() bool {
-		return m.get(ids[1]).GetState() != pb.Task_running || m.get(ids[1]).GetToken() != w.tasks[1].GetToken()
+		if ack := beat(1, false); !ack.GetWantList() || ack.GetSequence() != 1 {
+			t.Fatalf("with different digests: got %v, want a request for the list", ack)
+		}
+		if ack := beat(2, true); ack.GetWantList() {
+			t.Fatalf("after sending the list: got %v, want no request for it", ack)
+		}
+		if got := m.get(ids[1]); got.GetState() != pb.Task_running {
+			t.Fatalf("released at once: %v", got)
+		}
+		time.Sleep(work.UnlistedFor)
+		beat(3, true)
+		m.until("the lease is released", func() bool {
+			return m.get(ids[1]).GetState() != pb.Task_running || m.get(ids[1]).GetToken() != w.tasks[1].GetToken()
+		})
+		w.until(func() bool { return len(w.tasks) == 3 })
+		if got := w.tasks[2]; got.GetId() != ids[1] || got.GetAttempt() != 1 {
+			t.Errorf("leased again: %v", got)
+		}
+		if got := m.get(ids[0]); got.GetState() != pb.Task_running {
+			t.Errorf("the listed lease: %v", got)
+		}
 	})
-	w.until(func() bool { return len(w.tasks) == 3 })
-	if got := w.tasks[2]; got.GetId() != ids[1] || got.GetAttempt() != 1 {
-		t.Errorf("leased again: %v", got)
-	}
-	if got := m.get(ids[0]); got.GetState() != pb.Task_running {
-		t.Errorf("the listed lease: %v", got)
-	}
 }
 
 func TestDigestsAgree(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 5)
-	m.enqueue(some(5, "q")...)
-	w.until(func() bool { return len(w.tasks) == 5 })
-	w.send(&pb.WorkRequest{Beat: &pb.Beat{Sequence: 9, Digest: digestOf(w.tasks...)}})
-	w.until(func() bool { return len(w.beats) == 1 })
-	if ack := w.beats[0]; ack.GetWantList() || ack.GetSequence() != 9 {
-		t.Errorf("got %v, want sequence 9 and no request for the list", ack)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 5)
+		m.enqueue(some(5, "q")...)
+		w.until(func() bool { return len(w.tasks) == 5 })
+		w.send(&pb.WorkRequest{Beat: &pb.Beat{Sequence: 9, Digest: digestOf(w.tasks...)}})
+		w.until(func() bool { return len(w.beats) == 1 })
+		if ack := w.beats[0]; ack.GetWantList() || ack.GetSequence() != 9 {
+			t.Errorf("got %v, want sequence 9 and no request for the list", ack)
+		}
+	})
 }
 
 func TestRevocations(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 5)
-	short := &pb.NewTask{Queue: "q", TimeoutSeconds: 0.2}
-	ids := m.enqueue(&pb.NewTask{Queue: "q"}, &pb.NewTask{Queue: "q"}, short)
-	w.until(func() bool { return len(w.tasks) == 3 })
-	if _, err := m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids[:1]}); err != nil {
-		t.Fatal(err)
-	}
-	w.until(func() bool { return w.revoked[w.tasks[0].GetToken()] == "cancelled" })
-	w.send(&pb.WorkRequest{Capacity: proto.Uint32(0)})
-	if _, err := m.tasks.ResetTasks(m.ctx(), &pb.ResetTasksRequest{Ids: ids[1:2]}); err != nil {
-		t.Fatal(err)
-	}
-	w.until(func() bool { return w.revoked[w.tasks[1].GetToken()] == "reset" })
-	w.until(func() bool { return w.revoked[w.tasks[2].GetToken()] == "timeout" })
-	w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "")}})
-	w.until(func() bool { return w.refused[w.tasks[0].GetToken()] != nil })
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 5)
+		short := &pb.NewTask{Queue: "q", TimeoutSeconds: 0.2}
+		ids := m.enqueue(&pb.NewTask{Queue: "q"}, &pb.NewTask{Queue: "q"}, short)
+		w.until(func() bool { return len(w.tasks) == 3 })
+		m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: ids[:1]}))
+		w.until(func() bool { return w.revoked[w.tasks[0].GetToken()] == "cancelled" })
+		w.send(&pb.WorkRequest{Capacity: proto.Uint32(0)})
+		m.must(m.tasks.ResetTasks(m.ctx(), &pb.ResetTasksRequest{Ids: ids[1:2]}))
+		w.until(func() bool { return w.revoked[w.tasks[1].GetToken()] == "reset" })
+		w.until(func() bool { return w.revoked[w.tasks[2].GetToken()] == "timeout" })
+		w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{completed(w.tasks[0], "")}})
+		w.until(func() bool { return w.refused[w.tasks[0].GetToken()] != nil })
+	})
 }
 
 // A worker that is silent for longer than its TTL loses its session. Only its started tasks count a worker death.
 func TestSilentSessionExpires(t *testing.T) {
-	t.Parallel()
-	m := start(t, withTTL(8*time.Second))
-	w := m.work(hello("q"), 2)
-	ids := m.enqueue(some(2, "q")...)
-	w.until(func() bool { return len(w.tasks) == 2 })
-	w.send(&pb.WorkRequest{Started: []uint64{w.tasks[0].GetToken()}})
-	if s := w.end(); s.Code() != codes.FailedPrecondition {
-		t.Errorf("the stream of an expired session ended with %v, want FailedPrecondition", s)
-	}
-	if got := m.get(ids[0]); got.GetWorkerDeaths() != 1 || got.GetState() != pb.Task_pending {
-		t.Errorf("the started task: %v", got)
-	}
-	if got := m.get(ids[1]); got.GetWorkerDeaths() != 0 || got.GetAttempt() != 0 || got.GetState() != pb.Task_pending {
-		t.Errorf("the other task: %v", got)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 2)
+		ids := m.enqueue(some(2, "q")...)
+		w.until(func() bool { return len(w.tasks) == 2 })
+		w.send(&pb.WorkRequest{Started: []uint64{w.tasks[0].GetToken()}})
+		silent := time.Now()
+		if s := w.end(); s.Code() != codes.FailedPrecondition || since(silent).Truncate(time.Second) != 30*time.Second {
+			t.Errorf("the stream of an expired session ended with %v after %s, want FailedPrecondition after 30 s", s, since(silent))
+		}
+		if got := m.get(ids[0]); got.GetWorkerDeaths() != 1 || got.GetState() != pb.Task_pending {
+			t.Errorf("the started task: %v", got)
+		}
+		if got := m.get(ids[1]); got.GetWorkerDeaths() != 0 || got.GetAttempt() != 0 || got.GetState() != pb.Task_pending {
+			t.Errorf("the other task: %v", got)
+		}
+	})
 }
 
 func TestInvalidHelloIsRejected(t *testing.T) {
-	m := start(t)
-	for name, req := range map[string]*pb.WorkRequest{
-		"no hello":  {Capacity: proto.Uint32(1)},
-		"no worker": {Hello: &pb.Hello{}},
-		"no queue":  {Hello: hello()},
-		"bad queue": {Hello: hello("a b")},
-		"bad held":  {Hello: &pb.Hello{Worker: hello("q").GetWorker(), Held: []*pb.HeldLease{{TaskId: "?"}}}},
-	} {
-		stream, err := m.workers.Work(m.ctx())
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		for name, req := range map[string]*pb.WorkRequest{
+			"no hello":  {Capacity: proto.Uint32(1)},
+			"no worker": {Hello: &pb.Hello{}},
+			"no queue":  {Hello: hello()},
+			"bad queue": {Hello: hello("a b")},
+			"bad held":  {Hello: &pb.Hello{Worker: hello("q").GetWorker(), Held: []*pb.HeldLease{{TaskId: "?"}}}},
+		} {
+			stream, err := m.workers.Work(m.ctx())
+			m.check(err)
+			m.check(stream.Send(req))
+			if _, err := stream.Recv(); status.Code(err) != codes.InvalidArgument {
+				t.Errorf("%s: %v, want InvalidArgument", name, err)
+			}
 		}
-		if err := stream.Send(req); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := stream.Recv(); status.Code(err) != codes.InvalidArgument {
-			t.Errorf("%s: %v, want InvalidArgument", name, err)
-		}
-	}
+	})
 }
 
 // A server that stops ends its workers' streams with Unavailable.
 func TestShutdownEndsWorkStreams(t *testing.T) {
-	m := start(t)
-	w := m.work(hello("q"), 5)
-	done := make(chan *status.Status, 1)
-	go func() { done <- w.end() }()
-	m.stop()
-	if s := <-done; s.Code() != codes.Unavailable {
-		t.Errorf("the stream ended with %v, want Unavailable", s)
-	}
+	simulateMember(t, func(t *testing.T, m *member) {
+		w := m.work(hello("q"), 5)
+		done := make(chan *status.Status, 1)
+		go func() { done <- w.end() }()
+		m.stop()
+		if s := <-done; s.Code() != codes.Unavailable {
+			t.Errorf("the stream ended with %v, want Unavailable", s)
+		}
+	})
 }
 
 // TestOverlapCancel checks that the worker of a schedule's task is asked to stop, again with each heartbeat and on a new stream, and keeps
 // its lease meanwhile. The queued tick creates its task only after the worker has stopped.
 func TestOverlapCancel(t *testing.T) {
-	m := start(t)
-	c := m.cancelling()
-	trigger := func() *pb.TriggerScheduleResponse {
-		t.Helper()
-		out, err := c.TriggerSchedule(m.ctx(), &pb.TriggerScheduleRequest{Name: "s"})
-		if err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		c := m.cancelling()
+		trigger := func() *pb.TriggerScheduleResponse {
+			t.Helper()
+			out, err := c.TriggerSchedule(m.ctx(), &pb.TriggerScheduleRequest{Name: "s"})
+			m.check(err)
+			return out
 		}
-		return out
-	}
-	if waiting, next := trigger(), trigger(); m.get(waiting.GetTaskId()).GetState() != pb.Task_cancelled || next.GetQueued() {
-		t.Errorf("a task that waits isn't cancelled at once: %v", next)
-	}
-	w := m.work(hello("q"), 1)
-	w.until(func() bool { return len(w.tasks) == 1 })
-	first := w.tasks[0]
-	if out := trigger(); !out.GetQueued() {
-		t.Errorf("the tick doesn't wait: %v", out)
-	}
-	w.until(func() bool { return w.stopping[first.GetToken()] == 1 })
-	w.send(&pb.WorkRequest{Beat: &pb.Beat{Sequence: 1, HasList: true, Held: held(first)}})
-	w.until(func() bool { return len(w.beats) == 1 })
-	if w.stopping[first.GetToken()] != 2 || len(w.revoked) > 0 || m.get(first.GetId()).GetState() != pb.Task_running {
-		t.Errorf("after a beat: asked %d times, revoked %v, the task is %v", w.stopping[first.GetToken()], w.revoked, m.get(first.GetId()))
-	}
+		if waiting, next := trigger(), trigger(); m.get(waiting.GetTaskId()).GetState() != pb.Task_cancelled || next.GetQueued() {
+			t.Errorf("a task that waits isn't cancelled at once: %v", next)
+		}
+		w := m.work(hello("q"), 1)
+		w.until(func() bool { return len(w.tasks) == 1 })
+		first := w.tasks[0]
+		if out := trigger(); !out.GetQueued() {
+			t.Errorf("the tick doesn't wait: %v", out)
+		}
+		w.until(func() bool { return w.stopping[first.GetToken()] == 1 })
+		w.send(&pb.WorkRequest{Beat: &pb.Beat{Sequence: 1, HasList: true, Held: held(first)}})
+		w.until(func() bool { return len(w.beats) == 1 })
+		if w.stopping[first.GetToken()] != 2 || len(w.revoked) > 0 || m.get(first.GetId()).GetState() != pb.Task_running {
+			t.Errorf("after a beat: asked %d times, revoked %v, the task is %v", w.stopping[first.GetToken()], w.revoked, m.get(first.GetId()))
+		}
 
-	h := hello("q")
-	h.SessionId, h.Held = w.welcome.GetSessionId(), held(first)
-	again := m.work(h, 1)
-	again.until(func() bool { return again.stopping[first.GetToken()] == 1 })
-	again.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
-		TaskId: first.GetId(), Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "stopped"}},
-	}}, Capacity: proto.Uint32(1)})
-	again.until(func() bool { return len(again.acked) == 1 && len(again.tasks) == 1 })
-	if got := m.get(first.GetId()); got.GetState() != pb.Task_cancelled {
-		t.Errorf("the task that was stopped: %v", got)
-	}
+		h := hello("q")
+		h.SessionId, h.Held = w.welcome.GetSessionId(), held(first)
+		again := m.work(h, 1)
+		again.until(func() bool { return again.stopping[first.GetToken()] == 1 })
+		again.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
+			TaskId: first.GetId(), Token: first.GetToken(), Result: &pb.Outcome_Failed{Failed: &pb.Failure{Message: "stopped"}},
+		}}, Capacity: proto.Uint32(1)})
+		again.until(func() bool { return len(again.acked) == 1 && len(again.tasks) == 1 })
+		if got := m.get(first.GetId()); got.GetState() != pb.Task_cancelled {
+			t.Errorf("the task that was stopped: %v", got)
+		}
+	})
 }
 
 // TestHeartbeatCarriesStopRequests checks that a worker without a stream receives stop requests in the heartbeat response.
 func TestHeartbeatCarriesStopRequests(t *testing.T) {
-	m := start(t)
-	c := m.cancelling()
-	s := m.session("q")
-	for range 2 { // the second tick waits for the first tick's task
-		if _, err := c.TriggerSchedule(m.ctx(), &pb.TriggerScheduleRequest{Name: "s"}); err != nil {
-			t.Fatal(err)
+	simulateMember(t, func(t *testing.T, m *member) {
+		c := m.cancelling()
+		s := m.session("q")
+		for range 2 { // the second tick waits for the first tick's task
+			m.must(c.TriggerSchedule(m.ctx(), &pb.TriggerScheduleRequest{Name: "s"}))
+			m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 1})
 		}
-		m.lease(&pb.LeaseRequest{SessionId: s, MaxTasks: 1})
-	}
-	held := m.all(&pb.ListTasksRequest{Queue: "q", States: []pb.Task_State{pb.Task_running}})
-	if len(held) != 1 {
-		t.Fatalf("running: %v", held)
-	}
-	if why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: held[0]}); err != nil ||
-		!strings.Contains(why.GetSummary(), "; a later tick of schedule s has asked it to stop") {
-		t.Errorf("explained: %v, %v", why, err)
-	}
-	lease := m.get(held[0])
-	out, err := m.workers.Heartbeat(m.ctx(), &pb.HeartbeatRequest{
-		SessionId: s, Held: []*pb.HeldLease{{TaskId: held[0], Token: lease.GetToken(), Started: true}},
+		held := m.all(&pb.ListTasksRequest{Queue: "q", States: []pb.Task_State{pb.Task_running}})
+		if len(held) != 1 {
+			t.Fatalf("running: %v", held)
+		}
+		if why, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: held[0]}); err != nil ||
+			!strings.Contains(why.GetSummary(), "; a later tick of schedule s has asked it to stop") {
+			t.Errorf("explained: %v, %v", why, err)
+		}
+		lease := m.get(held[0])
+		out, err := m.workers.Heartbeat(m.ctx(), &pb.HeartbeatRequest{
+			SessionId: s, Held: []*pb.HeldLease{{TaskId: held[0], Token: lease.GetToken(), Started: true}},
+		})
+		if err != nil || len(out.GetStopping()) != 1 || out.GetStopping()[0].GetToken() != lease.GetToken() || len(out.GetRevoked()) > 0 {
+			t.Errorf("the heartbeat: %v, %v", out, err)
+		}
 	})
-	if err != nil || len(out.GetStopping()) != 1 || out.GetStopping()[0].GetToken() != lease.GetToken() || len(out.GetRevoked()) > 0 {
-		t.Errorf("the heartbeat: %v, %v", out, err)
-	}
 }
 
 // cancelling creates schedule s, which enqueues to queue q with the overlap policy cancel.
@@ -532,8 +523,6 @@ func (m *member) cancelling() pb.ScheduleServiceClient {
 	c := m.schedules()
 	req := daily("s")
 	req.Task.Queue, req.Overlap = "q", pb.Overlap_cancel
-	if _, err := c.PutSchedule(m.ctx(), req); err != nil {
-		m.t.Fatal(err)
-	}
+	m.must(c.PutSchedule(m.ctx(), req))
 	return c
 }

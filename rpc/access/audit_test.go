@@ -40,43 +40,44 @@ func (c *cluster) audit(token string) (lines []string) {
 }
 
 func TestTeamsReadTheirOwnAuditRecords(t *testing.T) {
-	t.Parallel()
-	c := start(t)
-	mail, billing := c.grant("mail", "operator:mail.*"), c.grant("billing", "operator:billing.*")
-	id := c.do(mail, "Enqueue", `{"tasks":[{"queue":"mail.out"}]}`).at("results", 0, "task_id")
-	batch := c.do(mail, "CreateBatch", `{}`).at("batch", "id")
-	c.do(mail, "PauseQueue", `{"name":"mail.out"}`)
-	c.do(billing, "PauseQueue", `{"name":"billing.in"}`)
-	c.do(c.root, "RetryTasks", `{"ids":[%q]}`, id)
-	c.do(mail, "PutSchedule", `{"name":"nightly", "spec":{"expression":"0 0 29 2 *"}, "task":{"queue":"mail.out"}}`)
-	c.do(c.root, "DeleteSchedule", `{"name":"nightly"}`)
-	c.do(mail, "CancelBatch", `{"id":%q}`, batch)
-	c.do(c.root, "StartOperation", `{"action":"retry", "name":"billing.in", "selection":{"queue":"mail.out"}}`)
-	c.do(c.root, "StartOperation", `{"action":"retry", "name":"mail.out"}`)
-	c.do(c.root, "MoveTasks", `{"ids":[%q], "queue":"billing.in"}`, id)
-	c.grant("mail.out", "viewer:mail.*")
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		mail, billing := c.grant("mail", "operator:mail.*"), c.grant("billing", "operator:billing.*")
+		id := c.do(mail, "Enqueue", `{"tasks":[{"queue":"mail.out"}]}`).at("results", 0, "task_id")
+		batch := c.do(mail, "CreateBatch", `{}`).at("batch", "id")
+		c.do(mail, "PauseQueue", `{"name":"mail.out"}`)
+		c.do(billing, "PauseQueue", `{"name":"billing.in"}`)
+		c.do(c.root, "RetryTasks", `{"ids":[%q]}`, id)
+		c.do(mail, "PutSchedule", `{"name":"nightly", "spec":{"expression":"0 0 29 2 *"}, "task":{"queue":"mail.out"}}`)
+		c.do(c.root, "DeleteSchedule", `{"name":"nightly"}`)
+		c.do(mail, "CancelBatch", `{"id":%q}`, batch)
+		c.do(c.root, "StartOperation", `{"action":"retry", "name":"billing.in", "selection":{"queue":"mail.out"}}`)
+		c.do(c.root, "StartOperation", `{"action":"retry", "name":"mail.out"}`)
+		c.do(c.root, "MoveTasks", `{"ids":[%q], "queue":"billing.in"}`, id)
+		c.grant("mail.out", "viewer:mail.*")
 
-	want := []string{
-		"mail: pause queue", "bootstrap: retry tasks", "mail: put schedule", "bootstrap: delete schedule", "mail: cancel batch",
-		"bootstrap: start operation retry",
-	}
-	if got := c.audit(mail); !slices.Equal(got, want) {
-		t.Errorf("mail sees %q, want %q", got, want)
-	}
-	if got := c.audit(billing); !slices.Equal(got, []string{"billing: pause queue"}) {
-		t.Errorf("billing sees %q, want only its own record", got)
-	}
-	if got := fmt.Sprint(c.audit(c.grant("all", "operator:*"))); !strings.Contains(got, "move tasks") || strings.Contains(got, "token") {
-		t.Errorf("an operator of all queues sees %s, want the move and nothing about tokens", got)
-	}
-	c.expect(codes.PermissionDenied, c.grant("reader", "reader:mail.*"), "ListAudit", `{}`)
+		want := []string{
+			"mail: pause queue", "bootstrap: retry tasks", "mail: put schedule", "bootstrap: delete schedule", "mail: cancel batch",
+			"bootstrap: start operation retry",
+		}
+		if got := c.audit(mail); !slices.Equal(got, want) {
+			t.Errorf("mail sees %q, want %q", got, want)
+		}
+		if got := c.audit(billing); !slices.Equal(got, []string{"billing: pause queue"}) {
+			t.Errorf("billing sees %q, want only its own record", got)
+		}
+		if got := fmt.Sprint(c.audit(c.grant("all", "operator:*"))); !strings.Contains(got, "move tasks") || strings.Contains(got, "token") {
+			t.Errorf("an operator of all queues sees %s, want the move and nothing about tokens", got)
+		}
+		c.expect(codes.PermissionDenied, c.grant("reader", "reader:mail.*"), "ListAudit", `{}`)
 
-	flood := &task.Audited{Note: task.AuditNote{Team: "billing.*", Queues: "billing.in", Target: strings.Repeat("t", 16<<10)}}
-	must[[]task.Result](t)(node.SubmitGrouped(t.Context(), c.node, slices.Repeat([]task.Command{flood}, 1100)))
-	if first := c.do(c.root, "ListAudit", `{"limit":1}`).at("first"); first == "1" {
-		t.Fatal("the flood evicted nothing")
-	}
-	if got := c.audit(mail); !slices.Equal(got, want) {
-		t.Errorf("after billing's flood, mail sees %q, want %q", got, want)
-	}
+		flood := &task.Audited{Note: task.AuditNote{Team: "billing.*", Queues: "billing.in", Target: strings.Repeat("t", 16<<10)}}
+		must[[]task.Result](t)(node.SubmitGrouped(t.Context(), c.node, slices.Repeat([]task.Command{flood}, 1100)))
+		if first := c.do(c.root, "ListAudit", `{"limit":1}`).at("first"); first == "1" {
+			t.Fatal("the flood evicted nothing")
+		}
+		if got := c.audit(mail); !slices.Equal(got, want) {
+			t.Errorf("after billing's flood, mail sees %q, want %q", got, want)
+		}
+	})
 }

@@ -108,7 +108,7 @@ func (g *generator) set(m protoreflect.Message, f protoreflect.FieldDescriptor, 
 		g.enter(m, f)
 	case f.Message() != nil:
 		if f.Message().Name() == "Timestamp" && !f.IsList() {
-			m.Set(f, protoreflect.ValueOf(timestamppb.New(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).ProtoReflect()))
+			m.Set(f, protoreflect.ValueOf(timestamppb.New(time.Date(1997, 1, 1, 0, 0, 0, 0, time.UTC)).ProtoReflect()))
 		}
 	case f.IsList():
 		m.Mutable(f).List().Append(scalar(f, text))

@@ -8,11 +8,11 @@ import (
 	_ "net/http/pprof"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -22,11 +22,16 @@ import (
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/memnet"
 )
 
-// testTimeout is how long a test waits for an expected event. It is generous, to tolerate a busy machine.
-const testTimeout = 60 * time.Second
+// simulate runs a parallel test in fake time.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	synctest.Test(t, test)
+}
 
 // cluster is a single member that requires tokens.
 type cluster struct {
@@ -34,6 +39,7 @@ type cluster struct {
 	node *raftfsm.Node
 	api  *rpc.Server
 	conn *grpc.ClientConn
+	http *http.Client
 	root string // the bootstrap token
 }
 
@@ -41,55 +47,27 @@ func start(t *testing.T, options ...func(*rpc.Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t}
 	c.root, _ = access.NewToken()
-	log := slog.New(slog.DiscardHandler)
-	var err error
-	if c.node, err = raftfsm.Open(raftfsm.Config{DataDir: t.TempDir(), NodeID: "n1", Bootstrap: true, Logger: log, MinFree: 1, SessionTTL: time.Hour}); err != nil {
-		t.Fatal(err)
-	}
+	log, host := slog.New(slog.DiscardHandler), memnet.New(0).Host()
+	c.node = must[*raftfsm.Node](t)(raftfsm.Open(raftfsm.Config{
+		DataDir: t.TempDir(), NodeID: "n1", Bootstrap: true, Logger: log, MinFree: 1, SessionTTL: time.Hour, Network: host,
+	}))
 	config := rpc.Config{
-		Node: c.node, APIAddr: "127.0.0.1:0", HTTPAddr: "127.0.0.1:0", Logger: log,
+		Node: c.node, Logger: log, Network: host,
 		Bootstrap: access.Bootstrap{Hashes: []access.Hash{access.HashOf(c.root)}, Token: c.root},
 	}
 	for _, o := range options {
 		o(&config)
 	}
-	if c.api, err = rpc.New(config); err != nil {
-		t.Fatal(err)
-	}
-	nodeCtx, stopNode := context.WithCancel(context.Background())
-	apiCtx, stopAPI := context.WithCancel(context.Background())
-	nodeEnd, apiEnd := make(chan error, 1), make(chan error, 1)
-	go func() { nodeEnd <- c.node.Run(nodeCtx) }()
-	go func() { apiEnd <- c.api.Run(apiCtx) }()
-	t.Cleanup(func() {
-		stopAPI()
-		if err := <-apiEnd; err != nil {
-			t.Error(err)
-		}
-		stopNode()
-		if err := <-nodeEnd; err != nil {
-			t.Error(err)
-		}
-	})
-	if c.conn, err = grpc.NewClient(c.api.APIAddr(), grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = c.conn.Close() })
-	poll, deadline := time.NewTicker(time.Millisecond), time.After(testTimeout)
-	defer poll.Stop()
-	for st := c.node.Status(); !c.node.Serving() || st.FeatureLevel != st.SupportedLevel; st = c.node.Status() {
-		select {
-		case <-poll.C:
-		case <-deadline:
-			t.Fatal("the cluster isn't ready")
-		}
-	}
+	c.api = must[*rpc.Server](t)(rpc.New(config))
+	rpctest.Run(t, c.node, c.api)
+	c.conn, c.http = rpctest.GRPC(t, host, c.api.APIAddr()), rpctest.HTTP(t, host)
+	rpctest.Until(t, rpctest.Timeout, "the cluster is ready", func() bool { st := c.node.Status(); return st.Serving && st.FeatureLevel == st.SupportedLevel })
 	return c
 }
 
 // as returns a request context with the given token, or without one if token is empty.
 func (c *cluster) as(token string) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), rpctest.Timeout)
 	c.t.Cleanup(cancel)
 	if token == "" {
 		return ctx
@@ -168,101 +146,105 @@ func empty(m protoreflect.MethodDescriptor) proto.Message {
 
 // TestEveryMethodChecksRoles checks which roles each method admits. TestNonInterference covers queues.
 func TestEveryMethodChecksRoles(t *testing.T) {
-	c := start(t)
-	whole, part := map[access.Role]string{}, map[access.Role]string{}
-	for _, role := range access.Roles {
-		whole[role] = c.token("all-"+string(role), role)
-		if role != access.Admin {
-			part[role] = c.token("mine-"+string(role), role, "mine.*")
-		}
-	}
-	revoked := c.token("revoked", access.Admin)
-	if _, err := pb.NewAccessServiceClient(c.conn).RevokeToken(c.as(c.root), &pb.RevokeTokenRequest{Name: "revoked"}); err != nil {
-		t.Fatal(err)
-	}
-	rules := access.Rules()
-	calls := 0
-	methods(func(name string, m protoreflect.MethodDescriptor) {
-		rule, ok := rules[name]
-		if !ok {
-			t.Errorf("%s has no rule and cannot be called: add one to rules.go", name)
-			return
-		}
-		expect := func(who, token string, req proto.Message, want codes.Code) {
-			t.Helper()
-			calls++
-			if got := status.Code(c.call(c.as(token), name, m, req)); got != want {
-				t.Errorf("%s %s by %s: %s, want %s", name, req, who, got, want)
-			}
-		}
-		for who, token := range map[string]string{"nobody": "", "one whose token was revoked": revoked, "one who makes up a token": whole[access.Admin] + "a"} {
-			expect(who, token, empty(m), codes.Unauthenticated)
-		}
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		whole, part := map[access.Role]string{}, map[access.Role]string{}
 		for _, role := range access.Roles {
-			if !role.May(rule.Action) && rule.Scope != "membership" && rule.Scope != "served" {
-				expect(string(role), whole[role], empty(m), codes.PermissionDenied)
-			}
-			if role != access.Admin && rule.Scope == "everywhere" {
-				expect(string(role)+" of a part", part[role], empty(m), codes.PermissionDenied)
+			whole[role] = c.token("all-"+string(role), role)
+			if role != access.Admin {
+				part[role] = c.token("mine-"+string(role), role, "mine.*")
 			}
 		}
+		revoked := c.token("revoked", access.Admin)
+		if _, err := pb.NewAccessServiceClient(c.conn).RevokeToken(c.as(c.root), &pb.RevokeTokenRequest{Name: "revoked"}); err != nil {
+			t.Fatal(err)
+		}
+		rules := access.Rules()
+		calls := 0
+		methods(func(name string, m protoreflect.MethodDescriptor) {
+			rule, ok := rules[name]
+			if !ok {
+				t.Errorf("%s has no rule and cannot be called: add one to rules.go", name)
+				return
+			}
+			expect := func(who, token string, req proto.Message, want codes.Code) {
+				t.Helper()
+				calls++
+				if got := status.Code(c.call(c.as(token), name, m, req)); got != want {
+					t.Errorf("%s %s by %s: %s, want %s", name, req, who, got, want)
+				}
+			}
+			for who, token := range map[string]string{"nobody": "", "one whose token was revoked": revoked, "one who makes up a token": whole[access.Admin] + "a"} {
+				expect(who, token, empty(m), codes.Unauthenticated)
+			}
+			for _, role := range access.Roles {
+				if !role.May(rule.Action) && rule.Scope != "membership" && rule.Scope != "served" {
+					expect(string(role), whole[role], empty(m), codes.PermissionDenied)
+				}
+				if role != access.Admin && rule.Scope == "everywhere" {
+					expect(string(role)+" of a part", part[role], empty(m), codes.PermissionDenied)
+				}
+			}
+		})
+		t.Logf("%d calls", calls)
 	})
-	t.Logf("%d calls", calls)
 }
 
 // TestEveryRouteRequiresAToken checks that all HTTP routes except the probes reject a request without a token.
 func TestEveryRouteRequiresAToken(t *testing.T) {
-	c := start(t, func(config *rpc.Config) { config.Pprof = true })
-	get := func(method, path, token string) int {
-		t.Helper()
-		req, err := http.NewRequestWithContext(c.as(""), method, "http://"+c.api.HTTPAddr()+path, nil)
+	simulate(t, func(t *testing.T) {
+		c := start(t, func(config *rpc.Config) { config.Pprof = true })
+		get := func(method, path, token string) int {
+			t.Helper()
+			req, err := http.NewRequestWithContext(c.as(""), method, "http://"+c.api.HTTPAddr()+path, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if token != "" {
+				req.Header.Set("Authorization", "bearer "+token)
+			}
+			response, err := c.http.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			response.Body.Close()
+			return response.StatusCode
+		}
+		response, err := c.http.Get("http://" + c.api.HTTPAddr() + "/openapi.json")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if token != "" {
-			req.Header.Set("Authorization", "bearer "+token)
+		defer response.Body.Close()
+		var api struct {
+			Paths map[string]map[string]any `json:"paths"`
 		}
-		response, err := http.DefaultClient.Do(req)
-		if err != nil {
-			t.Fatal(err)
+		if err := json.NewDecoder(response.Body).Decode(&api); err != nil || len(api.Paths) < 50 {
+			t.Fatalf("%d paths, %v", len(api.Paths), err)
 		}
-		response.Body.Close()
-		return response.StatusCode
-	}
-	response, err := http.Get("http://" + c.api.HTTPAddr() + "/openapi.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	var api struct {
-		Paths map[string]map[string]any `json:"paths"`
-	}
-	if err := json.NewDecoder(response.Body).Decode(&api); err != nil || len(api.Paths) < 50 {
-		t.Fatalf("%d paths, %v", len(api.Paths), err)
-	}
-	for path, ways := range api.Paths {
-		for method := range ways {
-			at := strings.NewReplacer("{session_id}", "1", "{", "", "}", "").Replace(path)
-			if code := get(strings.ToUpper(method), at, ""); code != http.StatusUnauthorized {
-				t.Errorf("%s %s: %d", method, at, code)
+		for path, ways := range api.Paths {
+			for method := range ways {
+				at := strings.NewReplacer("{session_id}", "1", "{", "", "}", "").Replace(path)
+				if code := get(strings.ToUpper(method), at, ""); code != http.StatusUnauthorized {
+					t.Errorf("%s %s: %d", method, at, code)
+				}
 			}
 		}
-	}
-	for path, want := range map[string]int{"/healthz": 200, "/readyz": 200, "/v1/events": 401, "/debug/pprof/": 401, "/debug/pprof/heap": 401} {
-		if code := get("GET", path, ""); code != want {
-			t.Errorf("GET %s: %d, want %d", path, code, want)
+		for path, want := range map[string]int{"/healthz": 200, "/readyz": 200, "/v1/events": 401, "/debug/pprof/": 401, "/debug/pprof/heap": 401} {
+			if code := get("GET", path, ""); code != want {
+				t.Errorf("GET %s: %d, want %d", path, code, want)
+			}
 		}
-	}
-	if code := get("POST", "/v1/live", ""); code != 401 {
-		t.Errorf("POST /v1/live: %d, want 401", code)
-	}
-	reader := c.token("ada", access.Reader)
-	for path, want := range map[string]int{"/v1/queues": 200, "/v1/tokens": 403, "/debug/pprof/": 403} {
-		if code := get("GET", path, reader); code != want {
-			t.Errorf("GET %s by a reader: %d, want %d", path, code, want)
+		if code := get("POST", "/v1/live", ""); code != 401 {
+			t.Errorf("POST /v1/live: %d, want 401", code)
 		}
-	}
-	if code := get("GET", "/debug/pprof/", c.root); code != 200 {
-		t.Errorf("GET /debug/pprof/ by an admin: %d, want 200", code)
-	}
+		reader := c.token("ada", access.Reader)
+		for path, want := range map[string]int{"/v1/queues": 200, "/v1/tokens": 403, "/debug/pprof/": 403} {
+			if code := get("GET", path, reader); code != want {
+				t.Errorf("GET %s by a reader: %d, want %d", path, code, want)
+			}
+		}
+		if code := get("GET", "/debug/pprof/", c.root); code != 200 {
+			t.Errorf("GET /debug/pprof/ by an admin: %d, want 200", code)
+		}
+	})
 }

@@ -63,42 +63,44 @@ type interference struct {
 // TestNonInterference generates requests for every method and HTTP route with one team's token. After each request, the other team's
 // state must be unchanged and its markers must not be in the response.
 func TestNonInterference(t *testing.T) {
-	c := start(t, withMetrics, func(config *rpc.Config) { config.Pprof = true })
-	mail := c.grant("mail", "operator:mail.*", "worker:mail.*")
-	for _, pattern := range []string{"billing.*", "mail." + metadataMarker + "*"} {
-		c.do(c.root, "SetQuota", `{"pattern":%q, "limits":{"queues":10000}}`, pattern)
-	}
-	foreign := c.plant(mail, "mail.out", metadataMarker, contentMarker)
-	unnamed := c.plant(mail, "mail."+metadataMarker, metadataMarker, contentMarker) // not even its names may appear
-	for _, kind := range []string{"task", "batch", "workflow", "operation", "session"} {
-		foreign[kind] = append(foreign[kind], unnamed[kind][0])
-	}
-	foreign["worker"] = append(foreign["worker"], foreign["session"]...)
-	x := &interference{
-		cluster: c, generator: generator{Rand: rand.New(rand.NewPCG(*seed, 0)), foreign: foreign}, before: c.state("mail.*", foreign),
-		billing: c.grant("billing", "operator:billing.*", "worker:billing.*"),
-		viewer:  c.grant("viewer", "operator:billing.*", "worker:billing.*", "viewer:mail.*"),
-	}
-	all, routes, endpoints := map[string]protoreflect.MethodDescriptor{}, c.routes(), 0
-	methods(func(name string, m protoreflect.MethodDescriptor) { all[name] = m })
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		m, rule := all[name], access.Rules()[name]
-		confined := slices.Contains([]string{"named", "listed", "served"}, rule.Scope)
-		for _, via := range c.transports(name, m, routes) {
-			endpoints++
-			if x.own == nil || confined && !x.intact() {
-				x.replant(endpoints)
-			}
-			x.exercise(via, m, rule, confined)
+	simulate(t, func(t *testing.T) {
+		c := start(t, withMetrics, func(config *rpc.Config) { config.Pprof = true })
+		mail := c.grant("mail", "operator:mail.*", "worker:mail.*")
+		for _, pattern := range []string{"billing.*", "mail." + metadataMarker + "*"} {
+			c.do(c.root, "SetQuota", `{"pattern":%q, "limits":{"queues":10000}}`, pattern)
 		}
-		delete(routes, string(m.Parent().Name()+"_"+m.Name()))
-	}
-	if len(routes) > 0 {
-		t.Errorf("routes without a method: %v", routes)
-	}
-	x.otherEndpoints()
-	x.linkedTasks(mail, all)
-	t.Logf("seed %d: %d requests to %d methods and %d routes", *seed, x.requests, len(all), endpoints-len(all))
+		foreign := c.plant(mail, "mail.out", metadataMarker, contentMarker)
+		unnamed := c.plant(mail, "mail."+metadataMarker, metadataMarker, contentMarker) // not even its names may appear
+		for _, kind := range []string{"task", "batch", "workflow", "operation", "session"} {
+			foreign[kind] = append(foreign[kind], unnamed[kind][0])
+		}
+		foreign["worker"] = append(foreign["worker"], foreign["session"]...)
+		x := &interference{
+			cluster: c, generator: generator{Rand: rand.New(rand.NewPCG(*seed, 0)), foreign: foreign}, before: c.state("mail.*", foreign),
+			billing: c.grant("billing", "operator:billing.*", "worker:billing.*"),
+			viewer:  c.grant("viewer", "operator:billing.*", "worker:billing.*", "viewer:mail.*"),
+		}
+		all, routes, endpoints := map[string]protoreflect.MethodDescriptor{}, c.routes(), 0
+		methods(func(name string, m protoreflect.MethodDescriptor) { all[name] = m })
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			m, rule := all[name], access.Rules()[name]
+			confined := slices.Contains([]string{"named", "listed", "served"}, rule.Scope)
+			for _, via := range c.transports(name, m, routes) {
+				endpoints++
+				if x.own == nil || confined && !x.intact() {
+					x.replant(endpoints)
+				}
+				x.exercise(via, m, rule, confined)
+			}
+			delete(routes, string(m.Parent().Name()+"_"+m.Name()))
+		}
+		if len(routes) > 0 {
+			t.Errorf("routes without a method: %v", routes)
+		}
+		x.otherEndpoints()
+		x.linkedTasks(mail, all)
+		t.Logf("seed %d: %d requests to %d methods and %d routes", *seed, x.requests, len(all), endpoints-len(all))
+	})
 }
 
 // replant gives the billing team new resources.

@@ -29,22 +29,17 @@ import (
 type oidcCluster struct {
 	*cluster
 	tokens pb.AccessServiceClient
-	ahead  atomic.Int64 // offset of the server's clock
 }
 
+// issuerOf returns the configuration of a provider. A provider uses a real socket, so a test must start it outside its bubble.
 func issuerOf(p *oidctest.Provider) *access.Issuer {
-	return &access.Issuer{IssuerConfig: access.IssuerConfig{URL: p.URL, Audience: "rowlock", CA: p.CA, Patience: testTimeout}}
+	return &access.Issuer{IssuerConfig: access.IssuerConfig{URL: p.URL, Audience: "rowlock", CA: p.CA}}
 }
 
 func startOIDC(t *testing.T, issuers ...*access.Issuer) *oidcCluster {
 	t.Helper()
-	c := &oidcCluster{}
-	c.cluster = start(t, func(config *rpc.Config) {
-		config.Issuers = issuers
-		config.Now = func() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
-	})
-	c.tokens = pb.NewAccessServiceClient(c.conn)
-	return c
+	c := start(t, func(config *rpc.Config) { config.Issuers = issuers })
+	return &oidcCluster{c, pb.NewAccessServiceClient(c.conn)}
 }
 
 // grantReader creates a record that can read the queue of the same name.
@@ -87,102 +82,111 @@ func TestGroupGrants(t *testing.T) {
 	first, second := oidctest.Start(t, "", ""), oidctest.Start(t, "", "")
 	nested := issuerOf(second)
 	nested.GroupsClaim = "kubernetes.io.namespace"
-	c := startOIDC(t, issuerOf(first), nested)
-	c.grantReader(&pb.CreateTokenRequest{Name: "ada", Subject: "1"})
-	c.grantReader(&pb.CreateTokenRequest{Name: "billing", Group: "billing"})
-	c.grantReader(&pb.CreateTokenRequest{Name: "mail", Group: first.URL + "#mail"})
-	c.grantReader(&pb.CreateTokenRequest{Name: "shop", Group: second.URL + "#shop"})
-	pod := func(namespace string) string {
-		return second.IssueClaims("1", "rowlock", map[string]any{"kubernetes.io": map[string]any{"namespace": namespace}})
-	}
-	for token, want := range map[string]string{
-		memberOf(first, "1", "mail"):                        "ada ada mail",
-		memberOf(first, "2", "mail", "billing", "mail", ""): "oidc:2 billing mail",
-		pod("shop"): "oidc:" + second.URL + "#1 shop",
-	} {
-		c.expect(token, want)
-		c.expect(c.signIn(token), want)
-	}
-	for _, token := range []string{
-		memberOf(first, "billing"), memberOf(first, "2", "1", "shop", second.URL+"#shop"), memberOf(first, "", "mail"), pod("billing"),
-	} {
-		c.expect(token, "Unauthenticated")
-	}
+	simulate(t, func(t *testing.T) {
+		c := startOIDC(t, issuerOf(first), nested)
+		c.grantReader(&pb.CreateTokenRequest{Name: "ada", Subject: "1"})
+		c.grantReader(&pb.CreateTokenRequest{Name: "billing", Group: "billing"})
+		c.grantReader(&pb.CreateTokenRequest{Name: "mail", Group: first.URL + "#mail"})
+		c.grantReader(&pb.CreateTokenRequest{Name: "shop", Group: second.URL + "#shop"})
+		pod := func(namespace string) string {
+			return second.IssueClaims("1", "rowlock", map[string]any{"kubernetes.io": map[string]any{"namespace": namespace}})
+		}
+		for token, want := range map[string]string{
+			memberOf(first, "1", "mail"):                        "ada ada mail",
+			memberOf(first, "2", "mail", "billing", "mail", ""): "oidc:2 billing mail",
+			pod("shop"): "oidc:" + second.URL + "#1 shop",
+		} {
+			c.expect(token, want)
+			c.expect(c.signIn(token), want)
+		}
+		for _, token := range []string{
+			memberOf(first, "billing"), memberOf(first, "2", "1", "shop", second.URL+"#shop"), memberOf(first, "", "mail"), pod("billing"),
+		} {
+			c.expect(token, "Unauthenticated")
+		}
 
-	session := c.signIn(memberOf(first, "2", "billing", "mail"))
-	if _, err := c.tokens.SignIn(c.as(session), &pb.SignInRequest{}); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a session extended itself: %v, want FailedPrecondition", err)
-	}
-	must[*pb.SignOutResponse](t)(c.tokens.SignOut(c.as(session), &pb.SignOutRequest{}))
-	c.expect(session, "Unauthenticated")
+		session := c.signIn(memberOf(first, "2", "billing", "mail"))
+		if _, err := c.tokens.SignIn(c.as(session), &pb.SignInRequest{}); status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("a session extended itself: %v, want FailedPrecondition", err)
+		}
+		must[*pb.SignOutResponse](t)(c.tokens.SignOut(c.as(session), &pb.SignOutRequest{}))
+		c.expect(session, "Unauthenticated")
 
-	overage := first.IssueClaims("3", "rowlock", map[string]any{
-		"_claim_names": map[string]any{"groups": "src1"}, "_claim_sources": map[string]any{"src1": map[string]any{"endpoint": first.URL}},
+		overage := first.IssueClaims("3", "rowlock", map[string]any{
+			"_claim_names": map[string]any{"groups": "src1"}, "_claim_sources": map[string]any{"src1": map[string]any{"endpoint": first.URL}},
+		})
+		if _, err := c.tokens.WhoAmI(c.as(overage), &pb.WhoAmIRequest{}); !strings.Contains(fmt.Sprint(err), "left the groups out") {
+			t.Errorf("a token with a groups overage claim: %v", err)
+		}
 	})
-	if _, err := c.tokens.WhoAmI(c.as(overage), &pb.WhoAmIRequest{}); !strings.Contains(fmt.Sprint(err), "left the groups out") {
-		t.Errorf("a token with a groups overage claim: %v", err)
-	}
 }
 
 func TestSessionsEndWithTheirGrants(t *testing.T) {
 	p := oidctest.Start(t, "", "")
-	c := startOIDC(t, issuerOf(p))
-	c.grantReader(&pb.CreateTokenRequest{Name: "staff", Group: "staff"})
-	for how, end := range map[string]func(name string){
-		"rotated": func(name string) {
-			req := &pb.RotateTokenRequest{Name: name, OverlapSeconds: proto.Float64(0)}
-			must[*pb.RotateTokenResponse](t)(c.tokens.RotateToken(c.as(c.root), req))
-		},
-		"revoked": func(name string) {
-			must[*pb.RevokeTokenResponse](t)(c.tokens.RevokeToken(c.as(c.root), &pb.RevokeTokenRequest{Name: name}))
-		},
-		"expired": func(string) { c.ahead.Store(int64(2 * time.Hour)) },
-	} {
-		for token, req := range map[string]*pb.CreateTokenRequest{
-			memberOf(p, how):               {Name: how + "-subject", Subject: how, TtlSeconds: 3600},
-			memberOf(p, "1", "staff", how): {Name: how + "-group", Group: how, TtlSeconds: 3600},
+	simulate(t, func(t *testing.T) {
+		c := startOIDC(t, issuerOf(p))
+		c.grantReader(&pb.CreateTokenRequest{Name: "staff", Group: "staff"})
+		for how, end := range map[string]func(name string){
+			"rotated": func(name string) {
+				req := &pb.RotateTokenRequest{Name: name, OverlapSeconds: proto.Float64(0)}
+				must[*pb.RotateTokenResponse](t)(c.tokens.RotateToken(c.as(c.root), req))
+			},
+			"revoked": func(name string) {
+				must[*pb.RevokeTokenResponse](t)(c.tokens.RevokeToken(c.as(c.root), &pb.RevokeTokenRequest{Name: name}))
+			},
+			"expired": func(string) { time.Sleep(10 * time.Second) },
 		} {
-			c.ahead.Store(0)
-			c.grantReader(req)
-			session := c.signIn(token)
-			watch, err := pb.NewWatchServiceClient(c.conn).Watch(c.as(session), &pb.WatchRequest{Queue: req.GetName()})
-			if err != nil {
-				t.Fatal(err)
+			ttl := 3600.0
+			if how == "expired" {
+				ttl = 10
 			}
-			must[*pb.WatchResponse](t)(watch.Recv())
-			end(req.GetName())
-			c.expect(session, "Unauthenticated")
-			if how != "rotated" && req.GetSubject() != "" {
-				c.expect(token, "Unauthenticated")
-			}
-			for err == nil {
-				_, err = watch.Recv()
-			}
-			if status.Code(err) != codes.Unauthenticated {
-				t.Errorf("%s: the stream ended with %v, want Unauthenticated", req.GetName(), err)
+			for token, req := range map[string]*pb.CreateTokenRequest{
+				memberOf(p, how):               {Name: how + "-subject", Subject: how, TtlSeconds: ttl},
+				memberOf(p, "1", "staff", how): {Name: how + "-group", Group: how, TtlSeconds: ttl},
+			} {
+				c.grantReader(req)
+				session := c.signIn(token)
+				watch, err := pb.NewWatchServiceClient(c.conn).Watch(c.as(session), &pb.WatchRequest{Queue: req.GetName()})
+				if err != nil {
+					t.Fatal(err)
+				}
+				must[*pb.WatchResponse](t)(watch.Recv())
+				end(req.GetName())
+				c.expect(session, "Unauthenticated")
+				if how != "rotated" && req.GetSubject() != "" {
+					c.expect(token, "Unauthenticated")
+				}
+				for err == nil {
+					_, err = watch.Recv()
+				}
+				if status.Code(err) != codes.Unauthenticated {
+					t.Errorf("%s: the stream ended with %v, want Unauthenticated", req.GetName(), err)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestSessionLimitsNeverBlockSignIn(t *testing.T) {
 	p := oidctest.Start(t, "", "")
-	c := startOIDC(t, issuerOf(p))
-	c.grantReader(&pb.CreateTokenRequest{Name: "staff", Group: "staff"})
-	other, oldest := c.signIn(memberOf(p, "other", "staff")), c.signIn(memberOf(p, "busy", "staff"))
-	for range 20 {
-		c.signIn(memberOf(p, "busy", "staff"))
-	}
-	c.expect(oldest, "Unauthenticated")
-	c.expect(other, "oidc:other staff")
+	simulate(t, func(t *testing.T) {
+		c := startOIDC(t, issuerOf(p))
+		c.grantReader(&pb.CreateTokenRequest{Name: "staff", Group: "staff"})
+		other, oldest := c.signIn(memberOf(p, "other", "staff")), c.signIn(memberOf(p, "busy", "staff"))
+		for range 20 {
+			c.signIn(memberOf(p, "busy", "staff"))
+		}
+		c.expect(oldest, "Unauthenticated")
+		c.expect(other, "oidc:other staff")
 
-	var users sync.WaitGroup
-	for i := range 40 { // long subjects fill the record quickly
-		users.Go(func() { c.signIn(memberOf(p, fmt.Sprintf("%02000d", i), "staff")) })
-	}
-	users.Wait()
-	c.expect(other, "Unauthenticated")
-	c.expect(c.signIn(memberOf(p, "other", "staff")), "oidc:other staff")
+		var users sync.WaitGroup
+		for i := range 40 { // long subjects fill the record quickly
+			users.Go(func() { c.signIn(memberOf(p, fmt.Sprintf("%02000d", i), "staff")) })
+		}
+		users.Wait()
+		c.expect(other, "Unauthenticated")
+		c.expect(c.signIn(memberOf(p, "other", "staff")), "oidc:other staff")
+	})
 }
 
 // TestKeysOnAnotherHost serves the keys as kube-apiserver does, and as a public bucket does.
@@ -203,21 +207,23 @@ func TestKeysOnAnotherHost(t *testing.T) {
 					proxy.ServeHTTP(w, r)
 				}
 			}))
-			defer keys.Close()
+			t.Cleanup(keys.Close)
 			p.KeysURL = keys.URL + "/keys"
 			issuer := issuerOf(p)
 			issuer.TokenFile = filepath.Join(t.TempDir(), "token")
 			if err := os.WriteFile(issuer.TokenFile, []byte("pod\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			c := startOIDC(t, issuer)
-			c.grantReader(&pb.CreateTokenRequest{Name: "shop", Subject: "worker"})
-			down.Store(true)
-			c.expect(memberOf(p, "worker"), "Unavailable")
-			down.Store(false)
-			c.expect(memberOf(p, "worker"), "shop shop")
-			down.Store(true)
-			c.expect(memberOf(p, "worker"), "shop shop") // the keys are cached
+			simulate(t, func(t *testing.T) {
+				c := startOIDC(t, issuer)
+				c.grantReader(&pb.CreateTokenRequest{Name: "shop", Subject: "worker"})
+				down.Store(true)
+				c.expect(memberOf(p, "worker"), "Unavailable")
+				down.Store(false)
+				c.expect(memberOf(p, "worker"), "shop shop")
+				down.Store(true)
+				c.expect(memberOf(p, "worker"), "shop shop") // the keys are cached
+			})
 		})
 	}
 }
@@ -225,15 +231,17 @@ func TestKeysOnAnotherHost(t *testing.T) {
 func TestUnreachableIssuerIsUnavailable(t *testing.T) {
 	p := oidctest.Start(t, "", "")
 	p.GoAway(true)
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer log.Close()
-	issuer := issuerOf(p)
-	issuer.LogTo(slog.New(slog.NewTextHandler(log, nil)))
-	startOIDC(t, issuer).expect(memberOf(p, "worker"), "Unavailable")
-	if text, err := os.ReadFile(log.Name()); !strings.Contains(string(text), p.URL) {
-		t.Errorf("the outage is not in the log: %q, %v", text, err)
-	}
+	simulate(t, func(t *testing.T) {
+		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		issuer := issuerOf(p)
+		issuer.LogTo(slog.New(slog.NewTextHandler(log, nil)))
+		startOIDC(t, issuer).expect(memberOf(p, "worker"), "Unavailable")
+		if text, err := os.ReadFile(log.Name()); !strings.Contains(string(text), p.URL) {
+			t.Errorf("the outage is not in the log: %q, %v", text, err)
+		}
+	})
 }

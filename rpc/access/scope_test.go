@@ -10,141 +10,149 @@ import (
 
 // TestListsOmitForeignItems pages through every list, one item at a time, past the other team's items.
 func TestListsOmitForeignItems(t *testing.T) {
-	c := start(t)
-	billing := c.grant("billing", "operator:*.billing", "worker:*.billing")
-	for _, prefix := range []string{"a.", "b."} {
-		c.plant(c.root, prefix+metadataMarker, metadataMarker, contentMarker)
-		c.plant(billing, prefix+"billing", "own", "own")
-	}
-	var many []string
-	for i := range 250 {
-		many = append(many, fmt.Sprintf(`{"queue":"a.z%s%d"}`, metadataMarker, i))
-	}
-	c.do(c.root, "Enqueue", `{"tasks":[%s]}`, strings.Join(many, ","))
-	for _, x := range []struct {
-		method, field, more string
-		want                int
-	}{
-		{"ListQueues", "queues", "", 2}, {"ListSchedules", "schedules", "", 6}, {"ListBatches", "batches", "", 4},
-		{"ListWorkflows", "workflows", "", 2}, {"ListOperations", "operations", "", 2}, {"ListTasks", "tasks", "", 10},
-		{"ListTasks", "tasks", `,"newest_first":true`, 10}, {"ListTasks", "tasks", `,"where":"payload.p != ''"`, 10},
-		{"ListTasks", "tasks", `,"states":["running"]`, 2}, {"ListTasks", "tasks", `,"states":["completed"]`, 2},
-		{"ListTasks", "tasks", `,"states":["completed"], "newest_first":true`, 2},
-		{"SearchTasks", "tasks", `,"states":["running","completed"]`, 4},
-		{"ListTasks", "tasks", `,"states":["completed"], "where":"attempt > 0"`, 2},
-	} {
-		got := 0
-		for cursor, more := "", true; more; more = cursor != "" {
-			page := c.do(billing, x.method, `{"limit":1, "cursor":%q %s}`, cursor, x.more)
-			cursor = page.at("next_cursor")
-			if reveals(string(page), metadataMarker) || page.at(x.field) == "" && cursor != "" {
-				t.Fatalf("%s %s: %s", x.method, x.more, page)
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		billing := c.grant("billing", "operator:*.billing", "worker:*.billing")
+		for _, prefix := range []string{"a.", "b."} {
+			c.plant(c.root, prefix+metadataMarker, metadataMarker, contentMarker)
+			c.plant(billing, prefix+"billing", "own", "own")
+		}
+		var many []string
+		for i := range 250 {
+			many = append(many, fmt.Sprintf(`{"queue":"a.z%s%d"}`, metadataMarker, i))
+		}
+		c.do(c.root, "Enqueue", `{"tasks":[%s]}`, strings.Join(many, ","))
+		for _, x := range []struct {
+			method, field, more string
+			want                int
+		}{
+			{"ListQueues", "queues", "", 2}, {"ListSchedules", "schedules", "", 6}, {"ListBatches", "batches", "", 4},
+			{"ListWorkflows", "workflows", "", 2}, {"ListOperations", "operations", "", 2}, {"ListTasks", "tasks", "", 10},
+			{"ListTasks", "tasks", `,"newest_first":true`, 10}, {"ListTasks", "tasks", `,"where":"payload.p != ''"`, 10},
+			{"ListTasks", "tasks", `,"states":["running"]`, 2}, {"ListTasks", "tasks", `,"states":["completed"]`, 2},
+			{"ListTasks", "tasks", `,"states":["completed"], "newest_first":true`, 2},
+			{"SearchTasks", "tasks", `,"states":["running","completed"]`, 4},
+			{"ListTasks", "tasks", `,"states":["completed"], "where":"attempt > 0"`, 2},
+		} {
+			got := 0
+			for cursor, more := "", true; more; more = cursor != "" {
+				page := c.do(billing, x.method, `{"limit":1, "cursor":%q %s}`, cursor, x.more)
+				cursor = page.at("next_cursor")
+				if reveals(string(page), metadataMarker) || page.at(x.field) == "" && cursor != "" {
+					t.Fatalf("%s %s: %s", x.method, x.more, page)
+				}
+				if page.at(x.field) != "" {
+					got++
+				}
 			}
-			if page.at(x.field) != "" {
-				got++
+			if got != x.want {
+				t.Errorf("%s %s: %d items, want %d", x.method, x.more, got, x.want)
 			}
 		}
-		if got != x.want {
-			t.Errorf("%s %s: %d items, want %d", x.method, x.more, got, x.want)
+		for name, got := range map[string]string{
+			"dead letters": c.do(billing, "ListDeadLetterGroups", `{}`).at("tasks_total"),
+			"pending":      c.do(billing, "CountOperation", `{"action":"delete", "selection":{"states":["pending"]}}`).at("visited"),
+			"completed":    c.do(billing, "CountOperation", `{"action":"delete", "selection":{"states":["completed"]}}`).at("matched"),
+			"workers":      fmt.Sprint(strings.Count(string(c.do(billing, "ListWorkers", `{}`)), "session_id")),
+		} {
+			if got != "2" {
+				t.Errorf("%s: %s, want 2", name, got)
+			}
 		}
-	}
-	for name, got := range map[string]string{
-		"dead letters": c.do(billing, "ListDeadLetterGroups", `{}`).at("tasks_total"),
-		"pending":      c.do(billing, "CountOperation", `{"action":"delete", "selection":{"states":["pending"]}}`).at("visited"),
-		"completed":    c.do(billing, "CountOperation", `{"action":"delete", "selection":{"states":["completed"]}}`).at("matched"),
-		"workers":      fmt.Sprint(strings.Count(string(c.do(billing, "ListWorkers", `{}`)), "session_id")),
-	} {
-		if got != "2" {
-			t.Errorf("%s: %s, want 2", name, got)
-		}
-	}
+	})
 }
 
 // TestListWithManyKinds covers the search path that is used beyond 10,000 combinations of queue and kind.
 func TestListWithManyKinds(t *testing.T) {
-	c := start(t)
-	for _, queue := range []string{"mail.a", "mail.b"} {
-		many := make([]string, 5100)
-		for i := range many {
-			many[i] = fmt.Sprintf(`{"queue":%q, "kind":"k%d"}`, queue, i)
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		for _, queue := range []string{"mail.a", "mail.b"} {
+			many := make([]string, 5100)
+			for i := range many {
+				many[i] = fmt.Sprintf(`{"queue":%q, "kind":"k%d"}`, queue, i)
+			}
+			c.do(c.root, "Enqueue", `{"tasks":[%s, {"queue":"billing.in"}]}`, strings.Join(many, ","))
 		}
-		c.do(c.root, "Enqueue", `{"tasks":[%s, {"queue":"billing.in"}]}`, strings.Join(many, ","))
-	}
-	out := string(c.do(c.grant("billing", "reader:billing.*"), "ListTasks", `{}`))
-	if strings.Contains(out, "mail.") || strings.Count(out, "billing.in") != 2 {
-		t.Errorf("want the two tasks of billing.in: %.500s", out)
-	}
+		out := string(c.do(c.grant("billing", "reader:billing.*"), "ListTasks", `{}`))
+		if strings.Contains(out, "mail.") || strings.Count(out, "billing.in") != 2 {
+			t.Errorf("want the two tasks of billing.in: %.500s", out)
+		}
+	})
 }
 
 func TestViewerCannotSeeContents(t *testing.T) {
-	c := start(t)
-	mail := c.plant(c.root, "mail.out", metadataMarker, contentMarker)
-	c.plant(c.root, "billing.in", "own", "readable")
-	reader := c.grant("reader", "reader:mail.*")
-	viewers := []string{c.grant("all", "viewer:*"), c.grant("mixed", "viewer:mail.*", "reader:billing.*")}
-	requests := []string{
-		`ListTasks {}`, `ListTasks {"states":["completed"]}`, `ListDeadLetterGroups {}`, `ListOperations {}`,
-		`CountOperation {"action":"retry"}`, `GetWorker {"worker":"mail.out"}`, `SearchTasks {"text":"mail.out"}`,
-	}
-	for _, id := range mail["task"] {
-		requests = append(requests, `GetTask {"id":"`+id+`"}`, `WaitTask {"wait_seconds":0.001, "id":"`+id+`"}`)
-	}
-	for _, name := range mail["schedule"] {
-		requests = append(requests, `GetSchedule {"name":"`+name+`"}`)
-	}
-	for _, request := range requests {
-		method, body, _ := strings.Cut(request, " ")
-		if out := c.do(reader, method, "%s", body); !reveals(string(out), contentMarker) || strings.Contains(string(out), "redacted") {
-			t.Errorf("%s as a reader: %s", request, out)
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		mail := c.plant(c.root, "mail.out", metadataMarker, contentMarker)
+		c.plant(c.root, "billing.in", "own", "readable")
+		reader := c.grant("reader", "reader:mail.*")
+		viewers := []string{c.grant("all", "viewer:*"), c.grant("mixed", "viewer:mail.*", "reader:billing.*")}
+		requests := []string{
+			`ListTasks {}`, `ListTasks {"states":["completed"]}`, `ListDeadLetterGroups {}`, `ListOperations {}`,
+			`CountOperation {"action":"retry"}`, `GetWorker {"worker":"mail.out"}`, `SearchTasks {"text":"mail.out"}`,
+		}
+		for _, id := range mail["task"] {
+			requests = append(requests, `GetTask {"id":"`+id+`"}`, `WaitTask {"wait_seconds":0.001, "id":"`+id+`"}`)
+		}
+		for _, name := range mail["schedule"] {
+			requests = append(requests, `GetSchedule {"name":"`+name+`"}`)
+		}
+		for _, request := range requests {
+			method, body, _ := strings.Cut(request, " ")
+			if out := c.do(reader, method, "%s", body); !reveals(string(out), contentMarker) || strings.Contains(string(out), "redacted") {
+				t.Errorf("%s as a reader: %s", request, out)
+			}
+			for _, viewer := range viewers {
+				out := string(c.do(viewer, method, "%s", body))
+				if reveals(out, contentMarker) || !reveals(out, metadataMarker) || !strings.Contains(out, "redacted") {
+					t.Errorf("%s as a viewer: %s", request, out)
+				}
+			}
 		}
 		for _, viewer := range viewers {
-			out := string(c.do(viewer, method, "%s", body))
-			if reveals(out, contentMarker) || !reveals(out, metadataMarker) || !strings.Contains(out, "redacted") {
-				t.Errorf("%s as a viewer: %s", request, out)
+			c.expect(codes.PermissionDenied, viewer, "GetOutput", `{"id":%q}`, mail["task"][0])
+			for where, want := range map[string]codes.Code{
+				"payload.p > 'M'": codes.PermissionDenied, "has(payload.p)": codes.PermissionDenied, ".error > 'M'": codes.PermissionDenied,
+				"[error].exists(e, e > 'M')": codes.PermissionDenied, "payload_bytes > 1 && kind != 'error'": codes.OK,
+				"priority * 1.5 > 1 && error > 'M'": codes.PermissionDenied, "['M'].exists(error, .error > error)": codes.PermissionDenied,
+				"[1].exists(payload, .payload.p > 'M')": codes.PermissionDenied,
+			} {
+				c.expect(want, viewer, "ListTasks", `{"where":%q}`, where)
+				c.expect(want, viewer, "ListDeadLetterGroups", `{"queue":"mail.out", "where":%q}`, where)
+				c.expect(want, viewer, "CountOperation", `{"action":"delete", "selection":{"where":%q}}`, where)
 			}
 		}
-	}
-	for _, viewer := range viewers {
-		c.expect(codes.PermissionDenied, viewer, "GetOutput", `{"id":%q}`, mail["task"][0])
-		for where, want := range map[string]codes.Code{
-			"payload.p > 'M'": codes.PermissionDenied, "has(payload.p)": codes.PermissionDenied, ".error > 'M'": codes.PermissionDenied,
-			"[error].exists(e, e > 'M')": codes.PermissionDenied, "payload_bytes > 1 && kind != 'error'": codes.OK,
-			"priority * 1.5 > 1 && error > 'M'": codes.PermissionDenied, "['M'].exists(error, .error > error)": codes.PermissionDenied,
-			"[1].exists(payload, .payload.p > 'M')": codes.PermissionDenied,
-		} {
-			c.expect(want, viewer, "ListTasks", `{"where":%q}`, where)
-			c.expect(want, viewer, "ListDeadLetterGroups", `{"queue":"mail.out", "where":%q}`, where)
-			c.expect(want, viewer, "CountOperation", `{"action":"delete", "selection":{"where":%q}}`, where)
+		if out := c.do(viewers[1], "ListTasks", `{"queue":"billing.in", "where":"error != ''"}`); !strings.Contains(string(out), "readable") {
+			t.Errorf("a viewer grant took away from a reader grant: %s", out)
 		}
-	}
-	if out := c.do(viewers[1], "ListTasks", `{"queue":"billing.in", "where":"error != ''"}`); !strings.Contains(string(out), "readable") {
-		t.Errorf("a viewer grant took away from a reader grant: %s", out)
-	}
-	for _, token := range append(viewers, reader) { // a search matches only the contents that the caller may read
-		where := fmt.Sprintf("search(%q)", contentMarker)
-		for name, found := range map[string]bool{
-			"search": c.do(token, "SearchTasks", `{"text":%q}`, contentMarker).at("tasks", 0, "id") != "",
-			"list":   c.do(token, "ListTasks", `{"where":%q}`, "[1].all(x, "+where+")").at("tasks", 0, "id") != "",
-			"count":  c.do(token, "CountOperation", `{"action":"delete", "selection":{"where":%q}}`, where).at("examples", 0, "id") != "",
-		} {
-			if found != (token == reader) {
-				t.Errorf("%s: found: %t, as a reader: %t", name, found, token == reader)
+		for _, token := range append(viewers, reader) { // a search matches only the contents that the caller may read
+			where := fmt.Sprintf("search(%q)", contentMarker)
+			for name, found := range map[string]bool{
+				"search": c.do(token, "SearchTasks", `{"text":%q}`, contentMarker).at("tasks", 0, "id") != "",
+				"list":   c.do(token, "ListTasks", `{"where":%q}`, "[1].all(x, "+where+")").at("tasks", 0, "id") != "",
+				"count":  c.do(token, "CountOperation", `{"action":"delete", "selection":{"where":%q}}`, where).at("examples", 0, "id") != "",
+			} {
+				if found != (token == reader) {
+					t.Errorf("%s: found: %t, as a reader: %t", name, found, token == reader)
+				}
 			}
 		}
-	}
-	if c.do(viewers[1], "SearchTasks", `{"text":"readable"}`).at("tasks", 0, "queue") != "billing.in" {
-		t.Error("a viewer grant hid the contents of another queue from a search")
-	}
-	redacted := c.do(viewers[0], "GetSchedule", `{"name":"mail.out"}`)
-	c.expect(codes.InvalidArgument, c.root, "PutSchedule", `{"name":"mail.out", %s`, redacted[1:])
+		if c.do(viewers[1], "SearchTasks", `{"text":"readable"}`).at("tasks", 0, "queue") != "billing.in" {
+			t.Error("a viewer grant hid the contents of another queue from a search")
+		}
+		redacted := c.do(viewers[0], "GetSchedule", `{"name":"mail.out"}`)
+		c.expect(codes.InvalidArgument, c.root, "PutSchedule", `{"name":"mail.out", %s`, redacted[1:])
+	})
 }
 
 func TestWorkerSeesItsBacklog(t *testing.T) {
-	c := start(t)
-	c.plant(c.root, "mail.out", metadataMarker, contentMarker)
-	out := c.do(c.grant("own", "worker:mail.*"), "GetWorker", `{"worker":"mail.out"}`)
-	if out.at("has_backlog") != "true" || out.at("worker", "running") != "1" || out.at("tasks") != "" {
-		t.Errorf("want the backlog and no tasks: %s", out)
-	}
-	c.expect(codes.PermissionDenied, c.grant("other", "worker:billing.*"), "GetWorker", `{"worker":"mail.out"}`)
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		c.plant(c.root, "mail.out", metadataMarker, contentMarker)
+		out := c.do(c.grant("own", "worker:mail.*"), "GetWorker", `{"worker":"mail.out"}`)
+		if out.at("has_backlog") != "true" || out.at("worker", "running") != "1" || out.at("tasks") != "" {
+			t.Errorf("want the backlog and no tasks: %s", out)
+		}
+		c.expect(codes.PermissionDenied, c.grant("other", "worker:billing.*"), "GetWorker", `{"worker":"mail.out"}`)
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/rpc"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/access/oidctest"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -30,7 +31,7 @@ type visitor struct {
 func (c *cluster) visitor(p *oidctest.Provider) *visitor {
 	c.t.Helper()
 	jar := must[*cookiejar.Jar](c.t)(cookiejar.New(nil))
-	return &visitor{c: c, provider: p, client: &http.Client{Jar: jar}, page: "http://" + c.api.HTTPAddr() + "/"}
+	return &visitor{c: c, provider: p, client: &http.Client{Jar: jar, Transport: c.http.Transport}, page: "http://" + c.api.HTTPAddr() + "/"}
 }
 
 // call sends a request from the dashboard. It returns the status, and the given field of the response or its error message.
@@ -85,7 +86,8 @@ func (v *visitor) whoami() string {
 	return ""
 }
 
-// TestSignIn runs the whole flow: the redirect to the provider and back, the session, and signing out.
+// TestSignIn runs the whole flow: the redirect to the provider and back, the session, and signing out. It runs in real time,
+// like the provider that issues its tokens.
 func TestSignIn(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte("hush\n"), 0o600); err != nil {
@@ -94,7 +96,7 @@ func TestSignIn(t *testing.T) {
 	provider := oidctest.Start(t, "dashboard", "hush")
 	c := start(t, func(config *rpc.Config) {
 		config.Issuers = access.Issuers{{IssuerConfig: access.IssuerConfig{
-			URL: provider.URL, Audience: "rowlock", CA: provider.CA, ClientID: "dashboard", ClientSecretFile: secret, SessionLife: time.Hour, Patience: testTimeout,
+			URL: provider.URL, Audience: "rowlock", CA: provider.CA, ClientID: "dashboard", ClientSecretFile: secret, SessionLife: time.Hour, Patience: rpctest.Timeout,
 		}}}
 	})
 	tokens := pb.NewAccessServiceClient(c.conn)
@@ -161,25 +163,27 @@ func TestSignIn(t *testing.T) {
 func TestSignInWhileProviderIsDown(t *testing.T) {
 	provider := oidctest.Start(t, "dashboard", "")
 	provider.GoAway(true)
-	c := start(t, func(config *rpc.Config) {
-		config.Issuers = access.Issuers{{IssuerConfig: access.IssuerConfig{URL: provider.URL, Audience: "rowlock", CA: provider.CA, ClientID: "dashboard"}}}
-	})
-	v := c.visitor(provider)
-	if code, text := v.call("POST", "v1/sign-in", `{"address": "`+v.page+`"}`, "address"); code != http.StatusServiceUnavailable || !strings.Contains(text, "is unavailable") {
-		t.Errorf("%d %s", code, text)
-	}
-	if _, issuer := v.call("GET", "v1/sign-in", "", "issuer"); issuer != provider.URL {
-		t.Errorf("the page offers %q", issuer)
-	}
-	for _, address := range []string{"", "javascript:alert(1)", "http://x/?a=b", "/jobs/"} {
-		if code, text := v.call("POST", "v1/sign-in", `{"address": "`+address+`"}`, ""); code != http.StatusBadRequest {
-			t.Errorf("%q: %d %s", address, code, text)
+	simulate(t, func(t *testing.T) {
+		c := start(t, func(config *rpc.Config) {
+			config.Issuers = access.Issuers{{IssuerConfig: access.IssuerConfig{URL: provider.URL, Audience: "rowlock", CA: provider.CA, ClientID: "dashboard"}}}
+		})
+		v := c.visitor(provider)
+		if code, text := v.call("POST", "v1/sign-in", `{"address": "`+v.page+`"}`, "address"); code != http.StatusServiceUnavailable || !strings.Contains(text, "is unavailable") {
+			t.Errorf("%d %s", code, text)
 		}
-	}
+		if _, issuer := v.call("GET", "v1/sign-in", "", "issuer"); issuer != provider.URL {
+			t.Errorf("the page offers %q", issuer)
+		}
+		for _, address := range []string{"", "javascript:alert(1)", "http://x/?a=b", "/jobs/"} {
+			if code, text := v.call("POST", "v1/sign-in", `{"address": "`+address+`"}`, ""); code != http.StatusBadRequest {
+				t.Errorf("%q: %d %s", address, code, text)
+			}
+		}
+	})
 }
 
 // TestIssuersHaveSeparateSubjects checks that two issuers can use the same subject name without affecting each other, and that users can
-// sign in through the second.
+// sign in through the second. It runs in real time, like TestSignIn.
 func TestIssuersHaveSeparateSubjects(t *testing.T) {
 	pods, people, stranger := oidctest.Start(t, "cluster", ""), oidctest.Start(t, "dashboard", ""), oidctest.Start(t, "", "")
 	c := start(t, func(config *rpc.Config) {

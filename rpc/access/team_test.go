@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/rpctest"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -138,11 +138,9 @@ func (c *cluster) plant(token, queue, label, content string) resources {
 	r["schedule"] = append(r["schedule"], queue+".w", queue+".b")
 	operation := add("operation", c.do(token, "StartOperation", `{"action":"retry", "name":%q, "selection":{"queue":%q, "where":%q}}`,
 		label, queue, "payload.p != '"+content+"'").at("operation", "id"))
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	for c.do(token, "GetOperation", `{"id":%q}`, operation).at("operation", "state") == "running" {
-		<-poll.C
-	}
+	rpctest.Until(c.t, rpctest.Timeout, "the operation has ended", func() bool {
+		return c.do(token, "GetOperation", `{"id":%q}`, operation).at("operation", "state") != "running"
+	})
 	i := slices.Index(r["task"], running)
 	r["task"][0], r["task"][i] = running, r["task"][0]
 	return r

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 )
 
-// linger is how long an endless stream is read after its first message. A slow machine can only make the test miss later messages.
+// linger is how long an endless stream is read after its first message.
 const linger = 10 * time.Millisecond
 
 // transport sends any request of one method, and returns the status code and all response text.
@@ -113,7 +113,7 @@ func (c *cluster) sendHTTP(token, verb, target, body string, endless bool) (code
 	defer cancel()
 	req := must[*http.Request](c.t)(http.NewRequestWithContext(ctx, verb, "http://"+c.api.HTTPAddr()+target, strings.NewReader(body)))
 	req.Header.Set("Authorization", "Bearer "+token)
-	reply := must[*http.Response](c.t)(http.DefaultClient.Do(req))
+	reply := must[*http.Response](c.t)(c.http.Do(req))
 	defer reply.Body.Close()
 	reader := bufio.NewReader(reply.Body)
 	if _, err := reader.Peek(1); err == nil && endless {
