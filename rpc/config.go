@@ -86,10 +86,6 @@ type Config struct {
 	Network network.Network
 
 	concurrency concurrencyLimits // lowered by tests
-	// alertInterval is how often the leader evaluates alerts. Only tests change it.
-	alertInterval time.Duration
-	// timeoutScale multiplies the time that requests wait for a leader. The default is 1. Tests raise it to tolerate slow elections.
-	timeoutScale int
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -119,12 +115,6 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.AgreedNow == nil {
 		c.AgreedNow = c.Now
-	}
-	if c.timeoutScale == 0 {
-		c.timeoutScale = 1
-	}
-	if c.alertInterval == 0 {
-		c.alertInterval = alert.LookEvery
 	}
 	if c.concurrency == (concurrencyLimits{}) {
 		c.concurrency = defaultConcurrencyLimits().within(c.MemoryLimit)

@@ -95,7 +95,7 @@ func New(cfg Config) (*Server, error) {
 	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.WatchSchedules(diagnosis.Watch{Node: cfg.Node, Output: s.output, Now: cfg.AgreedNow})
 	s.alerts.WatchBackups((&clusterService{node: cfg.Node, now: cfg.Now, agreedNow: cfg.AgreedNow, backups: cfg.Backups}).backupVerdicts)
-	if s.forward, err = members.NewForwarder(cfg.Node, s.peers, s.guard.Forwarding, cfg.timeoutScale); err != nil {
+	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
 	s.grpc, s.members = s.newGRPC(), s.newPeerGRPC()
@@ -203,7 +203,7 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.workers.Run(inner) })
 	group.Go(func() { s.watchHealth(inner) })
 	group.Go(func() { s.activity.Run(inner) })
-	group.Go(func() { s.alerts.Run(inner, s.cfg.alertInterval) })
+	group.Go(func() { s.alerts.Run(inner, alert.LookEvery) })
 	group.Go(func() { s.watch.Run(inner) })
 	group.Go(func() { s.forward.Run(inner) })
 	group.Go(func() { s.guard.Run(inner) })

@@ -32,7 +32,7 @@ func (f *Forwarder) currentTenure() tenure {
 	address := f.node.OtherLeader()
 	if address != f.tenure.address {
 		if former := f.tenure; former.address != "" {
-			time.AfterFunc(f.timeoutScale*tenureGrace, func() { former.end(errLeaderChanged) })
+			time.AfterFunc(tenureGrace, func() { former.end(errLeaderChanged) })
 			f.former = former
 		}
 		f.tenure = tenure{address: address}

@@ -50,7 +50,7 @@ func (s *scriptedTracker) LeaderChanged() <-chan struct{} {
 
 func runForwarder(t *testing.T, first leaderView) (*Forwarder, *scriptedTracker) {
 	s := &scriptedTracker{view: first, changed: make(chan struct{})}
-	f := &Forwarder{node: s, timeoutScale: 1}
+	f := &Forwarder{node: s}
 	go f.Run(t.Context())
 	return f, s
 }
@@ -77,7 +77,7 @@ func TestForwardedRequestsEndWithTheirLeader(t *testing.T) {
 				synctest.Wait()
 			}
 			atOnce := tenureError(call)
-			time.Sleep(2 * tenureGrace) // fixed wait: the time is simulated
+			time.Sleep(2 * tenureGrace)
 			if afterward := tenureError(call); !errors.Is(atOnce, test.atOnce) || !errors.Is(afterward, test.afterward) {
 				t.Errorf("%s: got %v and then %v, want %v and then %v", name, atOnce, afterward, test.atOnce, test.afterward)
 			}
