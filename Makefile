@@ -14,7 +14,7 @@ COMMIT  ?= $(shell git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X main.buildVersion=$(VERSION) -X main.buildCommit=$(COMMIT)
 
 BUF_VERSION      := v1.75.0
-LINT_VERSION     := v2.12.2
+LINT_VERSION     := v2.15.0
 GEN_GO_VERSION   := v1.36.12
 GEN_GRPC_VERSION := v1.6.2
 GATEWAY_VERSION  := v2.33.0
@@ -168,10 +168,10 @@ test-packages: ## Install the Debian packages that the tests of .ci/run need (as
 
 # What .ci/run downloads: from the Go module proxy, and from Debian, conda-forge and npm.
 .PHONY: setup-go setup-other
-setup-go: build $(TOOLS)/apidiff $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
+setup-go: build $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
 	go mod download && cd test/web && go mod download
 	@go mod tidy -diff >/dev/null || true # fetches what `make verify` needs, which reports the difference
-setup-other: test-packages web/node_modules $(addprefix $(TOOLS)/,golangci-lint buf helm-docs)
+setup-other: test-packages web/node_modules $(TOOLS)/buf $(TOOLS)/helm-docs
 	@.ci/sdk-setup $(TOOLS)
 
 .PHONY: race-note
@@ -442,7 +442,7 @@ mutation-sample: ## Run a sample of four mutants that rotates with each commit
 clean: ## Remove build output, but not the tools in .bin
 	rm -rf bin
 
-# These take minutes to compile, so a machine with micromamba or conda gets conda-forge's builds. Pin versions that conda-forge has.
+# These take minutes to compile, so a machine with micromamba or conda gets conda-forge's builds.
 # $(call prebuilt,name,module path,version)
 define prebuilt
 $(TOOLS)/$(1):
@@ -451,7 +451,6 @@ $(TOOLS)/$(1):
 	  ln -sf conda-$(1)/bin/$(1) $$@; } || GOBIN=$(TOOLS) CGO_ENABLED=0 go install $(2)@$(3)
 endef
 
-$(eval $(call prebuilt,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,$(LINT_VERSION)))
 $(eval $(call prebuilt,goreleaser,github.com/goreleaser/goreleaser/v2,$(RELEASER_VERSION)))
 $(eval $(call prebuilt,helm-docs,github.com/norwoodj/helm-docs/cmd/helm-docs,$(HELMDOCS_VERSION)))
 
@@ -469,6 +468,7 @@ endef
 $(eval $(call tool,apidiff,golang.org/x/exp/cmd/apidiff,$(APIDIFF_VERSION)))
 $(eval $(call tool,cyclonedx-gomod,github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod,$(SBOM_VERSION)))
 $(eval $(call tool,govulncheck,golang.org/x/vuln/cmd/govulncheck,$(VULN_VERSION)))
+$(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint,$(LINT_VERSION)))
 $(eval $(call tool,protoc-gen-go,google.golang.org/protobuf/cmd/protoc-gen-go,$(GEN_GO_VERSION)))
 $(eval $(call tool,protoc-gen-go-grpc,google.golang.org/grpc/cmd/protoc-gen-go-grpc,$(GEN_GRPC_VERSION)))
 $(eval $(call tool,protoc-gen-grpc-gateway,github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-grpc-gateway,$(GATEWAY_VERSION)))
