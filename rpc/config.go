@@ -78,6 +78,8 @@ type Config struct {
 	Issuers access.Issuers
 	// AlertCredentials authenticate this member to the webhooks of alerts.
 	AlertCredentials alert.Credentials
+	// AlertNetwork carries the requests to those webhooks. The default is TCP, with the proxy of the environment.
+	AlertNetwork network.Network
 	// Now is this member's own clock, for measuring durations. The default is time.Now.
 	Now func() time.Time
 	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The default is Now.

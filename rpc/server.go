@@ -93,6 +93,7 @@ func New(cfg Config) (*Server, error) {
 	s.output.ShareBy(s.guard.Teams)
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	s.alerts.UseCredentials(cfg.AlertCredentials)
+	s.alerts.UseNetwork(cfg.AlertNetwork)
 	s.alerts.WatchSchedules(diagnosis.Watch{Node: cfg.Node, Output: s.output, Now: cfg.AgreedNow})
 	s.alerts.WatchBackups((&clusterService{node: cfg.Node, now: cfg.Now, agreedNow: cfg.AgreedNow, backups: cfg.Backups}).backupVerdicts)
 	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {

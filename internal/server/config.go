@@ -48,7 +48,7 @@ type Config struct {
 	Logger *slog.Logger
 	// Now defaults to time.Now.
 	Now func() time.Time
-	// Network carries the connections of all ports, and those to other members. The default is TCP.
+	// Network carries the connections of all ports, and those to other members and to webhooks. The default is TCP.
 	Network network.Network
 }
 

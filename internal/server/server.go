@@ -85,7 +85,7 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	}
 	api.Node, api.AdvertiseHost, api.Version = s.node, c.Node.AdvertiseHost, c.Version
 	api.Security, api.Logger, api.Registerer, api.Gatherer, api.Now = c.Security, c.Logger, registry, registry, c.Now
-	api.AgreedNow, api.Network = s.node.Now, c.Network
+	api.AgreedNow, api.Network, api.AlertNetwork = s.node.Now, c.Network, c.Network
 	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
 	api.Backups = backupStatus(c.Backups)
 	s.api, err = rpc.New(api)

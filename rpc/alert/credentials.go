@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
@@ -57,16 +58,20 @@ func authority(u *url.URL) string {
 }
 
 // UseCredentials sets the credentials for notifications. It must be called before Run.
-func (k *Keeper) UseCredentials(c Credentials) { k.sender = newSender(c) }
+func (k *Keeper) UseCredentials(c Credentials) { k.sender = newSender(c, k.sender.network) }
+
+// UseNetwork sends notifications over n. Nil selects TCP, with the proxy of the environment. It must be called before Run.
+func (k *Keeper) UseNetwork(n network.Network) { k.sender = newSender(k.sender.credentials, n) }
 
 // sender sends requests with or without the credentials, depending on their URL.
 type sender struct {
 	credentials              Credentials
+	network                  network.Network
 	anonymous, authenticated *http.Client
 }
 
-func newSender(c Credentials) *sender {
-	return &sender{credentials: c, anonymous: newClient(outbound.Credentials{}), authenticated: newClient(c.Files)}
+func newSender(c Credentials, n network.Network) *sender {
+	return &sender{credentials: c, network: n, anonymous: newClient(outbound.Credentials{}, n), authenticated: newClient(c.Files, n)}
 }
 
 func (s *sender) do(r *http.Request, id string, body []byte) (*http.Response, error) {

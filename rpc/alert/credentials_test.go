@@ -53,7 +53,7 @@ func TestCredentialsGoOnlyToListedWebhooks(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	s := newSender(Credentials{Files: files, URLs: []string{server.URL + "/listed"}})
+	s := newSender(Credentials{Files: files, URLs: []string{server.URL + "/listed"}}, nil)
 	r := Record{Name: "a.b", Due: "a.b-1", URL: server.URL + "/listed/a"}
 	if err := r.send(t.Context(), s, r.message(test, "c", time.Now())); err != nil {
 		t.Errorf("a listed webhook: got %v, want no error", err)

@@ -89,7 +89,7 @@ func TestAlertmanager(t *testing.T) {
 		err := errors.New("nothing was sent")
 		for end := time.Now().Add(time.Minute); time.Now().Before(end); <-time.After(100 * time.Millisecond) {
 			if err != nil { // the cluster's clock is ahead of Alertmanager's
-				err = r.send(t.Context(), newSender(Credentials{}), r.message(status, "c", time.Now().Add(5*time.Second)))
+				err = r.send(t.Context(), newSender(Credentials{}, nil), r.message(status, "c", time.Now().Add(5*time.Second)))
 			}
 			if _, ok := received.Load(want); ok {
 				return

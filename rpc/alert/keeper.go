@@ -58,7 +58,7 @@ type Keeper struct {
 
 // New returns a Keeper.
 func New(n Member, now func() time.Time, logger *slog.Logger) *Keeper {
-	return &Keeper{node: n, now: now, logger: logger, sender: newSender(Credentials{})}
+	return &Keeper{node: n, now: now, logger: logger, sender: newSender(Credentials{}, nil)}
 }
 
 // Run calls Look at the given interval until ctx is done.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/network"
 	"github.com/rowlock/rowlock/internal/base/outbound"
 )
 
@@ -119,16 +120,20 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 
 // newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they must not be able to use one to read from
 // the server's network. The client therefore follows no redirects, and response bodies are never shown.
-func newClient(credentials outbound.Credentials) *http.Client {
+func newClient(credentials outbound.Credentials, n network.Network) *http.Client {
 	check := func(to netip.Addr) error {
 		if !mayCall(to) {
 			return errors.New("the host resolves to a cloud metadata address or a non-unicast address")
 		}
 		return nil
 	}
+	config := outbound.Config{CheckAddress: check}
+	if n != nil {
+		config.Dial = n.Dial
+	}
 	return &http.Client{
 		Timeout:       sendTimeout,
-		Transport:     credentials.Transport(outbound.Config{CheckAddress: check}),
+		Transport:     credentials.Transport(config),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }

@@ -147,6 +147,24 @@ func TestCheckAddress(t *testing.T) {
 	}
 }
 
+func TestCheckAddressAppliesBeforeDial(t *testing.T) {
+	errRefused, errDialed := errors.New("refused"), errors.New("dialed")
+	client := http.Client{Transport: NewTransport(Config{
+		Dial: func(context.Context, string) (net.Conn, error) { return nil, errDialed },
+		CheckAddress: func(to netip.Addr) error {
+			if to == netip.MustParseAddr("127.0.0.2") {
+				return errRefused
+			}
+			return nil
+		},
+	})}
+	for url, want := range map[string]error{"http://127.0.0.2": errRefused, "http://127.0.0.3": errDialed} {
+		if _, err := client.Get(url); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", url, err, want)
+		}
+	}
+}
+
 func TestCAFileIsReloaded(t *testing.T) {
 	server := httptest.NewTLSServer(http.NotFoundHandler())
 	defer server.Close()

@@ -38,6 +38,8 @@ type Config struct {
 	HTTP2 bool
 	// CheckAddress can refuse the IP address of a destination. It is optional, and does not apply to the proxy's own address.
 	CheckAddress func(netip.Addr) error
+	// Dial opens the connections instead of TCP, and implies Direct. It is optional. With CheckAddress, destinations must be IP addresses.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Outage records network errors and server errors (5xx). It is optional.
 	Outage *Outage
 }
@@ -56,7 +58,7 @@ type Transport struct {
 // NewTransport returns a transport that uses the current values of the proxy variables.
 func NewTransport(config Config) *Transport {
 	t := &Transport{config: config, proxy: httpproxy.FromEnvironment().ProxyFunc(), lookup: net.DefaultResolver.LookupNetIP}
-	if config.Direct {
+	if config.Direct || config.Dial != nil {
 		t.proxy = new(httpproxy.Config).ProxyFunc()
 	}
 	t.base = t.newBase(&tls.Config{MinVersion: tls.VersionTLS12})
@@ -130,7 +132,7 @@ func (t *Transport) baseFor(u *url.URL) (*http.Transport, error) {
 func (t *Transport) newBase(config *tls.Config) *http.Transport {
 	return &http.Transport{
 		Proxy:               t.chooseProxy,
-		DialContext:         (&net.Dialer{Timeout: ConnectTimeout, ControlContext: t.checkDial}).DialContext,
+		DialContext:         t.dial,
 		TLSClientConfig:     config,
 		ForceAttemptHTTP2:   t.config.HTTP2,
 		TLSHandshakeTimeout: ConnectTimeout,
@@ -139,6 +141,19 @@ func (t *Transport) newBase(config *tls.Config) *http.Transport {
 		MaxIdleConnsPerHost: cmp.Or(t.config.MaxIdle, 16),
 		IdleConnTimeout:     time.Minute,
 	}
+}
+
+func (t *Transport) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if t.config.Dial == nil {
+		dialer := net.Dialer{Timeout: ConnectTimeout, ControlContext: t.checkDial}
+		return dialer.DialContext(ctx, network, addr)
+	}
+	if err := t.checkDial(ctx, network, addr, nil); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, ConnectTimeout)
+	defer cancel()
+	return t.config.Dial(ctx, addr)
 }
 
 // requestBody counts each read as progress: net/http reads more only when it has sent the previous bytes.
