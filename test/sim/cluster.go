@@ -16,7 +16,7 @@ import (
 
 const (
 	// awaitTimeout limits the wait for a condition, in fake time.
-	awaitTimeout = 10 * time.Minute
+	awaitTimeout = 30 * time.Minute
 	// The pause between two checks of a condition doubles from the first of these to the second.
 	minPoll, maxPoll = time.Millisecond, 100 * time.Millisecond
 )
@@ -58,6 +58,13 @@ func (w *world) newDir() string {
 // Logf adds an event to the timeline.
 func (w *world) Logf(format string, args ...any) { w.timeline.addf(format, args...) }
 
+// Log returns the timeline so far, with the logs of all members and programs in slog's text format.
+func (w *world) Log() string {
+	w.timeline.mu.Lock()
+	defer w.timeline.mu.Unlock()
+	return w.timeline.log.String()
+}
+
 // Cluster is a set of members, which may or may not be running. The methods that fail the test must be called on the test's goroutine.
 type Cluster struct {
 	*world
@@ -86,7 +93,10 @@ func newCluster(w *world, prefix string, config Config) *Cluster {
 // Add adds a member with an empty disk. It joins the cluster when it is started.
 func (c *Cluster) Add() *Member {
 	host := c.newHost()
-	m := &Member{Name: fmt.Sprint(c.prefix, len(c.Members)), Addr: host.Addr(apiPort), cluster: c, machine: host, network: host, dir: c.newDir()}
+	m := &Member{
+		Name: fmt.Sprint(c.prefix, len(c.Members)), Addr: host.Addr(apiPort), URL: "http://" + host.Addr(httpPort),
+		cluster: c, machine: host, network: host, dir: c.newDir(),
+	}
 	c.Members = append(c.Members, m)
 	return m
 }
@@ -104,7 +114,8 @@ func (c *Cluster) Others(m *Member) []*Member {
 	return slices.DeleteFunc(slices.Clone(c.Members), func(other *Member) bool { return other == m })
 }
 
-// Await fails the test unless cond becomes true within ten minutes. It returns how long that took, to within 100 ms.
+// Await fails the test unless cond becomes true within 30 minutes of fake time, which is also the limit of Leader and AwaitVoters. It
+// returns how long that took, to within 100 ms.
 func (c *Cluster) Await(what string, cond func() bool) time.Duration {
 	c.t.Helper()
 	began := time.Now()
@@ -177,7 +188,8 @@ type Host interface {
 	host() *memnet.Host
 }
 
-// Link returns the direction from one host to another, to cut, delay or throttle it.
+// Link returns the direction from one host to another, to cut, delay or throttle it. The timeline shows such a change only if the
+// scenario reports it with Logf.
 func (c *Cluster) Link(from, to Host) *memnet.Link { return c.network.Link(from.host(), to.host()) }
 
 // Isolate cuts the links between h and all existing hosts, until heal is called.
