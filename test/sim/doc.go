@@ -14,19 +14,23 @@
 //
 // TestSeeds instead runs the workloads, faults and checks of test/chaos, chosen by a seed:
 //
-//	make sim SIM_FLAGS='-for 24h'
-//	make sim SIM_FLAGS='-seed 7'
+//	make sim SIM_FLAGS='-for 24h'    # 24 hours of fake time, one seed per core
+//	make sim SIM_FLAGS='-seed 7'     # one seed, which takes up to 30 s
 //
-// A failed run prints its seed and a timeline, and keeps the logs of all members and programs in a file. A seed fixes the settings and
+// A failed run prints its seed and a timeline of faults and leaders, and keeps the logs of all members and programs in a file. A seed fixes the settings and
 // the sequence of faults. The Go scheduler is not deterministic, so the interleaving differs, and a race may take several runs to recur.
 //
 // # Limits
 //
+//   - Fake time starts at midnight UTC on 2000-01-01, so certificates must be valid then. A fake minute of three idle members takes
+//     about half a second.
+//   - Host names are not resolved. Requests to OIDC issuers and to S3 use the real network.
 //   - Computation takes no fake time, and a process cannot be frozen. A kill takes effect when all goroutines are blocked.
 //   - Files are real. A kill loses the write that a slow disk was delaying, but nothing that was written and not yet synced.
 //   - Only writes of log entries and votes can be delayed.
-//   - Fake time stops while a goroutine waits for a mutex. If the mutex's holder waits for time or the network, the run hangs, and Run
-//     panics with the stack of the waiting goroutine.
+//   - Fake time stops while a goroutine waits for a mutex. If the mutex's holder waits for time or the network, the run hangs. After two
+//     real minutes, Run panics with the stack of the waiting goroutine, and adds all stacks to the log file. Such a mutex must be a
+//     longlock.Mutex.
 //
 // test/chaos covers frozen processes, full disks and the kernel's TCP with real processes.
 package sim

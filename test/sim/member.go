@@ -28,6 +28,7 @@ const (
 type Member struct {
 	Name string
 	Addr string // of the gRPC API
+	URL  string // of the HTTP API, without TLS
 
 	cluster                *Cluster
 	machine                *memnet.Host // identifies the links
@@ -201,6 +202,15 @@ func (m *Member) Wipe() {
 	m.cluster.mu.Lock()
 	defer m.cluster.mu.Unlock()
 	m.dir = empty
+}
+
+// Reject acts as a firewall in front of the running server. It resets the connections that the server has accepted, and refuses new ones
+// until accept is called or the server restarts. The server can still connect to others.
+func (m *Member) Reject() (accept func()) {
+	m.cluster.Logf("%s accepts no connections", m)
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	return m.network.Reject()
 }
 
 // SetClock sets the member's wall clock to the right time plus offset.

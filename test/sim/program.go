@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 	"time"
 
@@ -16,6 +17,8 @@ import (
 // Program is a user's process on a host of its own. It has a client of the cluster, and can run workers.
 type Program struct {
 	*client.Client
+	// HTTP sends requests from the program's host, for example to Member.URL.
+	HTTP *http.Client
 	// Logger writes to the run's log.
 	Logger *slog.Logger
 
@@ -24,7 +27,7 @@ type Program struct {
 	machine *memnet.Host
 	alive   context.Context
 	kill    context.CancelFunc
-	workers sync.WaitGroup
+	running sync.WaitGroup
 }
 
 // Program starts a program. Run ends it.
@@ -33,13 +36,21 @@ func (c *Cluster) Program(name string) *Program {
 	p := &Program{name: name, cluster: c, machine: c.newHost()}
 	p.alive, p.kill = context.WithCancel(context.Background())
 	p.Logger = c.timeline.logger(p.alive, name)
+	c.Logf("start %s", p)
+	p.HTTP = &http.Client{Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return p.Dial(ctx, addr) },
+	}}
+	config := client.Config{Addrs: c.Addrs(), Name: name, Dial: p.Dial, Logger: p.Logger}
+	if c.config.ConfigureClient != nil {
+		c.config.ConfigureClient(p, &config)
+	}
 	var err error
-	if p.Client, err = client.New(client.Config{Addrs: c.Addrs(), Name: name, Dial: p.Dial, Logger: p.Logger}); err != nil {
+	if p.Client, err = client.New(config); err != nil {
 		c.t.Fatal(err)
 	}
 	c.t.Cleanup(func() {
 		p.abandon()
-		p.workers.Wait()
+		p.running.Wait()
 		p.Close()
 	})
 	return p
@@ -53,6 +64,18 @@ func (p *Program) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return p.machine.Dial(ctx, addr)
 }
 
+// Serve serves HTTP until the program ends, and returns the URL. It can receive the webhooks of alerts.
+func (p *Program) Serve(handler http.HandlerFunc) (url string) {
+	p.cluster.t.Helper()
+	listener, err := p.machine.Listen(":0")
+	if err != nil {
+		p.cluster.t.Fatal(err)
+	}
+	context.AfterFunc(p.alive, func() { listener.Close() })
+	p.running.Go(func() { _ = http.Serve(listener, handler) }) // returns when the listener is closed
+	return "http://" + listener.Addr().String()
+}
+
 // Work runs a worker with one handler until the program ends, and waits until the worker has registered.
 func (p *Program) Work(config worker.Config, kind string, handler worker.HandlerFunc) {
 	t := p.cluster.t
@@ -63,7 +86,7 @@ func (p *Program) Work(config worker.Config, kind string, handler worker.Handler
 		t.Fatal(err)
 	}
 	w.HandleFunc(kind, handler)
-	p.workers.Go(func() {
+	p.running.Go(func() {
 		if err := w.Run(p.alive); p.alive.Err() == nil {
 			t.Errorf("the worker of %s stopped: %v", p, err)
 		}

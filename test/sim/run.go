@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/server"
 )
 
@@ -19,8 +20,11 @@ type Config struct {
 	// Backups makes the members archive the log, and take a full backup every five minutes, in Cluster.Destination. Set it in any
 	// test that reads backups; such tests run one at a time.
 	Backups bool
-	// Configure, if set, changes a member's configuration each time that it starts.
+	// Configure, if set, changes a member's configuration each time that it starts. The type is that of internal/server. The simulator
+	// sets Network and Node.DataDir afterwards.
 	Configure func(m *Member, c *server.Config)
+	// ConfigureClient, if set, changes the configuration of each program's client, for example to add a token.
+	ConfigureClient func(p *Program, c *client.Config)
 }
 
 // archiveReaders is held by a run that reads archives, until it has emptied all pools. store/archive keeps zstd decoders in a pool, and a
@@ -50,6 +54,11 @@ func Run(t *testing.T, config Config, scenario func(t *testing.T, c *Cluster)) {
 			m.Start()
 		}
 		c.AwaitVoters(len(c.Members))
+		defer func() {
+			if t.Failed() {
+				c.Logf("the scenario ends, and has failed")
+			}
+		}()
 		scenario(t, c)
 	})
 }

@@ -2,10 +2,20 @@ package sim_test
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/server"
+	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/sim"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
@@ -174,5 +184,67 @@ func TestKillLosesOnlyTheWriteInProgress(t *testing.T) {
 		if q, err := c.Program("next").Queues().Get(t.Context(), client.DefaultQueue); err != nil || q.Pending != 1 {
 			t.Errorf("got %+v and %v, want one pending task", q, err)
 		}
+	})
+}
+
+func TestAlertFiresAndResolvesAcrossAChangeOfLeader(t *testing.T) {
+	scenario(t, func(t *testing.T, c *sim.Cluster) {
+		app, statuses := c.Program("app"), make(chan string, 10)
+		url := c.Program("pager").Serve(func(_ http.ResponseWriter, r *http.Request) {
+			var message struct{ Status string }
+			json.NewDecoder(r.Body).Decode(&message)
+			statuses <- message.Status
+		})
+		put := &rowlockv1.PutAlertRequest{Name: "backlog", AgeSeconds: new(30.0), Url: url}
+		if _, err := rowlockv1.NewAlertServiceClient(app.Conn()).PutAlert(t.Context(), put); err != nil {
+			t.Fatal(err)
+		}
+		enqueue(t, app)
+		between(t, "the alert fired", c.Await("a notification", func() bool { return len(statuses) == 1 }), 30*time.Second, time.Minute)
+		time.Sleep(time.Second)
+		c.Leader().Kill()
+		app.Work(worker.Config{}, "job", succeed)
+		c.Await("another notification", func() bool { return len(statuses) == 2 })
+		if got := <-statuses + " " + <-statuses; got != "firing resolved" {
+			t.Errorf("got %q, want firing resolved", got)
+		}
+	})
+}
+
+func TestMemberBehindAFirewallRefusesHTTP(t *testing.T) {
+	scenario(t, func(t *testing.T, c *sim.Cluster) {
+		m, p := c.Others(c.Leader())[0], c.Program("probe")
+		accept := m.Reject()
+		if _, err := p.HTTP.Get(m.URL + "/healthz"); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("got %v, want a refused connection", err)
+		}
+		accept()
+		response, err := p.HTTP.Get(m.URL + "/healthz")
+		if err != nil || response.StatusCode != http.StatusOK {
+			t.Fatalf("got %v and %v, want status 200", response, err)
+		}
+		response.Body.Close()
+	})
+}
+
+func TestTokenWorksThroughAChangeOfLeader(t *testing.T) {
+	t.Parallel()
+	token, file := strings.Repeat("0123456789", 5), filepath.Join(t.TempDir(), "token")
+	os.WriteFile(file, []byte(token), 0o600)
+	bootstrap, err := access.ReadBootstrap(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sim.Run(t, sim.Config{
+		Configure: func(_ *sim.Member, c *server.Config) { c.API.Bootstrap = bootstrap },
+		ConfigureClient: func(_ *sim.Program, c *client.Config) {
+			c.CallCredentials = client.Token(func() (string, error) { return token, nil }, true)
+		},
+	}, func(t *testing.T, c *sim.Cluster) {
+		p := c.Program("app")
+		id := enqueue(t, p)
+		c.Leader().Kill()
+		p.Work(worker.Config{}, "job", succeed)
+		finished(t, p, id)
 	})
 }

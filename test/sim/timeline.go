@@ -24,7 +24,7 @@ type timeline struct {
 	seconds atomic.Int64 // of fake time
 
 	mu     sync.Mutex   // guards the fields below
-	events bytes.Buffer // the faults and what else the test reports
+	events bytes.Buffer // the faults, the new leaders, and what else the test reports
 	log    bytes.Buffer // the events, and the logs of the members and programs
 }
 
@@ -66,8 +66,13 @@ type processLog struct {
 func (l processLog) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.alive.Err() == nil {
-		fmt.Fprintf(&l.log, "%9.3f s      %s", time.Since(l.began).Seconds(), line)
+	if l.alive.Err() != nil {
+		return len(line), nil
+	}
+	timed := fmt.Sprintf("%9.3f s      %s", time.Since(l.began).Seconds(), line)
+	l.log.WriteString(timed)
+	if strings.Contains(timed, " msg=leading ") {
+		l.events.WriteString(timed)
 	}
 	return len(line), nil
 }
@@ -101,12 +106,15 @@ func (l *timeline) report() string {
 func (l *timeline) watchForHang(test string) (stop func()) {
 	done := make(chan struct{})
 	go func() {
-		for last := int64(-1); last != l.seconds.Load(); {
-			last = l.seconds.Load()
+		// Counting checks excludes the time for which this process does not run.
+		for last, unchanged := int64(0), time.Duration(0); unchanged < hangTimeout; unchanged += time.Second {
 			select {
 			case <-done:
 				return
-			case <-time.After(hangTimeout):
+			case <-time.After(time.Second):
+			}
+			if now := l.seconds.Load(); now != last {
+				last, unchanged = now, 0
 			}
 		}
 		blockers := l.dumpGoroutines()
