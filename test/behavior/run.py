@@ -17,7 +17,7 @@ SUITES = {"all": list(RELEASES), "latest": list(RELEASES)[-1:], "none": []}
 """The versions whose SDK tests run, for each value of --suites."""
 
 
-def check(scratch: Path, selection: str, versions: list[str], retries: int) -> list[str]:
+def check(scratch: Path, selection: str, versions: list[str]) -> list[str]:
     """Run the selected programs and the selected SDK tests of the versions, and return what failed."""
     programs = corpus.programs()
     entries = [entry for entry in read_entries() if entry.version in versions or entry.subject in programs]
@@ -28,9 +28,6 @@ def check(scratch: Path, selection: str, versions: list[str], retries: int) -> l
     with ThreadPoolExecutor(PARALLEL) as threads:
         passed = list(threads.map(lambda job: job.check(expected), jobs))
     failed = [job for job, ok in zip(jobs, passed, strict=True) if not ok]
-    # Released tests cannot be fixed, and some have short deadlines, so they run again alone. A program gets one run.
-    for _ in range(retries):
-        failed = [job for job in failed if job.subject in programs or not job.check(expected)]
     return [*map(str, failed), *problems([], [entry for entry in expected if not any(job.covers(entry) for job in jobs)])]
 
 
@@ -40,7 +37,6 @@ def main() -> int:
     parser.add_argument("-k", default="", help="a regular expression that selects jobs, such as '0.3.0 worker' or 'cli.sh'")
     parser.add_argument("--suites", choices=SUITES, default="all", help="the releases whose SDK tests run besides the programs")
     parser.add_argument("--record", action="store_true", help="build the releases and record the results of the selected programs")
-    parser.add_argument("--retries", type=int, default=2, help="how often a failed released test runs again, alone")
     arguments = parser.parse_args()
     binary = Path(os.environ.get("ROWLOCK_BINARY") or ROOT / "bin/rowlock").resolve()
     for name in [name for name in os.environ if re.match("ROWLOCK_(?!TEST_STRICT)|PYTHON|OTEL_", name)]:
@@ -48,7 +44,7 @@ def main() -> int:
     os.environ.update(ROWLOCK_BINARY=str(binary), PIP_DISABLE_PIP_VERSION_CHECK="1", PYTHONNOUSERSITE="1")
     with tempfile.TemporaryDirectory(prefix="rowlock-") as directory:
         scratch, versions = Path(directory).resolve(), SUITES[arguments.suites]
-        failed = corpus.record(arguments.k) if arguments.record else check(scratch, arguments.k, versions, arguments.retries)
+        failed = corpus.record(arguments.k) if arguments.record else check(scratch, arguments.k, versions)
     for line in failed:
         print(f"== FAILED: {line}")
     return 1 if failed else 0
