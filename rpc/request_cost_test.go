@@ -204,6 +204,8 @@ func allRoutes(t *testing.T) (routes []route) {
 			routes = append(routes, r)
 		}
 	}
+	// A fixed order, with the reads before the writes that create tasks, keeps the cost of a route independent of stored data.
+	slices.SortFunc(routes, func(a, b route) int { return strings.Compare(a.method+a.path, b.method+b.path) })
 	if len(routes) < 80 {
 		t.Fatalf("found only %d routes", len(routes))
 	}
