@@ -285,14 +285,14 @@ typescript-package-test: build
 .PHONY: step-rules-test
 step-rules-test: build ## Check the rules for durable steps in all runtimes and test doubles; STEP_RULES_FLAGS='-seeds 500' generates more
 	@.ci/sdk-setup $(TOOLS)
-	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock $(GO_TEST) -timeout 1h -tags sdks ./test/steprules \
+	ROWLOCK_BINARY=$(CURDIR)/bin/rowlock .ci/in-memory $(GO_TEST) -timeout 1h -tags sdks ./test/steprules \
 		-tools $(abspath $(TOOLS)) $(STEP_RULES_FLAGS)
 
 .PHONY: corpus-test behavior-test released-sdk-test behavior-setup
 released-sdk-test: behavior-test
-corpus-test: behavior-setup ## Compare users' programs with each release, and run the tests of the latest released SDKs
-	@$(TOOLS)/python/bin/python -B test/behavior/run.py --suites latest $(BEHAVIOR_FLAGS)
-behavior-test: behavior-setup ## The same, with the tests of all released SDKs (BEHAVIOR_FLAGS='-k cli.sh')
+corpus-test: behavior-setup ## Compare users' programs with each release
+	@$(TOOLS)/python/bin/python -B test/behavior/run.py --suites none $(BEHAVIOR_FLAGS)
+behavior-test: behavior-setup ## The same, and run the tests of the released SDKs (BEHAVIOR_FLAGS='-k cli.sh')
 	@$(TOOLS)/python/bin/python -B test/behavior/run.py $(BEHAVIOR_FLAGS)
 behavior-setup: build
 	@.ci/packages $(SDK_PACKAGES)

@@ -13,7 +13,7 @@ import corpus
 import suites
 from jobs import PARALLEL, RELEASES, ROOT, Job, problems, read_entries
 
-SUITES = {"all": list(RELEASES), "latest": list(RELEASES)[-1:], "none": []}
+SUITES = {"all": list(RELEASES), "none": []}
 """The versions whose SDK tests run, for each value of --suites."""
 
 
