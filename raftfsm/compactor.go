@@ -129,11 +129,16 @@ const archiveWait = task.Duration(25 * time.Hour / time.Microsecond)
 //
 // The log may grow to RaftConfig.ArchiveBytes or to half of the disk space that is available to the log, whichever is less. Beyond that
 // limit, no entries are kept for the archive, because the archive will have a gap in any case.
+//
+// The replicated position of the archive lags behind the real one. A log that begins after that position, as it does after a snapshot, is
+// therefore no sign of a gap.
 type archivePin struct {
 	replica *replica
 	log     *raftLog
 	space   *disk.Room
 	config  Config
+
+	abandoned uint64 // the position of the archive when the log last exceeded the limit
 }
 
 // from returns the first index to keep, given that the entries from end onward are kept anyway.
@@ -145,7 +150,7 @@ func (p *archivePin) from(end uint64) uint64 {
 	if archived.Index == 0 || next >= end || p.config.Archive == nil && now-archived.At > archiveWait {
 		return end
 	}
-	if first, err := p.log.FirstIndex(); err != nil || first > next {
+	if archived.Index == p.abandoned {
 		return end // there is a gap already
 	}
 	bytes := p.log.Bytes()
@@ -154,6 +159,7 @@ func (p *archivePin) from(end uint64) uint64 {
 		limit = min(limit, (bytes+free)/2)
 	}
 	if bytes > limit {
+		p.abandoned = archived.Index
 		return end
 	}
 	return next - min(next, minTrailing)

@@ -69,6 +69,23 @@ func TestCompactionWaitsForArchive(t *testing.T) {
 	})
 }
 
+// TestLogIsKeptAfterAnOlderArchivePosition checks a log that begins after the last known position of the archive, as after a snapshot.
+// The archive may have advanced since, and may need any of the entries.
+func TestLogIsKeptAfterAnOlderArchivePosition(t *testing.T) {
+	simulateCluster(t, 1, compactEagerly, func(t *testing.T, g *testCluster) {
+		n := g.leader().Node
+		fill(t, n, 600)
+		pass(time.Second)
+		g.mustApply(&task.NoteArchived{Index: 1})
+		want := firstIndex(t, n)
+		fill(t, n, 600)
+		pass(time.Second)
+		if got := firstIndex(t, n); got != want || want < 100 {
+			t.Errorf("the log begins at %d, want %d, which must be far beyond the archive's position", got, want)
+		}
+	})
+}
+
 // TestUnarchivedLogIsBounded checks that the log does not grow without limit if archiving stops.
 func TestUnarchivedLogIsBounded(t *testing.T) {
 	simulate(t, func(t *testing.T) {
