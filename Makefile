@@ -35,8 +35,8 @@ export GOFLAGS     := $(filter-out $(SHARED_FLAGS),$(shell go env GOFLAGS)) $(SH
 # `make lint` runs vet.
 GO_TEST := go test -count=1 -vet=off -ldflags='-s -w'
 
-# With empty caches, `make test` must take no longer than `make demo`. Compiling the server uses most of that time, so it links only two
-# packages: the simulated clusters, and the state machine with these tests.
+# Compiling dominates the time of `make test` with empty caches, so it links only two test binaries: the simulated clusters, and the state
+# machine with these tests.
 CORE_TASK := ^Test(Transcripts|Model)$$
 CORE_TEST := $(GO_TEST) -json -short -shuffle=on -timeout 30m
 REPORT    := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
@@ -433,10 +433,6 @@ services-test: ## Test buckets against MinIO (from conda-forge) and alerts again
 faults: mutation
 mutation: ## Apply each mutant and check that a test catches it
 	go run ./test/mutation
-
-.PHONY: mutation-sample
-mutation-sample: ## Run a sample of four mutants that rotates with each commit
-	go run ./test/mutation -sample 4 -round "$$(git rev-list --count HEAD)"
 
 .PHONY: clean
 clean: ## Remove build output, but not the tools in .bin

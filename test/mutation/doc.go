@@ -3,7 +3,6 @@
 //
 //	go run ./test/mutation                      run all mutants
 //	go run ./test/mutation lease disk           run those with "lease" or "disk" in their name
-//	go run ./test/mutation -sample 4 -round 7   run a rotating sample
 //	go run ./test/mutation -test ./test/sim     see which mutants another test catches
 //	go run ./test/mutation -build               only report mutants that no longer compile
 //	go run ./test/mutation -relocate            update patches whose lines or tests have moved to another file

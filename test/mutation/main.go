@@ -13,8 +13,7 @@ import (
 
 type options struct {
 	names           []string // substrings of the names to select; empty selects all
-	sample          sample
-	test            string // replaces the test of each mutant, unless it is empty
+	test            string   // replaces the test of each mutant, unless it is empty
 	jobs            int
 	relocate, build bool
 }
@@ -23,8 +22,6 @@ func main() {
 	var o options
 	flag.BoolVar(&o.relocate, "relocate", false, "rewrite the patches whose lines or tests have moved")
 	flag.BoolVar(&o.build, "build", false, "report the mutants that don't build, without running their tests")
-	flag.IntVar(&o.sample.count, "sample", 0, "run only this many mutants; 0 runs all")
-	flag.UintVar(&o.sample.round, "round", 0, "which sample to run; consecutive rounds cover all mutants")
 	flag.IntVar(&o.jobs, "jobs", 2*runtime.NumCPU(), "number of mutants to test concurrently")
 	flag.StringVar(&o.test, "test", "", "run go test with these arguments instead of each mutant's own test")
 	flag.Parse()
@@ -49,7 +46,6 @@ func (o options) run(ctx context.Context) error {
 	if len(mutants) == 0 {
 		return fmt.Errorf("no mutant has %s in its name", strings.Join(o.names, " or "))
 	}
-	mutants = o.sample.of(mutants)
 	for i := range mutants {
 		if o.test != "" {
 			mutants[i].test, mutants[i].survey = strings.Fields(o.test), true
