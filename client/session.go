@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -52,40 +53,29 @@ type sessions struct {
 	name string
 	pool *pool
 
-	mu      longlock.Mutex // guards current, and is held while a session is being opened
-	current *session
+	opening longlock.Mutex // held while a session is being opened
+	current atomic.Pointer[session]
 }
 
 // get returns the session, opening it if necessary.
 func (s *sessions) get(ctx context.Context) (*session, *Error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.current != nil {
-		return s.current, nil
+	s.opening.Lock()
+	defer s.opening.Unlock()
+	if current := s.peek(); current != nil {
+		return current, nil
 	}
 	var resp rowlockv1.OpenProducerResponse
 	req := &rowlockv1.OpenProducerRequest{Name: s.name}
 	if _, e := s.pool.once(ctx, s.pool.current.Load(), rowlockv1.TaskService_OpenProducer_FullMethodName, req, &resp); e != nil {
 		return nil, e
 	}
-	s.current = &session{id: resp.GetProducerId()}
-	return s.current, nil
+	opened := &session{id: resp.GetProducerId()}
+	s.current.Store(opened)
+	return opened, nil
 }
 
-// peek returns the session, or nil if none is open or one is being opened.
-func (s *sessions) peek() *session {
-	if !s.mu.TryLock() {
-		return nil
-	}
-	defer s.mu.Unlock()
-	return s.current
-}
+// peek returns the session without waiting, or nil if none is open.
+func (s *sessions) peek() *session { return s.current.Load() }
 
 // forget drops a session that the servers no longer know.
-func (s *sessions) forget(old *session) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.current == old {
-		s.current = nil
-	}
-}
+func (s *sessions) forget(old *session) { s.current.CompareAndSwap(old, nil) }
