@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/store"
 )
 
@@ -32,9 +33,9 @@ type votes struct {
 
 	voteTerm uint64 // term of the vote that raft is about to complete; used only by raft's main goroutine
 
-	turn    chan struct{} // held during a write; guards last. It is not a mutex, because of Config.BeforeWrite
-	last    ballot        // the last one that this process wrote
-	term    atomic.Uint64 // the term on disk, which never decreases
+	mu      longlock.Mutex // held during a write; guards last
+	last    ballot         // the last one that this process wrote
+	term    atomic.Uint64  // the term on disk, which never decreases
 	writing atomic.Bool
 
 	timing  sync.Mutex    // guards slowest
@@ -48,7 +49,7 @@ type ballot struct {
 }
 
 func newVotes(log *raftLog, address string, timeout time.Duration) *votes {
-	return &votes{log: log, address: []byte(address), timeout: timeout, started: make(chan struct{}), turn: make(chan struct{}, 1)}
+	return &votes{log: log, address: []byte(address), timeout: timeout, started: make(chan struct{})}
 }
 
 // observe connects the store to raft.
@@ -99,8 +100,8 @@ func (v *votes) mustWrite(b ballot) {
 
 // write stores a ballot unless it is on disk already. It waits for free space until the node stops.
 func (v *votes) write(b ballot) error {
-	v.turn <- struct{}{}
-	defer func() { <-v.turn }()
+	v.mu.Lock()
+	defer v.mu.Unlock()
 	term := max(b.term, v.term.Load())
 	values := []store.LogValue{{Key: []byte(keyTerm), Value: binary.BigEndian.AppendUint64(nil, term)}}
 	if b.candidate != nil && (b.term != v.last.term || !bytes.Equal(b.candidate, v.last.candidate)) {

@@ -160,7 +160,7 @@ func (s *Server) listen() (err error) {
 // close releases the resources that New acquired.
 func (s *Server) close() error {
 	err := errors.Join(s.apiListener.Close(), s.httpListener.Close(), s.inner.Close(), s.local.Close())
-	if s.grpc != nil { // their workers have started
+	if s.grpc != nil { // grpc.NewServer has already started worker goroutines
 		s.grpc.Stop()
 		s.members.Stop()
 	}

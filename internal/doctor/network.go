@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// dialTimeout is the default and the least value of Doctor.Timeout.
+	// dialTimeout is the default and the minimum of Doctor.Timeout.
 	dialTimeout = 3 * time.Second
 	// scanTimeout limits reading a member's metrics or queue limits, which takes longer with more queues. It equals the server's
 	// timeout for a metrics request.

@@ -25,6 +25,8 @@ type Member interface {
 }
 
 // Announce calls [Former.Announce] with these settings.
+//
+// Deprecated: Use [Former.Announce].
 func Announce(ctx context.Context, n Member, security *cert.Security, join []string, log *slog.Logger) {
 	(&Former{Security: security, Join: join, Logger: log}).Announce(ctx, n)
 }
