@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/history"
@@ -139,6 +142,13 @@ func (r *run) awaitLevel(ctx context.Context, level uint32) bool {
 			return false
 		}
 	}
+}
+
+// excusable reports whether err is nil, or an error that a fault or a concurrent request can cause.
+func excusable(err error) bool {
+	return slices.Contains([]codes.Code{
+		codes.OK, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Aborted, codes.FailedPrecondition, codes.NotFound, codes.ResourceExhausted,
+	}, grpcstatus.Code(err))
 }
 
 // others returns the members other than i.

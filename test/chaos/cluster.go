@@ -102,8 +102,8 @@ func (c *connected) awaitHealthy(ctx context.Context) error {
 		asked++
 		reply, err := rowlockv1.NewClusterServiceClient(c.conns[asked%size]).ListMembers(ctx, &rowlockv1.ListMembersRequest{})
 		members := reply.GetMembers()
-		leads := slices.ContainsFunc(members, func(m *rowlockv1.MemberState) bool { return m.GetMember().GetLeader() })
-		if err == nil && (len(members) != size || !leads || slices.ContainsFunc(members, unhealthy)) {
+		leaders := slices.DeleteFunc(slices.Clone(members), func(m *rowlockv1.MemberState) bool { return !m.GetMember().GetLeader() })
+		if err == nil && (len(members) != size || len(leaders) != 1 || slices.ContainsFunc(members, unhealthy)) {
 			err = fmt.Errorf("got the members %v", members)
 		}
 		return err

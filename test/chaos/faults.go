@@ -158,8 +158,10 @@ func (r *run) wipeWithPeerDown(random *rand.Rand) error {
 	if err := r.cluster.awaitHealthy(r.ctx); err != nil { // if a member already lacks data, the wipe could leave too few copies
 		return err
 	}
-	r.partitionLock.Lock()
-	defer r.partitionLock.Unlock()
+	if r.simulated() {
+		r.partitionLock.Lock()
+		defer r.partitionLock.Unlock()
+	}
 	r.say("freeze %s for %s, then wipe %s while %s is away for %s", name(late), missed.Round(time.Millisecond), name(i), name(last), gap.Round(time.Millisecond))
 	if err := r.freeze(late, missed, func() error {
 		if err := r.cluster.Kill(i); err != nil {
@@ -172,7 +174,7 @@ func (r *run) wipeWithPeerDown(random *rand.Rand) error {
 	}); err != nil {
 		return err
 	}
-	if !dead && r.simulated() { // continuing late has healed its link to last
+	if !dead && r.simulated() { // resuming member late also healed its link to member last
 		if err := r.setFrozen(last, true); err != nil {
 			return err
 		}

@@ -201,6 +201,7 @@ func (r *run) checkHashes() error {
 	var (
 		sums     [size]*rowlockv1.CheckSummary
 		findings []*rowlockv1.CheckFinding
+		failure  error
 	)
 	err := retry(r.ctx, agreeTimeout, func(ctx context.Context) error {
 		for i, conn := range r.cluster.conns {
@@ -212,16 +213,21 @@ func (r *run) checkHashes() error {
 				}
 				sums[i] = news.GetSummary()
 			}
-			if err == nil && sums[i].GetIndex() != sums[0].GetIndex() {
-				err = errors.New("the members are not at the same index")
-			}
-			if err != nil {
+			switch {
+			case !excusable(err):
+				failure = fmt.Errorf("check %s: %w", name(i), err)
+				return nil
+			case err != nil:
 				return err
+			case sums[i].GetIndex() != sums[0].GetIndex():
+				return errors.New("the members are not at the same index")
 			}
 		}
 		return nil
 	})
 	switch {
+	case failure != nil:
+		return failure
 	case len(findings) > 0:
 		return fmt.Errorf("the members' checks find %v", findings)
 	case err != nil:

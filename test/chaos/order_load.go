@@ -20,7 +20,7 @@ import (
 
 const (
 	orderQueue = "orders"
-	// The quota of orderQueue holds orderQuota/orderBytes orders, which is fewer than the producer would have in progress.
+	// The quota holds eight orders, so the producer often finds it full.
 	orderBytes, orderQuota = 4 << 10, 32 << 10
 	// orderGrace outlasts any run, so a cancelled order always has time to compensate.
 	orderGrace = 12 * time.Hour
@@ -145,8 +145,11 @@ func (l *orderLoad) recorded(id, step string) (recordedResult, bool) {
 func (l *orderLoad) finish() error {
 	l.stop()
 	l.producer.Wait()
-	if len(l.accepted) == 0 { // the feature level was held
-		return nil
+	if len(l.accepted) == 0 {
+		if !l.meets(needsFullLevel) {
+			return nil
+		}
+		return errors.New("no order was accepted")
 	}
 	if err := l.drain(orderQueue, &l.leases); err != nil {
 		return err

@@ -89,5 +89,10 @@ func (c *processes) Restore(ctx context.Context, at time.Time) (Cluster, error) 
 	if err == nil && a.code != 0 {
 		err = fmt.Errorf("restore a second cluster: exit code %d: %s%s", a.code, a.stdout, a.stderr)
 	}
-	return restored, err
+	return temporary{restored}, err
 }
+
+// temporary is a cluster whose data is deleted when it is closed.
+type temporary struct{ *processes }
+
+func (c temporary) Close() error { return errors.Join(c.processes.Close(), os.RemoveAll(c.dir)) }

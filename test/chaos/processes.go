@@ -40,7 +40,7 @@ type processes struct {
 	expected map[*process.Node]bool // the runs whose exit is expected
 }
 
-// newCluster allocates the members and starts none of them. If network is not nil, each gets its own network namespace and disk.
+// newProcesses allocates the members and starts none of them. If network is not nil, each gets its own network namespace and disk.
 func newProcesses(network *isolatedNetwork, binary, dir, logs string, flags ...string) (*processes, error) {
 	members, err := cluster.New(binary, dir, size, flags...)
 	if err != nil {

@@ -102,7 +102,7 @@ func (s *single) checkHealed() error {
 }
 
 // drain waits until all tasks of a queue have finished. The total time depends on the backlog and on the harness's own workers, so only
-// a gap of progressBound between their leases is a violation.
+// a gap of the scaled progressBound between their leases is a violation.
 func (r *run) drain(queue string, leases *atomic.Int64) error {
 	for began := time.Now(); time.Since(began) < r.cluster.recovery; pause(r.ctx, r.scaled(queryPause)) {
 		before, empty := leases.Load(), false
@@ -121,7 +121,7 @@ func (r *run) drain(queue string, leases *atomic.Int64) error {
 	return fmt.Errorf("drain %s: %w after %s", queue, cluster.ErrTimeout, r.cluster.recovery)
 }
 
-// checkSessionsExpire checks that no session is left within progressBound. All workers must have stopped.
+// checkSessionsExpire checks that no session is left within the scaled progressBound. All workers must have stopped.
 func (r *run) checkSessionsExpire() error {
 	return r.progress("expire the sessions of stopped workers", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		reply, err := rowlockv1.NewWorkerServiceClient(conn).ListWorkers(ctx, &rowlockv1.ListWorkersRequest{})

@@ -6,20 +6,20 @@ import (
 	"slices"
 )
 
-// requirement is a set of what a step needs besides a cluster.
+// requirement is a set of capabilities that a step needs besides a cluster.
 type requirement int
 
 const needsNothing requirement = 0
 
 const (
-	needsProcesses   requirement = 1 << iota // real processes, not a simulation
-	needsCuts                                // links that can be cut; processes need an isolatedNetwork
-	needsThrottle                            // links that can be throttled
-	needsDelay                               // links that can be delayed
-	needsTestClock                           // clocks that can be shifted
-	needsSlowDisks                           // fsyncs that can be delayed
-	needsArchive                             // a log archive, and the ledger of a long run
-	needsLargeValues                         // a feature level that is not held
+	needsProcesses requirement = 1 << iota // real processes, not a simulation
+	needsCuts                              // links that can be cut; processes need an isolatedNetwork
+	needsThrottle                          // links that can be throttled
+	needsDelay                             // links that can be delayed
+	needsTestClock                         // clocks that can be shifted
+	needsSlowDisks                         // fsyncs that can be delayed
+	needsArchive                           // a log archive, and the ledger of a long run
+	needsFullLevel                         // a feature level that is not held
 )
 
 // errNotInjected means that a step or fault missed the moment that it was waiting for. That is no violation, but it must not be counted.
@@ -27,7 +27,7 @@ var errNotInjected = errors.New("the moment for the fault was missed")
 
 // findRequirements records which requirements this machine and binary meet, and why they do not meet the others.
 func (r *run) findRequirements(isolation error) {
-	r.met, r.leftOut = needsProcesses|needsLargeValues, isolation
+	r.met, r.leftOut = needsProcesses|needsFullLevel, isolation
 	if isolation == nil {
 		r.met |= needsCuts
 		r.prepare(needsThrottle, "slow links", func() error {

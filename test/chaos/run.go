@@ -47,7 +47,7 @@ type run struct {
 	resumed   time.Time       // when the cluster was last resumed; earlier times belong to other timelines
 	timelines map[string]bool // the IDs of the timelines seen after restores
 	restoring atomic.Bool     // set while a restore may be missing from the ledger
-	met       requirement     // all that are met
+	met       requirement     // the requirements that this run meets
 	leftOut   error           // why some faults are unavailable on this machine; may be nil
 }
 

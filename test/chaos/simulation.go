@@ -19,6 +19,8 @@ type Simulation struct {
 	Archives string
 	// LevelHeld means that the feature level may stay below the highest one. Loads then wait for the level that they need.
 	LevelHeld bool
+	// Log returns the logs of all members so far.
+	Log func() string
 	// Logf receives the events of the run.
 	Logf func(format string, args ...any)
 }
@@ -31,9 +33,9 @@ func (sim Simulation) Run(ctx context.Context, c Cluster) (report Report, err er
 	r := newRun(ctx, config{single: true, seed: sim.Seed, length: sim.Length}, sim.Logf)
 	defer r.cancel(nil)
 	r.pace, r.dest = newPace(sim.Pace), sim.Archives
-	r.met = needsCuts | needsThrottle | needsTestClock | needsDelay | needsSlowDisks | needsArchive | needsLargeValues
+	r.met = needsCuts | needsThrottle | needsTestClock | needsDelay | needsSlowDisks | needsArchive | needsFullLevel
 	if sim.LevelHeld {
-		r.met &^= needsLargeValues
+		r.met &^= needsFullLevel
 	}
 	if r.cluster, err = r.connect(c); err != nil {
 		return report, err
@@ -41,7 +43,8 @@ func (sim Simulation) Run(ctx context.Context, c Cluster) (report Report, err er
 	defer r.cluster.disconnect()
 	s := newSingle(r)
 	err = s.play()
-	err = errors.Join(s.report.record(cmp.Or(context.Cause(r.ctx), err)), s.report.record(s.checkHistory()))
+	err = errors.Join(s.report.record(cmp.Or(context.Cause(r.ctx), err)), s.report.record(s.checkHistory()),
+		s.report.record(checkLog("of the simulation", sim.Log())))
 	s.completeReport()
 	return s.report, err
 }

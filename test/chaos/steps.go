@@ -8,7 +8,7 @@ import (
 // step is a fault or an operator's action. It takes all its random choices from its argument, so that a seed determines the run.
 type step struct {
 	name string // for -plan
-	// The relative probabilities in a long run, which performs one step at a time, and with -single or in a simulation, where two overlap.
+	// long is the step's weight in a long run, and single is its weight with -single or in a simulation.
 	long, single int
 	do           func(*run, *rand.Rand) error
 	needs        requirement
@@ -36,7 +36,7 @@ func allSteps() []step {
 		{"clock-ahead", 2, 4, (*run).clockAhead, needsTestClock, "wrong clocks, ahead", overlaps},
 		{"clock-behind", 1, 3, (*run).clockBehind, needsTestClock, "wrong clocks, behind", overlaps},
 		{"slow-link", 2, 4, (*run).slowLink, needsThrottle, "slow links", overlaps},
-		{"slow-catch-up", 1, 1, (*run).catchUpSlowly, needsThrottle | needsLargeValues, "followers catching up over slow links", alone},
+		{"slow-catch-up", 1, 1, (*run).catchUpSlowly, needsThrottle | needsFullLevel, "followers catching up over slow links", alone},
 		{"jitter", 2, 6, (*run).jitter, needsDelay, "links with changing delay and jitter", overlaps},
 		{"delay-rise", 1, 1, (*run).raiseDelay, needsDelay | needsProcesses, "bulk writes after a rise in delay", alone},
 		{"slow-disk", 2, 6, (*run).slowDisk, needsSlowDisks, "slow fsyncs", overlaps},

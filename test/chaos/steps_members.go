@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/history"
@@ -141,15 +139,15 @@ func (r *run) startAndAwaitHealthy(i int) error {
 }
 
 // transfer asks the leader to transfer its leadership to any other member.
-func (r *run) transfer(*rand.Rand) error {
+func (r *run) transfer(random *rand.Rand) error {
 	ctx, cancel := context.WithTimeout(r.ctx, r.scaled(queryTimeout))
 	defer cancel()
-	reply, err := rowlockv1.NewClusterServiceClient(r.cluster.conns[rand.IntN(size)]).TransferLeadership(ctx, &rowlockv1.TransferLeadershipRequest{})
+	reply, err := rowlockv1.NewClusterServiceClient(r.cluster.conns[random.IntN(size)]).TransferLeadership(ctx, &rowlockv1.TransferLeadershipRequest{})
 	r.say("transfer the leadership: to %q, error %v", reply.GetLeaderId(), err)
-	if grpcstatus.Code(err) == codes.Internal { // other faults may prevent the transfer
-		return err
+	if excusable(err) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // trouble is a fault that hits one member during another operation.
@@ -209,7 +207,7 @@ func (r *run) trouble(t trouble) error {
 	case stopped:
 		return r.freeze(t.member, 3*time.Second, nothing)
 	case deposed:
-		return r.transfer(nil)
+		return r.transfer(rand.New(rand.NewPCG(uint64(t.after), 0)))
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func (r *run) coverage(ctx context.Context) (from, to time.Time, err error) {
 func (r *run) restoreSecondCluster(random *rand.Rand) error {
 	at, ok := r.chooseRestorePoint(random)
 	if !ok {
-		return nil
+		return errNotInjected
 	}
 	second, err := r.cluster.Restore(r.ctx, at)
 	if err != nil {

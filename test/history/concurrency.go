@@ -14,7 +14,7 @@ const never = time.Duration(math.MaxInt64)
 // events converts the operations on one task to porcupine's format, with bounded concurrency.
 //
 // The check takes time exponential in the number of concurrent operations. An operation without a response is concurrent with all later
-// ones, and a long fault leaves any number of them under each lease. Two rules leave at most five per lease that is still the newest,
+// ones, and a long fault leaves any number of them under each lease. Two rules limit them to five for the newest lease,
 // without changing the verdict:
 //
 //   - A lease ends only once. Of equal attempts to end it, the first can take effect whenever a later one can.

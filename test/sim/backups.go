@@ -3,9 +3,11 @@ package sim
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -51,22 +53,40 @@ func (b processBucket) Remove(ctx context.Context, name string) error {
 	return b.Bucket.Remove(ctx, name)
 }
 
-// VerifyBackups replays the whole log archive, and compares it with the full backups and the state hashes that the members recorded.
-// It allows only those gaps that a snapshot explains: a member that became the leader just after installing one lacks the entries in it.
+// VerifyBackups waits until the archive covers the present. It then replays the whole archive, and compares it with the full backups and
+// with the state hashes that the members recorded. A gap is an error, unless a snapshot explains it.
 func (c *Cluster) VerifyBackups(ctx context.Context) error {
+	c.t.Helper()
+	now := time.Now()
+	c.Await("the archive to cover the present", func() bool {
+		spans, _ := logarchive.Spans(ctx, c.destination(), "", archive.Keys{})
+		return len(spans) > 0 && spans[len(spans)-1].To.Time.After(now)
+	})
 	replayed, err := backup.VerifyLog(ctx, c.destination(), backup.LogOptions{Dir: c.dir})
 	if err != nil {
 		return err
 	}
-	log := c.Log()
+	begun := false // a scheduled backup can precede the one from which the archive starts
 	for i, r := range replayed.Replays {
-		for index := r.From.Index - r.Missing + 1; index <= r.From.Index; index++ {
-			if strings.Contains(log, fmt.Sprintf(`msg="installed the leader's state" index=%d `, index)) {
-				replayed.Replays[i].Missing = 0
-			}
+		if r.Missing > 0 && (!begun || c.snapshotExplains(r.From.Index-r.Missing+1, r.From.Index)) {
+			replayed.Replays[i].Missing = 0
 		}
+		begun = begun || r.Entries > 0
 	}
 	return replayed.Err()
+}
+
+var installedSnapshot = regexp.MustCompile(`(process=\S+) level=INFO msg="installed the leader's state" index=(\d+)`)
+
+// snapshotExplains reports whether a member installed a snapshot that contains the first entry of a gap, and later reported a gap. Such a
+// member never had the entry in its log.
+func (c *Cluster) snapshotExplains(first, last uint64) bool {
+	log := c.Log()
+	return slices.ContainsFunc(installedSnapshot.FindAllStringSubmatch(log, -1), func(match []string) bool {
+		index, _ := strconv.ParseUint(match[2], 10, 64)
+		_, later, _ := strings.Cut(log, match[0])
+		return first <= index && index <= last && strings.Contains(later, match[1]+` level=WARN msg="the archive has a gap`)
+	})
 }
 
 // Restore restores the state as of a time into a new cluster of the same size, whose members it does not start. The new cluster takes no

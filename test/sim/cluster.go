@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/test/memnet"
 )
@@ -27,16 +29,16 @@ type world struct {
 	network  *memnet.Network
 	timeline *timeline
 	dir      string
-	settling chan struct{} // held during synctest.Wait, which only one goroutine may call at a time
+	settling longlock.Mutex // held during synctest.Wait, which only one goroutine may call at a time
 
-	mu     sync.Mutex // guards the fields below, and those of the members that say so
+	mu     sync.Mutex // guards the fields below, and the network, dir and current process of each Member
 	random *rand.Rand
 	hosts  []*memnet.Host
 }
 
 func newWorld(t *testing.T, seed uint64, events *timeline) *world {
 	return &world{
-		t: t, network: memnet.New(seed), timeline: events, dir: t.TempDir(), settling: make(chan struct{}, 1), random: rand.New(rand.NewPCG(seed, 0)),
+		t: t, network: memnet.New(seed), timeline: events, dir: t.TempDir(), random: rand.New(rand.NewPCG(seed, 0)),
 	}
 }
 
@@ -171,13 +173,13 @@ func (c *Cluster) AwaitVoters(n int) {
 // Close ends all members, and returns an error if one had exited by itself. Run calls it.
 func (c *Cluster) Close() (err error) {
 	for _, m := range c.Members {
-		if exit := m.Exit(); exit != nil {
-			err = fmt.Errorf("member %s exited: %w", m.Name, exit)
-		}
 		m.abandon()
 	}
 	for _, m := range c.Members {
 		m.processes.Wait()
+		if exit := m.Exit(); exit != nil {
+			err = errors.Join(err, fmt.Errorf("member %s exited: %w", m.Name, exit))
+		}
 	}
 	return err
 }

@@ -41,9 +41,8 @@ func (d disrupted) Start(ctx context.Context, members ...int) (err error) {
 }
 
 func (d disrupted) Kill(i int) error {
-	err := d.cluster.Members[i].Exit()
 	d.cluster.Members[i].Kill()
-	return err
+	return d.cluster.Members[i].Exit()
 }
 
 func (d disrupted) Stop(_ context.Context, i int) error { return d.cluster.Members[i].Stop() }

@@ -39,7 +39,8 @@ type Member struct {
 	// These are guarded by world.mu.
 	network *memnet.Host // for the current or next process
 	dir     string
-	current *process // nil after a kill or stop
+	current *process // nil unless the server runs
+	exit    error    // the errors of servers that have exited, until Exit returns them
 }
 
 // process is one run of a server.
@@ -50,7 +51,6 @@ type process struct {
 	server atomic.Pointer[server.Server]
 	ready  chan struct{}
 	exited chan struct{}
-	err    error // set before exited is closed
 }
 
 func (m *Member) String() string     { return m.Name }
@@ -83,16 +83,29 @@ func (m *Member) Start() {
 			p.server.Store(s)
 			err = s.Run(running)
 		}
-		switch {
-		case p.alive.Err() != nil:
-			os.RemoveAll(config.Node.DataDir)
-		case running.Err() == nil:
-			p.err = errors.Join(errors.New("it was not asked to stop"), err)
-			m.cluster.Logf("%s exits: %v", m, err)
-		case !errors.Is(err, context.Canceled):
-			p.err = err
-		}
+		m.exited(p, config.Node.DataDir, err, running.Err() != nil)
 	})
+}
+
+// exited records the end of a process, and closes its connections as the kernel would.
+func (m *Member) exited(p *process, dir string, err error, asked bool) {
+	if p.alive.Err() != nil { // it was killed
+		os.RemoveAll(dir)
+		return
+	}
+	if !asked {
+		err = errors.Join(errors.New("it was not asked to stop"), err)
+		m.cluster.Logf("%s exits: %v", m, err)
+	} else if errors.Is(err, context.Canceled) {
+		err = nil
+	}
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	m.exit = errors.Join(m.exit, err)
+	if m.current == p {
+		m.network, m.current = m.network.Kill(), nil
+		p.kill()
+	}
 }
 
 func (m *Member) config(p *process) server.Config {
@@ -129,11 +142,14 @@ func (m *Member) awaitDisk(p *process) {
 // AwaitReady waits until the running server is ready. It returns an error if the server exits first.
 func (m *Member) AwaitReady(ctx context.Context) error {
 	p := m.process()
+	if p == nil {
+		return errors.Join(errors.New(m.Name+" is not running"), m.Exit())
+	}
 	select {
 	case <-p.ready:
 		return nil
 	case <-p.exited:
-		return errors.Join(errors.New(m.Name+" exited before it was ready"), p.err)
+		return errors.Join(errors.New(m.Name+" exited before it was ready"), m.Exit())
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -145,8 +161,8 @@ func (m *Member) AwaitReady(ctx context.Context) error {
 // and its files are discarded.
 func (m *Member) Kill() {
 	c := m.cluster
-	c.settling <- struct{}{}
-	defer func() { <-c.settling }()
+	c.settling.Lock()
+	defer c.settling.Unlock()
 	synctest.Wait() // no goroutine runs from now on, because fake time does not advance until this one blocks
 	c.Logf("kill %s", m)
 	copied := c.newDir()
@@ -170,28 +186,23 @@ func (m *Member) abandon() {
 	}
 }
 
-// Stop ends the running server as SIGTERM does, and returns its error.
+// Stop ends the server as SIGTERM does, and returns its error.
 func (m *Member) Stop() error {
 	m.cluster.Logf("stop %s", m)
-	p := m.process()
-	p.stop()
-	<-p.exited
+	if p := m.process(); p != nil {
+		p.stop()
+		<-p.exited
+	}
 	return m.Exit()
 }
 
-// Exit returns the error of a server that has exited, and lets the member start again. It returns nil while the server runs.
-func (m *Member) Exit() error {
-	p := m.process()
-	if p == nil {
-		return nil
-	}
-	select {
-	case <-p.exited:
-		m.abandon() // the kernel closes what the process has left open
-		return p.err
-	default:
-		return nil
-	}
+// Exit returns why the server exited by itself or failed to stop, or nil if it did neither since the last call. Run reports such an error
+// unless the scenario has taken it.
+func (m *Member) Exit() (err error) {
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	err, m.exit = m.exit, nil
+	return err
 }
 
 // Wipe kills the server and replaces its disk with an empty one.

@@ -27,8 +27,8 @@ type Config struct {
 	ConfigureClient func(p *Program, c *client.Config)
 }
 
-// archiveReaders is held by a run that reads archives, until it has emptied all pools. store/archive keeps zstd decoders in a pool, and a
-// decoder has a channel that only the bubble that created it may use.
+// archiveReaders serializes the runs that read archives. Each empties all sync.Pools before it unlocks, because store/archive pools zstd
+// decoders, and a decoder has a channel that only the bubble that created it may use.
 var archiveReaders sync.Mutex
 
 // Run starts a cluster in a new bubble, waits until all its members are voters, and calls scenario. It then stops the programs and the

@@ -107,6 +107,21 @@ func TestIsolatedWorkerStopsBeforeItsTaskRunsElsewhere(t *testing.T) {
 	})
 }
 
+func TestEnqueueWithALostResponseMakesOneTask(t *testing.T) {
+	scenario(t, func(t *testing.T, c *sim.Cluster) {
+		p := c.Program("app")
+		enqueue(t, p) // connects, and opens the producer's session
+		for _, m := range c.Members {
+			c.Link(m, p).Cut()
+			time.AfterFunc(15*time.Second, c.Link(m, p).Heal)
+		}
+		enqueue(t, p)
+		if q, err := p.Queues().Get(t.Context(), client.DefaultQueue); err != nil || q.Pending != 2 {
+			t.Errorf("got %+v and %v, want two pending tasks", q, err)
+		}
+	})
+}
+
 func TestHandlerSurvivesAChangeOfLeader(t *testing.T) {
 	scenario(t, func(t *testing.T, c *sim.Cluster) {
 		p := c.Program("app")

@@ -23,7 +23,7 @@ var (
 // runLength is the time for which a run at full pace injects faults.
 const runLength = 10 * time.Second
 
-// shortSeeds is the short run. It leaves out the slowest pace, whose runs are long.
+// shortSeeds are the seeds that run by default. They omit the slowest pace, whose runs are long.
 var shortSeeds = []uint64{1, 2}
 
 // settings are what a seed chooses besides the faults.
@@ -75,7 +75,7 @@ func playSeed(t *testing.T, seed uint64) {
 	}
 	sim.Run(t, sim.Config{Seed: seed, Backups: true, Configure: configure}, func(t *testing.T, c *sim.Cluster) {
 		c.Logf("settings: %+v", s)
-		began, run.Archives, run.Logf = time.Now(), c.Destination, c.Logf
+		began, run.Archives, run.Log, run.Logf = time.Now(), c.Destination, c.Log, c.Logf
 		report, err := run.Run(t.Context(), disrupted{c, c.Program("load")})
 		if err == nil {
 			err = c.VerifyBackups(t.Context())
