@@ -96,7 +96,7 @@ func (u *unlisted) expire(missing []task.LeaseRef, now time.Time) (lost []task.L
 	since := make(map[uint64]time.Time, len(missing))
 	for _, l := range missing {
 		first, known := u.since[l.Token]
-		if !known {
+		if !known || first.After(now) { // a configured clock may be set back
 			first = now
 		}
 		if now.Sub(first) >= UnlistedFor {

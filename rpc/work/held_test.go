@@ -27,3 +27,13 @@ func TestLeaseListedTooLateIsRevoked(t *testing.T) {
 		t.Errorf("once it has been released, it is remembered: %v", late)
 	}
 }
+
+func TestUnlistedLeaseExpiresAfterTheClockIsSetBack(t *testing.T) {
+	var u unlisted
+	missing, now := []task.LeaseRef{{ID: 1, Token: 7}}, time.Unix(1e9, 0)
+	u.expire(missing, now.Add(48*time.Hour))
+	u.expire(missing, now)
+	if lost := u.expire(missing, now.Add(UnlistedFor)); len(lost) != 1 {
+		t.Errorf("lost leases: got %v, want %v", lost, missing)
+	}
+}
