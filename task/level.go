@@ -8,7 +8,7 @@ import (
 
 // SupportedLevel is the highest feature level that this version supports. Every change to the behavior of Apply, the record formats or the
 // state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
-const SupportedLevel uint32 = 7
+const SupportedLevel = level8
 
 // BaseLevel is the first feature level. A state that records no level is at this level.
 const BaseLevel uint32 = 1
@@ -28,6 +28,8 @@ const (
 	level6 uint32 = 6
 	// level7 was released in 0.5.0 and is frozen.
 	level7 uint32 = 7
+	// level8 has not been released.
+	level8 uint32 = 8
 )
 
 // LevelOf returns the lowest feature level at which a command may be proposed. Older versions would reject the command or ignore some of
