@@ -49,7 +49,8 @@ type Server struct {
 // Open starts a server and returns when it accepts tasks. ctx limits only the start; the server runs until [Server.Close].
 //
 // If the directory is in use, Open waits for it until the deadline of ctx, and then returns [ErrLocked]. Without a deadline, it does not
-// wait. Open refuses a directory whose cluster has other members.
+// wait. Open refuses a directory whose cluster has other members, and one that is not yet a data directory but contains a name that
+// Rowlock uses, such as incoming or images.
 func Open(ctx context.Context, c Config) (*Server, error) {
 	s, err := start(ctx, c)
 	_, waits := ctx.Deadline()

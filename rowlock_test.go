@@ -197,6 +197,44 @@ func TestOpenWaitsForTheDirectoryUntilTheDeadline(t *testing.T) {
 	check(t, second.Close())
 }
 
+// TestOpenLeavesTheProgramsFilesAlone also fails if a server creates a name that is missing from the list in store/dir.go.
+func TestOpenLeavesTheProgramsFilesAlone(t *testing.T) {
+	config := rowlock.Config{Dir: t.TempDir()}
+	own := filepath.Join(config.Dir, "app.sqlite")
+	check(t, os.WriteFile(own, []byte("rows"), 0o600))
+	created := map[string]bool{}
+	list := func() {
+		for _, entry := range must(os.ReadDir(config.Dir)) {
+			created[entry.Name()] = true
+		}
+	}
+	for range 2 {
+		r := must(rowlock.Open(t.Context(), config))
+		must(r.Client().Enqueue(t.Context(), nap{}))
+		list()
+		check(t, r.Close())
+		list()
+	}
+	if got := string(must(os.ReadFile(own))); got != "rows" || !created["incoming"] {
+		t.Fatalf("the program's file contains %q, and the directory %v", got, created)
+	}
+	delete(created, "app.sqlite")
+	for name := range created {
+		dir := t.TempDir()
+		orders := filepath.Join(dir, name, "orders.csv")
+		check(t, os.Mkdir(filepath.Dir(orders), 0o700))
+		check(t, os.WriteFile(orders, []byte("a,b"), 0o600))
+		r, err := rowlock.Open(t.Context(), rowlock.Config{Dir: dir})
+		if err == nil {
+			check(t, r.Close())
+		}
+		wantError(t, err, name)
+		if entries := must(os.ReadDir(dir)); len(entries) != 1 || string(must(os.ReadFile(orders))) != "a,b" {
+			t.Errorf("a server creates %s, but changed a directory that had this name: %v", name, entries)
+		}
+	}
+}
+
 func TestStorageFailureIsReturned(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")

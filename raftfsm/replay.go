@@ -101,6 +101,9 @@ func Replay(ctx context.Context, c ReplayConfig) (r Replayed, err error) {
 	if err := emptyDir(c.Dir); err != nil {
 		return r, err
 	}
+	if err := store.MarkOwned(c.Dir); err != nil {
+		return r, err
+	}
 	if c.SetAside == nil {
 		return replayOnce(ctx, c, nil, nil)
 	}

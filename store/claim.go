@@ -11,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// ErrNotEmpty means that a directory cannot be restored into, because it already contains other data.
+// ErrNotEmpty means that a directory cannot be restored into or become a data directory, because it already contains other data.
 var ErrNotEmpty = errors.New("the directory isn't empty")
 
 // Claim is a locked data directory that an offline restore is about to fill.
@@ -66,6 +66,12 @@ func claim(d Dir) (*Claim, error) {
 	if err := d.create(); err != nil {
 		return nil, err
 	}
+	// A directory that has none of Rowlock's names is refused before the lock and the tag are created in it.
+	if found, err := d.existingNames(); err == nil && len(found) == 0 {
+		if err := (&Claim{Dir: d}).inspect(); err != nil {
+			return nil, err
+		}
+	}
 	lock, err := lockDir(d)
 	if err != nil {
 		return nil, err
@@ -98,7 +104,7 @@ func (c *Claim) inspect() error {
 	for _, e := range entries {
 		switch filepath.Join(string(c.Dir), e.Name()) {
 		case c.Dir.Restoring() + disk.New: // a restore crashed while writing its marker
-		case c.Dir.Lock(), c.Dir.Incoming(), filepath.Join(string(c.Dir), "lost+found"): // lost+found exists at a mount point
+		case c.Dir.path(tagName), c.Dir.Lock(), c.Dir.Incoming(), c.Dir.path("lost+found"): // lost+found exists at a mount point
 		case c.Dir.State():
 			state = true
 		case c.Dir.Identity():
@@ -179,9 +185,14 @@ func Unfinished(dir string) (clusterID string, marked bool, err error) {
 	if err != nil {
 		return "", true, fmt.Errorf("read the marker of an unfinished restore: %w", err)
 	}
+	return restoreCluster(b), true, nil // a damaged marker still counts
+}
+
+// restoreCluster returns the cluster ID in the marker of an unfinished restore, or "" if the text is not such a marker.
+func restoreCluster(marker []byte) string {
 	var f restoringFile
-	if json.Unmarshal(b, &f) == nil {
-		clusterID = f.ClusterID
+	if json.Unmarshal(marker, &f) != nil {
+		return ""
 	}
-	return clusterID, true, nil // a damaged marker still counts
+	return f.ClusterID
 }

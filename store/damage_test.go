@@ -316,6 +316,7 @@ func TestOpenRejectsForeignFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
+			must(t, MarkOwned(dir))
 			must(t, os.WriteFile(Dir(dir).State(), content, 0o600))
 			if _, err := Open(testOptions(dir)); !errors.Is(err, ErrCorrupt) {
 				t.Errorf("open: got %v, want ErrCorrupt", err)

@@ -17,39 +17,74 @@ import (
 // Dir is the path of a data directory.
 type Dir string
 
+const (
+	tagName        = "ROWLOCK.TAG" // see Dir.own
+	lockName       = "lock"
+	incomingName   = "incoming"
+	stateName      = "state.db"
+	logName        = "raft.db"
+	segmentsName   = "raft-log"
+	identityName   = "identity.json"
+	divergedName   = "diverged"
+	restoringName  = "restoring"
+	imagesName     = "images"
+	outputName     = "output"
+	activityName   = "activity.log"
+	quarantineName = "quarantine"
+	setAsideName   = "set-aside"
+
+	// asidePattern matches the directories that SetAside creates, whose names end with a time.
+	asidePattern = "aside-????????T??????.???Z"
+)
+
+// usedNames returns every name that Rowlock creates, replaces or deletes in a data directory, apart from those that match asidePattern.
+// It leaves all other names alone.
+func usedNames() []string {
+	return []string{
+		tagName, lockName, incomingName, stateName, logName, segmentsName, imagesName, outputName, quarantineName, setAsideName,
+		identityName, identityName + disk.New, divergedName, divergedName + disk.New,
+		restoringName, restoringName + disk.New, activityName, activityName + disk.New,
+	}
+}
+
+func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
+
 // State returns the path of the state file.
-func (d Dir) State() string { return filepath.Join(string(d), "state.db") }
+func (d Dir) State() string { return d.path(stateName) }
 
 // Log returns the path of raft.db, which holds the Raft terms and votes and, with LogBolt, the entries.
-func (d Dir) Log() string { return filepath.Join(string(d), "raft.db") }
+func (d Dir) Log() string { return d.path(logName) }
 
 // Segments returns the directory that holds the Raft log's entries with LogWAL. See package wal.
-func (d Dir) Segments() string { return filepath.Join(string(d), "raft-log") }
+func (d Dir) Segments() string { return d.path(segmentsName) }
 
 // Lock returns the path of the file that a process locks while it uses the directory.
-func (d Dir) Lock() string { return filepath.Join(string(d), "lock") }
+func (d Dir) Lock() string { return d.path(lockName) }
 
 // Identity returns the path of the identity file.
-func (d Dir) Identity() string { return filepath.Join(string(d), "identity.json") }
+func (d Dir) Identity() string { return d.path(identityName) }
 
 // Diverged returns the path of the marker that MarkDiverged writes.
-func (d Dir) Diverged() string { return filepath.Join(string(d), "diverged") }
+func (d Dir) Diverged() string { return d.path(divergedName) }
 
 // Restoring returns the path of the marker of an unfinished offline restore.
-func (d Dir) Restoring() string { return filepath.Join(string(d), "restoring") }
+func (d Dir) Restoring() string { return d.path(restoringName) }
 
 // Images returns the directory of the state files that are staged for an online restore. They survive a restart, because the log entry that
 // installs one may be applied after the restart.
-func (d Dir) Images() string { return filepath.Join(string(d), "images") }
+func (d Dir) Images() string { return d.path(imagesName) }
 
 // Output returns the directory of task output. See package output.
-func (d Dir) Output() string { return filepath.Join(string(d), "output") }
+func (d Dir) Output() string { return d.path(outputName) }
 
 // Activity returns the path of the activity history, from which the dashboard draws its charts.
-func (d Dir) Activity() string { return filepath.Join(string(d), "activity.log") }
+func (d Dir) Activity() string { return d.path(activityName) }
 
 // Incoming returns the directory of temporary files, such as images in transit and files under construction. Open empties it.
-func (d Dir) Incoming() string { return filepath.Join(string(d), "incoming") }
+func (d Dir) Incoming() string { return d.path(incomingName) }
+
+// SetAsideCommands returns the directory of the commands that an operator has removed from the log.
+func (d Dir) SetAsideCommands() string { return d.path(setAsideName) }
 
 // create makes the directory if it doesn't exist.
 func (d Dir) create() error {
@@ -87,8 +122,12 @@ func (l *dirLock) Close() error {
 	return errors.Join(syscall.Flock(int(l.Fd()), syscall.LOCK_UN), l.File.Close())
 }
 
-// lockDir locks the directory until the lock is closed or the process exits.
+// lockDir locks the directory until the lock is closed or the process exits. Every use of a data directory starts here, so this is where
+// another program's directory is refused.
 func lockDir(d Dir) (*dirLock, error) {
+	if err := d.own(); err != nil {
+		return nil, err
+	}
 	f, err := os.OpenFile(d.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)

@@ -352,7 +352,7 @@ type quarantine struct {
 // newQuarantine creates DIR/quarantine/<time>.
 func newQuarantine(d Dir, now time.Time) (*quarantine, error) {
 	q := &quarantine{
-		dir:   filepath.Join(string(d), "quarantine", now.UTC().Format("20060102T150405.000Z")),
+		dir:   filepath.Join(d.path(quarantineName), now.UTC().Format("20060102T150405.000Z")),
 		tasks: map[task.ID]struct{}{},
 	}
 	if err := os.MkdirAll(q.dir, 0o700); err != nil {

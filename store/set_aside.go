@@ -89,13 +89,13 @@ func beginAside(dir string, now time.Time) (string, error) {
 	if err != nil || aside != "" {
 		return aside, err
 	}
-	empty, err := filepath.Glob(filepath.Join(dir, "aside-*"))
+	empty, err := fs.Glob(os.DirFS(dir), asidePattern)
 	if err != nil {
 		return "", err
 	}
 	// Remove directories left by calls that crashed before writing the marker. Remove fails for directories that contain files.
-	for _, path := range empty {
-		_ = os.Remove(path)
+	for _, name := range empty {
+		_ = os.Remove(Dir(dir).path(name))
 	}
 	name := ""
 	for err = fs.ErrExist; errors.Is(err, fs.ErrExist); now = now.Add(time.Millisecond) { // find an unused name

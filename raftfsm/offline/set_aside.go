@@ -142,7 +142,7 @@ func (j *setAsideJob) plan(ctx context.Context) error {
 	j.report = SetAsideReport{Summary: j.replay.Summary(), LastIndex: j.position.Index, LastTerm: j.position.Term}
 	if first != nil {
 		digest := sha256.Sum256(j.file.Bytes())
-		j.report.File = filepath.Join(j.DataDir, "set-aside", fmt.Sprintf("entry-%d-%x.jsonl", first.Index, digest[:4]))
+		j.report.File = filepath.Join(store.Dir(j.DataDir).SetAsideCommands(), fmt.Sprintf("entry-%d-%x.jsonl", first.Index, digest[:4]))
 	}
 	return err
 }

@@ -77,6 +77,9 @@ func (s *Source) open() (_ *Source, err error) {
 	if _, err := store.PrepareImage(store.Dir(s.dir).State()); err != nil {
 		return nil, fmt.Errorf("the state in the backup: %w", err)
 	}
+	if err := store.MarkOwned(s.dir); err != nil {
+		return nil, err
+	}
 	s.store, err = store.Open(store.Options{Dir: s.dir, Logger: slog.New(slog.DiscardHandler), Now: time.Now})
 	if err != nil {
 		return nil, err

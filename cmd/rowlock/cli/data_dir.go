@@ -36,5 +36,8 @@ func DataDirError(dataDir string, err error) error {
 		text := strings.Replace(err.Error(), store.ErrLocked.Error()+": ", "", 1)
 		return Exitf(ExitRefused, "%s: stop that process, or choose another directory with --data-dir", text)
 	}
+	if errors.Is(err, store.ErrNotEmpty) {
+		return Exitf(ExitRefused, "%s", err)
+	}
 	return err
 }
