@@ -191,9 +191,11 @@ func allRoutes(t *testing.T) (routes []route) {
 		t.Fatal(err)
 	}
 	parameter := regexp.MustCompile(`\{[^}]*\}`)
+	asInShapes := strings.NewReplacer("{name}", "q", "{id}", "0000000000ZZZ", "{task_id}", "0000000000ZZZ") // a conflict is refused early
 	for path, methods := range api.Paths {
 		for method, op := range methods {
-			r := route{method: strings.ToUpper(method), path: parameter.ReplaceAllString(path, "1000000000000"), hasBody: op.RequestBody != nil}
+			r := route{method: strings.ToUpper(method), hasBody: op.RequestBody != nil}
+			r.path = parameter.ReplaceAllString(asInShapes.Replace(path), "1000000000000")
 			if service, name, ok := strings.Cut(strings.TrimRight(op.OperationID, "0123456789"), "_"); ok {
 				d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("rowlock.v1." + service + "." + name))
 				if err != nil {

@@ -1,6 +1,7 @@
 package fields
 
 import (
+	"encoding/base64"
 	"errors"
 	"regexp"
 	"strconv"
@@ -15,8 +16,12 @@ import (
 // queryOffset matches a UTC offset whose plus sign was decoded as a space because the query was not escaped.
 var queryOffset = regexp.MustCompile(`(:\d\d(?:\.\d+)?) (\d\d:?\d\d)$`)
 
-// Query converts a query parameter to the syntax that protobuf parses. It returns several values for a comma-separated list.
+// Query converts a query parameter to the syntax that protobuf parses. It returns several values for a comma-separated list. For a field
+// such as payload_json, it returns the value of its [BytesFor] field.
 func Query(field protoreflect.FieldDescriptor, text string) ([]string, error) {
+	if BytesFor(field) != nil {
+		return []string{base64.StdEncoding.EncodeToString([]byte(text))}, input.CheckJSON([]byte(text))
+	}
 	if message := field.Message(); message != nil && !field.IsMap() {
 		if message.FullName() != "google.protobuf.Timestamp" {
 			return []string{text}, nil
@@ -27,7 +32,7 @@ func Query(field protoreflect.FieldDescriptor, text string) ([]string, error) {
 		}
 		return []string{t.UTC().Format(time.RFC3339Nano)}, nil
 	}
-	if field.IsMap() || field.Kind() == protoreflect.StringKind || field.Kind() == protoreflect.BytesKind {
+	if field.IsMap() || field.Kind() == protoreflect.StringKind {
 		return []string{text}, nil
 	}
 	texts := []string{text}
@@ -47,6 +52,9 @@ func Query(field protoreflect.FieldDescriptor, text string) ([]string, error) {
 }
 
 func canonicalText(field protoreflect.FieldDescriptor, v protoreflect.Value) (string, error) {
+	if field.Kind() == protoreflect.BytesKind {
+		return base64.StdEncoding.EncodeToString(v.Bytes()), nil
+	}
 	if field.Kind() != protoreflect.EnumKind {
 		return v.String(), nil
 	}

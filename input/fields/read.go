@@ -87,6 +87,10 @@ type Reader struct {
 	Names map[string]string
 	// Short maps message names to a string field. A JSON string can be given instead of such a message, and sets that field.
 	Short map[protoreflect.Name]protoreflect.Name
+	// Ignore, if set, selects the unknown fields of the outermost object that are skipped instead of rejected.
+	Ignore func(name string) bool
+	// OnZero, if set, is called for each field that the text sets to its default value, and that m therefore reports as unset.
+	OnZero func(m protoreflect.Message, field protoreflect.FieldDescriptor)
 
 	limit Limit // may be nil
 }
@@ -206,8 +210,13 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 	descriptors := m.Descriptor().Fields()
 	seen := make([]protoreflect.FieldNumber, 0, 16)       // on the stack
 	verbatim := map[protoreflect.FieldDescriptor][]byte{} // raw JSON of payloads and results
+	ignore := r.Ignore
+	r.Ignore = nil // in nested objects
 	err := members(object, func(name string, v []byte) error {
 		field := r.find(descriptors, name)
+		if field == nil && ignore != nil && ignore(name) {
+			return nil
+		}
 		if field == nil {
 			return &UnknownError{Name: name, Where: nestedExample(descriptors, name), Meant: r.suggest(descriptors, name)}
 		}
@@ -215,7 +224,7 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 			return duplicateError(name)
 		}
 		seen = append(seen, field.Number())
-		if twin := bytesFieldFor(descriptors, field); twin != nil {
+		if twin := BytesFor(field); twin != nil {
 			verbatim[twin] = v
 			return nil
 		}
@@ -227,6 +236,9 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 		}
 		if err := r.field(m, field, v); err != nil {
 			return prefixField(name, err)
+		}
+		if r.OnZero != nil && !m.Has(field) {
+			r.OnZero(m, field)
 		}
 		return nil
 	})
@@ -248,13 +260,13 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 // jsonSuffix ends the name of a field that accepts a bytes field's content as JSON, such as payload_json for payload.
 const jsonSuffix = "_json"
 
-// bytesFieldFor returns the bytes field that corresponds to a field with jsonSuffix, or nil for any other field.
-func bytesFieldFor(descriptors protoreflect.FieldDescriptors, field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
+// BytesFor returns the bytes field that stores the text of a field such as payload_json, or nil for any other field.
+func BytesFor(field protoreflect.FieldDescriptor) protoreflect.FieldDescriptor {
 	name, twin := strings.CutSuffix(string(field.Name()), jsonSuffix)
 	if !twin || !isValue(field) {
 		return nil
 	}
-	return descriptors.ByName(protoreflect.Name(name))
+	return field.ContainingMessage().Fields().ByName(protoreflect.Name(name))
 }
 
 // conflictError returns the error for a field that is given both as bytes and as JSON. It uses the format's field names.

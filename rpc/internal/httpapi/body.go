@@ -20,8 +20,11 @@ import (
 // drainTimeout is how long the unread body of a refused request is discarded.
 const drainTimeout = time.Second
 
-var errBodyTooLarge = fault.New(codes.InvalidArgument, "too_large",
-	"the request body is too large (limit %d bytes): %s", MaxBody, fault.SplitRequest)
+var (
+	errBodyTooLarge = fault.New(codes.InvalidArgument, "too_large",
+		"the request body is too large (limit %d bytes): %s", MaxBody, fault.SplitRequest)
+	errFormTooLarge = fault.New(codes.InvalidArgument, "too_large", "the form is too large (limit %d bytes)", MaxHeader)
+)
 
 func sourceOf(w http.ResponseWriter, r *http.Request, limit int) intake.Body {
 	return intake.Body{Reader: r.Body, Aborter: readAborter{w}, Length: int(r.ContentLength), Limit: limit}
@@ -33,11 +36,13 @@ func (a readAborter) Abort() {
 	_ = http.NewResponseController(a.w).SetReadDeadline(time.Unix(1, 0)) // unsupported only for bodies that are in memory
 }
 
-// readBody decodes a request's body within the memory budget. A blank body is an empty message.
-func readBody(w http.ResponseWriter, r *http.Request, memory *intake.Request, m proto.Message) error {
-	err := memory.ReadJSON(r.Context(), sourceOf(w, r, MaxBody), m)
-	if err == nil || errors.Is(err, io.EOF) {
-		applyIdempotencyKey(r.Header.Get(idempotencyHeader), m)
+// readBody decodes a request's body within the memory budget. decode fills m, and is given no text if the body is blank.
+func readBody(w http.ResponseWriter, r *http.Request, memory *intake.Request, m proto.Message, decode intake.Decoder) error {
+	err := memory.ReadJSON(r.Context(), sourceOf(w, r, MaxBody), m, decode)
+	if errors.Is(err, io.EOF) {
+		err = decode(nil, nil)
+	}
+	if err == nil {
 		return nil
 	}
 	memory.Release()
@@ -47,7 +52,7 @@ func readBody(w http.ResponseWriter, r *http.Request, memory *intake.Request, m 
 	return bodyError(r, err)
 }
 
-// dropEmptyObject marks the body {} as JSON. curl labels it as a form by default, which methods without a body would try to parse.
+// dropEmptyObject marks the body {} as JSON. curl labels it as a form by default, and a POST of a form can stand in for a GET.
 func dropEmptyObject(r *http.Request) {
 	if r.ContentLength < 2 || r.ContentLength > 8 {
 		return

@@ -23,7 +23,9 @@ import (
 func newMemory() *intake.Request { return intake.NewBudget(16 << 20).NewRequest() }
 
 func decodeBody(text string, into proto.Message) error {
-	return readBody(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", strings.NewReader(text)), newMemory(), into)
+	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(text))
+	d := writeDecoder{route: &route{request: into.ProtoReflect().Type(), body: true}, http: r, request: into.ProtoReflect()}
+	return readBody(httptest.NewRecorder(), r, newMemory(), into, d.decode)
 }
 
 // decode reads a body as the gateway does.

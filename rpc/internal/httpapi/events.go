@@ -28,7 +28,7 @@ const sseRetry = time.Second
 // its position, so a browser that reconnects resumes from its Last-Event-ID.
 func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 	req := &pb.WatchRequest{}
-	if err := parseQuery(req, r.URL.Query(), nil); err != nil {
+	if _, err := parseQuery(req, r.URL.Query(), nil); err != nil {
 		refuse(w, status.Error(codes.InvalidArgument, err.Error()))
 		return
 	}

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -22,23 +24,26 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 )
 
-// decode reads a request from the body or the query, and from the parameter in the path, which takes precedence.
+// decode reads a request. parameter is the field in its path.
 func (rt *route) decode(w http.ResponseWriter, r *http.Request, memory *intake.Request, parameter string) (proto.Message, error) {
 	m := rt.request.New()
 	request := m.Interface()
-	if rt.body {
-		if err := readBody(w, r, memory, request); err != nil {
+	if rt.writes {
+		d := writeDecoder{route: rt, http: r, parameter: parameter, request: m}
+		if err := readBody(w, r, memory, request, d.decode); err != nil {
 			return nil, err
 		}
+		applyIdempotencyKey(r.Header.Get(idempotencyHeader), request)
+	} else {
+		err := rt.setParameter(m, parameter)
+		if err == nil {
+			err = rt.readForm(w, r, request)
+		}
+		if err != nil {
+			return nil, status.Error(codes.InvalidArgument, err.Error())
+		}
 	}
-	err := rt.setParameter(m, parameter)
-	if err == nil && !rt.body {
-		err = rt.readForm(w, r, request)
-	}
-	if err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
-	}
-	if !rt.body || !utf8.ValidString(parameter) { // a body is always valid UTF-8
+	if !rt.writes || !utf8.ValidString(parameter) { // a write's body and query have been checked
 		if field := fields.OddText(request); field != "" {
 			return nil, status.Error(codes.InvalidArgument, field+" isn't valid UTF-8")
 		}
@@ -67,61 +72,78 @@ func (rt *route) setParameter(m protoreflect.Message, text string) error {
 	return nil
 }
 
-// readForm reads the query and a form in the body, which has the size limit of a query. They are ignored if the method has no fields
-// outside the path.
+// readForm reads the query of a GET route, and a form in the body, which has the size limit of a query. They are ignored if the method has
+// no fields outside the path, and the path takes precedence.
 func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.Message) error {
 	r = r.WithContext(r.Context()) // a handler must not modify its request
 	r.Body = http.MaxBytesReader(w, r.Body, MaxHeader)
 	defer io.Copy(io.Discard, r.Body) //nolint:errcheck // net/http notices a disconnect only after the body has been read
+	if !rt.declaresQuery() {
+		return nil
+	}
 	var inPath [][]string
 	if rt.parameter != nil {
 		inPath = [][]string{{string(rt.parameter.Name())}}
 	}
-	if rt.request.Descriptor().Fields().Len() == len(inPath) {
-		return nil
-	}
 	if err := r.ParseForm(); err != nil {
 		return err
 	}
-	return parseQuery(request, r.Form, inPath)
+	_, err := parseQuery(request, r.Form, inPath)
+	return err
 }
 
-// parseQuery sets the fields of target from query parameters, except for the ignored fields. It rejects unknown parameters.
-func parseQuery(target proto.Message, values url.Values, ignored [][]string) error {
+// A fieldPath leads from a message to one of its fields, through the fields that hold it.
+type fieldPath []protoreflect.FieldDescriptor
+
+// parseQuery sets the fields of target from query parameters, except for the ignored fields, and returns the fields that the parameters
+// name. It rejects unknown parameters.
+func parseQuery(target proto.Message, values url.Values, ignored [][]string) (paths []fieldPath, err error) {
 	read := make(url.Values, len(values))
-	for key, texts := range values {
-		field := queryField(target.ProtoReflect().Descriptor(), strings.SplitN(key, "[", 2)[0])
-		if field == nil {
-			return fmt.Errorf("unknown field %q in the query", message.Clip(key))
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		path := queryPath(target.ProtoReflect().Descriptor(), key)
+		if path == nil {
+			return nil, fmt.Errorf("unknown field %q in the query", message.Clip(key))
 		}
-		for _, text := range texts {
+		field, name := path[len(path)-1], key
+		if twin := fields.BytesFor(field); twin != nil { // a JSON payload keeps its bytes, as it does in a body
+			path[len(path)-1], name = twin, key[:strings.LastIndex(key, ".")+1]+string(twin.Name())
+		}
+		for _, text := range values[key] {
 			written, err := fields.Query(field, text)
 			if err != nil {
-				return fmt.Errorf("%s %q: %w", message.Clip(key), message.Clip(text), err)
+				return nil, fmt.Errorf("%s %q: %w", message.Clip(key), message.Clip(text), err)
 			}
-			read[key] = append(read[key], written...)
+			read[name] = append(read[name], written...)
+		}
+		if !slices.ContainsFunc(paths, func(p fieldPath) bool { return slices.Equal(p, path) }) { // each entry of a map has its own key
+			paths = append(paths, path)
 		}
 	}
 	if err := new(runtime.DefaultQueryParser).Parse(target, read, utilities.NewDoubleArray(ignored)); err != nil {
 		// The protobuf library adds a prefix to its errors, and no-break spaces that make their text unstable.
-		return errors.New(strings.TrimPrefix(strings.ReplaceAll(err.Error(), "\u00a0", " "), "proto: "))
+		return nil, errors.New(strings.TrimPrefix(strings.ReplaceAll(err.Error(), "\u00a0", " "), "proto: "))
 	}
-	return nil
+	return paths, nil
 }
 
-// queryField returns the field at a dot-separated path, or nil if there is none.
-func queryField(of protoreflect.MessageDescriptor, path string) (field protoreflect.FieldDescriptor) {
-	for name := range strings.SplitSeq(path, ".") {
+// queryPath returns the field that a key such as selection.queue or labels[team] names, or nil if there is none.
+func queryPath(of protoreflect.MessageDescriptor, key string) (path fieldPath) {
+	names, subscript, found := strings.Cut(key, "[")
+	if found && (!strings.HasSuffix(subscript, "]") || strings.Contains(subscript, "[")) { // the query parser would skip such a key
+		return nil
+	}
+	for name := range strings.SplitSeq(names, ".") {
 		if of == nil {
 			return nil
 		}
-		if field = of.Fields().ByName(protoreflect.Name(name)); field == nil {
+		field := of.Fields().ByName(protoreflect.Name(name))
+		if field == nil {
 			field = of.Fields().ByJSONName(name)
 		}
 		if field == nil {
 			return nil
 		}
-		of = field.Message()
+		path, of = append(path, field), field.Message()
 	}
-	return field
+	return path
 }

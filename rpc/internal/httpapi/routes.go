@@ -21,7 +21,17 @@ type route struct {
 	method            string
 	request, response protoreflect.MessageType
 	parameter         protoreflect.FieldDescriptor // the field in the path, or nil
-	body              bool                         // whether the other fields are in the body instead of the query
+	body              bool                         // whether the description puts the other fields in the body instead of the query
+	writes            bool                         // whether the HTTP method is not GET
+}
+
+// declaresQuery reports whether the description puts any field in the query.
+func (rt *route) declaresQuery() bool {
+	others := rt.request.Descriptor().Fields().Len()
+	if rt.parameter != nil {
+		others--
+	}
+	return !rt.body && others > 0
 }
 
 // A shape is a path without its parameter. Every path has the form /v1/COLLECTION[/PARAMETER[/PART]][:VERB].
@@ -69,6 +79,7 @@ var routes = sync.OnceValue(func() map[shape]map[string]*route {
 				request:   must(protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())),
 				response:  must(protoregistry.GlobalTypes.FindMessageByName(method.Output().FullName())),
 				parameter: method.Input().Fields().ByName(protoreflect.Name(strings.Trim(parameter, "{}"))),
+				writes:    httpMethod != "get",
 			}
 			for _, p := range operation.Parameters {
 				r.body = r.body || p.In == "body"
@@ -125,9 +136,11 @@ func findRoute(w http.ResponseWriter, r *http.Request) (*route, string) {
 	return found, parameter
 }
 
-func postsForm(r *http.Request) bool {
+func postsForm(r *http.Request) bool { return r.Method == http.MethodPost && isForm(r) }
+
+func isForm(r *http.Request) bool {
 	mediaType, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	return r.Method == http.MethodPost && err == nil && mediaType == "application/x-www-form-urlencoded"
+	return err == nil && mediaType == "application/x-www-form-urlencoded"
 }
 
 func noSuchPath(w http.ResponseWriter, r *http.Request) {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/rowlock/rowlock/input/fields"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -37,7 +38,7 @@ func submit(t *testing.T, b *Budget, m proto.Message, size int, complete bool) (
 		}
 	}()
 	go func() {
-		done <- r.ReadJSON(t.Context(), Body{Reader: from, Aborter: closeOnAbort{from}, Length: -1, Limit: 8 << 20}, m)
+		done <- r.ReadJSON(t.Context(), Body{Reader: from, Aborter: closeOnAbort{from}, Length: -1, Limit: 8 << 20}, m, decodeInto(m))
 	}()
 	synctest.Wait()
 	return r, done
@@ -163,7 +164,7 @@ func TestEncodingsAgree(t *testing.T) {
 		defer r.Release()
 		for encoding, err := range map[string]error{
 			"protobuf": count.scan(b.schemas.of(m.ProtoReflect().Descriptor()), wire, 0),
-			"JSON":     r.ReadJSON(t.Context(), Body{Reader: iotest.HalfReader(bytes.NewReader(text)), Length: len(text), Limit: 8 << 20}, got),
+			"JSON":     r.ReadJSON(t.Context(), Body{Reader: iotest.HalfReader(bytes.NewReader(text)), Length: len(text), Limit: 8 << 20}, got, decodeInto(got)),
 		} {
 			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("%T as %s: got %v, want %q", m, encoding, err, want)
@@ -217,4 +218,8 @@ func FuzzScan(f *testing.F) {
 			t.Errorf("deep nesting: %v", err)
 		}
 	})
+}
+
+func decodeInto(m proto.Message) Decoder {
+	return func(text []byte, limit fields.Limit) error { return fields.Reader{}.ReadLimited(text, m, limit) }
 }

@@ -21,12 +21,15 @@ type Body struct {
 	Length, Limit int
 }
 
-// ReadJSON decodes a body into m. It returns io.EOF if the body is blank.
-func (r *Request) ReadJSON(ctx context.Context, body Body, m proto.Message) error {
+// A Decoder fills a message from the text of a body, which it must not retain. It passes limit to its fields.Reader.
+type Decoder func(text []byte, limit fields.Limit) error
+
+// ReadJSON reads a body, from which decode fills m. It returns io.EOF, without calling decode, if the body is blank.
+func (r *Request) ReadJSON(ctx context.Context, body Body, m proto.Message, decode Decoder) error {
 	schemas := &r.budget.schemas
 	return r.readBody(ctx, body, schemas.of(m.ProtoReflect().Descriptor()).policy, func(text []byte) error {
 		count := newMeter(len(text))
-		err := fields.Reader{}.ReadLimited(text, m, func(fd protoreflect.FieldDescriptor, length int) error {
+		err := decode(text, func(fd protoreflect.FieldDescriptor, length int) error {
 			return count.add(schemas.of(fd.ContainingMessage()).fields[fd.Number()], 1, length)
 		})
 		if err != nil {

@@ -1,0 +1,190 @@
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/rowlock/rowlock/input/fields"
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/message"
+)
+
+// A writeDecoder decodes a request to any route but a GET. A dropped option could turn a careful request into a destructive one, so:
+//
+//   - A field is honored in the path, the query and the body, and refused if they give it different values.
+//   - A name that is a field only of other requests is refused.
+//   - Any other name is refused where the OpenAPI description puts the route's fields, and ignored elsewhere.
+type writeDecoder struct {
+	route     *route
+	http      *http.Request
+	parameter string
+	request   protoreflect.Message
+
+	query url.Values    // the parameters of the query and of a form that are not ignored
+	zeros map[slot]bool // the fields that the body sets to their default, which a message cannot tell from unset fields
+}
+
+// A slot is a field of one message.
+type slot struct {
+	holder proto.Message
+	field  protoreflect.FieldDescriptor
+}
+
+// decode fills the request. body is nil if it is blank.
+func (d *writeDecoder) decode(body []byte, limit fields.Limit) (err error) {
+	if err := d.addParameters(d.http.URL.RawQuery, d.route.declaresQuery()); err != nil {
+		return err
+	}
+	switch text := bytes.TrimSpace(body); {
+	case len(text) == 0:
+	case d.route.body:
+		err = d.readJSON(body, limit)
+	case string(text) == "null": // how some clients encode the absence of a body
+	case isForm(d.http) && text[0] != '{' && text[0] != '[': // curl labels JSON as a form too
+		if len(text) > MaxHeader {
+			return errFormTooLarge
+		}
+		err = d.addParameters(string(text), d.route.declaresQuery() && d.http.Method == http.MethodPost)
+	default:
+		err = d.readJSON(body, limit)
+	}
+	if err != nil {
+		return err
+	}
+	if err := d.setQuery(); err != nil {
+		return fault.Invalid("%v", err)
+	}
+	if err := d.setParameter(); err != nil {
+		return fault.Invalid("%v", err)
+	}
+	return nil
+}
+
+// addParameters adds a query or a form to d.query. If strict is set, no name is ignored.
+func (d *writeDecoder) addParameters(text string, strict bool) error {
+	if text == "" {
+		return nil
+	}
+	values, err := url.ParseQuery(text)
+	if err != nil { // the pair that was skipped may be an option
+		return fault.Invalid("invalid query: %v", err)
+	}
+	if d.query == nil {
+		d.query = url.Values{}
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		switch name := firstName(key); {
+		case queryPath(d.request.Descriptor(), name) == nil && isFieldName(name):
+			return fault.Invalid("unknown field %q in the query: %s", message.Clip(key), adviceFor(d.request.Descriptor(), name))
+		case strict || isFieldName(name):
+			d.query[key] = append(d.query[key], values[key]...)
+		}
+	}
+	return nil
+}
+
+func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
+	var reader fields.Reader
+	if !d.route.body {
+		reader.Ignore = func(name string) bool { return !isFieldName(firstName(name)) }
+	}
+	if len(d.query) > 0 {
+		inQuery := map[protoreflect.FieldDescriptor]bool{} // keeps d.zeros small in a large batch
+		for key := range d.query {
+			for _, field := range queryPath(d.request.Descriptor(), key) {
+				inQuery[field] = true
+			}
+		}
+		d.zeros = map[slot]bool{}
+		reader.OnZero = func(m protoreflect.Message, field protoreflect.FieldDescriptor) {
+			if inQuery[field] {
+				d.zeros[slot{m.Interface(), field}] = true
+			}
+		}
+	}
+	return reader.ReadLimited(body, d.request.Interface(), limit)
+}
+
+// setQuery copies the fields of the query to the request, which has those of the body.
+func (d *writeDecoder) setQuery() error {
+	if len(d.query) == 0 {
+		return nil
+	}
+	parsed := d.request.New()
+	paths, err := parseQuery(parsed.Interface(), d.query, nil)
+	if err != nil {
+		return err
+	}
+	if field := fields.OddText(parsed.Interface()); field != "" {
+		return fmt.Errorf("%s isn't valid UTF-8", field)
+	}
+	for _, path := range paths {
+		from, to, name := parsed, d.request, ""
+		for _, holder := range path[:len(path)-1] {
+			from, to, name = from.Get(holder).Message(), to.Mutable(holder).Message(), name+string(holder.Name())+"."
+		}
+		if field := path[len(path)-1]; !d.copyField(from, to, field) {
+			return fmt.Errorf("%s%s has different values in the query and the body: send it once", name, field.Name())
+		}
+	}
+	return nil
+}
+
+// copyField copies a field, or the entries of a map. It reports false if the body has given another value or another alternative.
+func (d *writeDecoder) copyField(from, to protoreflect.Message, field protoreflect.FieldDescriptor) (agrees bool) {
+	value := from.Get(field)
+	if field.IsMap() {
+		entries := to.Mutable(field).Map()
+		agrees = true
+		value.Map().Range(func(key protoreflect.MapKey, v protoreflect.Value) bool {
+			agrees = !entries.Has(key) || entries.Get(key).Equal(v)
+			entries.Set(key, v)
+			return agrees
+		})
+		return agrees
+	}
+	if one := field.ContainingOneof(); one != nil && cmp.Or(to.WhichOneof(one), field) != field {
+		return false
+	}
+	if to.Has(field) || d.zeros[slot{to.Interface(), field}] {
+		return to.Get(field).Equal(value)
+	}
+	if from.Has(field) {
+		to.Set(field, value)
+	}
+	return true
+}
+
+// setParameter sets the field in the path. An empty value elsewhere is no conflict, because generated clients send one.
+func (d *writeDecoder) setParameter() error {
+	field := d.route.parameter
+	if field == nil || !d.request.Has(field) {
+		return d.route.setParameter(d.request, d.parameter)
+	}
+	inPath := d.request.New()
+	if err := d.route.setParameter(inPath, d.parameter); err != nil {
+		return err
+	}
+	if !inPath.Get(field).Equal(d.request.Get(field)) {
+		return fmt.Errorf("%s is %q in the path, but has a different value in the query or the body: send it once",
+			field.Name(), message.Clip(d.parameter))
+	}
+	return nil
+}
+
+// firstName returns the start of a key such as selection.queue or labels[team].
+func firstName(key string) string {
+	if i := strings.IndexAny(key, ".["); i >= 0 {
+		return key[:i]
+	}
+	return key
+}
