@@ -187,41 +187,57 @@ func TestChildrenDoNotWaitForTheirParents(t *testing.T) {
 	spawn(3, "has waited", true)
 }
 
-// TestDelayedTicksAllRun fills a quota for ten intervals of a schedule. Its runs take less than an interval, so no policy may skip a tick.
-func TestDelayedTicksAllRun(t *testing.T) {
-	const minute = 60e6
+// TestDelayedTicksObeyTheMisfirePolicy fills a quota for ten and a half intervals of a schedule. Its runs take less than an interval, so
+// the overlap policy may skip no tick.
+func TestDelayedTicksObeyTheMisfirePolicy(t *testing.T) {
+	const minute, short, long = 60e6, 5e6, 3600e6
+	all := []task.Time{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}
 	for _, limits := range []task.QuotaLimits{{MemoryBytes: 1}, {Queues: 1}} {
-		for _, policy := range []task.SchedulePolicy{
-			{Overlap: task.OverlapSkip, Misfire: task.MisfireSkip}, {Overlap: task.OverlapQueueOne}, {Overlap: task.OverlapAllow},
+		for _, row := range []struct {
+			policy  task.SchedulePolicy
+			paused  bool        // from the third tick until the quota is raised
+			delayed []task.Time // the minutes of the delayed ticks that run
+		}{
+			{policy: task.SchedulePolicy{Grace: long, Misfire: task.MisfireSkip}, delayed: all},
+			{policy: task.SchedulePolicy{Grace: long, Overlap: task.OverlapQueueOne}, delayed: all},
+			{policy: task.SchedulePolicy{Grace: long, Overlap: task.OverlapAllow}, delayed: all},
+			{policy: task.SchedulePolicy{Grace: short, Misfire: task.MisfireSkip}},
+			{policy: task.SchedulePolicy{Grace: short}, delayed: all[9:]},
+			{policy: task.SchedulePolicy{Grace: short, Misfire: task.MisfireCatchUp, CatchUp: 3, Overlap: task.OverlapAllow}, delayed: all[7:]},
+			{policy: task.SchedulePolicy{Grace: short}, paused: true, delayed: all[2:3]},
+			{policy: task.SchedulePolicy{Grace: short, Misfire: task.MisfireCatchUp, CatchUp: 2, Overlap: task.OverlapAllow}, paused: true, delayed: all[1:3]},
 		} {
 			f := newTurnsFixture(t, 0)
 			g := f.withQuota(limits)
-			policy.Grace = 5e6
 			f.apply(&task.PutSchedule{
-				Name: "s", Spec: task.ScheduleSpec{Expression: "* * * * *"}, Policy: policy, Template: task.NewTask{Queue: "q2"}, Next: minute,
+				Name: "s", Spec: task.ScheduleSpec{Expression: "* * * * *"}, Policy: row.policy, Template: task.NewTask{Queue: "q2"}, Next: minute,
 			})
 			session := f.apply(&task.OpenSession{Worker: "s", Queues: []task.QueueWeight{{Queue: "q2*", Weight: 1}}})[0].Items[0].ID
-			var got, want []task.Time
+			var got []task.Time
+			want := slices.Clone(row.delayed)
 			for second := range int64(40 * 60) {
 				if f.now = time.Unix(second, 0); second == 630 {
 					if f.withQuota(task.QuotaLimits{Rate: task.Rate{Tasks: 1, Per: 60 * minute}}); len(got) > 0 {
 						t.Fatalf("%+v: got the ticks %d, want none yet", limits, got)
 					}
 				}
-				if second > 0 && second%60 == 0 {
-					want = append(want, second*1e6)
+				if row.paused && (second == 200 || second == 630) {
+					f.apply(&task.SetSchedulePaused{Name: "s", Paused: second == 200, Next: 11 * minute})
+				}
+				if second > 630 && second%60 == 0 {
+					want = append(want, second/60)
 				}
 				scheduler := calendar.New(f.now.UnixMicro, g.replica.read, nil) // as after a leader change
 				if f.apply(append(g.delayTicks(scheduler.Commands)(), &task.Tick{})...); second%23 != 0 {
 					continue
 				}
 				for _, l := range f.apply(&task.Lease{Session: uint64(session), Max: 1})[0].Leased {
-					got = append(got, l.NominalTime)
+					got = append(got, l.NominalTime/minute)
 					f.apply(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token}}})
 				}
 			}
 			if due, _ := g.replica.machine.NextSchedule(); !slices.Equal(got, want) || due != 40*minute {
-				t.Errorf("%+v, %+v: got the ticks %d and the next at %d, want one per minute", limits, policy, got, due)
+				t.Errorf("%+v, %+v: got the ticks %d and the next at %d, want %d", limits, row, got, due, want)
 			}
 		}
 	}

@@ -57,6 +57,8 @@ type DueSchedule struct {
 	Spec         ScheduleSpec
 	Policy       SchedulePolicy
 	Nominal, Due Time
+	// PausedAt is when the schedule was paused after a quota had delayed this tick, or 0. The ticks of that pause must not fire.
+	PausedAt Time
 }
 
 func (m *Machine) scheduleView(s *schedule) Schedule {
@@ -144,9 +146,11 @@ func (m *Machine) DueSchedules(now Time, limit int) []DueSchedule {
 		i := open[len(open)-1]
 		open = open[:len(open)-1]
 		s := heap[i]
-		out = append(out, DueSchedule{
-			Name: s.name, Revision: s.revision, Spec: s.spec, Policy: s.policy, Nominal: s.next, Due: s.due,
-		})
+		due := DueSchedule{Name: s.name, Revision: s.revision, Spec: s.spec, Policy: s.policy, Nominal: s.next, Due: s.due}
+		if len(s.gaps) > 0 {
+			due.PausedAt = s.gaps[0].first
+		}
+		out = append(out, due)
 		for child := range indexedArity {
 			enter(i*indexedArity + 1 + child)
 		}

@@ -57,9 +57,12 @@ func (s *Scheduler) Commands() []task.Command {
 			continue
 		}
 		from := len(fire.Ticks)
+		// A quota postpones the stored due time, but lateness counts from the original one.
+		delay := max(d.Due-parsed.Due(d.Name, time.UnixMicro(d.Nominal)).UnixMicro(), 0)
+		d.Due -= delay
 		fire.Ticks = appendTicks(fire.Ticks, parsed, d, now)
-		if level >= task.LevelQuotaDelays && now-d.Due <= d.Policy.Grace {
-			s.catchUp(&fire.Ticks[from], d.Due-parsed.Due(d.Name, time.UnixMicro(d.Nominal)).UnixMicro(), now)
+		if first := &fire.Ticks[from]; level >= task.LevelQuotaDelays && delay > 0 && first.Missed == 0 {
+			s.catchUp(first, delay, now, now-d.Due > d.Policy.Grace)
 		}
 		for j := from; j < len(fire.Ticks); j++ {
 			fire.Ticks[j].Offset = cron.Offset(&d.Spec, fire.Ticks[j].Nominal, level)
@@ -71,13 +74,12 @@ func (s *Scheduler) Commands() []task.Command {
 	return []task.Command{&fire}
 }
 
-// catchUp keeps the overlap and misfire policies from skipping ticks because a quota has postponed t by delay. Such a tick waits for the
-// runs before it, and postpones its successor, by a microsecond if that is not due yet. A tick with no other delay ends the chain.
-func (s *Scheduler) catchUp(t *task.ScheduleTick, delay task.Duration, now task.Time) {
-	if delay > 0 {
-		s.read(func(m *task.Machine) { t.OverQuota = m.RunsBlockTick(t.Schedule) })
-	}
-	if delay > 1 && t.Next != 0 {
+// catchUp keeps the overlap policy from skipping ticks because a quota has postponed t by delay. Such a tick waits for the runs before
+// it, and postpones its successor, by a microsecond if that is not due yet. A tick with no other delay ends the chain. So does a late
+// tick, because the state machine must recognize its successors as late.
+func (s *Scheduler) catchUp(t *task.ScheduleTick, delay task.Duration, now task.Time, late bool) {
+	s.read(func(m *task.Machine) { t.OverQuota = m.RunsBlockTick(t.Schedule) })
+	if delay > 1 && t.Next != 0 && !late {
 		t.Due = max(t.Due+1, now)
 	}
 }
@@ -121,7 +123,11 @@ func appendTicks(ticks []task.ScheduleTick, parsed *cron.Schedule, d *task.DueSc
 		add(first, c.after(first.nominal), 0, 0)
 		return ticks
 	}
-	late, counted, next := c.late(first, now-d.Policy.Grace, allowed(&d.Policy))
+	cut := now - d.Policy.Grace
+	if d.PausedAt != 0 { // the ticks of a pause neither fire nor count as missed
+		cut = min(cut, max(d.PausedAt, first.due)+1)
+	}
+	late, counted, next := c.late(first, cut, allowed(&d.Policy))
 	fires := late[max(0, len(late)-allowed(&d.Policy)):]
 	if missed := counted - len(fires); missed > 0 {
 		following := next
