@@ -113,6 +113,8 @@ const (
 	OverlapTerminate Overlap = "terminate" // the tick cancels the earlier tasks and fires immediately
 	// OverlapCancel cancels the earlier tasks and fires when their workers have stopped. Only the latest waiting tick fires.
 	OverlapCancel Overlap = "cancel"
+	// OverlapReplaceWaiting enqueues another task, and cancels the earlier tasks that have not started.
+	OverlapReplaceWaiting Overlap = "replace_waiting"
 )
 
 // ScheduleTick is the outcome of a tick.

@@ -146,7 +146,10 @@ func schedulePolicy(out *task.SchedulePolicy, req *pb.PutScheduleRequest) (err e
 	}
 	overlap, ok := overlapOf(req.GetOverlap())
 	if !ok {
-		return fault.Invalid("overlap %d is unknown: skip, allow, queue_one, terminate or cancel", int32(req.GetOverlap()))
+		return fault.Invalid("overlap %d is unknown: skip, allow, queue_one, replace_waiting, terminate or cancel", int32(req.GetOverlap()))
+	}
+	if overlap == task.OverlapReplaceWaiting && (req.GetWorkflow() != nil || req.GetBatch() != nil) {
+		return fault.Invalid("overlap replace_waiting requires a task, not a workflow or batch")
 	}
 	out.Overlap, out.Ledger = overlap, req.GetHistoryTicks()
 	out.MaxRuns, out.MaxFailures = req.GetMaxRuns(), req.GetMaxFailures()
@@ -172,7 +175,7 @@ func overlapOf(p pb.Overlap_Policy) (task.OverlapPolicy, bool) {
 // overlaps maps the state machine's overlap policies to the API's enum.
 var overlaps = [...]pb.Overlap_Policy{
 	task.OverlapSkip: pb.Overlap_skip, task.OverlapAllow: pb.Overlap_allow, task.OverlapQueueOne: pb.Overlap_queue_one,
-	task.OverlapTerminate: pb.Overlap_terminate, task.OverlapCancel: pb.Overlap_cancel,
+	task.OverlapTerminate: pb.Overlap_terminate, task.OverlapCancel: pb.Overlap_cancel, task.OverlapReplaceWaiting: pb.Overlap_replace_waiting,
 }
 
 // template validates and converts the task that each tick creates.

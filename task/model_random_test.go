@@ -540,6 +540,9 @@ func (r random) putSchedule(name string) task.Command {
 			Overlap: some(r, "overlap", task.OverlapSkip, task.OverlapAllow, task.OverlapQueueOne, task.OverlapTerminate, task.OverlapCancel),
 		},
 	}
+	if r.m.level >= task.LevelReplaceWaiting && r.number("replaces waiting tasks", 0, 4) == 4 {
+		c.Policy.Overlap = task.OverlapReplaceWaiting
+	}
 	c.Policy.Deadline = some(r, "deadline", task.Duration(0), 0, 0, hour)
 	c.Next, c.Due = r.nextTick("next", r.m.now)
 	if r.number("makes a group", 0, 2) == 0 {

@@ -358,6 +358,16 @@ func (m *model) occur(s *modelSchedule, t modelTick) task.Item {
 	if len(s.Live) == 0 && (s.queued.nominal == 0 || m.heldByPause(s, s.queued) && !m.heldByPause(s, t)) {
 		return m.makeTask(s, t)
 	}
+	if s.Policy.Overlap == task.OverlapReplaceWaiting {
+		item := m.makeTask(s, t)
+		for _, l := range m.tasksOf(s) {
+			if item.Code == task.OK && l.ID != item.ID && s.runOf(l) == l.ID && m.groupOf(l.ID) == task.NoGroup && l.State != task.Running && l.Attempt == 0 {
+				m.supersede(s, l)
+			}
+		}
+		m.leaveSchedules()
+		return item
+	}
 	if ends := s.Policy.Overlap == task.OverlapTerminate || s.Policy.Overlap == task.OverlapCancel; ends && m.level >= task.LevelCorrected && !m.wouldAccept(s, t) {
 		return m.makeTask(s, t)
 	}
@@ -503,7 +513,8 @@ func (m *model) note(s *modelSchedule, t modelTick, e task.LedgerEntry) {
 
 // startable reports whether a schedule has a queued tick that can fire now.
 func (m *model) startable(s *modelSchedule) bool {
-	return s.queued.nominal != 0 && !m.heldByPause(s, s.queued) && (len(m.liveTasks(s)) == 0 || s.Policy.Overlap == task.OverlapAllow)
+	return s.queued.nominal != 0 && !m.heldByPause(s, s.queued) &&
+		(len(m.liveTasks(s)) == 0 || s.Policy.Overlap == task.OverlapAllow || s.Policy.Overlap == task.OverlapReplaceWaiting)
 }
 
 // fireQueued fires the queued ticks that can start, oldest schedule first.

@@ -86,7 +86,8 @@ func (x *schedules) wake(id ID) {
 
 // startable reports whether a schedule has a queued tick that can fire now.
 func (m *Machine) startable(s *schedule) bool {
-	return s.queued.nominal != 0 && !m.heldByPause(s, s.queued) && (len(s.live) == 0 || s.policy.Overlap == OverlapAllow)
+	return s.queued.nominal != 0 && !m.heldByPause(s, s.queued) &&
+		(len(s.live) == 0 || s.policy.Overlap == OverlapAllow || s.policy.Overlap == OverlapReplaceWaiting)
 }
 
 // heldByPause reports whether a tick must wait because its schedule is paused. From levelTriggerWhilePaused on, manual triggers do not

@@ -61,6 +61,9 @@ const (
 	// OverlapCancel cancels the earlier tasks that are not running, asks the workers of the running tasks to stop, and queues the tick
 	// until all earlier tasks have ended. A further tick replaces the queued one.
 	OverlapCancel
+	// OverlapReplaceWaiting creates another task, and then cancels the earlier tasks that have not started. It requires
+	// LevelReplaceWaiting.
+	OverlapReplaceWaiting
 
 	overlapCount
 )
@@ -166,6 +169,8 @@ const LevelScheduleCalendar = level5
 
 func (c *PutSchedule) level() uint32 {
 	switch {
+	case c.Policy.Overlap == OverlapReplaceWaiting:
+		return LevelReplaceWaiting
 	case c.Policy.Deadline != 0:
 		return LevelScheduleHealth
 	case c.Spec.Dialect == DialectCalendar || c.Policy.ExpandAll || c.Offset != 0:

@@ -59,7 +59,7 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 		return Item{}
 	}
 	if t.OverQuota && m.level >= LevelQuotaDelays {
-		// Lateness counts from the due time, so the wait is no misfire. Several tries per interval let the schedule catch up.
+		// Several tries per interval let the schedule catch up. The leader applies the misfire policy to the original due time.
 		m.schedules.arm(s, o.nominal, m.now+min(max(t.Next-t.Nominal, second)/4, 5*second))
 		return Item{Code: QuotaExceeded}
 	}
@@ -118,6 +118,9 @@ func (c *BackfillSchedule) offset(i int) ZoneOffset {
 func (m *Machine) applyOverlapPolicy(s *schedule, o occurrence) Item {
 	if len(s.live) == 0 && (s.queued.nominal == 0 || m.heldByPause(s, s.queued) && !m.heldByPause(s, o)) {
 		return m.makeTask(s, o)
+	}
+	if s.policy.Overlap == OverlapReplaceWaiting {
+		return m.fireAndReplaceWaiting(s, o)
 	}
 	if s.policy.Overlap >= OverlapTerminate && m.level >= levelRefusedTickKeepsTasks && !m.wouldAccept(s, o) {
 		return m.makeTask(s, o) // records the refusal without cancelling the earlier tasks

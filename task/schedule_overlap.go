@@ -2,8 +2,8 @@ package task
 
 import "slices"
 
-// reapplyOverlapPolicy applies the current overlap policy to the queued tick. If the policy is OverlapAllow or no earlier task remains, it
-// does nothing, because a Tick fires the queued tick. It never fires a tick that is held by a pause.
+// reapplyOverlapPolicy applies the current overlap policy to the queued tick. If the policy lets tasks overlap or no earlier task remains,
+// it does nothing, because a Tick fires the queued tick. It never fires a tick that is held by a pause.
 //
 // Invariant: under OverlapSkip, no queued tick waits for a task.
 func (m *Machine) reapplyOverlapPolicy(s *schedule) {
@@ -47,6 +47,28 @@ func (m *Machine) stopLive(s *schedule) {
 			m.effects.Stopping = append(m.effects.Stopping, StopRequest{Session: m.sessions.all[r.owner].id, Lease: LeaseRef{ID: r.id, Token: m.tasks.extra(r).token}})
 		}
 	}
+}
+
+// LevelReplaceWaiting is the feature level that introduces OverlapReplaceWaiting.
+const LevelReplaceWaiting = level8
+
+// fireAndReplaceWaiting implements OverlapReplaceWaiting. The tick's task is created first, so a tick that is refused cancels nothing. A
+// task has started if it is running, has used an attempt or has recorded work. Workflows and batches are never replaced.
+func (m *Machine) fireAndReplaceWaiting(s *schedule, o occurrence) Item {
+	item := m.makeTask(s, o)
+	if item.Code != OK {
+		return item
+	}
+	for _, id := range slices.Clone(s.live) {
+		if id == item.ID || m.groupOf(id) != NoGroup || !m.isLive(s, id) {
+			continue
+		}
+		i := m.index.get(id)
+		if r := m.tasks.at(i); !m.inProgress(r) && m.tasks.extra(r).attempt == 0 {
+			m.supersede(i, r)
+		}
+	}
+	return item
 }
 
 // skipQueued skips the queued tick in favor of a newer one.

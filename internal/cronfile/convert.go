@@ -43,7 +43,6 @@ type Task struct {
 	MaxAttempts    int64  `json:"max_attempts"`
 	TimeoutSeconds int64  `json:"timeout_seconds,omitempty"`
 
-	TTLSeconds      int64             `json:"ttl_seconds,omitempty"`
 	MaxWorkerDeaths int64             `json:"max_worker_deaths,omitempty"`
 	Labels          map[string]string `json:"labels"`
 }

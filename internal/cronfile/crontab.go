@@ -24,9 +24,6 @@ type Command struct {
 	Once bool `json:"once,omitempty"`
 }
 
-// startWithin is the time to live of a run, in seconds. Cron starts a job in its minute or not at all.
-const startWithin = 60
-
 var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(.*)$`)
 
 // variable is an environment variable of a crontab.
@@ -143,7 +140,7 @@ func (t *crontab) entry(where, line string) error {
 	payload.Command = t.script(command, stdin)
 	return t.add(where, cron.Crontab, Schedule{
 		Name: nameOf(payload.User, command, stdin), Spec: Spec{Expression: expression, TimeZone: t.zone},
-		Task:    Task{Kind: exec.CrontabKind, Payload: payload, MaxAttempts: 1, MaxWorkerDeaths: 1, TTLSeconds: startWithin},
-		Overlap: "allow", Misfire: Misfire{Policy: "skip"}, seed: positionalName(command),
+		Task:    Task{Kind: exec.CrontabKind, Payload: payload, MaxAttempts: 1, MaxWorkerDeaths: 1},
+		Overlap: "replace_waiting", Misfire: Misfire{Policy: "skip"}, seed: positionalName(command),
 	})
 }

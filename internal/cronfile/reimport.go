@@ -32,6 +32,8 @@ type Plan struct {
 
 	// Removed lists the schedules whose commands are gone, and Unreadable those whose commands are unknown. Match sets both.
 	Removed, Unreadable []string
+	// Expiring lists the schedules that keep the time to live that version 0.5 gave to every crontab entry. Match sets it.
+	Expiring []string
 }
 
 // ConflictError means that an entry would replace or duplicate a schedule that is not its own.
@@ -113,6 +115,7 @@ func (p *Plan) Match(entries []Entry) error {
 		}
 	}
 	slices.Sort(p.Removed)
+	slices.Sort(p.Expiring)
 	return nil
 }
 
@@ -204,6 +207,19 @@ func (from source) nameNew(added []Entry, stored []*rowlockv1.Schedule, taken ma
 	return nil
 }
 
+// earlierTTL is the time to live, in seconds, that limits the late runs of a crontab entry below task.LevelReplaceWaiting.
+const earlierTTL = 60
+
+// NeedsLevel reports whether e is a converted entry that requires task.LevelReplaceWaiting.
+func (e Entry) NeedsLevel() bool {
+	return e.Prefix != nil && e.GetTask() != nil && e.GetOverlap() == rowlockv1.Overlap_replace_waiting
+}
+
+// Downgrade gives an entry the settings with which version 0.5 limited late runs.
+func (e Entry) Downgrade() {
+	e.Overlap, e.Task.TtlSeconds = rowlockv1.Overlap_allow, cmp.Or(e.GetTask().GetTtlSeconds(), earlierTTL)
+}
+
 // exceptLine starts the excluded dates of an expression.
 const exceptLine = "\nexcept "
 
@@ -213,8 +229,10 @@ func (p *Plan) keepSettings(e Entry, stored *rowlockv1.Schedule) {
 	if _, ok := crontabCommand(e.GetTask()); !ok {
 		template.TimeoutSeconds = 0 // a CronJob without activeDeadlineSeconds has none
 	} else if p.FromCrontab { // a crontab does not state these, but a converted file does
-		e.Misfire, e.Overlap, e.Task.MaxAttempts, e.Task.Kind = stored.GetMisfire(), stored.GetOverlap(), 0, ""
-		e.Task.TtlSeconds = cmp.Or(template.GetTtlSeconds(), e.GetTask().GetTtlSeconds())
+		e.Misfire, e.Task.MaxAttempts, e.Task.Kind = stored.GetMisfire(), 0, ""
+		if sourceLabel(template) != "" || stored.GetOverlap() != rowlockv1.Overlap_allow { // imports before 0.5 did not limit late runs
+			e.Overlap = stored.GetOverlap()
+		}
 		e.Task.MaxWorkerDeaths = cmp.Or(template.GetMaxWorkerDeaths(), e.GetTask().GetMaxWorkerDeaths())
 	}
 	if _, dates, ok := strings.Cut(stored.GetSpec().GetExpression(), exceptLine); ok && !strings.Contains(e.Spec.Expression, exceptLine) {
@@ -225,6 +243,9 @@ func (p *Plan) keepSettings(e Entry, stored *rowlockv1.Schedule) {
 	}
 	fillUnset(e.Spec.ProtoReflect(), stored.GetSpec().ProtoReflect())
 	fillUnset(e.Task.ProtoReflect(), template.ProtoReflect())
+	if _, ok := crontabCommand(e.GetTask()); ok && template.GetTtlSeconds() == earlierTTL && stored.GetOverlap() != rowlockv1.Overlap_replace_waiting {
+		p.Expiring = append(p.Expiring, e.GetName())
+	}
 	e.HistoryTicks, e.DeadlineSeconds = cmp.Or(e.HistoryTicks, stored.GetHistoryTicks()), cmp.Or(e.DeadlineSeconds, stored.GetDeadlineSeconds())
 	e.MaxRuns, e.MaxFailures = cmp.Or(e.MaxRuns, stored.GetMaxRuns()), cmp.Or(e.MaxFailures, stored.GetMaxFailures())
 }

@@ -88,6 +88,8 @@ const (
 	// Cancel the earlier tasks that are waiting, ask the workers of running ones to stop, and hold the tick until they have stopped or
 	// their leases have expired. A later tick replaces a held tick, which is then skipped.
 	Overlap_cancel Overlap_Policy = 4
+	// Enqueue another task, and cancel the earlier tasks that have not started. Not for workflows or batches. It requires feature level 8.
+	Overlap_replace_waiting Overlap_Policy = 5
 )
 
 // Enum value maps for Overlap_Policy.
@@ -98,13 +100,15 @@ var (
 		2: "queue_one",
 		3: "terminate",
 		4: "cancel",
+		5: "replace_waiting",
 	}
 	Overlap_Policy_value = map[string]int32{
-		"skip":      0,
-		"allow":     1,
-		"queue_one": 2,
-		"terminate": 3,
-		"cancel":    4,
+		"skip":            0,
+		"allow":           1,
+		"queue_one":       2,
+		"terminate":       3,
+		"cancel":          4,
+		"replace_waiting": 5,
 	}
 )
 
@@ -2282,15 +2286,16 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x06Policy\x12\r\n" +
 	"\tfire_once\x10\x00\x12\b\n" +
 	"\x04skip\x10\x01\x12\f\n" +
-	"\bcatch_up\x10\x02\"R\n" +
-	"\aOverlap\"G\n" +
+	"\bcatch_up\x10\x02\"g\n" +
+	"\aOverlap\"\\\n" +
 	"\x06Policy\x12\b\n" +
 	"\x04skip\x10\x00\x12\t\n" +
 	"\x05allow\x10\x01\x12\r\n" +
 	"\tqueue_one\x10\x02\x12\r\n" +
 	"\tterminate\x10\x03\x12\n" +
 	"\n" +
-	"\x06cancel\x10\x04\"\xc3\t\n" +
+	"\x06cancel\x10\x04\x12\x13\n" +
+	"\x0freplace_waiting\x10\x05\"\xc3\t\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04spec\x18\x02 \x01(\v2\x18.rowlock.v1.ScheduleSpecR\x04spec\x12'\n" +

@@ -86,14 +86,21 @@ func (t *TaskFlags) Task(p *Program, flags *pflag.FlagSet, queue string) (*rowlo
 
 // Part builds a task from the flags without checking that it is complete.
 func (t *TaskFlags) Part(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, error) {
-	if err := AtMostOne(flags, "delay", "at"); err != nil {
-		return nil, err
-	}
-	// The API treats zero as "use the queue's setting", which is unlikely to be the intent of an explicit zero.
-	for _, name := range []string{"max-attempts", "max-worker-deaths", "timeout", "ttl"} {
+	for _, name := range inheritedFlags { // an explicit zero is unlikely to mean the queue's setting
 		if flag := flags.Lookup(name); flag.Changed && (flag.Value.String() == "0" || flag.Value.String() == "0s") {
 			return nil, Usagef("--%s %s: want more than 0; omit it to use the queue's setting", name, flag.Value)
 		}
+	}
+	return t.Changes(p, flags)
+}
+
+// inheritedFlags are the options for which the API treats zero as "use the queue's setting".
+var inheritedFlags = []string{"max-attempts", "max-worker-deaths", "timeout", "ttl"}
+
+// Changes is like Part, but accepts zero for an option whose stored value is to be removed.
+func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTask, error) {
+	if err := AtMostOne(flags, "delay", "at"); err != nil {
+		return nil, err
 	}
 	var err error
 	if t.new.RunAt, err = p.RunTime(t.at, t.delay); err != nil {

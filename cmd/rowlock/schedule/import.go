@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 func importCommand(p *cli.Program) *cobra.Command {
@@ -26,6 +28,8 @@ func importCommand(p *cli.Program) *cobra.Command {
 'rowlock schedule apply' to stdout. Notes on what could not be converted go to stderr.
 
 A crontab entry becomes a task for 'rowlock worker --crontab', and its schedule is named after its command.
+A run waits for a worker until the entry's next tick replaces it. For a job that must not run late, use
+'rowlock schedule set NAME --ttl 1m'.
 
 An import changes only the schedules of its own source: the same --source, --prefix and --queue. Each command
 keeps its schedule. Commands that are no longer in the crontab are reported, and --prune deletes their schedules.
@@ -108,7 +112,32 @@ func (a *applier) reimport(ctx context.Context, c *cli.Connection, entries []ent
 		fmt.Fprintf(a.p.Stderr, "Warning: cannot read the command of schedule %s, so an entry may duplicate it: "+
 			"check --payload-keys and the token's role.\n", name)
 	}
-	return plan.Removed, err
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range plan.Expiring {
+		fmt.Fprintf(a.p.Stderr, "Note: runs of %[1]s expire after waiting for a minute. To let them wait until the next tick: "+
+			"rowlock schedule set %[1]s --ttl 0 --overlap replace-waiting\n", name)
+	}
+	return plan.Removed, a.fitLevel(ctx, c, slices.DeleteFunc(converted, func(e cronfile.Entry) bool { return !e.NeedsLevel() }))
+}
+
+// fitLevel downgrades entries if the cluster has not been upgraded to their feature level.
+func (a *applier) fitLevel(ctx context.Context, c *cli.Connection, entries []cronfile.Entry) error {
+	if len(entries) == 0 {
+		return nil
+	}
+	status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+	// A new cluster is below LevelFeatures until its level first rises. It accepts no schedule until then.
+	if level := status.GetFeatureLevel(); err != nil || level < task.LevelFeatures || level >= task.LevelReplaceWaiting {
+		return err
+	}
+	for _, e := range entries {
+		e.Downgrade()
+	}
+	fmt.Fprintf(a.p.Stderr, "Warning: the cluster is below feature level %d, so runs of crontab entries expire after waiting for a minute.\n",
+		task.LevelReplaceWaiting)
+	return nil
 }
 
 // storedSchedules returns the schedules that have a prefix, with the payloads of their commands.

@@ -40,11 +40,12 @@ latest missed tick, --misfire skip fires none, and --catch-up N fires the latest
 
 --overlap applies while a task from an earlier tick is unfinished:
 
-  skip       skip the tick
-  allow      enqueue another task
-  queue-one  hold one tick until the earlier task finishes
-  terminate  cancel the earlier task and start immediately
-  cancel     cancel the earlier task and wait for its worker to stop
+  skip             skip the tick
+  allow            enqueue another task
+  queue-one        hold one tick until the earlier task finishes
+  replace-waiting  enqueue another task, and cancel the earlier one if it has not started
+  terminate        cancel the earlier task and start immediately
+  cancel           cancel the earlier task and wait for its worker to stop
 
 With --workflow FILE, each tick submits a workflow (see 'rowlock workflow submit'). With --batch FILE, each
 tick creates, fills and closes a batch:
@@ -137,7 +138,7 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 	flags.StringVar(&s.misfire, "misfire", "", "policy for missed ticks: fire-once, skip or catch-up (default fire-once)")
 	flags.Uint32Var(&s.catchUp, "catch-up", 0, "maximum number of missed ticks to fire, up to 1000")
 	flags.DurationVar(&s.grace, "grace", 0, "how late a tick may be before it is missed (default 1m)")
-	flags.StringVar(&s.overlap, "overlap", "", "overlap policy: skip, allow, queue-one, terminate or cancel (default skip)")
+	flags.StringVar(&s.overlap, "overlap", "", "overlap policy: skip, allow, queue-one, replace-waiting, terminate or cancel (default skip)")
 	flags.Uint32Var(&s.history, "history", 0, "number of ticks to keep in the history, up to 1000 (default 100)")
 	flags.Uint32Var(&s.runs, "max-runs", 0, "stop after this many runs (default never)")
 	flags.Uint32Var(&s.failed, "max-failures", 0, "stop after this many consecutive dead letters (default never)")
@@ -327,7 +328,7 @@ func (s *schedulePut) policies(flags *pflag.FlagSet, to *rowlockv1.Schedule) err
 	if s.overlap != "" {
 		number, ok := rowlockv1.Overlap_Policy_value[word(s.overlap)]
 		if !ok {
-			return cli.Usagef("--overlap %q: want skip, allow, queue-one, terminate or cancel", s.overlap)
+			return cli.Usagef("--overlap %q: want skip, allow, queue-one, replace-waiting, terminate or cancel", s.overlap)
 		}
 		to.Overlap = rowlockv1.Overlap_Policy(number)
 	}

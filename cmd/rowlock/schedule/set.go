@@ -22,7 +22,8 @@ func setCommand(p *cli.Program) *cobra.Command {
 
 Other settings and the history are preserved. The flags are the same as for 'rowlock schedule put'. QUEUE
 applies to future tasks. --label, --require and --except replace all existing values; --except none removes
-the excluded dates.`,
+the excluded dates. A value of 0 for --ttl, --timeout, --max-attempts or --max-worker-deaths removes the option,
+so that the queue's setting applies.`,
 		Example: `  rowlock schedule set nightly --cron '30 3 * * *'
   rowlock schedule set poll --every 2h --max-attempts 5 --dry-run`,
 		Args: cli.Args(1, 2),
@@ -35,7 +36,7 @@ the excluded dates.`,
 		if !put.anyChanged(cmd.Flags()) && len(args) == 1 {
 			return cli.Usagef("nothing to change; 'rowlock schedule set --help' lists the flags")
 		}
-		part, err := put.task.Part(p, cmd.Flags())
+		part, err := put.task.Changes(p, cmd.Flags())
 		if err != nil {
 			return err
 		}
@@ -89,12 +90,16 @@ func (s *schedulePut) updateTemplate(p *cli.Program, flags *pflag.FlagSet, to *r
 	}
 	t := to.GetTask()
 	for flag, reset := range map[string]func(){ // proto.Merge would add to these maps and ignore zero values.
-		"label":         func() { maps.DeleteFunc(t.Labels, func(name, _ string) bool { return name != task.ImportLabel }) },
-		"require":       func() { t.Require = nil },
-		"delay":         func() { t.DelaySeconds = 0 },
-		"ordered":       func() { t.Ordered = false },
-		"debounce-max":  func() { t.DebounceMaxSeconds = 0 },
-		"unique-window": func() { t.UniqueWindowSeconds = 0 },
+		"label":             func() { maps.DeleteFunc(t.Labels, func(name, _ string) bool { return name != task.ImportLabel }) },
+		"ttl":               func() { t.TtlSeconds = 0 },
+		"timeout":           func() { t.TimeoutSeconds = 0 },
+		"max-attempts":      func() { t.MaxAttempts = 0 },
+		"max-worker-deaths": func() { t.MaxWorkerDeaths = 0 },
+		"require":           func() { t.Require = nil },
+		"delay":             func() { t.DelaySeconds = 0 },
+		"ordered":           func() { t.Ordered = false },
+		"debounce-max":      func() { t.DebounceMaxSeconds = 0 },
+		"unique-window":     func() { t.UniqueWindowSeconds = 0 },
 	} {
 		if flags.Changed(flag) {
 			reset()

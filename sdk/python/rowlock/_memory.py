@@ -731,6 +731,8 @@ class Cluster:
             if policy == "skip":
                 text = f"task {t.id} of schedule {schedule} has not finished"
                 raise errors.from_status({"code": 9, "reason": "schedule_overlap", "message": text})
+            if policy == "replace_waiting":
+                raise unsupported("a tick that overlaps under the policy replace_waiting")
             if policy == "queue_one" or (policy == "cancel" and t.state == "running"):
                 raise unsupported(f"a tick that is held by the overlap policy {policy}")
             self._end(t, "cancelled", "superseded")

@@ -41,7 +41,8 @@ SCHEDULE = """spec task workflow batch overlap paused dry_run misfire history_ti
 _NAME, _YEARS = r"(?a)[^\W_][\w.-]{0,127}", 100 * 365 * 86400
 _VALUES: dict[str, str | tuple[type, int, int]] = {
     "queue": _NAME, "ref": _NAME, "schedule_name": _NAME, "unique_mode": "unique_default|reject|return|replace|debounce",
-    "overlap": "skip|allow|queue_one|terminate|cancel", "policy": "fire_once|skip|catch_up", "request_id": (str, 0, 64),
+    "overlap": "skip|allow|queue_one|replace_waiting|terminate|cancel", "policy": "fire_once|skip|catch_up",
+    "request_id": (str, 0, 64),
     "kind": (str, 0, 128), "unique_key": (str, 0, 256), "fair_key": (str, 0, 128), "singleton_key": (str, 0, 256),
     "sticky_key": (str, 0, 256), "trace_context": (str, 0, 512), "message_id": (str, 0, 256), "name": (str, 0, 128),
     "signal_name": (str, 1, 256), "label_key": (str, 1, 63), "label_value": (str, 0, 256), "payload": (bytes, 0, 1 << 20),

@@ -46,7 +46,7 @@ class ScheduleOptions(TypedDict, total=False):
     """The maximum number of missed ticks to fire with `on_misfire="catch_up"`."""
     misfire_grace: Duration
     """How late a tick may be before it counts as missed."""
-    on_overlap: Literal["skip", "allow", "queue_one", "terminate", "cancel"]
+    on_overlap: Literal["skip", "allow", "queue_one", "replace_waiting", "terminate", "cancel"]
     """What a tick does while a task of an earlier tick is unfinished."""
     keep_ticks: int
     """How many ticks the history keeps."""

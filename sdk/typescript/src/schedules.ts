@@ -29,7 +29,7 @@ export interface ScheduleOptions extends CallOptions {
   /** How late a tick may be before it counts as missed. Default: 60 s. */
   misfireGrace?: Duration | undefined;
   /** What a tick does while a task of an earlier tick is unfinished. Default: `skip`. */
-  overlap?: "skip" | "allow" | "queue_one" | "terminate" | "cancel" | undefined;
+  overlap?: "skip" | "allow" | "queue_one" | "replace_waiting" | "terminate" | "cancel" | undefined;
   /** The minimum number of ticks that the history keeps. Default: 100. */
   keepTicks?: number | undefined;
   /** Ends the schedule after this many runs, or this many consecutive dead letters. */

@@ -19,6 +19,7 @@ export const overlaps: Record<string, string> = {
   skip: "Skip the new run",
   allow: "Run both",
   queue_one: "Wait for the previous run",
+  replace_waiting: "Replace the previous run if it has not started",
   terminate: "Cancel the previous run",
   cancel: "Cancel the previous run and wait for it",
 };

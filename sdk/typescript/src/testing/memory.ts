@@ -730,6 +730,7 @@ export class Memory implements Caller {
     for (const t of this.tasks.values()) {
       if (t.schedule !== name || hasEnded(t.state) || overlap === "allow") continue;
       if (overlap === "skip") throw refuse(9, `task ${t.id} of schedule ${name} has not finished`, "schedule_overlap");
+      if (overlap === "replace_waiting") throw unsupported("a tick that overlaps under the policy replace_waiting");
       if (overlap === "queue_one" || (overlap === "cancel" && t.state === "running"))
         throw unsupported(`a tick that is held by the overlap policy ${overlap}`);
       this.#end(t, "cancelled", "superseded");
