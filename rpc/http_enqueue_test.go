@@ -32,7 +32,7 @@ func TestHTTPWritesOnEveryMember(t *testing.T) {
 			{"/v1/tasks", `{"tasks":[{"queue":"mine","depends_on":["0000000000ZZZ"]}]}`, "", "", 403},
 			{"/v1/tasks", `{"queue":"mine"}`, "", "", 400},
 			{"/v1/tasks", "", "", "", 400},
-			{"/v1/tasks", tooLarge, "", "", 429},
+			{"/v1/tasks", tooLarge, "", "", 413},
 			{"/v1/journals:write", `{}`, "", "", 403},
 			{"/v1/journals:write", `{}`, "Authorization", "Bearer " + root, 400},
 		} {

@@ -259,6 +259,27 @@ func TestHealthAndReflection(t *testing.T) {
 	})
 }
 
+// TestOversizedRequestIsFinal sends each batch completely before it reads the response, as many HTTP clients do.
+func TestOversizedRequestIsFinal(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		one := `{"queue":"q","payload_json":"` + strings.Repeat("x", 900_000) + `"}`
+		for tasks, limit := range map[int]string{6: "limit 5242880 bytes", 20: "limit 8388608 bytes"} {
+			body := `{"tasks":[` + strings.Repeat(one+",", tasks-1) + one + `]}`
+			conn := m.dial(m.server.HTTPAddr())
+			defer conn.Close()
+			if _, err := fmt.Fprintf(conn, "POST /v1/tasks HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", len(body), body); err != nil {
+				t.Fatalf("%d tasks: %v", tasks, err)
+			}
+			response, err := io.ReadAll(conn)
+			for _, want := range []string{"HTTP/1.1 413", `"reason":"too_large"`, limit} {
+				if !strings.Contains(string(response), want) {
+					t.Errorf("%d tasks: got %s, %v, want %s", tasks, response, err, want)
+				}
+			}
+		}
+	})
+}
+
 // The server survives garbage on either port, and oversized messages.
 func TestMalformedInputIsRejected(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
@@ -273,8 +294,8 @@ func TestMalformedInputIsRejected(t *testing.T) {
 			}
 		}
 		huge := &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q", Payload: make([]byte, 32<<20)}}}
-		if _, err := m.tasks.Enqueue(m.ctx(), huge); status.Code(err) != codes.ResourceExhausted {
-			t.Errorf("a huge message: %v, want ResourceExhausted", err)
+		if _, err := m.tasks.Enqueue(m.ctx(), huge); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "limit 5242880") {
+			t.Errorf("a huge message: %v, want InvalidArgument with the limit", err)
 		}
 		var raw []byte
 		err := m.conn.Invoke(m.ctx(), "/rowlock.v1.TaskService/Enqueue", []byte("\xff\xff\xff"), &raw, grpc.ForceCodec(rawCodec{}))

@@ -87,6 +87,8 @@ type Reader struct {
 	Names map[string]string
 	// Short maps message names to a string field. A JSON string can be given instead of such a message, and sets that field.
 	Short map[protoreflect.Name]protoreflect.Name
+	// EmptyLists accepts [] for an empty object or map, because PHP encodes both alike. ReadOver does not support it.
+	EmptyLists bool
 	// Ignore, if set, selects the unknown fields of the outermost object that are skipped instead of rejected.
 	Ignore func(name string) bool
 	// OnZero, if set, is called for each field that the text sets to its default value, and that m therefore reports as unset.
@@ -204,6 +206,9 @@ func prefixField(field string, err error) error {
 
 // object decodes a JSON object into m.
 func (r Reader) object(object []byte, m protoreflect.Message) error {
+	if r.isEmptyList(object) {
+		return nil
+	}
 	if object[0] != '{' {
 		return fmt.Errorf("want a JSON object, got %s", kindOf(object))
 	}
@@ -246,15 +251,35 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 		return err
 	}
 	for field, v := range verbatim {
-		if m.Has(field) {
-			return r.conflictError(string(field.Name()))
+		if err := r.setVerbatim(m, field, v); err != nil {
+			return err
 		}
-		if one := field.ContainingOneof(); one != nil && m.WhichOneof(one) != nil {
-			return fmt.Errorf("%s and %s are mutually exclusive", m.WhichOneof(one).Name(), field.Name()+jsonSuffix)
-		}
-		m.Set(field, protoreflect.ValueOfBytes(slices.Clone(v)))
 	}
 	return nil
+}
+
+// setVerbatim stores JSON in a bytes field. null is the JSON value only if no alternative is set. Otherwise it means that the JSON is unset.
+func (r Reader) setVerbatim(m protoreflect.Message, field protoreflect.FieldDescriptor, v []byte) error {
+	var other protoreflect.FieldDescriptor
+	if m.Has(field) {
+		other = field
+	} else if one := field.ContainingOneof(); one != nil {
+		other = m.WhichOneof(one)
+	}
+	switch {
+	case other == nil:
+		m.Set(field, protoreflect.ValueOfBytes(slices.Clone(v)))
+	case v[0] == 'n':
+	case other == field:
+		return r.conflictError(string(field.Name()))
+	default:
+		return fmt.Errorf("%s and %s are mutually exclusive", other.Name(), field.Name()+jsonSuffix)
+	}
+	return nil
+}
+
+func (r Reader) isEmptyList(v []byte) bool {
+	return r.EmptyLists && v[0] == '[' && trimSpace(v[1:])[0] == ']'
 }
 
 // jsonSuffix ends the name of a field that accepts a bytes field's content as JSON, such as payload_json for payload.
@@ -316,6 +341,9 @@ func (r Reader) field(m protoreflect.Message, field protoreflect.FieldDescriptor
 
 // pairs decodes a JSON object into a map field.
 func (r Reader) pairs(to protoreflect.Map, field protoreflect.FieldDescriptor, v []byte) error {
+	if r.isEmptyList(v) {
+		return nil
+	}
 	if v[0] != '{' {
 		return fmt.Errorf(`want an object, {"key": …}, got %s`, kindOf(v))
 	}

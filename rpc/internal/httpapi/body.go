@@ -17,8 +17,12 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 )
 
-// drainTimeout is how long the unread body of a refused request is discarded.
-const drainTimeout = time.Second
+const (
+	// drainTimeout is how long the unread body of a refused request is discarded.
+	drainTimeout = time.Second
+	// maxOversized is how much of a body that is too large is discarded. Its sender would take a reset connection as a reason to retry.
+	maxOversized = 8 * MaxBody
+)
 
 var (
 	errBodyTooLarge = fault.New(codes.InvalidArgument, "too_large",
@@ -47,7 +51,9 @@ func readBody(w http.ResponseWriter, r *http.Request, memory *intake.Request, m 
 	}
 	memory.Release()
 	if errors.Is(err, intake.ErrOverloaded) {
-		drain(w, r)
+		drain(w, r, MaxBody)
+	} else if fault.Reason(fault.Status(err)) == "too_large" {
+		drainUnlessExpecting(w, r, maxOversized)
 	}
 	return bodyError(r, err)
 }
@@ -99,12 +105,19 @@ func bodyError(r *http.Request, err error) error {
 
 // drain discards the rest of a body. Many clients read no response until they have sent everything, and would otherwise see a reset
 // connection instead of the error.
-func drain(w http.ResponseWriter, r *http.Request) {
+func drain(w http.ResponseWriter, r *http.Request, limit int64) {
 	if r.ContentLength == 0 {
 		return
 	}
 	if http.NewResponseController(w).SetReadDeadline(time.Now().Add(drainTimeout)) == nil {
-		_, _ = io.CopyN(io.Discard, r.Body, MaxBody) // net/http closes the connection if anything is left
+		_, _ = io.CopyN(io.Discard, r.Body, limit) // net/http closes the connection if anything is left
+	}
+}
+
+// drainUnlessExpecting is drain, except for a client that waits for permission to send, and therefore reads responses early.
+func drainUnlessExpecting(w http.ResponseWriter, r *http.Request, limit int64) {
+	if r.Header.Get("Expect") == "" {
+		drain(w, r, limit)
 	}
 }
 
@@ -112,9 +125,7 @@ func drain(w http.ResponseWriter, r *http.Request) {
 func (s *Server) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.cfg.Guard.AuthenticateHTTP(r); err != nil {
-			if r.Header.Get("Expect") == "" { // otherwise the client has not started to send
-				drain(w, r)
-			}
+			drainUnlessExpecting(w, r, MaxBody)
 			refuse(w, err)
 			return
 		}

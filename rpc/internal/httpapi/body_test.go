@@ -80,6 +80,32 @@ func TestEquivalentBodiesDecodeAlike(t *testing.T) {
 	}
 }
 
+// TestEmptyListsAndNullAlternatives covers what PHP, Ruby and generated clients send for the fields that they don't use.
+func TestEmptyListsAndNullAlternatives(t *testing.T) {
+	for _, c := range []struct {
+		body string
+		want proto.Message
+	}{
+		{`[]`, &pb.LeaseRequest{}},
+		{`{"labels":[ ],"payload_json":[]}`, &pb.NewTask{Payload: []byte("[]")}},
+		{`{"failure":[]}`, &pb.FailRequest{Failure: &pb.Failure{}}},
+		{`{"payload_json":null,"payload":"QQ=="}`, &pb.NewTask{Payload: []byte("A")}},
+		{`{"payload":null,"payload_json":1}`, &pb.NewTask{Payload: []byte("1")}},
+		{`{"completed_json":null,"completed":null,"failed":null,"released":true}`, &pb.Outcome{Result: &pb.Outcome_Released{Released: true}}},
+		{`{"completed_json":null,"failed":null}`, &pb.Outcome{Result: &pb.Outcome_Completed{Completed: []byte("null")}}},
+	} {
+		got := c.want.ProtoReflect().New().Interface()
+		if decode(t, c.body, got); !proto.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", c.body, got, c.want)
+		}
+	}
+	for _, body := range []string{`[{}]`, `{"labels":["a"]}`, `{"queue":[]}`, `{"payload":"QQ==","payload_json":1}`} {
+		if err := decodeBody(body, &pb.NewTask{}); err == nil {
+			t.Errorf("%s: got no error", body)
+		}
+	}
+}
+
 // TestDecodesAllProtoJSONForms fills requests with random values, and decodes each JSON form that protojson can produce.
 func TestDecodesAllProtoJSONForms(t *testing.T) {
 	random := rand.New(rand.NewPCG(7, 7))

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/rpc/access"
+	"github.com/rowlock/rowlock/rpc/internal/intake"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/task"
@@ -30,7 +31,7 @@ func (s *Server) dialGateway() (*members.Lanes, error) {
 		return grpc.NewClient("passthrough:///rowlock",
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }),
 			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(2*message.MaxMessage), grpc.MaxCallSendMsgSize(4*message.MaxMessage)),
+			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(2*message.MaxMessage)),
 		)
 	})
 	if err != nil {
@@ -47,6 +48,7 @@ func (s *Server) dialGateway() (*members.Lanes, error) {
 // and limits.
 func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength > MaxBody {
+		drainUnlessExpecting(w, r, maxOversized)
 		refuse(w, errBodyTooLarge)
 		return
 	}
@@ -79,8 +81,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request, route *route, pa
 	if err != nil {
 		return nil, err
 	}
-	// gRPC limits the long requests and refuses the large ones.
-	if !members.IsLong(route.method, request) && proto.Size(request) <= message.MaxMessage {
+	if err := intake.CheckSize(int64(proto.Size(request))); err != nil {
+		return nil, err
+	}
+	if !members.IsLong(route.method, request) { // gRPC limits the long requests
 		return s.cfg.Direct(metadata.NewIncomingContext(ctx, metadataOf(r)), route.method, request)
 	}
 	response := route.response.New().Interface()

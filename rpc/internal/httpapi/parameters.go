@@ -1,12 +1,14 @@
 package httpapi
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,7 +41,9 @@ func (rt *route) decode(w http.ResponseWriter, r *http.Request, memory *intake.R
 		if err == nil {
 			err = rt.readForm(w, r, request)
 		}
-		if err != nil {
+		if errors.Is(err, errFormTooLarge) {
+			return nil, err
+		} else if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 	}
@@ -85,12 +89,17 @@ func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.
 	if rt.parameter != nil {
 		inPath = [][]string{{string(rt.parameter.Name())}}
 	}
-	if err := r.ParseForm(); err != nil {
+	if err := r.ParseForm(); errors.As(err, new(*http.MaxBytesError)) {
+		return errFormTooLarge
+	} else if err != nil {
 		return err
 	}
 	_, err := parseQuery(request, r.Form, inPath)
 	return err
 }
+
+// listSubscript matches the ends of states[] and states[0], which Ruby and PHP write for the elements of a list.
+var listSubscript = regexp.MustCompile(`\[\d*\]$`)
 
 // A fieldPath leads from a message to one of its fields, through the fields that hold it.
 type fieldPath []protoreflect.FieldDescriptor
@@ -99,7 +108,8 @@ type fieldPath []protoreflect.FieldDescriptor
 // name. It rejects unknown parameters.
 func parseQuery(target proto.Message, values url.Values, ignored [][]string) (paths []fieldPath, err error) {
 	read := make(url.Values, len(values))
-	for _, key := range slices.Sorted(maps.Keys(values)) {
+	byIndex := func(a, b string) int { return cmp.Or(len(a)-len(b), strings.Compare(a, b)) } // ids[2] precedes ids[10]
+	for _, key := range slices.SortedFunc(maps.Keys(values), byIndex) {
 		path := queryPath(target.ProtoReflect().Descriptor(), key)
 		if path == nil {
 			return nil, fmt.Errorf("unknown field %q in the query", message.Clip(key))
@@ -108,7 +118,14 @@ func parseQuery(target proto.Message, values url.Values, ignored [][]string) (pa
 		if twin := fields.BytesFor(field); twin != nil { // a JSON payload keeps its bytes, as it does in a body
 			path[len(path)-1], name = twin, key[:strings.LastIndex(key, ".")+1]+string(twin.Name())
 		}
-		for _, text := range values[key] {
+		texts := values[key]
+		if field.IsList() {
+			name = listSubscript.ReplaceAllString(key, "")
+			if strings.HasSuffix(key, "[]") && slices.Equal(texts, []string{""}) { // how Ruby writes an empty list
+				texts = nil
+			}
+		}
+		for _, text := range texts {
 			written, err := fields.Query(field, text)
 			if err != nil {
 				return nil, fmt.Errorf("%s %q: %w", message.Clip(key), message.Clip(text), err)

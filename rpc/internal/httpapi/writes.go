@@ -93,7 +93,7 @@ func (d *writeDecoder) addParameters(text string, strict bool) error {
 }
 
 func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
-	var reader fields.Reader
+	reader := fields.Reader{EmptyLists: true}
 	if !d.route.body {
 		reader.Ignore = func(name string) bool { return !isFieldName(firstName(name)) }
 	}

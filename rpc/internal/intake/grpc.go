@@ -67,17 +67,18 @@ func (f *frameReader) next() error {
 		return err
 	}
 	size := int64(binary.BigEndian.Uint32(f.header[1:]))
-	if err := checkSize(size); err != nil {
+	if err := CheckSize(size); err != nil {
 		return err
 	}
 	f.left = int(size)
 	return nil
 }
 
-// checkSize refuses a message that is too large for the protocol, with the same status as grpc-go.
-func checkSize(size int64) error {
+// CheckSize refuses a message that is too large for the protocol. grpc-go's status for it, RESOURCE_EXHAUSTED, would invite a retry.
+func CheckSize(size int64) error {
 	if size > message.MaxMessage {
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, message.MaxMessage)
+		return fault.New(codes.InvalidArgument, "too_large",
+			"the request is too large (%d bytes as protobuf, limit %d bytes): %s", size, message.MaxMessage, fault.SplitRequest)
 	}
 	return nil
 }
