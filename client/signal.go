@@ -36,6 +36,8 @@ func (c *Client) signal(ctx context.Context, req *rowlockv1.SignalTaskRequest, p
 	case nil:
 	case []byte:
 		req.Payload = p
+	case Bytes:
+		req.Payload = p
 	default:
 		if req.Payload, err = json.Marshal(p); err != nil {
 			return SignalReceipt{}, fmt.Errorf("%w: payload of signal %q: %w", ErrInvalid, req.GetName(), err)

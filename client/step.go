@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -54,10 +55,17 @@ type Step struct {
 	ValueErr error `json:"-" api:"-"`
 }
 
-// Decode unmarshals the JSON value into value.
+// Decode unmarshals the JSON value into value. A *Bytes receives the stored bytes. An omitted value is an error.
 func (s Step) Decode(value any) error {
 	if s.ValueErr != nil {
 		return fmt.Errorf("the value can't be decoded: %w", s.ValueErr)
+	}
+	if s.ValueOmitted {
+		return fmt.Errorf("the value of %s %q was omitted from the response", s.Kind, s.Name)
+	}
+	if raw, ok := value.(*Bytes); ok {
+		*raw = bytes.Clone(s.Value)
+		return nil
 	}
 	return json.Unmarshal(s.Value, value)
 }

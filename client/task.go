@@ -181,14 +181,23 @@ func (t *TaskInfo) DecodeArgs(args any) error {
 // droppedResult is what a TypeScript worker stores in place of a result that it cannot encode.
 const droppedResult = "[dropped: the result could not be encoded]"
 
-// DecodeResult unmarshals the JSON result into result. An empty result is an error, because it may have been omitted. A *[]byte receives
-// the stored bytes, unless they are JSON for a []byte: a base64 string, an array of bytes or null. The field Result has the exact bytes.
+// Bytes is a value that is stored and read unchanged, never as JSON. Use Result[Bytes] to read what a handler stored as a []byte.
+type Bytes []byte
+
+// DecodeResult unmarshals the JSON result into result. An empty result is an error, because it may have been omitted.
+//
+// A *Bytes receives exactly the stored bytes. A *[]byte is ambiguous: it receives them only if they are not JSON for a []byte, so the
+// results [7,30], "done" and null are decoded.
 func (t *TaskInfo) DecodeResult(result any) error {
 	if t.ResultErr != nil {
 		return fmt.Errorf("the result can't be decoded: %w", t.ResultErr)
 	}
 	if string(t.Result) == droppedResult {
 		return errors.New("the result was dropped, because the worker could not encode it")
+	}
+	if raw, ok := result.(*Bytes); ok && len(t.Result) > 0 {
+		*raw = bytes.Clone(t.Result)
+		return nil
 	}
 	err := json.Unmarshal(t.Result, result)
 	if raw, ok := result.(*[]byte); ok && err != nil && len(t.Result) > 0 {

@@ -83,7 +83,8 @@ func (e *TaskFailedError) Error() string {
 func (e *TaskFailedError) Is(target error) bool { return target == ErrTaskFailed }
 
 // Result waits for the task to finish and calls DecodeResult. It returns ErrTaskFailed if the task did not complete. A dead letter
-// may still complete later if it is retried. If the ID is from a receipt with Existing set, use ResultOf.
+// may still complete later if it is retried. If the ID is from a receipt with Existing set, use ResultOf. To read a result that is not
+// JSON, use Result[Bytes], not Result[[]byte].
 func Result[T any](ctx context.Context, c *Client, id string) (result T, err error) {
 	t, err := c.Wait(ctx, id)
 	if err != nil {
@@ -109,8 +110,14 @@ func resultOf[T any](t *TaskInfo) (result T, err error) {
 	if t.State != Completed {
 		return result, &TaskFailedError{Task: t}
 	}
-	if _, raw := any(result).([]byte); raw && len(t.Result) == 0 && !t.Redacted && t.ResultErr == nil {
-		return result, nil // Wait omits no result, so this one is empty
+	if t.Redacted {
+		return result, fmt.Errorf("%w: reading the result of task %s requires the reader role on queue %q", ErrDenied, t.ID, t.Queue)
+	}
+	switch any(result).(type) {
+	case Bytes, []byte:
+		if len(t.Result) == 0 && t.ResultErr == nil {
+			return result, nil // Wait omits no result, so this one is empty
+		}
 	}
 	if err := t.DecodeResult(&result); err != nil {
 		return result, fmt.Errorf("the result of task %s: %w", t.ID, err)

@@ -1,6 +1,9 @@
 package client
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 func TestResultAsBytes(t *testing.T) {
 	for stored, want := range map[string]string{
@@ -16,5 +19,24 @@ func TestResultAsBytes(t *testing.T) {
 	}
 	if (&TaskInfo{State: Completed}).DecodeResult(new([]byte)) == nil {
 		t.Error("an omitted result was read as empty")
+	}
+}
+
+// TestBytesAreReadUnchanged checks that the content of a result never affects how Bytes reads it.
+func TestBytesAreReadUnchanged(t *testing.T) {
+	for _, stored := range []string{`[7,30]`, `[7,300]`, `[]`, `"done"`, `null`, " {}\n", "\xff\x00", ``} {
+		if got, err := resultOf[Bytes](&TaskInfo{State: Completed, Result: []byte(stored)}); err != nil || string(got) != stored {
+			t.Errorf("the result %q was read as %q (%v)", stored, got, err)
+		}
+		var got Bytes
+		if err := (Step{Value: []byte(stored)}).Decode(&got); err != nil || string(got) != stored {
+			t.Errorf("the value %q was read as %q (%v)", stored, got, err)
+		}
+	}
+	if _, err := resultOf[Bytes](&TaskInfo{State: Completed, Redacted: true}); !errors.Is(err, ErrDenied) {
+		t.Errorf("reading a redacted result returned %v", err)
+	}
+	if (&TaskInfo{State: Completed}).DecodeResult(new(Bytes)) == nil || (Step{ValueOmitted: true}).Decode(new(Bytes)) == nil {
+		t.Error("an omitted value was read as empty")
 	}
 }

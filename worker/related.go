@@ -1,6 +1,9 @@
 package worker
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
@@ -40,13 +43,21 @@ type Parent struct {
 	// so it may see any state.
 	State  client.State `json:"state"`
 	Result []byte       `json:"result,omitempty"`
-	// ResultOmitted reports that the parent has a result that is not included, because the parents' results exceed 256 KiB in total or the
-	// parent completed before the task was enqueued. Fetch it with Client.Get.
+	// ResultOmitted reports that the parent has a result that did not fit in the lease, and that the worker could not fetch from the
+	// history. Result is then empty, and Decode fails.
 	ResultOmitted bool `json:"result_omitted,omitempty"`
 }
 
-// Decode decodes the parent's result as client.TaskInfo.DecodeResult does.
+// Decode decodes the parent's result as client.TaskInfo.DecodeResult does. It returns a Permanent error if the result is omitted.
 func (p Parent) Decode(result any) error {
+	if p.ResultOmitted {
+		return Permanent(fmt.Errorf("the result of task %s did not fit in the lease and could not be fetched: "+
+			"the task has left the history, or the worker's token lacks the reader role on its queue", p.ID))
+	}
+	if raw, ok := result.(*client.Bytes); ok && len(p.Result) == 0 && p.State == client.Completed {
+		*raw = nil
+		return nil
+	}
 	return (&client.TaskInfo{Result: p.Result}).DecodeResult(result)
 }
 
@@ -58,6 +69,34 @@ func (t *RawTask) Parent(ref string) (Parent, bool) {
 		}
 	}
 	return Parent{}, false
+}
+
+// fetchParents is a Middleware that reads the results that the lease omits from the history, as they are stored. A result that is gone or
+// forbidden stays omitted, because the handler may not need it.
+func (w *Worker) fetchParents(next HandlerFunc) HandlerFunc {
+	return func(ctx context.Context, t *RawTask) error {
+		var missing []string
+		var cause error
+		for i := range t.Parents {
+			p := &t.Parents[i]
+			if !p.ResultOmitted {
+				continue
+			}
+			result, err := w.journals.Result(ctx, p.ID)
+			switch {
+			case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrDenied):
+				missing, cause = append(missing, p.ID), err
+			case err != nil:
+				return fmt.Errorf("fetching the result of task %s, on which it depends: %w", p.ID, err)
+			default:
+				p.Result, p.ResultOmitted = result, len(result) == 0
+			}
+		}
+		if missing != nil {
+			t.Logger().Warn("the results of some parents did not fit in the lease and could not be fetched", "parents", missing, "error", cause)
+		}
+		return next(ctx, t)
+	}
 }
 
 func parentsOf(list []*rowlockv1.ParentOutcome) []Parent {

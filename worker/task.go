@@ -76,14 +76,16 @@ type Task[A client.Args] struct {
 // that it has seen is protected from a handler that has unknowingly lost its lease.
 func (t *RawTask) Fence() uint64 { return t.Token }
 
-// SetResult sets the result to store if the task completes. A []byte is stored unchanged, and any other value as JSON. The bytes are
-// copied, so the caller can reuse the buffer.
+// SetResult sets the result to store if the task completes. A []byte or client.Bytes is stored unchanged, and any other value as JSON. The
+// bytes are copied, so the caller can reuse the buffer. Read them with client.Result[client.Bytes].
 //
 // The error for a result that is too large or has no JSON form is Permanent, because a retry would only repeat the finished work. An error
 // of the client's codec, such as an unreachable key service, is Permanent only if the codec made it so.
 func (t *RawTask) SetResult(value any) error {
 	switch v := value.(type) {
 	case []byte:
+		return t.keep(bytes.Clone(v))
+	case client.Bytes:
 		return t.keep(bytes.Clone(v))
 	case json.RawMessage:
 		return t.keep(bytes.Clone(v))

@@ -100,7 +100,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		return errors.New("worker: Run was already called")
 	}
 	base := context.WithoutCancel(ctx)
-	handlers := w.handlers.wrap(w.middleware).wrap([]Middleware{w.coder.wrap})
+	handlers := w.handlers.wrap(w.middleware).wrap([]Middleware{w.fetchParents, w.coder.wrap})
 	stopping, stopFor := context.WithCancelCause(ctx)
 	stop := func() { stopFor(nil) }
 	defer stop()

@@ -3,7 +3,6 @@ package clienttest
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -17,7 +16,7 @@ import (
 // RequireSignal returns the JSON payload of a signal that was sent to a task, and fails the test if there is none.
 func RequireSignal[T any](tb TB, m *Memory, taskID, name string) (payload T) {
 	tb.Helper()
-	steps, err := m.client.Steps(tb.Context(), taskID)
+	steps, err := m.sent(tb.Context(), taskID)
 	i := slices.IndexFunc(steps, func(s client.Step) bool { return s.Name == name })
 	switch {
 	case err != nil:
@@ -25,7 +24,7 @@ func RequireSignal[T any](tb TB, m *Memory, taskID, name string) (payload T) {
 	case i < 0:
 		tb.Fatalf("signal %q was not sent to task %s", name, taskID)
 	case len(steps[i].Value) > 0:
-		if err := json.Unmarshal(steps[i].Value, &payload); err != nil {
+		if err := steps[i].Decode(&payload); err != nil {
 			tb.Fatalf("clienttest: the payload of signal %q: %v", name, err)
 		}
 	}
@@ -35,7 +34,7 @@ func RequireSignal[T any](tb TB, m *Memory, taskID, name string) (payload T) {
 // Messages returns the JSON payloads that were sent to one of a task's mailboxes, in order.
 func Messages[T any](tb TB, m *Memory, taskID, mailbox string) (payloads []T) {
 	tb.Helper()
-	steps, err := m.client.Steps(tb.Context(), taskID)
+	steps, err := m.sent(tb.Context(), taskID)
 	if err != nil {
 		tb.Fatalf("clienttest: task %s: %v", taskID, err)
 	}
@@ -50,6 +49,19 @@ func Messages[T any](tb TB, m *Memory, taskID, mailbox string) (payloads []T) {
 		payloads = append(payloads, payload)
 	}
 	return payloads
+}
+
+// sent returns the signals and messages of a task with all payloads, which Client.Steps may omit once the task has finished.
+func (m *Memory) sent(ctx context.Context, taskID string) ([]client.Step, error) {
+	steps, err := m.client.Steps(ctx, taskID)
+	m.store.mu.Lock()
+	defer m.store.mu.Unlock()
+	for i := range steps {
+		if k := m.store.find(taskID); steps[i].ValueOmitted && k != nil {
+			steps[i] = client.StepOf(k.task.GetJournal().GetEntries()[i])
+		}
+	}
+	return steps, err
 }
 
 // stepService keeps the signals and messages that are sent to tasks.
@@ -126,6 +138,9 @@ func (k *storedTask) deliver(req *rowlockv1.SignalTaskRequest) (*rowlockv1.Signa
 	return resp, nil
 }
 
+// maxFinishedValue is the size of the largest value that the history keeps in a journal.
+const maxFinishedValue = 256
+
 func (s stepService) ListSteps(_ context.Context, req *rowlockv1.ListStepsRequest) (*rowlockv1.ListStepsResponse, error) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
@@ -134,8 +149,9 @@ func (s stepService) ListSteps(_ context.Context, req *rowlockv1.ListStepsReques
 		return nil, notFound("task", req.GetTaskId())
 	}
 	journal := proto.CloneOf(k.task.GetJournal())
+	finished := k.task.GetState() == rowlockv1.Task_completed || k.task.GetState() == rowlockv1.Task_cancelled
 	for _, e := range journal.GetEntries() {
-		if req.GetOmitValues() && len(e.GetValue()) > 0 {
+		if size := len(e.GetValue()); req.GetOmitValues() && size > 0 || finished && size > maxFinishedValue {
 			e.Value, e.ValueOmitted = nil, true
 		}
 	}

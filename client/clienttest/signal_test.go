@@ -3,6 +3,7 @@ package clienttest_test
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
@@ -50,5 +51,23 @@ func TestMemoryKeepsMessages(t *testing.T) {
 	}
 	if _, err := c.SendOrStart(ctx, client.NewTask{Args: cart.Args}, "items", 1); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("without a unique key: %v, want ErrInvalid", err)
+	}
+}
+
+func TestMemoryOmitsLargeValuesOfFinishedTasks(t *testing.T) {
+	m := clienttest.NewMemory(t)
+	c, ctx, large := m.Client(), t.Context(), strings.Repeat("x", 300)
+	task, err := c.Enqueue(ctx, client.Raw("refund", nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Signal(ctx, task.ID, "small", "x")
+	c.Signal(ctx, task.ID, "large", large)
+	c.Cancel(ctx, task.ID)
+	if steps, err := c.Steps(ctx, task.ID); err != nil || len(steps) != 2 || steps[0].ValueOmitted || !steps[1].ValueOmitted {
+		t.Errorf("the journal is %+v, %v", steps, err)
+	}
+	if got := clienttest.RequireSignal[string](t, m, task.ID, "large"); got != large {
+		t.Errorf("RequireSignal returned %q", got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/longlock"
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 	"github.com/rowlock/rowlock/worker/internal/journal"
@@ -176,8 +177,19 @@ func (c *Cursor[T]) Save(ctx context.Context, value T, options ...SaveOption) er
 	return nil
 }
 
+// asBytes returns the pointer if it points to a value that is stored unchanged, and otherwise nil.
+func asBytes(pointer any) *[]byte {
+	switch p := pointer.(type) {
+	case *[]byte:
+		return p
+	case *client.Bytes:
+		return (*[]byte)(p)
+	}
+	return nil
+}
+
 func encode[T any](ctx context.Context, name string, value T) ([]byte, error) {
-	if raw, ok := any(&value).(*[]byte); ok {
+	if raw := asBytes(&value); raw != nil {
 		return bytes.Clone(*raw), nil
 	}
 	data, err := json.Marshal(&value)
@@ -192,7 +204,7 @@ func decode[T any](ctx context.Context, name string, data []byte, err error) (va
 	if err != nil || len(data) == 0 {
 		return value, err
 	}
-	if raw, ok := any(&value).(*[]byte); ok {
+	if raw := asBytes(&value); raw != nil {
 		*raw = bytes.Clone(data)
 		return value, nil
 	}

@@ -85,7 +85,12 @@ func (j *Journal) send(s task.Signal) (duplicate bool, err error) {
 }
 
 func encodeSignal(payload any) ([]byte, error) {
-	if raw, ok := payload.([]byte); ok || payload == nil {
+	switch raw := payload.(type) {
+	case nil:
+		return nil, nil
+	case []byte:
+		return slices.Clone(raw), nil
+	case client.Bytes:
 		return slices.Clone(raw), nil
 	}
 	return json.Marshal(payload)

@@ -213,7 +213,7 @@ func (r *Remote) Result(ctx context.Context, taskID string) ([]byte, error) {
 	for {
 		resp, err := r.tasks.GetTask(client.AsStored(ctx), &pb.GetTaskRequest{Id: taskID})
 		if resp.GetTask().GetRedacted() {
-			return nil, errors.New("the worker's token needs the reader role on the child's queue")
+			return nil, fmt.Errorf("%w: the worker's token needs the reader role on queue %q", client.ErrDenied, resp.GetTask().GetQueue())
 		}
 		if !transient(err) || !pause(ctx) {
 			return resp.GetTask().GetResult(), err
