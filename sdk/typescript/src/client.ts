@@ -287,7 +287,7 @@ export class Client {
     checkGet(options, this.link.logger);
     const path = `/tasks/${part(idOf(id))}${query({ omit_payload: options.omitPayload })}`;
     const { task } = await this.call<{ task: ApiTask }>("GET", path, undefined, callOptions(options));
-    return withTypedResult(id, await taskInfo(this.codec, task));
+    return withTypedResult(id, await taskInfo(this.codec, task, options.omitPayload));
   }
 
   /** Iterates over live tasks by ID, or over finished tasks in the order in which they finished. */
@@ -308,13 +308,13 @@ export class Client {
       },
       options,
     );
-    for await (const { tasks } of pages) for (const t of tasks) yield taskInfo(this.codec, t);
+    for await (const { tasks } of pages) for (const t of tasks) yield taskInfo(this.codec, t, q.omitPayload);
   }
 
   /** Explains why a task is not running. */
   async explain(id: TaskRef): Promise<Explanation> {
     const { task, ...rest } = await this.call<{ task: ApiTask }>("GET", `/tasks/${part(idOf(id))}:explain`);
-    return { reasons: [], summary: "", ...fromApi(rest), task: await taskInfo(this.codec, task) };
+    return { reasons: [], summary: "", ...fromApi(rest), task: await taskInfo(this.codec, task, true) };
   }
 
   /**

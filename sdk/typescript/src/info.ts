@@ -1,7 +1,9 @@
 import { fromApi } from "./api.js";
 import { type Codec, payloadSubject, resultSubject } from "./codec.js";
+import { RowlockError } from "./errors.js";
 import { type Hints, splitLabels } from "./values/hints.js";
 import { droppedError, isDropped } from "./values/json.js";
+import { failOnRead } from "./values/omitted.js";
 import { decodePayload } from "./values/payload.js";
 
 /** A task's state. */
@@ -42,6 +44,10 @@ export interface TaskInfo<Result = unknown> {
   result?: Result;
   /** The result could not be encoded, so `client.result` rejects. */
   resultDropped?: boolean;
+  /** The token has only the viewer role on the queue, so reading `payload` or `result` throws a `denied` error. */
+  redacted?: boolean;
+  /** The call that returned this snapshot omits `payload` and `result`, so reading them throws a `state` error. */
+  valuesOmitted?: boolean;
   payloadBytes: number;
   labels: Record<string, string>;
   /** The number of attempts so far. */
@@ -114,13 +120,21 @@ export interface ApiTask {
   result?: string;
   labels?: Record<string, string>;
   journal?: unknown;
+  redacted?: boolean;
 }
 
-/** Converts the API's task. Data that the codec cannot decode is returned as bytes. */
-export async function taskInfo(codec: Codec, t: ApiTask): Promise<TaskInfo> {
+/** Converts the API's task. Data that the codec cannot decode is returned as bytes. `omitted` is set if the request omits values. */
+export async function taskInfo(codec: Codec, t: ApiTask, omitted = false): Promise<TaskInfo> {
   const { payload, result, journal: _, ...rest } = t;
   const { labels, hints } = splitLabels(t.labels);
   const info = { kind: "", errors: [], ...fromApi(rest), labels } as unknown as TaskInfo;
+  if (omitted) info.valuesOmitted = true;
+  if (omitted || t.redacted) {
+    const error = (): Error => (t.redacted ? redactedError(t) : omittedError(t));
+    if (info.payloadBytes > 0) failOnRead(info, "payload", error);
+    if (info.state === "completed") failOnRead(info, "result", error);
+    return info;
+  }
   if (payload) info.payload = (await read(codec, payloadSubject(t.kind), payload, hints)).value;
   if (result) {
     const { value, bytes } = await read(codec, resultSubject(t.id), result);
@@ -131,10 +145,31 @@ export async function taskInfo(codec: Codec, t: ApiTask): Promise<TaskInfo> {
   return info;
 }
 
+function omittedError({ id }: ApiTask): RowlockError {
+  return new RowlockError(
+    "state",
+    `this snapshot omits the payload and result of task ${id}: read them with client.get`,
+  );
+}
+
+function redactedError({ id }: ApiTask): RowlockError {
+  return new RowlockError(
+    "denied",
+    `reading the payload or result of task ${id} requires the reader role on its queue`,
+  );
+}
+
+/** Returns the result of the API's task in base64, or throws if the token may not read it. */
+export function storedResult(t: ApiTask): string | undefined {
+  if (t.redacted) throw redactedError(t);
+  return t.result;
+}
+
 /** Decodes only the result of the API's task, which costs a fraction of `taskInfo`. */
 export async function resultOf(codec: Codec, t: ApiTask): Promise<{ value?: unknown; bytes?: Uint8Array }> {
-  if (!t.result) return {};
-  const result = await read(codec, resultSubject(t.id), t.result);
+  const stored = storedResult(t);
+  if (!stored) return {};
+  const result = await read(codec, resultSubject(t.id), stored);
   if (isDropped(result.bytes)) throw droppedError(`task ${t.id}`);
   return result;
 }

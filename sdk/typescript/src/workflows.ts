@@ -69,7 +69,7 @@ export class Workflows {
       "GET",
       `/workflows/${part(id)}${query({ with_tasks: true })}`,
     );
-    return Promise.all(tasks.map((t) => taskInfo(this.client.codec, t)));
+    return Promise.all(tasks.map((t) => taskInfo(this.client.codec, t, true)));
   }
 
   /** Iterates over all workflows, newest first. */

@@ -1,6 +1,8 @@
 import { fromApi } from "../api.js";
 import { type Codec, valueSubject } from "../codec.js";
+import { RowlockError } from "../errors.js";
 import { contentOf } from "../values/json.js";
+import { failOnRead } from "../values/omitted.js";
 import { decodeRecorded } from "../values/recorded.js";
 import type { Entry, StepKind, StepState } from "./store.js";
 
@@ -14,7 +16,7 @@ export interface StepInfo {
   /** The step's value, the checkpoint, the signal's payload or the child's result. */
   value?: unknown;
   valueBytes: number;
-  /** The value is not included, for example because the task has finished and the value was large. */
+  /** Reading `value` throws, because it is not included: for example, the task has finished and the value was large. */
   valueOmitted: boolean;
   error?: string;
   startedAt?: Date;
@@ -41,6 +43,10 @@ export async function stepInfo(codec: Codec, given: Entry): Promise<StepInfo> {
   const info = { valueBytes: 0, valueOmitted: false, awaited: false, ...fromApi(entry) } as StepInfo;
   if (deadline) info.deadline = new Date(deadline);
   if (kind === "checkpoint") info.revision = Number(revision);
+  if (info.valueOmitted) {
+    const text = `the value of ${kind} "${entry.name}" was not requested, is not kept or may not be read`;
+    failOnRead(info, "value", () => new RowlockError("state", text));
+  }
   if (!value) return info;
   const data = new Uint8Array(Buffer.from(value, "base64"));
   try {

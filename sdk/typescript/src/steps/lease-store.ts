@@ -2,8 +2,6 @@ import { part, query } from "../api.js";
 import { entrySubject, valueSubject } from "../codec.js";
 import { type Encoding, encodeTask } from "../encode.js";
 import { isOverload, RowlockError } from "../errors.js";
-import type { ApiTask } from "../info.js";
-import type { Caller } from "../link.js";
 import type { NewTask } from "../task.js";
 import { checkSize } from "../values/size.js";
 import type { StopCause } from "../worker/outcome.js";
@@ -24,7 +22,6 @@ import { type Holder, type JournalWriter, leaseLost, pause } from "./writer.js";
 
 /** What the journals of a worker's tasks share. */
 export interface JournalAccess {
-  readonly link: Caller;
   readonly writer: JournalWriter;
   readonly cache: JournalCache;
   readonly encoding: Encoding;
@@ -134,10 +131,7 @@ export class LeaseStore implements JournalStore {
   }
 
   async #fetch({ kind, name, number, child_id = "" }: Entry): Promise<string | undefined> {
-    if (kind === "child") {
-      return (await this.access.link.call<{ task: ApiTask }>({ method: "GET", path: `/tasks/${part(child_id)}` })).task
-        .result;
-    }
+    if (kind === "child") return this.access.writer.result(child_id, this.lease);
     const entry = (await this.#read(number - 1)).entries?.[0];
     if (entry?.number === number && !entry.value_omitted) return entry.value;
     throw new RowlockError("state", `the journal no longer has the value of ${kind} "${name}"`);

@@ -1,6 +1,8 @@
+import { part } from "../api.js";
 import { performance, setImmediate } from "../clock.js";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
+import { type ApiTask, storedResult } from "../info.js";
 import { backoff, type Caller } from "../link.js";
 import type { Page, Written } from "./store.js";
 
@@ -49,10 +51,21 @@ export class JournalWriter {
   }
 
   async read(path: string, holder: Holder): Promise<Page> {
+    return (await this.#get<{ journal?: Page }>(path, holder)).journal ?? {};
+  }
+
+  /** Returns the result of a task in the history, in base64. */
+  async result(id: string, holder: Holder): Promise<string | undefined> {
+    const { task } = await this.#get<{ task: ApiTask }>(`/tasks/${part(id)}`, holder);
+    if (!holder.isHeld) throw leaseLost();
+    return storedResult(task);
+  }
+
+  async #get<T>(path: string, holder: Holder): Promise<T> {
     const isTransient = retryPolicy();
     for (let failures = 1; ; failures++) {
       try {
-        return (await this.link.call<{ journal?: Page }>({ method: "GET", path, retryFor: 0 })).journal ?? {};
+        return await this.link.call<T>({ method: "GET", path, retryFor: 0 });
       } catch (e) {
         if (!(RowlockError.is(e) && isTransient(e))) throw e;
         await pause(e, failures);

@@ -18,7 +18,7 @@ import { attempt, type Settled } from "../worker/attempt.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
 import type { ThreadData } from "../worker/messages.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
-import { type RunningTask, runningTask } from "../worker/running.js";
+import { type RunningTask, runningTask, type Surroundings } from "../worker/running.js";
 import { inProcess } from "../worker/sandbox.js";
 import type { Worker, WorkerConfig } from "../worker/worker.js";
 import { aroundMatchers, hasMatcher, matches } from "./matching.js";
@@ -205,13 +205,14 @@ export async function runTask<Input, Payload, Result>(
   };
   const run = async (): Promise<Settled> => {
     const { journal } = memory.start(stored, client.encoding, stepAsRun, stop);
-    const task = await runningTask(PLAIN, given, {
+    const surroundings: Surroundings = {
       signal: stop ? AbortSignal.abort(new Stopped(stop)) : new AbortController().signal,
       log: (level, message) => void done.log.push({ level, message }),
       output: (text) => void done.output.push(typeof text === "string" ? text : Buffer.from(text).toString()),
       progress: (percent, message) => void done.progress.push({ percent, message }),
       journal: () => journal,
-    });
+    };
+    const task = await runningTask(PLAIN, given, surroundings, (id) => memory.result(id));
     return attempt(PLAIN, type, Object.assign(task, changes));
   };
   let o = await run();

@@ -13,7 +13,7 @@ import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
-import { runningTask } from "../worker/running.js";
+import { runningTask, type Surroundings } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
 import { type ApiWrite, Journals } from "./journals.js";
 import { checkFields, SCHEDULE, unsupported, validate, validateQueue } from "./requests.js";
@@ -54,6 +54,11 @@ export interface ApiNewTask {
   callback_of?: string;
   callback?: string;
 }
+
+// The servers omit the values that exceed these limits, in bytes.
+const LEASE_RESULTS = 256 << 10; // of the parents of one task
+const REQUEST_RESULTS = 64 << 10; // of the parents that have completed before one enqueue request
+const FINISHED_VALUE = 256; // of one entry in the journal of a finished task
 
 /** A stored task in the API's form. */
 export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
@@ -139,6 +144,9 @@ export class Memory implements Caller {
   readonly tasks = new Map<string, Stored>();
   readonly schedules = new Map<string, Record<string, unknown>>();
   readonly #queues = new Map<string, ApiQueueSettings>();
+  /** The parents of tasks, even if they are deleted, and whether the enqueue request had no room for their results. */
+  readonly #parents = new WeakMap<Stored, { parent: Stored; isOmitted: boolean }[]>();
+  #resultRoom = REQUEST_RESULTS;
   readonly #workflows = new Map<string, { name: string; ids: string[] }>();
   readonly #batches = new Map<string, Batch>();
   readonly #answers = new Map<string, unknown>(); // by request_id
@@ -185,6 +193,7 @@ export class Memory implements Caller {
       if (!match) continue;
       checkFields({ ...given, ...Object.fromEntries(url.searchParams) }, `request_id stale ${fields}`, match[0]);
       if (route !== "POST /tasks") this.refresh(); // a plain enqueue does not look at other tasks
+      this.#resultRoom = REQUEST_RESULTS;
       const value = await answer(match.slice(1).map(decodeURIComponent), given, url.searchParams, {
         method,
         path: url.pathname,
@@ -409,6 +418,7 @@ export class Memory implements Caller {
     if (given.batch_id) this.#batch(given.batch_id).activeAt = this.now;
     this.#keys.take(t);
     Object.defineProperty(t, "given", { enumerable: false }); // keeps it out of responses
+    this.#linkParents(t);
     this.tasks.set(t.id, t);
     this.#place(t);
     return t;
@@ -483,10 +493,10 @@ export class Memory implements Caller {
 
   #steps(t: Stored, query: URLSearchParams): object {
     const { entries = [] } = this.#journals.page(t.id);
-    const omit = query.get("omit_values") === "true";
-    return {
-      journal: { entries: entries.map((e) => (omit && e.value ? { ...e, value: "", value_omitted: true } : e)) },
-    };
+    const isFinished = t.state === "completed" || t.state === "cancelled";
+    const limit = query.get("omit_values") === "true" ? 0 : isFinished ? FINISHED_VALUE : Number.POSITIVE_INFINITY;
+    const kept = entries.map((e) => (sizeOf(e.value) > limit ? { ...e, value: "", value_omitted: true } : e));
+    return { journal: { entries: kept } };
   }
 
   #rewind(t: Stored, name: string, only: boolean): object {
@@ -587,7 +597,7 @@ export class Memory implements Caller {
       deleted: 0,
     };
     const state = counts.waiting + counts.running > 0 ? "running" : counts.dead_letter > 0 ? "failed" : "completed";
-    return { workflow: { id, name: w.name, state, tasks: tasks.length, counts }, tasks };
+    return { workflow: { id, name: w.name, state, tasks: tasks.length, counts }, tasks: tasks.map(withoutValues) };
   }
 
   #batch(id = ""): Batch {
@@ -755,13 +765,30 @@ export class Memory implements Caller {
     return this.#due(accepts, later);
   }
 
+  /** Returns the result of a task in the history, in base64. */
+  async result(id: string): Promise<string> {
+    return this.#task(id).result;
+  }
+
+  #linkParents(t: Stored): void {
+    const existing = t.dependencies.flatMap(({ task_id }) => this.tasks.get(task_id) ?? []);
+    const parents = existing.map((parent) => {
+      const isOmitted = sizeOf(parent.result) > this.#resultRoom;
+      if (!isOmitted) this.#resultRoom -= sizeOf(parent.result);
+      return { parent, isOmitted };
+    });
+    this.#parents.set(t, parents);
+  }
+
   /** Starts an attempt of a task. */
   #lease(t: Stored): Started {
     Object.assign(t, { state: "running", attempt: t.attempt + 1, expires_at: undefined });
     this.#dispatch.started(t);
-    const parents = t.dependencies.map(({ task_id }) => {
-      const { ref = "", state, result } = this.#task(task_id);
-      return { task_id, ref, state, result, result_omitted: false };
+    let room = LEASE_RESULTS;
+    const parents = (this.#parents.get(t) ?? []).map(({ parent: { id, ref = "", state, result }, isOmitted }) => {
+      const result_omitted = isOmitted || sizeOf(result) > room;
+      if (!result_omitted) room -= sizeOf(result);
+      return { task_id: id, ref, state, result: result_omitted ? "" : result, result_omitted };
     });
     const { schedule, nominal_at, batch_id, callback_of, callback } = t;
     const { dependencies: _, given: __, ...fields } = t;
@@ -783,7 +810,6 @@ export class Memory implements Caller {
     const started = this.#lease(t);
     const given = Object.assign(started.given, { stepAsRun });
     const access = {
-      link: this,
       writer: new JournalWriter(this),
       cache: new JournalCache(),
       encoding,
@@ -811,13 +837,14 @@ export class Memory implements Caller {
         throw new Error(`stopped after 10,000 attempts: is ${t.kind} enqueued or snoozed endlessly?`);
       ran.push(t.id);
       const { journal, given, stop } = this.start(t, encoding, stepAsRun);
-      const task = await runningTask(codec, given, {
+      const surroundings: Surroundings = {
         signal: stop.signal,
         log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),
         output: () => {},
         journal: () => journal,
         progress: (percent, message) => Object.assign(t, { progress: { percent, message } }),
-      });
+      };
+      const task = await runningTask(codec, given, surroundings, (id) => this.result(id));
       const timeout = Math.min(task.timeout, MAX_TIMER);
       const cancel = timeout > 0 ? afterHandlerTime(timeout, () => stop.abort(new Stopped("timeout"))) : undefined;
       const outcome = await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware);
@@ -872,8 +899,16 @@ function parentsOf(t: ApiNewTask): Stored["dependencies"] {
   ];
 }
 
-function shown(t: Stored, query: URLSearchParams): Stored {
-  return query.get("omit_payload") === "true" ? { ...t, payload: "", result: "" } : t;
+function shown(t: Stored, query: URLSearchParams): object {
+  return query.get("omit_payload") === "true" ? withoutValues(t) : t;
+}
+
+function withoutValues(t: Stored): object {
+  return { ...t, payload: "", payload_bytes: sizeOf(t.payload), result: "" };
+}
+
+function sizeOf(base64 = ""): number {
+  return Buffer.byteLength(base64, "base64");
 }
 
 /** Returns the retry delay in milliseconds, without the server's jitter. */

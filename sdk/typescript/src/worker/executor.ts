@@ -47,7 +47,6 @@ export class Executor {
   ) {
     const { link, encoding } = client;
     this.#journals = {
-      link,
       encoding,
       writer: new JournalWriter(link),
       cache: new JournalCache(),
@@ -80,7 +79,8 @@ export class Executor {
     const surroundings = new LeaseSurroundings(this.client, lease, this.listener, this.#journals);
     try {
       if (!type) throw new Error(`this worker has no handler for kind ${JSON.stringify(given.kind)}`);
-      lease.task = await runningTask(this.client.codec, given, surroundings);
+      const fetchResult = (id: string): Promise<string | undefined> => this.#journals.writer.result(id, lease);
+      lease.task = await runningTask(this.client.codec, given, surroundings, fetchResult);
     } catch (e) {
       return this.#logged(lease, surroundings, await undecodable(e, lease, surroundings));
     }

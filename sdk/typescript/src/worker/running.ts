@@ -7,6 +7,7 @@ import type { State } from "../info.js";
 import type { JournalStore, Terms } from "../steps/store.js";
 import { type Hints, splitLabels } from "../values/hints.js";
 import { contentOf, droppedError, isDropped } from "../values/json.js";
+import { failOnRead } from "../values/omitted.js";
 import { Permanent, type StopCause, Stopped } from "./outcome.js";
 
 /** A dependency of the running task, as it was when that task was leased. */
@@ -19,7 +20,7 @@ export interface Parent {
   result?: unknown;
   /** Its result could not be encoded, so reading `result` throws a `Permanent` error. */
   resultDropped?: boolean;
-  /** Its result is omitted because all results together are too large. Read it with `client.get`. */
+  /** Its result did not fit in the lease and could not be fetched from the history, so reading `result` throws a `Permanent` error. */
   resultOmitted: boolean;
 }
 
@@ -150,7 +151,9 @@ export interface LeasedTask extends Terms {
   worker_deaths?: number;
   /** The task has been leased before. */
   redelivered?: boolean;
-  related?: { parents?: { task_id: string; result?: string; result_json?: unknown }[] } | null;
+  related?: {
+    parents?: { task_id: string; result?: string; result_json?: unknown; result_omitted?: boolean }[];
+  } | null;
 }
 
 /** What connects a running task to its worker. */
@@ -175,8 +178,13 @@ export function hintsOf(task: RunningTask): Hints | undefined {
   return (task as { [HINTS]?: Hints })[HINTS];
 }
 
-/** Decodes a leased task for its handler. */
-export async function runningTask(codec: Codec, given: LeasedTask, surroundings: Surroundings): Promise<RunningTask> {
+/** Decodes a leased task for its handler. `fetchResult` reads a result that the lease omits, in base64. */
+export async function runningTask(
+  codec: Codec,
+  given: LeasedTask,
+  surroundings: Surroundings,
+  fetchResult: (id: string) => Promise<string | undefined>,
+): Promise<RunningTask> {
   const { refusePlain = false } = surroundings;
   const { labels, hints } = splitLabels(given.labels);
   const parents: Parent[] = [];
@@ -203,9 +211,10 @@ export async function runningTask(codec: Codec, given: LeasedTask, surroundings:
     const { parents: list = [], ...origin } = given.related;
     Object.assign(data, fromApi(origin));
     // result_json is ignored because it rounds large integers.
-    for (const { result, result_json: _, ...p } of list) {
+    for (const { result: leased, result_json: _, ...p } of list) {
+      const result = p.result_omitted ? await fetchResult(p.task_id).catch(unlessUnreadable) : leased;
       const what = `the result of its dependency ${p.task_id}`;
-      const parent = { resultOmitted: false, ...fromApi(p) } as Parent;
+      const parent = { ...fromApi(p), resultOmitted: p.result_omitted === true && !result } as Parent;
       const bytes = result && (await decodeStored(codec, resultSubject(p.task_id), result, what, refusePlain));
       if (isDropped(bytes)) parent.resultDropped = true;
       else if (bytes) parent.result = contentOf(bytes);
@@ -213,6 +222,16 @@ export async function runningTask(codec: Codec, given: LeasedTask, surroundings:
     }
   }
   return connect(data, hints, surroundings);
+}
+
+/** Ignores a result that is gone or forbidden, because the handler may not need it. */
+function unlessUnreadable(error: unknown): undefined {
+  if (!RowlockError.is(error, "not_found") && !RowlockError.is(error, "denied")) throw error;
+}
+
+function omittedError(id: string): Permanent {
+  const why = "the task has left the history, or the worker's token lacks the reader role on its queue";
+  return new Permanent(`the result of task ${id} did not fit in the lease and could not be fetched: ${why}`);
 }
 
 /** Adds the methods to a task's data. They are own properties, so handlers can destructure or spread the task. */
@@ -232,12 +251,8 @@ export function connect(data: TaskData, hints: Hints | undefined, surroundings: 
     surroundings.progress(Math.round(Math.min(Math.max(percent, 0), 100)), String(message));
   };
   for (const parent of task.parents) {
-    if (!parent.resultDropped) continue;
-    Object.defineProperty(parent, "result", {
-      get: (): never => {
-        throw new Permanent(droppedError(`task ${parent.taskId}`));
-      },
-    });
+    if (parent.resultOmitted) failOnRead(parent, "result", () => omittedError(parent.taskId));
+    if (parent.resultDropped) failOnRead(parent, "result", () => new Permanent(droppedError(`task ${parent.taskId}`)));
   }
   task.parent = (ref) => task.parents.find((p) => p.ref === ref || p.taskId === ref);
   return Object.defineProperty(task, "signal", LAZY_SIGNAL);

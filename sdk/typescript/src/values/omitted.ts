@@ -1,0 +1,16 @@
+/**
+ * Makes reading a property throw, because its value was omitted and must not be mistaken for `undefined`. The property is not
+ * enumerable, so the object can still be logged, copied and encoded.
+ */
+export function failOnRead<T extends object>(object: T, key: keyof T, error: () => Error): void {
+  Object.defineProperty(object, key, {
+    configurable: true,
+    enumerable: false,
+    get(): never {
+      throw error();
+    },
+    set(value: unknown): void {
+      Object.defineProperty(object, key, { value, configurable: true, enumerable: true, writable: true });
+    },
+  });
+}
