@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from rowlock import _plan
+from rowlock import _plan, errors
 from rowlock._http import Caller, Message, Query, Transport
 from rowlock.keyring import Codec
 from rowlock.options import NewTask
+from rowlock.records import TaskInfo
 
 eager_caller: Callable[[], tuple[Caller, Codec]]
 """Creates the caller of an eager client. The package sets it, because eager mode is built on the client."""
@@ -59,3 +60,11 @@ class Resource:
 
     def _list(self, query: Query | None = None) -> Iterator[Message]:
         return self._client.pages(f"/v1/{self._collection}", self._collection, query)
+
+
+def stored_result(task: TaskInfo) -> bytes:
+    """Return a task's result, or raise `DeniedError` if the servers have withheld it."""
+    if task.redacted:
+        text = f"reading the result of task {task.id} requires the reader role on queue {task.queue!r}"
+        raise errors.DeniedError(text, status="PERMISSION_DENIED")
+    return task.result

@@ -7,7 +7,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from typing import Any
@@ -20,6 +20,7 @@ from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread
 from rowlock.keyring import UnreadableError
 from rowlock.outcome import Middleware, Outcome
+from rowlock.running import Parent, with_result
 from rowlock.tasks import Task
 
 STOP_TIMEOUT = 1.0  # seconds from the timeout until the handler is interrupted: a worker's default
@@ -65,7 +66,8 @@ class Attempt(Handler):
             finally:
                 self.context = copy_context()
 
-        if end := await asyncio.to_thread(self._prepare) if self.store.codec_may_block else self._prepare():
+        may_block = self.store.codec_may_block or any(p.result_omitted for p in self.running.parents)
+        if end := await asyncio.to_thread(self._prepare) if may_block else self._prepare():
             return end
         self.coroutine = coroutine = self.context.run(outcome.cancellable, self.running, handle())
         self.target = target = Target()
@@ -82,7 +84,7 @@ class Attempt(Handler):
         return [middleware] if _django.in_use() and not self.store.simulated else []
 
     def _prepare(self) -> Outcome | None:
-        """Decrypt the payload and the parents' results. Return an outcome if the handler must not run."""
+        """Decrypt the payload, and complete the parents' results. Return an outcome if the handler must not run."""
         running, decrypt = self.running, self.store.decrypt
         try:
             if not self.store.simulated:  # a worker may have stopped the attempt while it waited for a thread
@@ -90,14 +92,25 @@ class Attempt(Handler):
             if running.payload:
                 running.payload = decrypt(f"payload:{running.kind}", running.payload)
             _trace.decode_baggage(running, self.store.codec)
-            running.parents = [
-                records.replace(p, result=decrypt(f"result:{p.task_id}", p.result)) if p.result else p for p in running.parents
-            ]
+            running.parents = [self._read_parent(p) for p in running.parents]
         except Exception as e:
             if isinstance(e, UnreadableError) and not self.store.simulated:  # another worker may have the key
                 return Outcome("snoozed", delay=wait_for_worker(running, e.lacking))
             return outcome.failed(running, e)
         return None
+
+    def _read_parent(self, parent: Parent) -> Parent:
+        """Fetch a parent's result if the lease omits it, and decrypt it."""
+        subject = f"result:{parent.task_id}"
+        if not parent.result_omitted:
+            return records.replace(parent, result=self.store.decrypt(subject, parent.result)) if parent.result else parent
+        stored = b""
+        try:
+            with suppress(errors.NotFoundError, errors.DeniedError, errors.InvalidError):  # the handler may not need it
+                stored = self.store.result(parent.task_id, lambda: not self.running.stopped) if parent.task_id else b""
+        finally:
+            self.running.check()
+        return with_result(parent, stored and self.store.decrypt(subject, stored))
 
     def run_without_worker(self, task: Task[..., Any, Any]) -> Outcome:
         """Run any handler and enforce its timeout. An async one gets a thread, because the caller may be running an event loop."""

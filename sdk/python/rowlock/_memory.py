@@ -35,6 +35,11 @@ ENDED = ("completed", "cancelled", "dead_letter")
 SUSPENDED = ("sleeping", "waiting_for_signal", "waiting_for_children")
 _MAX_SKIPS = 10_000  # of the clock in one call, because a handler may sleep in an endless loop
 
+# The servers omit the values that exceed these limits, in bytes.
+_LEASE_RESULTS = 256 << 10  # of the parents of one task
+_REQUEST_RESULTS = 64 << 10  # of the parents that have completed before one enqueue request
+_FINISHED_VALUE = 256  # of one entry in the journal of a finished task
+
 
 def handler_of(kind: str) -> Task[..., Any, Any]:
     """Return the task that is defined for a kind."""
@@ -75,6 +80,8 @@ class Stored:
     """Its own batch, and those in which a unique key returned it in place of a new member."""
     unchecked: BaseException | None = None
     """The exception of the last attempt, until the test observes that the task failed."""
+    parents: list[tuple[Stored, bool]] = field(default_factory=list)
+    """Its parents, even if they are deleted, and whether the enqueue request had no room for their results."""
 
     def observe(self) -> dict[str, Any]:
         """Return the view for a request that reveals the outcome."""
@@ -103,6 +110,7 @@ class Stored:
         return defaults | shown | self.more | self.journal_fields(self.id) | {
             "id": self.id, "state": self.state, "attempt": self.attempt, "retry_count": failed,
             "result": b64encode(self.result).decode(), "reason": self.reason, "progress": self.progress,
+            "payload_bytes": len(b64decode(self.message.get("payload") or "")),
         }  # fmt: skip
 
 
@@ -118,6 +126,7 @@ class Cluster:
         self._now = datetime.now(timezone.utc)
         self._handlers: dict[str, Task[..., Any, Any]] = {}
         self._journals = Journals(self._now, self._spawn, self._cancel_child)
+        self._result_room = _REQUEST_RESULTS
         self._store = Store(self.client, step_as_run, clock=lambda: self._journals.clock.stamp()[:-1])
         self._finished = self._skips = 0
         self._holders: dict[tuple[str, str], Stored] = {}  # the last task that took each unique key
@@ -241,7 +250,7 @@ class Cluster:
         self._note_progress(t)
         running = records.read(RunningTask, message | {"max_attempts": message["max_attempts"] + t.baseline})
         running.enqueued_at = self._now
-        running.parents = [self._parent(d) for d in message.get("dependencies", ())]
+        running.parents = self._parents(t)
         control(running).note = lambda percent, text: setattr(t, "progress", {"percent": percent, "message": text})
         aware = self._journals.of(t.id).cancel_requested
         end = self._attempt(t, self._handlers.get(running.kind) or handler_of(running.kind), running)
@@ -305,10 +314,21 @@ class Cluster:
             t.state = "pending"
         self._resume(t)
 
-    def _parent(self, dependency: dict[str, Any]) -> Parent:
-        p = self._tasks[dependency["task_id"]]
-        p.unchecked = None  # a dependent task handles the failure
-        return Parent(p.id, p.message.get("ref", ""), p.state, p.result)
+    def _parents(self, t: Stored) -> list[Parent]:
+        """Return the parents as a lease has them."""
+        parents, room = [], _LEASE_RESULTS
+        for p, omitted in t.parents:
+            p.unchecked = None  # a dependent task handles the failure
+            result = b"" if omitted or len(p.result) > room else p.result
+            room -= len(result)
+            parents.append(Parent(p.id, p.message.get("ref", ""), p.state, result, result != p.result))
+        return parents
+
+    def _link_parents(self, t: Stored) -> None:
+        for p in filter(None, (self._tasks.get(d["task_id"]) for d in t.message.get("dependencies", ()))):
+            omitted = len(p.result) > self._result_room
+            self._result_room -= 0 if omitted else len(p.result)
+            t.parents.append((p, omitted))
 
     def _end(self, t: Stored, state: str, reason: str = "") -> None:
         t.state, t.reason, t.holds = state, reason, False
@@ -357,6 +377,7 @@ class Cluster:
                 check_fields({**body, **(query or {})}, f"request_id stale {fields}", match[0])
                 validate(body, pattern.partition("/(")[0])
                 self._expire()
+                self._result_room = _REQUEST_RESULTS
                 result = answer(
                     self, *map(unquote, match.groups()), **({"body": body} if method != "GET" else {"query": query or {}})
                 )
@@ -378,6 +399,7 @@ class Cluster:
             self._end(holder, "cancelled", "replaced")
         ident = next(i for n in itertools.count(len(self._tasks) + 1) if (i := f"{n:013d}") not in self._tasks)
         t = Stored(ident, json.loads(json.dumps(message)), more=more, journal_fields=self._journals.view, enqueued=self._time())
+        self._link_parents(t)
         self._tasks[t.id] = t
         self._take_key(t)
         self._join(t, message)
@@ -586,11 +608,12 @@ class Cluster:
 
     def _steps(self, ident: str, query: Query) -> Any:
         entries = self._journals.page(self._find(ident).id)
+        finished = self._find(ident).state in ("completed", "cancelled")
         for e in entries:
-            if e["state"] == "pending" and e["kind"] != "child" and self._find(ident).state in ("completed", "cancelled"):
+            if e["state"] == "pending" and e["kind"] != "child" and finished:
                 e |= {"state": "cancelled", "awaited": False}
             e["value_bytes"] = len(b64decode(e.get("value", "")))
-            if query.get("omit_values") and e["value_bytes"]:
+            if (query.get("omit_values") and e["value_bytes"]) or (finished and e["value_bytes"] > _FINISHED_VALUE):
                 e |= {"value": "", "value_omitted": True}
         return {"journal": {"entries": entries}}
 
@@ -635,7 +658,7 @@ class Cluster:
             "tasks": len(members),
             "counts": counts,
         }
-        return {"workflow": shown, "tasks": members}
+        return {"workflow": shown, "tasks": [t | {"payload": "", "result": ""} for t in members]}
 
     def _create_batch(self, body: Any) -> Any:
         ident = f"{len(self._batches) + 1:013d}"

@@ -324,7 +324,8 @@ class Client:
 
     def explain(self, task_id: str) -> Explanation:
         """Explain why a task isn't running."""
-        return records.read(Explanation, self.call("GET", f"/v1/tasks/{_part(task_id)}:explain"))
+        found = records.read(Explanation, self.call("GET", f"/v1/tasks/{_part(task_id)}:explain"))
+        return dataclasses.replace(found, task=dataclasses.replace(found.task, values_omitted=True))
 
     def wait(self, task_id: str, timeout: Duration | None = None) -> TaskInfo:
         """Return the task when it has ended: completed, cancelled or a dead letter.
@@ -391,8 +392,8 @@ class Client:
     def _result(self, task: TaskInfo, into: Any) -> Any:
         if task.state != "completed":
             raise errors.TaskFailedError(task)
-        data = self.codec.decode(f"result:{task.id}", task.result)
-        if data == b"[dropped: the result could not be encoded]":  # by a TypeScript worker
+        data = self.codec.decode(f"result:{task.id}", _api.stored_result(task))
+        if data == _values.DROPPED:
             raise errors.InvalidError(f"the result of task {task.id} was dropped, because the worker could not encode it")
         if into is bytes:
             return data
@@ -530,7 +531,7 @@ class Client:
         try:
             data = b"" if payload is None else bytes(payload) if isinstance(payload, (bytes, bytearray)) else _values.dumps(payload)
         except (TypeError, ValueError) as e:
-            raise errors.InvalidError(f"cannot send the signal {name!r}: {e}") from None
+            raise errors.InvalidError(f"cannot send the signal {name!r}: {_values.advise(payload, e)}") from None
         target = {"task_id": task_id} if task_id else {"queue": queue or "default", "unique_key": unique}
         text = b64encode(data and self.codec.encode(f"signal:{name}", data)).decode()
         return {**target, "name": name, "payload": text, "request_id": request_id or uuid.uuid4().hex}

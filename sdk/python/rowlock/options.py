@@ -181,7 +181,7 @@ class NewTask:
         try:
             return _values.dumps(self.payload)
         except (TypeError, ValueError) as e:
-            raise InvalidError(f"cannot enqueue {self.kind}: {e}") from None
+            raise InvalidError(f"cannot enqueue {self.kind}: {_values.advise(self.payload, e)}") from None
 
     def message(self, codec: Codec) -> dict[str, Any]:
         """Return the task in the format of the API."""

@@ -25,6 +25,7 @@ from rowlock._steps.failures import FinalFailure, JournalChanged
 from rowlock._steps.journal import journal_of
 from rowlock._steps.stacks import members
 from rowlock._threads import AsyncThread
+from rowlock._values import advise
 from rowlock._values.stored import MAX_VALUE
 from rowlock.errors import ChildFailed, Permanent, RetryAfter, SignalTimeout, Snooze, Stopped, Suspended
 from rowlock.running import RunningTask, current
@@ -229,7 +230,7 @@ def completed(task: Task[..., Any, Any], value: Any) -> Outcome:
     try:
         result = bytes(value) if isinstance(value, (bytes, bytearray)) else task.encode_result(value)
     except Exception as e:  # including those of the program's own serializers
-        raise Permanent(f"{FINISHED}, but the result of {task.kind} cannot be stored: {e}") from None
+        raise Permanent(f"{FINISHED}, but the result of {task.kind} cannot be stored: {advise(value, e)}") from None
     check_size(task.kind, result)
     return Outcome("completed", result)
 

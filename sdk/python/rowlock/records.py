@@ -113,6 +113,10 @@ class TaskInfo:
     """When a graceful cancellation ends the task."""
     unreceived: int = 0
     """The number of accepted signals and messages that the handler has not received."""
+    redacted: bool = False
+    """The token has only the viewer role on the queue, so `payload` and `result` are empty."""
+    values_omitted: bool = False
+    """The call that returned this record omits `payload` and `result`. `Client.get` includes them."""
 
     @property
     def ended(self) -> bool:
@@ -120,12 +124,22 @@ class TaskInfo:
         return self.state in ("completed", "cancelled", "dead_letter")
 
     def decode_payload(self, into: Any = Any) -> Any:
-        """Read the payload as JSON, into a type if one is given."""
+        """Read the payload as JSON, into a type if one is given. Raise `ValueError` if it was omitted."""
+        if self.payload_bytes and not self.payload:
+            self._require_values()
         return _values.loads(self.payload, into)
 
     def decode_result(self, into: Any = Any) -> Any:
-        """Read the result as JSON, into a type if one is given. Return None if there is no result."""
+        """Read the result as JSON, into a type if one is given. Return None if there is none, and raise if it was omitted."""
+        if self.state == "completed":
+            self._require_values()
         return _values.loads(self.result, into)
+
+    def _require_values(self) -> None:
+        if self.redacted:
+            raise ValueError(f"reading the payload or result of task {self.id} requires the reader role on queue {self.queue!r}")
+        if self.values_omitted:
+            raise ValueError(f"this record omits the payload and result of task {self.id}: read them with Client.get")
 
 
 @dataclass(frozen=True)
@@ -158,7 +172,9 @@ class StepInfo:
     """The mailbox of a signal, if that is not its name."""
 
     def decode(self, into: Any = Any) -> Any:
-        """Read the value as JSON, into a type if one is given."""
+        """Read the value as JSON, into a type if one is given. Raise `ValueError` if it was omitted."""
+        if self.value_omitted:
+            raise ValueError(f"the value of {self.kind} {self.name!r} was not requested, is not kept or may not be read")
         return _values.loads(self.value, into)
 
 

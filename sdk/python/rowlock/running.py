@@ -10,7 +10,7 @@ from typing import Any
 
 from rowlock import _values
 from rowlock._control import Control, step_limit
-from rowlock.errors import Duration, Stopped, seconds
+from rowlock.errors import Duration, Permanent, Stopped, seconds
 
 __all__ = ["Parent", "RunningTask", "current_task", "now"]
 
@@ -26,11 +26,37 @@ class Parent:
     """completed, cancelled or dead_letter; unspecified if it was deleted."""
     result: bytes = b""
     result_omitted: bool = False
-    """The result was left out because the parents' results are too large together: fetch it with `Client.get`."""
+    """The result did not fit in the lease, and the worker could not fetch it from the history. Reading it raises `Permanent`."""
 
     def decode(self, into: Any = Any) -> Any:
         """Read the result as JSON, into a type if one is given."""
         return _values.loads(self.result, into)
+
+
+class _ParentWithoutResult(Parent):
+    """A parent whose result stays omitted. It fails only the handlers that read the result."""
+
+    def __getattribute__(self, name: str) -> Any:
+        if name == "result":
+            raise Permanent(
+                f"the result of task {self.task_id} did not fit in the lease and could not be fetched: "
+                "the task has left the history, or the worker's token lacks the reader role on its queue"
+            )
+        return super().__getattribute__(name)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Parent) and vars(self) == vars(other)
+
+    def __hash__(self) -> int:
+        return hash(tuple(vars(self).values()))
+
+    def __repr__(self) -> str:
+        return repr(Parent(**vars(self)))
+
+
+def with_result(parent: Parent, result: bytes) -> Parent:
+    """Return a parent with the result that was fetched for it, which is empty if that has failed."""
+    return (Parent if result else _ParentWithoutResult)(parent.task_id, parent.ref, parent.state, result, not result)
 
 
 @dataclass

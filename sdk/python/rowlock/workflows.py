@@ -92,7 +92,7 @@ class Workflows(Resource):
         """Iterate over a workflow's tasks, parents before children, without payloads and results."""
         answer = self._get(workflow_id, {"with_tasks": True})
         for message in answer["tasks"]:
-            yield records.read(TaskInfo, message)
+            yield records.read(TaskInfo, message | {"values_omitted": True})
 
     def list(self) -> Iterator[WorkflowInfo]:
         """Iterate over the workflows, newest first."""

@@ -25,7 +25,7 @@ from rowlock._steps.state import JournalState, Key
 from rowlock._steps.store import Store
 from rowlock._steps.timeouts import Limit
 from rowlock._steps.waiting import Waits
-from rowlock._values import stored
+from rowlock._values import DROPPED, stored
 from rowlock.keyring import UnreadableError
 from rowlock.running import RunningTask, current
 
@@ -285,19 +285,20 @@ class Journal(JournalState):
 
     def data(self, entry: Message, field: str = "value") -> Operation[bytes]:
         """Return the value of an entry that is done, as `encode` returned it."""
-        kind, text = entry["kind"], entry.get(field)
+        kind, data = entry["kind"], b64decode(entry.get(field) or "")
         subject = f"result:{entry['child_id']}" if kind == "child" else f"{kind}:{entry.get('mailbox') or entry['name']}"
         if kind == "child" and entry.get("value_omitted"):
-            read = partial(self.store.read, f"/v1/tasks/{entry['child_id']}", {}, self._holds_lease)
-            text = (yield self._in_background(read))["task"].get("result")
+            data = yield self._in_background(partial(self.store.result, entry["child_id"], self._holds_lease))
         try:
-            return (yield from self.with_codec(partial(self.store.decrypt, subject, b64decode(text)))) if text else b""
+            return (yield from self.with_codec(partial(self.store.decrypt, subject, data))) if data else b""
         except UnreadableError as e:
             raise errors.Snooze(wait_for_worker(self.running, e.lacking)) from e
 
     def decode(self, entry: Message, data: bytes, hint: Any) -> Any:
         """Convert the data of an entry to its type."""
         kind, name = entry["kind"], entry["name"]
+        if kind == "child" and data == DROPPED:
+            raise errors.Permanent(f"the result of child {name!r} was dropped, because its worker could not encode it")
         try:
             return stored.decode(data, hint, raw_bytes=kind in ("child", "signal"))
         except ValueError as e:

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any
 
-from rowlock import errors
-from rowlock._api import Api
+from rowlock import errors, records
+from rowlock._api import Api, stored_result
 from rowlock._failures import is_retryable, is_unacceptable
 from rowlock._http import Lines, Message, Query
 from rowlock._retry import backoff, requested_pause
@@ -114,6 +114,10 @@ class Store:
                     raise _explained(e) from None
                 self._lines.closed.wait(max(backoff(failures), requested_pause(e)))
                 failures += 1
+
+    def result(self, task_id: str, wanted: Callable[[], bool]) -> bytes:
+        """Return the stored result of a task in the history, blocking."""
+        return stored_result(records.read(records.TaskInfo, self.read(f"/v1/tasks/{task_id}", {}, wanted)["task"]))
 
     def suspend(self, task_id: str, token: int, suspension: Message) -> None:
         """Suspend a task whose handler cannot return, blocking."""

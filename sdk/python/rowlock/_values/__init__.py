@@ -2,7 +2,7 @@
 
 `encode` writes a value according to its class, `decode` reads it according to an annotation, and `fallback` reads results that
 only version 0.2.0 accepted. `compare` finds what the round trip changes, and `policy` decides whether to accept that. `typed`
-applies them to one value, and `signature` to a function.
+applies them to one value, and `signature` to a function. `orm` loads database rows before they are encoded.
 """
 
 from __future__ import annotations
@@ -10,11 +10,12 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from rowlock._values.encode import dumps
+from rowlock._values.encode import DROPPED, dumps
 from rowlock._values.fallback import Mismatch, convert
+from rowlock._values.orm import advise
 from rowlock._values.typed import read
 
-__all__ = ["Mismatch", "convert", "dumps", "is_json", "loads"]
+__all__ = ["DROPPED", "Mismatch", "advise", "convert", "dumps", "is_json", "loads"]
 
 
 def loads(data: bytes, into: Any = Any) -> Any:

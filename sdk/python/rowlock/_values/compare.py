@@ -16,7 +16,7 @@ from datetime import datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 
-from rowlock._values import hints
+from rowlock._values import hints, orm
 from rowlock._values.encode import SECRET, dumps, is_secret
 
 PLACEHOLDERS = {"{{nominal_time}}": "2030-01-31T00:00:00Z", "{{nominal_unix}}": "1896048000", "{{nominal_date}}": "2030-01-31"}
@@ -147,6 +147,20 @@ class _Comparison:
                     self.found.effect = Effect.CHANGED
             elif name not in _aliases(received):
                 self._report(Effect.LOST, value, (*path, (received, name)), "would be lost")
+        if type(sent) is type(received) and hints.is_pydantic(type(sent)):
+            self._compare_unsent(sent, received, path)
+
+    def _compare_unsent(self, sent: Any, received: Any, path: _Path) -> None:
+        """Compare what a Pydantic model declares but does not encode, because it is not in the `__dict__` or not a field."""
+        for name in type(sent).model_fields:
+            if name in vars(sent) or name not in vars(received):
+                continue
+            if not hasattr(sent, name):
+                self._report(Effect.CHANGED, sent, (*path, (received, name)), "is missing, and would arrive with its default")
+            elif not _equal(getattr(sent, name), vars(received)[name]):
+                self._report(Effect.LOST, sent, (*path, (received, name)), "would be replaced by its default")
+        for name in orm.relationships(sent):
+            self._report(Effect.CHANGED, sent, (*path, (received, name)), "is a relationship, and would arrive empty")
 
     def _compare_items(self, sent: Any, received: Any, path: _Path) -> None:
         is_set = isinstance(received, (set, frozenset))

@@ -19,7 +19,10 @@ from pathlib import PurePath
 from typing import Any
 from uuid import UUID
 
-from rowlock._values import hints
+from rowlock._values import hints, orm
+
+DROPPED = b"[dropped: the result could not be encoded]"
+"""Stored in place of a result. It is not JSON, and every SDK refuses to read it."""
 
 
 class Encoder(json.JSONEncoder):
@@ -48,6 +51,8 @@ class Encoder(json.JSONEncoder):
             return o.isoformat()
         if isinstance(o, (UUID, Decimal, PurePath)):
             return str(o)
+        if hints.is_model(cls):
+            orm.load(o)
         if hints.is_pydantic(cls):
             return o.model_dump(mode="json", **self._model_options)
         if hints.is_msgspec(cls):

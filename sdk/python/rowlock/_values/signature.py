@@ -9,9 +9,9 @@ import typing
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from rowlock._values import compare, fallback, hints
+from rowlock._values import compare, fallback, hints, orm
 from rowlock._values.compare import Difference, Effect
-from rowlock._values.encode import ENCODERS, dumps
+from rowlock._values.encode import DROPPED, ENCODERS, dumps
 from rowlock._values.policy import Policy
 from rowlock._values.typed import Differences, Type, best_encoding, encode_value, is_record
 from rowlock.errors import InvalidError, Permanent
@@ -125,7 +125,7 @@ class Signature:
             for difference in differences.values():
                 self._policy.check(difference)
         except (TypeError, ValueError, RuntimeError) as e:
-            raise InvalidError(f"cannot enqueue {self._kind}: {e}{note}") from None
+            raise InvalidError(f"cannot enqueue {self._kind}: {orm.advise(payload, e)}{note}") from None
         for name, difference in differences.items():
             self._policy.warn(name if name in self._names else self._extra, f"task {self._kind}{note}", difference)
         return payload, data
@@ -139,6 +139,12 @@ class Signature:
     def encode_result(self, value: Any) -> bytes:
         """Return a result as JSON. A result that its annotation would change is only logged, because the task has already run."""
         result = self._resolve().result
+        try:
+            orm.load(value)
+        except orm.NotLoaded as e:
+            advice = "return its primary key, or refresh it before its session is closed"
+            self._policy.warn("dropped", f"the result of {self._kind} is dropped", Difference(Effect.LOST, f"{e}: {advice}"))
+            return DROPPED
         if result.is_any or type(value) in result.unchanged:
             return dumps(value)
         try:

@@ -11,7 +11,7 @@ import weakref
 from collections import abc
 from typing import Any
 
-from rowlock._values import hints
+from rowlock._values import hints, orm
 from rowlock._values.policy import Policy
 from rowlock._values.typed import encode_value, read
 
@@ -60,8 +60,13 @@ def encode(value: Any, hint: Any, task: str = "", entry: str = "") -> bytes:
         return bytes(value)
     if value is None:
         return b""
-    data, difference = encode_value("value", value, hint)
-    _policy.check(difference)
+    try:
+        data, difference = encode_value("value", value, hint)
+        _policy.check(difference)
+    except (TypeError, ValueError) as e:
+        if (text := orm.advise(value, e)) != str(e):
+            raise ValueError(text) from e
+        raise
     # The key omits the entry's name, because a task can generate any number of names.
     _policy.warn((task, getattr(difference.cls, "__name__", "")), f"{entry} of task {task}", difference)
     return data
