@@ -328,7 +328,10 @@ class Cluster:
         for p in filter(None, (self._tasks.get(d["task_id"]) for d in t.message.get("dependencies", ()))):
             omitted = len(p.result) > self._result_room
             self._result_room -= 0 if omitted else len(p.result)
-            t.parents.append((p, omitted))
+            # A later task shares the outcome that is kept for a live one.
+            live = (other for other in self._tasks.values() if other.state not in ("completed", "cancelled"))
+            kept = (link for other in live for link in other.parents if link[0] is p)
+            t.parents.append(next(kept, (p, omitted)) if p.result else (p, False))
 
     def _end(self, t: Stored, state: str, reason: str = "") -> None:
         t.state, t.reason, t.holds = state, reason, False

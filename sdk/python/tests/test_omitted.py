@@ -75,6 +75,16 @@ class Rules:
         self.serve("late")
         self.assertEqual(child.result(LONGEST), 2)
 
+    def test_a_later_task_shares_the_results_that_are_kept_for_a_live_one(self):
+        parents = self.chord(merge, "unserved").task_ids
+        del parents["last"]
+        for parent in parents.values():
+            self.client.wait(parent, LONGEST)
+        child = self.client.enqueue(count_omitted.new(), queue="shared", depends_on=list(parents.values()))
+        self.delete_completed(parents.values())
+        self.serve("shared")
+        self.assertEqual(child.result(LONGEST), 4)
+
     def test_the_tasks_of_a_workflow_have_no_values(self):
         chord = self.chord(merge)
         self.client.wait(chord.task_ids["last"], LONGEST)

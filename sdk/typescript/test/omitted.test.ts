@@ -66,7 +66,16 @@ for (const [name, client] of Object.entries({ "a server": admin, "the test clien
       await client.delete(parents);
       await run(client, [merge, count], [reads, counts, late.id]);
       await assertUnreadable(client, reads);
-      assert.deepEqual([await client.result(counts), await client.result(late)], [4, 9]);
+      assert.deepEqual([await client.result(counts), await client.result(late)], [4, 4]);
+    });
+
+    it("carries few results of completed parents in an enqueue", async () => {
+      const { parents, reads, counts } = await chord(client);
+      await client.cancel([reads, counts]); // live tasks would share their parents' results
+      const late = await client.enqueue(count, undefined, { dependsOn: parents });
+      await client.delete(parents);
+      await run(client, [count], [late.id]);
+      assert.equal(await client.result(late), 9);
     });
 
     it("refuses to read the values that a snapshot omits", async () => {

@@ -84,6 +84,13 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   given: ApiNewTask;
 }
 
+/** A task's parent, even if it is deleted. */
+interface ParentLink {
+  parent: Stored;
+  /** The enqueue request had no room for its result. */
+  isOmitted: boolean;
+}
+
 /** The settings of a queue that are interpreted, in the API's form. */
 interface ApiQueueSettings extends Pick<ApiNewTask, "max_attempts" | "timeout_seconds" | "ttl_seconds" | "backoff"> {
   max_running?: number;
@@ -144,8 +151,7 @@ export class Memory implements Caller {
   readonly tasks = new Map<string, Stored>();
   readonly schedules = new Map<string, Record<string, unknown>>();
   readonly #queues = new Map<string, ApiQueueSettings>();
-  /** The parents of tasks, even if they are deleted, and whether the enqueue request had no room for their results. */
-  readonly #parents = new WeakMap<Stored, { parent: Stored; isOmitted: boolean }[]>();
+  readonly #parents = new WeakMap<Stored, ParentLink[]>();
   #resultRoom = REQUEST_RESULTS;
   readonly #workflows = new Map<string, { name: string; ids: string[] }>();
   readonly #batches = new Map<string, Batch>();
@@ -775,9 +781,15 @@ export class Memory implements Caller {
     const parents = existing.map((parent) => {
       const isOmitted = sizeOf(parent.result) > this.#resultRoom;
       if (!isOmitted) this.#resultRoom -= sizeOf(parent.result);
-      return { parent, isOmitted };
+      return (parent.result ? this.#keptParent(parent) : undefined) ?? { parent, isOmitted };
     });
     this.#parents.set(t, parents);
+  }
+
+  /** Returns the outcome of a parent that is kept for another live task, which later tasks share. */
+  #keptParent(parent: Stored): ParentLink | undefined {
+    const live = [...this.tasks.values()].filter((t) => t.state !== "completed" && t.state !== "cancelled");
+    return live.flatMap((t) => this.#parents.get(t) ?? []).find((link) => link.parent === parent);
   }
 
   /** Starts an attempt of a task. */
