@@ -16,8 +16,9 @@ var errNoFull = errors.New("there is no full backup of this timeline to start fr
 
 // chainStatus describes the chain at the destination. A chain is a full backup and the consecutive log archives after it.
 type chainStatus struct {
-	end *logarchive.Link
-	gap error // why a new full backup is needed, or nil if end is valid
+	end  *logarchive.Link
+	line *logarchive.Line // the timeline's archives, if end is valid
+	gap  error            // why a new full backup is needed, or nil if end is valid
 }
 
 // locate finds the end of the chain at the destination and resumes from it. If there is no chain, or the log no longer reaches back to its
@@ -32,7 +33,30 @@ func (a *archiver) locate(ctx context.Context) error {
 	if f.gap != nil {
 		return a.startOver(ctx, 0, f.gap)
 	}
+	if err := a.coverNewRecipients(ctx, f); err != nil {
+		return err
+	}
 	return a.resume(ctx, f.end)
+}
+
+// coverNewRecipients saves a full backup if this member's recipients cannot restore the end of the chain, because the log archives that it
+// is about to add would be useless to them. The chain still continues from its end, so that a holder of both keys finds no gap.
+func (a *archiver) coverNewRecipients(ctx context.Context, f chainStatus) error {
+	if a.checkContinuity(*f.end) != nil { // resume starts a new chain or fails
+		return nil //nolint:nilerr // see above
+	}
+	same, err := call(ctx, a.calls, a.config.Timeout, func(ctx context.Context) (bool, error) {
+		return f.line.EncryptedTo(ctx, a.config.Bucket, a.config.Options, f.end.Index)
+	})
+	if same || err != nil {
+		return err
+	}
+	m, err := call(ctx, a.calls, a.config.FullTimeout, a.full)
+	if err != nil {
+		return fmt.Errorf("full backup for the new keys: %w", err)
+	}
+	a.logger.Info("saved a full backup, because the archive had other keys", "to", a.config.Bucket.String(), "index", m.Index)
+	return nil
 }
 
 // inspect lists the destination, verifies that its archives belong to this cluster's history, and finds the end of the timeline's chain.
@@ -61,7 +85,7 @@ func (a *archiver) findEnd(ctx context.Context, lines []logarchive.Line, timelin
 			a.logger.Warn("skipping an unusable archive", "to", a.config.Bucket.String(), "error", err)
 		})
 		if err != nil || end.Index > 0 {
-			return chainStatus{end: &end}, err
+			return chainStatus{end: &end, line: l}, err
 		}
 	}
 	f.gap = errNoFull

@@ -15,8 +15,11 @@ import (
 type ArchiveConfig struct {
 	// Bucket is the destination of the archives. Required.
 	Bucket bucket.Bucket
-	// Options configures encryption and signing. If archives are signed, existing archives without that signature are skipped.
+	// Options configures encryption and signing. If archives are signed, existing archives without that signature are skipped. A change of
+	// recipients starts a full backup.
 	Options archive.Options
+	// NoMerge disables the merging of small archives, which deletes them. Set it if the credentials cannot delete objects.
+	NoMerge bool
 	// Admit returns an error if the member's keys are too weak for the destination. A leader sets record, which also records them there. By
 	// default, all keys are admitted.
 	Admit func(ctx context.Context, cluster string, record bool) error

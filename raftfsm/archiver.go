@@ -317,7 +317,9 @@ func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	a.discard(ctx, a.pieces.Written(b, wrote.Manifest.Name().String()))
+	if !a.config.NoMerge {
+		a.discard(ctx, a.pieces.Written(b, wrote.Manifest.Name().String()))
+	}
 	if a.fresh {
 		a.wrote = append(a.wrote, wrote.Manifest.Name().String())
 	}

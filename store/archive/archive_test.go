@@ -333,3 +333,48 @@ func TestParseName(t *testing.T) {
 		}
 	}
 }
+
+// TestRecipientsAreRecognized checks that an archive identifies its set of recipients, and that exactly their identities pass CheckKey.
+func TestRecipientsAreRecognized(t *testing.T) {
+	var ids [4]*age.X25519Identity
+	for i := range ids {
+		var err error
+		ids[i], err = age.GenerateX25519Identity()
+		must(t, err)
+	}
+	random := rand.New(rand.NewPCG(1, 2))
+	options := func(set int) (o Options) {
+		for _, i := range random.Perm(len(ids)) {
+			if set&(1<<i) != 0 {
+				o.Recipients = append(o.Recipients, ids[i].Recipient())
+			}
+		}
+		return o
+	}
+	for set := range 1 << len(ids) {
+		b, m := write(t, text(100), full(), options(set))
+		for other := range 1 << len(ids) {
+			if got := options(other).SameRecipients(m.Body); got != (other == set) {
+				t.Errorf("recipients %04b and %04b: SameRecipients is %t", set, other, got)
+			}
+		}
+		for i, id := range ids {
+			r, err := Open(bytes.NewReader(b), int64(len(b)), Keys{Identities: []age.Identity{id}})
+			must(t, err)
+			if err := r.CheckKey(); errors.Is(err, ErrKey) != (set != 0 && set&(1<<i) == 0) {
+				t.Errorf("recipients %04b, identity %d: CheckKey returned %v", set, i, err)
+			}
+		}
+		if options(set).SameRecipients(Body{Encryption: EncryptionAge}) {
+			t.Errorf("recipients %04b match an archive whose recipients are unknown", set)
+		}
+	}
+}
+
+func TestPublicKeysOmitPassphrases(t *testing.T) {
+	r, err := age.NewScryptRecipient("secret")
+	must(t, err)
+	if got := (Options{Recipients: []age.Recipient{r}}).PublicKeys(); !reflect.DeepEqual(got, []string{"*age.ScryptRecipient"}) {
+		t.Errorf("got %q, want only the type", got)
+	}
+}

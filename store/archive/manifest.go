@@ -99,6 +99,8 @@ type Body struct {
 	PlainSHA256 string `json:"plain_sha256"`
 	Compression string `json:"compression"`          // CompressionZstd
 	Encryption  string `json:"encryption,omitempty"` // EncryptionAge, or empty
+	// RecipientsSHA256 identifies the set of recipients. It is empty if the body is not encrypted, or was written before version 0.6.0.
+	RecipientsSHA256 string `json:"recipients_sha256,omitempty"`
 }
 
 // Encrypted reports whether an identity is needed to read the body.

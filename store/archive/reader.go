@@ -130,6 +130,24 @@ func (r *Reader) Body() (io.ReadCloser, error) {
 	return b, nil
 }
 
+// CheckKey returns ErrKey if the body is encrypted and no identity decrypts its header. It does not read the rest, so it cannot tell a
+// damaged header from a wrong key. Any other error is a read error.
+func (r *Reader) CheckKey() error {
+	m := r.manifest.Body
+	if !m.Encrypted() {
+		return nil
+	}
+	var readErr error
+	_, err := age.Decrypt(&errorRecorder{from: io.NewSectionReader(r.from, int64(len(magicLine)), m.Size), err: &readErr}, r.identities...)
+	switch {
+	case readErr != nil:
+		return fmt.Errorf("read archive: %w", readErr)
+	case err != nil:
+		return fmt.Errorf("%w: none of the given identities is one of its recipients", ErrKey)
+	}
+	return nil
+}
+
 // body is the reader that Reader.Body returns.
 //
 // Invariant: it never returns more bytes than the manifest states, and returns io.EOF only if the sizes and digests match the manifest.

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"slices"
+	"strings"
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
@@ -28,16 +30,44 @@ func (o Options) Keys() (k Keys) {
 	return k
 }
 
+// PublicKeys returns the recipients as text. A recipient without a public key, such as a passphrase, is represented by its type.
+func (o Options) PublicKeys() (keys []string) {
+	for _, r := range o.Recipients {
+		if key, ok := r.(fmt.Stringer); ok {
+			keys = append(keys, key.String())
+		} else {
+			keys = append(keys, fmt.Sprintf("%T", r))
+		}
+	}
+	return keys
+}
+
+// SameRecipients reports whether b is known to be encrypted to exactly o's recipients, in any order, or whether neither has any.
+func (o Options) SameRecipients(b Body) bool {
+	return b.Encrypted() == (len(o.Recipients) > 0) && b.RecipientsSHA256 == o.recipientsDigest()
+}
+
+// recipientsDigest returns the value of Body.RecipientsSHA256.
+func (o Options) recipientsDigest() string {
+	if len(o.Recipients) == 0 {
+		return ""
+	}
+	keys := o.PublicKeys()
+	slices.Sort(keys)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(keys), "\n")))
+	return hex.EncodeToString(sum[:])
+}
+
 // Writer writes one archive. It starts no goroutines, so it can be abandoned without Close. Open rejects the incomplete output.
 type Writer struct {
-	out       io.Writer // the destination
-	signer    ed25519.PrivateKey
-	age       io.WriteCloser // nil if the body is not encrypted
-	zstd      encoder
-	body      *digester // digest of the stored body
-	plain     *digester
-	encrypted bool
-	err       error // first error, returned by all later writes
+	out        io.Writer // the destination
+	signer     ed25519.PrivateKey
+	age        io.WriteCloser // nil if the body is not encrypted
+	zstd       encoder
+	body       *digester // digest of the stored body
+	plain      *digester
+	recipients string // their digest
+	err        error  // first error, returned by all later writes
 }
 
 // digester counts and hashes the bytes that are written through it.
@@ -72,9 +102,9 @@ func Create(w io.Writer, o Options) (*Writer, error) {
 	if _, err := io.WriteString(w, magicLine); err != nil {
 		return nil, fmt.Errorf("create archive: %w", err)
 	}
-	a := &Writer{out: w, signer: o.Signer, body: newDigester(w), encrypted: len(o.Recipients) > 0}
+	a := &Writer{out: w, signer: o.Signer, body: newDigester(w), recipients: o.recipientsDigest()}
 	var to io.Writer = a.body
-	if a.encrypted {
+	if len(o.Recipients) > 0 {
 		var err error
 		if a.age, err = age.Encrypt(a.body, o.Recipients...); err != nil {
 			return nil, fmt.Errorf("create archive: encrypt: %w", err)
@@ -120,8 +150,8 @@ func (a *Writer) finish(m Manifest) (Manifest, error) {
 	}
 	m.Format = Format
 	m.Body = Body{PlainSize: a.plain.n, PlainSHA256: a.plain.hex(), Compression: CompressionZstd}
-	if a.encrypted {
-		m.Body.Encryption = EncryptionAge
+	if a.age != nil {
+		m.Body.Encryption, m.Body.RecipientsSHA256 = EncryptionAge, a.recipients
 		if err := a.age.Close(); err != nil {
 			return m, err
 		}

@@ -275,6 +275,8 @@ func TestInvalidAddressesAreRejected(t *testing.T) {
 		"s3://user:password@b/x":        "credentials are not allowed",
 		"s3://b/../x":                   "not a valid prefix",
 		"s3://b?endpoint=http://x:1/y/": "bad destination",
+		"s3:/backups":                   "starts with s3://",
+		"file:backups":                  "starts with file://",
 		"file://host/x":                 "use file:///dir",
 	} {
 		_, err := Open(t.Context(), address)

@@ -41,6 +41,9 @@ func Open(ctx context.Context, address string) (Bucket, error) {
 		if address == "" {
 			return nil, fmt.Errorf("%w: it is empty: specify a directory or s3://bucket/prefix", ErrAddress)
 		}
+		if scheme, _, ok := strings.Cut(address, ":"); ok && (scheme == "s3" || scheme == "file") {
+			return nil, fmt.Errorf("%w: a URL starts with %s://, and a directory of this name with ./", ErrAddress, scheme)
+		}
 		return bucket.OpenDir(address)
 	}
 	u, err := url.Parse(address)

@@ -168,6 +168,33 @@ func (l *Line) CheckBase(ctx context.Context, b bucket.Bucket, keys archive.Keys
 	return newest
 }
 
+// EncryptedTo reports whether the recipients of o can restore the state at the index end: whether the archive that ends there and a full
+// backup that leads to it have exactly those recipients. Without recipients, it reports whether both are unencrypted.
+func (l *Line) EncryptedTo(ctx context.Context, b bucket.Bucket, o archive.Options, end uint64) (bool, error) {
+	matches := func(name string) (bool, error) {
+		m, err := ReadManifest(ctx, b, name, o.Keys())
+		if Unusable(err) {
+			return false, nil
+		}
+		return err == nil && o.SameRecipients(m.Body), err
+	}
+	line := Line{Segments: slices.DeleteFunc(slices.Clone(l.Segments), func(s Segment) bool { return s.Last > end })}
+	for _, f := range slices.Backward(l.Fulls) {
+		reach, last := line.Reach(f.Index)
+		if reach != end {
+			continue
+		}
+		ok, err := matches(f.Name)
+		if ok && last != nil {
+			return matches(last.Name)
+		}
+		if ok || err != nil {
+			return ok, err
+		}
+	}
+	return false, nil
+}
+
 // Spoilt is an unusable log archive, with the reason.
 type Spoilt struct {
 	Segment
