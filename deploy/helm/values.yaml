@@ -136,6 +136,12 @@ backup:
   archiveTo: ""
   # -- Secret with environment variables for the bucket, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
   existingSecret: ""
+  # -- Secret with backup.agepub and backup-sign.key, which encrypt and sign both the backups and the log
+  keysSecret: ""
+  # -- Also mount backup.agekey from keysSecret, so that the members can test-restore encrypted backups
+  decrypt: false
+  # -- Delete old backups; set to false if the bucket's credentials cannot delete
+  prune: true
 
 podDisruptionBudget:
   enabled: true

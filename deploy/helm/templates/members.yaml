@@ -150,6 +150,19 @@ spec:
             {{- if .archiveTo }}
             - --archive-to={{ .archiveTo }}
             {{- end }}
+            {{- if .keysSecret }}
+            - --backup-recipients-file=/etc/rowlock/backup-keys/backup.agepub
+            - --backup-sign-key=/etc/rowlock/backup-keys/backup-sign.key
+            {{- if .decrypt }}
+            - --backup-identity=/etc/rowlock/backup-keys/backup.agekey
+            {{- end }}
+            {{- else if .decrypt }}
+            {{- fail "backup.decrypt requires backup.keysSecret" }}
+            {{- end }}
+            {{- /* The value is missing after an upgrade with --reuse-values. */}}
+            {{- if eq (toString .prune) "false" }}
+            - --backup-prune=false
+            {{- end }}
             {{- end }}
             {{- range .Values.extraArgs }}
             - {{ . | quote }}
@@ -167,6 +180,17 @@ spec:
             # For the server, and for the command line in this pod.
             - name: ROWLOCK_CREDENTIALS_DIR
               value: /etc/rowlock/credentials
+            {{- end }}
+            {{- if .Values.backup.keysSecret }}
+            # For 'rowlock backup' in this pod.
+            - name: ROWLOCK_RECIPIENTS_FILE
+              value: /etc/rowlock/backup-keys/backup.agepub
+            - name: ROWLOCK_SIGN_KEY
+              value: /etc/rowlock/backup-keys/backup-sign.key
+            {{- if .Values.backup.decrypt }}
+            - name: ROWLOCK_IDENTITY
+              value: /etc/rowlock/backup-keys/backup.agekey
+            {{- end }}
             {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
@@ -233,6 +257,11 @@ spec:
               mountPath: /etc/rowlock/credentials
               readOnly: true
             {{- end }}
+            {{- if .Values.backup.keysSecret }}
+            - name: rowlock-backup-keys
+              mountPath: /etc/rowlock/backup-keys
+              readOnly: true
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -242,6 +271,18 @@ spec:
           emptyDir: {}
         {{- if $secured }}
         {{- include "rowlock.credentials" . | nindent 8 }}
+        {{- end }}
+        {{- if .Values.backup.keysSecret }}
+        - name: rowlock-backup-keys
+          secret:
+            secretName: {{ .Values.backup.keysSecret | quote }}
+            defaultMode: 0440
+            items:
+              - {key: backup.agepub, path: backup.agepub}
+              - {key: backup-sign.key, path: backup-sign.key}
+              {{- if .Values.backup.decrypt }}
+              - {key: backup.agekey, path: backup.agekey}
+              {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

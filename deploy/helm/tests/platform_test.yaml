@@ -32,6 +32,16 @@ tests:
     asserts:
       - hasDocuments: {count: 1}
       - equal: {path: metadata.annotations.role, value: backups}
+  - it: gives the members one set of backup keys, and turns pruning off
+    template: members.yaml
+    set:
+      backup: {to: /backups, archiveTo: /backups, keysSecret: keys, prune: false}
+    asserts:
+      - contains: {path: 'spec.template.spec.containers[0].args', content: --backup-recipients-file=/etc/rowlock/backup-keys/backup.agepub}
+      - contains: {path: 'spec.template.spec.containers[0].args', content: --backup-sign-key=/etc/rowlock/backup-keys/backup-sign.key}
+      - contains: {path: 'spec.template.spec.containers[0].args', content: --backup-prune=false}
+      - notContains: {path: 'spec.template.spec.containers[0].args', content: --backup-identity=/etc/rowlock/backup-keys/backup.agekey}
+      - equal: {path: 'spec.template.spec.volumes[2].secret.secretName', value: keys}
   - it: gives the recovery pod the members' placement, account, volumes and backup destinations
     template: stopped-member.yaml
     set:
