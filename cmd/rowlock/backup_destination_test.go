@@ -139,13 +139,10 @@ func TestSignedDestination(t *testing.T) {
 	d.want(0, "", "backup", "log", "--to", d.dir, sign, "--recipients-file", keys+"/backup.agepub")
 	d.want(0, "3 live tasks", restore...)
 
-	// A command records its keys too.
+	// A foreign log archive prevents a restore only until a signed backup supersedes it.
 	d.dir = t.TempDir()
 	d.want(0, "", "backup", "save", "--to", d.dir, "--sign-key", other+"/backup-sign.key")
-	d.want(4, "pass --sign-key", "backup", "save", "--to", d.dir)
 	d.want(0, "", "backup", "verify", "--from", d.dir, "--verify-key", other+"/backup-sign.pub")
-
-	// A foreign log archive prevents a restore only until a signed backup supersedes it.
 	restore = []string{"backup", "restore", "--from", d.dir, "--dry-run", "--verify-key", keys + "/backup-sign.pub"}
 	d.want(0, "", "enqueue", "mail")
 	d.want(0, "", "backup", "log", "--to", d.dir, "--sign-key", other+"/backup-sign.key")
@@ -158,15 +155,17 @@ func TestSignedDestination(t *testing.T) {
 
 func TestCommandWithoutKeysUsesTheRecord(t *testing.T) {
 	t.Parallel()
-	server := started(t, "dev", "--data-dir", t.TempDir())
+	d, keys, other := &destination{t: t, dir: t.TempDir()}, t.TempDir(), t.TempDir()
+	recipient := d.keygen(keys)
+	d.keygen(other)
+	server := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1", "--backup-to", d.dir,
+		"--archive-recipients-file", keys+"/backup.agepub", "--backup-prune=false")
 	defer server.stop()
-	d, keys, other := &destination{t: t, addr: server.API, dir: t.TempDir()}, t.TempDir(), t.TempDir()
-	d.want(0, "", "backup", "keygen", "--dir", keys)
-	d.want(0, "", "backup", "keygen", "--dir", other)
-	d.want(0, "", "backup", "save", "--to", d.dir, "--recipients-file", keys+"/backup.agepub")
+	d.addr = server.API
+	d.await("full/*.rowlock")
 	for _, command := range []string{"save", "drill", "log"} {
 		d.want(0, "", "enqueue", "mail")
-		d.want(0, "", "backup", command, "--to", d.dir)
+		d.want(0, "keys.json: "+recipient, "backup", command, "--to", d.dir)
 	}
 	d.want(0, "3 live tasks", "backup", "restore", "--from", d.dir, "--dry-run", "--identity", keys+"/backup.agekey")
 	d.wantEncrypted()
@@ -179,10 +178,68 @@ func TestCommandWithoutKeysUsesTheRecord(t *testing.T) {
 	if err := os.WriteFile(d.await("keys.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	d.want(0, "", "enqueue", "mail")
 	d.want(4, "keys.json is damaged", "backup", "save", "--to", d.dir)
 	d.want(0, "cannot read the recorded keys", "backup", "save", "--to", d.dir,
 		"--recipients-file", keys+"/backup.agepub", "--sign-key", keys+"/backup-sign.key")
 	d.wantEncrypted()
+}
+
+// keygen generates keys in dir, and returns the recipient.
+func (d *destination) keygen(dir string) string {
+	d.t.Helper()
+	return strings.Fields(d.want(0, "recipient", "backup", "keygen", "--dir", dir))[1]
+}
+
+// TestManualBackupLeavesOtherJobsAlone checks that one encrypted backup changes nothing for a job without keys.
+func TestManualBackupLeavesOtherJobsAlone(t *testing.T) {
+	t.Parallel()
+	server := started(t, "dev", "--data-dir", t.TempDir())
+	defer server.stop()
+	d, keys := &destination{t: t, addr: server.API, dir: t.TempDir()}, t.TempDir()
+	encrypt := "--recipient=" + d.keygen(keys)
+	d.want(0, "", "backup", "save", "--to", d.dir)
+	d.want(0, "", "enqueue", "mail")
+	d.want(0, "is known to have these recipients", "backup", "log", "--to", d.dir, encrypt)
+	d.want(0, "", "backup", "save", "--to", d.dir, encrypt)
+	d.want(0, "the newest unencrypted backup", "backup", "prune", "--from", d.dir, "--keep-last", "1", "--archive-keep", "0", "--yes")
+	if files, _ := filepath.Glob(filepath.Join(d.dir, "*", "keys.json")); len(files) > 0 {
+		t.Errorf("a command wrote %s", files)
+	}
+	d.want(0, "", "enqueue", "mail")
+	d.want(0, "", "backup", "save", "--to", d.dir)
+	d.want(0, "2 live tasks", "backup", "restore", "--from", d.dir, "--dry-run")
+}
+
+// TestSigningKeepsRecoveryWindow checks that a server's one set of keys protects its archive, and that pruning spares what preceded them.
+func TestSigningKeepsRecoveryWindow(t *testing.T) {
+	t.Parallel()
+	d, keys := &destination{t: t, dir: t.TempDir()}, t.TempDir()
+	d.keygen(keys)
+	args := []string{"server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1", "--archive-to", d.dir}
+	server := started(t, args...)
+	d.await("full/*.rowlock")
+	d.want(0, "", "enqueue", "mail", "--addr", server.API)
+	server.stop()
+	plain, _ := filepath.Glob(filepath.Join(d.dir, "*", "*", "*.rowlock"))
+
+	verify := "--verify-key=" + keys + "/backup-sign.pub"
+	server = started(t, append(args, "--backup-recipients-file", keys+"/backup.agepub", "--backup-sign-key", keys+"/backup-sign.key")...)
+	for end := time.Now().Add(waitTimeout); ; <-time.After(20 * time.Millisecond) {
+		if code, _, _ := call("", "backup", "verify", "--from", d.dir, verify, "--identity", keys+"/backup.agekey"); code == 0 {
+			break
+		} else if time.Now().After(end) {
+			t.Fatal("there is no signed backup")
+		}
+	}
+	server.stop()
+	d.want(0, `"encrypted": true`, "backup", "inspect", "--from", d.dir, verify, "-o", "json")
+	d.want(0, "follows a backup that cannot be verified", "backup", "prune", "--from", d.dir, verify, "--keep-last", "1", "--archive-keep", "0", "--yes")
+	for _, file := range plain {
+		if _, err := os.Stat(file); err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 // wantEncrypted inspects every archive with the given flags.
@@ -217,6 +274,7 @@ func TestServerWritesNothingWeaker(t *testing.T) {
 	}
 	server = started(t, args...)
 	d.await("keys.json")
+	d.want(0, "", "enqueue", "mail", "--addr", server.API)
 	d.want(0, "", "backup", "save", "--to", d.dir, "--sign-key", keys+"/backup-sign.key", "--addr", server.API)
 	server.stop()
 	if log := server.log.String(); !strings.Contains(log, "the archive is complete") {

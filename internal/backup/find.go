@@ -62,6 +62,14 @@ type Opened struct {
 // Close releases the underlying object.
 func (o *Opened) Close() error { return o.object.Close() }
 
+// checkIdentities returns archive.ErrKey if the keys with which o was opened have identities, and none of them decrypts it.
+func (o *Opened) checkIdentities(keys archive.Keys) error {
+	if len(keys.Identities) == 0 {
+		return nil
+	}
+	return o.CheckKey()
+}
+
 // Find opens one backup. from is the address of either an object or a destination. At a destination, which selects the backup by object
 // name, by index, or as Latest, the newest full backup that can be opened. If cluster is not empty, only that cluster's backups are
 // considered.

@@ -37,6 +37,28 @@ type Entry struct {
 	Signer   string           // the public key of the signature; empty if the archive is unsigned
 	Err      error            // the reason that a full backup is unusable
 	Verified time.Time        // the time of the last recorded successful test restore
+
+	// keyErr is set if identities were given and cannot decrypt a full backup. It is still a valid backup for the holder of its key.
+	keyErr error
+}
+
+// unverifiable returns the reason why a full backup cannot be verified with the keys that it was listed with, or nil.
+func (e *Entry) unverifiable() error {
+	if e.Kind != archive.Full || errors.Is(e.Err, ErrNone) { // ErrNone means that it no longer exists
+		return nil
+	}
+	return cmp.Or(e.Err, e.keyErr)
+}
+
+// writtenWith reports whether a full backup has the recipients and the signer of o.
+func (e *Entry) writtenWith(o archive.Options) bool {
+	return o.SameRecipients(e.Manifest.Body) && e.Signer == archive.KeyText(o.Keys().Verify)
+}
+
+// sameKeys reports whether two full backups have the same recipients and signer.
+func sameKeys(a, b *Entry) bool {
+	x, y := &a.Manifest.Body, &b.Manifest.Body
+	return a.Signer == b.Signer && x.Encryption == y.Encryption && x.RecipientsSHA256 == y.RecipientsSHA256
 }
 
 // Good reports whether the entry is a full backup that can be opened and whose state the members agreed on.
@@ -133,6 +155,9 @@ func (e *Entry) read(ctx context.Context, b bucket.Bucket, keys archive.Keys) er
 		if o.Manifest().Name().String() != e.Name {
 			e.Err = fmt.Errorf("%w: its manifest identifies it as %s", archive.ErrDamaged, o.Manifest().Name())
 		}
+		if e.keyErr = o.checkIdentities(keys); e.keyErr != nil && !Refused(e.keyErr) {
+			return e.keyErr
+		}
 	case Refused(err), errors.Is(err, ErrNone): // unusable, or removed since it was listed
 		e.Err = err
 	default:
@@ -213,12 +238,16 @@ func markOf(name string) (string, bool) {
 }
 
 // Unmark deletes the record of a backup's last successful test restore if err, the result of a later one, shows that the backup is unusable.
-// Pruning then does not rely on the backup, and the leader tests it again if it is the newest.
+// Pruning then does not rely on the backup, and the leader tests it again if it is the newest. Credentials that cannot delete overwrite
+// the record.
 func Unmark(ctx context.Context, b bucket.Bucket, name string, m archive.Manifest, err error) error {
 	if m.Name().String() != name || !errors.Is(err, archive.ErrDamaged) && !errors.Is(err, ErrUnsound) {
 		return nil
 	}
-	return b.Remove(ctx, markName(name))
+	if err = b.Remove(ctx, markName(name)); errors.Is(err, bucket.ErrRefused) { // a mark without a digest applies to no backup
+		return writeJSON(ctx, b, markName(name), mark{Name: name, Verified: m.Created})
+	}
+	return err
 }
 
 // Mark records a successful test restore at the destination, where List and later leaders find it.

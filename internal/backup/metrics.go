@@ -21,7 +21,7 @@ const (
 type metrics struct {
 	failures *prometheus.CounterVec
 
-	success, verified, logVerified, since, foreignDesc, trialRestores, size, duration *prometheus.Desc
+	success, verified, logVerified, since, foreignDesc, trialRestores, unverifiableDesc, size, duration *prometheus.Desc
 
 	// archivesLog is set if the log is archived at the same destination, and restores if backups are test-restored. Register sets both
 	// once.
@@ -35,6 +35,7 @@ type metrics struct {
 	// lastLogVerified is the state time up to which a test replay of the log succeeded.
 	lastLogVerified time.Time
 	restorableSince time.Time // the start of the continuous recovery window
+	unverifiable    int       // the number of full backups that this member's keys cannot verify
 	bytes           int64
 	took            time.Duration // the duration of the last backup that this member saved
 
@@ -68,6 +69,8 @@ func newMetrics() *metrics {
 		trialRestores: desc("rowlock_backup_trial_restores",
 			"1 if each backup is test-restored. 0 if backups are encrypted and `--backup-identity` is not set, "+
 				"so that only the upload is checked. Leader only."),
+		unverifiableDesc: desc("rowlock_backup_unverifiable",
+			"Full backups at the destination that have other keys or cannot be opened. Pruning keeps them and their log. Leader only."),
 		size: desc("rowlock_backup_last_size_bytes", "Size of the newest valid full backup at the destination. Leader only."),
 		duration: desc("rowlock_backup_last_duration_seconds", "Duration of this member's last scheduled full backup, "+
 			"or 0 if it has saved none. Leader only."),
@@ -81,7 +84,9 @@ func newMetrics() *metrics {
 // Describe implements prometheus.Collector.
 func (m *metrics) Describe(to chan<- *prometheus.Desc) {
 	m.failures.Describe(to)
-	for _, d := range []*prometheus.Desc{m.success, m.verified, m.logVerified, m.since, m.foreignDesc, m.trialRestores, m.size, m.duration} {
+	for _, d := range []*prometheus.Desc{
+		m.success, m.verified, m.logVerified, m.since, m.foreignDesc, m.trialRestores, m.unverifiableDesc, m.size, m.duration,
+	} {
 		to <- d
 	}
 }
@@ -106,6 +111,7 @@ func (m *metrics) Collect(to chan<- prometheus.Metric) {
 	}
 	gauge(m.foreignDesc, flag(m.foreign))
 	gauge(m.trialRestores, flag(m.restores))
+	gauge(m.unverifiableDesc, float64(m.unverifiable))
 	gauge(m.size, float64(m.bytes))
 	gauge(m.duration, m.took.Seconds())
 }

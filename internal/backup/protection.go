@@ -21,7 +21,7 @@ var ErrWeaker = errors.New("the destination requires more protection")
 // Protection is a destination's record of the public keys that protect one cluster's archives. Anyone who can write to the destination can
 // change the record, so only a command that has no keys of its own takes keys from it.
 //
-// Servers write the record even if they have no keys, and a command never replaces it. A manual backup therefore cannot lock them out.
+// Only servers write the record, even if they have no keys. A manual backup therefore changes nothing for other writers.
 type Protection struct {
 	Recipients []string          `json:"recipients,omitempty"`
 	Signer     ed25519.PublicKey `json:"signer,omitempty"`
@@ -43,10 +43,7 @@ func ProtectionOf(options ...archive.Options) (p Protection) {
 			p.Signer = o.Keys().Verify
 		}
 		if len(o.Recipients) > 0 {
-			p.Recipients = nil
-		}
-		for _, r := range o.Recipients {
-			p.Recipients = append(p.Recipients, fmt.Sprint(r))
+			p.Recipients = o.PublicKeys()
 		}
 	}
 	return p
@@ -60,39 +57,64 @@ func (p Protection) Admit(ctx context.Context, b bucket.Bucket, cluster string, 
 		return err
 	}
 	if flag := p.lacks(recorded); flag != "" {
-		return fmt.Errorf("%w: set --backup-%s and --archive-%[2]s, or delete %s", ErrWeaker, flag, protectionName(cluster))
+		return fmt.Errorf("%w: set --backup-%s, or delete %s", ErrWeaker, flag, protectionName(cluster))
 	}
-	if record && (recorded == nil || !slices.Equal(p.Recipients, recorded.Recipients) || !p.Signer.Equal(recorded.Signer)) {
-		p.write(ctx, b, cluster, warn)
+	if record && !p.equal(recorded) {
+		if err := writeJSON(ctx, b, protectionName(cluster), p); err != nil {
+			warn(fmt.Errorf("cannot record the keys: %w", err))
+		}
 	}
 	return nil
 }
 
-// Protect returns ErrWeaker if a command with the options o must not write to b. If o has no keys, it receives the recorded recipients.
-// If the record is damaged, its keys are unknown, so o must have both recipients and a signer.
-//
-// The caller must call record after writing an archive. It records the command's keys if the destination has no record.
-func Protect(ctx context.Context, b bucket.Bucket, cluster string, o *archive.Options, warn func(error)) (record func(), err error) {
+// Protect returns ErrWeaker if a command with the options o must not write to b. If o has no keys, it receives the recorded recipients, and
+// a warning names them. If the record is damaged, its keys are unknown, so o must have both recipients and a signer.
+func Protect(ctx context.Context, b bucket.Bucket, cluster string, o *archive.Options, warn func(error)) error {
 	recorded, err := readProtection(ctx, b, cluster, warn)
-	if err != nil {
-		return nil, err
+	if err != nil || recorded == nil {
+		return err
 	}
-	keyless := len(o.Recipients) == 0 && o.Signer == nil
-	if keyless && recorded != nil && len(recorded.Signer) == 0 {
+	if keyless := len(o.Recipients) == 0 && o.Signer == nil; keyless && len(recorded.Signer) == 0 && len(recorded.parsed) > 0 {
 		o.Recipients = recorded.parsed
+		warn(fmt.Errorf("no keys were given, so encrypting to the recipients recorded in %s/%s: %s",
+			b, protectionName(cluster), strings.Join(o.PublicKeys(), ", ")))
 	}
 	p := ProtectionOf(*o)
-	if recorded != nil && recorded.damaged && (len(p.Recipients) == 0 || len(p.Signer) == 0) {
-		return nil, fmt.Errorf("%w: %s is damaged: delete it, or pass --recipients-file and --sign-key", ErrWeaker, protectionName(cluster))
+	if recorded.damaged && (len(p.Recipients) == 0 || len(p.Signer) == 0) {
+		return fmt.Errorf("%w: %s is damaged: delete it, or pass --recipients-file and --sign-key", ErrWeaker, protectionName(cluster))
 	}
 	if flag := p.lacks(recorded); flag != "" {
-		return nil, fmt.Errorf("%w: pass --%s, or use another destination", ErrWeaker, flag)
+		return fmt.Errorf("%w: pass --%s, or use another destination", ErrWeaker, flag)
 	}
-	return func() {
-		if !keyless && recorded == nil {
-			p.write(ctx, b, cluster, warn)
-		}
-	}, nil
+	return nil
+}
+
+// ErrOtherKeys means that a backup would replace one that has other keys.
+var ErrOtherKeys = errors.New("a backup of the same state exists with other keys")
+
+// CheckReplacement returns ErrOtherKeys if a command's backup would replace one whose owner could then no longer decrypt or verify it. A
+// backup is named after its log index, which an idle cluster does not advance. The servers' recorded keys may replace any backup.
+func CheckReplacement(ctx context.Context, b bucket.Bucket, name archive.Name, o archive.Options) error {
+	old := Entry{Name: name.String()}
+	if err := old.read(ctx, b, archive.Keys{}); err != nil || old.Err != nil {
+		return nil //nolint:nilerr // there is none, or the credentials can only write
+	}
+	p, body := ProtectionOf(o), old.Manifest.Body
+	known := !body.Encrypted() || body.RecipientsSHA256 != ""
+	locksOut := len(o.Recipients) > 0 && known && !o.SameRecipients(body)
+	if !locksOut && (old.Signer == "" || old.Signer == archive.KeyText(p.Signer)) {
+		return nil
+	}
+	recorded, err := readProtection(ctx, b, name.ClusterID, func(error) {}) // Protect has warned
+	if err != nil || p.equal(recorded) {
+		return err
+	}
+	return fmt.Errorf("%w: use another destination, or delete %s/%s", ErrOtherKeys, b, name)
+}
+
+// equal reports whether recorded has the keys p. recorded may be nil.
+func (p Protection) equal(recorded *Protection) bool {
+	return recorded != nil && slices.Equal(p.Recipients, recorded.Recipients) && p.Signer.Equal(recorded.Signer)
 }
 
 // lacks returns the flag for a kind of key that only recorded has, or "" if there is none. recorded may be nil.
@@ -128,10 +150,4 @@ func readProtection(ctx context.Context, b bucket.Bucket, cluster string, warn f
 		p = Protection{damaged: p.damaged}
 	}
 	return &p, nil
-}
-
-func (p Protection) write(ctx context.Context, b bucket.Bucket, cluster string, warn func(error)) {
-	if err := writeJSON(ctx, b, protectionName(cluster), p); err != nil {
-		warn(fmt.Errorf("cannot record the keys: %w", err))
-	}
 }

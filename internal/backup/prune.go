@@ -25,6 +25,8 @@ type Policy struct {
 	Moments time.Duration
 	// Bounded removes the log archives that precede the recovery window, even if an older full backup is kept.
 	Bounded bool
+	// Unencrypted keeps the newest unencrypted backup. It protects a caller that may have no key for the newer ones.
+	Unencrypted bool
 }
 
 // IsZero reports whether the policy selects no full backups.
@@ -42,11 +44,11 @@ type Decision struct {
 //
 //   - each cluster's newest good full backup, and its newest backup that passed a test restore;
 //   - all archives of a cluster that has no good full backup;
-//   - full backups that cannot be opened, so that an operator can inspect them;
-//   - what an unreadable full backup would need if it became readable again;
+//   - full backups that cannot be verified, and the log from each to the next backup that can;
+//   - what the policy would keep if those backups could be verified;
 //   - all archives of a cluster that has an unreadable directory, whose contents may depend on them;
 //   - log archives with entries after the oldest retained full backup, including those of later timelines;
-//   - the full backups from which such log archives start, for example after a gap or a restore.
+//   - the full backups from which such log archives start, for example after a gap, a restore or a change of keys.
 func Plan(list []Entry, p Policy) []Decision {
 	var out []Decision
 	for len(list) > 0 {
@@ -76,7 +78,7 @@ func planCluster(list []Entry, p Policy) []Decision {
 		case errors.Is(list[i].Err, archive.ErrDamaged):
 			out[i].Why = "it is damaged: remove it manually"
 		case list[i].Err != nil:
-			out[i].Why = "it cannot be opened: inspect it and remove it manually"
+			out[i].Why = "it cannot be verified, so remove it manually: " + list[i].Err.Error()
 		default:
 			fulls = append(fulls, &out[i])
 		}
@@ -100,6 +102,10 @@ func planCluster(list []Entry, p Policy) []Decision {
 		}
 	}
 	keepLogs(out, p)
+	keepLogsOfUnverifiable(out)
+	if u := slices.IndexFunc(fulls, func(d *Decision) bool { return d.Good() && !d.Manifest.Body.Encrypted() }); p.Unencrypted && u >= 0 && fulls[u].Remove {
+		fulls[u].Remove, fulls[u].Why = false, "the newest unencrypted backup: pass the --identity of the newer ones to remove it"
+	}
 	return out
 }
 

@@ -108,18 +108,19 @@ func windowBase(all []Decision, length time.Duration) (base *Decision) {
 }
 
 // keepBases keeps a full backup if log archives follow it that no other retained backup reaches. Without the backup, those archives could
-// not be restored.
+// not be restored. A backup with other keys does not count as reaching them, because those keys may be lost.
 func (l *timelineArchives) keepBases() {
 	slices.SortFunc(l.fulls, func(a, b *Decision) int { return inOrder(a.Entry, b.Entry) })
 	slices.SortFunc(l.logs, func(a, b *Decision) int { return cmp.Compare(a.First, b.First) })
+	var base *Entry // the last retained backup
 	covered := uint64(0)
 	for _, d := range l.fulls {
 		reach := l.reach(d.Index)
-		if d.Remove && d.Index > covered && reach > d.Index {
+		if d.Remove && reach > d.Index && (base == nil || d.Index > covered || !sameKeys(d.Entry, base)) {
 			d.Remove, d.Why = false, "retained log archives start from it"
 		}
 		if !d.Remove {
-			covered = max(covered, reach)
+			base, covered = d.Entry, max(covered, reach)
 		}
 	}
 }

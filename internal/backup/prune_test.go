@@ -38,7 +38,8 @@ func logs(timeline string, first, last uint64) Entry {
 	return e
 }
 
-func unagreed(e *Entry) { e.Manifest.Agreed = nil }
+func encrypted(e *Entry) { e.Manifest.Body.Encryption = archive.EncryptionAge }
+func unagreed(e *Entry)  { e.Manifest.Agreed = nil }
 func markDamaged(e *Entry) {
 	e.Err, e.Manifest = errors.New("damaged"), archive.Manifest{}
 }
@@ -104,6 +105,14 @@ func TestPlanAppliesRetentionPolicy(t *testing.T) {
 				logs(archive.Timeline0, 11, 25), logs(later, 31, 60)},
 			Policy{Last: 1}, "10 30 50 log 11-25 log 31-60",
 		},
+		"the first with new keys, while logs start from it": {
+			[]Entry{full(10, 1), full(20, 0, encrypted), full(25, 0, encrypted), full(30, 0, encrypted), logs(archive.Timeline0, 11, 40)},
+			Policy{Daily: 2}, "10 20 30 log 11-40",
+		},
+		"the newest unencrypted one, for a caller without a key": {
+			[]Entry{full(1, 3), full(2, 2), full(3, 1, encrypted), full(4, 0, encrypted)}, Policy{Last: 1, Unencrypted: true}, "2 4",
+		},
+		"no unencrypted one, for other callers": {[]Entry{full(2, 2), full(4, 0, encrypted)}, Policy{Last: 1}, "4"},
 		"logs of other timelines": {
 			[]Entry{full(10, 9), full(20, 8), full(30, 7, func(e *Entry) { e.Timeline = later }), logs(archive.Timeline0, 1, 40),
 				logs(later, 5, 30), logs(later, 31, 40), logs("0000000000000002", 35, 50)}, Policy{Last: 1}, "30 log 31-40 log 35-50",

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -12,46 +14,71 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 )
 
-// planCautiously plans one cluster's archives. An unreadable backup may be lost, or may return from cold storage, so an archive is removed
-// only if it is unnecessary in both cases.
+// planCautiously plans one cluster's archives. A backup that cannot be verified may be lost, but it may also have other keys or return from
+// cold storage, so an archive is removed only if it is unnecessary in both cases.
 func planCautiously(list []Entry, p Policy) []Decision {
 	plan, recovered := planCluster(list, p), slices.Clone(list)
 	for i := range recovered {
-		if e := &recovered[i]; e.Kind == archive.Full && errors.Is(e.Err, bucket.ErrUnreadable) {
+		if e := &recovered[i]; e.unverifiable() != nil {
 			e.Err, e.Manifest.Agreed = nil, &archive.Agreed{}
 		}
 	}
 	for i, d := range planCluster(recovered, p) {
 		if plan[i].Remove && !d.Remove {
-			plan[i].Remove, plan[i].Why = false, "needed if an unreadable backup becomes readable again"
+			plan[i].Remove, plan[i].Why = false, "needed if a backup that cannot be verified is valid"
 		}
 	}
 	return plan
+}
+
+// keepLogsOfUnverifiable keeps the log from each backup that cannot be verified to the next backup of its timeline that can.
+func keepLogsOfUnverifiable(all []Decision) {
+	for _, f := range all {
+		if f.unverifiable() == nil {
+			continue
+		}
+		next := uint64(math.MaxUint64)
+		for _, d := range all {
+			if d.Kind == archive.Full && d.Err == nil && d.Timeline == f.Timeline && d.Index > f.Index {
+				next = min(next, d.Index)
+			}
+		}
+		for i := range all {
+			if d := &all[i]; d.Remove && d.Kind == archive.Log && d.Timeline == f.Timeline && d.Index > f.Index && d.First <= next {
+				d.Remove, d.Why = false, "follows a backup that cannot be verified"
+			}
+		}
+	}
 }
 
 // maxProbes limits the log archives that PlanAt reads.
 const maxProbes = 4096
 
 // PlanAt is like Plan, but first checks the archives that would replace the removed ones: that the full backups are intact, and that the log
-// archives are readable. It sets Err on those that are not, and plans without them. pace throttles the reads, and may be nil.
-func PlanAt(ctx context.Context, b bucket.Bucket, list []Entry, p Policy, pace *disk.Pacer) ([]Decision, error) {
+// archives are readable. It sets Err on those that are not and on the backups that the identities cannot decrypt, and plans without them.
+// keys must be those with which the archives were listed. pace throttles the reads, and may be nil.
+func PlanAt(ctx context.Context, b bucket.Bucket, list []Entry, keys archive.Keys, p Policy, pace *disk.Pacer) ([]Decision, error) {
+	for i := range list {
+		list[i].Err = cmp.Or(list[i].Err, list[i].keyErr)
+	}
 	if err := checkReplacingFulls(ctx, b, list, p, pace); err != nil {
 		return nil, err
 	}
-	return planWithReadableLogs(ctx, b, list, p)
+	return planWithReadableLogs(ctx, b, list, keys, p)
 }
 
 // planWithReadableLogs sets Err on the unreadable log archives that would replace a removed full backup, and then keeps that backup.
-func planWithReadableLogs(ctx context.Context, b bucket.Bucket, list []Entry, p Policy) ([]Decision, error) {
+func planWithReadableLogs(ctx context.Context, b bucket.Bucket, list []Entry, keys archive.Keys, p Policy) ([]Decision, error) {
 	logs := replacingLogs(Plan(list, p))
 	var readers errgroup.Group
 	readers.SetLimit(manifestReaders)
 	for _, e := range logs[:min(len(logs), maxProbes)] {
 		readers.Go(func() error {
-			o, err := OpenAt(ctx, b, e.Name, archive.Keys{})
+			o, err := OpenAt(ctx, b, e.Name, keys)
+			if err == nil {
+				err = errors.Join(o.checkIdentities(keys), o.Close())
+			}
 			switch {
-			case err == nil:
-				return o.Close()
 			case Refused(err):
 				e.Err = err
 			case !errors.Is(err, ErrNone): // a missing archive was merged into a later one

@@ -29,8 +29,8 @@ type SaveOptions struct {
 	// Name is the object name. The default is the archive.Name derived from the manifest.
 	Name    string
 	Archive archive.Options
-	// Protect may change Archive or refuse the backup, once the cluster is known. It may be nil.
-	Protect func(cluster string, o *archive.Options) error
+	// Protect may change Archive or refuse the backup, once its cluster and index are known. It may be nil.
+	Protect func(name archive.Name, o *archive.Options) error
 	Now     func() time.Time
 	// BytesPerSecond limits the rate at which the state is read. It must be at least disk.MinBackupRate, or 0 to apply only the member's
 	// own limit.
@@ -91,7 +91,7 @@ func saveOnce(ctx context.Context, from Source, to bucket.Bucket, o SaveOptions)
 	}
 	defer state.Close()
 	if o.Protect != nil {
-		if err := o.Protect(state.Manifest.ClusterID, &o.Archive); err != nil {
+		if err := o.Protect(state.Manifest.Name(), &o.Archive); err != nil {
 			return Saved{}, err
 		}
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,7 +42,7 @@ type Schedule struct {
 	// Unused reports whether the cluster has nothing to back up yet; see logarchive.Holdoff. It may be nil.
 	Unused  func() bool
 	Every   time.Duration
-	Policy  Policy
+	Policy  Policy // the zero value disables pruning
 	Archive archive.Options
 	// Keys decrypt saved backups for test restores. Without a decryption key, the schedule verifies only that an encrypted backup was
 	// stored intact.
@@ -61,7 +62,7 @@ type Schedule struct {
 	holdoff    logarchive.Holdoff
 	listed     bool             // the destination has been listed during this leadership
 	listedAt   time.Time        // when it was last listed
-	last       time.Time        // when the newest good backup was taken
+	last       time.Time        // when the newest good backup was taken; zero if it has other keys
 	failed     time.Time        // when the last attempt failed; zero if it succeeded
 	unverified *Entry           // the newest good backup, if it still needs verification
 	saved      archive.Manifest // the manifest of the last backup that this member verified
@@ -256,12 +257,12 @@ func (s *Schedule) refresh(ctx context.Context) error {
 	return nil
 }
 
-// warnOfUnreadable logs the newest unreadable or damaged archives. There can be thousands in cold storage.
+// warnOfUnreadable logs the newest archives that cannot be read or verified. There can be thousands in cold storage.
 func (s *Schedule) warnOfUnreadable(list []Entry) {
 	left := 10
 	for i := len(list) - 1; i >= 0 && left > 0; i-- {
-		if e := &list[i]; logarchive.Unusable(e.Err) {
-			s.Logger.Warn("skipping an unreadable backup", "at", s.To.String(), "name", e.Name, "error", e.Err)
+		if err := cmp.Or(list[i].Err, list[i].keyErr); Refused(err) {
+			s.Logger.Warn("skipping an unreadable backup", "at", s.To.String(), "name", list[i].Name, "error", err)
 			left--
 		}
 	}
@@ -301,11 +302,16 @@ func (s *Schedule) recordWindow(ctx context.Context) error {
 	return err
 }
 
-// record updates the schedule's state and metrics from the newest good and the newest verified backup in list.
+// record updates the schedule's state and metrics from the newest good and the newest verified backup in list. If the newest has other
+// keys than this member's, a backup is due at once.
 func (s *Schedule) record(list []Entry) {
 	var good, verified *Entry
+	unverifiable := 0
 	for i := range list { // oldest first
 		e := &list[i]
+		if e.unverifiable() != nil {
+			unverifiable++
+		}
 		if !e.Good() {
 			continue
 		}
@@ -315,13 +321,16 @@ func (s *Schedule) record(list []Entry) {
 		}
 	}
 	s.last, s.unverified = time.Time{}, nil
-	if good != nil && good.Verified.IsZero() && !s.storedOnly() {
-		s.unverified = good
+	if good != nil && good.writtenWith(s.Archive) {
+		s.last = good.At()
+		if good.Verified.IsZero() && !s.storedOnly() {
+			s.unverified = good
+		}
 	}
 	s.metrics.set(func() {
 		s.metrics.leads, s.metrics.last, s.metrics.lastVerified, s.metrics.bytes = true, time.Time{}, time.Time{}, 0
+		s.metrics.unverifiable = unverifiable
 		if good != nil {
-			s.last = good.At()
 			s.metrics.last, s.metrics.bytes = good.At(), good.Size
 		}
 		if verified != nil {
@@ -381,7 +390,7 @@ func (s *Schedule) prune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	plan, err := PlanAt(ctx, s.To, list, s.Policy, s.Pace)
+	plan, err := PlanAt(ctx, s.To, list, s.Keys, s.Policy, s.Pace)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -56,13 +57,17 @@ func (s *Schedule) verifyLog(ctx context.Context) (done bool, err error) {
 	return true, MarkLog(ctx, s.To, t, s.Now())
 }
 
-// previousBackup returns the name of the last readable full backup before the saved one or, if there is none, of the saved one.
+// previousBackup returns the name of the last readable full backup with this member's keys before the saved one or, if there is none, of
+// the saved one.
 func (s *Schedule) previousBackup(ctx context.Context, line *logarchive.Line) string {
 	for _, f := range slices.Backward(line.Fulls) {
 		if f.Index >= s.saved.Index {
 			continue
 		}
-		if _, err := logarchive.ReadManifest(ctx, s.To, f.Name, s.Keys); !errors.Is(err, bucket.ErrUnreadable) && !errors.Is(err, archive.ErrSignature) {
+		e := Entry{Name: f.Name}
+		switch err := cmp.Or(e.read(ctx, s.To, s.Keys), e.Err); {
+		case errors.Is(err, bucket.ErrUnreadable), errors.Is(err, archive.ErrSignature):
+		case err != nil || e.writtenWith(s.Archive): // the replay reports the error
 			return f.Name
 		}
 	}

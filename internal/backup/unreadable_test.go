@@ -78,13 +78,18 @@ func TestUnreadableDirectoryPreventsPruning(t *testing.T) {
 	}
 }
 
-// TestPruningKeepsLogOfUnreadableBackup checks that the log after an unreadable backup is kept for as long as the policy would keep the backup.
+// TestPruningKeepsLogOfUnreadableBackup checks that the log after a backup that cannot be verified is always kept up to the next backup,
+// and beyond it for as long as the policy would keep the former.
 func TestPruningKeepsLogOfUnreadableBackup(t *testing.T) {
-	cold := func(e *Entry) { e.Err, e.Manifest = bucket.ErrUnreadable, archive.Manifest{} }
-	list := []Entry{full(10, 2, cold), full(20, 1), full(30, 0), logs(archive.Timeline0, 11, 20), logs(archive.Timeline0, 21, 30)}
-	for daily, want := range map[int]string{3: "10 20 30 log 11-20 log 21-30", 2: "10 20 30 log 21-30"} {
-		if got := kept(Plan(list, Policy{Daily: daily})); got != want {
-			t.Errorf("%d daily backups: kept %q, want %q", daily, got, want)
+	for _, cause := range []error{bucket.ErrUnreadable, archive.ErrSignature, archive.ErrKey, archive.ErrFormat, archive.ErrDamaged} {
+		list := []Entry{
+			full(10, 2, func(e *Entry) { e.Err, e.Manifest = cause, archive.Manifest{} }), full(20, 1), full(30, 1), full(40, 0),
+			logs(archive.Timeline0, 1, 10), logs(archive.Timeline0, 11, 20), logs(archive.Timeline0, 21, 30), logs(archive.Timeline0, 31, 40),
+		}
+		for daily, want := range map[int]string{3: "10 30 40 log 11-20 log 21-30 log 31-40", 2: "10 30 40 log 11-20 log 31-40", 1: "10 40 log 11-20"} {
+			if got := kept(Plan(list, Policy{Daily: daily})); got != want {
+				t.Errorf("%v, %d daily backups: kept %q, want %q", cause, daily, got, want)
+			}
 		}
 	}
 }
@@ -102,7 +107,7 @@ func TestPruningKeepsBackupAfterColdLog(t *testing.T) {
 	must(t, err)
 	_, err = b.Put(t.Context(), list[3].Name, strings.NewReader("cold"))
 	must(t, err)
-	plan, err := planWithReadableLogs(t.Context(), b, list, policy)
+	plan, err := planWithReadableLogs(t.Context(), b, list, archive.Keys{}, policy)
 	if got := kept(plan); err != nil || got != "10 20 30 log 11-20 log 21-30" {
 		t.Errorf("kept %q with %v, want all", got, err)
 	}

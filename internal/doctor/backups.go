@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/manual"
+	"github.com/rowlock/rowlock/internal/render"
 )
 
 // maxVerifiedAge is the age at which the last verified backup is reported. It allows one daily backup to fail, plus a margin.
@@ -42,6 +43,15 @@ func (d *Doctor) checkVerification() {
 	}
 }
 
+// checkUnverifiable reports the backups that the servers cannot use. They are missing from the recovery window, and are never pruned.
+func (d *Doctor) checkUnverifiable() {
+	if n, _ := d.maxGauge("rowlock_backup_unverifiable"); n > 0 {
+		d.add(Warning, "backup", "unverifiable", "the leader's log names them: keep their keys, and delete them when you no longer need them",
+			"the servers cannot verify %s, because of other keys, damage or cold storage: such backups and their log are never pruned",
+			render.Count(int(n), "backup"))
+	}
+}
+
 // verificationOverdue reports whether a Unix time is unset or older than maxVerifiedAge.
 func (d *Doctor) verificationOverdue(unix float64) bool {
 	return unix == 0 || d.since(unix) > maxVerifiedAge
@@ -73,6 +83,7 @@ func (d *Doctor) backups() {
 	if last > 0 {
 		d.checkVerification()
 	}
+	d.checkUnverifiable()
 	behind := time.Duration(lag * float64(time.Second))
 	const fix = "check the leader's log: the destination may be full, missing or rejecting the credentials"
 	switch {

@@ -98,3 +98,13 @@ func TestFailingBackupAdvice(t *testing.T) {
 		}
 	}
 }
+
+func TestUnverifiableBackupsAreReported(t *testing.T) {
+	d := newDoctor()
+	d.members = []*member{gauges(map[string]float64{"rowlock_backup_unverifiable": 2})}
+	d.backupHealth = &rowlockv1.GetBackupHealthResponse{Backups: &rowlockv1.BackupHealth{Verdict: "ok"}, Archive: &rowlockv1.BackupHealth{Verdict: "ok"}}
+	d.backups()
+	if f := d.Findings[len(d.Findings)-1]; f.Grade != Warning || !strings.Contains(f.Found, "cannot verify 2 backups") {
+		t.Errorf("got %+v, want a warning about 2 backups", d.Findings)
+	}
+}

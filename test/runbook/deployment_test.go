@@ -60,7 +60,6 @@ func (d *deployment) productionFlags() []string {
 		"--tls-cert", in("server.pem"), "--tls-key", in("server.key"), "--tls-ca", in("ca.pem"), "--bootstrap-token-file", in("bootstrap.token"),
 		"--backup-to", in("backups"), "--archive-to", in("backups"), "--archive-every", "500ms",
 		"--backup-recipients-file", in("keys/backup.agepub"), "--backup-sign-key", in("keys/backup-sign.key"),
-		"--archive-recipients-file", in("keys/backup.agepub"), "--archive-sign-key", in("keys/backup-sign.key"),
 		"--backup-identity", in("keys/backup.agekey"), "--backup-verify-key", in("keys/backup-sign.pub"),
 	}
 }

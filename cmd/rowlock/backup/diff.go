@@ -37,6 +37,7 @@ of tasks. See 'rowlock backup inspect --help' for the forms of BACKUP.`,
 	var w backupSelector
 	w.add(cmd)
 	temp := cmd.Flags().String("temp-dir", "", "directory for the copies (default: system temporary directory)")
+	refuseDash(cmd.Flags(), "temp-dir")
 	limit := cmd.Flags().Int("limit", 20, "maximum number of tasks to show in detail")
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

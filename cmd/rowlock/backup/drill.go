@@ -30,6 +30,7 @@ the backup. The exit code is 1 on a mismatch, so you can run it from cron.`,
 	}
 	to := cmd.Flags().String("to", "", "directory or bucket in which to keep the backup (default: a temporary directory)")
 	temp := cmd.Flags().String("temp-dir", "", "directory for temporary files (default: system temporary directory)")
+	refuseDash(cmd.Flags(), "to", "temp-dir")
 	var seal sealFlags
 	var read readFlags
 	seal.add(cmd.Flags(), "")

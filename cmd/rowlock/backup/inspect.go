@@ -23,6 +23,7 @@ type backupSelector struct {
 
 func (w *backupSelector) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&w.from, "from", "", "directory or bucket containing the backups; BACKUP is then a name, an index or 'latest'")
+	refuseDash(cmd.Flags(), "from")
 	clusterFlag(cmd.Flags(), &w.cluster)
 	w.read.add(cmd.Flags(), "")
 }
@@ -30,6 +31,7 @@ func (w *backupSelector) add(cmd *cobra.Command) {
 // addDestination registers the flags of a command that reads a whole destination.
 func (w *backupSelector) addDestination(flags *pflag.FlagSet) {
 	flags.StringVar(&w.from, "from", "", "directory or bucket containing the backups")
+	refuseDash(flags, "from")
 	flags.StringVar(&w.cluster, "cluster-id", "", "filter by cluster ID")
 	flags.StringVar(&w.cluster, "cluster", "", "alias for --cluster-id")
 	w.read.add(flags, "")

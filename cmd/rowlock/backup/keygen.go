@@ -44,6 +44,7 @@ finish with the same keys.`,
 		Args:    cli.Args(0, 0),
 	}
 	dir := cmd.Flags().String("dir", ".", "output directory, created if necessary")
+	refuseDash(cmd.Flags(), "dir")
 	out := p.OutputFlag(cmd)
 	cmd.RunE = func(*cobra.Command, []string) error {
 		files, err := newKeys(p.Now())

@@ -24,59 +24,98 @@ type sealFlags struct {
 	recipients     []string
 	recipientsFile string
 	signKey        string
+	defaults       *sealFlags // supplies each kind of key that these flags lack; may be nil
 }
 
 func (s *sealFlags) add(flags *pflag.FlagSet, prefix string) {
 	s.prefix = prefix
-	flags.StringSliceVar(&s.recipients, prefix+"recipient", nil, "age public key (age1…) to encrypt to; repeatable")
-	flags.StringVar(&s.recipientsFile, prefix+"recipients-file", "", "file of age public keys to encrypt to, one per line")
-	flags.StringVar(&s.signKey, prefix+"sign-key", "", "Ed25519 signing key in PEM format (see 'rowlock backup keygen')")
+	shared := ""
+	if s.defaults != nil {
+		shared = "; this and the --" + s.defaults.prefix + " flag default to each other"
+	}
+	flags.StringSliceVar(&s.recipients, prefix+"recipient", nil, "age public key (age1…) to encrypt to; repeatable"+shared)
+	flags.StringVar(&s.recipientsFile, prefix+"recipients-file", "", "file of age public keys to encrypt to, one per line"+shared)
+	flags.StringVar(&s.signKey, prefix+"sign-key", "", "Ed25519 signing key in PEM format (see 'rowlock backup keygen')"+shared)
 	cli.Settings(flags, prefix+"recipient", prefix+"recipients-file", prefix+"sign-key")
 }
 
-func (s *sealFlags) encrypts() bool { return len(s.recipients) > 0 || s.recipientsFile != "" }
+func (s *sealFlags) hasRecipients() bool { return len(s.recipients) > 0 || s.recipientsFile != "" }
+
+// sources returns the flags that supply the recipients and the signing key.
+func (s *sealFlags) sources() (encryption, signing *sealFlags) {
+	encryption, signing = s, s
+	if s.defaults != nil && !s.hasRecipients() {
+		encryption = s.defaults
+	}
+	if s.defaults != nil && s.signKey == "" {
+		signing = s.defaults
+	}
+	return encryption, signing
+}
+
+func (s *sealFlags) encrypts() bool {
+	encryption, _ := s.sources()
+	return encryption.hasRecipients()
+}
 
 // options loads the keys and returns the options for writing archives.
-func (s *sealFlags) options() (archive.Options, error) {
-	var o archive.Options
+func (s *sealFlags) options() (o archive.Options, err error) {
+	encryption, signing := s.sources()
+	if o.Recipients, err = encryption.loadRecipients(); err != nil {
+		return o, err
+	}
+	o.Signer, err = signing.loadSigner()
+	return o, err
+}
+
+func (s *sealFlags) loadRecipients() (list []age.Recipient, err error) {
 	for _, r := range s.recipients {
 		recipient, err := age.ParseX25519Recipient(r)
 		if err != nil {
-			return o, cli.Usagef("--%srecipient %q: want an age public key such as age1…: %s", s.prefix, r, err)
+			return nil, cli.Usagef("--%srecipient %q: want an age public key such as age1…: %s", s.prefix, r, err)
 		}
-		o.Recipients = append(o.Recipients, recipient)
+		list = append(list, recipient)
 	}
-	if s.recipientsFile != "" {
-		text, err := cli.ReadText(s.recipientsFile)
-		if err != nil {
-			return o, cli.Usagef("--%srecipients-file: %s", s.prefix, err)
-		}
-		list, err := age.ParseRecipients(bytes.NewReader(text))
-		if err != nil {
-			return o, cli.Usagef("--%srecipients-file %s: want age public keys, one per line: %s", s.prefix, s.recipientsFile, err)
-		}
-		o.Recipients = append(o.Recipients, list...)
+	if s.recipientsFile == "" {
+		return list, nil
 	}
-	if s.signKey != "" {
-		key, err := readPEM(s.signKey, "PRIVATE KEY", x509.ParsePKCS8PrivateKey)
-		if err != nil {
-			return o, cli.Usagef("--%ssign-key %s: %s", s.prefix, s.signKey, err)
-		}
-		var ok bool
-		if o.Signer, ok = key.(ed25519.PrivateKey); !ok {
-			return o, cli.Usagef("--%ssign-key %s: the key isn't an Ed25519 key", s.prefix, s.signKey)
-		}
+	text, err := cli.ReadText(s.recipientsFile)
+	if err != nil {
+		return nil, cli.Usagef("--%srecipients-file: %s", s.prefix, err)
 	}
-	return o, nil
+	more, err := age.ParseRecipients(bytes.NewReader(text))
+	if err != nil {
+		return nil, cli.Usagef("--%srecipients-file %s: want age public keys, one per line: %s", s.prefix, s.recipientsFile, err)
+	}
+	return append(list, more...), nil
+}
+
+func (s *sealFlags) loadSigner() (ed25519.PrivateKey, error) {
+	if s.signKey == "" {
+		return nil, nil
+	}
+	key, err := readPEM(s.signKey, "PRIVATE KEY", x509.ParsePKCS8PrivateKey)
+	if err != nil {
+		return nil, cli.Usagef("--%ssign-key %s: %s", s.prefix, s.signKey, err)
+	}
+	signer, ok := key.(ed25519.PrivateKey)
+	if !ok {
+		return nil, cli.Usagef("--%ssign-key %s: the key isn't an Ed25519 key", s.prefix, s.signKey)
+	}
+	return signer, nil
 }
 
 // protect calls backup.Protect for a command.
-func protect(ctx context.Context, p *cli.Program, to bucket.Bucket, cluster string, o *archive.Options) (record func(), err error) {
-	record, err = backup.Protect(ctx, to, cluster, o, func(err error) { fmt.Fprintf(p.Stderr, "rowlock: warning: %s\n", err) })
-	if errors.Is(err, backup.ErrWeaker) {
-		err = cli.Exitf(cli.ExitRefused, "%s", err)
+func protect(ctx context.Context, p *cli.Program, to bucket.Bucket, cluster string, o *archive.Options) error {
+	return refusal(backup.Protect(ctx, to, cluster, o, func(err error) { fmt.Fprintf(p.Stderr, "rowlock: warning: %s\n", err) }))
+}
+
+// refusal assigns ExitRefused to the errors with which a destination rejects a command's keys.
+func refusal(err error) error {
+	if errors.Is(err, backup.ErrWeaker) || errors.Is(err, backup.ErrOtherKeys) {
+		return cli.Exitf(cli.ExitRefused, "%s", err)
 	}
-	return record, err
+	return err
 }
 
 // readFlags configure the decryption and signature verification of archives.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -54,6 +55,7 @@ DESTINATION is a directory or s3://bucket/prefix.`,
 	var to string
 	var seal sealFlags
 	cmd.Flags().StringVar(&to, "to", "", "backup destination: a directory or s3://bucket/prefix")
+	refuseDash(cmd.Flags(), "to")
 	seal.add(cmd.Flags(), "")
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -109,8 +111,7 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 		timeline = archive.Timeline0
 	}
 	l.result = archivedLog{Destination: l.to.String(), ClusterID: status.GetClusterId(), Timeline: timeline}
-	record, err := protect(ctx, l.p, l.to, l.result.ClusterID, &l.options)
-	if err != nil {
+	if err := protect(ctx, l.p, l.to, l.result.ClusterID, &l.options); err != nil {
 		return err
 	}
 	end, err := l.findChainEnd(ctx)
@@ -132,7 +133,6 @@ func (l *logShipper) run(ctx context.Context, cluster rowlockv1.ClusterServiceCl
 		}
 		end = next
 	}
-	record()
 	_, err = l.archives.NoteArchived(ctx, &rowlockv1.NoteArchivedRequest{Index: end.Index})
 	return err
 }
@@ -145,12 +145,27 @@ func (l *logShipper) findChainEnd(ctx context.Context) (end logarchive.Link, err
 	}
 	for i := range lines {
 		if lines[i].Timeline == l.result.Timeline && len(lines[i].Fulls) > 0 {
+			l.warnOfNewRecipients(ctx, &lines[i])
 			return l.resumePoint(ctx, &lines[i], l.options.Keys())
 		}
 	}
 	return end, cli.Exitf(cli.ExitRefused,
 		"there is no full backup of cluster %s on timeline %s at %s to start from: create one with 'rowlock backup save --to %s'",
 		l.result.ClusterID, l.result.Timeline, l.to, l.to)
+}
+
+// warnOfNewRecipients warns if no full backup has the command's recipients, who can restore nothing from log archives alone.
+func (l *logShipper) warnOfNewRecipients(ctx context.Context, line *logarchive.Line) {
+	if len(l.options.Recipients) == 0 {
+		return
+	}
+	for _, f := range slices.Backward(line.Fulls) {
+		if m, err := logarchive.ReadManifest(ctx, l.to, f.Name, l.options.Keys()); err == nil && l.options.SameRecipients(m.Body) {
+			return
+		}
+	}
+	fmt.Fprintf(l.p.Stderr, "rowlock: warning: no full backup at %s is known to have these recipients: "+
+		"run 'rowlock backup save' with the same keys\n", l.to)
 }
 
 // resumePoint returns the position after which archiving resumes on a timeline. It prefers the end of the last log archive, so that a newer

@@ -30,7 +30,9 @@ timestamp. Pruning also keeps:
   - the newest valid full backup and the newest verified backup
   - log archives after the oldest retained full backup, and the backups they start from
   - all files of a cluster that has no valid backup
-  - files that cannot be opened
+  - backups that cannot be opened, lack the signature of --verify-key or are not encrypted to --identity,
+    and the log from each to the next backup that can be verified
+  - without --identity, the newest unencrypted backup
   - archives that a damaged backup would replace; the command reads the replacing backups to find out
 
 Any point in the last 7 days remains restorable. --archive-keep changes this window and deletes older log
@@ -58,12 +60,13 @@ At a shared destination, only one cluster is pruned: --cluster-id, or else the c
 			return err
 		}
 		moments.set(&policy)
+		policy.Unencrypted = len(keys.Identities) == 0
 		found, err := backup.List(cmd.Context(), b, w.cluster, keys)
 		if err != nil {
 			return err
 		}
 		found, ambiguous := selectCluster(p, cmd, connect, found)
-		plan, err := backup.PlanAt(cmd.Context(), b, found, policy, nil)
+		plan, err := backup.PlanAt(cmd.Context(), b, found, keys, policy, nil)
 		if err != nil {
 			return err
 		}

@@ -172,6 +172,7 @@ A cluster that is in use keeps its own.`,
 	flags.StringVar(&f.why, "why", "", "reason shown while the cluster is suspended (default: the restore source)")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "verify and summarize the backup without restoring it")
 	flags.StringVar(&f.source.setAside, "set-aside", "", "continue past archived commands that panic, and write them to this new file")
+	refuseDash(flags, "data-dir", "set-aside")
 	connect, log, out, confirm := p.ClientFlags(flags), p.LogFlags(cmd), p.OutputFlag(cmd), p.YesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := cli.AtMostOne(flags, "member", "data-dir"); err != nil {
@@ -241,6 +242,9 @@ func (f *restoreFlags) offlineMembers() ([]offline.Member, error) {
 		parts := strings.SplitN(text, "=", 3)
 		if len(parts) != 3 || parts[0] == "" || parts[2] == "" {
 			return nil, cli.Usagef("--member %q: want NODE=RAFT-ADDRESS=DATA-DIR, as in n1=host1:7301=/mnt/n1", text)
+		}
+		if parts[2] == "-" {
+			return nil, cli.Usagef("--member %q: %s", text, errDash)
 		}
 		if err := cli.CheckListen(parts[1]); err != nil {
 			return nil, cli.Usagef("--member %q: Raft address %q: %s", text, parts[1], err)

@@ -43,6 +43,7 @@ func (f *restoreSourceFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.timeline, "timeline", "", "timeline ID, 16 hex digits (default: the newest at the target point)")
 	clusterFlag(flags, &f.cluster)
 	flags.StringVar(&f.tempDir, "temp-dir", "", "working directory; needs twice the state's size (default: system temporary directory)")
+	refuseDash(flags, "from", "temp-dir")
 	f.keys.add(flags, "")
 	cli.Settings(flags, "from")
 }

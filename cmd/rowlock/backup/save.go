@@ -28,7 +28,8 @@ backup is saved but marked as not agreed, and the exit code is 1 unless you pass
 A busy member throttles the transfer according to its write load, down to its --backup-rate (default 4MiB per
 second). An idle member sends at full speed.
 
-A destination records the keys that protect it, and refuses a backup with less protection.
+Servers record their public keys at their destination, which then refuses a backup with less protection. If
+they only encrypt, a command without keys encrypts to the same recipients, and names them.
 
 --to is a directory, a .rowlock file (replaced if it exists), or
 s3://bucket/prefix?endpoint=host:port&region=…&insecure=true, where only the bucket is required. S3
@@ -40,6 +41,7 @@ credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/creden
 	}
 	to := cmd.Flags().String("to", "", "directory, file or bucket for the backup")
 	allow := cmd.Flags().Bool("allow-unagreed", false, "exit with code 0 even if no majority confirms the state hash")
+	refuseDash(cmd.Flags(), "to")
 	var rate cli.ByteSize
 	cmd.Flags().Var(&rate, "rate", "maximum bytes of state per second (default: the member's rate)")
 	var seal sealFlags
@@ -104,17 +106,15 @@ func save(ctx context.Context, p *cli.Program, c *cli.Connection, to bucket.Buck
 		show.Stop()
 		fmt.Fprintf(p.Stderr, "rowlock: restarting the backup: %s\n", cli.OneLine(err.Error()))
 	}
-	var record func()
-	o.Protect = func(cluster string, options *archive.Options) (err error) {
-		record, err = protect(ctx, p, to, cluster, options)
+	o.Protect = func(name archive.Name, options *archive.Options) error {
+		err := protect(ctx, p, to, name.ClusterID, options)
+		if err == nil && o.Name == "" { // A single file is replaced, as its flag documents.
+			err = refusal(backup.CheckReplacement(ctx, to, name, *options))
+		}
 		if err == nil && keys != nil && len(options.Recipients) > 0 {
 			err = addTemporaryKey(options, keys)
 		}
 		return err
 	}
-	saved, err := backup.Save(ctx, backup.FromMember(rowlockv1.NewBackupServiceClient(c.Conn())), to, o)
-	if err == nil && o.Name == "" { // The directory of a single file is not a destination.
-		record()
-	}
-	return saved, err
+	return backup.Save(ctx, backup.FromMember(rowlockv1.NewBackupServiceClient(c.Conn())), to, o)
 }

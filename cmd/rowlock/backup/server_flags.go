@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -17,28 +18,54 @@ import (
 type ScheduleFlags struct {
 	to      string
 	every   time.Duration
+	prune   bool
 	policy  backup.Policy
 	window  recoveryWindowFlag
 	seal    sealFlags
 	read    readFlags
 	tempDir string
+	flags   *pflag.FlagSet // nil if the command has no scheduled backups
 }
 
 // keepPrefix is the prefix of the server's retention flags.
 const keepPrefix = "backup-keep-"
 
-// Add registers the flags.
-func (s *ScheduleFlags) Add(flags *pflag.FlagSet) {
-	s.policy = backup.Policy{Daily: 7, Weekly: 8}
+// retentionFlags are the names of the server's flags that control what pruning keeps.
+var retentionFlags = []string{keepPrefix + "last", keepPrefix + "hourly", keepPrefix + "daily", keepPrefix + "weekly", keepPrefix + "monthly", archiveKeep}
+
+// Add registers the flags, and links them to those of the log archive: each one's keys default to the other's, and --backup-prune applies
+// to both.
+func (s *ScheduleFlags) Add(flags *pflag.FlagSet, log *ArchiveFlags) {
+	s.seal.defaults, log.seal.defaults, log.prune = &log.seal, &s.seal, &s.prune
+	s.flags, s.policy = flags, backup.Policy{Daily: 7, Weekly: 8}
 	flags.StringVar(&s.to, "backup-to", "", "directory or bucket for scheduled backups; use the same value on all members")
 	flags.DurationVar(&s.every, "backup-every", 24*time.Hour, "interval between backups, at least 1m")
 	flags.StringVar(&s.tempDir, "backup-temp-dir", "", "directory for test restores (default: system temporary directory)")
+	refuseDash(flags, "backup-to", "backup-temp-dir")
+	flags.BoolVar(&s.prune, "backup-prune", true, "delete old backups and merged log archives; set to false if the credentials cannot delete")
 	addPolicy(flags, keepPrefix, &s.policy)
 	s.window.add(flags)
 	s.seal.add(flags, "backup-")
 	s.read.add(flags, "backup-")
-	cli.Settings(flags, "backup-to", "backup-every", "backup-temp-dir", keepPrefix+"last", keepPrefix+"hourly", keepPrefix+"daily", keepPrefix+"weekly", keepPrefix+"monthly",
-		archiveKeep)
+	cli.Settings(flags, "backup-to", "backup-every", "backup-temp-dir", "backup-prune")
+	cli.Settings(flags, retentionFlags...)
+}
+
+// retention returns the policy for pruning, which is zero if pruning is turned off.
+func (s *ScheduleFlags) retention() (backup.Policy, error) {
+	if !s.prune {
+		if i := slices.IndexFunc(retentionFlags, s.flags.Changed); i >= 0 {
+			return backup.Policy{}, cli.Usagef("--%s has no effect with --backup-prune=false: remove one of them", retentionFlags[i])
+		}
+		return backup.Policy{}, nil
+	}
+	p := s.policy
+	s.window.set(&p)
+	err := checkPolicy(keepPrefix, p)
+	if err != nil && p.IsZero() {
+		err = cli.Usagef("%s, or keep everything with --backup-prune=false", err)
+	}
+	return p, err
 }
 
 // Schedule returns the backup schedule that the flags describe, or nil if --backup-to is not set.
@@ -52,10 +79,10 @@ func (s *ScheduleFlags) Schedule(ctx context.Context) (*backup.Schedule, error) 
 	if s.every < time.Minute {
 		return nil, cli.Usagef("--backup-every %s: want at least 1m", s.every)
 	}
-	if err := checkPolicy(keepPrefix, s.policy); err != nil {
+	policy, err := s.retention()
+	if err != nil {
 		return nil, err
 	}
-	s.window.set(&s.policy)
 	options, err := s.seal.options()
 	if err != nil {
 		return nil, err
@@ -68,7 +95,7 @@ func (s *ScheduleFlags) Schedule(ctx context.Context) (*backup.Schedule, error) 
 	if err != nil {
 		return nil, cli.Usagef("--backup-to: %s", err)
 	}
-	return &backup.Schedule{To: to, Every: s.every, Policy: s.policy, Archive: options, Keys: keys, TempDir: s.tempDir}, nil
+	return &backup.Schedule{To: to, Every: s.every, Policy: policy, Archive: options, Keys: keys, TempDir: s.tempDir}, nil
 }
 
 // Secrets returns the paths of the private key files. A path is empty if its flag is not set.
@@ -85,6 +112,7 @@ type ArchiveFlags struct {
 	every time.Duration
 	Keep  cli.ByteSize
 	seal  sealFlags
+	prune *bool // --backup-prune, or nil if the command lacks it
 }
 
 // Add registers the flags.
@@ -93,6 +121,7 @@ func (a *ArchiveFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&a.to, "archive-to", "", "log archive destination: a directory shared by all members, or s3://bucket/prefix")
 	flags.DurationVar(&a.every, "archive-every", 5*time.Second, "archive interval; roughly the data loss if all members are lost")
 	flags.Var(&a.Keep, "archive-log-keep", "maximum size of log to retain while archiving fails")
+	refuseDash(flags, "archive-to")
 	cli.Settings(flags, "archive-to", "archive-every", "archive-log-keep")
 	a.seal.add(flags, "archive-")
 }
@@ -127,7 +156,7 @@ func (a *ArchiveFlags) Config(ctx context.Context, version string) (*raftfsm.Arc
 	if err != nil {
 		return nil, err
 	}
-	return &raftfsm.ArchiveConfig{Bucket: b, Options: o, Every: a.every, Version: version}, nil
+	return &raftfsm.ArchiveConfig{Bucket: b, Options: o, NoMerge: a.prune != nil && !*a.prune, Every: a.every, Version: version}, nil
 }
 
 // RateFlag is the value of --backup-rate, which throttles the backups that a member serves.

@@ -41,6 +41,7 @@ The exit code is 1 if the backup is unusable or log entries are missing.`,
 	w.add(cmd)
 	var temp string
 	cmd.Flags().StringVar(&temp, "temp-dir", "", "directory for the test restore (default: system temporary directory)")
+	refuseDash(cmd.Flags(), "temp-dir")
 	noMark := cmd.Flags().Bool("no-mark", false, "do not record the verification at the destination")
 	allow := cmd.Flags().Bool("allow-unagreed", false, "accept a backup whose state hash no majority confirmed")
 	var log verifyLogFlags

@@ -69,6 +69,9 @@ func (s *serveFlags) destinations(ctx context.Context, version string, logger *s
 	}
 	if schedule != nil && (log == nil || !bucket.Same(log.Bucket, schedule.To)) {
 		places = append(places, destination{"backup-to", schedule.To})
+		if log != nil && schedule.Policy.Bounded {
+			logger.Warn("--archive-keep does not apply to --archive-to, because only the destination of --backup-to is pruned")
+		}
 	}
 	for _, d := range places {
 		if err := d.probe(ctx, s.dataDir, logger); err != nil {

@@ -39,7 +39,7 @@ finishes in-flight requests. A second signal stops it immediately. SIGHUP reload
 	serve := newServeFlags(p, cmd)
 	var member memberFlags
 	member.add(cmd)
-	serve.backup.Add(cmd.Flags())
+	serve.backup.Add(cmd.Flags(), &serve.archive)
 	serve.access.addInsecure(cmd.Flags())
 	var workers workerFlags
 	workers.addEmbedded(cmd.Flags())
