@@ -12,7 +12,7 @@ import (
 type object = map[string]any
 
 // OpenAPI3 converts the generated Swagger 2 description, and adds what the generator does not know: errors, authentication, the routes
-// without a gRPC method, and the fields that every response has.
+// without a gRPC method, the fields that every response has, and those that are nullable.
 func OpenAPI3(swagger []byte) ([]byte, error) {
 	api, err := convert(swagger)
 	if err != nil {
@@ -28,6 +28,7 @@ func OpenAPI3(swagger []byte) ([]byte, error) {
 	}
 	streams(members(api["paths"]))
 	components := members(api["components"])
+	markNullable(members(components["schemas"]))
 	requireResponseFields(members(components["schemas"]))
 	members(components["schemas"])["Error"] = errorSchema
 	components["securitySchemes"] = object{"token": object{"type": "http", "scheme": "bearer"}}

@@ -14,16 +14,10 @@ import (
 // used in requests, whose required fields are listed in openapi.yaml.
 func requireResponseFields(schemas object) {
 	requests, responses := map[protoreflect.MessageDescriptor]bool{}, map[protoreflect.MessageDescriptor]bool{}
-	protoregistry.GlobalFiles.RangeFilesByPackage("rowlock.v1", func(file protoreflect.FileDescriptor) bool {
-		for i := range file.Services().Len() {
-			methods := file.Services().Get(i).Methods()
-			for k := range methods.Len() {
-				collect(requests, methods.Get(k).Input())
-				collect(responses, methods.Get(k).Output())
-			}
-		}
-		return true
-	})
+	for _, method := range methods() {
+		collect(requests, method.Input())
+		collect(responses, method.Output())
+	}
 	for m := range responses {
 		schema := schemaOf(schemas, string(m.FullName()))
 		var required []string
@@ -36,6 +30,20 @@ func requireResponseFields(schemas object) {
 			schema["required"] = required
 		}
 	}
+}
+
+// methods returns the methods of all services of the API.
+func methods() (all []protoreflect.MethodDescriptor) {
+	protoregistry.GlobalFiles.RangeFilesByPackage("rowlock.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			service := file.Services().Get(i)
+			for k := range service.Methods().Len() {
+				all = append(all, service.Methods().Get(k))
+			}
+		}
+		return true
+	})
+	return all
 }
 
 // collect adds an API message, and all message types that it contains, to a set.
