@@ -23,6 +23,7 @@ SBOM_VERSION     := v1.10.0
 VULN_VERSION     := v1.11.0
 RELEASER_VERSION := v2.11.2
 HELMDOCS_VERSION := v1.14.2
+DOTNET_VERSION   := 10.0.100
 
 # Releases are built with this Go version, regardless of the installed one.
 GO_VERSION := $(shell awk '$$1 == "toolchain" {print $$2}' go.mod)
@@ -49,6 +50,8 @@ WEB_PACKAGES     := chromium nginx libnginx-mod-stream haproxy
 PEER_PACKAGES    := postgresql redis-server rabbitmq-server beanstalkd strace
 CLUSTER_PACKAGES := iproute2 jq
 SDK_PACKAGES     := curl jq postgresql
+JAVA_PACKAGES    := default-jdk-headless protobuf-compiler protobuf-compiler-grpc-java-plugin libprotobuf-dev libprotobuf-java \
+                    libgrpc-java libguava-java libnetty-java libperfmark-java libgeronimo-annotation-1.3-spec-java
 GO_PACKAGES      := iproute2 php-cli
 
 CONDA := $(shell command -v micromamba || command -v mamba || command -v conda)
@@ -195,12 +198,13 @@ tidy: ## Run go mod tidy in every module
 	for module in . $(NESTED_MODULES); do (cd $$module && go mod tidy); done
 
 .PHONY: generate
-generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the dashboard's list of task options and the reference pages
+generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the proto files for Java, the dashboard's list of task options and the reference pages
 	PATH="$(TOOLS):$$PATH" $(TOOLS)/buf generate
 	go test ./cmd/rowlock -run '^Test(Configuration|Metrics)Page$$' -update
 	go test ./web -run '^TestTypesFile$$' -update
 	go test ./rpc/access -run '^Test(SecurityPage|DashboardRoles)$$' -update
 	go test ./rpc/gateway -run '^TestOpenAPI3File$$' -update
+	go test ./test/clients -run '^TestJavaProtosAreCurrent$$' -update
 
 .PHONY: web
 web: web/node_modules ## Rebuild the dashboard (web/dist); needs Node.js 20.19 or later
@@ -218,6 +222,19 @@ test/oidc/node_modules: test/oidc/package-lock.json
 .PHONY: oidc-test
 oidc-test: test/oidc/node_modules ## Test single sign-on against npm's oidc-provider; needs Node.js 20 or later
 	go test -count=1 -tags oidc ./test/oidc
+
+test/clients/node_modules: test/clients/package-lock.json
+	cd test/clients && npm ci --ignore-scripts --no-audit --no-fund --loglevel error
+	@touch $@
+
+# NSwag needs the ASP.NET runtime.
+$(TOOLS)/conda-dotnet:
+	$(or $(CONDA),micromamba) create -y -q -p $@ -c conda-forge --override-channels dotnet-sdk=$(DOTNET_VERSION) dotnet-aspnetcore
+
+.PHONY: clients-test
+clients-test: build test/clients/node_modules $(TOOLS)/conda-dotnet ## Generate a Java and a C# client and run them against a server (Debian, as root; needs micromamba)
+	@.ci/packages $(JAVA_PACKAGES)
+	PATH="$(TOOLS)/conda-dotnet/lib/dotnet:$$PATH" ROWLOCK_BINARY=$(CURDIR)/bin/rowlock $(GO_TEST) -tags clients ./test/clients
 
 .PHONY: web-lint
 web-lint: web/node_modules ## Lint the dashboard
