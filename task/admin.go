@@ -90,6 +90,7 @@ func (m *Machine) retryWith(s slot, r *record, reopen func(slot, *record)) Code 
 			x.expires = 0
 		}
 		m.setBaseline(r, 0)
+		m.clearLostLeases(r)
 		m.dropKeptKey(s, r)
 		m.dropPassedDeadline(r)
 		m.childRetried(r)

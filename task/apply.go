@@ -84,6 +84,8 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.closeSession(c)
 	case *ExpireSessions:
 		return m.expireSessions(c)
+	case *RecordStarts:
+		return m.recordStarts(c)
 	case *MarkSilent:
 		return m.markSilent(c)
 	case *RaiseFeatureLevel:
@@ -237,7 +239,7 @@ func (m *Machine) Footprint(c Command) (ids uint64, exact bool) {
 			exact = exact && m.isIndependent(c.Outcomes[i].ID)
 		}
 		return 0, exact
-	case *Progress, *MarkSilent, *Checksum, *NoteArchived:
+	case *Progress, *MarkSilent, *RecordStarts, *Checksum, *NoteArchived:
 		return 0, true
 	}
 	return 0, false

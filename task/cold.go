@@ -39,6 +39,7 @@ type cold struct {
 
 	interruptions []Interruption // oldest first
 	delayed       attemptDelay
+	lostLeases    uint16
 }
 
 // tickRef identifies a tick of a schedule.
@@ -86,6 +87,7 @@ const (
 	coldInterruptions
 	coldSteps
 	coldDelayed
+	coldLostLeases
 )
 
 func newCold(t *NewTask, l *resolvedParents) cold {
@@ -177,6 +179,9 @@ func (c *cold) append(b []byte) []byte {
 	}
 	if c.delayed.delay != NotDelayed {
 		b = c.delayed.append(append(b, coldDelayed))
+	}
+	if c.lostLeases != 0 {
+		b = appendUint(append(b, coldLostLeases), uint64(c.lostLeases))
 	}
 	if len(c.steps) > 0 {
 		b = appendBytes(append(b, coldSteps), c.steps)
@@ -292,6 +297,8 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.interruptions = r.interruptions()
 	case coldDelayed:
 		c.delayed = r.attemptDelay()
+	case coldLostLeases:
+		c.lostLeases = uint16(r.uintMax(1<<16 - 1))
 	case coldSteps:
 		c.steps = r.bytes()
 	case coldJournal:
@@ -338,6 +345,9 @@ func (c *cold) decode(b []byte) {
 func (m *Machine) setCold(r *record, c cold) {
 	if r.flags &^= flagErrors; len(c.errors) > 0 {
 		r.flags |= flagErrors
+	}
+	if r.flags &^= flagLostLeases; c.lostLeases >= suspectAfterLost {
+		r.flags |= flagLostLeases
 	}
 	before := m.tasks.cold.total
 	m.setColdBytes(r, c.append(nil))
@@ -414,8 +424,8 @@ const levelInterruptions = level5
 // maxInterruptions is how many interruptions a task keeps.
 const maxInterruptions = 5
 
-// Interruption is a lease that returned the task to its queue without counting as an attempt: the worker released it, its session
-// closed, or an operator reset it.
+// Interruption is a lease that returned the task to its queue without counting as an attempt: the worker released or lost it, its
+// session closed, or an operator reset it.
 type Interruption struct {
 	StartedAt, EndedAt Time
 	Attempt            uint16

@@ -138,6 +138,10 @@ type OpenSession struct {
 	Queues []QueueWeight
 	Kinds  []string // empty means all kinds
 	Labels []Label
+	// TTL is how long the session lives without contact, or 0 for the leader's setting. It requires LevelSessionTerms.
+	TTL Duration
+	// Local means that the worker runs in the server's process. It requires LevelSessionTerms.
+	Local bool
 	// Team is the team that the leader charges when it admits the command; see Machine.AdmitsSession. It is not written to the log.
 	Team Team
 }
@@ -200,6 +204,8 @@ const (
 	OutcomeCrash
 	// OutcomeSuspend ends the lease until the journal entries in Await are ready, without counting the attempt. It requires LevelSteps.
 	OutcomeSuspend
+	// OutcomeLost ends a lease that its worker no longer lists. Only the leader proposes it. It requires LevelLostLeases.
+	OutcomeLost
 
 	outcomeCount
 )

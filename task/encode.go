@@ -221,7 +221,10 @@ func (c *OpenSession) encode(b []byte) []byte {
 	for _, k := range c.Kinds {
 		b = appendBytes(b, k)
 	}
-	return appendLabels(b, c.Labels)
+	if b = appendLabels(b, c.Labels); c.TTL != 0 || c.Local {
+		b = appendBool(appendInt(b, c.TTL), c.Local)
+	}
+	return b
 }
 
 func (c *OpenSession) decode(r *reader) {
@@ -239,7 +242,11 @@ func (c *OpenSession) decode(r *reader) {
 	for i := range c.Kinds {
 		c.Kinds[i] = r.string()
 	}
-	c.Labels = r.labels()
+	if c.Labels = r.labels(); len(r.b) > 0 {
+		if c.TTL, c.Local = r.int(), r.bool(); c.TTL < 0 || c.TTL == 0 && !c.Local {
+			r.fail()
+		}
+	}
 }
 
 func (c *CloseSession) encode(b []byte) []byte { return appendUint(b, c.Session) }

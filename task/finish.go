@@ -55,6 +55,8 @@ func (m *Machine) finishOne(o *Outcome) Item {
 		m.snooze(s, r, o.Delay)
 	case OutcomeRelease:
 		m.requeue(s, r)
+	case OutcomeLost:
+		m.loseLease(s, r)
 	case OutcomeSuspend:
 		m.suspendTask(s, r, o)
 	case OutcomeCrash:
@@ -92,6 +94,7 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 	worker := m.sessions.all[r.owner].worker
 	m.countFailure(r)
 	m.leave(s, r)
+	m.clearLostLeases(r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})
 	m.detailOf(r).trim(&c)
@@ -126,6 +129,7 @@ func (m *Machine) snooze(s slot, r *record, d Duration) {
 		return
 	}
 	m.leave(s, r)
+	m.clearLostLeases(r)
 	x := m.tasks.extend(r)
 	x.attempt--
 	x.at = after(m.now, m.delayWithinGrace(r, d))

@@ -274,6 +274,7 @@ func (m *Machine) keepForMessages(s slot, r *record) bool {
 	prefix := r.id.String() + "-" + strconv.FormatUint(uint64(m.journalOf(r).get(journalLast)), 10)
 	m.setStepState(r, &stepState{keyPrefix: prefix, digests: st.digests, cancel: st.cancel, held: held, heldUpTo: heldUpTo})
 	m.removeEntries(r, func(e entry) bool { return !e.isUnreceived() })
+	m.clearLostLeases(r)
 	x := m.tasks.extend(r)
 	x.attempt, x.failures, x.deaths = 0, 0, 0
 	m.placeLast(r)

@@ -23,6 +23,7 @@ func (m *Machine) suspendTask(s slot, r *record, o *Outcome) {
 	m.expireEntries(s, r)
 	m.failLostChildren(s, r)
 	m.leave(s, r)
+	m.clearLostLeases(r)
 	m.setShielded(r, o.Shielded)
 	x := m.tasks.extend(r)
 	x.attempt--

@@ -51,7 +51,12 @@ func LevelOf(c Command) uint32 {
 		return max(LevelOf(c.Command), ownerLevel(c.Owner))
 	case *OpenProducer:
 		return ownerLevel(c.Owner)
+	case *RecordStarts:
+		return LevelSessionTerms
 	case *OpenSession:
+		if c.TTL != 0 || c.Local {
+			return LevelSessionTerms
+		}
 		if c.usesQueuePatterns() {
 			return levelQueuePatterns
 		}
@@ -91,6 +96,9 @@ func LevelOf(c Command) uint32 {
 			return LevelStepRules
 		}
 	case *Finish:
+		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeLost }) {
+			return LevelLostLeases
+		}
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Shielded }) {
 			return LevelStepRules
 		}

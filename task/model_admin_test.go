@@ -81,7 +81,7 @@ func (m *model) retryOne(id task.ID) task.Item {
 
 // revive retries a dead letter, resetting everything but its errors. If another task has taken its unique key, it runs without the key.
 func (m *model) revive(t *modelTask) {
-	t.Failures, t.WorkerDeaths, t.Attempt = 0, 0, 0
+	t.Failures, t.WorkerDeaths, t.Attempt, t.LostLeases = 0, 0, 0, 0
 	t.Reason, t.FinishedAt, t.DependsOn = task.NoReason, 0, nil
 	if t.OriginQueue != "" {
 		m.changeQueue(t, m.ensureQueue(t.OriginQueue))

@@ -38,9 +38,12 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 		}
 		m.endLease(t)
 		t.Attempt--
+		t.LostLeases = 0
 		m.toWaiting(t, m.now+o.Delay)
 	case task.OutcomeRelease:
 		m.requeue(t)
+	case task.OutcomeLost:
+		m.loseLease(t)
 	case task.OutcomeCrash:
 		m.workerDied(t, string(o.Data))
 	}
@@ -50,6 +53,7 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 // fail records a failed attempt. The task backs off, or becomes a dead letter if it has no attempts left.
 func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.Duration) {
 	t.Failures++
+	t.LostLeases = 0
 	m.queueOf(t).Failures++
 	m.addError(t, cause, text)
 	m.endLease(t)

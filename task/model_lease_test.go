@@ -5,6 +5,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/rowlock/rowlock/task"
@@ -138,7 +139,7 @@ func (m *model) expireOne(e task.Expiry) task.Item {
 		case slices.Contains(e.Started, t.Token):
 			m.workerDied(t, "the worker stopped answering")
 		default:
-			m.requeue(t)
+			m.loseLease(t)
 		}
 	}
 	m.dropSession(e.Session)
@@ -187,6 +188,21 @@ func (m *model) workerDied(t *modelTask, text string) {
 		m.toPending(t, true)
 	}
 }
+
+func (m *model) loseLease(t *modelTask) {
+	if m.level >= task.LevelLostLeases {
+		t.LostLeases++
+	}
+	if t.LostLeases < 5 || t.LostLeases < uint16(t.MaxWorkerDeaths)+2 {
+		m.requeue(t)
+		return
+	}
+	m.addError(t, task.CauseWorkerLost, strconv.Itoa(int(t.LostLeases))+" leases ended without an outcome")
+	m.endLease(t)
+	m.toDeadLetter(t, task.ReasonPoison)
+}
+
+func (t *modelTask) isSuspect() bool { return t.WorkerDeaths > 0 || t.LostLeases >= 2 }
 
 func (m *model) lease(c *task.Lease) task.Result {
 	s := m.session(c.Session)
@@ -286,11 +302,11 @@ func (m *model) eligible(s *modelSession, queue string) []*modelTask {
 	if most := s.Queues[m.entry(s, queue)].MaxRunning; most > 0 && m.running(s, queue) >= int(most) {
 		return nil
 	}
-	suspect := slices.ContainsFunc(m.leases(s.ID), func(t *modelTask) bool { return t.WorkerDeaths > 0 })
+	suspect := slices.ContainsFunc(m.leases(s.ID), func(t *modelTask) bool { return t.isSuspect() })
 	return m.liveWhere(func(t *modelTask) bool {
 		return t.State == task.Pending && t.Queue == queue &&
 			(len(s.Kinds) == 0 || slices.Contains(s.Kinds, t.Kind)) &&
-			(!suspect || t.WorkerDeaths == 0) &&
+			(!suspect || !t.isSuspect()) &&
 			satisfies(s, t.keys.require) && m.allowed(t) &&
 			(t.reserved == 0 || t.reserved == s.ID || !m.waitsForSession(t.reserved))
 	})

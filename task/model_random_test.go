@@ -199,6 +199,9 @@ func (r random) finish() task.Command {
 		o := task.Outcome{ID: id, Token: r.token(id)}
 		o.Kind = some(r, "outcome", task.OutcomeComplete, task.OutcomeComplete, task.OutcomeFail, task.OutcomeFail,
 			task.OutcomeFailPermanent, task.OutcomeSnooze, task.OutcomeRelease, task.OutcomeCrash)
+		if r.m.level >= task.LevelLostLeases && r.number("lost", 0, 3) == 3 {
+			o.Kind = task.OutcomeLost
+		}
 		o.Data = rarely(r, 2, "data", func() []byte { return []byte(some(r, "data", "boom", "", string(make([]byte, maxErrorText+1)))) })
 		o.Session = rarely(r, 4, "of session", r.session)
 		if o.Kind != task.OutcomeComplete {

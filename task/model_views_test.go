@@ -242,7 +242,7 @@ func (m *model) queueView(q *modelQueue) task.Queue {
 
 // lane returns a key that is equal for tasks in the same dispatch lane.
 func (t *modelTask) lane() string {
-	return fmt.Sprint(t.Queue, t.Kind, t.Priority, t.WorkerDeaths > 0, t.keys.fairKey, t.keys.singleton, t.keys.require, t.reserved, t.holds)
+	return fmt.Sprint(t.Queue, t.Kind, t.Priority, t.isSuspect(), t.keys.fairKey, t.keys.singleton, t.keys.require, t.reserved, t.holds)
 }
 
 func compareSessions(t reporter, r *replica, m *model) {
@@ -296,7 +296,7 @@ func (m *model) pendingFor(s *modelSession) uint64 {
 		}
 		ready := 0
 		for _, t := range m.liveWhere(func(t *modelTask) bool { return t.State == task.Pending && open[t.lane()] }) {
-			if t.WorkerDeaths > 0 {
+			if t.isSuspect() {
 				suspects = 1 // a session receives at most one
 			} else {
 				ready++

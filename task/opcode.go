@@ -63,6 +63,7 @@ const (
 	opRewindTime
 	opStepRewindTime
 	opNoteDelay
+	opRecordStarts
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -124,6 +125,7 @@ func (*Signal) opcode() opcode            { return opSignal }
 func (*Rewind) opcode() opcode            { return opRewind }
 func (*AuditGroup) opcode() opcode        { return opAuditGroup }
 func (*NoteDelay) opcode() opcode         { return opNoteDelay }
+func (*RecordStarts) opcode() opcode      { return opRecordStarts }
 
 // newCommand returns an empty command to decode into, or nil for an unknown opcode.
 func newCommand(op opcode) decodable {
@@ -238,6 +240,8 @@ func newCommand(op opcode) decodable {
 		return new(RewindTime)
 	case opStepRewindTime:
 		return new(StepRewindTime)
+	case opRecordStarts:
+		return new(RecordStarts)
 	case opNoteDelay:
 		return new(NoteDelay)
 	case opSignal:

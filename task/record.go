@@ -121,6 +121,9 @@ func readTask(b []byte) (storedTask, error) {
 	if len(c.errors) > 0 {
 		t.flags |= flagErrors
 	}
+	if c.lostLeases >= suspectAfterLost {
+		t.flags |= flagLostLeases
+	}
 	if c.spawner != 0 {
 		t.flags |= flagChild
 	}
@@ -198,7 +201,7 @@ func (t *Task) setCold(c *cold) {
 	t.Errors, t.Interruptions, t.Progress = c.errors, c.interruptions, c.progress
 	t.SingletonKey, t.Ordered, t.StickyKey, t.Require = c.singleton, c.ordered, c.sticky, c.require
 	t.Schedule, t.NominalTime = c.tick.schedule, c.tick.nominal
-	t.OriginQueue = c.origin
+	t.OriginQueue, t.LostLeases = c.origin, c.lostLeases
 	t.Parents, t.OnParentFailure, t.Workflow, t.Ref = c.parents, c.onFailure, c.workflow, c.ref
 	t.Batch, t.CallbackOf, t.Callback = c.batch, c.callbackOf, c.callback
 	t.SpawnedBy, t.Journal = c.spawner, c.journal.summary()
@@ -320,11 +323,15 @@ const (
 	// patternSession is the record version of a session with queue patterns or per-queue limits. The record ends with those fields and the
 	// draining flag.
 	patternSession = 3
+	// termsSession is the record version of a session that is local or has its own TTL. It continues the record of a patternSession.
+	termsSession = 4
 )
 
 func (s *session) append(b []byte) []byte {
 	version := byte(recordVersion)
 	switch {
+	case s.ttl != 0 || s.local:
+		version = termsSession
 	case slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.wild || q.maxRunning > 0 }):
 		version = patternSession
 	case s.draining:
@@ -342,11 +349,14 @@ func (s *session) append(b []byte) []byte {
 		b = appendBytes(b, k)
 	}
 	b = appendLabels(b, s.labels)
-	if version == patternSession {
+	if version >= patternSession {
 		for _, q := range s.queues {
 			b = appendUint(appendUint(append(b, byte(b2i(q.wild))), uint64(q.maxRunning)), uint64(q.last))
 		}
 		b = append(b, byte(b2i(s.draining)))
+	}
+	if version == termsSession {
+		b = appendTokens(appendBool(appendInt(b, s.ttl), s.local), s.started)
 	}
 	return b
 }
@@ -354,7 +364,7 @@ func (s *session) append(b []byte) []byte {
 func readSession(id uint64, b []byte) (*session, error) {
 	r := reader{b: b}
 	version := r.byte()
-	if version < recordVersion || version > patternSession {
+	if version < recordVersion || version > termsSession {
 		return nil, errCorrupt
 	}
 	s := &session{
@@ -368,12 +378,15 @@ func readSession(id uint64, b []byte) (*session, error) {
 		s.kinds = append(s.kinds, strings.Clone(r.string()))
 	}
 	s.labels = cloneLabels(r.labels())
-	if version == patternSession {
+	if version >= patternSession {
 		for i := range s.queues {
 			q := &s.queues[i]
 			q.wild, q.maxRunning, q.last = r.bool(), uint32(r.uintMax(1<<16-1)), uint32(r.uintMax(1<<32-1))
 		}
 		s.draining = r.bool()
+	}
+	if version == termsSession {
+		s.ttl, s.local, s.started = r.int(), r.bool(), r.tokens()
 	}
 	return s, r.done()
 }

@@ -17,8 +17,11 @@ type session struct {
 	kinds    []string // empty means all kinds
 	labels   []Label
 	openedAt Time
-	silent   Time // start of the worker's recorded silence, or 0
-	draining bool // it receives no new leases
+	silent   Time     // start of the worker's recorded silence, or 0
+	draining bool     // it receives no new leases
+	ttl      Duration // see OpenSession
+	local    bool
+	started  []uint64 // see RecordStarts
 
 	head, tail  slot
 	running     uint32
@@ -140,6 +143,9 @@ func (m *Machine) openSession(c *OpenSession) Result {
 		id: m.lastSession, worker: strings.Clone(c.Worker), pool: strings.Clone(c.Pool),
 		labels: cloneLabels(c.Labels), openedAt: m.now, outcomes: SessionOutcomes{Since: m.now},
 	}
+	if m.level >= LevelSessionTerms {
+		s.ttl, s.local = c.TTL, c.Local
+	}
 	for _, q := range c.Queues {
 		sq := servedQueue{name: strings.Clone(q.Queue), weight: int64(max(q.Weight, 1))}
 		if m.level >= levelQueuePatterns {
@@ -186,7 +192,7 @@ func (m *Machine) expireSessions(c *ExpireSessions) Result {
 			continue
 		}
 		started := make(map[uint64]bool, len(e.Started))
-		for _, t := range e.Started {
+		for _, t := range slices.Concat(e.Started, s.started) {
 			started[t] = true
 		}
 		m.endSession(s, started)
@@ -215,7 +221,8 @@ func (m *Machine) markSilent(c *MarkSilent) Result {
 	return Result{Items: items}
 }
 
-// endSession removes a session and requeues its tasks. Each task whose token is in started counts a worker death.
+// endSession removes a session and requeues its tasks. started is nil if the session was closed. Otherwise it has expired: each
+// task whose token is in started counts a worker death, and the other leases are lost.
 func (m *Machine) endSession(s *session, started map[uint64]bool) {
 	m.dropAllSticky(s) // do this first, so that the requeued tasks are not reserved for this session
 	m.announceReserved(s)
@@ -226,6 +233,8 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 		case m.cancelIfStopping(i, r):
 		case started[m.tasks.extra(r).token]:
 			m.workerDied(i, r, s.worker, "the worker stopped answering")
+		case started != nil:
+			m.loseLease(i, r)
 		default:
 			m.requeue(i, r)
 		}
@@ -256,7 +265,7 @@ func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 	m.confirmStepFailures(s, r)
 	c, x := m.coldOf(r), m.tasks.extend(r)
 	if m.madeProgress(r) { // a long task may outlive many workers, so only deaths without progress add up
-		x.deaths = 0
+		x.deaths, c.lostLeases = 0, 0
 	}
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
 	m.detailOf(r).trim(&c)

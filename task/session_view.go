@@ -16,7 +16,9 @@ type Session struct {
 	OpenedAt Time
 	// SilentSince is when the worker became silent according to the log, or 0 if no silence is recorded.
 	SilentSince Time
-	Draining    bool // it receives no new leases
+	Draining    bool     // it receives no new leases
+	TTL         Duration // see OpenSession
+	Local       bool
 	Running     uint32
 	Digest      uint64 // XOR of LeaseDigest over its leases
 }
@@ -51,7 +53,7 @@ func (m *Machine) Session(id uint64) (Session, bool) {
 	}
 	v := Session{
 		ID: s.id, Worker: s.worker, Pool: s.pool, Kinds: slices.Clone(s.kinds), Labels: slices.Clone(s.labels),
-		OpenedAt: s.openedAt, SilentSince: s.silent, Draining: s.draining, Running: s.running, Digest: s.digest,
+		OpenedAt: s.openedAt, SilentSince: s.silent, Draining: s.draining, Running: s.running, Digest: s.digest, TTL: s.ttl, Local: s.local,
 	}
 	for _, q := range s.queues {
 		v.Queues = append(v.Queues, QueueWeight{Queue: strings.Clone(q.name), Weight: uint16(q.weight), MaxRunning: uint16(q.maxRunning)})

@@ -111,8 +111,8 @@ func (s *slab) setExtra(r *record, x extra) {
 	}
 }
 
-// isSuspect reports whether a worker died while running the task.
-func (s *slab) isSuspect(r *record) bool { return s.extra(r).deaths > 0 }
+// isSuspect reports whether a worker died while running the task, or the task keeps losing its leases.
+func (s *slab) isSuspect(r *record) bool { return s.extra(r).deaths > 0 || r.flags&flagLostLeases != 0 }
 
 // release frees a task's record and extra, and releases its shape.
 func (s *slab) release(i slot) {
@@ -166,4 +166,6 @@ const (
 	flagJournal
 	// flagChild means that another task spawned the task.
 	flagChild
+	// flagLostLeases means that the task has lost at least suspectAfterLost leases.
+	flagLostLeases
 )

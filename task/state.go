@@ -50,7 +50,7 @@ const (
 	ReasonExhausted
 	// ReasonExpired means that the task's TTL elapsed before it started.
 	ReasonExpired
-	// ReasonPoison means that max_worker_deaths workers died while running it.
+	// ReasonPoison means that max_worker_deaths workers died while running it, or that it reached MaxLostLeases.
 	ReasonPoison
 	// ReasonDependency means that a task it depended on didn't complete.
 	ReasonDependency

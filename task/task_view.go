@@ -52,6 +52,7 @@ type Task struct {
 	NominalTime     Time           // of the schedule's tick
 	Errors          []AttemptError // oldest first
 	Interruptions   []Interruption // the most recent, oldest first
+	LostLeases      uint16         // consecutive leases that ended without an outcome; see MaxLostLeases
 	Result          []byte
 	Progress        ProgressNote
 	Batch           ID // batch that it was added to, or 0

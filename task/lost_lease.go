@@ -1,0 +1,60 @@
+package task
+
+import "strconv"
+
+// A lease is lost if it ends with neither an outcome nor a release, and no worker death is counted for it: its session expires before the
+// start is reported, or its worker stops listing it. The task may have crashed that worker, or may never have started, so it uses no
+// attempt. The count of lost leases bounds such repeats. It restarts when an attempt ends normally or records progress.
+
+// LevelLostLeases is the feature level from which lost leases are counted. It introduces OutcomeLost.
+const LevelLostLeases = level8
+
+// suspectAfterLost is the count from which a task is a suspect. A session holds only one suspect, so tasks that were leased beside one that
+// crashes its worker are separated from it before they reach their limit.
+const suspectAfterLost = 2
+
+// MaxLostLeases returns the count of lost leases at which a task with the given limit on worker deaths is quarantined.
+func MaxLostLeases(maxWorkerDeaths uint8) uint16 {
+	return suspectAfterLost + max(uint16(maxWorkerDeaths), 3)
+}
+
+// loseLease ends a lease as lost. It requeues the task or quarantines it.
+func (m *Machine) loseLease(s slot, r *record) {
+	if m.level < LevelLostLeases {
+		m.requeue(s, r)
+		return
+	}
+	worker := m.sessions.all[r.owner].worker
+	m.leave(s, r)
+	m.confirmStepFailures(s, r)
+	c := m.coldOf(r)
+	if c.lostLeases++; m.madeProgress(r) {
+		c.lostLeases = 1
+	}
+	if c.lostLeases < MaxLostLeases(m.tasks.shape(r).maxDeaths) {
+		m.setCold(r, c)
+		m.recordInterruption(r, worker)
+		m.tasks.extend(r).attempt--
+		m.placeFirst(r)
+		m.transit(s, r, Pending)
+		return
+	}
+	x := m.tasks.extend(r)
+	text := strconv.Itoa(int(c.lostLeases)) + " leases ended without an outcome"
+	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
+	m.detailOf(r).trim(&c)
+	m.setCold(r, c)
+	x.at, x.reason = m.now, ReasonPoison
+	m.transit(s, r, DeadLetter)
+}
+
+// clearLostLeases restarts the count. The task must not be in a list; see leave.
+func (m *Machine) clearLostLeases(r *record) {
+	if m.level < LevelLostLeases || r.cold == 0 {
+		return
+	}
+	if c := m.coldOf(r); c.lostLeases != 0 {
+		c.lostLeases = 0
+		m.setCold(r, c)
+	}
+}
