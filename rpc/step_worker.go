@@ -83,6 +83,9 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 		if writes[i].Child != nil {
 			group = &children
 		}
+		if refusals[i] == nil && (i == 0 || writes[i].ID != writes[i-1].ID) {
+			s.workers.Renew(s.workers.HolderOf(task.LeaseRef{ID: writes[i].ID, Token: writes[i].Token}))
+		}
 		if refusals[i] == nil && writes[i].Kind != task.NoEntry {
 			var pause time.Duration
 			pause, refusals[i] = s.node.AdmitStep(writes[i].ID)

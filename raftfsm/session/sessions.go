@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -67,6 +68,9 @@ type Keeper struct {
 
 // session is the leader's record of one worker session.
 type session struct {
+	ttl       time.Duration
+	local     bool      // see local.go
+	polls     int       // requests that are waiting; see Hold
 	beat      time.Time // time of the last renewal
 	deadline  time.Time
 	expiring  bool // expiry has been proposed, or is about to be
@@ -82,8 +86,13 @@ func New(m Member) *Keeper {
 	return &Keeper{member: m, wake: make(chan struct{}, 1)}
 }
 
-// TTL returns how long a session lives without a renewal.
+// TTL returns how long a session lives without a renewal, unless it has its own TTL.
 func (s *Keeper) TTL() time.Duration { return s.member.TTL }
+
+// TTLOf returns how long a session lives without a renewal: its own TTL, or else the default.
+func (s *Keeper) TTLOf(of *task.Session) time.Duration {
+	return cmp.Or(time.Duration(of.TTL)*time.Microsecond, s.member.TTL)
+}
 
 // Renew extends a session by one TTL from now.
 //
@@ -94,12 +103,13 @@ func (s *Keeper) Renew(id uint64) error {
 	if known || err != nil {
 		return err
 	}
+	var stored task.Session
 	open := false
-	s.member.Read(func(m *task.Machine) { _, open = m.Session(id) })
+	s.member.Read(func(m *task.Machine) { stored, open = m.Session(id) })
 	if !open {
 		return ErrUnknown
 	}
-	s.Opened(id)
+	s.track(&stored)
 	_, err = s.renew(id)
 	return err
 }
@@ -118,23 +128,30 @@ func (s *Keeper) renew(id uint64) (known bool, err error) {
 	case x.expiring:
 		return true, ErrUnknown
 	}
-	x.beat, x.heard = time.Now(), x.silent
-	x.deadline = later(x.deadline, x.beat.Add(s.member.TTL))
+	x.renew(time.Now())
 	return true, nil
 }
 
-// Opened starts tracking a session, with a full TTL. The leader calls it for every session that it opens.
-func (s *Keeper) Opened(id uint64) {
+func (x *session) renew(now time.Time) {
+	x.beat, x.heard, x.deadline = now, x.silent, later(x.deadline, now.Add(x.ttl))
+}
+
+// Opened starts tracking a session, with the default TTL.
+func (s *Keeper) Opened(id uint64) { s.track(&task.Session{ID: id}) }
+
+// track starts tracking a session, with a full TTL.
+func (s *Keeper) track(of *task.Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.leading && s.all[id] == nil {
-		s.all[id] = s.fresh(time.Now())
+	if s.leading && s.all[of.ID] == nil {
+		s.all[of.ID] = s.fresh(of, time.Now())
 		s.signal()
 	}
 }
 
-func (s *Keeper) fresh(now time.Time) *session {
-	return &session{beat: now, deadline: now.Add(s.member.TTL), started: map[uint64]struct{}{}}
+func (s *Keeper) fresh(of *task.Session, now time.Time) *session {
+	ttl := s.TTLOf(of)
+	return &session{ttl: ttl, local: of.Local, beat: now, deadline: now.Add(ttl), started: map[uint64]struct{}{}}
 }
 
 // MarkStarted records the tokens of leases whose tasks the worker has started. If the session expires, each of those tasks counts a worker
@@ -197,9 +214,9 @@ func (s *Keeper) Lead(term uint64) {
 	s.leading, s.term, s.lastCheck = true, term, now
 	s.all = make(map[uint64]*session, len(open))
 	for i := range open {
-		x := s.fresh(now)
+		x := s.fresh(&open[i], now)
 		if since := open[i].SilentSince; since != 0 {
-			x.inherit(now, time.Duration(state-since)*time.Microsecond, s.member.TTL)
+			x.inherit(now, time.Duration(state-since)*time.Microsecond, x.ttl)
 		}
 		x.deadline = x.deadline.Add(s.member.Overlap + rand.N(s.member.TTL/spreadDivisor))
 		s.all[open[i].ID] = x
@@ -217,8 +234,8 @@ func (s *Keeper) Follow() {
 // their results.
 func (s *Keeper) Applied(own []task.Command, results []task.Result, closed []uint64) {
 	for i, c := range own {
-		if _, ok := task.Inner(c).(*task.OpenSession); ok && results[i].Code == task.OK && len(results[i].Items) > 0 {
-			s.Opened(uint64(results[i].Items[0].ID))
+		if open, ok := task.Inner(c).(*task.OpenSession); ok && results[i].Code == task.OK && len(results[i].Items) > 0 {
+			s.track(&task.Session{ID: uint64(results[i].Items[0].ID), TTL: open.TTL, Local: open.Local})
 		}
 	}
 	if len(closed) == 0 {
@@ -304,16 +321,19 @@ func (s *Keeper) extendDeadlines(now time.Time, gap time.Duration) {
 	s.member.Logger.Warn("heartbeats could not be received for a while; extending worker sessions", "gap", gap, "sessions", len(s.all))
 	for _, x := range s.all {
 		if !x.expiring {
-			x.deadline = later(x.deadline.Add(gap), now.Add(s.member.TTL/3))
+			x.deadline = later(x.deadline.Add(gap), now.Add(min(x.ttl, s.member.TTL)/3))
 		}
 	}
 }
 
-// due marks the sessions whose deadline has passed as expiring, and returns them with the delay until the next check. The caller must hold
-// s.mu.
+// due renews the sessions that have a waiting request. It marks the sessions whose deadline has passed as expiring, and returns them with
+// the delay until the next check. The caller must hold s.mu.
 func (s *Keeper) due(now time.Time, step time.Duration) (wait time.Duration, due []uint64) {
 	wait = step
 	for id, x := range s.all {
+		if x.polls > 0 && !x.expiring {
+			x.renew(now)
+		}
 		left := x.deadline.Sub(now)
 		switch {
 		case x.proposing:
@@ -346,15 +366,21 @@ func (s *Keeper) expire(ids []uint64) {
 		if x == nil {
 			continue // already closed, as the command's result will report
 		}
-		for _, l := range leases[i] {
-			if _, ok := x.started[l.Token]; ok {
-				c.Sessions[i].Started = append(c.Sessions[i].Started, l.Token)
-			}
-		}
+		c.Sessions[i].Started = x.startedOf(leases[i])
 	}
 	s.mu.Unlock()
 	s.member.Logger.Info("expiring worker sessions", "sessions", ids)
 	s.member.Submit([]task.Command{c}, true, func(rs []task.Result, err error) { s.expired(c, rs, err) })
+}
+
+// startedOf returns the tokens of the leases whose tasks have started.
+func (x *session) startedOf(leases []task.LeaseRef) (tokens []uint64) {
+	for _, l := range leases {
+		if _, ok := x.started[l.Token]; ok {
+			tokens = append(tokens, l.Token)
+		}
+	}
+	return tokens
 }
 
 // expired handles the result of an expiry. A failed expiry is proposed again later. The session cannot be renewed in the meantime, because
@@ -403,13 +429,13 @@ func (s *Keeper) mayMark() (may bool) {
 func (s *Keeper) silenceChanges(now time.Time) []task.Silence {
 	var list []task.Silence
 	for id, x := range s.all {
-		silence := x.silence(now, s.member.TTL)
+		silence := x.silence(now, x.ttl)
 		change := task.Silence{Session: id}
 		switch {
 		case x.expiring:
 			continue
 		case x.silent && x.heard:
-		case !x.silent && silence > s.member.TTL/beatsPerTTL+s.member.TTL/checksPerTTL:
+		case !x.silent && silence > x.ttl/beatsPerTTL+s.member.TTL/checksPerTTL:
 			change.For = silence.Microseconds()
 		default:
 			continue

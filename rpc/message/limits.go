@@ -47,6 +47,7 @@ const (
 	DefaultPage      = 100
 	MaxLeaseCall     = 1000
 	MaxLeaseWait     = 60      // seconds
+	MaxSessionTTL    = 86400   // seconds
 	MaxMessage       = 5 << 20 // a batch of 4 MiB with its framing
 	MaxReply         = 2 << 20 // payloads and results in one response or stream message; clients accept 4 MiB
 )

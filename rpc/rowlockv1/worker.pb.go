@@ -1619,9 +1619,12 @@ func (x *BeatAck) GetWantList() bool {
 }
 
 type OpenSessionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        *WorkerInfo            `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Worker    *WorkerInfo            `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// How long the session lives without a request, 1 to 86,400. A worker that cannot send heartbeats during a task sets it above its longest
+	// task. If the worker dies, its tasks wait this long. 0 means the server's setting. It requires feature level 8.
+	TtlSeconds    float64 `protobuf:"fixed64,3,opt,name=ttl_seconds,json=ttlSeconds,proto3" json:"ttl_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1668,6 +1671,13 @@ func (x *OpenSessionRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *OpenSessionRequest) GetTtlSeconds() float64 {
+	if x != nil {
+		return x.TtlSeconds
+	}
+	return 0
 }
 
 type OpenSessionResponse struct {
@@ -3275,11 +3285,13 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\"B\n" +
 	"\aBeatAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x1b\n" +
-	"\twant_list\x18\x02 \x01(\bR\bwantList\"c\n" +
+	"\twant_list\x18\x02 \x01(\bR\bwantList\"\x84\x01\n" +
 	"\x12OpenSessionRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.rowlock.v1.WorkerInfoR\x06worker\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"\x83\x01\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x1f\n" +
+	"\vttl_seconds\x18\x03 \x01(\x01R\n" +
+	"ttlSeconds\"\x83\x01\n" +
 	"\x13OpenSessionResponse\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1f\n" +

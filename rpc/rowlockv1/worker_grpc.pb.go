@@ -41,8 +41,8 @@ const (
 //
 // WorkerService leases tasks to workers and records their outcomes.
 //
-// A lease belongs to a worker's session and lasts as long as the session: one heartbeat renews all of a worker's leases. Every lease has
-// an increasing fencing token. An outcome with an older token is refused with FAILED_PRECONDITION.
+// A lease belongs to a worker's session and lasts as long as the session. Every request of a session renews it, and so does an open
+// poll. Every lease has an increasing fencing token. An outcome with an older token is refused with FAILED_PRECONDITION.
 type WorkerServiceClient interface {
 	// Work is the stream of one worker. The worker sends its capacity, outcomes and heartbeats, and receives tasks, acknowledgements and
 	// revocations. The session outlives the stream: a worker that reconnects names its session and lists the leases that it holds.
@@ -52,7 +52,7 @@ type WorkerServiceClient interface {
 	// CloseSession ends a session and releases its leases without counting an attempt.
 	CloseSession(ctx context.Context, in *CloseSessionRequest, opts ...grpc.CallOption) (*CloseSessionResponse, error)
 	// Exchange reports started tasks, records outcomes and leases more tasks in one request. It is safe to retry, and a session may have
-	// several in flight. It does not renew the session: use Heartbeat.
+	// several in flight. Unlike Heartbeat, it does not reveal leases whose response was lost.
 	Exchange(ctx context.Context, in *ExchangeRequest, opts ...grpc.CallOption) (*ExchangeResponse, error)
 	// Lease leases up to max_tasks tasks, and waits up to wait_seconds for the first.
 	Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error)
@@ -236,8 +236,8 @@ func (c *workerServiceClient) EvictWorker(ctx context.Context, in *EvictWorkerRe
 //
 // WorkerService leases tasks to workers and records their outcomes.
 //
-// A lease belongs to a worker's session and lasts as long as the session: one heartbeat renews all of a worker's leases. Every lease has
-// an increasing fencing token. An outcome with an older token is refused with FAILED_PRECONDITION.
+// A lease belongs to a worker's session and lasts as long as the session. Every request of a session renews it, and so does an open
+// poll. Every lease has an increasing fencing token. An outcome with an older token is refused with FAILED_PRECONDITION.
 type WorkerServiceServer interface {
 	// Work is the stream of one worker. The worker sends its capacity, outcomes and heartbeats, and receives tasks, acknowledgements and
 	// revocations. The session outlives the stream: a worker that reconnects names its session and lists the leases that it holds.
@@ -247,7 +247,7 @@ type WorkerServiceServer interface {
 	// CloseSession ends a session and releases its leases without counting an attempt.
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
 	// Exchange reports started tasks, records outcomes and leases more tasks in one request. It is safe to retry, and a session may have
-	// several in flight. It does not renew the session: use Heartbeat.
+	// several in flight. Unlike Heartbeat, it does not reveal leases whose response was lost.
 	Exchange(context.Context, *ExchangeRequest) (*ExchangeResponse, error)
 	// Lease leases up to max_tasks tasks, and waits up to wait_seconds for the first.
 	Lease(context.Context, *LeaseRequest) (*LeaseResponse, error)

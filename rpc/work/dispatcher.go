@@ -296,12 +296,16 @@ func (d *dispatcher) releaseUndelivered(session uint64, leased []task.Leased, wh
 }
 
 func (d *dispatcher) release(session uint64, refs []task.LeaseRef, why task.RevokeReason) {
+	d.endLeases(session, refs, task.OutcomeRelease, why)
+}
+
+func (d *dispatcher) endLeases(session uint64, refs []task.LeaseRef, kind task.OutcomeKind, why task.RevokeReason) {
 	if len(refs) == 0 {
 		return
 	}
 	outcomes := make([]task.Outcome, len(refs))
 	for i, r := range refs {
-		outcomes[i] = task.Outcome{ID: r.ID, Token: r.Token, Kind: task.OutcomeRelease, Session: session, Revoke: why}
+		outcomes[i] = task.Outcome{ID: r.ID, Token: r.Token, Kind: kind, Session: session, Revoke: why}
 	}
 	d.metrics.released.Add(float64(len(refs)))
 	d.node.Submit([]task.Command{&task.Finish{Outcomes: outcomes}}, true, func(_ []task.Result, err error) {

@@ -16,8 +16,8 @@
 // # Lease reconciliation
 //
 // A worker's heartbeat carries a digest of its leases. If the digest differs from the state machine's, the worker sends the full list. A
-// lease that is missing from the list for 5 s was not delivered, and is released without counting an attempt. A lease that the state
-// machine does not have is revoked. When a worker reconnects on a new stream, its list takes effect immediately.
+// lease that is missing from the list for 5 s counts as lost, which uses no attempt. A lease that the state machine
+// does not have is revoked. When a worker reconnects on a new stream, its list takes effect immediately.
 //
 // Exchange relies on this after a failover, because its request IDs are kept only in the leader's memory (replay_cache.go).
 package work

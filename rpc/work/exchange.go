@@ -16,7 +16,7 @@ func (s *Service) Exchange(ctx context.Context, req *pb.ExchangeRequest) (*pb.Ex
 	if err := checkExchange(req); err != nil {
 		return nil, err
 	}
-	session, err := s.session(ctx, req.GetSessionId())
+	session, err := s.poller(ctx, req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}

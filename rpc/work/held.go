@@ -62,6 +62,7 @@ func compare(ours []task.LeaseRef, held []lease) (missing []task.LeaseRef, forei
 // unlisted tracks the leases that are missing from a worker's lists, and which of them are being released as a result.
 type unlisted struct {
 	mu       sync.Mutex // guards the fields below, because a worker may send several lists concurrently
+	checked  time.Time  // when the leases were last examined
 	since    map[uint64]time.Time
 	released map[uint64]struct{} // kept until the release has been applied
 }
@@ -90,16 +91,21 @@ func (u *unlisted) overdue(ours []task.LeaseRef, held []lease) (late []lease) {
 
 // expire records the leases that are missing from a list, and returns those that have been missing for UnlistedFor. The caller must release
 // them.
-func (u *unlisted) expire(missing []task.LeaseRef, now time.Time) (lost []task.LeaseRef) {
+func (u *unlisted) expire(missing []task.LeaseRef, now time.Time) []task.LeaseRef {
+	return u.expireAfter(missing, now, UnlistedFor)
+}
+
+func (u *unlisted) expireAfter(missing []task.LeaseRef, now time.Time, limit time.Duration) (lost []task.LeaseRef) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	u.checked = now
 	since := make(map[uint64]time.Time, len(missing))
 	for _, l := range missing {
 		first, known := u.since[l.Token]
 		if !known || first.After(now) { // a configured clock may be set back
 			first = now
 		}
-		if now.Sub(first) >= UnlistedFor {
+		if now.Sub(first) >= limit {
 			lost = append(lost, l)
 			if u.released == nil {
 				u.released = map[uint64]struct{}{}
@@ -154,9 +160,18 @@ func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign 
 	}
 	missing, foreign := compare(ours, held)
 	foreign = append(foreign, u.overdue(ours, held)...)
-	s.dispatch.release(session, u.expire(missing, s.now()), task.RevokedUnlisted)
+	s.lose(session, u.expire(missing, s.now()))
 	s.markStarted(session, held)
 	return foreign, nil
+}
+
+// lose ends leases that their worker does not list. It may have run the tasks and dropped their outcomes, so the leases count as lost.
+func (s *Service) lose(session uint64, leases []task.LeaseRef) {
+	kind := task.OutcomeRelease
+	if len(leases) > 0 && s.featureLevel() >= task.LevelLostLeases {
+		kind = task.OutcomeLost
+	}
+	s.dispatch.endLeases(session, leases, kind, task.RevokedUnlisted)
 }
 
 // beat handles a heartbeat and queues its acknowledgement.
@@ -181,6 +196,9 @@ func (w *workStream) beat(ctx context.Context, b *pb.Beat) error {
 			_, digest, ok := m.SessionHeld(w.session)
 			ack.WantList = ok && digest != b.GetDigest()
 		})
+	}
+	if err := s.node.Sessions().SaveStarts(ctx, w.session); err != nil { // the acknowledgement confirms the starts
+		return err
 	}
 	s.dispatch.recount(w.requester)
 	w.resendStopRequests()

@@ -63,12 +63,12 @@ func (c *leaseCall) cancel() bool {
 	return true
 }
 
-// Lease leases tasks, and can wait for the first if none is pending. It does not renew the session; Heartbeat does.
+// Lease leases tasks, and can wait for the first if none is pending.
 func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseResponse, error) {
 	if err := checkLease(req); err != nil {
 		return nil, err
 	}
-	session, err := s.session(ctx, req.GetSessionId())
+	session, err := s.poller(ctx, req.GetSessionId())
 	if err != nil {
 		return nil, err
 	}
@@ -136,6 +136,12 @@ func (s *Service) await(ctx context.Context, t *leaseRequester, call *leaseCall,
 			return nil, fault.ErrLong
 		}
 		defer s.waiting.Release(team, 1)
+		defer s.node.Sessions().Hold(t.session)()
+		defer func() {
+			if ctx.Err() == nil { // a closed connection is no sign of life
+				s.Renew(t.session)
+			}
+		}()
 		if err := s.dispatch.add(t); err != nil {
 			return nil, s.withLeader(err)
 		}

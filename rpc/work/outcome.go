@@ -229,10 +229,12 @@ func unaryOutcome(id string, token uint64) (o task.Outcome, err error) {
 
 // finish records one outcome and returns the task's state after it.
 func (s *Service) finish(ctx context.Context, o task.Outcome) (task.State, error) {
+	holder := s.HolderOf(task.LeaseRef{ID: o.ID, Token: o.Token})
 	res, err := node.Propose(ctx, s.node, &task.Finish{Outcomes: []task.Outcome{o}}, true)
 	if err != nil {
 		return task.None, err
 	}
+	s.Renew(holder)
 	return s.stateAfter(ctx, &o, &res.Items[0])
 }
 

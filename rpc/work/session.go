@@ -73,6 +73,11 @@ func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (
 	if err != nil {
 		return nil, err
 	}
+	ttl := req.GetTtlSeconds()
+	if ttl != 0 && !(ttl >= 1 && ttl <= message.MaxSessionTTL) { // NaN is refused too
+		return nil, fault.Invalid("ttl_seconds must be 1 to %d, or 0 for the server's setting", message.MaxSessionTTL)
+	}
+	open.TTL = task.Duration(ttl * 1e6)
 	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), open), true)
 	if err != nil {
 		return nil, err
@@ -81,7 +86,7 @@ func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (
 		return nil, fault.ErrMixedUp
 	}
 	return &pb.OpenSessionResponse{
-		SessionId: uint64(res.Items[0].ID), TtlSeconds: s.node.Sessions().TTL().Seconds(),
+		SessionId: uint64(res.Items[0].ID), TtlSeconds: s.node.Sessions().TTLOf(&task.Session{TTL: open.TTL}).Seconds(),
 	}, nil
 }
 
@@ -135,7 +140,8 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 		}
 		reports[item.Token] = item
 	}
-	if _, err := s.session(ctx, req.GetSessionId()); err != nil {
+	session, err := s.session(ctx, req.GetSessionId())
+	if err != nil {
 		return nil, err
 	}
 	if err := s.node.Sessions().Renew(req.GetSessionId()); err != nil {
@@ -149,7 +155,7 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	if len(reports) > 0 {
 		s.recordProgress(req.GetSessionId(), reports)
 	}
-	out := &pb.HeartbeatResponse{TtlSeconds: s.node.Sessions().TTL().Seconds()}
+	out := &pb.HeartbeatResponse{TtlSeconds: s.node.Sessions().TTLOf(&session).Seconds()}
 	s.node.Machine(func(m *task.Machine) { out.Draining = m.SessionDrains(req.GetSessionId()) })
 	stopping, cancelling := s.stopping(req.GetSessionId())
 	for _, l := range stopping {

@@ -38,7 +38,7 @@ func Task(v *raftfsm.View, keeper *session.Keeper, t *task.Task) []*pb.Reason {
 
 // explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
 func (v explainer) explain(t *task.Task) []*pb.Reason {
-	reasons := slices.Concat(v.explainState(t), stepNotes(t), v.retryWarnings(t))
+	reasons := slices.Concat(v.explainState(t), lostLeases(t), stepNotes(t), v.retryWarnings(t))
 	why, suspended := v.Suspended()
 	if !suspended || t.State.Finished() || t.State == task.DeadLetter || t.State == task.Running {
 		return reasons
@@ -77,6 +77,16 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	default:
 		return v.pending(t)
 	}
+}
+
+// lostLeases reports the leases of an unfinished task that ended without an outcome.
+func lostLeases(t *task.Task) []*pb.Reason {
+	if t.LostLeases == 0 || t.State.Finished() || t.State == task.DeadLetter {
+		return nil
+	}
+	return []*pb.Reason{{Code: "lost_leases", Message: fmt.Sprintf(
+		"lost %s, because a worker died or reported no outcome; it becomes a dead letter after losing %d",
+		CountOf(uint32(t.LostLeases), "lease"), task.MaxLostLeases(t.MaxWorkerDeaths))}}
 }
 
 func explainScheduled(t *task.Task) *pb.Reason {
@@ -201,6 +211,9 @@ func explainDead(t *task.Task, failedParent string) string {
 		why = "did not start before its time to live expired"
 	case task.ReasonPoison:
 		why = fmt.Sprintf("was running when %s died", CountOf(uint32(t.WorkerDeaths), "worker"))
+		if t.LostLeases >= task.MaxLostLeases(t.MaxWorkerDeaths) {
+			why = fmt.Sprintf("was leased %s without an outcome, which is its maximum,", times(int(t.LostLeases)))
+		}
 	case task.ReasonDependency:
 		why = "depends on a task that can no longer complete"
 		if failedParent != "" {

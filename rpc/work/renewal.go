@@ -1,0 +1,77 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/rowlock/rowlock/internal/base/inprocess"
+	"github.com/rowlock/rowlock/raftfsm/session"
+	"github.com/rowlock/rowlock/task"
+)
+
+// unconfirmedTTLs is how many TTLs a lease lasts in a session that makes requests but sends no heartbeats.
+const unconfirmedTTLs = 10
+
+// renew renews a session for a request other than a heartbeat. It fails only if the session is about to expire: unlike a heartbeat, the
+// response promises no time to the worker, so the request is served without the leader lease.
+func (s *Service) renew(id uint64) error {
+	if errors.Is(s.node.Sessions().Renew(id), session.ErrUnknown) {
+		return task.UnknownSession
+	}
+	return nil
+}
+
+// HolderOf returns the session that holds a lease, or 0. Pass it to Renew once the request that names the lease has been authorized.
+func (s *Service) HolderOf(l task.LeaseRef) (id uint64) {
+	s.node.Machine(func(m *task.Machine) {
+		if holder, token, ok := m.LeaseOf(l.ID); ok && token == l.Token {
+			id = holder
+		}
+	})
+	return id
+}
+
+// Renew renews the session that HolderOf returned, if any.
+func (s *Service) Renew(id uint64) {
+	if id != 0 {
+		_ = s.renew(id) // the request has its own result
+	}
+}
+
+// poller returns the session of a request that may lease tasks, and renews it. Only a heartbeat reveals a lease whose response was lost,
+// so a session without heartbeats could hold one for ever. poller therefore ends the old leases of such a session.
+func (s *Service) poller(ctx context.Context, id uint64) (task.Session, error) {
+	found, err := s.session(ctx, id)
+	if err == nil {
+		err = s.renew(id)
+	}
+	if err != nil {
+		return found, err
+	}
+	ttl, now, u := s.node.Sessions().TTLOf(&found), s.now(), s.unlistedOf(id)
+	if u.withoutList(now, ttl) {
+		var ours []task.LeaseRef
+		s.node.Machine(func(m *task.Machine) { ours = m.SessionLeases(id) })
+		s.lose(id, u.expireAfter(ours, now, unconfirmedTTLs*ttl))
+	}
+	return found, nil
+}
+
+// withoutList reports whether ttl has passed since the session's leases were last examined.
+func (u *unlisted) withoutList(now time.Time, ttl time.Duration) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.checked.IsZero() || u.checked.After(now) {
+		u.checked = now
+	}
+	return now.Sub(u.checked) >= ttl
+}
+
+// isLocal reports whether a request comes from the process that embeds this server.
+func isLocal(ctx context.Context) bool {
+	p, ok := peer.FromContext(ctx)
+	return ok && p.Addr.String() == inprocess.Addr
+}
