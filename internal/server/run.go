@@ -97,6 +97,7 @@ func (s *Server) whenReady(ctx context.Context) error {
 		}
 	}
 	s.awaitFeatures(ctx)
+	s.node.Sessions().ExpireLocal()
 	logger.Info("ready", "api", s.APIAddr(), "http", s.api.HTTPAddr(), "raft", s.node.Status().Address)
 	if s.config.OnReady != nil {
 		if err := s.config.OnReady(ctx, s, s.localClient()); err != nil {
@@ -129,6 +130,7 @@ func (s *Server) localClient() client.Config {
 // retire starts a graceful shutdown. The member still serves but reports that it is not ready, transfers leadership, and gives load
 // balancers time to notice. ctx is cancelled if the member can no longer serve.
 func (s *Server) retire(ctx context.Context) {
+	s.forgetLocalStarts(ctx)
 	if s.config.Membership.LeaveOnStop {
 		s.leave(ctx)
 	} else if s.node.Serving() {
@@ -139,6 +141,15 @@ func (s *Server) retire(ctx context.Context) {
 	select {
 	case <-time.After(s.config.ShutdownDelay):
 	case <-ctx.Done():
+	}
+}
+
+// forgetLocalStarts records that this process did not crash, for workers that an embedding program has not stopped.
+func (s *Server) forgetLocalStarts(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	if err := s.node.Sessions().ForgetLocalStarts(ctx); err != nil {
+		s.config.Logger.Warn("the running tasks of this process will count a worker death", "error", err)
 	}
 }
 
