@@ -1,0 +1,68 @@
+package e2e
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/process"
+)
+
+// manualHandler replaces the body of the manual's handler.
+const manualHandler = `    if payload == "crash":
+        __import__("os")._exit(9)
+    if payload == "long":
+        time.sleep(3)  # three times the server's session TTL
+    if payload == "large":
+        return "x" * 2_000_000
+    if payload == "error":
+        raise ValueError("no such address")
+`
+
+// TestWorkerFromTheManual runs the program in docs/api/worker.md with a crashing task, a long one and two that fail.
+func TestWorkerFromTheManual(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/api/worker.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, program, _ := strings.Cut(string(page), "```python\n")
+	program, _, _ = strings.Cut(program, "```")
+	n := serve(t, t.TempDir(), nil, "--session-ttl", "1s")
+	c := connect(t, n)
+	start := func(ttl string) *process.Process {
+		edited := strings.NewReplacer("localhost:7302", n.HTTP, "TTL = 300", "TTL = "+ttl,
+			"    print(\"sending to\", payload[\"to\"])\n", manualHandler).Replace(program)
+		p, err := process.Start("python3", process.Options{Args: []string{"-c", edited}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { kill(t, p) })
+		return p
+	}
+	enqueue := func(payload string) string {
+		receipt, err := c.Enqueue(limited(t), client.Raw("", []byte(`"`+payload+`"`)), client.Queue("mail"), client.MaxAttempts(1), client.MaxWorkerDeaths(1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return receipt.ID
+	}
+	want := func(id string, state client.State, reason string) {
+		t.Helper()
+		task, err := c.Wait(limited(t), id)
+		if err != nil || task.State != state || task.Reason != reason || task.Attempt != 1 {
+			t.Fatalf("got %+v and %v, want the state %s and the reason %q after one attempt", task, err, state, reason)
+		}
+	}
+
+	crash := enqueue("crash")
+	start("5")
+	want(crash, client.DeadLetter, "poison")
+
+	long, large, failing := enqueue("long"), enqueue("large"), enqueue("error")
+	start("300")
+	want(long, client.Completed, "")
+	want(large, client.DeadLetter, "failed")
+	want(failing, client.DeadLetter, "attempts_exhausted")
+}
