@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/input/fields"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // A writeDecoder decodes a request to any route but a GET. A dropped option could turn a careful request into a destructive one, so:
@@ -165,9 +166,11 @@ func (d *writeDecoder) copyField(from, to protoreflect.Message, field protorefle
 }
 
 // setParameter sets the field in the path. An empty value elsewhere is no conflict, because generated clients send one.
+// Nor is the name in a schedule that was read from the API: putting it under another name copies it.
 func (d *writeDecoder) setParameter() error {
 	field := d.route.parameter
-	if field == nil || !d.request.Has(field) {
+	stored, _ := d.request.Interface().(*pb.PutScheduleRequest)
+	if field == nil || !d.request.Has(field) || stored.GetRevision() != 0 {
 		return d.route.setParameter(d.request, d.parameter)
 	}
 	inPath := d.request.New()
