@@ -114,6 +114,7 @@ func (c *Client) Batches() Batches { return Batches{c.batches} }
 // closed.
 func (b Batches) Create(ctx context.Context, n NewBatch) (*BatchInfo, error) {
 	req := &rowlockv1.CreateBatchRequest{Name: n.Name, RequestId: requestID(ctx), IdleTimeoutSeconds: n.IdleTimeout.Seconds()}
+	req.AddedBy = leaseOf(ctx)
 	if err := n.callbacks(&req.OnSuccess, &req.OnDeath, &req.OnComplete); err != nil {
 		return nil, err
 	}

@@ -56,9 +56,9 @@ func (b *batch) large() bool {
 	return b.name != "" || len(b.tasks) >= largeBatchTasks || b.bytes >= largeBatchBytes
 }
 
-func (b *batch) add(t encoded) int {
+func (b *batch) add(t encoded, size int) int {
 	b.tasks = append(b.tasks, t)
-	b.bytes += len(t)
+	b.bytes += size
 	return len(b.tasks) - 1
 }
 

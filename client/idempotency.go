@@ -52,7 +52,7 @@ type namedCall struct {
 
 type callDigest [sha256.Size]byte
 
-// digestOf identifies a request, ignoring labels and trace contexts, which middleware may change on a retry. It clears those fields.
+// digestOf identifies a request, ignoring labels, trace contexts and leases, which may change on a retry. It clears those fields.
 func digestOf(req proto.Message) callDigest {
 	var tasks []*rowlockv1.NewTask
 	switch r := req.(type) {
@@ -60,10 +60,12 @@ func digestOf(req proto.Message) callDigest {
 		tasks = r.GetTasks()
 	case *rowlockv1.SignalTaskRequest:
 		tasks = append(tasks, r.GetStart())
+	case *rowlockv1.CreateBatchRequest:
+		r.AddedBy = nil
 	}
 	for _, t := range tasks {
 		if t != nil {
-			t.Labels, t.TraceContext = nil, ""
+			t.Labels, t.TraceContext, t.AddedBy = nil, "", nil
 		}
 	}
 	data, _ := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(proto.MessageName(req)), req) // sending reports the error

@@ -55,7 +55,7 @@ func TestErrorsUseGoOptionNames(t *testing.T) {
 // declaredNames returns the names of the functions and fields in the files that declare options and settings.
 func declaredNames(t *testing.T) map[string]bool {
 	names := map[string]bool{"Kind": true} // the method of Args
-	for _, name := range []string{"task_options.go", "schedule_options.go", "batch_member.go", "queue.go"} {
+	for _, name := range []string{"task_options.go", "schedule_options.go", "lease.go", "queue.go"} {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
 		if err != nil {
 			t.Fatal(err)

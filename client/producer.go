@@ -95,7 +95,7 @@ func (p *producer) addOne(t encoded) place {
 		last = newBatch("")
 		p.queue = append(p.queue, last)
 	}
-	index := last.add(t)
+	index := last.add(t, len(t))
 	if !before && p.idle > 0 && p.ready() {
 		p.work.Signal()
 	}
@@ -112,9 +112,12 @@ func (p *producer) addNamed(ctx context.Context, tasks []encoded, placed func(pl
 	p.start()
 	for part := 0; len(tasks) > 0; part++ {
 		b := newBatch("")
-		for len(tasks) > 0 && (len(b.tasks) == 0 || b.hasSpace(len(tasks[0]))) {
-			placed(place{b, b.add(tasks[0])})
-			tasks = tasks[1:]
+		for ; len(tasks) > 0; tasks = tasks[1:] {
+			size := dividingSize(ctx, tasks[0])
+			if len(b.tasks) > 0 && !b.hasSpace(size) {
+				break
+			}
+			placed(place{b, b.add(tasks[0], size)})
 		}
 		b.name = requestPart(ctx, part)
 		p.queue = append(p.queue, b)

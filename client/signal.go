@@ -83,6 +83,7 @@ func (c *Client) SendOrStart(ctx context.Context, start NewTask, mailbox string,
 		if task.GetUniqueKey() == "" {
 			return nil, refuse("SendOrStart finds the task by its unique key: add the option Unique")
 		}
+		setAddedBy(ctx, task)
 		req := &rowlockv1.SignalTaskRequest{Queue: task.GetQueue(), UniqueKey: task.GetUniqueKey(), Name: mailbox, Start: task}
 		receipt, err = c.send(ctx, req, payload, options)
 		return []Receipt{{ID: receipt.TaskID, Existing: err == nil && !receipt.Started, Err: err}}, err

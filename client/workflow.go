@@ -139,8 +139,8 @@ func (w Workflows) Enqueue(ctx context.Context, g *Graph) (GraphReceipt, error) 
 }
 
 func (w Workflows) enqueue(ctx context.Context, name string, tasks []*rowlockv1.NewTask) (GraphReceipt, error) {
-	for i, t := range tasks {
-		if t.GetBatchId() != "" {
+	if leaseOf(ctx) != nil {
+		for i, t := range tasks {
 			tasks[i] = proto.CloneOf(t) // the graph may be enqueued again
 			setAddedBy(ctx, tasks[i])
 		}

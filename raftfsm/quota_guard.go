@@ -203,6 +203,7 @@ type quotaRequest struct {
 	now     time.Time
 	retried bool
 	parents map[task.ID]parentResult // of the children and follow-ups in this request
+	outside []task.ID                // the tasks that have follow-ups in this request to which no quota applies
 	refusal *task.QuotaError
 	last    *task.QuotaError // of the previous task that was refused
 }
@@ -213,6 +214,10 @@ type parentResult struct {
 }
 
 func (r *quotaRequest) visit(d *task.QuotaNeed) {
+	if len(d.Quotas) == 0 {
+		r.outside = append(r.outside, d.Parent)
+		return
+	}
 	why := r.refusal
 	// The follow-ups of a task are refused together, because it adds all of them again.
 	if earlier := r.parents[d.Parent].refusal; d.Kind == task.NeedFollowUp && earlier != nil && d.Refuse(earlier) {
@@ -222,11 +227,15 @@ func (r *quotaRequest) visit(d *task.QuotaNeed) {
 		why = r.decide(d)
 	}
 	if d.Parent != 0 {
-		if r.parents == nil {
-			r.parents = map[task.ID]parentResult{}
-		}
-		r.parents[d.Parent] = parentResult{d.Kind, why}
+		r.setParent(d.Parent, parentResult{d.Kind, why})
 	}
+}
+
+func (r *quotaRequest) setParent(id task.ID, result parentResult) {
+	if r.parents == nil {
+		r.parents = map[task.ID]parentResult{}
+	}
+	r.parents[id] = result
 }
 
 // decide takes or refuses a need.
@@ -265,6 +274,11 @@ func (r *quotaRequest) hasAdded(d *task.QuotaNeed) bool {
 }
 
 func (r *quotaRequest) noteFollowUps() (delays []task.Command) {
+	if r.refusal != nil && r.refusal.RetryAfter > 0 { // a client sends the tasks of several handlers together, so all of them wait
+		for _, id := range r.outside {
+			r.setParent(id, parentResult{kind: task.NeedFollowUp})
+		}
+	}
 	for id, result := range r.parents {
 		if result.kind != task.NeedFollowUp {
 			continue

@@ -31,6 +31,9 @@ func (s *stepService) SignalTask(ctx context.Context, req *pb.SignalTaskRequest)
 	if err != nil {
 		return nil, err
 	}
+	if c.Start != nil {
+		c.Start.Follow(leasesOfCaller(ctx, s.node).usable(req.GetStart().GetAddedBy()))
+	}
 	item, err := s.proposeOne(ctx, req.GetRequestId(), c)
 	switch {
 	case err != nil:

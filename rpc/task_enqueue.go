@@ -51,6 +51,7 @@ func (s *taskService) enqueueParts(ctx context.Context, req *pb.EnqueueRequest) 
 	if err := s.checkRetryAge(ctx, req); err != nil {
 		return nil, nil, err
 	}
+	leasesOfCaller(ctx, s.node).markTasks(tasks, req.GetTasks())
 	call := enqueueCall{req: req}
 	var cs []task.Command
 	var sizes []int

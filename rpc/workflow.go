@@ -28,6 +28,7 @@ func (s *workflowService) EnqueueGraph(ctx context.Context, req *pb.EnqueueGraph
 		return nil, err
 	}
 	tasks := cmd.Tasks
+	leasesOfCaller(ctx, s.node).markGraph(tasks, req.GetTasks())
 	res, err := s.proposeGraph(ctx, req.GetRequestId(), cmd)
 	if err != nil {
 		return nil, node.OnceMore(err, req.GetRequestId() != "")

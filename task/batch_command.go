@@ -42,6 +42,8 @@ type CreateBatch struct {
 	Callbacks   [callbackKinds]*NewTask
 	// Owner is optional and requires LevelBatchOwner.
 	Owner *BatchOwner
+
+	follows LeaseRef // not encoded; see Follow
 }
 
 // CloseBatch closes a batch to new tasks: Items[0] = {ID}. Only a closed batch enqueues its on_success and on_complete callbacks.

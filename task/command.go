@@ -97,6 +97,7 @@ type NewTask struct {
 	callbackOf ID // the batch that enqueues it, or 0
 	callback   CallbackKind
 	refusal    *QuotaError // of a placeholder; not encoded; see QuotaNeed.Refuse
+	follows    LeaseRef    // not encoded; see Follow
 }
 
 // Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes UniqueTaken and Existing, ID is the holder

@@ -20,7 +20,8 @@ const (
 	NeedChild
 	// NeedSession is for a worker session, without which a full quota cannot be drained.
 	NeedSession
-	// NeedFollowUp is for a task that a running task adds to its own batch.
+	// NeedFollowUp is for a task or batch that a running task adds. It is yielded even without quotas, because it may share a request
+	// that must wait.
 	NeedFollowUp
 )
 
@@ -68,6 +69,12 @@ func (t *NewTask) Refusal() error {
 	}
 	return t.refusal
 }
+
+// Follow makes t a follow-up for the quotas, as long as the lease is held. The mark stays on the leader, and does not affect Apply.
+func (t *NewTask) Follow(lease LeaseRef) { t.follows = lease }
+
+// Follow is like NewTask.Follow.
+func (c *CreateBatch) Follow(lease LeaseRef) { c.follows = lease }
 
 // KeyDecides reports whether a new task adds nothing to a limit, because its unique key is taken or it replaces a task that is no smaller.
 func (m *Machine) KeyDecides(d *QuotaNeed, e *QuotaError) bool {
@@ -133,10 +140,21 @@ type needWalk struct {
 }
 
 func (w *needWalk) yield(d QuotaNeed) {
-	if len(d.Quotas) > 0 {
+	if len(d.Quotas) > 0 || d.Kind == NeedFollowUp {
 		w.current = d
 		w.visit(&w.current)
 	}
+}
+
+// following returns d as the need of a follow-up, if the lease is held.
+func (w *needWalk) following(lease LeaseRef, d QuotaNeed) QuotaNeed {
+	if lease.ID == 0 {
+		return d
+	}
+	if s := w.m.index.get(lease.ID); s != 0 && w.m.heldUnder(w.m.tasks.at(s), lease.Token) {
+		d.Kind, d.Parent = NeedFollowUp, lease.ID
+	}
+	return d
 }
 
 func (w *needWalk) ofNewTasks(c Command) bool {
@@ -224,7 +242,7 @@ func (w *needWalk) ofRecords(c Command) {
 				names, size = append(names, t.Queue), size+len(t.Payload)
 			}
 		}
-		w.yield(QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}})
+		w.yield(w.following(c.follows, QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}}))
 	case *OpenSession:
 		d := QuotaNeed{Kind: NeedSession, Adds: QuotaUse{SessionBytes: uint64(sessionFootprint + len(c.Queues)*servedFootprint)}}
 		for _, q := range c.Queues {
@@ -250,8 +268,12 @@ func (w *needWalk) newTask(t *NewTask) QuotaNeed {
 		d := w.ofQueue(t.Queue)
 		w.queue, w.quotas, w.newQueue = t.Queue, d.Quotas, d.NewQueue
 	}
+	lease := t.follows
+	if b := w.m.batches.byID[t.Batch]; b != nil && w.m.addsToBatch(t.AddedBy, b) { // the right to the batch is sufficient
+		lease = t.AddedBy
+	}
 	if len(w.quotas) == 0 {
-		return QuotaNeed{}
+		return w.following(lease, QuotaNeed{})
 	}
 	memory := b2i(t.UniqueWindow > 0) * int(windowUse.MemoryBytes)
 	if shape := [...]string{t.Kind, t.FairKey, t.SingletonKey, t.StickyKey}; shape != w.shape {
@@ -262,10 +284,7 @@ func (w *needWalk) newTask(t *NewTask) QuotaNeed {
 	}
 	d := QuotaNeed{Quotas: w.quotas, Adds: t.use(), Tasks: 1, NewQueue: w.newQueue, task: t}
 	d.Adds.MemoryBytes += uint64(memory)
-	if b := w.m.batches.byID[t.Batch]; b != nil && w.m.addsToBatch(t.AddedBy, b) {
-		d.Kind, d.Parent = NeedFollowUp, t.AddedBy.ID
-	}
-	return d
+	return w.following(lease, d)
 }
 
 // use estimates the charge of a new task.

@@ -7,11 +7,9 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
-// handlerContext returns the context in which a handler can use durable steps and add tasks to its batch.
+// handlerContext returns the context in which a handler can use durable steps and enqueue follow-ups.
 func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseFunc, l *lease) context.Context {
-	if batch := l.given.GetRelated().GetBatchId(); batch != "" {
-		ctx = client.AsBatchMember(ctx, batch, l.given.GetId(), l.given.GetToken())
-	}
+	ctx = client.AsBatchMember(ctx, l.given.GetRelated().GetBatchId(), l.given.GetId(), l.given.GetToken())
 	l.task.journal, l.codec = &l.journal, journalCodec{&w.coder, &l.task}
 	return l.journal.Start(ctx, journal.Attempt{
 		Task: l.given, Store: w.journals, Cache: w.journalCache, Codec: &l.codec, Postponer: &l.codec, TraceContext: &l.task.TraceContext,

@@ -26,7 +26,7 @@ var accepted = map[protoreflect.Name]string{
 	"GetTaskRequest":      "id stale omit_payload",
 	"CancelTasksRequest":  "ids request_id grace_seconds",
 	"EnqueueGraphRequest": "name tasks request_id",
-	"CreateBatchRequest":  "name on_success on_death on_complete request_id idle_timeout_seconds",
+	"CreateBatchRequest":  "name on_success on_death on_complete request_id idle_timeout_seconds added_by",
 	"GetBatchRequest":     "id stale",
 	"CloseBatchRequest":   "id request_id",
 	"SignalTaskRequest":   "task_id queue unique_key name payload request_id message_id start",

@@ -246,16 +246,16 @@ func Suspension(out *task.Outcome, in *pb.Suspension) error {
 	return nil
 }
 
-// SetAddedBy adds to converted tasks the leases under which they are added to closed batches.
-func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) (err error) {
+// SetAddedBy adds to converted tasks the leases under which they are added to closed batches. It ignores a malformed lease,
+// like any other that is not held, so the error is always nil.
+func SetAddedBy(tasks []task.NewTask, in []*pb.NewTask, level func() uint32) error {
 	for i, t := range in {
 		by := t.GetAddedBy()
 		if by == nil || tasks[i].Batch == 0 || level() < task.LevelSteps {
 			continue
 		}
-		tasks[i].AddedBy.Token = by.GetToken()
-		if tasks[i].AddedBy.ID, err = TaskID("added_by.task_id", by.GetTaskId()); err != nil {
-			return InTask(err, i, len(in))
+		if id, err := task.ParseID(by.GetTaskId()); err == nil {
+			tasks[i].AddedBy = task.LeaseRef{ID: id, Token: by.GetToken()}
 		}
 	}
 	return nil

@@ -470,8 +470,10 @@ type CreateBatchRequest struct {
 	// Close the batch automatically when, for this long, it has had no waiting or running tasks and none were added. This acts like
 	// CloseBatch, but does not enqueue on_success. 1 s to 366 days. The default is 7 days.
 	IdleTimeoutSeconds float64 `protobuf:"fixed64,6,opt,name=idle_timeout_seconds,json=idleTimeoutSeconds,proto3" json:"idle_timeout_seconds,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The lease of the running task that creates the batch; see NewTask.added_by.
+	AddedBy       *BatchMember `protobuf:"bytes,7,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateBatchRequest) Reset() {
@@ -544,6 +546,13 @@ func (x *CreateBatchRequest) GetIdleTimeoutSeconds() float64 {
 		return x.IdleTimeoutSeconds
 	}
 	return 0
+}
+
+func (x *CreateBatchRequest) GetAddedBy() *BatchMember {
+	if x != nil {
+		return x.AddedBy
+	}
+	return nil
 }
 
 type CreateBatchResponse struct {
@@ -1101,7 +1110,7 @@ const file_rpc_rowlockv1_batch_proto_rawDesc = "" +
 	"\awaiting\x10\x01\x12\f\n" +
 	"\benqueued\x10\x02\x12\v\n" +
 	"\arefused\x10\x03\x12\f\n" +
-	"\bretrying\x10\x04\"\x93\x02\n" +
+	"\bretrying\x10\x04\"\xc7\x02\n" +
 	"\x12CreateBatchRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
 	"\n" +
@@ -1111,7 +1120,8 @@ const file_rpc_rowlockv1_batch_proto_rawDesc = "" +
 	"onComplete\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x05 \x01(\tR\trequestId\x120\n" +
-	"\x14idle_timeout_seconds\x18\x06 \x01(\x01R\x12idleTimeoutSeconds\"l\n" +
+	"\x14idle_timeout_seconds\x18\x06 \x01(\x01R\x12idleTimeoutSeconds\x122\n" +
+	"\badded_by\x18\a \x01(\v2\x17.rowlock.v1.BatchMemberR\aaddedBy\"l\n" +
 	"\x13CreateBatchResponse\x12'\n" +
 	"\x05batch\x18\x01 \x01(\v2\x11.rowlock.v1.BatchR\x05batch\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
@@ -1188,7 +1198,8 @@ var file_rpc_rowlockv1_batch_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
 	(*Status)(nil),                // 15: rowlock.v1.Status
 	(*NewTask)(nil),               // 16: rowlock.v1.NewTask
-	(*Lag)(nil),                   // 17: rowlock.v1.Lag
+	(*BatchMember)(nil),           // 17: rowlock.v1.BatchMember
+	(*Lag)(nil),                   // 18: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_batch_proto_depIdxs = []int32{
 	0,  // 0: rowlock.v1.Batch.state:type_name -> rowlock.v1.Batch.State
@@ -1206,28 +1217,29 @@ var file_rpc_rowlockv1_batch_proto_depIdxs = []int32{
 	16, // 12: rowlock.v1.CreateBatchRequest.on_success:type_name -> rowlock.v1.NewTask
 	16, // 13: rowlock.v1.CreateBatchRequest.on_death:type_name -> rowlock.v1.NewTask
 	16, // 14: rowlock.v1.CreateBatchRequest.on_complete:type_name -> rowlock.v1.NewTask
-	2,  // 15: rowlock.v1.CreateBatchResponse.batch:type_name -> rowlock.v1.Batch
-	2,  // 16: rowlock.v1.GetBatchResponse.batch:type_name -> rowlock.v1.Batch
-	17, // 17: rowlock.v1.GetBatchResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 18: rowlock.v1.ListBatchesResponse.batches:type_name -> rowlock.v1.Batch
-	17, // 19: rowlock.v1.ListBatchesResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 20: rowlock.v1.CloseBatchResponse.batch:type_name -> rowlock.v1.Batch
-	2,  // 21: rowlock.v1.CancelBatchResponse.batch:type_name -> rowlock.v1.Batch
-	4,  // 22: rowlock.v1.BatchService.CreateBatch:input_type -> rowlock.v1.CreateBatchRequest
-	6,  // 23: rowlock.v1.BatchService.GetBatch:input_type -> rowlock.v1.GetBatchRequest
-	8,  // 24: rowlock.v1.BatchService.ListBatches:input_type -> rowlock.v1.ListBatchesRequest
-	10, // 25: rowlock.v1.BatchService.CloseBatch:input_type -> rowlock.v1.CloseBatchRequest
-	12, // 26: rowlock.v1.BatchService.CancelBatch:input_type -> rowlock.v1.CancelBatchRequest
-	5,  // 27: rowlock.v1.BatchService.CreateBatch:output_type -> rowlock.v1.CreateBatchResponse
-	7,  // 28: rowlock.v1.BatchService.GetBatch:output_type -> rowlock.v1.GetBatchResponse
-	9,  // 29: rowlock.v1.BatchService.ListBatches:output_type -> rowlock.v1.ListBatchesResponse
-	11, // 30: rowlock.v1.BatchService.CloseBatch:output_type -> rowlock.v1.CloseBatchResponse
-	13, // 31: rowlock.v1.BatchService.CancelBatch:output_type -> rowlock.v1.CancelBatchResponse
-	27, // [27:32] is the sub-list for method output_type
-	22, // [22:27] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	17, // 15: rowlock.v1.CreateBatchRequest.added_by:type_name -> rowlock.v1.BatchMember
+	2,  // 16: rowlock.v1.CreateBatchResponse.batch:type_name -> rowlock.v1.Batch
+	2,  // 17: rowlock.v1.GetBatchResponse.batch:type_name -> rowlock.v1.Batch
+	18, // 18: rowlock.v1.GetBatchResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 19: rowlock.v1.ListBatchesResponse.batches:type_name -> rowlock.v1.Batch
+	18, // 20: rowlock.v1.ListBatchesResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 21: rowlock.v1.CloseBatchResponse.batch:type_name -> rowlock.v1.Batch
+	2,  // 22: rowlock.v1.CancelBatchResponse.batch:type_name -> rowlock.v1.Batch
+	4,  // 23: rowlock.v1.BatchService.CreateBatch:input_type -> rowlock.v1.CreateBatchRequest
+	6,  // 24: rowlock.v1.BatchService.GetBatch:input_type -> rowlock.v1.GetBatchRequest
+	8,  // 25: rowlock.v1.BatchService.ListBatches:input_type -> rowlock.v1.ListBatchesRequest
+	10, // 26: rowlock.v1.BatchService.CloseBatch:input_type -> rowlock.v1.CloseBatchRequest
+	12, // 27: rowlock.v1.BatchService.CancelBatch:input_type -> rowlock.v1.CancelBatchRequest
+	5,  // 28: rowlock.v1.BatchService.CreateBatch:output_type -> rowlock.v1.CreateBatchResponse
+	7,  // 29: rowlock.v1.BatchService.GetBatch:output_type -> rowlock.v1.GetBatchResponse
+	9,  // 30: rowlock.v1.BatchService.ListBatches:output_type -> rowlock.v1.ListBatchesResponse
+	11, // 31: rowlock.v1.BatchService.CloseBatch:output_type -> rowlock.v1.CloseBatchResponse
+	13, // 32: rowlock.v1.BatchService.CancelBatch:output_type -> rowlock.v1.CancelBatchResponse
+	28, // [28:33] is the sub-list for method output_type
+	23, // [23:28] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_batch_proto_init() }

@@ -1193,8 +1193,9 @@ type NewTask struct {
 	// With singleton_key, run the key's tasks strictly in the order in which they became ready, ignoring priority. A task holds the key
 	// through backoff, snoozes and requeues, until it is completed, dead-lettered or cancelled. It cannot be combined with sticky_key.
 	Ordered bool `protobuf:"varint,28,opt,name=ordered,proto3" json:"ordered,omitempty"`
-	// The lease of a running member of the batch, which may add tasks after the batch is closed. Ignored while the batch is open, without
-	// batch_id, and below feature level 5.
+	// The lease of the running task that enqueues this one. The new task is then a follow-up, which a full quota only delays, and can join
+	// that task's batch after it is closed. The lease is ignored if it has ended. Outside that batch, the caller needs the worker role for
+	// the running task's queue, or the lease is ignored too.
 	AddedBy       *BatchMember `protobuf:"bytes,29,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1433,7 +1434,7 @@ func (x *NewTask) GetAddedBy() *BatchMember {
 	return nil
 }
 
-// BatchMember is the lease of a running task in a batch.
+// BatchMember is the lease of a running task that adds work. The task need not be in a batch.
 type BatchMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`

@@ -41,3 +41,32 @@ func TestTasksFinishInAFullQuota(t *testing.T) {
 	r.check(r.Quotas().Delete(t.Context(), r.queue))
 	r.add("child")
 }
+
+func TestHandlerAddsWorkToAFullQuota(t *testing.T) {
+	r := newRig(t, client.Config{})
+	id, next := r.add("first"), client.Queue(r.queue+".next")
+	_, err := r.Quotas().Set(t.Context(), r.queue+".*", client.QuotaLimits{MemoryBytes: 1})
+	r.check(err)
+	args := client.Raw("next", nil)
+	r.work(1, func(ctx context.Context, _ *worker.RawTask) error {
+		if _, err := r.Enqueue(t.Context(), args, next); !errors.Is(err, client.ErrQuotaExceeded) {
+			t.Errorf("without the handler's context: got %v, want ErrQuotaExceeded", err)
+		}
+		task := client.NewTask{Args: args, Options: []client.Option{next}}
+		batch, err := r.Batches().Create(ctx, client.NewBatch{OnDeath: &task})
+		if err != nil {
+			t.Error(err)
+			return nil
+		}
+		_, one := r.Enqueue(ctx, args, next, client.InBatch(batch.ID))
+		_, many := r.EnqueueMany(client.WithRequestID(ctx, id), []client.NewTask{task, task})
+		_, graph := r.Workflows().Enqueue(ctx, client.NewGraph("").Add("a", args, next))
+		_, start := r.SendOrStart(ctx, client.NewTask{Args: args, Options: []client.Option{next, client.Unique("k")}}, "inbox", nil)
+		if err := errors.Join(one, many, graph, start); err != nil {
+			t.Error(err)
+		}
+		return nil
+	})
+	r.until(id, "completed")
+	r.check(r.Quotas().Delete(t.Context(), r.queue+".*"))
+}

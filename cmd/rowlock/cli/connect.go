@@ -189,7 +189,7 @@ const maxWaitTaskDuration = time.Minute
 // invoke is a gRPC interceptor that applies --call-timeout and rewrites transport errors to name the flags that can fix them.
 func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	f.warnEncryptedFilter(request)
-	f.p.addBatchMember(request)
+	f.p.addLease(request)
 	timeout := f.callTimeout
 	if method == rowlockv1.WatchService_WaitTask_FullMethodName { // WaitTask is a long poll.
 		timeout += maxWaitTaskDuration

@@ -29,27 +29,28 @@ func (f *ClientFlags) WorkerEnv() ([]string, error) {
 	return env, nil
 }
 
-// addBatchMember identifies the calling task in an enqueue request, so that a worker's program can add tasks to its own task's batch after
-// the batch is closed. It is called for every request, and ignores other request types.
-func (p *Program) addBatchMember(request any) {
+// addLease identifies the calling task in a request that adds work, so that the work of a worker's program is a follow-up of its task. It
+// is called for every request, and ignores other request types.
+func (p *Program) addLease(request any) {
+	token, err := strconv.ParseUint(p.Getenv("ROWLOCK_LEASE_TOKEN"), 10, 64)
+	lease := &rowlockv1.BatchMember{TaskId: p.Getenv("ROWLOCK_TASK_ID"), Token: token}
+	if err != nil || lease.GetTaskId() == "" {
+		return
+	}
 	var tasks []*rowlockv1.NewTask
 	switch r := request.(type) {
 	case *rowlockv1.EnqueueRequest:
 		tasks = r.GetTasks()
 	case *rowlockv1.EnqueueGraphRequest:
 		tasks = r.GetTasks()
-	default:
-		return
+	case *rowlockv1.SignalTaskRequest:
+		tasks = append(tasks, r.GetStart())
+	case *rowlockv1.CreateBatchRequest:
+		r.AddedBy = lease
 	}
-	batch := p.Getenv("ROWLOCK_BATCH_ID")
-	token, err := strconv.ParseUint(p.Getenv("ROWLOCK_LEASE_TOKEN"), 10, 64)
-	if batch == "" || err != nil || p.Getenv("ROWLOCK_BATCH_CALLBACK") != "" { // a callback is not a member
-		return
-	}
-	member := &rowlockv1.BatchMember{TaskId: p.Getenv("ROWLOCK_TASK_ID"), Token: token}
 	for _, t := range tasks {
-		if t.GetBatchId() == batch && t.GetAddedBy() == nil {
-			t.AddedBy = member
+		if t != nil && t.GetAddedBy() == nil {
+			t.AddedBy = lease
 		}
 	}
 }

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any
 
-from rowlock import _trace
+from rowlock import _lease, _trace
 from rowlock._http import Message
 from rowlock.errors import InvalidError
 from rowlock.keyring import Codec
 from rowlock.options import NewTask, report_ignored
-from rowlock.running import RunningTask, current
+from rowlock.running import RunningTask
 
 log = logging.getLogger("rowlock")
 
@@ -52,11 +52,8 @@ def announce(task: NewTask, task_id: str) -> None:
 
 
 def encode(task: NewTask, codec: Codec) -> Message:
-    """Encode a task. The lease of a running member lets it join that member's batch after the batch is closed."""
-    message = task.message(codec)
-    if (batch := message.get("batch_id")) and (running := current.get()) and running.batch_id == batch:
-        message["added_by"] = {"task_id": running.id, "token": str(running.token)}
-    return message
+    """Encode a task, with the lease of the task that enqueues it."""
+    return _lease.attach(task.message(codec))
 
 
 def with_request_id(task: NewTask, request_id: str | None) -> NewTask:

@@ -436,7 +436,7 @@ class Cluster:
         """Raise an error if a task cannot be enqueued. Return the holder of its unique key, if that task keeps the key."""
         validate(message)
         adder = self._tasks.get(message.get("added_by", {}).get("task_id"))
-        by_member = by_member or (adder is not None and adder.state == "running")
+        by_member = by_member or (adder is not None and adder.state == "running" and message.get("batch_id") in adder.batches)
         if (batch := message.get("batch_id")) and self._batch(batch)["state"] != "open" and not by_member:
             raise errors.from_status({"code": 9, "reason": "batch_closed", "message": f"batch {batch} is closed"})
         for d in message.get("dependencies", ()):
@@ -777,7 +777,7 @@ class Cluster:
         r"POST /v1/tasks/([^/:]+):rewind": (_rewind, "name only"),
         r"POST /v1/workflows": (_graph, "name tasks"),
         r"GET /v1/workflows/([^/:]+)": (_get_workflow, "with_tasks"),
-        r"POST /v1/batches": (_create_batch, "name on_success on_death on_complete idle_timeout_seconds"),
+        r"POST /v1/batches": (_create_batch, "name on_success on_death on_complete idle_timeout_seconds added_by"),
         r"GET /v1/batches/([^/:]+)": (_get_batch, ""),
         r"POST /v1/batches/([^/:]+):close": (_close_batch, ""),
         r"PUT /v1/schedules/([^/:]+)": (_put_schedule, SCHEDULE),

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from rowlock import errors
+from rowlock import _lease, errors
 from rowlock._failures import FORGOTTEN
 from rowlock._http import Message
 from rowlock._plan import Plan, Request
@@ -79,10 +79,8 @@ class Producer:
         try:
             return (yield from self._send_once(tasks, request_id))
         except errors.InvalidError as e:
-            if "added_by" not in str(e) or not any("added_by" in task for task in tasks):
-                raise
-        # Older servers reject the field, and accept the tasks while their batch is open.
-        return (yield from self._send_once([{k: v for k, v in task.items() if k != "added_by"} for task in tasks], request_id))
+            tasks = _lease.detached({"tasks": tasks}, e)["tasks"]
+        return (yield from self._send_once(tasks, request_id))
 
     def _send_once(self, tasks: list[Message], request_id: str | None) -> Plan[list[Message]]:
         if request_id:

@@ -1,11 +1,15 @@
-"""The errors of a quota that is full or has used up its rate."""
+"""The errors of a quota that is full or has used up its rate, and the follow-ups that it accepts."""
 
 from __future__ import annotations
 
+import asyncio
+import json
 import unittest
 from typing import Any
 
-from rowlock import Client, NewTask, OverloadedError, PartialError, QueueFullError
+from rowlock import Client, Graph, NewBatch, NewTask, OverloadedError, PartialError, QueueFullError, Worker, task
+from rowlock.testing import memory
+from tests.command import CommandTest
 from tests.server import Server
 
 
@@ -39,7 +43,7 @@ class Quotas(unittest.TestCase):
     def test_the_client_waits_for_the_rate(self) -> None:
         client = self.limited("paced", {"rate": {"tasks": 1, "per_seconds": 1}})
         ids = [client.enqueue("x", queue="paced").id for _ in range(2)]
-        self.assertEqual([task.id for task in client.list(queue="paced")], ids)
+        self.assertEqual([t.id for t in client.list(queue="paced")], ids)
 
     def test_a_rate_that_allows_no_retry_in_time_is_typed(self) -> None:
         self.limited("slow", {"rate": {"tasks": 1, "per_seconds": 3600}}).enqueue("x", queue="slow")
@@ -49,3 +53,65 @@ class Quotas(unittest.TestCase):
             client.enqueue("x", queue="slow")
         self.assertEqual(refusal.exception.reason, "rate_limited")
         self.assertGreater(refusal.exception.retry_after, 3000)
+
+
+class FollowUps(CommandTest):
+    def run_all_paths(self, client: Client) -> int:
+        """Run a handler that adds work in every way under a full quota, and return the number of tasks that it has added."""
+        new = NewTask("next", None, {"queue": f"{self.queue}.next"})
+
+        @task
+        def stage() -> None:
+            client.enqueue(new)
+            client.enqueue_many([new, new])
+            asyncio.run(client.aenqueue(new))
+            graph = Graph("g")
+            graph.add("a", new)
+            client.workflows.enqueue(graph)
+            client.batches.enqueue(NewBatch(on_death=new), [new])
+
+        self.run_task(stage)
+        return len(list(self.client.list(queue=f"{self.queue}.next")))
+
+    def run_task(self, handler: Any) -> None:
+        receipt = self.enqueue(handler, max_attempts=1)
+        Worker([handler], self.client, queues=[self.queue], max_tasks=1, heartbeat_process=False).run()
+        ended = self.client.get(receipt.id)
+        self.assertEqual(ended.state, "completed", ended.errors)
+
+    def fill_quota(self) -> None:
+        self.client.call("PUT", f"/v1/quotas/{self.queue}.*", {"limits": {"memory_bytes": 1}})
+        with self.assertRaises(QueueFullError):
+            self.client.enqueue("x", queue=f"{self.queue}.next")
+
+    def test_a_handler_adds_to_a_full_quota(self) -> None:
+        self.fill_quota()
+        self.assertEqual(self.run_all_paths(self.client), 6)
+
+    def test_a_message_starts_a_task_in_a_full_quota(self) -> None:
+        @task
+        def sender() -> None:
+            self.client.send(None, "inbox", start=NewTask("next", None, {"queue": f"{self.queue}.next", "unique": "k"}))
+
+        self.fill_quota()
+        self.run_task(sender)
+
+    def test_an_older_server_gets_no_lease(self) -> None:
+        unknown = 400, json.dumps({"code": 3, "status": "INVALID_ARGUMENT", "message": 'unknown field "added_by"'}).encode()
+        older = Client(self.proxy(lambda _, body: unknown if b"added_by" in body else None))
+        self.addCleanup(older.close)
+        self.assertEqual(self.run_all_paths(older), 6)
+
+    def test_only_a_member_adds_to_a_closed_batch_in_memory(self) -> None:
+        with memory() as m:
+            batch = m.client.batches.create(NewBatch())
+
+            @task
+            def adder() -> None:
+                m.client.enqueue(adder.new(), in_batch=batch.id, delay=3600)
+
+            member = m.client.enqueue(adder.new(), in_batch=batch.id, max_attempts=1)
+            stranger = m.client.enqueue(adder.new(), max_attempts=1)
+            m.client.batches.close(batch.id)
+            m.run()
+            self.assertEqual([m.client.get(t.id).state for t in (member, stranger)], ["completed", "dead_letter"])

@@ -3,6 +3,7 @@ import type { Client } from "./client.js";
 import { type Duration, seconds, sleep } from "./duration.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import type { ApiError } from "./errors.js";
+import { sendWithLease } from "./lease.js";
 import type { CallOptions } from "./link.js";
 import type { NewTask } from "./task.js";
 import { optionCheck } from "./unknown-options.js";
@@ -77,7 +78,7 @@ export class Batches {
       ...(await encodeBatch(this.client.encoding, batch)),
       idle_timeout_seconds: seconds(batch.idleTimeout, "idleTimeout"),
     };
-    return batchInfo(await this.client.change("POST", "/batches", body, options));
+    return batchInfo(await sendWithLease((mark) => this.client.change("POST", "/batches", mark(body), options)));
   }
 
   async get(id: string): Promise<BatchInfo> {

@@ -9,6 +9,7 @@ import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } 
 import { type ApiError, errorOf, PartialError, RowlockError } from "./errors.js";
 import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
+import { withLease } from "./lease.js";
 import { type Call, type Caller, type CallOptions, Link, type Logger, type Patience } from "./link.js";
 import { mergeOptions, ownOptions, type TaskOptions, timestamp } from "./options.js";
 import { Producer, type Receipt } from "./producer.js";
@@ -33,7 +34,6 @@ import { decodeResult, type StandardSchema, validateDecoded } from "./values/sch
 import { type TaskEvent, type WatchQuery, watch } from "./watch.js";
 import { type HeartbeatListener, Heartbeats, type SessionHeartbeats } from "./worker/heartbeats.js";
 import type { ThreadData } from "./worker/messages.js";
-import { currentTask } from "./worker/running.js";
 import { Worker, type WorkerConfig, type WorkerEnd } from "./worker/worker.js";
 import { Workflows } from "./workflows.js";
 
@@ -253,7 +253,7 @@ export class Client {
     const added =
       "type" in type ? { ...type, options: mergeOptions(type.options, options) } : { type, payload: args[0], options };
     const encoded = await encodeTask(this.encoding, added);
-    const receipt = await this.#producer.one(asMember(encoded), { signal, requestId });
+    const receipt = await this.#producer.one(withLease(encoded), { signal, requestId });
     if (receipt.existing) wantedKinds.set(receipt, encoded.kind as string);
     if (added.type.result) resultSchemas.set(receipt, added.type.result);
     return receipt;
@@ -269,7 +269,7 @@ export class Client {
     checkCallOptions(options, this.link.logger);
     const schemas = tasks.map((t) => t?.type?.result);
     const list = await Promise.all(
-      tasks.map(async (t) => JSON.stringify(asMember(await encodeTask(this.encoding, t)))),
+      tasks.map(async (t) => JSON.stringify(withLease(await encodeTask(this.encoding, t)))),
     );
     const receipts = (await this.#producer.many(list, options)) as Receipt<Result>[];
     for (const [i, schema] of schemas.entries()) if (schema) resultSchemas.set(receipts[i] as Receipt, schema);
@@ -657,13 +657,6 @@ async function withTypedResult<Result>(ref: TaskRef<Result>, t: TaskInfo): Promi
   const raw = rawResults.get(t);
   if (schema && raw && !otherKind(ref, t.kind)) t.result = await decodeResult(schema, raw);
   return t as TaskInfo<Result>;
-}
-
-/** Adds the current lease to a task that joins the current task's batch, which then accepts it even after it is closed. */
-function asMember(task: Record<string, unknown>): object {
-  const running = task.batch_id ? currentTask() : undefined;
-  if (running && running.batchId === task.batch_id) task.added_by = { task_id: running.id, token: running.token };
-  return task;
 }
 
 function patienceOf({ retryFor, attemptTimeout }: ClientConfig): Patience {

@@ -2,11 +2,11 @@ import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { RowlockError } from "./errors.js";
 import { isForgotten } from "./failures.js";
+import { rejectsLease, withoutLeases } from "./lease.js";
 import type { Call, Caller } from "./link.js";
 
 /** How many requests use request IDs before a session is opened. */
 const FEW = 8;
-const ADDED_BY = /,"added_by":\{[^}]*\}/g;
 
 /** A producer's registration with the servers. */
 interface Session {
@@ -59,9 +59,7 @@ export class Numbering {
     try {
       return await this.link.call<T>({ method: "POST", path: "/tasks", text, once: true, signal, since });
     } catch (e) {
-      // Earlier servers reject the field, which an open batch does not need.
-      const without =
-        RowlockError.is(e, "invalid") && e.message.includes("added_by") ? tasks.replace(ADDED_BY, "") : tasks;
+      const without = rejectsLease(e) ? withoutLeases(tasks) : tasks;
       if (without === tasks) throw e;
       return this.#send(head, without, bounds);
     }

@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import { performance, setImmediate } from "./clock.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import { ProxyLimitError } from "./failures.js";
+import { withoutLeases } from "./lease.js";
 import type { Caller, CallOptions } from "./link.js";
 import { type Bounds, Numbering } from "./numbering.js";
 import { onAbort } from "./signals.js";
@@ -94,7 +95,10 @@ export class Producer {
   async many(tasks: string[], { signal, requestId }: CallOptions): Promise<Receipt[]> {
     const chunks: Chunk[] = [];
     for (let from = 0; from < tasks.length; ) {
-      const to = chunkEnd(tasks, from, (t) => t.length, requestId === undefined ? this.#maxBytes : MAX_BYTES);
+      const to =
+        requestId === undefined
+          ? chunkEnd(tasks, from, (t) => t.length, this.#maxBytes)
+          : chunkEnd(tasks, from, (t) => withoutLeases(t).length, MAX_BYTES); // a retry may have another lease, or none
       chunks.push({
         tasks: tasks.slice(from, to),
         requestId: from === 0 ? requestId : derived(requestId, `/${chunks.length}`),

@@ -2,6 +2,7 @@ import { fromApi, part, query } from "./api.js";
 import type { Client } from "./client.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
+import { sendWithLease } from "./lease.js";
 import type { CallOptions } from "./link.js";
 import type { NewTask } from "./task.js";
 import { callOptions, checkCallOptions } from "./unknown-options.js";
@@ -47,12 +48,9 @@ export class Workflows {
     options: CallOptions = {},
   ): Promise<GraphReceipt<keyof G & string>> {
     checkCallOptions(options, this.client.link.logger);
-    const body = { name, tasks: await encodeGraph(this.client.encoding, graph) };
-    const answer = await this.client.change<{ workflow_id: string; task_ids: Record<keyof G & string, string> }>(
-      "POST",
-      "/workflows",
-      body,
-      callOptions(options),
+    const tasks = await encodeGraph(this.client.encoding, graph);
+    const answer = await sendWithLease<{ workflow_id: string; task_ids: Record<keyof G & string, string> }>((mark) =>
+      this.client.change("POST", "/workflows", { name, tasks: tasks.map(mark) }, callOptions(options)),
     );
     return { workflowId: answer.workflow_id, taskIds: answer.task_ids };
   }

@@ -4,6 +4,7 @@ import type { Client, TaskRef } from "../client.js";
 import { entrySubject } from "../codec.js";
 import { encodeTask } from "../encode.js";
 import { RowlockError } from "../errors.js";
+import { withLease } from "../lease.js";
 import type { CallOptions } from "../link.js";
 import type { NewTask } from "../task.js";
 import { CALL_OPTIONS, callOptions, optionCheck } from "../unknown-options.js";
@@ -75,7 +76,7 @@ export async function sendMessage(
 
 async function starting(client: Client, task: NewTask): Promise<object> {
   const start = await encodeTask(client.encoding, task);
-  if (start.unique_key) return { queue: start.queue, unique_key: start.unique_key, start };
+  if (start.unique_key) return { queue: start.queue, unique_key: start.unique_key, start: withLease(start) };
   throw new RowlockError("invalid", "a task that a message starts needs a key, as in type.of(payload, { unique })");
 }
 

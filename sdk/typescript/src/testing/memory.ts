@@ -305,7 +305,7 @@ export class Memory implements Caller {
     ["GET /workflows/([^/:]+)", "with_tasks", ([id]) => this.#workflow(id)],
     [
       "POST /batches",
-      "name on_success on_death on_complete idle_timeout_seconds",
+      "name on_success on_death on_complete idle_timeout_seconds added_by",
       (_, body) => this.#createBatch(body),
     ],
     ["GET /batches/([^/:]+)", "", ([id]) => ({ batch: this.#batchInfo(this.#batch(id)) })],
@@ -349,10 +349,7 @@ export class Memory implements Caller {
   }
 
   /** Throws if a task cannot be enqueued, and returns the holder of its unique key. `byMember` allows a closed batch. */
-  #admit(
-    given: ApiNewTask,
-    byMember = this.tasks.get(given.added_by?.task_id ?? "")?.state === "running",
-  ): Stored | undefined {
+  #admit(given: ApiNewTask, byMember = this.#isByMember(given)): Stored | undefined {
     validate(given);
     if (given.batch_id && this.#batch(given.batch_id).state !== "open" && !byMember)
       throw refuse(9, `batch ${given.batch_id} is closed`, "batch_closed");
@@ -364,6 +361,12 @@ export class Memory implements Caller {
         throw refuse(9, `the required parent task ${task_id} is ${state}`, "dependency_failed");
     }
     return this.#keys.holder(given, this.now);
+  }
+
+  /** Reports whether a running task of its batch enqueues a task. */
+  #isByMember({ added_by, batch_id }: ApiNewTask): boolean {
+    const adder = this.tasks.get(added_by?.task_id ?? "");
+    return adder?.state === "running" && !!batch_id && this.#members(this.#batch(batch_id)).includes(adder);
   }
 
   /** Reports whether the holder of a key keeps it when a task is enqueued with that key. */

@@ -1,0 +1,206 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+func addedBy(l *pb.LeasedTask) *pb.BatchMember {
+	return &pb.BatchMember{TaskId: l.GetId(), Token: l.GetToken()}
+}
+
+// refusalOf sends a request, and returns the reason for which it or its last task was refused, or "".
+func (m *member) refusalOf(ctx context.Context, req *pb.EnqueueRequest) string {
+	out, err := m.tasks.Enqueue(ctx, req)
+	if err != nil {
+		return reasonOfError(err)
+	}
+	return out.GetResults()[len(req.GetTasks())-1].GetError().GetReason()
+}
+
+func (m *member) addFollowUp(l *pb.LeasedTask, queue string, size int) (refusal string) {
+	return m.refusalOf(m.ctx(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue, Payload: make([]byte, size), AddedBy: addedBy(l)}}})
+}
+
+// TestChainDrainsAFullQuota gives each task one attempt. The follow-ups are so large that some must wait for the second stage.
+func TestChainDrainsAFullQuota(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 10_000})
+		ids, refusal := m.offer(20, func(int) *pb.NewTask { return &pb.NewTask{Queue: "a.in", MaxAttempts: 1, Payload: make([]byte, 1000)} })
+		if len(ids) != 10 || refusal.GetReason() != "quota_exceeded" {
+			t.Fatalf("got %d tasks and %v, want a quota that is full with 10", len(ids), refusal)
+		}
+		first, second := m.session("a.in"), m.session("a.next")
+		completed, drained, delayed := 0, 0, 0
+		for completed < len(ids) {
+			l := m.leaseNext(first)
+			if m.addFollowUp(l, "a.next", 100_000) == "" {
+				completed++
+				m.completeWith(l, nil)
+				continue
+			}
+			delayed++
+			if m.failWith(l, "refused"); m.get(l.GetId()).GetState() == pb.Task_dead_letter {
+				t.Fatalf("task %s is a dead letter after %d tasks have completed", l.GetId(), completed)
+			}
+			for ; drained < completed; drained++ {
+				m.completeWith(m.leaseNext(second), nil)
+			}
+		}
+		if delayed == 0 {
+			t.Error("no follow-up was delayed")
+		}
+	})
+}
+
+func TestOnlyTheCallersLiveLeaseMakesAFollowUp(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		group, root := startGuarded(t, 2)
+		m, follower := group[0], group[1]
+		admin := withToken(m.ctx(), root)
+		caller := func(name string, grants ...*pb.Grant) context.Context {
+			token, err := pb.NewAccessServiceClient(m.conn).CreateToken(admin, &pb.CreateTokenRequest{Name: name, Grants: grants})
+			m.check(err)
+			return withToken(m.ctx(), token.GetSecret())
+		}
+		team := caller("a", &pb.Grant{Role: "producer", Queues: []string{"a.*"}}, &pb.Grant{Role: "worker", Queues: []string{"a.*"}})
+		lease := func(queue string) *pb.BatchMember {
+			m.must(m.tasks.Enqueue(admin, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: queue}}}))
+			session, err := m.workers.OpenSession(admin, &pb.OpenSessionRequest{Worker: hello(queue).GetWorker()})
+			m.check(err)
+			out, err := m.workers.Lease(admin, &pb.LeaseRequest{SessionId: session.GetSessionId(), WaitSeconds: 5})
+			m.check(err)
+			return addedBy(out.GetTasks()[0])
+		}
+		own, foreign, ended := lease("a.in"), lease("b.in"), lease("a.done")
+		m.must(m.workers.Complete(admin, &pb.CompleteRequest{TaskId: ended.GetTaskId(), Token: ended.GetToken()}))
+		batches := pb.NewBatchServiceClient(follower.conn)
+		open, err := batches.CreateBatch(team, &pb.CreateBatchRequest{})
+		m.check(err)
+		m.must(m.quotas().SetQuota(admin, &pb.SetQuotaRequest{Pattern: "a.*", Limits: &pb.QuotaLimits{MemoryBytes: 1}}))
+
+		for _, c := range []struct {
+			name   string
+			caller context.Context
+			lease  *pb.BatchMember
+			want   string
+		}{
+			{"its own lease", team, own, ""},
+			{"an administrator", admin, own, ""},
+			{"no lease", team, nil, "quota_exceeded"},
+			{"an ended lease", admin, ended, "quota_exceeded"},
+			{"another token", team, &pb.BatchMember{TaskId: own.GetTaskId(), Token: foreign.GetToken()}, "quota_exceeded"},
+			{"an unknown task", team, &pb.BatchMember{TaskId: missingID, Token: own.GetToken()}, "quota_exceeded"},
+			{"a malformed ID", team, &pb.BatchMember{TaskId: "test", Token: own.GetToken()}, "quota_exceeded"},
+			{"another team's lease", team, foreign, "quota_exceeded"},
+			{"a producer of all queues", caller("p", &pb.Grant{Role: "producer"}), own, "quota_exceeded"},
+		} {
+			enqueue := func(batch string) string {
+				return follower.refusalOf(c.caller, &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "a.in", BatchId: batch, AddedBy: c.lease}}})
+			}
+			_, graph := pb.NewWorkflowServiceClient(follower.conn).EnqueueGraph(c.caller, &pb.EnqueueGraphRequest{Tasks: []*pb.NewTask{
+				{Queue: "a.in", Ref: "child", Dependencies: []*pb.Dependency{{Ref: "parent"}}, AddedBy: c.lease},
+				{Queue: "a.in", Ref: "parent", AddedBy: c.lease},
+			}})
+			_, batch := batches.CreateBatch(c.caller, &pb.CreateBatchRequest{OnDeath: &pb.NewTask{Queue: "a.in"}, AddedBy: c.lease})
+			_, start := follower.steps().SignalTask(c.caller, &pb.SignalTaskRequest{
+				Queue: "a.in", UniqueKey: c.name, Name: "inbox", MessageId: "1", Start: &pb.NewTask{AddedBy: c.lease},
+			})
+			for what, got := range map[string]string{
+				"a task": enqueue(""), "a task in a batch": enqueue(open.GetBatch().GetId()),
+				"a workflow": reasonOfError(graph), "a batch": reasonOfError(batch), "a task that a message starts": reasonOfError(start),
+			} {
+				if got != c.want {
+					t.Errorf("%s with %s: got the reason %q, want %q", what, c.name, got, c.want)
+				}
+			}
+		}
+	})
+}
+
+func TestRunawayHandlerIsPaced(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(&pb.NewTask{Queue: "a.in"})
+		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+		session := m.session("a.in")
+		l := m.leaseNext(session)
+		const size, pacePerMinute = 20_000, 4 << 20 / 60
+		for range 100 {
+			if got := m.addFollowUp(l, "a.next", size); got != "" && got != "rate_limited" {
+				t.Fatalf("got the reason %q, want the handler to wait", got)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		// The burst is two minutes. The first task begins the pace, and the last one exceeds it.
+		if got := m.quotaUse("a.*").GetPayloadBytes(); got < 2*pacePerMinute || got > 2*pacePerMinute+pacePerMinute/6+2*size {
+			t.Errorf("got %d bytes after 10 seconds, want the burst and the pace of %d per minute", got, pacePerMinute)
+		}
+	})
+}
+
+// TestFollowUpsThatShareARequest sends the tasks of several handlers together, as the clients do.
+func TestFollowUpsThatShareARequest(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.offer(3, func(int) *pb.NewTask { return &pb.NewTask{Queue: "in", MaxAttempts: 1} })
+		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+		session := m.session("in")
+		large, outside, absent := m.leaseNext(session), m.leaseNext(session), m.leaseNext(session)
+		shared := &pb.EnqueueRequest{Tasks: []*pb.NewTask{
+			{Queue: "b", AddedBy: addedBy(outside)},
+			{Queue: "a.next", Payload: make([]byte, 500_000), AddedBy: addedBy(large)},
+			{Queue: "a.next", Payload: []byte("from a producer")},
+		}}
+		for _, want := range []string{"quota_exceeded", "quota_exceeded", "rate_limited"} { // the pace begins with the second request
+			if got := m.refusalOf(m.ctx(), shared); got != want {
+				t.Fatalf("got the reason %q, want %q", got, want)
+			}
+		}
+		for l, want := range map[*pb.LeasedTask]bool{large: false, outside: false, absent: true} {
+			m.failWith(l, "failed")
+			if got := m.get(l.GetId()).GetState(); (got == pb.Task_dead_letter) != want {
+				t.Errorf("task %s is %v, want a dead letter: %v", l.GetId(), got, want)
+			}
+		}
+	})
+}
+
+func TestRetriedFollowUpIsAppliedOnce(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.enqueue(&pb.NewTask{Queue: "a.in"})
+		m.setQuota("a.*", &pb.QuotaLimits{PayloadBytes: 1})
+		session := m.session("a.in")
+		var want []string
+		send := func(by *pb.BatchMember) {
+			t.Helper()
+			req := &pb.EnqueueRequest{RequestId: "fan-out"}
+			for range 3 {
+				req.Tasks = append(req.Tasks, &pb.NewTask{Queue: "a.next", Payload: make([]byte, 500_000), AddedBy: by})
+			}
+			out, err := m.tasks.Enqueue(m.ctx(), req)
+			m.check(err)
+			var got []string
+			for _, r := range out.GetResults() {
+				got = append(got, cmp.Or(r.GetTaskId(), fmt.Sprint(r.GetError())))
+			}
+			if want == nil {
+				want = got
+			}
+			if use := m.quotaUse("a.*").GetPayloadBytes(); !slices.Equal(got, want) || use != 1_500_000 {
+				t.Fatalf("got %v and %d bytes, want %v and three payloads", got, use, want)
+			}
+		}
+		first := m.leaseNext(session)
+		send(addedBy(first))
+		send(addedBy(first))
+		m.must(m.workers.Release(m.ctx(), &pb.ReleaseRequest{TaskId: first.GetId(), Token: first.GetToken()}))
+		send(addedBy(first))
+		send(addedBy(m.leaseNext(session)))
+		send(nil)
+	})
+}
