@@ -69,6 +69,19 @@ func TestRestoreSkipsDamagedBackups(t *testing.T) {
 	d.want(1, "no earlier backup and its log lead to the same state", "backup", "restore", "--from", d.dir, "--dry-run")
 }
 
+func TestRestoreSkipsABackupForAnotherKey(t *testing.T) {
+	t.Parallel()
+	server := started(t, "dev", "--data-dir", t.TempDir())
+	defer server.stop()
+	d, keys := &destination{t: t, addr: server.API, dir: t.TempDir()}, t.TempDir()
+	d.want(0, "", "backup", "keygen", "--dir", keys)
+	d.want(0, "", "backup", "save", "--to", d.dir)
+	d.want(0, "", "enqueue", "mail")
+	d.want(0, "", "backup", "log", "--to", d.dir)
+	d.want(0, "", "backup", "save", "--to", d.dir, "--recipients-file", keys+"/backup.agepub")
+	d.want(0, "1 live task", "backup", "restore", "--from", d.dir, "--dry-run")
+}
+
 func TestPruneKeepsWhatADamagedBackupWouldReplace(t *testing.T) {
 	t.Parallel()
 	d := newDamagedDestination(t, 2)

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -190,18 +191,23 @@ func (s *stagedState) replay(ctx context.Context, b bucket.Bucket, f *restoreSou
 }
 
 // replayPastDamage replays c.Plan and returns the plan that succeeded. A plan checks only manifests, so its full backup may still be
-// damaged. The replay then starts from an earlier backup, provided that it reaches the same state.
+// damaged, or encrypted to another key. The replay then starts from an earlier backup, provided that it reaches the same state.
 func (f *restoreSourceFlags) replayPastDamage(ctx context.Context, c raftfsm.ReplayConfig) (logarchive.Plan, raftfsm.Replayed, error) {
-	var damage error
+	var damage, first error
 	for {
 		made, err := f.replay(ctx, c)
-		otherRecipient := len(c.Keys.Identities) > 0 && errors.Is(err, archive.ErrKey)
-		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || !logarchive.Unusable(err) && !otherRecipient {
+		if full := (*raftfsm.FullBackupError)(nil); !errors.As(err, &full) || !logarchive.Unusable(err) && !errors.Is(err, archive.ErrKey) {
 			c.Plan.Skipped = errors.Join(c.Plan.Skipped, damage)
 			return c.Plan, made, err
 		}
-		damage = errors.Join(damage, err)
+		damage, first = errors.Join(damage, err), cmp.Or(first, err)
+		if err := os.RemoveAll(c.Dir); err != nil { // a replay needs an empty directory
+			return c.Plan, made, errors.Join(damage, err)
+		}
 		if c.Plan, err = c.Plan.Earlier(ctx, c.Bucket, c.Keys); errors.Is(err, logarchive.ErrNotCovered) {
+			if len(c.Keys.Identities) == 0 && errors.Is(first, archive.ErrKey) { // the remedy is a key, not another backup
+				return c.Plan, made, first
+			}
 			return c.Plan, made, fmt.Errorf("%w; no earlier backup and its log lead to the same state: "+
 				"choose another backup from 'rowlock backup list', and pass its entry as --to-index", damage)
 		} else if err != nil {
