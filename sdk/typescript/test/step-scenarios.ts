@@ -595,7 +595,10 @@ export const scenarios: Record<string, Scenario> = {
     async handler(ran) {
       let hasFailed = false;
       const hotel = async (): Promise<void> => {
-        await steps.step("quote", () => pause(100));
+        await steps.step("quote", async () => {
+          do await pause(100);
+          while (!hasFailed); // the quote ends after the failure, however slowly that is recorded
+        });
         if (!hasFailed) await steps.step("hotel", () => ran("hotel"));
       };
       const branches = [hotel(), steps.step("flight", () => fail("sold out"))];
