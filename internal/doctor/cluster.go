@@ -195,6 +195,8 @@ func (d *Doctor) quorum() {
 	case voters == 1:
 		d.add(Warning, "group", "quorum", "run at least three members: see "+manual.Servers, "there is one voter: "+
 			"no tasks are accepted while it is down, and losing its disk loses all tasks")
+	case spare <= 0 && healthy == voters:
+		d.add(Bad, "group", "quorum", "add a member: see "+manual.Servers, "%d of %d voters are healthy: one more failure loses quorum", healthy, voters)
 	case spare <= 0:
 		d.add(Bad, "group", "quorum", "restart the missing members, or remove any that are gone permanently", "%d of %d voters "+
 			"are healthy: one more failure loses quorum", healthy, voters)

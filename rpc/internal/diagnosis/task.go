@@ -221,6 +221,9 @@ func explainDead(t *task.Task, failedParent string) string {
 		}
 	}
 	text := fmt.Sprintf("%s and has been a dead letter since %s", why, clock(t.FinishedAt))
+	if t.LostLeases >= task.MaxLostLeases(t.MaxWorkerDeaths) {
+		text += "; its workers crashed or dropped it, or it takes longer than their sessions last"
+	}
 	if t.OriginQueue != "" {
 		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there", t.OriginQueue)
 	}
