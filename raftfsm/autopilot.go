@@ -24,7 +24,7 @@ const (
 )
 
 // pilot uses raft-autopilot to promote standbys while this member leads. It never removes members, because a member that is down is
-// expected to return. Dead members are removed by an operator, or by deadVoterReaper once they have been replaced.
+// expected to return. Dead members are removed by an operator, or by reapDeadVoter once they have been replaced.
 //
 // The set of known servers always comes from the Raft configuration, never from DNS, which can temporarily omit a member.
 type pilot struct {

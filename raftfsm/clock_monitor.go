@@ -40,11 +40,15 @@ func (c *clockMonitor) run(ctx context.Context) {
 	defer wg.Wait()
 	logged := clock.Right
 	for pause := time.Duration(0); sleep(ctx, pause); {
-		for _, v := range c.update() {
+		voters := c.update()
+		c.node.voterPolls.keep(voters)
+		for _, v := range voters {
 			if _, busy := c.polling.LoadOrStore(v.ID, true); !busy {
 				wg.Go(func() {
 					defer c.polling.Delete(v.ID)
-					c.poll(ctx, v)
+					response := c.poll(ctx, v)
+					_, leader := c.node.raft.LeaderWithID()
+					c.node.voterPolls.record(v.ID, response, leader != "")
 				})
 			}
 		}
@@ -73,21 +77,23 @@ func (c *clockMonitor) update() (others []raft.Server) {
 	return others
 }
 
-// poll reads a voter's clock, and reports whether the voter responded.
-func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) (ok bool) {
+// poll reads a voter's clock, and returns its response, or nil if there is none.
+func (c *clockMonitor) poll(ctx context.Context, voter raft.Server) (valid *Description) {
 	d := c.node.peerMonitor.discoverer.Load()
 	if d == nil {
-		return false
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	c.agreement.Measure(string(voter.ID), func() (time.Time, bool) {
 		response, err := (*d).Describe(ctx, string(voter.Address))
-		ok = err == nil && response.ServerID == string(voter.ID)
-		return response.WallTime, ok
+		if err == nil && response.ServerID == string(voter.ID) {
+			valid = &response
+		}
+		return response.WallTime, valid != nil
 	})
 	c.update()
-	return ok
+	return valid
 }
 
 // refresh reads a majority's clocks if this member's clock is ahead of the agreed time, as it is just after the machines wake up. The
@@ -109,7 +115,7 @@ func (c *clockMonitor) pollMajority() bool {
 	others := c.update()
 	for _, v := range others {
 		wg.Go(func() {
-			if c.poll(ctx, v) && 2*int(responses.Add(1)) >= len(others) {
+			if c.poll(ctx, v) != nil && 2*int(responses.Add(1)) >= len(others) {
 				cancel()
 			}
 		})

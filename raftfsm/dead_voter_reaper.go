@@ -4,96 +4,74 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/rowlock/rowlock/raftfsm/identity"
 )
 
 const (
 	// deadAfter is how long a voter must be unresponsive before it may be removed in favor of a replacement. It is longer than
 	// a machine takes to reboot.
 	deadAfter = 10 * time.Minute
-	// minVoters is the number of voters that must remain after a dead voter is removed.
+	// minVoters is the number of voters that must remain after a dead voter is removed and its replacement is promoted.
 	minVoters = 3
 )
 
-// deadVoterReaper removes a dead voter once a new member has replaced it. Otherwise the dead voter would count toward the size of the
-// quorum forever. The map holds the time at which each member joined. The time is zero for a member that joined before the current
-// leadership began, or that has already replaced a voter.
+// reapDeadVoter removes a dead voter if the cluster has a replacement. Otherwise the dead voter would count toward the size of the quorum
+// forever. Only the leader may call it.
 //
-// Each new member replaces at most one voter, which must have been unresponsive when the new member joined. All other voters must be
-// healthy, and at least minVoters must remain. The cluster therefore never shrinks, and members are not removed merely because they are
-// down or partitioned together with others.
-type deadVoterReaper map[raft.ServerID]time.Time
-
-// update records new members, removes a dead voter if the conditions are met, and returns the updated map. Only the leader may call it. The
-// receiver is nil on the first call of a leadership.
-func (t deadVoterReaper) update(n *Node, now time.Time) deadVoterReaper {
-	first := t == nil
-	next := deadVoterReaper{}
-	servers := n.servers()
-	for _, s := range servers {
-		switch joined, known := t[s.ID]; {
-		case known:
-			next[s.ID] = joined
-		case first:
-			next[s.ID] = time.Time{}
-		default:
-			next[s.ID] = now
-		}
-	}
-	for _, s := range votersOf(servers) {
-		silent := n.peerMonitor.status(s.ID)
-		if s.ID == identity.ServerID(n.identity) || silent.silent() < deadAfter {
-			continue
-		}
-		if by, ok := next.replacement(n, servers, s, silent.since); ok {
-			next.retire(n, s, by)
-			break // the next update sees the new configuration
-		}
-	}
-	return next
-}
-
-// replacement returns a healthy member that joined after the dead voter stopped responding, which was at the time since. ok is false if
-// there is no such member, or if the cluster cannot safely lose the dead voter.
-func (t deadVoterReaper) replacement(n *Node, servers []raft.Server, dead raft.Server, since time.Time) (by raft.ServerID, ok bool) {
-	last, left := n.raft.LastIndex(), 0
-	for _, s := range servers {
-		if s.ID == dead.ID {
-			continue
-		}
-		status := n.peerMonitor.status(s.ID)
-		healthy := s.ID == identity.ServerID(n.identity) || status.healthy(n.config.Raft.HeartbeatTimeout, last)
-		joined := healthy && !status.Held && t[s.ID].After(since)
-		if joined {
-			by, ok = s.ID, true
-		}
-		switch {
-		case s.Suffrage != raft.Voter && !joined:
-		case !healthy:
-			return "", false
-		default:
-			left++
-		}
-	}
-	return by, ok && left >= minVoters
-}
-
-// retire removes a dead voter from the cluster. by is the member that has replaced it.
-func (t deadVoterReaper) retire(n *Node, dead raft.Server, by raft.ServerID) {
-	if !n.membershipMu.TryLock() { // another membership change is in progress; the next update reevaluates
+// The decision depends only on the current membership and health, so the order of joins, failures and elections does not matter.
+func (n *Node) reapDeadVoter() {
+	if !n.membershipMu.TryLock() { // another membership change is in progress; the next call reevaluates
 		return
 	}
 	defer n.membershipMu.Unlock()
-	f := n.raft.GetConfiguration()
-	if f.Error() != nil || n.checkQuorumWithout(f.Configuration(), dead.ID) != nil {
+	c := n.raft.GetConfiguration().Configuration()
+	dead, ok := n.deadVoter(votersOf(c.Servers))
+	if !ok || !n.hasReplacement(c.Servers) || n.checkQuorumWithout(c, dead.ID) != nil {
 		return
 	}
-	log := n.config.Logger.With("server", dead.ID, "address", dead.Address, "in_its_place", by)
+	log := n.config.Logger.With("server", dead.ID, "address", dead.Address)
 	if err := n.raft.RemoveServer(dead.ID, 0, changeTimeout).Error(); err != nil {
 		log.Warn("cannot remove a dead member from the cluster; retrying", "error", err)
 		return
 	}
-	t[by] = time.Time{} // a new member replaces only one voter
 	log.Warn("a dead member was replaced and removed from the cluster")
+}
+
+// deadVoter returns the voter that has been silent longest, if that is at least deadAfter and no other voter can call it. It returns none
+// while a voter is neither dead nor healthy, because that failure may still be unfolding.
+func (n *Node) deadVoter(voters []raft.Server) (dead raft.Server, ok bool) {
+	polls := n.voterPolls.all()
+	for _, v := range n.otherVoters(voters) {
+		switch silent := polls[v.ID].silent; {
+		case silent < deadAfter && n.healthOf(v.ID) != nil:
+			return dead, false
+		case silent >= deadAfter && silent > polls[dead.ID].silent:
+			dead, ok = v, true
+		}
+	}
+	if ok {
+		callers, _ := n.reachability(voters).callers(dead.ID)
+		ok = callers == 0
+	}
+	return dead, ok
+}
+
+// hasReplacement reports whether the cluster has a member to spare.
+func (n *Node) hasReplacement(servers []raft.Server) bool {
+	standby := false
+	for _, s := range servers {
+		standby = standby || s.Suffrage != raft.Voter && !(pilot{n}).held(s.ID)
+	}
+	return hasSpare(len(votersOf(servers)), n.config.MaxVoters, standby)
+}
+
+// hasSpare reports whether a cluster can lose a voter and still tolerate as many failures as it was built for. standby reports whether a
+// standby is ready for promotion.
+//
+// The spare member is either that standby, which waits for a voter's place, or the voter that makes their number even, because 2n voters
+// tolerate no more failures than 2n-1. An even number that equals maxVoters is deliberate.
+func hasSpare(voters, maxVoters int, standby bool) bool {
+	if standby { // if there is room for it, it is promoted first
+		return voters >= maxVoters && max(voters-1, maxVoters) >= minVoters
+	}
+	return voters%2 == 0 && voters != maxVoters && voters > minVoters
 }

@@ -54,3 +54,38 @@ func TestStandbyOfIdleClusterIsPromoted(t *testing.T) {
 		eventually(t, "the standby becomes a voter", func() bool { return g.suffrage(m.id) == raft.Voter })
 	})
 }
+
+func TestSpareMembers(t *testing.T) {
+	for _, c := range []struct {
+		voters, maxVoters int
+		standby, want     bool
+	}{
+		{2, 5, false, false}, {3, 5, false, false}, {4, 5, false, true}, {5, 5, false, false}, {6, 5, false, true}, {7, 5, false, false},
+		{4, 4, false, false}, // the even number is deliberate
+		{3, 3, true, true}, {5, 5, true, true},
+		{3, 5, true, false}, {4, 5, true, false}, // the standby is promoted first
+		{3, 2, true, false}, // two voters would remain
+	} {
+		if got := hasSpare(c.voters, c.maxVoters, c.standby); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+// TestSilenceCountsOnlyUnderALeader checks that a member that was cut off or paused does not take the others for dead.
+func TestSilenceCountsOnlyUnderALeader(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var p voterPolls
+		for range deadAfter / time.Second {
+			p.record("a", nil, false)
+			time.Sleep(time.Second)
+		}
+		time.Sleep(deadAfter)
+		if p.record("a", nil, true); p.all()["a"].silent != peerTimeout+clockPollInterval {
+			t.Errorf("got a silence of %s, want that of one request", p.all()["a"].silent)
+		}
+		if p.record("a", &Description{}, true); p.all()["a"].silent != 0 {
+			t.Error("a response did not end the silence")
+		}
+	})
+}

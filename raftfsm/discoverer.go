@@ -29,6 +29,10 @@ type Description struct {
 	Condition *Condition
 	// WallTime is the member's own clock. It is zero if the member does not report it.
 	WallTime time.Time
+	// Reaches reports whether each other voter, by server ID, responded to the member's last request. Members lists the server IDs in the
+	// member's latest configuration. Both are empty if the member runs an older version.
+	Reaches map[string]bool
+	Members []string
 }
 
 // Discoverer sends requests to other members, which are identified by their Raft address.
@@ -54,7 +58,10 @@ func (n *Node) Describe() Description {
 		NodeID: n.identity.NodeID, ServerID: string(identity.ServerID(n.identity)), ClusterID: n.identity.ClusterID,
 		Address: n.network.Addr().String(), LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(),
 		AppliedIndex: n.replica.applied.index.Load(), Held: n.heldStandby.Load(), Checksums: n.Checksums(),
-		FeatureLevel: max(n.config.allowedLevel(), n.replica.level()),
+		FeatureLevel: max(n.config.allowedLevel(), n.replica.level()), Reaches: n.voterPolls.reaches(),
+	}
+	for _, s := range n.servers() { // read after the end of the log, so that the configuration is at least as recent
+		d.Members = append(d.Members, string(s.ID))
 	}
 	_, d.LastContact = n.Lag()
 	c := n.condition()

@@ -21,7 +21,8 @@ const (
 
 // diskSpeed tracks the latency of recent log writes, and detects a stalled write.
 type diskSpeed struct {
-	logger *slog.Logger // may be nil
+	logger    *slog.Logger  // may be nil
+	hangAfter time.Duration // replaces hangTimeout if it is longer
 
 	mu   sync.Mutex // guards the fields below
 	took [slowWrites]time.Duration
@@ -54,7 +55,7 @@ func (s *diskSpeed) begin(at time.Time) {
 func (s *diskSpeed) hangs() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.began.IsZero() && time.Since(s.began) > hangTimeout
+	return !s.began.IsZero() && time.Since(s.began) > max(s.hangAfter, hangTimeout)
 }
 
 // observe records the latency of a write.

@@ -53,10 +53,15 @@ var (
 type NotLeaderError struct {
 	// Leader is the leader's Raft address and LeaderID is its server ID. Both are empty if no leader is known.
 	Leader, LeaderID string
+	// Removed reports that this member knows no leader because it was removed from the cluster.
+	Removed bool
 }
 
 // Error names the leader if it is known.
 func (e *NotLeaderError) Error() string {
+	if e.Removed {
+		return "this member was removed from the cluster; use the address of another member"
+	}
 	if e.Leader == "" {
 		return "this member is not the leader, and no leader is known yet"
 	}

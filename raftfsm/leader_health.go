@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -31,8 +32,9 @@ const (
 	handOverPause = 2 * time.Second
 )
 
-// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a wrong clock or a slow disk, or applies
-// entries late. It also makes a leader step down if a quorum acknowledges its heartbeats but not its entries.
+// leaderHealth transfers leadership away from a leader that has no space for new tasks, has a wrong clock or a slow disk, applies
+// entries late, or cannot be called by a majority. It also makes a leader step down if a quorum acknowledges its heartbeats but not its
+// entries.
 //
 // Leadership is transferred only to a member that reports itself as fit, or that at least has the free space that this member lacks. If
 // there is no such member, the leader stays and continues to serve the requests that need no space.
@@ -49,27 +51,29 @@ type leaderHealth struct {
 	handovers *prometheus.CounterVec
 
 	// The fields below are used only by run.
-	leaderSince     time.Time     // start of this member's leadership, or zero
-	tryAgain        time.Time     // earliest time of the next transfer
-	pause           time.Duration // delay after the next failed transfer
-	committed       uint64        // last commit index seen; the field since is when the stall timer was last reset
-	since           time.Time
-	lastStallCheck  time.Time     // time of the last call of stalled
-	stallTimeout    time.Duration // current stall timeout
-	outages         peerOutages
-	deadVoterReaper deadVoterReaper
+	leaderSince    time.Time     // start of this member's leadership, or zero
+	tryAgain       time.Time     // earliest time of the next transfer
+	pause          time.Duration // delay after the next failed transfer
+	committed      uint64        // last commit index seen; the field since is when the stall timer was last reset
+	since          time.Time
+	lastStallCheck time.Time     // time of the last call of stalled
+	stallTimeout   time.Duration // current stall timeout
+	firstStall     time.Duration // its value before any doubling
+	reached        time.Time     // when this leader was last not known to be unreachable
+	outages        peerOutages
 }
 
 func newLeaderHealth(n *Node) *leaderHealth {
+	stall := n.config.Raft.stretch(stallTimeout)
 	d := &leaderHealth{
-		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: stallTimeout,
+		node: n, wake: make(chan struct{}, 1), pause: handOverPause, stallTimeout: stall, firstStall: stall,
 		handovers: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "rowlock_leadership_handovers_total",
 			Help: "Leadership transfers caused by an unhealthy leader: `room` (disk space), `slow_disk`, `apply_lag`, `no_majority`, " +
-				"`clock`.",
+				"`clock`, `unreachable`.",
 		}, []string{"reason"}),
 	}
-	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall, reasonClock} {
+	for _, reason := range []string{reasonSpace, reasonDisk, reasonApply, reasonStall, reasonClock, reasonReach} {
 		d.handovers.WithLabelValues(reason) // export a zero, so that the first increment is visible
 	}
 	return d
@@ -82,6 +86,7 @@ const (
 	reasonApply = "apply_lag"
 	reasonStall = "no_majority"
 	reasonClock = "clock"
+	reasonReach = "unreachable"
 )
 
 // run checks this member's health periodically until ctx is done.
@@ -104,14 +109,14 @@ func (d *leaderHealth) check(now time.Time) {
 	reason, why := d.diagnose(now)
 	d.unfit.Store(nilIfEmpty(why))
 	if d.node.raft.State() != raft.Leader {
-		d.leaderSince, d.since, d.outages, d.deadVoterReaper = time.Time{}, time.Time{}, nil, nil
+		d.leaderSince, d.since, d.outages = time.Time{}, time.Time{}, nil
 		d.node.log.forceStepDown.Store(false)
 		d.quorumFull.Store(nil)
 		d.transferring.Store(false)
 		return
 	}
 	if d.leaderSince.IsZero() {
-		d.leaderSince = now
+		d.leaderSince, d.reached = now, now
 	}
 	d.outages = d.outages.update(d.node, now)
 	if !d.since.IsZero() && d.node.transport.advancedAfter(d.since) { // a follower that the quorum needs may be catching up
@@ -124,11 +129,16 @@ func (d *leaderHealth) check(now time.Time) {
 	if !d.node.leadership.serving() {
 		return
 	}
-	d.deadVoterReaper = d.deadVoterReaper.update(d.node, now)
+	d.node.reapDeadVoter()
 	voters := votersOf(d.node.servers())
+	reach := d.node.reachability(voters)
 	quorumFull := d.checkQuorumSpace(voters)
 	d.quorumFull.Store(nilIfEmpty(quorumFull))
-	to := d.successor(voters, reason)
+	if to := d.reachableSuccessor(voters, reach, now); to != nil && !now.Before(d.tryAgain) {
+		d.handOver(*to, reasonReach, "a majority of the voters cannot connect to this member")
+		return
+	}
+	to := d.successor(slices.DeleteFunc(voters, func(v raft.Server) bool { return reach.unreachable(v.ID) }), reason)
 	transfer := reason != "" && to != nil && quorumFull == "" && !now.Before(d.tryAgain)
 	if reason != reasonSpace && reason != reasonClock && now.Sub(d.leaderSince) < settleTime {
 		transfer = false
@@ -157,7 +167,8 @@ func (d *leaderHealth) diagnose(now time.Time) (reason, why string) {
 	if took, slow := n.log.speed.slow(now); slow {
 		return reasonDisk, fmt.Sprintf("each write to the log takes %s or more", took.Round(time.Millisecond))
 	}
-	if behind, _ := n.peerMonitor.ownLag(n.progress(), now); behind > lagTimeout && n.raft.State() == raft.Leader && n.progress() < n.raft.CommitIndex() {
+	if behind, _ := n.peerMonitor.ownLag(n.progress(), now); behind > n.config.Raft.stretch(lagTimeout) &&
+		n.raft.State() == raft.Leader && n.progress() < n.raft.CommitIndex() {
 		return reasonApply, fmt.Sprintf("it applies entries %.0f s late", behind.Seconds())
 	}
 	return "", ""
@@ -216,6 +227,26 @@ func (d *leaderHealth) successor(voters []raft.Server, reason string) *raft.Serv
 	return best
 }
 
+// reachableSuccessor returns the connected voter with the longest log if this leader has been unreachable for too long, and otherwise nil.
+// That voter need not be healthy or fit. A member that cannot call its leader does not know that it is up to date, and any leader is better
+// than one that receives no requests.
+func (d *leaderHealth) reachableSuccessor(voters []raft.Server, reach reachability, now time.Time) (best *raft.Server) {
+	n := d.node
+	if !reach.unreachable(n.peerMonitor.self) {
+		d.reached = now
+	}
+	if now.Sub(d.reached) <= n.config.Raft.stretch(unreachableTimeout) {
+		return nil
+	}
+	var length uint64
+	for _, v := range n.otherVoters(voters) {
+		if last := n.peerMonitor.status(v.ID).LastIndex; reach.connected(v.ID) && (best == nil || last > length) {
+			best, length = &v, last
+		}
+	}
+	return best
+}
+
 // handOver transfers leadership to the given voter, and backs off if the transfer fails.
 func (d *leaderHealth) handOver(to raft.Server, reason, why string) {
 	log := d.node.config.Logger
@@ -246,7 +277,7 @@ func (d *leaderHealth) stalled(now time.Time, commit, last uint64) bool {
 	d.lastStallCheck = now
 	if commit != d.committed || d.since.IsZero() || commit >= last || d.sending.Load() > 0 {
 		if commit > d.committed && !d.since.IsZero() {
-			d.stallTimeout = stallTimeout
+			d.stallTimeout = d.firstStall
 		}
 		d.committed, d.since = commit, now
 		return false

@@ -43,6 +43,7 @@ type Node struct {
 	leaderWatch  *leaderWatch
 	peerMonitor  *peerMonitor
 	clockMonitor *clockMonitor
+	voterPolls   voterPolls
 	appliedLog   *appliedLog
 	space        *disk.Room
 	memory       *memoryGuard
@@ -57,6 +58,7 @@ type Node struct {
 
 	ready    chan struct{}
 	stopping atomic.Bool
+	removed  atomic.Bool // see watchRemoval
 
 	founder bool // whether this process has agreed to bootstrap a cluster
 
@@ -211,7 +213,7 @@ func (n *Node) leaderError() error {
 	if string(id) == string(identity.ServerID(n.identity)) { // this member is elected but not yet serving
 		return &NotLeaderError{}
 	}
-	return &NotLeaderError{Leader: string(address), LeaderID: string(id)}
+	return &NotLeaderError{Leader: string(address), LeaderID: string(id), Removed: id == "" && n.removed.Load()}
 }
 
 // spaceCheck rejects new tasks while the disk is nearly full or the state file cannot be written.

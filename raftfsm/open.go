@@ -84,7 +84,7 @@ func (n *Node) open() error {
 		return err
 	}
 	n.log = newRaftLog(log, n.fatal, alone)
-	n.log.speed.logger = c.Logger
+	n.log.speed.logger, n.log.speed.hangAfter = c.Logger, c.Raft.stretch(hangTimeout)
 	if c.BeforeWrite != nil {
 		n.log.beforeWrite = func() {
 			defer options.Watchdog.Start("a write to the raft log")()
@@ -152,7 +152,8 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.log.leads = func() bool { return r.Load() != nil && r.Load().State() == raft.Leader }
 	n.proposer.space = spaceCheck{room, n.checkpoints, n.metrics, n.leaderHealth}
 	n.proposer.timeline, n.proposer.closed, n.proposer.level = n.Timeline(), n.leaderError, n.replica.level
-	lease := &leaderLease{alone: alone, length: c.Raft.LeaderLeaseTimeout}
+	// A successor with other timeouts allows only for a lease of the default length.
+	lease := &leaderLease{alone: alone, length: min(c.Raft.LeaderLeaseTimeout, defaultLeaderLease)}
 	sessions := session.New(session.Member{
 		TTL: c.SessionTTL, Valid: lease.valid, Read: n.replica.read, Submit: n.proposer.submit, Now: clk.Now, Refusal: n.leaderError, Logger: c.Logger,
 		Expired: n.metrics.expiredSessions, Pauses: n.metrics.pauses,

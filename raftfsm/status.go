@@ -36,6 +36,8 @@ type Status struct {
 	MaxFeatureLevel uint32
 	// LastContact is when this member last heard from the leader. It is zero on the leader.
 	LastContact time.Time
+	// Removed reports that this member was removed from the cluster, and has not rejoined it.
+	Removed bool
 	Condition
 }
 
@@ -59,7 +61,7 @@ func (n *Node) Status() Status {
 		AppliedIndex: n.replica.applied.index.Load(), DurableIndex: n.store.Position().Index, LogBytes: n.log.Bytes(),
 		StateBytes:     n.store.Bytes(),
 		SupportedLevel: n.config.SupportedLevel, MaxFeatureLevel: n.config.MaxFeatureLevel,
-		Condition: n.condition(),
+		Condition: n.condition(), Removed: n.removed.Load(),
 	}
 	if n.raft.State() != raft.Leader {
 		s.LastContact = n.raft.LastContact()
@@ -90,6 +92,12 @@ func votersOf(servers []raft.Server) []raft.Server {
 // degraded describes the non-fatal problems of this member, or returns "" if there are none. behind is the member's current lag.
 func (n *Node) degraded(behind time.Duration, clock *ClockStatus) string {
 	var problems []string
+	if err := n.fatal.get(); err != nil {
+		problems = append(problems, "it is exiting: "+err.Error())
+	}
+	if n.removed.Load() {
+		problems = append(problems, removedProblem)
+	}
 	if p := n.checkpoints.degraded(); p != "" {
 		problems = append(problems, p)
 	}
@@ -144,5 +152,6 @@ func (n *Node) condition() Condition {
 	if n.raft.State() == raft.Leader && n.leadership.serving() {
 		c.Follows = c.Behind <= followTimeout
 	}
+	c.Follows = c.Follows && n.fatal.get() == nil // a member that has failed responds for a few more seconds
 	return c
 }

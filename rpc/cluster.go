@@ -31,6 +31,7 @@ type clusterNode interface {
 type clusterService struct {
 	pb.UnimplementedClusterServiceServer
 	node      clusterNode
+	peers     *members.Peers
 	version   string
 	api       string // this member's advertised API address
 	http      string // its advertised HTTP address
@@ -82,11 +83,12 @@ func viewMember(m raftfsm.Member) *pb.Member {
 }
 
 // ListMembers returns the state of every member, sorted by node ID.
-func (s *clusterService) ListMembers(context.Context, *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
+func (s *clusterService) ListMembers(ctx context.Context, _ *pb.ListMembersRequest) (*pb.ListMembersResponse, error) {
 	list, err := s.node.Members()
 	if err != nil {
 		return nil, err
 	}
+	s.peers.Confirm(ctx, list)
 	out := &pb.ListMembersResponse{}
 	own := s.node.Describe().ServerID
 	for i := range list {

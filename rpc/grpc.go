@@ -130,7 +130,7 @@ func (s *Server) bareGRPC(i *interceptor, more ...grpc.ServerOption) registrar {
 	pb.RegisterBatchServiceServer(g, &batchService{node: s.cfg.Node, limits: s.cfg.Limits})
 	pb.RegisterClusterServiceServer(g, &clusterService{
 		node: s.cfg.Node, version: s.cfg.Version, api: s.advertised(), http: s.advertisedHTTP(), now: s.cfg.Now,
-		agreedNow: s.cfg.AgreedNow, backups: s.cfg.Backups,
+		agreedNow: s.cfg.AgreedNow, backups: s.cfg.Backups, peers: s.peers,
 	})
 	pb.RegisterWorkerServiceServer(g, s.workers)
 	pb.RegisterStepServiceServer(g, &stepService{node: s.cfg.Node, workers: s.workers, limits: s.cfg.Limits, now: s.cfg.AgreedNow})

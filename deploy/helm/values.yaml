@@ -17,6 +17,8 @@ replicaCount: 3
 followReplicas: true
 # -- Number of members that bootstrap a new cluster, or `replicaCount` if that is lower. Do not change it when you scale
 bootstrapExpect: 3
+# -- Timeouts of the members: `default`, `fast` to fail over sooner, or `slow` for overloaded nodes and volumes that stall
+raftProfile: default
 
 rollout:
   # -- Apply an upgrade only to the members whose pods you delete, to repair them

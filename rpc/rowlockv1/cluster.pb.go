@@ -2083,6 +2083,10 @@ type DescribeResponse struct {
 	Held               bool        `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
 	Checksums          []*Checksum `protobuf:"bytes,11,rep,name=checksums,proto3" json:"checksums,omitempty"`
 	Condition          *Condition  `protobuf:"bytes,12,opt,name=condition,proto3" json:"condition,omitempty"`
+	// Whether each other voter, by server ID, responded to this member's last request. Empty before version 0.6.0.
+	Reaches map[string]bool `protobuf:"bytes,13,rep,name=reaches,proto3" json:"reaches,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The server IDs in this member's latest configuration. Empty before version 0.6.0.
+	Members []string `protobuf:"bytes,14,rep,name=members,proto3" json:"members,omitempty"`
 	// The member's own clock.
 	WallTime      *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2199,6 +2203,20 @@ func (x *DescribeResponse) GetChecksums() []*Checksum {
 func (x *DescribeResponse) GetCondition() *Condition {
 	if x != nil {
 		return x.Condition
+	}
+	return nil
+}
+
+func (x *DescribeResponse) GetReaches() map[string]bool {
+	if x != nil {
+		return x.Reaches
+	}
+	return nil
+}
+
+func (x *DescribeResponse) GetMembers() []string {
+	if x != nil {
+		return x.Members
 	}
 	return nil
 }
@@ -2865,7 +2883,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"live_tasks\x18\x04 \x01(\x04R\tliveTasks\x12\x1c\n" +
 	"\tschedules\x18\x05 \x01(\x04R\tschedules\"\x11\n" +
-	"\x0fDescribeRequest\"\x82\x04\n" +
+	"\x0fDescribeRequest\"\x9d\x05\n" +
 	"\x10DescribeResponse\x12&\n" +
 	"\x04self\x18\x01 \x01(\v2\x12.rowlock.v1.MemberR\x04self\x12\x1d\n" +
 	"\n" +
@@ -2882,8 +2900,13 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\x04held\x18\n" +
 	" \x01(\bR\x04held\x122\n" +
 	"\tchecksums\x18\v \x03(\v2\x14.rowlock.v1.ChecksumR\tchecksums\x123\n" +
-	"\tcondition\x18\f \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\x127\n" +
-	"\twall_time\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\"4\n" +
+	"\tcondition\x18\f \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\x12C\n" +
+	"\areaches\x18\r \x03(\v2).rowlock.v1.DescribeResponse.ReachesEntryR\areaches\x12\x18\n" +
+	"\amembers\x18\x0e \x03(\tR\amembers\x127\n" +
+	"\twall_time\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x1a:\n" +
+	"\fReachesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\bR\x05value:\x028\x01\"4\n" +
 	"\bChecksum\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\x06R\x04hash\"|\n" +
@@ -2945,7 +2968,7 @@ func file_rpc_rowlockv1_cluster_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_cluster_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_rpc_rowlockv1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*ReadOutputRequest)(nil),          // 0: rowlock.v1.ReadOutputRequest
 	(*ReadOutputResponse)(nil),         // 1: rowlock.v1.ReadOutputResponse
@@ -2990,85 +3013,87 @@ var file_rpc_rowlockv1_cluster_proto_goTypes = []any{
 	(*JudgeResponse)(nil),              // 40: rowlock.v1.JudgeResponse
 	(*ReadIndexRequest)(nil),           // 41: rowlock.v1.ReadIndexRequest
 	(*ReadIndexResponse)(nil),          // 42: rowlock.v1.ReadIndexResponse
-	(*timestamppb.Timestamp)(nil),      // 43: google.protobuf.Timestamp
-	(*OutputChunk)(nil),                // 44: rowlock.v1.OutputChunk
-	(*ArchiveStatus)(nil),              // 45: rowlock.v1.ArchiveStatus
-	(*BackupHealth)(nil),               // 46: rowlock.v1.BackupHealth
-	(*ReadActivityRequest)(nil),        // 47: rowlock.v1.ReadActivityRequest
-	(*ReadActivityResponse)(nil),       // 48: rowlock.v1.ReadActivityResponse
+	nil,                                // 43: rowlock.v1.DescribeResponse.ReachesEntry
+	(*timestamppb.Timestamp)(nil),      // 44: google.protobuf.Timestamp
+	(*OutputChunk)(nil),                // 45: rowlock.v1.OutputChunk
+	(*ArchiveStatus)(nil),              // 46: rowlock.v1.ArchiveStatus
+	(*BackupHealth)(nil),               // 47: rowlock.v1.BackupHealth
+	(*ReadActivityRequest)(nil),        // 48: rowlock.v1.ReadActivityRequest
+	(*ReadActivityResponse)(nil),       // 49: rowlock.v1.ReadActivityResponse
 }
 var file_rpc_rowlockv1_cluster_proto_depIdxs = []int32{
-	43, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
-	44, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
-	43, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
+	44, // 0: rowlock.v1.ReadOutputRequest.since:type_name -> google.protobuf.Timestamp
+	45, // 1: rowlock.v1.ReadOutputResponse.chunks:type_name -> rowlock.v1.OutputChunk
+	44, // 2: rowlock.v1.GetStatusResponse.state_time:type_name -> google.protobuf.Timestamp
 	10, // 3: rowlock.v1.GetStatusResponse.members:type_name -> rowlock.v1.Member
 	10, // 4: rowlock.v1.GetStatusResponse.self:type_name -> rowlock.v1.Member
-	43, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
+	44, // 5: rowlock.v1.GetStatusResponse.suspended_since:type_name -> google.protobuf.Timestamp
 	9,  // 6: rowlock.v1.GetStatusResponse.timeline:type_name -> rowlock.v1.Timeline
-	45, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
-	43, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
+	46, // 7: rowlock.v1.GetStatusResponse.archive:type_name -> rowlock.v1.ArchiveStatus
+	44, // 8: rowlock.v1.GetStatusResponse.wall_time:type_name -> google.protobuf.Timestamp
 	6,  // 9: rowlock.v1.GetStatusResponse.condition:type_name -> rowlock.v1.Condition
 	8,  // 10: rowlock.v1.Condition.memory:type_name -> rowlock.v1.MemoryStatus
 	7,  // 11: rowlock.v1.Condition.clock:type_name -> rowlock.v1.ClockStatus
-	43, // 12: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
-	46, // 13: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
-	46, // 14: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
+	44, // 12: rowlock.v1.Timeline.time:type_name -> google.protobuf.Timestamp
+	47, // 13: rowlock.v1.GetBackupHealthResponse.backups:type_name -> rowlock.v1.BackupHealth
+	47, // 14: rowlock.v1.GetBackupHealthResponse.archive:type_name -> rowlock.v1.BackupHealth
 	15, // 15: rowlock.v1.ListMembersResponse.members:type_name -> rowlock.v1.MemberState
 	10, // 16: rowlock.v1.MemberState.member:type_name -> rowlock.v1.Member
 	6,  // 17: rowlock.v1.MemberState.condition:type_name -> rowlock.v1.Condition
 	10, // 18: rowlock.v1.JoinClusterRequest.member:type_name -> rowlock.v1.Member
 	10, // 19: rowlock.v1.JoinClusterResponse.member:type_name -> rowlock.v1.Member
-	43, // 20: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
-	43, // 21: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
+	44, // 20: rowlock.v1.RewindTimeResponse.cluster_time:type_name -> google.protobuf.Timestamp
+	44, // 21: rowlock.v1.RewindTimeResponse.agreed_time:type_name -> google.protobuf.Timestamp
 	10, // 22: rowlock.v1.DescribeResponse.self:type_name -> rowlock.v1.Member
 	32, // 23: rowlock.v1.DescribeResponse.checksums:type_name -> rowlock.v1.Checksum
 	6,  // 24: rowlock.v1.DescribeResponse.condition:type_name -> rowlock.v1.Condition
-	43, // 25: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
-	10, // 26: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
-	10, // 27: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
-	4,  // 28: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
-	13, // 29: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
-	16, // 30: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
-	18, // 31: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
-	20, // 32: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
-	22, // 33: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
-	24, // 34: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
-	26, // 35: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
-	11, // 36: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
-	28, // 37: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
-	30, // 38: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
-	33, // 39: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
-	35, // 40: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
-	39, // 41: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
-	41, // 42: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
-	37, // 43: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
-	2,  // 44: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
-	0,  // 45: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
-	47, // 46: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
-	5,  // 47: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
-	14, // 48: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
-	17, // 49: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
-	19, // 50: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
-	21, // 51: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
-	23, // 52: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
-	25, // 53: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
-	27, // 54: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
-	12, // 55: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
-	29, // 56: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
-	31, // 57: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
-	34, // 58: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
-	36, // 59: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
-	40, // 60: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
-	42, // 61: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
-	38, // 62: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
-	3,  // 63: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
-	1,  // 64: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
-	48, // 65: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
-	47, // [47:66] is the sub-list for method output_type
-	28, // [28:47] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	43, // 25: rowlock.v1.DescribeResponse.reaches:type_name -> rowlock.v1.DescribeResponse.ReachesEntry
+	44, // 26: rowlock.v1.DescribeResponse.wall_time:type_name -> google.protobuf.Timestamp
+	10, // 27: rowlock.v1.FormClusterRequest.founder:type_name -> rowlock.v1.Member
+	10, // 28: rowlock.v1.FormClusterResponse.self:type_name -> rowlock.v1.Member
+	4,  // 29: rowlock.v1.ClusterService.GetStatus:input_type -> rowlock.v1.GetStatusRequest
+	13, // 30: rowlock.v1.ClusterService.ListMembers:input_type -> rowlock.v1.ListMembersRequest
+	16, // 31: rowlock.v1.ClusterService.JoinCluster:input_type -> rowlock.v1.JoinClusterRequest
+	18, // 32: rowlock.v1.ClusterService.RemoveMember:input_type -> rowlock.v1.RemoveMemberRequest
+	20, // 33: rowlock.v1.ClusterService.PromoteMember:input_type -> rowlock.v1.PromoteMemberRequest
+	22, // 34: rowlock.v1.ClusterService.DemoteMember:input_type -> rowlock.v1.DemoteMemberRequest
+	24, // 35: rowlock.v1.ClusterService.TransferLeadership:input_type -> rowlock.v1.TransferLeadershipRequest
+	26, // 36: rowlock.v1.ClusterService.ResumeCluster:input_type -> rowlock.v1.ResumeClusterRequest
+	11, // 37: rowlock.v1.ClusterService.GetBackupHealth:input_type -> rowlock.v1.GetBackupHealthRequest
+	28, // 38: rowlock.v1.ClusterService.RewindTime:input_type -> rowlock.v1.RewindTimeRequest
+	30, // 39: rowlock.v1.PeerService.Describe:input_type -> rowlock.v1.DescribeRequest
+	33, // 40: rowlock.v1.PeerService.SendImage:input_type -> rowlock.v1.SendImageRequest
+	35, // 41: rowlock.v1.PeerService.SetStandby:input_type -> rowlock.v1.SetStandbyRequest
+	39, // 42: rowlock.v1.PeerService.Judge:input_type -> rowlock.v1.JudgeRequest
+	41, // 43: rowlock.v1.PeerService.ReadIndex:input_type -> rowlock.v1.ReadIndexRequest
+	37, // 44: rowlock.v1.PeerService.FormCluster:input_type -> rowlock.v1.FormClusterRequest
+	2,  // 45: rowlock.v1.PeerService.RecordAction:input_type -> rowlock.v1.RecordActionRequest
+	0,  // 46: rowlock.v1.PeerService.ReadOutput:input_type -> rowlock.v1.ReadOutputRequest
+	48, // 47: rowlock.v1.PeerService.ReadActivity:input_type -> rowlock.v1.ReadActivityRequest
+	5,  // 48: rowlock.v1.ClusterService.GetStatus:output_type -> rowlock.v1.GetStatusResponse
+	14, // 49: rowlock.v1.ClusterService.ListMembers:output_type -> rowlock.v1.ListMembersResponse
+	17, // 50: rowlock.v1.ClusterService.JoinCluster:output_type -> rowlock.v1.JoinClusterResponse
+	19, // 51: rowlock.v1.ClusterService.RemoveMember:output_type -> rowlock.v1.RemoveMemberResponse
+	21, // 52: rowlock.v1.ClusterService.PromoteMember:output_type -> rowlock.v1.PromoteMemberResponse
+	23, // 53: rowlock.v1.ClusterService.DemoteMember:output_type -> rowlock.v1.DemoteMemberResponse
+	25, // 54: rowlock.v1.ClusterService.TransferLeadership:output_type -> rowlock.v1.TransferLeadershipResponse
+	27, // 55: rowlock.v1.ClusterService.ResumeCluster:output_type -> rowlock.v1.ResumeClusterResponse
+	12, // 56: rowlock.v1.ClusterService.GetBackupHealth:output_type -> rowlock.v1.GetBackupHealthResponse
+	29, // 57: rowlock.v1.ClusterService.RewindTime:output_type -> rowlock.v1.RewindTimeResponse
+	31, // 58: rowlock.v1.PeerService.Describe:output_type -> rowlock.v1.DescribeResponse
+	34, // 59: rowlock.v1.PeerService.SendImage:output_type -> rowlock.v1.SendImageResponse
+	36, // 60: rowlock.v1.PeerService.SetStandby:output_type -> rowlock.v1.SetStandbyResponse
+	40, // 61: rowlock.v1.PeerService.Judge:output_type -> rowlock.v1.JudgeResponse
+	42, // 62: rowlock.v1.PeerService.ReadIndex:output_type -> rowlock.v1.ReadIndexResponse
+	38, // 63: rowlock.v1.PeerService.FormCluster:output_type -> rowlock.v1.FormClusterResponse
+	3,  // 64: rowlock.v1.PeerService.RecordAction:output_type -> rowlock.v1.RecordActionResponse
+	1,  // 65: rowlock.v1.PeerService.ReadOutput:output_type -> rowlock.v1.ReadOutputResponse
+	49, // 66: rowlock.v1.PeerService.ReadActivity:output_type -> rowlock.v1.ReadActivityResponse
+	48, // [48:67] is the sub-list for method output_type
+	29, // [29:48] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_cluster_proto_init() }
@@ -3087,7 +3112,7 @@ func file_rpc_rowlockv1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_cluster_proto_rawDesc), len(file_rpc_rowlockv1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

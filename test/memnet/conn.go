@@ -32,6 +32,8 @@ type conn struct {
 	peer *conn
 	out  *Link
 
+	accepted bool // whether this is the listener's end
+
 	in                          []segment
 	unread                      int       // the bytes in the segments
 	sending                     time.Time // when the last data that was written has left
@@ -86,7 +88,7 @@ func (c *conn) wrap(op string, err error) error {
 
 // arrival returns when the segment at index i can be read, or the zero time if that is not known.
 func (c *conn) arrival(i int) time.Time {
-	if i < 0 || i >= len(c.in) || c.peer.out.cut {
+	if i < 0 || i >= len(c.in) || c.peer.out.cut || c.accepted && c.peer.out.filtered {
 		return time.Time{}
 	}
 	return c.in[i].arrives

@@ -109,7 +109,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		if h.killed {
 			return nil, opError("dial", to, syscall.ENETDOWN)
 		}
-		if !out.cut && !in.cut {
+		if !out.cut && !out.filtered && !in.cut {
 			break
 		}
 	}
@@ -118,7 +118,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, opError("dial", to, syscall.ECONNREFUSED)
 	}
 	client, server := newConn(h, h.freePort(), out), newConn(l.host, to, in)
-	client.peer, server.peer = server, client
+	client.peer, server.peer, server.accepted = server, client, true
 	l.waiting <- server
 	return client, nil
 }

@@ -37,6 +37,7 @@ func New(seed uint64) *Network {
 type Link struct {
 	network       *Network
 	cut           bool
+	filtered      bool // see Filter
 	delay, jitter time.Duration
 	rate          int64     // bytes per second; 0 is unlimited
 	busyUntil     time.Time // when the data that was sent so far has left, at that rate
@@ -62,6 +63,13 @@ func (l *Link) Cut() { l.change(func() { l.cut = true }) }
 
 // Heal delivers the data that Cut held back.
 func (l *Link) Heal() { l.change(func() { l.cut = false }) }
+
+// Filter acts as a firewall that drops what is sent over the link to a listener. Connections that the sender has opened hold their data,
+// and new ones time out, until pass is called. Connections that the receiver opens still work.
+func (l *Link) Filter() (pass func()) {
+	l.change(func() { l.filtered = true })
+	return func() { l.change(func() { l.filtered = false }) }
+}
 
 // SetDelay delays later writes by delay plus a random part of jitter. The data of a connection stays in order.
 func (l *Link) SetDelay(delay, jitter time.Duration) {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/internal/statefulset"
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/task"
@@ -101,26 +102,16 @@ func (m *memberFlags) add(cmd *cobra.Command) {
 		"Kubernetes StatefulSet (NAMESPACE/NAME) to follow, so that members leave on scale-down; requires read access")
 	flags.String("statefulset-revision", "", "deprecated; has no effect")
 	flags.DurationVar(&m.shutdownDelay, "shutdown-delay", 0, "time to keep serving after SIGTERM while reporting not ready")
-	flags.StringVar(&m.raftProfile, "raft-profile", profileDefault,
-		"election timing, the same on all members: 'default' tolerates slow disks and busy hosts, 'fast' fails over sooner")
+	flags.StringVar(&m.raftProfile, "raft-profile", "default",
+		"timeouts, the same on all members: 'default', 'fast' to fail over sooner, or 'slow' for overloaded hosts and disks that stall")
 	cli.Settings(flags, "node-id", "advertise-host", "join", "bootstrap-expect", "max-voters", "leave-on-stop", "statefulset",
 		"statefulset-revision", "shutdown-delay", "raft-profile", "max-feature-level")
 }
 
-// Values of --raft-profile.
-const (
-	profileDefault = "default"
-	profileFast    = "fast"
-)
-
-// raft returns the Raft timeouts of the selected profile.
+// raft returns the Raft timeouts of the selected profile, which complete has validated.
 func (m *memberFlags) raft() raftfsm.RaftConfig {
-	if m.raftProfile != profileFast {
-		return raftfsm.RaftConfig{}
-	}
-	return raftfsm.RaftConfig{
-		HeartbeatTimeout: 300 * time.Millisecond, ElectionTimeout: 300 * time.Millisecond, LeaderLeaseTimeout: 200 * time.Millisecond,
-	}
+	c, _ := server.RaftProfile(m.raftProfile)
+	return c
 }
 
 // maxBootstrapExpect is the maximum number of servers that can bootstrap a cluster. All of them become voters.
@@ -130,6 +121,7 @@ var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
 // complete validates the flags and fills in defaults.
 func (m *memberFlags) complete() error {
+	_, validProfile := server.RaftProfile(m.raftProfile)
 	switch {
 	case m.bootstrapExpect < 0 || m.bootstrapExpect > maxBootstrapExpect:
 		return cli.Usagef("--bootstrap-expect %d: want 0 to %d", m.bootstrapExpect, maxBootstrapExpect)
@@ -141,8 +133,8 @@ func (m *memberFlags) complete() error {
 		return cli.Usagef("--max-feature-level %d: want at least %d, or 0 for no limit", m.maxFeatureLevel, task.LevelFeatures)
 	case m.shutdownDelay < 0:
 		return cli.Usagef("--shutdown-delay %s: want 0 or more", m.shutdownDelay)
-	case m.raftProfile != profileDefault && m.raftProfile != profileFast:
-		return cli.Usagef("--raft-profile %q: want %s or %s", m.raftProfile, profileDefault, profileFast)
+	case !validProfile:
+		return cli.Usagef("--raft-profile %q: want default, fast or slow", m.raftProfile)
 	}
 	if err := cli.CheckAddrs("join", m.join); err != nil {
 		return err

@@ -128,6 +128,9 @@ spec:
             - --bootstrap-expect={{ $expect }}
             # During this delay, persistent client connections are closed after a response, not during their next request.
             - --shutdown-delay=2s
+            {{- if ne (.Values.raftProfile | default "default") "default" }}
+            - --raft-profile={{ .Values.raftProfile }}
+            {{- end }}
             {{- if .Values.followReplicas }}
             # Members leave the cluster when the set is scaled down.
             - --statefulset=$(POD_NAMESPACE)/{{ $name }}

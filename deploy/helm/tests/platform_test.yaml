@@ -1,6 +1,12 @@
 suite: values for platforms and handlers
 release: {name: rowlock, namespace: rowlock}
 tests:
+  - it: passes the Raft profile to the members
+    template: members.yaml
+    documentSelector: {path: kind, value: StatefulSet}
+    set: {raftProfile: slow}
+    asserts:
+      - contains: {path: 'spec.template.spec.containers[0].args', content: --raft-profile=slow}
   - it: gives a handler a temporary directory and its volumes
     template: worker.yaml
     set:

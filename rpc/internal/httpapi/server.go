@@ -164,6 +164,8 @@ func (s *Server) ready(w http.ResponseWriter, _ *http.Request) {
 	switch lag := st.CommitIndex - min(st.AppliedIndex, st.CommitIndex); {
 	case s.cfg.Retired():
 		writeText(w, http.StatusServiceUnavailable, "this member is stopping")
+	case st.Removed:
+		writeText(w, http.StatusServiceUnavailable, "this member was removed from the cluster")
 	case st.LeaderID == "":
 		writeText(w, http.StatusServiceUnavailable, "no leader is known")
 	case lag > s.cfg.MaxLag:

@@ -1,0 +1,36 @@
+package members
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm"
+)
+
+// confirmTimeout is how long a member has to respond to Confirm. It equals the timeout of the leader's own polls.
+const confirmTimeout = 2 * time.Second
+
+// Confirm calls the followers that the leader lists as responding, and corrects the entries of those that have failed since its last poll.
+func (p *Peers) Confirm(ctx context.Context, list []raftfsm.MemberState) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for i := range list {
+		m := &list[i]
+		if m.Leader || m.Problem != "" {
+			continue
+		}
+		calls.Go(func() {
+			switch d, err := p.Describe(ctx, m.Member.Address); {
+			case err != nil:
+				m.Healthy, m.Problem = false, err.Error()
+			case d.ServerID != m.Member.ServerID:
+				m.Healthy, m.Problem = false, "a different member responds at its address"
+			case d.Condition != nil && !d.Condition.Follows:
+				m.Healthy, m.Condition = false, d.Condition
+			}
+		})
+	}
+	calls.Wait()
+}
