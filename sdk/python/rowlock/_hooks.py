@@ -7,12 +7,12 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any
 
-from rowlock import _lease, _trace
+from rowlock import _trace
 from rowlock._http import Message
 from rowlock.errors import InvalidError
 from rowlock.keyring import Codec
 from rowlock.options import NewTask, report_ignored
-from rowlock.running import RunningTask
+from rowlock.running import RunningTask, current
 
 log = logging.getLogger("rowlock")
 
@@ -53,7 +53,7 @@ def announce(task: NewTask, task_id: str) -> None:
 
 def encode(task: NewTask, codec: Codec) -> Message:
     """Encode a task, with the lease of the task that enqueues it."""
-    return _lease.attach(task.message(codec))
+    return attach_lease(task.message(codec))
 
 
 def with_request_id(task: NewTask, request_id: str | None) -> NewTask:
@@ -70,3 +70,10 @@ def report_request_id(task: NewTask, place: str) -> None:
 def callbacks(batch: object) -> dict[str, NewTask]:
     """Return the tasks of a `NewBatch` by their fields."""
     return {name: task for name in ("on_success", "on_death", "on_complete") if (task := getattr(batch, name)) is not None}
+
+
+def attach_lease(message: Message) -> Message:
+    """Add the lease of the running task, if any, to a new task or batch."""
+    if running := current.get():
+        message["added_by"] = {"task_id": running.id, "token": str(running.token)}
+    return message

@@ -1,4 +1,4 @@
-"""The lease that makes the work which a handler adds a follow-up of its task."""
+"""Requests that carry a handler's lease, which older servers refuse."""
 
 from __future__ import annotations
 
@@ -7,14 +7,6 @@ from typing import Any
 
 from rowlock._http import Message
 from rowlock.errors import InvalidError
-from rowlock.running import current
-
-
-def attach(message: Message) -> Message:
-    """Add the lease of the running task, if any, to a new task or batch."""
-    if running := current.get():
-        message["added_by"] = {"task_id": running.id, "token": str(running.token)}
-    return message
 
 
 def detached(body: Message, error: InvalidError) -> Message:

@@ -62,7 +62,7 @@ class Batches(Resource):
         body = replace(batch, **callbacks).message(self._client.codec) | {"request_id": request_id}
         if batch.idle_timeout:
             body["idle_timeout_seconds"] = errors.seconds(batch.idle_timeout)
-        return records.read(BatchInfo, _lease.post(self._client.call, "/v1/batches", _lease.attach(body))["batch"])
+        return records.read(BatchInfo, _lease.post(self._client.call, "/v1/batches", _hooks.attach_lease(body))["batch"])
 
     def enqueue(self, batch: NewBatch, tasks: Iterable[NewTask], *, request_id: str | None = None) -> BatchReceipt:
         """Create a batch, add the tasks and close it: `enqueue(NewBatch(on_death=alert.new()), map(load.new, files))`.
