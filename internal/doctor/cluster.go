@@ -142,14 +142,16 @@ func (d *Doctor) compare() {
 	for _, m := range d.members {
 		clusters = append(clusters, m.status.GetClusterId())
 		versions = append(versions, m.status.GetVersion())
-		leaders = append(leaders, m.status.GetLeaderId())
+		if !m.wasRemoved() { // a removed member knows no leader
+			leaders = append(leaders, m.status.GetLeaderId())
+		}
 	}
 	if all := distinct(clusters); len(all) > 1 {
 		d.add(Bad, "group", "cluster", "list members of only one cluster in --addr, and find out how the second cluster formed, "+
 			"for example from a wiped data directory", "the members belong to %d clusters: %s", len(all), strings.Join(all, ", "))
 	}
 	switch all := distinct(leaders); {
-	case len(all) == 1 && all[0] == "": // diagnoseNoLeader has already reported this.
+	case len(all) == 0, len(all) == 1 && all[0] == "": // diagnoseNoLeader has already reported this.
 	case len(all) > 1:
 		all[0] = cmp.Or(all[0], "nobody") // The empty ID sorts first.
 		d.add(Warning, "group", "leader", "retry in a few seconds, as an election may be in progress; if the problem persists, "+

@@ -123,6 +123,21 @@ func TestThresholdGrades(t *testing.T) {
 	}
 }
 
+func TestRemovedMemberIsNoSignOfAnElection(t *testing.T) {
+	d := newDoctor()
+	d.members = []*member{
+		{status: &rowlockv1.GetStatusResponse{LeaderId: "n1"}},
+		{status: &rowlockv1.GetStatusResponse{Degraded: "it was removed from the cluster: stop it, or restart it to rejoin"}},
+	}
+	d.listing = voters(true, true)
+	d.compare()
+	for _, f := range d.Findings {
+		if strings.Contains(f.Mend, "election") || strings.Contains(f.Mend, "missing members") {
+			t.Errorf("got %+v, want no advice about an election or missing members", f)
+		}
+	}
+}
+
 func voters(healthy ...bool) (list []*rowlockv1.MemberState) {
 	for _, h := range healthy {
 		list = append(list, &rowlockv1.MemberState{Member: &rowlockv1.Member{Role: "voter"}, Healthy: h})

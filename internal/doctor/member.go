@@ -84,8 +84,17 @@ func (d *Doctor) examineMember(ctx context.Context, addr string) {
 	d.clock(m)
 	d.checkAgreedTime(m)
 	if reason := otherProblems(m); !d.checkDiskFull(ctx, conn, m) && reason != "" && !d.reportsMemory(reason) {
-		d.add(Bad, "degraded", id, "check the member's log and disk", "%s", reason)
+		fix := "check the member's log and disk"
+		if m.wasRemoved() {
+			fix = "stop it, and remove its address from the clients and from --addr"
+		}
+		d.add(Bad, "degraded", id, fix, "%s", reason)
 	}
+}
+
+// wasRemoved reports whether a member says that it was removed from its cluster.
+func (m *member) wasRemoved() bool {
+	return strings.Contains(m.status.GetDegraded(), "it was removed from the cluster")
 }
 
 // health sends a gRPC health check, as a load balancer or Kubernetes would. It reports whether the member can be examined further.
