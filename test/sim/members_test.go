@@ -37,7 +37,7 @@ func firewall(c *sim.Cluster, m *sim.Member, callers ...*sim.Member) {
 func keepsLeading(t *testing.T, c *sim.Cluster, leader *sim.Member, d time.Duration) {
 	t.Helper()
 	term := leader.Status().Term
-	time.Sleep(d)
+	time.Sleep(d) // fixed wait: the caller runs in fake time
 	if got := c.Leader(); got != leader || got.Status().Term != term {
 		t.Errorf("%s leads in term %d, want %s in term %d", got, got.Status().Term, leader, term)
 	}

@@ -27,7 +27,7 @@ const (
 var (
 	errBodyTooLarge = fault.New(codes.InvalidArgument, "too_large",
 		"the request body is too large (limit %d bytes): %s", MaxBody, fault.SplitRequest)
-	errFormTooLarge = fault.New(codes.InvalidArgument, "too_large", "the form is too large (limit %d bytes)", MaxHeader)
+	errFormTooLarge = fault.New(codes.InvalidArgument, "too_large", "the form is too large (limit %d bytes): send the fields as JSON", MaxHeader)
 )
 
 func sourceOf(w http.ResponseWriter, r *http.Request, limit int) intake.Body {
