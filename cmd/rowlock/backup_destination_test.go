@@ -71,15 +71,31 @@ func TestRestoreSkipsDamagedBackups(t *testing.T) {
 
 func TestRestoreSkipsABackupForAnotherKey(t *testing.T) {
 	t.Parallel()
-	server := started(t, "dev", "--data-dir", t.TempDir())
-	defer server.stop()
-	d, keys := &destination{t: t, addr: server.API, dir: t.TempDir()}, t.TempDir()
+	d, keys := &destination{t: t, dir: t.TempDir()}, t.TempDir()
 	d.want(0, "", "backup", "keygen", "--dir", keys)
-	d.want(0, "", "backup", "save", "--to", d.dir)
+	server := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1", "--archive-to", d.dir)
+	defer server.stop()
+	d.addr = server.API
+	archived := func(tasks string) {
+		t.Helper()
+		for end := time.Now().Add(waitTimeout); ; <-time.After(200 * time.Millisecond) {
+			code, stdout, stderr := call(d.addr, "backup", "restore", "--from", d.dir, "--dry-run")
+			if code == 0 && strings.Contains(stdout+stderr, tasks) {
+				return
+			}
+			if time.Now().After(end) {
+				t.Fatalf("got exit code %d, want a restore of %s:\n%s%s", code, tasks, stdout, stderr)
+			}
+		}
+	}
 	d.want(0, "", "enqueue", "mail")
-	d.want(0, "", "backup", "log", "--to", d.dir)
+	d.await("full/*.rowlock")
+	d.want(0, "", "enqueue", "mail")
+	archived("2 live tasks")
+	d.want(0, "", "enqueue", "mail")
 	d.want(0, "", "backup", "save", "--to", d.dir, "--recipients-file", keys+"/backup.agepub")
-	d.want(0, "1 live task", "backup", "restore", "--from", d.dir, "--dry-run")
+	d.want(0, "", "enqueue", "mail")
+	archived("4 live tasks")
 }
 
 func TestPruneKeepsWhatADamagedBackupWouldReplace(t *testing.T) {
