@@ -193,6 +193,10 @@ lint: $(addprefix $(TOOLS)/,golangci-lint buf apidiff) ## Run golangci-lint and 
 faultinject-lint:
 	go vet -tags faultinject ./cmd/rowlock
 
+.PHONY: platforms-test
+platforms-test: ## Cross-compile the public packages for every supported platform
+	$(GO_TEST) -v -timeout 1h ./test/archtest -run '^TestPlatforms$$' -compile
+
 .PHONY: tidy
 tidy: ## Run go mod tidy in every module
 	for module in . $(NESTED_MODULES); do (cd $$module && go mod tidy); done

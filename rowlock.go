@@ -25,12 +25,11 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
-	"github.com/rowlock/rowlock/internal/server"
-	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 )
 
 // ErrLocked means that another server is using the data directory.
-var ErrLocked = store.ErrLocked
+var ErrLocked = nodeerror.ErrLocked
 
 // lockRetry is the interval at which Open retries a locked directory.
 const lockRetry = 50 * time.Millisecond
@@ -51,6 +50,8 @@ type Server struct {
 // If the directory is in use, Open waits for it until the deadline of ctx, and then returns [ErrLocked]. Without a deadline, it does not
 // wait. Open refuses a directory whose cluster has other members, and one that is not yet a data directory but contains a name that
 // Rowlock uses, such as incoming or images.
+//
+// The server does not run on Windows, where Open always returns an error that matches [errors.ErrUnsupported].
 func Open(ctx context.Context, c Config) (*Server, error) {
 	s, err := start(ctx, c)
 	_, waits := ctx.Deadline()
@@ -89,51 +90,6 @@ func OpenTest(t TB) *Server {
 		}
 	})
 	return s
-}
-
-// start makes one attempt to start a server.
-func start(ctx context.Context, c Config) (*Server, error) {
-	config, err := c.member(ctx)
-	if err != nil {
-		return nil, err
-	}
-	running, stop := context.WithCancel(context.Background())
-	s, ready := &Server{stop: stop, done: make(chan struct{})}, make(chan struct{})
-	config.Node.OnPanic = s.finish // Run may never return after a panic
-	config.OnReady = func(ctx context.Context, member *server.Server, _ client.Config) (err error) {
-		if s.client, err = member.InProcessClient(c.Client); err != nil {
-			return err
-		}
-		s.handler = member.Handler()
-		if ctx.Err() == nil {
-			close(ready)
-		}
-		<-ctx.Done()
-		return s.client.Close()
-	}
-	go func() {
-		member, err := server.New(running, config)
-		if err == nil {
-			err = member.Run(running)
-		}
-		s.finish(err)
-	}()
-	select {
-	case <-ready:
-		return s, nil
-	case <-s.done:
-		return nil, s.err
-	case <-ctx.Done():
-		return nil, errors.Join(ctx.Err(), s.Close())
-	}
-}
-
-func (s *Server) finish(err error) {
-	s.finishing.Do(func() {
-		s.stop()
-		s.err = err
-		close(s.done)
-	})
 }
 
 // Client returns the program's client, which has full access. It is closed when the server stops.

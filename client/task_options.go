@@ -53,7 +53,7 @@ func bounded(n int) uint32 {
 	if n < 0 {
 		return 1<<32 - 1
 	}
-	return uint32(min(n, 1<<32-1))
+	return uint32(min(uint64(n), 1<<32-1))
 }
 
 // Timeout limits the duration of each attempt.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store"
 )
@@ -26,13 +27,13 @@ const changeTimeout = 10 * time.Second
 
 var (
 	// ErrNoMember means that the cluster has no such member.
-	ErrNoMember = errors.New("no such member")
+	ErrNoMember = nodeerror.ErrNoMember
 	// ErrMajority refuses a change that would leave the cluster without a majority.
-	ErrMajority = errors.New("the cluster would lose its majority")
+	ErrMajority = nodeerror.ErrMajority
 	// ErrMemberExists refuses a server that has the node ID or address of a live member.
-	ErrMemberExists = errors.New("taken by another member")
+	ErrMemberExists = nodeerror.ErrMemberExists
 	// ErrRefused is returned when a change to the cluster is refused for any other reason.
-	ErrRefused = errors.New("refused")
+	ErrRefused = nodeerror.ErrRefused
 )
 
 // lastTerm returns the term of the last log entry, or of the snapshot if that is newer. A member that installed a snapshot in an idle

@@ -3,14 +3,16 @@ package store
 import (
 	"errors"
 	"fmt"
+	"runtime/debug"
+
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/pages"
-	"runtime/debug"
 )
 
 var (
 	// ErrLocked means that another process is using the data directory.
-	ErrLocked = errors.New("data directory is locked")
+	ErrLocked = nodeerror.ErrLocked
 	// ErrCorrupt means that data on disk differs from what was written. The error message gives the location.
 	ErrCorrupt = pages.ErrCorrupt
 	// ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when space is available.

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -91,7 +91,7 @@ var codeStatus = map[task.Code]codeReason{
 	task.TaskSuspended:     {codes.FailedPrecondition, "wrong_state"},
 	task.SchedulePaused:    {codes.FailedPrecondition, "schedule_paused"},
 	task.TickRanEarly:      {codes.FailedPrecondition, "tick_ran_early"},
-	task.TimeRewinding:     {codes.FailedPrecondition, "wrong_state"}, // callers get raftfsm.ErrOverloaded instead
+	task.TimeRewinding:     {codes.FailedPrecondition, "wrong_state"}, // callers get nodeerror.ErrOverloaded instead
 	task.ScheduleEnded:     {codes.FailedPrecondition, "schedule_ended"},
 }
 
@@ -106,7 +106,7 @@ func Status(err error) *status.Status {
 		onTick  *Schedule
 		onOp    *Operation
 		code    task.Code
-		other   *raftfsm.NotLeaderError
+		other   *nodeerror.NotLeaderError
 		member  *InGraph
 		onBatch *Batch
 
@@ -145,37 +145,37 @@ func Status(err error) *status.Status {
 			meta = map[string]string{"leader": api}
 		}
 		return withInfo(codes.Unavailable, "not_leader", other.Error(), meta)
-	case errors.Is(err, raftfsm.ErrUnknownOutcome):
+	case errors.Is(err, nodeerror.ErrUnknownOutcome):
 		return withInfo(codes.Unavailable, "unknown_outcome", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrRestored):
-		return withInfo(codes.FailedPrecondition, ReasonRestored, raftfsm.ErrRestored.Error(), nil)
-	case errors.Is(err, raftfsm.ErrOverloaded):
+	case errors.Is(err, task.ErrRestored):
+		return withInfo(codes.FailedPrecondition, ReasonRestored, task.ErrRestored.Error(), nil)
+	case errors.Is(err, nodeerror.ErrOverloaded):
 		return withRetry(withInfo(codes.ResourceExhausted, "overloaded", err.Error()+adviceOverloaded, nil), retryOverloaded)
-	case errors.Is(err, raftfsm.ErrNoSpace):
+	case errors.Is(err, nodeerror.ErrNoSpace):
 		return withRetry(withInfo(codes.ResourceExhausted, "no_space", err.Error()+adviceNoSpace, nil), retryNoSpace)
-	case errors.Is(err, raftfsm.ErrNoMemory):
+	case errors.Is(err, nodeerror.ErrNoMemory):
 		return withRetry(withInfo(codes.ResourceExhausted, "no_memory", err.Error(), nil), retryNoMemory)
-	case errors.Is(err, raftfsm.ErrTooManySessions):
+	case errors.Is(err, nodeerror.ErrTooManySessions):
 		return withRetry(withInfo(codes.ResourceExhausted, "too_many_sessions", err.Error(), nil), retryNoMemory)
-	case errors.Is(err, raftfsm.ErrTooManyWeights):
+	case errors.Is(err, nodeerror.ErrTooManyWeights):
 		return withInfo(codes.ResourceExhausted, "too_many_weights", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrTooLarge):
+	case errors.Is(err, nodeerror.ErrTooLarge):
 		return withInfo(codes.InvalidArgument, "too_large", err.Error()+": split the request or use smaller payloads", nil)
-	case errors.Is(err, raftfsm.ErrNoMember):
+	case errors.Is(err, nodeerror.ErrNoMember):
 		return withInfo(codes.NotFound, "no_such_member", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrMemberExists):
+	case errors.Is(err, nodeerror.ErrMemberExists):
 		return withInfo(codes.AlreadyExists, "member_exists", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrTooOld), errors.Is(err, task.ErrNewerLevel):
+	case errors.Is(err, nodeerror.ErrTooOld), errors.Is(err, task.ErrNewerLevel):
 		return withInfo(codes.FailedPrecondition, "too_old", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrLevel): // retryable, because the feature level may rise soon
+	case errors.Is(err, nodeerror.ErrLevel): // retryable, because the feature level may rise soon
 		return withInfo(codes.Unavailable, "feature_level", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrBadBackup):
+	case errors.Is(err, nodeerror.ErrBadBackup):
 		return withInfo(codes.InvalidArgument, "bad_backup", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrMajority):
+	case errors.Is(err, nodeerror.ErrMajority):
 		return withInfo(codes.FailedPrecondition, "majority", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrRefused):
+	case errors.Is(err, nodeerror.ErrRefused):
 		return withInfo(codes.FailedPrecondition, "refused", err.Error(), nil)
-	case errors.Is(err, raftfsm.ErrStopped):
+	case errors.Is(err, nodeerror.ErrStopped):
 		return withInfo(codes.Unavailable, "stopping", ErrStopping.Error(), nil)
 	case errors.Is(err, context.DeadlineExceeded):
 		return withInfo(codes.DeadlineExceeded, "deadline", "the deadline passed before the request completed", nil)
@@ -304,7 +304,7 @@ func (e *hintedError) Unwrap() error { return e.error }
 
 // WithLeader adds the leader's API address to a NotLeaderError, if it is known.
 func WithLeader(err error, leaderAPI func() string) error {
-	if other, ok := errors.AsType[*raftfsm.NotLeaderError](err); !ok || other.Leader == "" {
+	if other, ok := errors.AsType[*nodeerror.NotLeaderError](err); !ok || other.Leader == "" {
 		return err
 	}
 	return &hintedError{err, leaderAPI()}

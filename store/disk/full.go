@@ -7,10 +7,12 @@ import (
 	"os"
 	"strings"
 	"syscall"
+
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 )
 
 // ErrNoSpace means that the disk is full. Nothing was changed, and the call can be retried when space is available.
-var ErrNoSpace = errors.New("no space left")
+var ErrNoSpace = nodeerror.ErrNoSpace
 
 // NoSpace wraps err in ErrNoSpace if a write, or the creation of a directory entry, failed because of a full disk, a quota or a file size
 // limit. It returns other errors unchanged.

@@ -20,15 +20,16 @@ var allowedImports = map[string][]string{
 	"timing":    {},
 	"inprocess": {},
 	"longlock":  {},
-	"store":     {"task", "outbound"},
-	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock"},
+	"nodeerror": {},
+	"store":     {"task", "outbound", "nodeerror"},
+	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock", "nodeerror"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror"},
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input", "longlock"},
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock"},
 	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess"},
-	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess"},
+	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror"},
 	"examples":  {".", "client", "worker"},
 	"test":      {everything},
 	"bench":     {everything, "test"}, // benchmarks start servers as the end-to-end tests do
@@ -53,6 +54,9 @@ var excepted = map[string][]string{
 // unlinked matches the modules that the SDK must not link.
 var unlinked = regexp.MustCompile(`^(github\.com/hashicorp/raft(-boltdb.*)?|go\.etcd\.io/bbolt|github\.com/grpc-ecosystem/grpc-gateway/v2|github\.com/spf13/cobra)(/|$)`)
 
+// serverLayers lists the components that the SDK, including its test doubles, must not link.
+var serverLayers = []string{"store", "raftfsm"}
+
 // unembedded matches what the root package must not link: the S3 client, and routes that are added to http.DefaultServeMux.
 var unembedded = regexp.MustCompile(`^(github\.com/minio/minio-go/v7|net/http/pprof)$`)
 
@@ -69,6 +73,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/longlock" { // a leaf that the server and the SDK share
 		return "longlock"
+	}
+	if rel == "internal/base/nodeerror" { // a leaf that the server's layers share
+		return "nodeerror"
 	}
 	if rel == "internal/base/bucket" { // store/bucket without the S3 client
 		return "store"
@@ -125,14 +132,14 @@ func Links(packages []Package) []string {
 		if i := slices.IndexFunc(p.Deps, unembedded.MatchString); rel == "." && i >= 0 {
 			broken = append(broken, fmt.Sprintf("%s links %s, which a program that embeds a server must not get", p.ImportPath, p.Deps[i]))
 		}
-		if from := component(rel); from != "client" && from != "worker" && from != "rowlockv1" || rel == "client/clienttest" {
+		if from := component(rel); from != "client" && from != "worker" && from != "rowlockv1" {
 			continue
 		}
 		for _, path := range p.Deps {
 			if strings.HasPrefix(path, "go.opentelemetry.io/") && !strings.HasSuffix(rel, "/tracing") {
 				broken = append(broken, fmt.Sprintf("%s links %s, which only the packages named tracing may", p.ImportPath, path))
 			}
-			if unlinked.MatchString(path) {
+			if target, ours := p.rel(path); unlinked.MatchString(path) || ours && slices.Contains(serverLayers, component(target)) {
 				broken = append(broken, fmt.Sprintf("%s links %s, which no user of the SDK should have to", p.ImportPath, path))
 			}
 		}

@@ -23,17 +23,26 @@ type Package struct {
 	Imports      []string
 	TestImports  []string
 	XTestImports []string
-	Deps         []string // transitive dependencies, excluding those of tests
-	Module       *struct{ Path, Dir string }
-	Error        *struct{ Err string }
+	Deps         []string          // transitive dependencies, excluding those of tests
+	ImportMap    map[string]string // imports that resolve to another path, as vendored ones do
+	Module       *struct {
+		Path, Dir string
+		Main      bool
+	}
+	Error *struct{ Err string }
 }
 
 // Load lists the packages of the module in dir.
 func Load(dir string) ([]Package, error) {
+	return list(dir, append(os.Environ(), "GOWORK=off"), "./...") // ignore any enclosing workspace
+}
+
+// list runs go list with the given flags and patterns.
+func list(dir string, env []string, args ...string) ([]Package, error) {
+	const fields = "ImportPath,Name,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Deps,ImportMap,Module,Error"
 	var stderr bytes.Buffer
-	command := exec.Command("go", "list", "-e", "-json=ImportPath,Name,Dir,GoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports,Deps,Module,Error", "./...")
-	command.Dir, command.Stderr = dir, &stderr
-	command.Env = append(os.Environ(), "GOWORK=off") // ignore any enclosing workspace
+	command := exec.Command("go", append([]string{"list", "-e", "-json=" + fields}, args...)...)
+	command.Dir, command.Env, command.Stderr = dir, env, &stderr
 	out, err := command.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go list in %s: %w: %s", dir, err, stderr.String())

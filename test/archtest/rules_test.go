@@ -47,6 +47,7 @@ func TestEveryRuleCanFail(t *testing.T) {
 		"m/helpers: \"helpers\" is not a known component",
 		"m/raftfsm imports m/test/fake: raftfsm may not depend on test",
 		"m/worker links go.etcd.io/bbolt",
+		"m/client/clienttest links m/raftfsm", // through rpc/fault
 		"m/task imports os: the core is pure",
 		"m/task imports sync/atomic: the core is pure",
 		"clock.go:12:31: time.Now: the core reads no clock",

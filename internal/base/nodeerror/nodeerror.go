@@ -1,0 +1,47 @@
+// Package nodeerror defines the errors of storage and consensus that other layers recognize. A package can compare errors with them
+// without linking bbolt or Raft, as rpc/fault must, because the SDK's test double uses it.
+package nodeerror
+
+import (
+	"errors"
+	"fmt"
+)
+
+// The packages store and raftfsm export these errors under the same names, and document them.
+var (
+	ErrUnknownOutcome  = errors.New("the outcome is unknown: leadership was lost while the command was being replicated")
+	ErrOverloaded      = errors.New("too many commands are waiting to be replicated")
+	ErrTooLarge        = errors.New("too large for one log entry")
+	ErrNoMemory        = errors.New("not enough memory for new tasks")
+	ErrTooManySessions = errors.New("too many worker sessions")
+	ErrTooManyWeights  = errors.New("too many fair weights in all queues")
+	ErrStopped         = errors.New("this member is stopping")
+	ErrTooOld          = errors.New("this version is too old for the cluster")
+	ErrLevel           = errors.New("a member runs, or may run, a version that does not support this yet: see 'rowlock cluster members'")
+	ErrBadBackup       = errors.New("the backup cannot be restored")
+	ErrNoMember        = errors.New("no such member")
+	ErrMajority        = errors.New("the cluster would lose its majority")
+	ErrMemberExists    = errors.New("taken by another member")
+	ErrRefused         = errors.New("refused")
+	ErrNoSpace         = errors.New("no space left")
+	ErrLocked          = errors.New("data directory is locked")
+)
+
+// NotLeaderError means that this member is not the leader, or is not yet ready to serve as leader. Nothing was proposed.
+type NotLeaderError struct {
+	// Leader is the leader's Raft address and LeaderID is its server ID. Both are empty if no leader is known.
+	Leader, LeaderID string
+	// Removed reports that this member knows no leader because it was removed from the cluster.
+	Removed bool
+}
+
+// Error names the leader if it is known.
+func (e *NotLeaderError) Error() string {
+	if e.Removed {
+		return "this member was removed from the cluster; use the address of another member"
+	}
+	if e.Leader == "" {
+		return "this member is not the leader, and no leader is known yet"
+	}
+	return fmt.Sprintf("this member is not the leader; the leader is %s at %s", e.LeaderID, e.Leader)
+}

@@ -1,0 +1,4 @@
+// Package clienttest links Raft through a package that it may import.
+package clienttest
+
+import _ "m/rpc/fault"
