@@ -105,8 +105,22 @@ version: ## Copy cmd/rowlock/VERSION to the SDKs, the chart, the manifests and t
 	go test -count=1 ./test/release -run '^TestVersionCopies$$' -update
 
 .PHONY: release
-release: $(addprefix $(TOOLS)/,goreleaser cyclonedx-gomod) ## Build the archives, Debian packages, SBOMs and checksums in bin/release
+release: $(addprefix $(TOOLS)/,goreleaser cyclonedx-gomod) ## Build the archives, Debian packages, wheels, npm packages, SBOMs and checksums in bin/release
 	PATH="$(TOOLS):$$PATH" GOTOOLCHAIN=$(GO_VERSION) $(TOOLS)/goreleaser release --snapshot --clean
+	GOTOOLCHAIN=$(GO_VERSION) GOFLAGS='$(SHARED_FLAGS)' GOAMD64= GOARM64= go run ./deploy/packages bin/release bin/release/*/rowlock >>bin/release/SHA256SUMS
+
+.PHONY: packages python-packages typescript-packages server-packages
+packages: python-packages typescript-packages ## Build the wheels and npm packages of the SDKs, and of the server for this machine, in bin/packages
+python-packages: server-packages
+	@rm -rf bin/packages/rowlock-*.whl sdk/python/build
+	python3 -m pip wheel --quiet --no-deps --wheel-dir bin/packages ./sdk/python
+	@rm -rf sdk/python/{build,rowlock.egg-info}
+typescript-packages: server-packages
+	@rm -f bin/packages/rowlock-sdk-* && .ci/sdk-setup
+	cd sdk/typescript && npm pack --silent --ignore-scripts --pack-destination ../../bin/packages
+server-packages: build licences
+	@rm -f bin/packages/rowlock[-_]server-* && mkdir -p bin/packages
+	go run ./deploy/packages bin/packages bin/rowlock
 
 .PHONY: share
 share: build ## Write the man pages and shell completions to bin/share
@@ -296,8 +310,10 @@ hosts-test: build ## Test the SDKs under gunicorn, uWSGI, NestJS, Next.js and ot
 	@.ci/sdk-hosts-python $(TOOLS)
 	@.ci/sdk-hosts-node
 
-.PHONY: package-test python-package-test typescript-package-test
-package-test: python-package-test typescript-package-test ## Package the SDKs, install them as documented and use them
+.PHONY: package-test python-package-test typescript-package-test server-package-test
+package-test: python-package-test typescript-package-test server-package-test ## Package the SDKs and the server, install them as documented and use them
+server-package-test:
+	@.ci/sdk-package-server $(TOOLS)
 python-package-test: build
 	@.ci/sdk-python $(TOOLS) tests/test_install.py
 typescript-package-test: build

@@ -15,6 +15,9 @@ var executors = map[string]string{
 	"container":  ".github/workflows/ci.yaml",
 	"debian":     ".ci/reproducible",
 	"go":         "test/release/install_test.go",
+	"npm":        ".ci/sdk-package-server",
+	"packages":   ".ci/sdk-package-server",
+	"pip":        ".ci/sdk-package-server",
 	"python":     "sdk/python/tests/test_install.py",
 	"typescript": ".ci/sdk-package-typescript",
 }

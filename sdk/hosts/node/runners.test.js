@@ -16,7 +16,7 @@ describe("an application's tests pass with fake timers", { timeout: 240_000, con
   for (const [name, args] of Object.entries(runners)) {
     it(name, async () => {
       const env = { ROWLOCK_URL: url, QUEUE: name, NO_COLOR: "1" };
-      assert.match(await run([process.execPath, ...args, "--testTimeout", "120000"], env), /Tests:? +4 passed/);
+      assert.match(await run([process.execPath, ...args, "--testTimeout", "120000"], env), /Tests:? +6 passed/);
     });
   }
 });

@@ -7,6 +7,14 @@ from collections.abc import Iterator
 import pytest
 
 import rowlock
+from rowlock.testserver import Server
+
+
+@pytest.fixture
+def rowlock_server() -> Iterator[Server]:
+    """Run an empty server for the duration of a test. `rowlock_server.work("app")` adds a worker. See `rowlock.testserver`."""
+    with Server() as server:
+        yield server
 
 
 @pytest.fixture

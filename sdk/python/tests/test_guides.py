@@ -85,8 +85,9 @@ class Readme(Guide):
         thread.start()
         try:
             for code in blocks("README.md"):
-                with suppress(Printed):
-                    execute(code, names)
+                if "rowlock_server" not in code:  # test_testserver.py runs it
+                    with suppress(Printed):
+                        execute(code, names)
         finally:
             stop.set()
             thread.join()

@@ -6,7 +6,7 @@ const { deserialize, serialize } = require("node:v8");
 /** Returns a copy in the realm of Node.js itself, which under Jest is not the test's. */
 const foreign = (value) => deserialize(serialize(value));
 
-module.exports = function suite({ test, expect, advance, sdk, testing }) {
+module.exports = function suite({ describe, test, beforeEach, afterEach, expect, advance, sdk, testing }) {
   const { Client, Permanent, sandboxed, steps, task } = sdk;
   const queue = process.env.QUEUE;
   const rowlock = new Client({ logger: null });
@@ -70,5 +70,18 @@ module.exports = function suite({ test, expect, advance, sdk, testing }) {
     const receipt = await rowlock.enqueue(double, 100);
     await rowlock.work(double, { maxTasks: 1 });
     expect([...(await rowlock.result(receipt))]).toEqual([200]);
+  });
+
+  describe("useServer", () => {
+    const double = task("double", (n) => 2 * n);
+    const middleware = [async (_payload, _t, next) => (await next()) + 1];
+    const worker = () => rowlock.worker(double, { middleware });
+    testing.useServer({ beforeEach, afterEach, client: rowlock, worker });
+
+    test.each([1, 2])("test %i has an empty server and the application's worker", async (n) => {
+      const receipt = await rowlock.enqueue(double, n);
+      expect(receipt.id).toBe("0000000000001");
+      expect(await rowlock.result(receipt)).toBe(2 * n + 1);
+    });
   });
 };

@@ -1,4 +1,4 @@
-/** Testing without a server: an in-memory client, and a function that runs one handler. */
+/** Testing: a real server for each test, an in-memory client, and a function that runs one handler. */
 
 import { AssertionError } from "node:assert";
 import { inspect } from "node:util";
@@ -23,6 +23,8 @@ import { inProcess } from "../worker/sandbox.js";
 import type { Worker, WorkerConfig } from "../worker/worker.js";
 import { aroundMatchers, hasMatcher, matches } from "./matching.js";
 import { Memory, type RunSettings, type Stored } from "./memory.js";
+
+export { type TestServer, type TestServerConfig, useServer } from "./server.js";
 
 const MAX_RESUMES = 10_000;
 

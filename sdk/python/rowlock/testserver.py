@@ -1,0 +1,149 @@
+"""A real server for a test, with the application's own worker. In pytest, it is the fixture `rowlock_server`.
+
+with rowlock.testserver.Server() as server:
+    server.work("app:worker")
+    assert greet.enqueue("Ada").result(timeout=10) == "Hello Ada"
+"""
+
+from __future__ import annotations
+
+import copy
+import inspect
+import os
+import threading
+from collections.abc import Mapping
+from concurrent.futures import Future, wait
+from contextlib import ExitStack
+from typing import Any
+
+from rowlock import _app, _dev_server, _kinds
+from rowlock.client import Client, default_client, use_client
+from rowlock.tasks import Task, defined
+from rowlock.worker import Worker
+
+__all__ = ["Server"]
+
+Target = str | Worker | Task[..., Any, Any]
+"""A worker, a task, or a target of `python -m rowlock worker`, such as "shop.tasks" or "app:worker"."""
+
+_CREDENTIALS = ("TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "CREDENTIALS_DIR")
+
+
+class Server:
+    """An empty server for the duration of a `with` block. `flags` are those of `rowlock dev`.
+
+    Within the block, the default client and the clients of tasks use this server. So do new clients and subprocesses, through
+    ROWLOCK_URL and ROWLOCK_ADDR. For any other client, call `connect`.
+    """
+
+    url: str
+    """The address of the HTTP API and the dashboard."""
+    client: Client
+    """The default client."""
+
+    def __init__(self, *flags: str) -> None:
+        self._flags = flags
+
+    def __enter__(self) -> Server:
+        with ExitStack() as self._undo:
+            self._connected: list[Client] = []
+            self._workers = ExitStack()
+            grpc, http = self._undo.enter_context(_dev_server.running(self._flags))
+            self.url = f"http://{http}"
+            variables = {"URL": self.url, "ADDR": grpc, "EAGER": "0", **dict.fromkeys(_CREDENTIALS)}
+            self._undo.callback(_set_environment, _set_environment({f"ROWLOCK_{k}": v for k, v in variables.items()}))
+            before = use_client(None)
+            self._undo.callback(use_client, before)
+            self.client = before or self._undo.enter_context(Client())
+            use_client(self.client)
+            self._connect_application()
+            self._undo = self._undo.pop_all()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with self._undo:
+            self._workers.close()  # first, or their handlers would reach the application's usual servers
+
+    def connect(self, client: Client) -> None:
+        """Make an existing client use this server until the block ends. It keeps its codec."""
+        if client not in self._connected:
+            self._connected.append(client)
+            self._undo.callback(vars(client).update, dict(vars(client)))
+            Client.__init__(client, self.url, codec=client.codec, retry_for=client.retry_for, eager=False)
+            self._undo.callback(client.close)
+
+    def work(self, *targets: Target) -> None:
+        """Run workers in the background until the block ends. They are ready when the call returns.
+
+        A `Worker` is copied with its middleware, hooks and settings, so every test can use the same one.
+        """
+        for worker in self._copies(targets, until_empty=False):
+            ended = self._start(worker)
+            while not worker.ready.wait(0.05):
+                if ended.done():
+                    ended.result()
+                    break
+
+    def run(self, *targets: Target) -> None:
+        """Like `work`, but return when the workers have no task left to run. It does not wait for delays and retries."""
+        for ended in [self._start(worker) for worker in self._copies(targets, until_empty=True)]:
+            ended.result()
+
+    def _connect_application(self) -> None:
+        for client in (default_client(), *(_kinds.declared(task).client for task in list(defined.values()))):
+            if client is not None:
+                self.connect(client)
+
+    def _copies(self, targets: tuple[Target, ...], until_empty: bool) -> list[Worker]:
+        """Return a new worker for each worker among the targets, and one for all their tasks."""
+        workers, tasks = [], []
+        for target in targets:
+            found = _app.find(target) if isinstance(target, str) else target
+            if isinstance(found, Worker):
+                workers.append(found)
+            elif isinstance(found, (Task, list)):
+                tasks += found if isinstance(found, list) else [found]
+            else:
+                raise TypeError(f"expected a Worker, a task or the name of a module, not {found!r}")
+        if tasks or not workers:
+            workers.append(Worker(tasks))
+        self._connect_application()  # the imports may have added clients
+        for worker in workers:
+            self.connect(worker.client or default_client())
+        return [_copy(worker, until_empty=until_empty, grace_period=0, heartbeat_process=False) for worker in workers]
+
+    def _start(self, worker: Worker) -> Future[None]:
+        ended: Future[None] = Future()
+
+        def run() -> None:
+            try:
+                worker.run()
+            except BaseException as e:
+                ended.set_exception(e)
+            else:
+                ended.set_result(None)
+
+        def stop() -> None:
+            worker.stop()
+            wait([ended])
+            if worker.ready.is_set() and not worker.until_empty:  # `work` and `run` have raised any other error
+                ended.result()
+
+        threading.Thread(target=run, name="rowlock-test-worker", daemon=True).start()
+        self._workers.callback(stop)
+        return ended
+
+
+def _copy(worker: Worker, **changes: Any) -> Worker:
+    """Return a worker with the same settings that has not run yet."""
+    settings = {name: getattr(worker, name) for name in inspect.signature(Worker).parameters if name != "tasks"}
+    new = copy.copy(worker)
+    Worker.__init__(new, worker.handlers.values(), **settings | changes)
+    return new
+
+
+def _set_environment(values: Mapping[str, str | None]) -> dict[str, str | None]:
+    """Set or remove variables, and return their previous values."""
+    before = {name: os.environ.pop(name, None) for name in values}
+    os.environ.update({name: value for name, value in values.items() if value is not None})
+    return before

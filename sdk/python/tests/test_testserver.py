@@ -1,0 +1,153 @@
+"""The real server of users' tests."""
+
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+from contextlib import contextmanager
+from pathlib import Path
+from unittest import mock
+
+import rowlock
+from rowlock import Client, Worker, current_task, task
+from rowlock.testserver import Server
+from tests.conformance import eventually
+from tests.server import BINARY, free_address
+
+SDK = Path(__file__).parents[1]
+
+
+def listens(url):
+    with socket.socket() as s:
+        return s.connect_ex(("127.0.0.1", int(url.rpartition(":")[2]))) == 0
+
+
+class Reversing:
+    def encode(self, subject, data):
+        return data[::-1]
+
+    decode = encode
+
+
+class TestServer(unittest.TestCase):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.dir = Path(directory.name)
+        self.elsewhere = free_address()
+        variables = {"ROWLOCK_BINARY": BINARY, "TMPDIR": directory.name, "PYTHONPATH": str(SDK), "ROWLOCK_URL": self.elsewhere}
+        environment = mock.patch.dict(os.environ, variables)
+        environment.start()
+        self.addCleanup(environment.stop)
+        self.addCleanup(rowlock.use_client, rowlock.use_client(None))
+
+    def test_the_fixture_runs_the_test_of_the_readme(self):
+        for name, code in re.findall(r"(?s)<!-- file: (\S+) -->\n```python\n(.*?)```", (SDK / "README.md").read_text()):
+            (self.dir / name).write_text(code)
+        os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+        command = [sys.executable, "-m", "pytest", "-p", "rowlock.pytest_plugin"]
+        done = subprocess.run(command, cwd=self.dir, capture_output=True, text=True, timeout=120)
+        self.assertIn("1 passed", done.stdout, done.stderr)
+
+    def test_each_server_is_empty_and_runs_the_same_worker(self):
+        calls = []
+
+        @contextmanager
+        def middleware(running):
+            calls.append(running.id)
+            yield
+
+        double = task(kind="double")(lambda n: 2 * n)
+        worker = Worker([double], middleware=[middleware], on_stop=[lambda: calls.append("stop")])
+        for n in (1, 2):
+            with Server() as server:
+                server.work(worker)
+                self.assertEqual(double.enqueue(n).result(60), 2 * n)
+            self.assertFalse(listens(server.url))
+            self.assertEqual(list(self.dir.iterdir()), [])
+        self.assertEqual(calls, ["0000000000001", "stop"] * 2)
+
+    def test_the_clients_of_the_application_are_borrowed(self):
+        default, of_task, of_worker, other = clients = [Client(codec=Reversing(), retry_for=1) for _ in range(4)]
+        rowlock.use_client(default)
+        os.environ |= {"ROWLOCK_EAGER": "1", "ROWLOCK_TLS_CA": "missing.pem"}
+        before, seen = dict(os.environ), []
+        note = task(kind="note", client=of_task)(lambda text: seen.append(text))
+        with Server() as server:
+            server.connect(other)
+            note.enqueue("task")
+            for client in (default, other, Client(codec=Reversing())):
+                client.enqueue(note.new("client"))
+            self.assertEqual(seen, [])
+            server.run(Worker([note], of_worker, concurrency=1))
+            self.assertEqual(seen, ["task", "client", "client", "client"])
+            self.assertIs(server.client, default)
+            self.assertIsInstance(default.codec, Reversing)
+        self.assertEqual(dict(os.environ), before)
+        self.assertIs(rowlock.default_client(), default)
+        for client in clients:
+            self.assertIn(self.elsewhere, str(client._caller.config.endpoints[0]))
+
+    def test_a_running_handler_is_stopped_at_the_end(self):
+        started, causes = threading.Event(), []
+
+        @task
+        def endless():
+            started.set()
+            try:
+                current_task().sleep(3600)
+            except rowlock.Stopped as e:
+                causes.append(e.cause)
+                raise
+
+        with Server() as server:
+            server.work(endless)
+            endless.enqueue()
+            self.assertTrue(started.wait(60))
+        self.assertEqual(causes, ["shutdown"])
+
+    def test_errors_of_a_worker_reach_the_test(self):
+        def fail():
+            raise ZeroDivisionError
+
+        idle = task(kind="idle")(lambda: None)
+        with self.assertRaises(KeyError), Server() as server:
+            for start in (server.work, server.run):
+                self.assertRaises(ZeroDivisionError, start, Worker([idle], on_start=[fail]))
+            self.assertRaisesRegex(rowlock.InvalidError, "at least one task", server.work)
+            self.assertRaisesRegex(TypeError, "expected a Worker", server.work, fail)
+            raise KeyError
+        self.assertEqual(list(self.dir.iterdir()), [])
+
+    def test_servers_of_parallel_processes_end_when_those_are_killed(self):
+        program = """if True:
+            import os, rowlock.testserver
+            with rowlock.testserver.Server() as server:
+                if os.fork() == 0:  # this process survives
+                    os.setsid()
+                    print(server.url, flush=True)
+                os.read(0, 1)
+                os._exit(0)"""
+        options = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "start_new_session": True}
+        with subprocess.Popen([sys.executable, "-c", program], **options) as process, Server() as own:
+            url = process.stdout.readline().strip()
+            self.assertNotEqual(url, own.url)
+            self.assertTrue(listens(url))
+            self.assertEqual(len(list(self.dir.iterdir())), 2)
+            os.killpg(process.pid, signal.SIGKILL)
+            eventually("the removal of its data", lambda: len(list(self.dir.iterdir())) == 1)
+            self.assertFalse(listens(url))
+            self.assertTrue(listens(own.url))
+
+    def test_a_server_that_cannot_start_says_why(self):
+        self.assertRaisesRegex(rowlock.RowlockError, "(?s)did not become ready.*--no-such-flag", Server("--no-such-flag").__enter__)
+        self.assertEqual(list(self.dir.iterdir()), [])
+        os.environ["ROWLOCK_BINARY"] = str(self.dir / "missing")
+        self.assertRaisesRegex(rowlock.RowlockError, "ROWLOCK_BINARY is .*missing", Server().__enter__)
+        os.environ |= {"ROWLOCK_BINARY": "", "PATH": str(self.dir)}
+        self.assertRaisesRegex(rowlock.RowlockError, "not installed: install the package rowlock-server", Server().__enter__)

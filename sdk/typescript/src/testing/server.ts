@@ -1,0 +1,153 @@
+// A real server for each test, with the application's own client and worker.
+import { Client } from "../client.js";
+import { type Call, type Caller, Link } from "../link.js";
+import { optionCheck } from "../unknown-options.js";
+import type { Worker } from "../worker/worker.js";
+import { startDevServer } from "./dev-server.js";
+
+/** The options of `useServer`. */
+export interface TestServerConfig {
+  /** The hooks of Vitest, Jest or `node:test`. */
+  beforeEach: (hook: () => Promise<void>) => unknown;
+  afterEach: (hook: () => Promise<void>) => unknown;
+  /** The application's client. During a test it uses the test's server, with its own middleware and codec. Default: a new client. */
+  client?: Client | undefined;
+  /** Creates the application's worker, which runs during each test. */
+  worker?: ((client: Client) => Worker | Promise<Worker>) | undefined;
+  /** Flags of `rowlock dev`. */
+  flags?: readonly string[] | undefined;
+}
+
+/** The server of the current test. Its properties throw outside a test. */
+export interface TestServer {
+  readonly client: Client;
+  /** The address of the HTTP API and the dashboard. */
+  readonly url: string;
+}
+
+type Undo = () => unknown;
+
+const CREDENTIALS = ["TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "CREDENTIALS_DIR"];
+
+const checkConfig = optionCheck<TestServerConfig>("useServer", {
+  beforeEach: true,
+  afterEach: true,
+  client: true,
+  worker: true,
+  flags: true,
+});
+
+/**
+ * Gives each test of the file or suite an empty server: `useServer({ beforeEach, afterEach, client, worker: createWorker })`.
+ * Subtests and concurrent tests share one. During a test, new clients and subprocesses find it through `ROWLOCK_URL` and `ROWLOCK_ADDR`.
+ */
+export function useServer(config: TestServerConfig): TestServer {
+  if (typeof config?.beforeEach !== "function" || typeof config.afterEach !== "function")
+    throw new TypeError("useServer needs the test runner's hooks: useServer({ beforeEach, afterEach })");
+  checkConfig(config, console);
+  const undo: Undo[] = [];
+  let current: TestServer | undefined;
+  let tests = 0;
+  let last = Promise.resolve();
+  const inTurn = (action: () => Promise<void>): Promise<void> => (last = last.then(action, action));
+
+  const enter = async (): Promise<void> => {
+    tests++;
+    current ??= await start(config, undo);
+  };
+  const leave = async (): Promise<void> => {
+    tests = Math.max(tests - 1, 0); // after an earlier hook has failed, a runner skips `enter`
+    if (tests > 0) return;
+    current = undefined;
+    await unwind(undo);
+  };
+  // node:test omits afterEach if a test skips itself, but not the hooks of the test's context.
+  let hasContext = false;
+  config.beforeEach(function (this: { after?: (hook: () => Promise<void>) => void } | undefined) {
+    hasContext = typeof this?.after === "function";
+    this?.after?.(() => inTurn(leave));
+    return inTurn(enter);
+  });
+  config.afterEach(async () => (hasContext ? undefined : inTurn(leave)));
+
+  const server = (): TestServer => {
+    if (!current) throw new Error("the server of useServer exists only during a test");
+    return current;
+  };
+  return {
+    get client() {
+      return server().client;
+    },
+    get url() {
+      return server().url;
+    },
+  };
+}
+
+/** Starts a server and the application. It adds what reverses each step to `undo`, also if a later step fails. */
+async function start(config: TestServerConfig, undo: Undo[]): Promise<TestServer> {
+  const { api, http, stop } = await startDevServer(config.flags ?? []);
+  undo.push(stop);
+  const url = `http://${http}`;
+  undo.push(setVariable("ROWLOCK_URL", url), setVariable("ROWLOCK_ADDR", api));
+  undo.push(...CREDENTIALS.map((name) => setVariable(`ROWLOCK_${name}`, undefined)));
+  const client = config.client ?? new Client();
+  undo.push(connect(client, url));
+  if (config.worker) {
+    const worker = await config.worker(client);
+    if (typeof worker?.run !== "function") throw new TypeError("the worker option must return client.worker(…)");
+    const { client: own } = worker as unknown as { client: Client };
+    if (own !== client) undo.push(connect(own, url));
+    let failure: Error | undefined;
+    worker.run().catch((e: Error) => {
+      failure = e;
+    });
+    await worker.ready;
+    undo.push(async () => {
+      await worker.interrupt();
+      if (failure) throw failure;
+    });
+  }
+  return { client, url };
+}
+
+/** Reverses all steps, last first, even if one fails. */
+async function unwind(undo: Undo[]): Promise<void> {
+  try {
+    await undo.pop()?.();
+  } finally {
+    if (undo.length > 0) await unwind(undo);
+  }
+}
+
+/** Makes a client use another server. The parts of a client all hold its link, so the link's members are replaced. */
+function connect(client: Client, url: string): Undo {
+  const { link } = client;
+  const { connection, call, stream, next, close } = link;
+  const other = new Link(
+    { urls: [url], token: undefined, tokenFile: undefined, tls: undefined },
+    link.patience,
+    link.logger,
+  );
+  Object.assign(link, {
+    connection: other.connection,
+    // The client would keep a producer session for the next server, where another client may have its ID. Request IDs need none.
+    call: <T>(request: Call) => (request.path === "/producers" ? Promise.resolve({} as T) : other.call<T>(request)),
+    stream: other.stream.bind(other),
+    next: other.next.bind(other),
+    close: other.close.bind(other),
+  } satisfies Omit<Caller, "patience" | "logger">);
+  return async () => {
+    // Otherwise they would take tasks from the application's usual servers.
+    await Promise.all([...client.workers].map((worker) => worker.interrupt()));
+    other.close();
+    Object.assign(link, { connection, call, stream, next, close });
+  };
+}
+
+function setVariable(name: string, value: string | undefined): Undo {
+  const before = process.env[name];
+  if (value === undefined) delete process.env[name];
+  else process.env[name] = value;
+  return () => setVariable(name, before);
+}

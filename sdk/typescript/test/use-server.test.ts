@@ -1,0 +1,145 @@
+// The real server of users' tests. sdk/hosts/node runs it under Jest and Vitest.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, afterEach, beforeEach, describe, it, type TestContext } from "node:test";
+import { Client, type Stopped, task } from "@rowlock/sdk";
+import { type TestServerConfig, useServer } from "@rowlock/sdk/testing";
+import { until } from "./programs.js";
+import { binary, freePort } from "./server.js";
+
+const timeout = 120_000;
+const FIRST_ID = "0000000000001";
+const scratch = mkdtempSync(join(tmpdir(), "rowlock-use-server-"));
+after(() => rmSync(scratch, { recursive: true, force: true }));
+const elsewhere = `http://127.0.0.1:${await freePort()}`;
+Object.assign(process.env, { ROWLOCK_BINARY: binary, TMPDIR: scratch, ROWLOCK_URL: elsewhere });
+
+const echo = task("echo", (text: string) => text);
+
+function listens(url: string): Promise<boolean> {
+  return fetch(url, { method: "HEAD" }).then(Boolean, () => false);
+}
+
+/** Returns the hooks that `useServer` registers, so that a test can call them. */
+function hooksOf(config: Partial<TestServerConfig> = {}) {
+  const hooks = { enter: async () => {}, leave: async () => {} };
+  const server = useServer({
+    beforeEach: (hook) => Object.assign(hooks, { enter: hook }),
+    afterEach: (hook) => Object.assign(hooks, { leave: hook }),
+    ...config,
+  });
+  return { ...hooks, server };
+}
+
+function setEnvironment(t: TestContext, variables: Record<string, string>): void {
+  const before = process.env;
+  process.env = { ...before, ...variables };
+  t.after(() => {
+    process.env = before;
+  });
+}
+
+describe("under node:test", { timeout }, () => {
+  const client = new Client({
+    logger: null,
+    middleware: [(t) => ({ ...t, options: { ...t.options, fairKey: "acme" } })],
+  });
+  const worker = () => client.worker(echo, { middleware: [async (_, t, next) => `${await next()} ${t.fairKey}`] });
+  const server = useServer({ beforeEach, afterEach, client, worker });
+
+  for (const text of ["first", "second"]) {
+    it(`the ${text} test has an empty server, and the application's client and worker`, async (t) => {
+      const receipt = await client.enqueue(echo, text);
+      assert.equal(receipt.id, FIRST_ID);
+      await t.test("a subtest shares it", async () => assert.equal(await client.result(receipt), `${text} acme`));
+      assert.equal((await new Client().get(receipt)).state, "completed");
+      assert.equal(server.client, client);
+    });
+  }
+});
+
+it("restores the application and stops its handlers", { timeout }, async (t) => {
+  const client = new Client({ logger: null, retryFor: 0 });
+  setEnvironment(t, { ROWLOCK_TLS_CA: "missing.pem" });
+  const before = { ...process.env };
+  let signal: AbortSignal | undefined;
+  const endless = task("endless", async (_, running) => {
+    signal = running.signal;
+    await once(signal, "abort");
+  });
+  const { enter, leave, server } = hooksOf({ worker: () => client.worker(endless) });
+  await enter();
+  const { url } = server;
+  await server.client.enqueue(endless);
+  await until(() => signal);
+  await leave();
+  assert.equal((signal?.reason as Stopped | undefined)?.why, "shutdown");
+  assert.equal(await listens(url), false);
+  assert.deepEqual(readdirSync(scratch), []);
+  assert.deepEqual({ ...process.env }, before);
+  await assert.rejects(client.get(FIRST_ID), (e: Error) => e.message.includes(elsewhere));
+  assert.throws(() => server.client, /only during a test/);
+});
+
+it("keeps the producer session of one server from the next", { timeout }, async () => {
+  const client = new Client({ logger: null });
+  const { enter, leave } = hooksOf({ client });
+  // The ninth request opens a session, whose ID is the same on every new server.
+  const times = (n: number, producer: Client): Client[] => Array(n).fill(producer);
+  for (const producers of [() => times(9, client), () => [...times(10, new Client()), client]]) {
+    await enter();
+    const ids: string[] = [];
+    for (const producer of producers()) ids.push((await producer.enqueue(echo, "x")).id);
+    await leave();
+    assert.deepEqual(ids, [...new Set(ids)]);
+  }
+});
+
+it("ends the server of a parallel process that is killed", { timeout }, async (t) => {
+  const program = `
+    import { useServer } from "@rowlock/sdk/testing";
+    const server = useServer({ beforeEach: (hook) => hook().then(() => console.log(server.url)), afterEach() {} });`;
+  const child = spawn(process.execPath, ["--input-type=module", "-e", program], { detached: true });
+  t.after(() => child.kill("SIGKILL"));
+  const url = String(await once(child.stdout, "data")).trim();
+  const { enter, leave, server } = hooksOf();
+  t.after(leave);
+  await enter();
+  assert.notEqual(url, server.url);
+  assert.ok(await listens(url));
+  assert.equal(readdirSync(scratch).length, 2);
+  process.kill(-(child.pid as number), "SIGKILL");
+  await until(() => readdirSync(scratch).length === 1);
+  assert.deepEqual([await listens(url), await listens(server.url)], [false, true]);
+});
+
+it("ends the server of a test that skips itself", { timeout }, async (t) => {
+  const program = `
+    import { afterEach, beforeEach, test } from "node:test";
+    import { useServer } from "@rowlock/sdk/testing";
+    useServer({ beforeEach, afterEach });
+    test("skips", (t) => t.skip());`;
+  const child = spawn(process.execPath, ["--input-type=module", "-e", program], { stdio: "ignore" });
+  t.after(() => child.kill("SIGKILL"));
+  assert.deepEqual(await once(child, "exit"), [0, null]);
+});
+
+it("says why a test cannot start, and leaves nothing behind", { timeout }, async (t) => {
+  const refuses = async (config: Partial<TestServerConfig>, message: RegExp): Promise<void> => {
+    const { enter, leave } = hooksOf(config);
+    await assert.rejects(enter(), message);
+    await leave();
+    assert.deepEqual(readdirSync(scratch), []);
+  };
+  assert.throws(() => useServer({} as TestServerConfig), /needs the test runner's hooks/);
+  await refuses({ flags: ["--no-such-flag"] }, /did not become ready.*--no-such-flag/s);
+  await refuses({ worker: (client) => client.worker(echo, { queues: "no such queue!" }) }, /no such queue!/);
+  setEnvironment(t, { ROWLOCK_BINARY: join(scratch, "missing") });
+  await refuses({}, /missing did not become ready/);
+  Object.assign(process.env, { ROWLOCK_BINARY: "", PATH: scratch });
+  await refuses({}, /not installed: install the package @rowlock\/server/);
+});
