@@ -29,8 +29,8 @@ func (c *Client) Cancel(ctx context.Context, ids ...string) ([]Change, error) {
 	})
 }
 
-// CancelGracefully is like Cancel, but gives a task that has ever started the grace period to compensate: its handler gets
-// steps.ErrTaskCancelled from a step or wait. It requires feature level 6.
+// CancelGracefully is like Cancel, but gives a task that is running, or is known to use steps, the grace period to compensate: its handler
+// gets steps.ErrTaskCancelled from a step or wait. It requires feature level 6.
 func (c *Client) CancelGracefully(ctx context.Context, grace time.Duration, ids ...string) ([]Change, error) {
 	if err := c.requireLevel6(ctx, "a graceful cancellation"); err != nil {
 		return nil, err

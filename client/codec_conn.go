@@ -289,6 +289,7 @@ func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 		c.tasks(ctx, r.GetTask())
 	case *rowlockv1.WaitTaskResponse:
 		c.tasks(ctx, r.GetTask())
+		c.entries(ctx, r.GetCheckpoint())
 	case *rowlockv1.GetWorkerResponse:
 		c.tasks(ctx, r.GetTasks()...)
 	case *rowlockv1.GetWorkflowResponse:

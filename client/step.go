@@ -34,6 +34,8 @@ type Step struct {
 	ChildID      string    `json:"child_id,omitempty"`
 	Revision     uint64    `json:"revision,omitempty"` // how often the checkpoint was saved with a new value
 	Awaited      bool      `json:"awaited,omitempty"`  // the task is suspended and waits for this entry
+	// Attempt is the number of the attempt that failed, for a step that waits for its retry.
+	Attempt int `json:"attempt,omitempty"`
 	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
 	ErrorDetail []byte `json:"error_detail,omitempty"`
 	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a retry may undo it. Reopened reports that a

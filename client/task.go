@@ -115,6 +115,10 @@ type TaskInfo struct {
 	// and messages that the handler has not received.
 	WaitingFor []string `json:"waiting_for,omitempty"`
 	Unreceived int      `json:"unreceived,omitempty"`
+	// FailingStep is the last failed attempt of a step that is still being retried, or nil. StepErrors has the most recent errors after
+	// which a step was retried, oldest first.
+	StepErrors  []TaskError `json:"step_errors,omitempty"`
+	FailingStep *TaskError  `json:"failing_step,omitempty"`
 	// CancelAt is when a graceful cancellation ends the task, if it has not ended by then.
 	CancelAt        time.Time `json:"cancel_at,omitzero"`
 	CancelDelivered bool      `json:"cancel_delivered,omitempty"` // the handler has been told of it
@@ -143,6 +147,9 @@ type TaskError struct {
 	WorkerID string    `json:"worker_id,omitempty"`
 	// Summary is the line of Message that names the cause. It is empty if the message is one short line.
 	Summary string `json:"summary,omitempty"`
+	// Step is set if it was an attempt of that step that failed, and not the task's attempt. StepAttempt counts the step's attempts from 1.
+	Step        string `json:"step,omitempty"`
+	StepAttempt int    `json:"step_attempt,omitempty"`
 }
 
 // Interruption is a lease that returned the task to its queue without counting as an attempt, for example because its worker stopped.

@@ -47,6 +47,41 @@ func (c *Client) wait(ctx context.Context, req *rowlockv1.WaitTaskRequest, done 
 	}
 }
 
+// ErrTaskEnded means that a task was completed, cancelled or dead-lettered without saving the checkpoint that the caller waited for.
+var ErrTaskEnded = errors.New("the task ended without saving the checkpoint")
+
+// levelCheckpointWaits is the feature level of WaitForCheckpoint. An older server would ignore the checkpoint, and wait for the task's end.
+const levelCheckpointWaits = 8
+
+// WaitForCheckpoint returns the named checkpoint of a task once its Number is greater than after. Pass 0 to wait until the checkpoint
+// exists, and the Number of the previous result to wait until it changes. Values that are overwritten in the meantime are skipped.
+//
+// It keeps waiting across leader changes until ctx is done. It returns ErrTaskEnded if the task ends first, and ErrNotFound if the task
+// does not exist or is deleted. It requires feature level 8.
+func (c *Client) WaitForCheckpoint(ctx context.Context, id, name string, after int) (Step, error) {
+	if name == "" || after < 0 {
+		return Step{}, refuse("a wait for a checkpoint requires a name, and a number that is not negative")
+	}
+	if err := c.RequireFeatureLevel(ctx, levelCheckpointWaits, "a wait for a checkpoint"); err != nil {
+		return Step{}, err
+	}
+	req := &rowlockv1.WaitTaskRequest{Id: id, Checkpoint: name, After: bounded(after), OmitPayload: true, WaitSeconds: waitCall.Seconds()}
+	resp, err := poll(ctx, func() (*rowlockv1.WaitTaskResponse, error) {
+		resp, err := c.watch.WaitTask(ctx, req)
+		if e, ok := errors.AsType[*Error](err); ok && e.Reason == reasonTooManyWaiters {
+			return &rowlockv1.WaitTaskResponse{}, nil
+		}
+		return resp, err
+	}, (*rowlockv1.WaitTaskResponse).GetDone)
+	switch {
+	case err != nil:
+		return Step{}, err
+	case resp.GetCheckpoint() == nil:
+		return Step{}, fmt.Errorf("%w %q: task %s is %s", ErrTaskEnded, name, id, resp.GetTask().GetState())
+	}
+	return c.steps(ctx, &rowlockv1.Journal{Entries: []*rowlockv1.JournalEntry{resp.GetCheckpoint()}})[0], nil
+}
+
 // poll calls get until it fails or done returns true, backing off to once a second.
 func poll[T any](ctx context.Context, get func() (*T, error), done func(*T) bool) (*T, error) {
 	for attempt := 0; ; attempt++ {

@@ -168,9 +168,10 @@ func newQueueDescs() queueDescs {
 		workers:   desc("rowlock_queue_workers", "Workers that serve the queue, by name or pattern. Leader only."),
 		enqueued:  desc("rowlock_queue_enqueued_total", "Tasks enqueued since the queue was created. Leader only."),
 		completed: desc("rowlock_queue_completed_total", "Tasks completed since the queue was created. Leader only."),
-		failed:    desc("rowlock_queue_failed_attempts_total", "Failed attempts since the queue was created. Leader only."),
-		waited:    desc("rowlock_queue_wait_seconds", "Time from a task becoming ready until it is leased. Leader only."),
-		ran:       desc("rowlock_queue_attempt_seconds", "Duration of attempts, with any outcome. Leader only."),
+		failed: desc("rowlock_queue_failed_attempts_total",
+			"Failed attempts since the queue was created, including those after which a step was retried. Leader only."),
+		waited: desc("rowlock_queue_wait_seconds", "Time from a task becoming ready until it is leased. Leader only."),
+		ran:    desc("rowlock_queue_attempt_seconds", "Duration of attempts, with any outcome. Leader only."),
 	}
 }
 

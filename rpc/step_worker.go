@@ -38,7 +38,7 @@ func (s *stepService) ReadJournal(ctx context.Context, req *pb.ReadJournalReques
 		if err := v.JournalValues(id, changes.Entries); err != nil || changes.Total+uint32(len(changes.Iterations)) == 0 {
 			return err
 		}
-		out.Journal = message.ViewJournal(&changes.JournalPage)
+		out.Journal = message.WorkerJournal(&changes.JournalPage)
 		if v.FeatureLevel() >= task.LevelJournalVersions {
 			message.SetJournalVersion(out.GetJournal(), &changes)
 		}
@@ -177,7 +177,7 @@ func (s *stepService) setResult(ctx context.Context, out *pb.JournalWriteResult,
 		}
 		candidates = append(candidates, message.ViewEntry(&notes.Candidates[k]))
 	}
-	out.Entry, out.Existing, out.Candidates = message.ViewEntry(&res.Written[i]), res.Items[i].Code == task.Existing, candidates
+	out.Entry, out.Existing, out.Candidates = message.WorkerEntry(&res.Written[i]), res.Items[i].Code == task.Existing, candidates
 	return nil
 }
 

@@ -196,8 +196,10 @@ func appendErrors(b []byte, errors []AttemptError) []byte {
 	b = appendUint(b, uint64(len(errors)))
 	for i := range errors {
 		e := &errors[i]
-		b = append(appendUint(appendInt(b, e.At), uint64(e.Attempt)), byte(e.Cause))
-		b = appendBytes(appendBytes(b, e.Message), e.Worker)
+		b = appendFlagged(appendUint(appendInt(b, e.At), uint64(e.Attempt)), byte(e.Cause), e.ofStep())
+		if b = appendBytes(appendBytes(b, e.Message), e.Worker); e.ofStep() {
+			b = appendUint(appendBytes(b, e.Step), uint64(e.StepAttempt))
+		}
 	}
 	return b
 }
@@ -215,10 +217,15 @@ func (r *reader) errorsInto(errors []AttemptError) []AttemptError {
 }
 
 func (r *reader) error() AttemptError {
-	return AttemptError{
-		At: r.int(), Attempt: uint16(r.uintMax(1<<16 - 1)), Cause: Cause(r.byteMax(byte(causeCount - 1))),
-		Message: r.string(), Worker: r.string(),
+	e := AttemptError{At: r.int(), Attempt: uint16(r.uintMax(1<<16 - 1))}
+	cause, ofStep := r.flagged(byte(causeCount - 1))
+	if e.Cause, e.Message, e.Worker = Cause(cause), r.string(), r.string(); !ofStep {
+		return e
 	}
+	if e.Step, e.StepAttempt = r.string(), r.number(); e.Step == "" {
+		r.fail()
+	}
+	return e
 }
 
 // read decodes the output of append, reusing the memory of c.labels and c.errors. Strings alias the reader's bytes.
@@ -371,9 +378,12 @@ func (m *Machine) setColdBytes(r *record, b []byte) {
 	}
 }
 
-// addError appends an attempt's error, and drops the oldest beyond maxErrors.
+// addError appends an attempt's error, and drops the oldest beyond maxErrors. The errors of steps are dropped before the task's own.
 func (c *cold) addError(e AttemptError) {
 	e.Message = cut(e.Message, maxErrorText)
+	if i := slices.IndexFunc(c.errors, AttemptError.ofStep); i >= 0 && len(c.errors) >= maxErrors {
+		c.errors = slices.Delete(c.errors, i, i+1)
+	}
 	c.errors = append(c.errors, e)
 	if n := len(c.errors) - maxErrors; n > 0 {
 		c.errors = c.errors[n:]
@@ -398,7 +408,7 @@ func (c *cold) clone() {
 	c.backoff.Delays = slices.Clone(c.backoff.Delays)
 	for i := range c.errors {
 		e := &c.errors[i]
-		e.Message, e.Worker = strings.Clone(e.Message), strings.Clone(e.Worker)
+		e.Message, e.Worker, e.Step = strings.Clone(e.Message), strings.Clone(e.Worker), strings.Clone(e.Step)
 	}
 	c.progress.Message = strings.Clone(c.progress.Message)
 	c.ref = strings.Clone(c.ref)

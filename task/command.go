@@ -224,6 +224,8 @@ type Outcome struct {
 	First   bool         // a suspension ends at the first ready entry
 	// Shielded means that a graceful cancellation does not interrupt the suspension. It requires LevelStepRules.
 	Shielded bool
+	// UsedSteps means that the attempt has started a step. It requires LevelKnownSteps.
+	UsedSteps bool
 }
 
 // Finish records outcomes: Items[i] = {ID, Code, State}, where State is the task's resulting state. On NotLive, the proposer looks for the

@@ -310,7 +310,7 @@ func (c *Finish) encode(b []byte) []byte {
 		o := &c.Outcomes[i]
 		b = appendUint(b, uint64(o.ID))
 		b = appendUint(b, o.Token)
-		b = append(b, byte(o.Kind))
+		b = appendFlagged(b, byte(o.Kind), o.UsedSteps)
 		b = appendUint(b, o.Session)
 		b = appendBytes(b, o.Data)
 		if o.Kind != OutcomeComplete {
@@ -329,7 +329,8 @@ func (c *Finish) decode(r *reader) {
 	for i := range c.Outcomes {
 		o := &c.Outcomes[i]
 		o.ID, o.Token = ID(r.uint()), r.uint()
-		o.Kind = OutcomeKind(r.byteMax(byte(outcomeCount - 1)))
+		kind, usedSteps := r.flagged(byte(outcomeCount - 1))
+		o.Kind, o.UsedSteps = OutcomeKind(kind), usedSteps
 		o.Session = r.uint()
 		o.Data = r.bytes()
 		if o.Kind != OutcomeComplete {

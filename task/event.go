@@ -72,7 +72,13 @@ const (
 	EventMoved
 	// EventProgress is a progress report from the task's worker.
 	EventProgress
+	// EventCheckpoint means that the task's worker has saved a checkpoint in its journal. It requires LevelCheckpointEvents.
+	EventCheckpoint
 )
+
+// LevelCheckpointEvents is the feature level that introduces EventCheckpoint. Without a gate, members of different versions would give the
+// later events of an entry different positions.
+const LevelCheckpointEvents = level8
 
 // Event describes a change to a task. It is a copy and remains valid when the machine changes.
 type Event struct {
@@ -173,6 +179,16 @@ func (m *Machine) emitProgress(r *record, percent uint8) {
 	}
 }
 
+// emitCheckpoint records that a checkpoint was saved.
+func (m *Machine) emitCheckpoint(r *record) {
+	if m.level < LevelCheckpointEvents {
+		return
+	}
+	if e := m.nextEvent(r, m.tasks.extra(r)); e != nil {
+		e.kind, e.from, e.to, e.detail, e.at = EventCheckpoint, r.state, r.state, 0, m.now
+	}
+}
+
 // nextEvent allocates the next event and fills in the task's fields. It returns nil if no events are kept.
 func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
 	l := &m.events
@@ -205,16 +221,20 @@ func (l *eventLog) oldestPosition() Position {
 
 // EventFilter selects events. Zero fields select all.
 type EventFilter struct {
-	IDs      map[ID]struct{}
-	Queue    string // moves match by either queue
-	TaskKind string
-	States   []State // matches the event's To
-	Progress bool    // include progress reports
+	IDs         map[ID]struct{}
+	Queue       string // moves match by either queue
+	TaskKind    string
+	States      []State // matches the event's To
+	Progress    bool    // include progress reports
+	Checkpoints bool    // include saved checkpoints
 }
 
 // Matches reports whether the filter selects an event.
 func (f *EventFilter) Matches(e *Event) bool {
 	if f.Queue != "" && f.Queue != e.Queue && f.Queue != e.FromQueue || f.TaskKind != "" && f.TaskKind != e.TaskKind {
+		return false
+	}
+	if e.Kind == EventCheckpoint && !f.Checkpoints {
 		return false
 	}
 	if e.Kind == EventProgress && !f.Progress || len(f.States) > 0 && !slices.Contains(f.States, e.To) {

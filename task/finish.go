@@ -28,6 +28,9 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	if !m.heldUnder(r, o.Token) || (o.Session != 0 && m.sessions.all[r.owner].id != o.Session) {
 		return Item{ID: o.ID, Code: StaleToken, State: r.state}
 	}
+	if o.UsedSteps && o.Kind != OutcomeComplete {
+		m.noteSteps(s, r)
+	}
 	if o.Kind == OutcomeFail {
 		if wait := m.quotaSnooze(r); wait > 0 {
 			o = &Outcome{ID: o.ID, Kind: OutcomeSnooze, Delay: max(o.Delay, wait), Revoke: o.Revoke}
@@ -101,10 +104,7 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 	x.failures = increment(x.failures, m.level)
 	delay := m.delayWithinGrace(r, max(m.backoff(r, &c, x.failures), minDelay))
 	m.setCold(r, c)
-	q := m.queueOf(r)
-	q.failures++
-	m.events.activity.Failed++
-	m.tallyFailure(q, r)
+	m.countInQueue(r)
 	switch {
 	case cause == CausePermanent:
 		x.at, x.reason = m.now, ReasonFailed
@@ -120,6 +120,14 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 		m.noteDelay(r)
 		m.transit(s, r, Scheduled)
 	}
+}
+
+// countInQueue counts a failed attempt in the totals of a task's queue, and in the activity.
+func (m *Machine) countInQueue(r *record) {
+	q := m.queueOf(r)
+	q.failures++
+	m.events.activity.Failed++
+	m.tallyFailure(q, r)
 }
 
 // snooze postpones a running task by d without counting the attempt.

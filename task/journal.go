@@ -150,7 +150,7 @@ const (
 	entryNumber  = 4  // uint32
 	entryStarted = 8  // Time
 	entryEnded   = 16 // Time; for a pending child, the deadline for importing it, or 0
-	entryRef     = 24 // uint64: a sleep's or signal's deadline, a child's ID, a checkpoint's revision, or a failed step's detail size and refRun
+	entryRef     = 24 // uint64: a sleep's or signal's deadline, a child's ID, a checkpoint's revision, or a failed step's failureRef
 	entryLen     = 32 // uint32: the size of the value (for a failed entry, the error text and then its detail)
 	entrySum     = 36 // uint32: the CRC-32C of the value
 	entryReached = 40 // uint32: see entry.position
@@ -268,14 +268,14 @@ func (e entry) detailLen() int {
 	if e.kind() != EntryStep || e.state() != EntryFailed || !e.has(entryExtended) {
 		return 0
 	}
-	return int(min(e.ref()&^refRun, uint64(e.valueLen())))
+	return int(min(e.ref()&math.MaxUint32, uint64(e.valueLen())))
 }
 
 // refRun is set in the ref of a step whose failure was written with JournalWrite.Run.
 const refRun = 1 << 32
 
 func (e entry) failedInRun() bool {
-	return e.kind() == EntryStep && e.state() == EntryFailed && e.ref()&^math.MaxUint32 == refRun
+	return e.kind() == EntryStep && e.state() == EntryFailed && e.ref()&refRun != 0
 }
 
 // storedBytes is how much the value counts towards MaxJournalValueBytes.

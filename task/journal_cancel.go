@@ -8,6 +8,10 @@ import (
 
 // A graceful cancellation is delivered once, as interrupted entries in the journal. The handler then has until the deadline to compensate.
 
+// LevelKnownSteps is the feature level from which a graceful cancellation runs a handler again only if the task is known to use steps. Any
+// other handler could not be interrupted, and would do the work that is being cancelled. It introduces Outcome.UsedSteps.
+const LevelKnownSteps = level8
+
 // Cancellation is the state of a graceful cancellation.
 type Cancellation struct {
 	Reason Reason // the reason with which the task will end; NoReason if there is no cancellation
@@ -51,7 +55,7 @@ func (m *Machine) cancelTasks(c *Cancel) Result {
 func (m *Machine) requestCancellation(s slot, r *record, why Reason, at Time) {
 	st := m.stepStateOf(r)
 	x := m.tasks.extra(r)
-	mayHaveWorked := m.inProgress(r) || m.level >= LevelRun && x.started != 0
+	mayHaveWorked := m.inProgress(r) || m.mayHaveUnrecordedStep(r)
 	if r.state == DeadLetter || !mayHaveWorked || st.cancel.At != 0 && st.cancel.At <= at {
 		return
 	}
@@ -63,6 +67,23 @@ func (m *Machine) requestCancellation(s slot, r *record, why Reason, at Time) {
 	st.cancel.Reason, st.cancel.At = first(st.cancel.Reason, why), at
 	m.setStepState(r, &st)
 	m.armCancellation(r.id, st.cancel)
+}
+
+// mayHaveUnrecordedStep reports whether a graceful cancellation assumes that the task has started a step, although its journal is empty.
+func (m *Machine) mayHaveUnrecordedStep(r *record) bool {
+	if m.level >= LevelKnownSteps {
+		return m.stepStateOf(r).usedSteps
+	}
+	return m.level >= LevelRun && m.tasks.extra(r).started != 0
+}
+
+// noteSteps remembers that an attempt has started a step, unless the journal shows that.
+func (m *Machine) noteSteps(s slot, r *record) {
+	if st := m.stepStateOf(r); m.level >= LevelKnownSteps && !st.usedSteps && m.journalOf(r).time(journalWrittenAt) == 0 {
+		m.touch(s, r)
+		st.usedSteps = true
+		m.setStepState(r, &st)
+	}
 }
 
 // Cancelling returns a session's leases whose graceful cancellations wait to be delivered.

@@ -42,6 +42,9 @@ type JournalWrite struct {
 
 	Run     bool // the handler sees only the step's final failure; see journal.mayBeCompensating
 	Stopped bool // the step was running, so Interrupt applies even if the cancellation has been delivered
+
+	// Attempt is the number of a failed step's attempt, if the step will be retried. It requires LevelStepAttempts.
+	Attempt uint32
 }
 
 // MaxErrorDetail is the size of the detail of a step's error.
@@ -57,7 +60,18 @@ type WriteNotes struct {
 // UsesStepRules reports whether the write requires LevelStepRules.
 func (w *JournalWrite) UsesStepRules() bool {
 	return w.ConfirmsFailures || w.Kind > EntryChild || w.Reopen != ReopenNever || w.Keep || w.Until != 0 || w.Interrupt ||
-		w.Run || w.Stopped || len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
+		w.Run || w.Stopped || w.Attempt != 0 || len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
+}
+
+// Level returns the lowest feature level that has the write's fields, apart from those of its child.
+func (w *JournalWrite) Level() uint32 {
+	switch {
+	case w.Attempt != 0:
+		return LevelStepAttempts
+	case w.Run || w.Stopped:
+		return LevelRun
+	}
+	return stepLevel(w.UsesStepRules())
 }
 
 func (c *WriteJournal) usesStepRules() bool {
@@ -70,13 +84,10 @@ func (c *WriteJournal) usesStepRules() bool {
 }
 
 func (c *WriteJournal) level() uint32 {
-	level := stepLevel(c.usesStepRules())
+	level := LevelSteps
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		if w.Run || w.Stopped {
-			level = max(level, LevelRun)
-		}
-		if w.Child != nil {
+		if level = max(level, w.Level()); w.Child != nil {
 			level = max(level, w.Child.level())
 		}
 	}
@@ -168,7 +179,9 @@ func (c *WriteJournal) encode(b []byte) []byte {
 		w := &c.Writes[i]
 		b = appendNumbers(appendNumbers(append(appendBytes(b, w.Detail), byte(w.Reopen)), w.Confirm), w.Candidates)
 		b = appendInt(appendBytes(appendBytes(b, w.ForgetPrefix), w.Mailbox), w.Until)
-		b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped)
+		if b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped, w.Attempt != 0); w.Attempt != 0 {
+			b = appendUint(b, uint64(w.Attempt))
+		}
 	}
 	return b
 }
@@ -212,7 +225,10 @@ func (c *WriteJournal) decode(r *reader) {
 		w := &c.Writes[i]
 		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenByOperator))), r.numbers(), r.numbers()
 		w.ForgetPrefix, w.Mailbox, w.Until = r.string(), r.string(), r.int()
-		r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped)
+		var hasAttempt bool
+		if r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped, &hasAttempt); hasAttempt {
+			w.Attempt = r.number()
+		}
 	}
 }
 
@@ -306,7 +322,7 @@ func (t *NewTask) usesStepRules() bool {
 }
 
 func (e *JournalEntry) usesStepRules() bool {
-	return e.Kind > EntryChild || e.DetailLen != 0 || e.Mailbox != "" || len(e.Candidates) > 0 || e.Digest != 0 ||
+	return e.Kind > EntryChild || e.DetailLen != 0 || e.Attempt != 0 || e.Mailbox != "" || len(e.Candidates) > 0 || e.Digest != 0 ||
 		e.Provisional || e.ByOperator || e.Reopened || e.Confirmed || e.Interrupted || e.Keep || e.Starts || e.Run
 }
 
@@ -314,7 +330,8 @@ func (e *JournalEntry) usesStepRules() bool {
 func (t *NewTask) appendStepRules(b []byte) []byte {
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		b = appendUint(appendNumbers(appendBytes(appendUint(b, uint64(e.DetailLen)), e.Mailbox), e.Candidates), e.Digest)
+		b = appendUint(b, uint64(e.DetailLen)|uint64(e.Attempt)<<32) // Attempt is 0 below LevelStepAttempts
+		b = appendUint(appendNumbers(appendBytes(b, e.Mailbox), e.Candidates), e.Digest)
 		b = appendFlags(b, e.Provisional, e.ByOperator, e.Reopened, e.Confirmed, e.Interrupted, e.Keep, e.Starts, e.Run)
 	}
 	if b = appendBool(b, t.Inherits != nil); t.Inherits != nil {
@@ -326,7 +343,9 @@ func (t *NewTask) appendStepRules(b []byte) []byte {
 func (t *NewTask) readStepRules(r *reader) {
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		e.DetailLen, e.Mailbox, e.Candidates, e.Digest = r.number(), r.string(), r.numbers(), r.uint()
+		failure := r.uint()
+		e.DetailLen, e.Attempt = uint32(failure), uint32(failure>>32)
+		e.Mailbox, e.Candidates, e.Digest = r.string(), r.numbers(), r.uint()
 		r.flags(&e.Provisional, &e.ByOperator, &e.Reopened, &e.Confirmed, &e.Interrupted, &e.Keep, &e.Starts, &e.Run)
 	}
 	if r.bool() {

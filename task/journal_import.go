@@ -46,7 +46,8 @@ func (e *JournalEntry) valid() bool {
 func (e *JournalEntry) validRules() bool {
 	return (len(e.Candidates) > 0) == (e.Kind == EntryRace) && (e.Kind != EntryMessage || e.State == EntryDone) &&
 		(e.Mailbox == "" || e.Kind == EntrySignal && len(e.Mailbox) <= MaxEntryName) &&
-		(e.DetailLen == 0 && !e.Run || e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < max(len(e.Value), 1))
+		e.Attempt <= MaxStepAttempt &&
+		(e.DetailLen == 0 && !e.Run && e.Attempt == 0 || e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < max(len(e.Value), 1))
 }
 
 // extension returns the extension of the entry when it is added to j.
@@ -128,13 +129,16 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 // LimitTo removes what a cluster at a lower feature level cannot store and does not need: it decides by time which failures stand, and its
 // workers derive keys from the task's ID. A task with other data of LevelStepRules still requires that level.
 func (t *NewTask) LimitTo(level uint32) {
-	if level >= LevelRun {
+	if level >= LevelStepAttempts {
 		return
 	}
 	t.Steps = slices.Clone(t.Steps)
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		if e.Run = false; level < LevelStepRules {
+		if e.Attempt != 0 && !e.Omitted {
+			e.Value = append([]byte(AttemptPrefix(e.Attempt)), e.Value...)
+		}
+		if e.Attempt, e.Run = 0, e.Run && level >= LevelRun; level < LevelStepRules {
 			e.Provisional, e.ByOperator, e.Reopened, e.Confirmed = false, false, false, false
 		}
 	}

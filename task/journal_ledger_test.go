@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ruleModel applies random commands at LevelStepRules or LevelRun, and checks the rules of ADR 24 against a ledger and the previous journals.
+// ruleModel applies random commands at LevelStepRules or a later level, and checks the rules of ADR 24 against a ledger and the previous journals.
 type ruleModel struct {
 	*journalModel
 	journals map[task.ID][]task.JournalEntry // as of the previous command
@@ -159,6 +159,9 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 		if m.group.replicas[0].machine.FeatureLevel() >= task.LevelRun {
 			w.Run, w.Stopped = (w.Interrupt || w.Failed) && m.oneIn(2), w.Interrupt && m.oneIn(2)
 		}
+		if w.Failed && m.group.replicas[0].machine.FeatureLevel() >= task.LevelStepAttempts {
+			w.Attempt = m.random.Uint32N(3)
+		}
 	case task.EntrySleep:
 		w.Duration, w.Name = task.Duration(m.random.IntN(4))*second, w.Name+strings.Repeat(" (retry)", m.random.IntN(2))
 	case task.EntrySignal:
@@ -204,6 +207,7 @@ func (m *ruleModel) finish() {
 		task.OutcomeFail, task.OutcomeFailPermanent,
 	}
 	o := task.Outcome{ID: l.ID, Token: l.Token, Kind: kinds[m.random.IntN(len(kinds))], Data: []byte("."), Await: m.someEntries(l.ID, 2)}
+	o.UsedSteps = m.group.replicas[0].machine.FeatureLevel() >= task.LevelKnownSteps && m.oneIn(2)
 	m.step(&task.Finish{Outcomes: []task.Outcome{o}}, m.interrupting)
 }
 
@@ -268,7 +272,7 @@ func TestStepRulesModel(t *testing.T) {
 					r.tighten()
 				}
 			}
-			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules + uint32(seed/2%2)})
+			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules + uint32(seed/2%3)})
 			m.worker = uint64(m.apply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q"}}}).Items[0].ID)
 			m.lease()
 			actions := []func(){m.lease, m.lease, m.finish, m.send, m.send, m.settle, m.repair}

@@ -33,6 +33,8 @@ type stepState struct {
 	// These fields require LevelRun, and are encoded only if one is set.
 	unaware uint64 // the token of the lease during which the cancellation was requested
 	keptKey []byte // the uniqueKey under which a dead letter receives messages
+
+	usedSteps bool // an attempt has reported a step that the journal does not show; it requires LevelKnownSteps, and is encoded only if set
 }
 
 // emptyStepState is the encoding of the zero value, which is never stored.
@@ -42,10 +44,13 @@ func (st *stepState) append(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
 	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
 	b = appendBool(appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded), st.compensated)
-	if st.unaware == 0 && len(st.keptKey) == 0 {
+	if st.unaware == 0 && len(st.keptKey) == 0 && !st.usedSteps {
 		return b
 	}
-	return appendBytes(appendUint(b, st.unaware), st.keptKey)
+	if b = appendBytes(appendUint(b, st.unaware), st.keptKey); st.usedSteps {
+		b = appendBool(b, true)
+	}
+	return b
 }
 
 func (r *reader) stepState() stepState {
@@ -57,6 +62,7 @@ func (r *reader) stepState() stepState {
 	if len(r.b) > 0 {
 		st.unaware, st.keptKey = r.uint(), r.bytes()
 	}
+	st.usedSteps = len(r.b) > 0 && r.bool()
 	return st
 }
 
@@ -215,6 +221,9 @@ func (m *Machine) inherit(r *record, in *Inheritance) {
 func (t *Task) describeSteps(c *cold) {
 	st := c.stepState()
 	t.KeyPrefix, t.AttemptBaseline, t.Cancellation, t.WaitingFor = strings.Clone(st.keyPrefix), st.baseline, st.cancel, nil
+	if t.retried = (retriedStep{}); len(c.errors) > 0 {
+		t.retried = c.journal.lastRetried()
+	}
 	if t.Journal.Total == 0 { // no reader will add a page
 		t.Journal.Iterations = st.iterations.list()
 	}

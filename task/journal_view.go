@@ -42,8 +42,9 @@ type JournalEntry struct {
 	Digest      uint64 // of a message's ID
 	Starts      bool   // the message was sent with Signal.Start
 	Candidates  []uint32
-	Keep        bool // the race does not cancel its losers
-	Run         bool // the failure was written with JournalWrite.Run; requires LevelRun
+	Keep        bool   // the race does not cancel its losers
+	Run         bool   // the failure was written with JournalWrite.Run; requires LevelRun
+	Attempt     uint32 // as in JournalWrite; requires LevelStepAttempts
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number
@@ -67,8 +68,8 @@ func (e *JournalEntry) ref() uint64 {
 	case EntryRace:
 		return uint64(b2i(e.Keep))
 	}
-	if e.DetailLen != 0 || e.Run {
-		return uint64(e.DetailLen) | uint64(b2i(e.Run))*refRun
+	if ref := failureRef(e.DetailLen, e.Run, e.Attempt); ref != 0 {
+		return ref
 	}
 	return e.Revision
 }
@@ -142,7 +143,7 @@ func (j journal) view(e entry) JournalEntry {
 		out.Revision = e.ref()
 	}
 	if e.failed() {
-		out.DetailLen, out.Provisional, out.Run = uint32(e.detailLen()), j.provisional(e), e.failedInRun()
+		out.DetailLen, out.Provisional, out.Run, out.Attempt = uint32(e.detailLen()), j.provisional(e), e.failedInRun(), e.attempt()
 		out.Confirmed = !out.Provisional && (e.kind() != EntryStep || e.mark() != unmarked)
 		out.ByOperator = out.Provisional && e.mark() == markByOperator
 		out.Reopened = out.Provisional && e.kind() == EntryStep && e.has(entryReopened)
@@ -187,6 +188,21 @@ func (m *Machine) Journal(id ID, after uint32, budget int) (JournalPage, bool) {
 		return JournalPage{}, false
 	}
 	return m.journalPage(m.tasks.at(s), after, budget), true
+}
+
+// NamedEntry returns an entry of a live task's journal. Its kind is NoEntry if there is no such entry. It returns false if the task is not
+// live.
+func (m *Machine) NamedEntry(id ID, kind EntryKind, name string) (out JournalEntry, live bool) {
+	s := m.index.get(id)
+	if s == 0 {
+		return out, false
+	}
+	j := m.journalOf(m.tasks.at(s))
+	if _, e := j.named(kind, name); e != nil {
+		out = j.view(e)
+		m.copyValue(&out, id, e)
+	}
+	return out, true
 }
 
 func (m *Machine) journalPage(r *record, after uint32, budget int) JournalPage {

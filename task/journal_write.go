@@ -53,7 +53,7 @@ type change struct {
 
 // write applies one write of the lease holder, and returns its entry.
 func (m *Machine) write(s slot, r *record, w *JournalWrite) (entry, Code) {
-	if !w.valid() || m.level < LevelStepRules && w.UsesStepRules() || m.level < LevelRun && (w.Run || w.Stopped) {
+	if !w.valid() || w.UsesStepRules() && m.level < w.Level() {
 		return nil, Invalid
 	}
 	j := m.journalOf(r)
@@ -149,6 +149,9 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	if c.position != 0 {
 		e.setPosition(c.position)
 	}
+	if c.Kind == EntryCheckpoint {
+		m.emitCheckpoint(r)
+	}
 	if !c.changes {
 		return e, OK
 	}
@@ -163,6 +166,8 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 		m.updateSummary(s, r, r.state)
 	case e.isProgress(e.state()) || e.child() != 0:
 		m.noteProgress(s, r, c.Kind)
+	case c.Attempt != 0:
+		m.recordStepAttempt(s, r, c.JournalWrite)
 	}
 	return m.followUp(s, r, c, offset), OK
 }
@@ -225,7 +230,7 @@ func (w *JournalWrite) validRules() bool {
 		(len(w.Detail) == 0 || failure && len(w.Value) > 0 && len(w.Value)+len(w.Detail) <= MaxEntryValue) &&
 		(w.Reopen == ReopenNever || failure) && (w.Mailbox == "" || w.Kind == EntrySignal) && (w.Until == 0 || w.Kind == EntrySleep) &&
 		(!w.Interrupt || w.Kind == EntryStep && !w.Failed) && (!w.Stopped || w.Interrupt) && (!w.Run || failure || w.Interrupt) &&
-		max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName
+		max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName && (w.Attempt == 0 || failure && w.Attempt <= MaxStepAttempt)
 }
 
 // extension returns the extension of the entry that w adds to j.
@@ -284,7 +289,7 @@ func (m *Machine) addEntry(r *record, w *JournalWrite, revision uint64, child It
 		started = max(m.now-w.Duration, m.tasks.extra(r).started)
 		if w.Failed {
 			state, mark, value = EntryFailed, w.failureMark(), append(slices.Clip(value), w.Detail...)
-			ref = uint64(len(w.Detail)) | uint64(b2i(w.Run))*refRun
+			ref = failureRef(uint32(len(w.Detail)), w.Run, w.Attempt)
 		} else if w.Interrupt {
 			state, mark, value = EntryCancelled, markInterrupted, nil
 		}

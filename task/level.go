@@ -96,6 +96,9 @@ func LevelOf(c Command) uint32 {
 			return LevelStepRules
 		}
 	case *Finish:
+		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.UsedSteps }) {
+			return LevelKnownSteps
+		}
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeLost }) {
 			return LevelLostLeases
 		}
@@ -124,7 +127,7 @@ func LevelOf(c Command) uint32 {
 	case *ImportTasks:
 		level := LevelFeatures
 		for i := range c.Tasks {
-			level = max(level, c.Tasks[i].level(), c.Tasks[i].counterLevel())
+			level = max(level, c.Tasks[i].level(), c.Tasks[i].counterLevel(), c.Tasks[i].errorLevel())
 		}
 		return level
 	case *SetSchedulePaused:
@@ -163,6 +166,8 @@ func levelOf(tasks []NewTask) uint32 {
 // level returns the lowest feature level that supports all of t's options.
 func (t *NewTask) level() uint32 {
 	switch {
+	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Attempt != 0 }):
+		return LevelStepAttempts
 	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Run }):
 		return LevelRun
 	case t.usesStepRules():

@@ -159,14 +159,14 @@ func (m *Machine) isStopping(r *record) bool {
 }
 
 // cancelIfStopping is called when an attempt ends without success. It cancels the task if it was asked to stop, its batch or workflow is
-// being cancelled, or, below LevelRun, a graceful cancellation finds no recorded work. It reports whether it did.
+// being cancelled, or a graceful cancellation finds no step to compensate. It reports whether it did.
 func (m *Machine) cancelIfStopping(s slot, r *record) bool {
 	switch {
 	case m.isStopping(r):
 		m.supersede(s, r)
 	case m.sweeping() && m.isBeingCancelled(r):
 		m.toFinished(s, r, Cancelled, ReasonCancelled, nil)
-	case m.level < LevelRun && m.nothingToCompensate(r) != NoReason:
+	case m.nothingToCompensate(r) != NoReason && !m.mayHaveUnrecordedStep(r):
 		m.toFinished(s, r, Cancelled, m.nothingToCompensate(r), nil)
 	default:
 		return false

@@ -50,7 +50,7 @@ type Task struct {
 	RetryOf         ID
 	Schedule        string         // schedule that created it, if any
 	NominalTime     Time           // of the schedule's tick
-	Errors          []AttemptError // oldest first
+	Errors          []AttemptError // of the task and its steps, oldest first
 	Interruptions   []Interruption // the most recent, oldest first
 	LostLeases      uint16         // consecutive leases that ended without an outcome; see MaxLostLeases
 	Result          []byte
@@ -72,17 +72,22 @@ type Task struct {
 	WaitingFor      []string // the sorted names of the signals and mailboxes that a suspended task waits for
 	Unreceived      uint32   // accepted signals and messages that the handler has not reached
 
-	journal journal // of a task that was decoded from a record
-	steps   []byte  // its encoded stepState, likewise
+	retried retriedStep // see FailingStep
+	journal journal     // of a task that was decoded from a record
+	steps   []byte      // its encoded stepState, likewise
 }
 
-// AttemptError is the error of one attempt.
+// AttemptError is the error of one attempt of a task, or of one of its steps.
 type AttemptError struct {
 	At      Time
 	Attempt uint16
 	Cause   Cause
 	Message string
 	Worker  string
+
+	// These fields are set if the attempt was a step's. They require LevelStepAttempts.
+	Step        string
+	StepAttempt uint32
 }
 
 // ProgressNote is a task's last progress report.

@@ -60,7 +60,7 @@ func (s *stepStage) execute(a *arguments) {
 		l := s.leases[s.id(a)]
 		s.change(a, &task.Finish{Outcomes: []task.Outcome{{
 			ID: l.ID, Token: l.Token, Kind: kind, Data: []byte(a.value("text")), Delay: a.duration("for"), Await: s.numbers(l.ID, a.list("on")),
-			Shielded: a.value("shielded") == "yes",
+			Shielded: a.value("shielded") == "yes", UsedSteps: a.flag("steps"),
 		}}})
 	case a.verb == "enqueue":
 		s.add(task.NewTask{
@@ -99,6 +99,10 @@ func (s *stepStage) repairLine(a *arguments) {
 		s.change(a, &task.Retry{IDs: []task.ID{id}})
 	case "cancel":
 		s.change(a, &task.Cancel{IDs: []task.ID{id}, Grace: a.duration("grace")})
+	case "reset":
+		s.change(a, &task.Reset{IDs: []task.ID{id}})
+	case "errors":
+		s.showErrors(id)
 	case "delete":
 		s.change(a, &task.Delete{IDs: []task.ID{id}})
 	case "reschedule":
@@ -116,6 +120,19 @@ func (s *stepStage) repairLine(a *arguments) {
 		s.printf("rerun as task %d, compensation %q", again, t.Compensation())
 	default:
 		s.t.Fatalf("unknown verb in %q", a.line)
+	}
+}
+
+// showErrors prints the errors of a live task, its failing step, and the failures of its queue.
+func (s *stepStage) showErrors(id task.ID) {
+	t, _ := s.machine().Task(id)
+	q, _ := s.machine().Queue(t.Queue)
+	s.printf("task %d: %d failures, %d in the queue", id, t.Failures, q.Failures)
+	for _, e := range t.Errors {
+		s.printf("  error of step %q, attempt %d: %s", e.Step, e.StepAttempt, e.Message)
+	}
+	if e, ok := t.FailingStep(); ok {
+		s.printf("  failing step %q, attempt %d: %s", e.Step, e.StepAttempt, e.Message)
 	}
 }
 
@@ -162,7 +179,7 @@ func (s *stepStage) writeLine(a *arguments) {
 	w := task.JournalWrite{
 		ID: l.ID, Token: l.Token, Kind: task.EntryKind(slices.Index(entryKindNames, a.verb)), ConfirmsFailures: !a.flag("old"),
 		Keep: a.flag("keep"), Interrupt: a.flag("interrupt"), Failed: a.has("error"), Duration: a.duration("for"), Until: a.time("until"),
-		Run: a.flag("run"), Stopped: a.flag("stopped"),
+		Run: a.flag("run"), Stopped: a.flag("stopped"), Attempt: uint32(a.number("attempt")),
 		Mailbox: a.value("mailbox"), ForgetPrefix: a.value("prefix"), Detail: stepValue(a.value("detail")),
 		Reopen: task.Reopen(slices.Index([]string{"", "retry", "operator"}, a.value("reopen"))),
 		Forget: s.numbers(l.ID, a.list("forget")), Cancel: s.numbers(l.ID, a.list("cancel")), Confirm: s.numbers(l.ID, a.list("confirm")),

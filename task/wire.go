@@ -231,3 +231,16 @@ func (r *reader) backoff() Backoff {
 	}
 	return v
 }
+
+// appendFlagged encodes a value below 128 and a flag in one byte.
+func appendFlagged(b []byte, v byte, flag bool) []byte { return append(b, v|byte(b2i(flag))<<7) }
+
+// flagged decodes the output of appendFlagged, whose value must not exceed limit.
+func (r *reader) flagged(limit byte) (v byte, flag bool) {
+	b := r.byte()
+	if v, flag = b&0x7f, b>>7 != 0; v > limit {
+		r.fail()
+		return 0, false
+	}
+	return v, flag
+}

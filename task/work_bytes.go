@@ -64,7 +64,7 @@ const parentOverhead = 192
 func (t *Task) Size() int {
 	n := int(t.PayloadLen) + len(t.Result) + len(t.journal) + len(t.Progress.Message)
 	for i := range t.Errors {
-		n += len(t.Errors[i].Message)
+		n += len(t.Errors[i].Message) + len(t.Errors[i].Step)
 	}
 	for _, l := range t.Labels {
 		n += len(l.Key) + len(l.Value)

@@ -54,6 +54,7 @@ type lease struct {
 func (l *lease) end(o Outcome) {
 	l.state = leaseEnded
 	l.outcome.TaskId, l.outcome.Token = l.given.GetId(), l.given.GetToken()
+	l.outcome.UsedSteps = o.Kind != Completed && l.journal.StartedStep()
 	switch o.Kind {
 	case Completed: // the result has already been copied
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}

@@ -13,8 +13,13 @@ func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseF
 	l.task.journal, l.codec = &l.journal, journalCodec{&w.coder, &l.task}
 	return l.journal.Start(ctx, journal.Attempt{
 		Task: l.given, Store: w.journals, Cache: w.journalCache, Codec: &l.codec, Postponer: &l.codec, TraceContext: &l.task.TraceContext,
-		Cancel: cancel, Goroutine: l.goroutine, StepAsRun: w.config.StepAsRun,
+		Log: l, Cancel: cancel, Goroutine: l.goroutine, StepAsRun: w.config.StepAsRun,
 	})
+}
+
+// LogStepFailure implements journal.FailureLog.
+func (l *lease) LogStepFailure(step string, attempt int, message string, last bool) {
+	l.table.taskLogger(l, message).Warn("a step failed", "step", step, "step_attempt", attempt, "for_good", last)
 }
 
 // journalCodec handles an undecodable journal value in the same way as coder handles an undecodable payload.

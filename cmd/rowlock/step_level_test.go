@@ -45,7 +45,11 @@ func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 			t.Errorf("%s: got exit code %d and %q, want %d and %q", line, code, stderr, cli.ExitRefused, want)
 		}
 	}
-	code, _, stderr := run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run")
+	code, _, stderr := run(t, listener.Addr().String(), "task", "wait", "1A", "--checkpoint", "status")
+	if code != cli.ExitRefused || !strings.Contains(stderr, "requires feature level 8") {
+		t.Errorf("a wait for a checkpoint: got exit code %d and %q, want a refusal", code, stderr)
+	}
+	code, _, stderr = run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run")
 	if code != 0 || !strings.Contains(stderr, "tasks early") || !strings.Contains(stderr, "away from this machine's") {
 		t.Errorf("rewind-time: got exit code %d and %q, want 0 and warnings about the level and the clocks", code, stderr)
 	}

@@ -18,10 +18,11 @@ import (
 )
 
 // NewRecord converts a task for an export file. It is like NewTask, but uses base64 for any payload, result or journal value that would not
-// be read back byte for byte as embedded JSON. It omits interruptions and summaries of errors, for which earlier versions refuse a file.
+// be read back byte for byte as embedded JSON. It omits interruptions, the failing step and summaries of errors, which an import
+// ignores, and for which earlier versions refuse a file.
 func NewRecord(t *rowlockv1.Task) Task {
 	r := NewTask(t)
-	r.Interruptions = nil
+	r.Interruptions, r.FailingStep = nil, nil
 	for i := range r.Errors {
 		r.Errors[i].Summary = ""
 	}

@@ -52,10 +52,30 @@ type Step struct {
 	Candidates    []uint32 `json:"candidates,omitempty"`
 	Keep          bool     `json:"keep,omitempty"`
 	Run           bool     `json:"run,omitempty"`
+	Attempt       uint32   `json:"attempt,omitempty"`
 }
 
 // NewSteps converts the entries of a journal.
 func NewSteps(j *rowlockv1.Journal) []Step { return all[Step](j.GetEntries()) }
+
+// NewStep converts one entry.
+func NewStep(e *rowlockv1.JournalEntry) Step { return one[Step](e) }
+
+// Table adds the details of a checkpoint to table.
+func (s Step) Table(table *Table, now time.Time) {
+	table.Pair(s.Kind, s.Name)
+	table.Pair("number", fmt.Sprint(s.Number))
+	table.Pair("saved", Clock(s.FinishedAt, now))
+	table.Pair("value", s.value(payloadShown))
+}
+
+// value returns up to limit characters of the entry's value, or says that it was omitted.
+func (s Step) value(limit int) string {
+	if s.ValueOmitted {
+		return "(" + Count(s.ValueBytes, "byte") + ", omitted)"
+	}
+	return Bytes(append(s.Value, s.ValueBase64...)).text(limit)
+}
 
 // Digest is a 64-bit number in decimal. It is a string because JSON tools round large numbers.
 type Digest string
@@ -147,16 +167,15 @@ const valueShown = 80
 
 // detail describes the entry's child or mailbox, if any, and its error, deadline or value.
 func (s Step) detail(now time.Time) string {
-	text := cmp.Or(s.Error, Bytes(append(s.Value, s.ValueBase64...)).text(valueShown))
-	switch {
-	case s.State == rowlockv1.JournalEntry_pending.String() && s.Deadline != nil:
+	text := cmp.Or(s.Error, s.value(valueShown))
+	if s.State == rowlockv1.JournalEntry_pending.String() && s.Deadline != nil {
 		text = "until " + Clock(s.Deadline, now)
-	case text == "" && s.ValueOmitted:
-		text = "(" + Count(s.ValueBytes, "byte") + ", omitted)"
 	}
 	switch {
 	case s.Kind == rowlockv1.JournalEntry_race.String():
 		text = s.race()
+	case s.Attempt != 0:
+		text = fmt.Sprintf("attempt %d failed: %s", s.Attempt, text)
 	case s.ChildID != "":
 		text = "task " + s.ChildID + " " + text
 	case s.Mailbox != "":

@@ -67,6 +67,8 @@ type Task struct {
 	Unreceived      uint32            `json:"unreceived,omitempty"`
 	CancelAt        *time.Time        `json:"cancel_at,omitempty"`
 	CancelDelivered bool              `json:"cancel_delivered,omitempty"`
+	FailingStep     *TaskError        `json:"failing_step,omitempty"`
+	StepErrors      []TaskError       `json:"step_errors,omitempty"`
 	Journal         *Journal          `json:"journal,omitempty"`
 
 	UniqueWindowSeconds float64        `json:"unique_window_seconds,omitempty"`
@@ -103,6 +105,25 @@ type TaskError struct {
 	Message  string     `json:"message"`
 	WorkerID string     `json:"worker_id"`
 	Summary  string     `json:"summary,omitempty"`
+
+	Step        string `json:"step,omitempty"`
+	StepAttempt uint32 `json:"step_attempt,omitempty"`
+}
+
+// attempt names the attempt that failed.
+func (e *TaskError) attempt() string {
+	if e.Step != "" {
+		return fmt.Sprintf("attempt %d of step %q", e.StepAttempt, e.Step)
+	}
+	return fmt.Sprintf("attempt %d", e.Attempt)
+}
+
+// stepFailures describes a step that is being retried. It returns "" for nil.
+func (e *TaskError) stepFailures() string {
+	if e == nil {
+		return ""
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", e.Step, Count(e.StepAttempt, "failed attempt"), filter.ErrorSummary(e.Message)), ": ")
 }
 
 // Progress is the latest progress that a worker reported for a task.
@@ -190,6 +211,8 @@ func (t Task) activity(now time.Time) string {
 		return fmt.Sprintf("on %s for %s, %d%% %s", t.WorkerID, age(t.StartedAt, now), t.Progress.Percent, t.Progress.Message)
 	case t.State == rowlockv1.Task_running.String():
 		return fmt.Sprintf("on %s for %s", t.WorkerID, age(t.StartedAt, now))
+	case t.FailingStep != nil:
+		return "retrying step " + t.FailingStep.stepFailures()
 	case t.Reason == "sleeping" && t.RunAt != nil:
 		return "sleeping until " + Clock(t.RunAt, now)
 	case len(t.WaitingFor) > 0:
@@ -223,6 +246,7 @@ func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("kind", t.Kind)
 	table.Pair("state", t.State)
 	table.Pair("reason", t.Reason)
+	table.Pair("failing step", t.FailingStep.stepFailures())
 	table.Pair("waiting for", strings.Join(t.WaitingFor, ", "))
 	if t.Unreceived > 0 {
 		table.Pair("unreceived", Count(t.Unreceived, "message"))
@@ -280,8 +304,8 @@ func (t Task) Table(table *Table, now time.Time) {
 	for _, i := range t.Interruptions {
 		table.Pair("interrupted", fmt.Sprintf("attempt %d, %s, on %s", i.Attempt, Clock(i.EndedAt, now), orDash(i.WorkerID)))
 	}
-	for _, e := range t.Errors {
-		table.Pair("error", fmt.Sprintf("attempt %d, %s, %s on %s: %s", e.Attempt, Clock(e.At, now), e.Cause, orDash(e.WorkerID), e.Message))
+	for _, e := range slices.Concat(t.StepErrors, t.Errors) {
+		table.Pair("error", fmt.Sprintf("%s, %s, %s on %s: %s", e.attempt(), Clock(e.At, now), e.Cause, orDash(e.WorkerID), e.Message))
 	}
 }
 

@@ -156,3 +156,26 @@ func TestWorkerSeesItsBacklog(t *testing.T) {
 		c.expect(codes.PermissionDenied, c.grant("other", "worker:billing.*"), "GetWorker", `{"worker":"mail.out"}`)
 	})
 }
+
+func TestViewerCannotSeeCheckpointsOrStepErrors(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		id := c.do(c.root, "Enqueue", `{"tasks":[{"queue":"mail"}]}`).at("results", 0, "task_id")
+		session := c.do(c.root, "OpenSession", `{"worker":{"worker_id":"w", "queues":[{"queue":"mail"}]}}`).at("session_id")
+		token := c.do(c.root, "Lease", `{"session_id":%s, "wait_seconds":30}`, session).at("tasks", 0, "token")
+		c.do(c.root, "WriteJournal", `{"writes":[{%s, "kind":"checkpoint", "name":"status", "value_json":%q},
+			{%[1]s, "kind":"sleep", "name":"s (retry)", "seconds":60}, {%[1]s, "kind":"step", "name":"s", "error":%[2]q, "attempt":1}]}`,
+			fmt.Sprintf(`"task_id":%q, "token":%s`, id, token), contentMarker)
+		reader, viewer := c.grant("reader", "reader:mail"), c.grant("viewer", "viewer:mail")
+		for method, body := range map[string]string{
+			"WaitTask": `{"id":"` + id + `", "checkpoint":"status"}`, "ExplainTask": `{"id":"` + id + `"}`, "ListWorkers": `{}`,
+		} {
+			if out := string(c.do(reader, method, "%s", body)); !reveals(out, contentMarker) {
+				t.Errorf("%s as a reader: %s", method, out)
+			}
+			if out := string(c.do(viewer, method, "%s", body)); reveals(out, contentMarker) {
+				t.Errorf("%s as a viewer: %s", method, out)
+			}
+		}
+	})
+}

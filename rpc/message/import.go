@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -144,11 +145,23 @@ func importedErrors(out *ImportItem, t *pb.Task) error {
 			return fault.Invalid("reason %q is unknown: failed, attempts_exhausted, expired, poison or dependency_failed", Clip(t.GetReason()))
 		}
 	}
-	if n := len(t.GetErrors()); n > maxImportErrors {
-		return fault.OverLimit("errors", n, "errors", maxImportErrors, "remove the oldest")
+	if err := importedAttempts(out, "step_errors", t.GetStepErrors()); err != nil {
+		return err
 	}
-	for i, e := range t.GetErrors() {
-		at := fmt.Sprintf("errors[%d].", i)
+	err := importedAttempts(out, "errors", t.GetErrors())
+	if len(t.GetStepErrors()) > 0 {
+		slices.SortStableFunc(out.Errors, func(a, b task.AttemptError) int { return cmp.Compare(a.At, b.At) })
+	}
+	return err
+}
+
+// importedAttempts appends the errors in one field of an exported task.
+func importedAttempts(out *ImportItem, field string, list []*pb.TaskError) error {
+	if n := len(list); n > maxImportErrors {
+		return fault.OverLimit(field, n, "errors", maxImportErrors, "remove the oldest")
+	}
+	for i, e := range list {
+		at := fmt.Sprintf("%s[%d].", field, i)
 		cause, known := task.ParseCause(e.GetCause())
 		if !known {
 			return fault.Invalid("%scause %q is unknown: failed, permanent, timeout or worker_lost", at, Clip(e.GetCause()))
@@ -166,8 +179,12 @@ func importedErrors(out *ImportItem, t *pb.Task) error {
 		if err := CheckLength(at, "worker_id", e.GetWorkerId(), MaxName); err != nil {
 			return err
 		}
+		if err := CheckLength(at, "step", e.GetStep(), task.MaxEntryName); err != nil {
+			return err
+		}
 		out.Errors = append(out.Errors, task.AttemptError{
 			At: when, Attempt: uint16(e.GetAttempt()), Cause: cause, Message: e.GetMessage(), Worker: e.GetWorkerId(),
+			Step: e.GetStep(), StepAttempt: e.GetStepAttempt(),
 		})
 	}
 	return nil
@@ -195,7 +212,7 @@ func Resume(t *task.ImportedTask) {
 func ImportSize(t *task.ImportedTask) int {
 	n := SizeOf(&t.NewTask) + 32 + len(t.Origin)
 	for i := range t.Errors {
-		n += 16 + len(t.Errors[i].Message) + len(t.Errors[i].Worker)
+		n += 16 + len(t.Errors[i].Message) + len(t.Errors[i].Worker) + len(t.Errors[i].Step)
 	}
 	return n
 }

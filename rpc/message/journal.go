@@ -62,7 +62,7 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 		StartedAt: Timestamp(e.StartedAt), FinishedAt: Timestamp(e.FinishedAt), Deadline: Timestamp(e.Deadline), Position: e.Position,
 		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
 		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep),
-		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts), Run: ifSet(e.Run),
+		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts), Run: ifSet(e.Run), Attempt: ifSet(e.Attempt),
 	}
 	switch {
 	case e.State != task.EntryFailed:
@@ -155,7 +155,7 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	w.Detail, w.Confirm, w.ConfirmsFailures = in.GetErrorDetail(), in.GetConfirm(), in.GetConfirmsFailures()
 	w.ForgetPrefix = in.GetForgetPrefix()
 	w.Mailbox, w.Candidates, w.Keep, w.Interrupt = in.GetMailbox(), in.GetCandidates(), in.GetKeep(), in.GetInterrupt()
-	w.Run, w.Stopped = in.GetRun(), in.GetStopped()
+	w.Run, w.Stopped, w.Attempt = in.GetRun(), in.GetStopped(), in.GetAttempt()
 	reopen := slices.Index(reopens[:], in.GetReopen())
 	switch w.Reopen = task.Reopen(max(reopen, 0)); {
 	case w.Kind == task.EntryMessage:
@@ -172,6 +172,8 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 		return fault.Invalid("interrupt applies only to a step without a value or error")
 	case w.Stopped && !w.Interrupt, w.Run && !w.Interrupt && !w.Failed:
 		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
+	case w.Attempt != 0 && !w.Failed, w.Attempt > task.MaxStepAttempt:
+		return fault.Invalid("attempt applies only to a step with an error, and is at most %d", task.MaxStepAttempt)
 	case w.Mailbox != "" && (w.Kind != task.EntrySignal || CheckEntryName(w.Mailbox) != nil):
 		return fault.Invalid("mailbox applies only to a signal, and has up to %d bytes without control characters", task.MaxEntryName)
 	case in.GetUntil() == nil:
@@ -187,14 +189,14 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	return CheckLength("", "forget_prefix", w.ForgetPrefix, task.MaxEntryName)
 }
 
-// LimitWrite refuses a write that needs a higher feature level than the cluster's. Confirmations are not needed below that level.
+// LimitWrite adapts a write to the cluster's feature level, or refuses it if it needs a higher one. Confirmations are not needed below
+// task.LevelStepRules.
 func LimitWrite(w *task.JournalWrite, level uint32) error {
 	w.ConfirmsFailures = w.ConfirmsFailures && level >= task.LevelStepRules
-	required := task.LevelStepRules
-	if w.Run || w.Stopped {
-		required = task.LevelRun
+	if level >= task.LevelStepAttempts {
+		adoptAttempt(w)
 	}
-	if level < required && w.UsesStepRules() {
+	if required := w.Level(); level < required && w.UsesStepRules() {
 		return fault.Invalid("the write has a field that requires feature level %d: finish upgrading all members", required)
 	}
 	return nil

@@ -50,7 +50,7 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 		EnqueuedAt: Timestamp(t.EnqueuedAt), RunAt: Timestamp(t.RunAt), StartedAt: Timestamp(t.StartedAt),
 		FinishedAt: Timestamp(t.FinishedAt), ExpiresAt: Timestamp(t.ExpiresAt), TimeoutSeconds: Seconds(t.Timeout),
 		Reason: t.Reason.String(), Token: t.Token, Backoff: ViewBackoff(t.Backoff), DependsOn: IDStrings(t.DependsOn),
-		Errors: viewErrors(t.Errors), Schedule: t.Schedule, NominalAt: Timestamp(t.NominalTime),
+		Schedule: t.Schedule, NominalAt: Timestamp(t.NominalTime),
 		OriginQueue: t.OriginQueue, UniqueWindowSeconds: Seconds(t.UniqueWindow),
 	}
 	if len(t.Parents) > 0 {
@@ -80,6 +80,7 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 			StartedAt: Timestamp(i.StartedAt), EndedAt: Timestamp(i.EndedAt), Attempt: uint32(i.Attempt), WorkerId: i.Worker,
 		})
 	}
+	out.Errors, out.StepErrors = viewErrors(t.Errors)
 	setSteps(t, out)
 	setBatch(t, out)
 	if t.State == task.Running {
@@ -115,15 +116,23 @@ func IDStrings(ids []task.ID) []string {
 	return out
 }
 
-func viewErrors(list []task.AttemptError) []*pb.TaskError {
-	out := make([]*pb.TaskError, len(list))
-	for i, e := range list {
-		out[i] = &pb.TaskError{
-			At: Timestamp(e.At), Attempt: uint32(e.Attempt), Cause: e.Cause.String(), Message: e.Message, WorkerId: e.Worker,
-			Summary: ErrorSummary(e.Message),
+func viewErrors(list []task.AttemptError) (own, ofSteps []*pb.TaskError) {
+	for i := range list {
+		if e := &list[i]; e.Step == "" {
+			own = append(own, ViewError(e))
+		} else {
+			ofSteps = append(ofSteps, ViewError(e))
 		}
 	}
-	return out
+	return own, ofSteps
+}
+
+// ViewError converts the error of an attempt.
+func ViewError(e *task.AttemptError) *pb.TaskError {
+	return &pb.TaskError{
+		At: Timestamp(e.At), Attempt: uint32(e.Attempt), Cause: e.Cause.String(), Message: e.Message, WorkerId: e.Worker,
+		Summary: ErrorSummary(e.Message), Step: ifSet(e.Step), StepAttempt: ifSet(e.StepAttempt),
+	}
 }
 
 // ErrorSummary returns the summary of an error message, or nil if the message is its own summary.
@@ -155,7 +164,10 @@ func ReplySize(t *task.Task, omitPayload bool) int {
 		n += len(t.Payload) + len(t.Result) + min(t.Journal.Bytes, task.JournalPageBytes)
 	}
 	for i := range t.Errors {
-		n += 64 + len(t.Errors[i].Message) + min(len(t.Errors[i].Message), 300) // with its summary
+		n += errorSize(&t.Errors[i])
+	}
+	if e, ok := t.FailingStep(); ok {
+		n += errorSize(&e)
 	}
 	for _, i := range t.Interruptions {
 		n += 40 + len(i.Worker)
@@ -169,6 +181,11 @@ func ReplySize(t *task.Task, omitPayload bool) int {
 	return n
 }
 
+// errorSize estimates the size of an error and its summary in a response.
+func errorSize(e *task.AttemptError) int {
+	return 64 + len(e.Message) + min(len(e.Message), 300) + len(e.Step)
+}
+
 // maxWaitingFor limits Task.waiting_for.
 const maxWaitingFor = 100
 
@@ -176,6 +193,9 @@ func setSteps(t *task.Task, out *pb.Task) {
 	out.Journal, out.Unreceived, out.KeyPrefix = ViewJournal(&t.Journal), t.Unreceived, ifSet(t.KeyPrefix)
 	out.WaitingFor = t.WaitingFor[:min(len(t.WaitingFor), maxWaitingFor)]
 	out.CancelAt, out.CancelDelivered = Timestamp(t.Cancellation.At), ifSet(t.Cancellation.Delivered != 0)
+	if e, ok := t.FailingStep(); ok {
+		out.FailingStep = ViewError(&e)
+	}
 }
 
 // setBatch sets the batch that a task belongs to, or is a callback of.

@@ -361,7 +361,10 @@ type JournalEntry struct {
 	// The message was sent with SignalTaskRequest.start.
 	Starts *bool `protobuf:"varint,26,opt,name=starts,proto3,oneof" json:"starts,omitempty"`
 	// The failure was written with JournalWrite.run.
-	Run           *bool `protobuf:"varint,27,opt,name=run,proto3,oneof" json:"run,omitempty"`
+	Run *bool `protobuf:"varint,27,opt,name=run,proto3,oneof" json:"run,omitempty"`
+	// For a step that waits for its retry, the number of the attempt that failed; see JournalWrite.attempt. In a worker's copy of the
+	// entry, error then starts with "attempt N failed: ", from which workers before 0.6.0 read the number.
+	Attempt       *uint32 `protobuf:"varint,28,opt,name=attempt,proto3,oneof" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -585,6 +588,13 @@ func (x *JournalEntry) GetRun() bool {
 	return false
 }
 
+func (x *JournalEntry) GetAttempt() uint32 {
+	if x != nil && x.Attempt != nil {
+		return *x.Attempt
+	}
+	return 0
+}
+
 // Suspension ends a lease without counting an attempt. The task becomes pending when the entries are no longer pending, which may
 // already be the case.
 type Suspension struct {
@@ -671,7 +681,7 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"7\n" +
 	"\vNumberRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\xd0\t\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\xfb\t\n" +
 	"\fJournalEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.rowlock.v1.JournalEntry.KindR\x04kind\x12\x12\n" +
@@ -706,7 +716,8 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x04keep\x18\x18 \x01(\bH\x02R\x04keep\x88\x01\x01\x12*\n" +
 	"\x0emessage_digest\x18\x19 \x01(\x06H\x03R\rmessageDigest\x88\x01\x01\x12\x1b\n" +
 	"\x06starts\x18\x1a \x01(\bH\x04R\x06starts\x88\x01\x01\x12\x15\n" +
-	"\x03run\x18\x1b \x01(\bH\x05R\x03run\x88\x01\x01\"o\n" +
+	"\x03run\x18\x1b \x01(\bH\x05R\x03run\x88\x01\x01\x12\x1d\n" +
+	"\aattempt\x18\x1c \x01(\rH\x06R\aattempt\x88\x01\x01\"o\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10kind_unspecified\x10\x00\x12\b\n" +
 	"\x04step\x10\x01\x12\x0e\n" +
@@ -732,7 +743,9 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x05_keepB\x11\n" +
 	"\x0f_message_digestB\t\n" +
 	"\a_startsB\x06\n" +
-	"\x04_run\"X\n" +
+	"\x04_runB\n" +
+	"\n" +
+	"\b_attempt\"X\n" +
 	"\n" +
 	"Suspension\x12\x18\n" +
 	"\aentries\x18\x01 \x03(\rR\aentries\x12\x14\n" +

@@ -130,7 +130,11 @@ type JournalWrite struct {
 	// delay a graceful cancellation, and only the failure of a step without this field delays the step's interruption.
 	Run bool `protobuf:"varint,23,opt,name=run,proto3" json:"run,omitempty"`
 	// With interrupt: the step had started, and the cancellation has stopped it. It is recorded even if the cancellation has been delivered.
-	Stopped       bool `protobuf:"varint,24,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Stopped bool `protobuf:"varint,24,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// With error: the number of the step's attempt that failed, if the step will be retried. First write the sleep "NAME (retry)". The
+	// failure is added to the task's step_errors and counts as a failed attempt of its queue and worker, but uses no attempt of the task.
+	// It requires feature level 8. Below that level, start the error with "attempt N failed: " instead.
+	Attempt       uint32 `protobuf:"varint,25,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -331,6 +335,13 @@ func (x *JournalWrite) GetStopped() bool {
 		return x.Stopped
 	}
 	return false
+}
+
+func (x *JournalWrite) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
 }
 
 type WriteJournalRequest struct {
@@ -1213,7 +1224,7 @@ var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xbe\x06\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xd8\x06\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -1242,7 +1253,8 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x05until\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x1c\n" +
 	"\tinterrupt\x18\x16 \x01(\bR\tinterrupt\x12\x10\n" +
 	"\x03run\x18\x17 \x01(\bR\x03run\x12\x18\n" +
-	"\astopped\x18\x18 \x01(\bR\astopped\"2\n" +
+	"\astopped\x18\x18 \x01(\bR\astopped\x12\x18\n" +
+	"\aattempt\x18\x19 \x01(\rR\aattempt\"2\n" +
 	"\x06Reopen\x12\t\n" +
 	"\x05never\x10\x00\x12\f\n" +
 	"\bby_retry\x10\x01\x12\x0f\n" +

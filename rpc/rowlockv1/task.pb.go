@@ -345,7 +345,7 @@ type Task struct {
 	// The number of leases that have counted as attempts.
 	Attempt     uint32 `protobuf:"varint,12,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	MaxAttempts uint32 `protobuf:"varint,13,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
-	// Failed attempts.
+	// Failed attempts, without those of steps.
 	RetryCount uint32 `protobuf:"varint,14,opt,name=retry_count,json=retryCount,proto3" json:"retry_count,omitempty"`
 	// The number of workers that died while running the task.
 	WorkerDeaths uint32 `protobuf:"varint,15,opt,name=worker_deaths,json=workerDeaths,proto3" json:"worker_deaths,omitempty"`
@@ -419,6 +419,10 @@ type Task struct {
 	KeyPrefix *string `protobuf:"bytes,64,opt,name=key_prefix,json=keyPrefix,proto3,oneof" json:"key_prefix,omitempty"`
 	// The handler has been told of a graceful cancellation.
 	CancelDelivered *bool `protobuf:"varint,65,opt,name=cancel_delivered,json=cancelDelivered,proto3,oneof" json:"cancel_delivered,omitempty"`
+	// The last failed attempt of a step that is still being retried. Of several such steps, it is the one that failed last.
+	FailingStep *TaskError `protobuf:"bytes,66,opt,name=failing_step,json=failingStep,proto3,oneof" json:"failing_step,omitempty"`
+	// The most recent errors after which a step was retried, oldest first. They are kept from feature level 8.
+	StepErrors []*TaskError `protobuf:"bytes,67,rep,name=step_errors,json=stepErrors,proto3" json:"step_errors,omitempty"`
 	// Set if the caller has only the viewer role on the queue: payload and result are omitted, and error and progress messages read
 	// "[redacted]".
 	Redacted      *bool `protobuf:"varint,60,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
@@ -848,6 +852,20 @@ func (x *Task) GetCancelDelivered() bool {
 	return false
 }
 
+func (x *Task) GetFailingStep() *TaskError {
+	if x != nil {
+		return x.FailingStep
+	}
+	return nil
+}
+
+func (x *Task) GetStepErrors() []*TaskError {
+	if x != nil {
+		return x.StepErrors
+	}
+	return nil
+}
+
 func (x *Task) GetRedacted() bool {
 	if x != nil && x.Redacted != nil {
 		return *x.Redacted
@@ -855,7 +873,7 @@ func (x *Task) GetRedacted() bool {
 	return false
 }
 
-// TaskError describes a failed attempt.
+// TaskError describes a failed attempt of a task, or of one of its steps.
 type TaskError struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	At      *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=at,proto3" json:"at,omitempty"`
@@ -865,7 +883,10 @@ type TaskError struct {
 	Message  string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	WorkerId string `protobuf:"bytes,5,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	// The line of the message that names the cause, such as the last line of a Python traceback. Unset if the message is one short line.
-	Summary       *string `protobuf:"bytes,6,opt,name=summary,proto3,oneof" json:"summary,omitempty"`
+	Summary *string `protobuf:"bytes,6,opt,name=summary,proto3,oneof" json:"summary,omitempty"`
+	// Set if it was an attempt of this step that failed, and not the task's attempt. step_attempt counts the step's attempts from 1.
+	Step          *string `protobuf:"bytes,7,opt,name=step,proto3,oneof" json:"step,omitempty"`
+	StepAttempt   *uint32 `protobuf:"varint,8,opt,name=step_attempt,json=stepAttempt,proto3,oneof" json:"step_attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -940,6 +961,20 @@ func (x *TaskError) GetSummary() string {
 		return *x.Summary
 	}
 	return ""
+}
+
+func (x *TaskError) GetStep() string {
+	if x != nil && x.Step != nil {
+		return *x.Step
+	}
+	return ""
+}
+
+func (x *TaskError) GetStepAttempt() uint32 {
+	if x != nil && x.StepAttempt != nil {
+		return *x.StepAttempt
+	}
+	return 0
 }
 
 // Interruption is a lease that returned the task to its queue without counting as an attempt: the worker released it, its session closed,
@@ -2678,7 +2713,7 @@ type Reason struct {
 	// cluster_suspended, delayed, retry_backoff, queue_paused, queue_limit, queue_rate, key_limit, key_rate, singleton, reserved, no_worker,
 	// no_worker_for_kind, no_capable_worker, waits_for_turn, blocked, running, finished, dead_letter, group_paused, workers_busy,
 	// workers_paused, memory_full, quota_full, lost_leases,
-	// operation, sleeping, waiting_for_signal, waiting_for_children.
+	// operation, sleeping, waiting_for_signal, waiting_for_children, step_failing.
 	Code    string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// When the cause ends, if known. For waits_for_turn, it is an estimate based on the queue's recent throughput.
@@ -2814,7 +2849,8 @@ type CancelTasksRequest struct {
 	// Up to 1,000.
 	Ids       []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
 	RequestId string   `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Cancels gracefully: a task that has ever started gets this long to compensate. It requires feature level 6.
+	// Cancels gracefully: a task that is running, or is known to use steps, gets this long to compensate. Any other task is cancelled at
+	// once. It requires feature level 6.
 	GraceSeconds  float64 `protobuf:"fixed64,3,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4096,7 +4132,7 @@ var File_rpc_rowlockv1_task_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/task.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xde\x13\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xe6\x14\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -4170,8 +4206,11 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"unreceived\x12\"\n" +
 	"\n" +
 	"key_prefix\x18@ \x01(\tH\x00R\tkeyPrefix\x88\x01\x01\x12.\n" +
-	"\x10cancel_delivered\x18A \x01(\bH\x01R\x0fcancelDelivered\x88\x01\x01\x12\x1f\n" +
-	"\bredacted\x18< \x01(\bH\x02R\bredacted\x88\x01\x01\x1a9\n" +
+	"\x10cancel_delivered\x18A \x01(\bH\x01R\x0fcancelDelivered\x88\x01\x01\x12=\n" +
+	"\ffailing_step\x18B \x01(\v2\x15.rowlock.v1.TaskErrorH\x02R\vfailingStep\x88\x01\x01\x126\n" +
+	"\vstep_errors\x18C \x03(\v2\x15.rowlock.v1.TaskErrorR\n" +
+	"stepErrors\x12\x1f\n" +
+	"\bredacted\x18< \x01(\bH\x03R\bredacted\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -4188,17 +4227,22 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\tcancelled\x10\x06\x12\x0f\n" +
 	"\vdead_letter\x10\aB\r\n" +
 	"\v_key_prefixB\x13\n" +
-	"\x11_cancel_deliveredB\v\n" +
-	"\t_redacted\"\xc9\x01\n" +
+	"\x11_cancel_deliveredB\x0f\n" +
+	"\r_failing_stepB\v\n" +
+	"\t_redacted\"\xa4\x02\n" +
 	"\tTaskError\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x14\n" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1b\n" +
 	"\tworker_id\x18\x05 \x01(\tR\bworkerId\x12\x1d\n" +
-	"\asummary\x18\x06 \x01(\tH\x00R\asummary\x88\x01\x01B\n" +
+	"\asummary\x18\x06 \x01(\tH\x00R\asummary\x88\x01\x01\x12\x17\n" +
+	"\x04step\x18\a \x01(\tH\x01R\x04step\x88\x01\x01\x12&\n" +
+	"\fstep_attempt\x18\b \x01(\rH\x02R\vstepAttempt\x88\x01\x01B\n" +
 	"\n" +
-	"\b_summary\"\xb7\x01\n" +
+	"\b_summaryB\a\n" +
+	"\x05_stepB\x0f\n" +
+	"\r_step_attempt\"\xb7\x01\n" +
 	"\fInterruption\x129\n" +
 	"\n" +
 	"started_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +
@@ -4614,94 +4658,96 @@ var file_rpc_rowlockv1_task_proto_depIdxs = []int32{
 	56, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
 	7,  // 16: rowlock.v1.Task.interruptions:type_name -> rowlock.v1.Interruption
 	55, // 17: rowlock.v1.Task.cancel_at:type_name -> google.protobuf.Timestamp
-	55, // 18: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
-	55, // 19: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
-	55, // 20: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
-	55, // 21: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
-	57, // 22: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
-	55, // 23: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
-	1,  // 24: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
-	52, // 25: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
-	9,  // 26: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
-	53, // 27: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
-	12, // 28: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
-	0,  // 29: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	11, // 30: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
-	3,  // 31: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
-	10, // 32: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
-	55, // 33: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
-	17, // 34: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
-	18, // 35: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
-	5,  // 36: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
-	21, // 37: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
-	57, // 38: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
-	57, // 39: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
-	2,  // 40: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
-	5,  // 41: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 42: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 43: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
-	55, // 44: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
-	55, // 45: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
-	5,  // 46: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 47: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 48: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
-	28, // 49: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
-	55, // 50: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
-	18, // 51: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
-	29, // 52: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 53: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	57, // 54: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
-	34, // 55: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 56: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	34, // 57: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 58: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	55, // 59: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
-	29, // 60: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	2,  // 61: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
-	29, // 62: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 63: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	5,  // 64: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
-	4,  // 65: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
-	54, // 66: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
-	49, // 67: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
-	2,  // 68: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
-	18, // 69: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
-	55, // 70: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
-	13, // 71: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
-	15, // 72: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
-	19, // 73: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
-	22, // 74: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
-	24, // 75: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
-	26, // 76: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
-	30, // 77: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
-	32, // 78: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
-	35, // 79: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
-	37, // 80: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
-	39, // 81: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
-	41, // 82: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
-	43, // 83: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
-	45, // 84: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
-	47, // 85: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
-	14, // 86: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
-	16, // 87: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
-	20, // 88: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
-	23, // 89: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
-	25, // 90: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
-	27, // 91: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
-	31, // 92: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
-	33, // 93: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
-	36, // 94: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
-	38, // 95: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
-	40, // 96: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
-	42, // 97: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
-	44, // 98: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
-	46, // 99: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
-	48, // 100: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
-	86, // [86:101] is the sub-list for method output_type
-	71, // [71:86] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	6,  // 18: rowlock.v1.Task.failing_step:type_name -> rowlock.v1.TaskError
+	6,  // 19: rowlock.v1.Task.step_errors:type_name -> rowlock.v1.TaskError
+	55, // 20: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
+	55, // 21: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
+	55, // 22: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
+	55, // 23: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
+	57, // 24: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
+	55, // 25: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
+	1,  // 26: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
+	52, // 27: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
+	9,  // 28: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
+	53, // 29: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
+	12, // 30: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
+	0,  // 31: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
+	11, // 32: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
+	3,  // 33: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
+	10, // 34: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
+	55, // 35: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
+	17, // 36: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
+	18, // 37: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
+	5,  // 38: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
+	21, // 39: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
+	57, // 40: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
+	57, // 41: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
+	2,  // 42: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
+	5,  // 43: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 44: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 45: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
+	55, // 46: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
+	55, // 47: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
+	5,  // 48: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 49: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 50: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
+	28, // 51: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
+	55, // 52: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
+	18, // 53: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
+	29, // 54: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 55: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	57, // 56: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
+	34, // 57: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 58: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	34, // 59: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 60: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	55, // 61: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
+	29, // 62: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	2,  // 63: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
+	29, // 64: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 65: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	5,  // 66: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
+	4,  // 67: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
+	54, // 68: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
+	49, // 69: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
+	2,  // 70: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
+	18, // 71: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
+	55, // 72: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
+	13, // 73: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
+	15, // 74: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
+	19, // 75: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
+	22, // 76: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
+	24, // 77: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
+	26, // 78: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
+	30, // 79: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
+	32, // 80: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
+	35, // 81: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
+	37, // 82: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
+	39, // 83: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
+	41, // 84: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
+	43, // 85: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
+	45, // 86: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
+	47, // 87: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
+	14, // 88: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
+	16, // 89: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
+	20, // 90: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
+	23, // 91: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
+	25, // 92: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
+	27, // 93: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
+	31, // 94: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
+	33, // 95: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
+	36, // 96: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
+	38, // 97: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
+	40, // 98: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
+	42, // 99: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
+	44, // 100: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
+	46, // 101: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
+	48, // 102: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
+	88, // [88:103] is the sub-list for method output_type
+	73, // [73:88] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_task_proto_init() }

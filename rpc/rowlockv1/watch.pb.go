@@ -388,7 +388,12 @@ type WaitTaskRequest struct {
 	// Return as soon as the task is not in this state, even if it leaves the state only briefly.
 	LeavesState Task_State `protobuf:"varint,3,opt,name=leaves_state,json=leavesState,proto3,enum=rowlock.v1.Task_State" json:"leaves_state,omitempty"`
 	// Omit the payload and result.
-	OmitPayload   bool `protobuf:"varint,4,opt,name=omit_payload,json=omitPayload,proto3" json:"omit_payload,omitempty"`
+	OmitPayload bool `protobuf:"varint,4,opt,name=omit_payload,json=omitPayload,proto3" json:"omit_payload,omitempty"`
+	// Also return as soon as the task has the checkpoint with this name. It cannot be combined with leaves_state, and requires feature
+	// level 8.
+	Checkpoint string `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// With checkpoint, wait until its entry has a higher number than this. Pass the number from the previous response to wait for a change.
+	After         uint32 `protobuf:"varint,6,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -451,6 +456,20 @@ func (x *WaitTaskRequest) GetOmitPayload() bool {
 	return false
 }
 
+func (x *WaitTaskRequest) GetCheckpoint() string {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return ""
+}
+
+func (x *WaitTaskRequest) GetAfter() uint32 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
 type WaitTaskResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Task  *Task                  `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -458,10 +477,14 @@ type WaitTaskResponse struct {
 	Done     bool   `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
 	Position string `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
 	// HTTP only: the task's payload and result as JSON values, if they are valid JSON.
-	PayloadJson   *structpb.Value `protobuf:"bytes,4,opt,name=payload_json,json=payloadJson,proto3" json:"payload_json,omitempty"`
-	ResultJson    *structpb.Value `protobuf:"bytes,5,opt,name=result_json,json=resultJson,proto3" json:"result_json,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PayloadJson *structpb.Value `protobuf:"bytes,4,opt,name=payload_json,json=payloadJson,proto3" json:"payload_json,omitempty"`
+	ResultJson  *structpb.Value `protobuf:"bytes,5,opt,name=result_json,json=resultJson,proto3" json:"result_json,omitempty"`
+	// The awaited checkpoint with its latest value. If done is set without it, the task ended without saving the checkpoint (again).
+	Checkpoint *JournalEntry `protobuf:"bytes,6,opt,name=checkpoint,proto3,oneof" json:"checkpoint,omitempty"`
+	// HTTP only: the checkpoint's value as a JSON value, if it is valid JSON.
+	CheckpointJson *structpb.Value `protobuf:"bytes,7,opt,name=checkpoint_json,json=checkpointJson,proto3,oneof" json:"checkpoint_json,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *WaitTaskResponse) Reset() {
@@ -529,12 +552,26 @@ func (x *WaitTaskResponse) GetResultJson() *structpb.Value {
 	return nil
 }
 
+func (x *WaitTaskResponse) GetCheckpoint() *JournalEntry {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return nil
+}
+
+func (x *WaitTaskResponse) GetCheckpointJson() *structpb.Value {
+	if x != nil {
+		return x.CheckpointJson
+	}
+	return nil
+}
+
 var File_rpc_rowlockv1_watch_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_watch_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/watch.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xd9\x01\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xd9\x01\n" +
 	"\fWatchRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -569,19 +606,29 @@ const file_rpc_rowlockv1_watch_proto_rawDesc = "" +
 	"\x05state\x10\x01\x12\t\n" +
 	"\x05moved\x10\x02\x12\x0e\n" +
 	"\n" +
-	"progressed\x10\x03\"\xa2\x01\n" +
+	"progressed\x10\x03\"\xd8\x01\n" +
 	"\x0fWaitTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fwait_seconds\x18\x02 \x01(\x01R\vwaitSeconds\x129\n" +
 	"\fleaves_state\x18\x03 \x01(\x0e2\x16.rowlock.v1.Task.StateR\vleavesState\x12!\n" +
-	"\fomit_payload\x18\x04 \x01(\bR\vomitPayload\"\xdc\x01\n" +
+	"\fomit_payload\x18\x04 \x01(\bR\vomitPayload\x12\x1e\n" +
+	"\n" +
+	"checkpoint\x18\x05 \x01(\tR\n" +
+	"checkpoint\x12\x14\n" +
+	"\x05after\x18\x06 \x01(\rR\x05after\"\x84\x03\n" +
 	"\x10WaitTaskResponse\x12$\n" +
 	"\x04task\x18\x01 \x01(\v2\x10.rowlock.v1.TaskR\x04task\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\tR\bposition\x129\n" +
 	"\fpayload_json\x18\x04 \x01(\v2\x16.google.protobuf.ValueR\vpayloadJson\x127\n" +
 	"\vresult_json\x18\x05 \x01(\v2\x16.google.protobuf.ValueR\n" +
-	"resultJson2\x95\x01\n" +
+	"resultJson\x12=\n" +
+	"\n" +
+	"checkpoint\x18\x06 \x01(\v2\x18.rowlock.v1.JournalEntryH\x00R\n" +
+	"checkpoint\x88\x01\x01\x12D\n" +
+	"\x0fcheckpoint_json\x18\a \x01(\v2\x16.google.protobuf.ValueH\x01R\x0echeckpointJson\x88\x01\x01B\r\n" +
+	"\v_checkpointB\x12\n" +
+	"\x10_checkpoint_json2\x95\x01\n" +
 	"\fWatchService\x12>\n" +
 	"\x05Watch\x12\x18.rowlock.v1.WatchRequest\x1a\x19.rowlock.v1.WatchResponse0\x01\x12E\n" +
 	"\bWaitTask\x12\x1b.rowlock.v1.WaitTaskRequest\x1a\x1c.rowlock.v1.WaitTaskResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
@@ -611,6 +658,7 @@ var file_rpc_rowlockv1_watch_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 	(*Task)(nil),                  // 8: rowlock.v1.Task
 	(*structpb.Value)(nil),        // 9: google.protobuf.Value
+	(*JournalEntry)(nil),          // 10: rowlock.v1.JournalEntry
 }
 var file_rpc_rowlockv1_watch_proto_depIdxs = []int32{
 	6,  // 0: rowlock.v1.WatchRequest.states:type_name -> rowlock.v1.Task.State
@@ -623,15 +671,17 @@ var file_rpc_rowlockv1_watch_proto_depIdxs = []int32{
 	8,  // 7: rowlock.v1.WaitTaskResponse.task:type_name -> rowlock.v1.Task
 	9,  // 8: rowlock.v1.WaitTaskResponse.payload_json:type_name -> google.protobuf.Value
 	9,  // 9: rowlock.v1.WaitTaskResponse.result_json:type_name -> google.protobuf.Value
-	1,  // 10: rowlock.v1.WatchService.Watch:input_type -> rowlock.v1.WatchRequest
-	4,  // 11: rowlock.v1.WatchService.WaitTask:input_type -> rowlock.v1.WaitTaskRequest
-	2,  // 12: rowlock.v1.WatchService.Watch:output_type -> rowlock.v1.WatchResponse
-	5,  // 13: rowlock.v1.WatchService.WaitTask:output_type -> rowlock.v1.WaitTaskResponse
-	12, // [12:14] is the sub-list for method output_type
-	10, // [10:12] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	10, // 10: rowlock.v1.WaitTaskResponse.checkpoint:type_name -> rowlock.v1.JournalEntry
+	9,  // 11: rowlock.v1.WaitTaskResponse.checkpoint_json:type_name -> google.protobuf.Value
+	1,  // 12: rowlock.v1.WatchService.Watch:input_type -> rowlock.v1.WatchRequest
+	4,  // 13: rowlock.v1.WatchService.WaitTask:input_type -> rowlock.v1.WaitTaskRequest
+	2,  // 14: rowlock.v1.WatchService.Watch:output_type -> rowlock.v1.WatchResponse
+	5,  // 15: rowlock.v1.WatchService.WaitTask:output_type -> rowlock.v1.WaitTaskResponse
+	14, // [14:16] is the sub-list for method output_type
+	12, // [12:14] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_watch_proto_init() }
@@ -639,7 +689,9 @@ func file_rpc_rowlockv1_watch_proto_init() {
 	if File_rpc_rowlockv1_watch_proto != nil {
 		return
 	}
+	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_watch_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -38,8 +38,8 @@ type WatchServiceClient interface {
 	// OUT_OF_RANGE with the reason position_lost means that this member does not have the events after the position. Try another member, or
 	// list the tasks and watch from the position in that response. After UNAVAILABLE, resume from the last position on any member.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
-	// WaitTask returns when the task is completed, cancelled or dead-lettered, or when the wait times out. It fails with NOT_FOUND if the
-	// task does not exist or is deleted during the wait.
+	// WaitTask returns when the task is completed, cancelled or dead-lettered, or when the wait times out. It can also wait for a checkpoint.
+	// It fails with NOT_FOUND if the task does not exist or is deleted during the wait.
 	WaitTask(ctx context.Context, in *WaitTaskRequest, opts ...grpc.CallOption) (*WaitTaskResponse, error)
 }
 
@@ -95,8 +95,8 @@ type WatchServiceServer interface {
 	// OUT_OF_RANGE with the reason position_lost means that this member does not have the events after the position. Try another member, or
 	// list the tasks and watch from the position in that response. After UNAVAILABLE, resume from the last position on any member.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
-	// WaitTask returns when the task is completed, cancelled or dead-lettered, or when the wait times out. It fails with NOT_FOUND if the
-	// task does not exist or is deleted during the wait.
+	// WaitTask returns when the task is completed, cancelled or dead-lettered, or when the wait times out. It can also wait for a checkpoint.
+	// It fails with NOT_FOUND if the task does not exist or is deleted during the wait.
 	WaitTask(context.Context, *WaitTaskRequest) (*WaitTaskResponse, error)
 	mustEmbedUnimplementedWatchServiceServer()
 }

@@ -556,7 +556,10 @@ type Outcome struct {
 	//	*Outcome_CompletedJson
 	//	*Outcome_Crashed
 	//	*Outcome_Suspended
-	Result        isOutcome_Result `protobuf_oneof:"result"`
+	Result isOutcome_Result `protobuf_oneof:"result"`
+	// The attempt has started a step, which the journal may not show. A graceful cancellation then runs the handler again, so that it can
+	// compensate. It is ignored below feature level 8.
+	UsedSteps     bool `protobuf:"varint,10,opt,name=used_steps,json=usedSteps,proto3" json:"used_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +676,13 @@ func (x *Outcome) GetSuspended() *Suspension {
 		}
 	}
 	return nil
+}
+
+func (x *Outcome) GetUsedSteps() bool {
+	if x != nil {
+		return x.UsedSteps
+	}
+	return false
 }
 
 type isOutcome_Result interface {
@@ -2363,10 +2373,12 @@ func (*CompleteResponse) Descriptor() ([]byte, []int) {
 }
 
 type FailRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	Failure       *Failure               `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TaskId  string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Token   uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Failure *Failure               `protobuf:"bytes,3,opt,name=failure,proto3" json:"failure,omitempty"`
+	// See Outcome.used_steps.
+	UsedSteps     bool `protobuf:"varint,4,opt,name=used_steps,json=usedSteps,proto3" json:"used_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2420,6 +2432,13 @@ func (x *FailRequest) GetFailure() *Failure {
 		return x.Failure
 	}
 	return nil
+}
+
+func (x *FailRequest) GetUsedSteps() bool {
+	if x != nil {
+		return x.UsedSteps
+	}
+	return false
 }
 
 type FailResponse struct {
@@ -3187,7 +3206,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x18\n" +
 	"\apercent\x18\x03 \x01(\rR\apercent\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xef\x02\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x8e\x03\n" +
 	"\aOutcome\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x1e\n" +
@@ -3197,7 +3216,10 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\breleased\x18\x06 \x01(\bH\x00R\breleased\x12?\n" +
 	"\x0ecompleted_json\x18\a \x01(\v2\x16.google.protobuf.ValueH\x00R\rcompletedJson\x12\x1a\n" +
 	"\acrashed\x18\b \x01(\tH\x00R\acrashed\x126\n" +
-	"\tsuspended\x18\t \x01(\v2\x16.rowlock.v1.SuspensionH\x00R\tsuspendedB\b\n" +
+	"\tsuspended\x18\t \x01(\v2\x16.rowlock.v1.SuspensionH\x00R\tsuspended\x12\x1d\n" +
+	"\n" +
+	"used_steps\x18\n" +
+	" \x01(\bR\tusedStepsB\b\n" +
 	"\x06result\"q\n" +
 	"\aFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
@@ -3350,11 +3372,13 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x127\n" +
 	"\vresult_json\x18\x04 \x01(\v2\x16.google.protobuf.ValueR\n" +
 	"resultJson\"\x12\n" +
-	"\x10CompleteResponse\"k\n" +
+	"\x10CompleteResponse\"\x8a\x01\n" +
 	"\vFailRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12-\n" +
-	"\afailure\x18\x03 \x01(\v2\x13.rowlock.v1.FailureR\afailure\"<\n" +
+	"\afailure\x18\x03 \x01(\v2\x13.rowlock.v1.FailureR\afailure\x12\x1d\n" +
+	"\n" +
+	"used_steps\x18\x04 \x01(\bR\tusedSteps\"<\n" +
 	"\fFailResponse\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"c\n" +
 	"\rSnoozeRequest\x12\x17\n" +

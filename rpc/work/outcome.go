@@ -37,6 +37,7 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 	if out.Token = o.GetToken(); out.Token == 0 {
 		return out, fault.Invalid("outcomes.token is required: the lease's token")
 	}
+	out.UsedSteps = o.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
 	switch r := o.GetResult().(type) {
 	case *pb.Outcome_Completed, *pb.Outcome_CompletedJson:
 		out.Kind = task.OutcomeComplete
@@ -133,7 +134,7 @@ func repeats(t *task.Task, o *task.Outcome) bool {
 	case task.OutcomeComplete:
 		return t.State == task.Completed || t.State == task.Cancelled && t.Cancellation.Delivered != 0 && t.Reason == t.Cancellation.Reason
 	case task.OutcomeFail, task.OutcomeFailPermanent:
-		if t.State == task.Running || t.State.Finished() || len(t.Errors) == 0 {
+		if t.State == task.Running || t.State.Finished() || len(t.Errors) == 0 || t.Errors[len(t.Errors)-1].Step != "" {
 			return false
 		}
 		// A released lease does not use up its attempt number, so the last error may belong to the previous lease. Compare the times too.
@@ -175,6 +176,7 @@ func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailRespon
 	if err := failed(&o, req.GetFailure()); err != nil {
 		return nil, err
 	}
+	o.UsedSteps = req.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
 	state, err := s.finish(ctx, o)
 	return &pb.FailResponse{State: message.States[state]}, err
 }

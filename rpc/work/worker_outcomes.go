@@ -24,7 +24,8 @@ func viewOutcomes(p *permit.Permit, v *raftfsm.View, session uint64) *pb.WorkerO
 		if e.At != o.LastFailedAt {
 			continue
 		}
-		out.LastError = &pb.TaskError{At: message.Timestamp(e.At), Attempt: uint32(e.Attempt), Cause: e.Cause.String(), WorkerId: e.Worker}
+		out.LastError = message.ViewError(&e)
+		out.LastError.Message, out.LastError.Summary = "", nil
 		if p.Reads(t.Queue) {
 			out.LastError.Message = filter.ErrorSummary(e.Message)
 		}

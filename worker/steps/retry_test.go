@@ -50,8 +50,8 @@ func TestStepWaitsForItsRetry(t *testing.T) {
 	expect(t, once(worker.Snooze(time.Hour)), worker.Snoozed, "")
 	expect(t, once(io.EOF), worker.Suspended, "ship (retry):pending ship:failed")
 	r := once(nil) // resumed early, as by another branch
-	if expect(t, r, worker.Suspended, "ship (retry):pending ship:failed"); r.Steps[1].Error != "attempt 1 failed: EOF" {
-		t.Errorf("recorded %q", r.Steps[1].Error)
+	if expect(t, r, worker.Suspended, "ship (retry):pending ship:failed"); r.Steps[1].Error != "EOF" || r.Steps[1].Attempt != 1 {
+		t.Errorf("recorded %q for attempt %d", r.Steps[1].Error, r.Steps[1].Attempt)
 	}
 	if err := j.RetryFromStep("ship"); err != nil {
 		t.Fatal(err)

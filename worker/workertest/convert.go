@@ -39,7 +39,7 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		Duration: task.Duration(math.Round(in.GetSeconds() * 1e6)), Revision: in.GetRevision(), Forget: in.GetForget(), Cancel: in.GetCancel(),
 		Detail: in.GetErrorDetail(), Reopen: reopens[in.GetReopen()], Confirm: in.GetConfirm(), ConfirmsFailures: in.GetConfirmsFailures(),
 		ForgetPrefix: in.GetForgetPrefix(), Mailbox: in.GetMailbox(), Candidates: in.GetCandidates(), Keep: in.GetKeep(),
-		Interrupt: in.GetInterrupt(), Run: in.GetRun(), Stopped: in.GetStopped(),
+		Interrupt: in.GetInterrupt(), Run: in.GetRun(), Stopped: in.GetStopped(), Attempt: in.GetAttempt(),
 	}
 	if in.GetError() != "" {
 		w.Failed, w.Value = true, []byte(in.GetError())
@@ -91,6 +91,9 @@ func (j *Journal) view(e *task.JournalEntry) *pb.JournalEntry {
 	}
 	if e.Run {
 		out.Run = new(true)
+	}
+	if e.Attempt != 0 {
+		out.Attempt = new(e.Attempt)
 	}
 	if text := len(e.Value) - int(e.DetailLen); e.State != task.EntryFailed {
 		out.Value, out.ValueBytes, out.ValueOmitted = e.Value, e.ValueLen, e.Omitted

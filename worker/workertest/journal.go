@@ -193,13 +193,14 @@ func (j *Journal) noteDelivery() {
 func (j *Journal) finish(outcome worker.Outcome, suspension func() *pb.Suspension) {
 	m := j.lock()
 	defer j.mu.Unlock()
+	used := j.attempt != nil && j.attempt.StartedStep()
 	switch j.noteDelivery(); outcome.Kind {
 	case worker.Suspended:
 		j.suspension = suspension()
 	case worker.Failed:
-		m.report(task.Outcome{Kind: task.OutcomeFail}, &task.Reschedule{ID: m.id, Priority: task.KeepPriority})
+		m.report(task.Outcome{Kind: task.OutcomeFail, UsedSteps: used}, &task.Reschedule{ID: m.id, Priority: task.KeepPriority})
 	case worker.Released:
-		m.report(task.Outcome{Kind: task.OutcomeRelease})
+		m.report(task.Outcome{Kind: task.OutcomeRelease, UsedSteps: used})
 	}
 }
 

@@ -108,9 +108,9 @@ func cancelCommand(p *cli.Program) *cobra.Command {
 Specify task IDs, or select tasks with flags. A selection starts a bulk operation, which continues if this
 command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
 
-With --grace, a task that has ever started gets that long to compensate: its handler runs, and receives the
-cancellation as an error from a step or wait. A handler without steps runs to its end. Other tasks are
-cancelled at once.
+With --grace, a task that uses steps gets that long to compensate: its handler runs, and receives the
+cancellation as an error from a step or wait. A running handler without steps may finish its attempt, but is
+not started again. Other tasks are cancelled at once.
 A second --grace can only shorten the period. Without --grace, a compensation is stopped too, and
 'rowlock task retry' continues it.`,
 		Example: `  rowlock task cancel 000000000001A

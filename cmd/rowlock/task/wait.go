@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
@@ -21,24 +22,64 @@ func waitCommand(p *cli.Program) *cobra.Command {
 		Long: `Wait for tasks to finish and show their results.
 
 A task finishes when it is completed, cancelled or dead-lettered. Tasks are shown in argument order. The exit
-code is 1 unless all of them completed.`,
-		Example: "  rowlock task wait 000000000001A\n  rowlock task wait --wait-timeout 5m 000000000001A 000000000001B -o json",
-		Args:    cli.Args(1, -1),
+code is 1 unless all of them completed.
+
+With --checkpoint, it waits for one task until that checkpoint exists, and shows the checkpoint. To wait until it
+changes, pass the number that was shown as --after. The exit code is 1 if the task finishes first.`,
+		Example: "  rowlock task wait 000000000001A\n  rowlock task wait --wait-timeout 5m 000000000001A 000000000001B -o json\n" +
+			"  rowlock task wait 000000000001A --checkpoint status -o json | jq .value",
+		Args: cli.Args(1, -1),
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the tasks continue")
+	checkpoint := cmd.Flags().String("checkpoint", "", "wait until the task has saved the checkpoint with this `name`")
+	after := cmd.Flags().Uint32("after", 0, "with --checkpoint, wait until its `number` is higher than this")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.CheckWaitTimeout(*timeout, true); err != nil {
 			return err
 		}
 		ids, err := p.TaskIDs(args)
-		if err != nil {
+		switch named := cmd.Flags().Changed("checkpoint"); {
+		case err != nil:
 			return err
+		case named && (*checkpoint == "" || len(ids) != 1):
+			return cli.Usagef("--checkpoint requires a name, and exactly one task")
+		case !named && cmd.Flags().Changed("after"):
+			return cli.Usagef("--after requires --checkpoint")
 		}
-		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return waitForTasks(ctx, p, c, out, ids, *timeout) })
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			if *checkpoint == "" {
+				return waitForTasks(ctx, p, c, out, ids, *timeout)
+			}
+			saved, err := awaitCheckpoint(ctx, c, ids[0], *checkpoint, *after, *timeout)
+			if err != nil {
+				return err
+			}
+			return out.Print(saved, func(table *render.Table) { saved.Table(table, p.Now()) })
+		})
 	}
 	return cmd
+}
+
+// awaitCheckpoint waits until a task's checkpoint has a number above after.
+func awaitCheckpoint(ctx context.Context, c *cli.Connection, id, name string, after uint32, timeout time.Duration) (render.Step, error) {
+	waiting, cancel := cli.WithTimeout(ctx, timeout)
+	defer cancel()
+	s, err := c.WaitForCheckpoint(waiting, id, name, int(after))
+	switch {
+	case err == nil:
+		return render.NewStep(&rowlockv1.JournalEntry{
+			Number: uint32(s.Number), Position: uint32(s.Position), Kind: rowlockv1.JournalEntry_checkpoint, Name: s.Name,
+			State: rowlockv1.JournalEntry_done, Value: s.Value, ValueBytes: uint32(s.ValueBytes), ValueOmitted: s.ValueOmitted,
+			StartedAt: timestamppb.New(s.StartedAt), FinishedAt: timestamppb.New(s.FinishedAt), Revision: s.Revision,
+		}), nil
+	case ctx.Err() == nil && waiting.Err() != nil:
+		return render.Step{}, cli.Exitf(cli.ExitFailed, "task %s did not save checkpoint %q within %s (--wait-timeout)", id, name, timeout)
+	case errors.Is(err, client.ErrTaskEnded):
+		return render.Step{}, cli.Exitf(cli.ExitFailed, "%s", err)
+	}
+	return render.Step{}, cli.AboutTask(id, err)
 }
 
 // waitForTasks waits for each task in turn and prints it. Several tasks are printed as one list.

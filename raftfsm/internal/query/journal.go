@@ -1,6 +1,7 @@
 package query
 
 import (
+	"math"
 	"slices"
 
 	"github.com/rowlock/rowlock/task"
@@ -54,6 +55,23 @@ func (v *View) FinishedJournal(t *task.Task, after uint32, budget int, values bo
 		omitValues(page.Entries)
 	}
 	return page, nil
+}
+
+// SavedCheckpoint returns a checkpoint of a live or finished task if its entry has a number above after, and otherwise nil.
+func (v *View) SavedCheckpoint(id task.ID, name string, after uint32) (*task.JournalEntry, error) {
+	if e, live := v.NamedEntry(id, task.EntryCheckpoint, name); live {
+		if e.Number <= after {
+			return nil, nil
+		}
+		found := []task.JournalEntry{e}
+		return &found[0], v.JournalValues(id, found)
+	}
+	t, _, err := v.Task(id)
+	entries := t.ReadJournal(after, math.MaxInt).Entries
+	if i := slices.IndexFunc(entries, func(e task.JournalEntry) bool { return e.Kind == task.EntryCheckpoint && e.Name == name }); i >= 0 {
+		return &entries[i], err
+	}
+	return nil, err
 }
 
 func omitValues(entries []task.JournalEntry) {

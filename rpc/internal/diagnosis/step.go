@@ -8,6 +8,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/task/filter"
 )
 
 // suspended describes the journal entries that a suspended task waits for.
@@ -35,6 +36,25 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 		}
 	}
 	return &pb.Reason{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}
+}
+
+// withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if the task only sleeps, because that sleep
+// is usually the step's backoff.
+func withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
+	e, ok := t.FailingStep()
+	if !ok {
+		return reasons
+	}
+	r := &pb.Reason{Code: "step_failing"}
+	r.Message = fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s", e.Step, times(int(e.StepAttempt)), clock(e.At))
+	if e.Message != "" {
+		r.Message += "; the last error was: " + filter.ErrorSummary(e.Message)
+	}
+	if t.Reason != task.ReasonSleeping {
+		return append(reasons, r)
+	}
+	r.Until = message.Timestamp(t.RunAt)
+	return append([]*pb.Reason{r}, reasons...)
 }
 
 func (v explainer) awaited(e *task.JournalEntry) string {

@@ -38,7 +38,7 @@ func Task(v *raftfsm.View, keeper *session.Keeper, t *task.Task) []*pb.Reason {
 
 // explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
 func (v explainer) explain(t *task.Task) []*pb.Reason {
-	reasons := slices.Concat(v.explainState(t), lostLeases(t), stepNotes(t), v.retryWarnings(t))
+	reasons := slices.Concat(withFailingStep(t, v.explainState(t)), lostLeases(t), stepNotes(t), v.retryWarnings(t))
 	why, suspended := v.Suspended()
 	if !suspended || t.State.Finished() || t.State == task.DeadLetter || t.State == task.Running {
 		return reasons

@@ -151,6 +151,9 @@ func (e *encoder) members(v reflect.Value) {
 
 // embedded returns the bytes that the JSON field of m with the given key shows.
 func embedded(m any, key string) []byte {
+	if wait, ok := m.(*pb.WaitTaskResponse); ok && key == `"checkpoint_json":` {
+		return wait.GetCheckpoint().GetValue()
+	}
 	switch m := m.(type) {
 	case *pb.LeasedTask:
 		return m.GetPayload()

@@ -3,6 +3,7 @@ package permit
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protopath"
@@ -51,13 +52,17 @@ func (p *Permit) redact(message proto.Message) {
 			return
 		}
 		m.Payload, m.Result, m.Redacted = nil, nil, new(true)
-		for _, e := range m.GetErrors() {
-			hide(&e.Message)
-			e.Summary = nil
+		for _, e := range slices.Concat(m.GetErrors(), m.GetStepErrors()) {
+			hideError(e)
 		}
+		hideError(m.GetFailingStep())
 		RedactJournal(m.GetJournal())
 		if m.Progress != nil {
 			hide(&m.Progress.Message)
+		}
+	case *pb.WaitTaskResponse:
+		if e := m.GetCheckpoint(); e != nil && !p.Reads(m.GetTask().GetQueue()) {
+			RedactJournal(&pb.Journal{Entries: []*pb.JournalEntry{e}})
 		}
 	case *pb.Schedule:
 		b := m.GetBatch()
@@ -79,6 +84,14 @@ func (p *Permit) redact(message proto.Message) {
 		if !p.Reads(cmp.Or(m.GetQueue(), AllQueues)) {
 			hide(&m.Where)
 		}
+	}
+}
+
+// hideError redacts an error, which may be nil.
+func hideError(e *pb.TaskError) {
+	if e != nil {
+		hide(&e.Message)
+		e.Summary = nil
 	}
 }
 

@@ -5,6 +5,9 @@ import (
 	"math"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
+	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -19,7 +22,7 @@ const (
 	maxWait     = 60 // seconds
 )
 
-// WaitTask returns when the task has ended or has left the given state, or after a timeout.
+// WaitTask returns when the task has ended, has left the given state or has saved the given checkpoint, or after a timeout.
 func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.WaitTaskResponse, error) {
 	id, err := message.TaskID("id", req.GetId())
 	if err != nil {
@@ -37,23 +40,54 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 		return nil, fault.Invalid(
 			"leaves_state must be scheduled, blocked, pending, running or dead_letter: finished tasks do not change state")
 	}
+	if err := s.checkCheckpoint(req); err != nil {
+		return nil, err
+	}
 	ctx, end := s.Within(ctx)
 	defer end()
-	out, err := s.wait(ctx, id, leaves, wait, req.GetOmitPayload())
+	out, err := s.wait(ctx, &awaited{req, id, leaves}, wait)
 	if err != nil && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
 	return out, err
 }
 
+// checkCheckpoint validates the fields of a wait for a checkpoint.
+func (s *Service) checkCheckpoint(req *pb.WaitTaskRequest) error {
+	switch name := req.GetCheckpoint(); {
+	case name == "" && req.GetAfter() != 0:
+		return fault.Invalid("after requires checkpoint")
+	case name == "":
+		return nil
+	case req.GetLeavesState() != pb.Task_unspecified:
+		return fault.Invalid("checkpoint cannot be combined with leaves_state")
+	case message.CheckEntryName(name) != nil:
+		return fault.Invalid("checkpoint must have up to %d bytes without control characters", task.MaxEntryName)
+	}
+	var level uint32
+	s.node.Machine(func(m *task.Machine) { level = m.FeatureLevel() })
+	if level < task.LevelCheckpointEvents && s.node.Serving() { // another member may lag behind, and its read finds the leader
+		return fault.New(codes.FailedPrecondition, "feature_level",
+			"a wait for a checkpoint requires feature level %d: finish upgrading all members", task.LevelCheckpointEvents)
+	}
+	return nil
+}
+
+// awaited is what a valid request waits for.
+type awaited struct {
+	*pb.WaitTaskRequest
+	id     task.ID
+	leaves task.State
+}
+
 // wait implements WaitTask. It subscribes before it first reads the task, so that no change is missed in between.
-func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d time.Duration, omit bool) (*pb.WaitTaskResponse, error) {
+func (s *Service) wait(ctx context.Context, a *awaited, d time.Duration) (*pb.WaitTaskResponse, error) {
 	team := access.From(ctx).Team()
 	if !s.waiters.Take(team, 1) {
-		return nil, fault.ErrWaiters
+		return s.refuseWait(ctx, a)
 	}
 	defer s.waiters.Release(team, 1)
-	sub := s.dispatcher.subscribe(&task.EventFilter{IDs: map[task.ID]struct{}{id: {}}}, awaited(leaves))
+	sub := s.dispatcher.subscribe(&task.EventFilter{IDs: map[task.ID]struct{}{a.id: {}}, Checkpoints: a.GetCheckpoint() != ""}, a.wants)
 	defer s.dispatcher.unsubscribe(sub)
 	s.metrics.waiters.Inc()
 	defer s.metrics.waiters.Dec()
@@ -61,16 +95,9 @@ func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d tim
 	defer timer.Stop()
 	// The first read is linearizable. Later reads follow events that this member has applied, so they can be stale reads.
 	for stale, left, over := false, false, false; ; stale = true {
-		t, at, err := node.ReadTask(ctx, s.node, id, stale)
-		if err != nil {
-			return nil, err
-		}
-		done := ended(t.State)
-		if leaves != task.None {
-			done = left || t.State != leaves
-		}
-		if done || over {
-			return &pb.WaitTaskResponse{Task: message.ViewTask(&t, omit), Done: done, Position: at.String()}, nil
+		out, err := s.read(ctx, a, stale, left)
+		if err != nil || out.GetDone() || over {
+			return out, err
 		}
 		select {
 		case <-sub.woken:
@@ -85,14 +112,49 @@ func (s *Service) wait(ctx context.Context, id task.ID, leaves task.State, d tim
 	}
 }
 
-// awaited returns the test for the event that a request waits for. If leaves is None, that is the end of the task.
-func awaited(leaves task.State) func(*task.Event) bool {
-	return func(e *task.Event) bool {
-		if leaves != task.None {
-			return e.From == leaves && e.To != leaves
+// refuseWait responds to a request that may not wait. It is answered if its checkpoint is already there, so that a client can poll with it.
+func (s *Service) refuseWait(ctx context.Context, a *awaited) (*pb.WaitTaskResponse, error) {
+	if a.GetCheckpoint() != "" {
+		if out, err := s.read(ctx, a, false, false); err != nil || out.GetDone() {
+			return out, err
 		}
-		return e.To == task.None || ended(e.To)
 	}
+	return nil, fault.ErrWaiters
+}
+
+// read returns the response for the task's current state. left means that an event has shown the task leaving a.leaves.
+func (s *Service) read(ctx context.Context, a *awaited, stale, left bool) (*pb.WaitTaskResponse, error) {
+	t, at, err := node.ReadTask(ctx, s.node, a.id, stale)
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.WaitTaskResponse{Task: message.ViewTask(&t, a.GetOmitPayload()), Done: ended(t.State), Position: at.String()}
+	if a.leaves != task.None {
+		out.Done = left || t.State != a.leaves
+	}
+	if a.GetCheckpoint() == "" {
+		return out, nil
+	}
+	// The checkpoint is read second, so a task that has ended has its last value.
+	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
+		e, err := v.SavedCheckpoint(a.id, a.GetCheckpoint(), a.GetAfter())
+		if e != nil {
+			out.Checkpoint, out.Done = message.ViewEntry(e), true
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// wants reports whether an event may end the wait.
+func (a *awaited) wants(e *task.Event) bool {
+	if a.leaves != task.None {
+		return e.From == a.leaves && e.To != a.leaves
+	}
+	return e.Kind == task.EventCheckpoint || e.To == task.None || ended(e.To)
 }
 
 // ended reports whether s is a state that a task leaves only through manual action, if at all.

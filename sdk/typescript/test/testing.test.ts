@@ -197,13 +197,13 @@ describe("the fields of the API", () => {
       "GET /schedules": "limit cursor unhealthy",
       "PUT /schedules/x": "schedule",
       "GET /tasks": "limit cursor older_than_seconds worker_id where",
-      "GET /tasks/x:wait": "omit_payload",
+      "GET /tasks/x:wait": "omit_payload checkpoint after",
       "GET /tasks/x/steps": "after",
       "POST /sessions": "ttl_seconds",
       "POST /tasks:delete": "only_state",
       "POST /tasks:signal": "payload_json",
       NewTask: "payload_json",
-      JournalWrite: "value_json",
+      JournalWrite: "value_json attempt",
     });
   });
 });

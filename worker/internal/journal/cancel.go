@@ -177,3 +177,7 @@ func (j *Journal) deliverCancellation(k key) error {
 	j.cancelRequested, j.cancelDelivered = false, true
 	return fmt.Errorf("%s: %w", k, ErrTaskCancelled)
 }
+
+// StartedStep reports whether the attempt has called the function of a step. The servers need to know that, even if nothing was recorded,
+// to decide whether a graceful cancellation may run the handler again.
+func (j *Journal) StartedStep() bool { return j.startedStep.Load() }

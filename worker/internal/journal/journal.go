@@ -43,6 +43,7 @@ type Attempt struct {
 	Store Store
 	Cache *Cache // may be nil
 	Codec client.Codec
+	Log   FailureLog // may be nil
 	// Postponer is needed only below feature level 6.
 	Postponer Postponer
 	// TraceContext points to the trace context for children, which middleware may change.
@@ -68,7 +69,7 @@ type Journal struct {
 	root     scope
 	loading  sync.Once
 
-	restarted, progressed atomic.Bool
+	restarted, progressed, startedStep atomic.Bool
 	// settling is held while failures are written or confirmed, so that no operation starts before they are durable.
 	settling longlock.Mutex
 

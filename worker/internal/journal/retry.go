@@ -15,13 +15,23 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
-// While a step waits for a retry, its entry is failed, its error starts with attemptPrefix, and there is a sleep whose name ends in
+// While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep whose name ends in
 // RetrySuffix. The write that records the value or the final failure removes the sleep. All SDKs use this form.
 const (
+	// attemptPrefix starts the error below feature level 8, where an entry has no field for the number.
 	attemptPrefix = "attempt %d failed: "
 	// RetrySuffix ends the name of the sleep between the attempts of a step.
 	RetrySuffix = " (retry)"
 )
+
+// levelAttempts is the feature level from which a write has the number of the attempt.
+const levelAttempts = 8
+
+// FailureLog logs the failed attempts of steps.
+type FailureLog interface {
+	// LogStepFailure logs one attempt. If it is the last, the handler gets the error.
+	LogStepFailure(step string, attempt int, message string, last bool)
+}
 
 // Policy decides whether a step runs again after an attempt fails, and after what delay. Attempts are numbered from 1.
 type Policy func(attempt int, err error) (retry bool, delay time.Duration)
@@ -60,15 +70,27 @@ func (c *stepCall) awaitRetry(backoff *slot) error {
 	return nil
 }
 
+// failedAttempts returns how many attempts of the step the journal has. It has no entry if the write that follows the sleep was lost.
+func (c *stepCall) failedAttempts() int {
+	if c.backoff() == nil {
+		return 0
+	}
+	n := int(c.slot.entry().GetAttempt())
+	if n == 0 {
+		_, _ = fmt.Sscanf(c.slot.entry().GetError(), attemptPrefix, &n)
+	}
+	return n
+}
+
 // failAttempt records the error of a step that has a policy, and returns the error for the handler. late means that the task's timeout is
 // nearly used up.
 func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	j, k := c.journal, c.slot.key
-	failures := 0
-	if c.backoff() != nil {
-		_, _ = fmt.Sscanf(c.slot.entry().GetError(), attemptPrefix, &failures) // there is no entry if the last write was lost
+	attempt := c.failedAttempts() + 1
+	retry, delay := c.Policy(attempt, cause)
+	if j.attempt.Log != nil {
+		j.attempt.Log.LogStepFailure(k.name, attempt, run.message, !retry)
 	}
-	retry, delay := c.Policy(failures+1, cause)
 	if !retry {
 		return c.giveUp(cause, run, late)
 	}
@@ -79,8 +101,12 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	if _, err := j.write(sleep, c.backoff()); err != nil {
 		return err
 	}
-	message := errorrecord.Message(fmt.Sprintf(attemptPrefix, failures+1) + run.message)
-	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Error: message, Seconds: run.took.Seconds(), Run: c.Run && j.level7()}
+	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Error: run.message, Seconds: run.took.Seconds(), Run: c.Run && j.level7()}
+	if j.attempt.Task.GetFeatureLevel() >= levelAttempts {
+		w.Attempt = uint32(attempt)
+	} else {
+		w.Error = errorrecord.Message(fmt.Sprintf(attemptPrefix, attempt) + run.message)
+	}
 	if _, err := j.write(w, c.slot); err != nil {
 		return err
 	}

@@ -138,6 +138,7 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 		j.release(c.slot)
 		return nil, err
 	}
+	j.startedStep.Store(true)
 	limit, begin := j.limitOf(c.Options), time.Now()
 	value, timedOut, err := j.call(inner, limit, intercepted(c.ctx, k.name, fn))
 	c.endRunning()

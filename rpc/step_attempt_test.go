@@ -1,0 +1,105 @@
+package rpc
+
+import (
+	"testing"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// failStep records a failed attempt of the step "charge" in place of the given entries, and returns the sleep and the step.
+func (m *member) failStep(l *pb.LeasedTask, attempt uint32, text string, old ...*pb.JournalEntry) []*pb.JournalEntry {
+	m.t.Helper()
+	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "charge (retry)", Seconds: 10}
+	for _, e := range old {
+		sleep.Forget = append(sleep.Forget, e.GetNumber())
+	}
+	return m.record(l, sleep, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "charge", Error: text, Attempt: attempt, Run: true})
+}
+
+// TestFailingStepIsVisible fails a step once as a worker before 0.6.0 does, and once with the field attempt.
+func TestFailingStepIsVisible(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		id, session := m.enqueue(&pb.NewTask{Queue: "q", MaxAttempts: 1})[0], m.session("q")
+		l := m.leaseNext(session)
+		entries := m.failStep(l, 0, "attempt 1 failed: busy")
+		if got := entries[1]; got.GetAttempt() != 1 || got.GetError() != "attempt 1 failed: busy" {
+			t.Errorf("the result of the write has %v", got)
+		}
+		m.failStep(l, 2, "gateway says no", entries...)
+		m.suspendAll(l)
+
+		got := m.get(id)
+		if e := got.GetFailingStep(); e.GetStep() != "charge" || e.GetStepAttempt() != 2 || e.GetMessage() != "gateway says no" ||
+			got.GetRetryCount() != 0 || len(got.GetErrors()) != 0 || len(got.GetStepErrors()) != 2 || got.GetStepErrors()[0].GetMessage() != "busy" {
+			t.Errorf("task: %v", got)
+		}
+		m.expectCall("GET", "/v1/tasks/"+id+"/steps", "", `"error":"gateway says no"`, `"attempt":2`)
+		m.expectCall("GET", "/v1/tasks/"+id+":explain", "",
+			id+` is retrying step \"charge\", which has failed 2 times`, "the last error was: gateway says no", `"code":"sleeping"`)
+		m.expectCall("GET", "/v1/queues/q", "", `"failed_attempts_total":"2"`)
+		m.expectCall("GET", "/v1/workers", "", `"failed":"2"`, `"message":"gateway says no"`, `"step":"charge"`)
+		m.until("the metric counts both", func() bool { return m.metric("rowlock_queue_failed_attempts_total") == 2 })
+		m.until("the activity counts both", func() bool { return m.activityTotal().GetFailedAttempts() == 2 })
+
+		l = m.leaseNext(session)
+		read, err := m.steps().ReadJournal(m.ctx(), &pb.ReadJournalRequest{TaskId: id, Token: l.GetToken()})
+		m.check(err)
+		for _, j := range []*pb.Journal{l.GetJournal(), read.GetJournal()} {
+			if e := j.GetEntries()[1]; e.GetAttempt() != 2 || e.GetError() != "attempt 2 failed: gateway says no" {
+				t.Errorf("a worker of any version must be able to continue the count, but gets %v", e)
+			}
+		}
+		done := stepOf("charge", nil)
+		done.Forget = []uint32{l.GetJournal().GetEntries()[0].GetNumber(), l.GetJournal().GetEntries()[1].GetNumber()}
+		m.record(l, done)
+		if got := m.get(id); got.GetFailingStep() != nil || got.GetAttempt() != 1 {
+			t.Errorf("after the step has succeeded: %v", got)
+		}
+	})
+}
+
+func TestImportKeepsAFailingStep(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.leaseNext(m.session("q"))
+		m.failStep(l, 7, "no")
+		m.suspendAll(l)
+		exported := m.get(id)
+		m.delete(id)
+		results := m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
+		if e := m.get(id).GetFailingStep(); e.GetStepAttempt() != 7 || e.GetMessage() != "no" {
+			t.Errorf("the import %v left the failing step %v", results, e)
+		}
+	})
+}
+
+func TestStepAttemptsBelowTheirLevel(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withSupportedLevel(task.LevelStepAttempts-1))
+		id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+		l := m.leaseNext(m.session("q"))
+		m.expectWrite(l, `"kind":"step","name":"a","error":"no","attempt":1`, "requires feature level 8")
+		m.failStep(l, 0, "attempt 1 failed: busy")
+		m.expectCall("GET", "/v1/tasks/"+id+"/steps", "", `"error":"attempt 1 failed: busy"`)
+		m.expectCall("GET", "/v1/tasks/"+id+":wait?checkpoint=status", "", "requires feature level 8")
+		m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: id, Token: l.GetToken(), UsedSteps: true}))
+	})
+}
+
+func TestGracefulCancellationRunsOnlyAHandlerThatReportedAStep(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		session := m.session("q")
+		for usedSteps, want := range map[bool]pb.Task_State{false: pb.Task_cancelled, true: pb.Task_pending} {
+			id := m.enqueue(&pb.NewTask{Queue: "q", Backoff: &pb.Backoff{DelaysSeconds: []float64{3600}}})[0]
+			m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: id, Token: m.leaseNext(session).GetToken(), UsedSteps: usedSteps}))
+			m.must(m.tasks.CancelTasks(m.ctx(), &pb.CancelTasksRequest{Ids: []string{id}, GraceSeconds: 600}))
+			if got := m.get(id).GetState(); got != want {
+				t.Errorf("with used_steps %v, the task is %v, want %v", usedSteps, got, want)
+			}
+			if usedSteps {
+				m.cancelAll(id)
+			}
+		}
+	})
+}

@@ -1,0 +1,76 @@
+package task_test
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"testing"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+func TestAttemptPrefixRoundTrip(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(8, 1))
+	for range 500 {
+		want := 1 + r.Uint32N(task.MaxStepAttempt)>>r.IntN(31)
+		text := []string{"no", "attempt 7 failed: no", " failed: ", "\n"}[r.IntN(4)]
+		got, rest := task.CutAttemptPrefix(task.AttemptPrefix(want) + text)
+		same(t, "attempt", got, want)
+		same(t, "text", rest, text)
+	}
+	for _, text := range []string{
+		"", "no", "attempt 1 failed: ", "attempt 0 failed: no", "attempt 01 failed: no", "attempt -1 failed: no", "1 failed: no",
+		"attempt 2147483648 failed: no", "attempt 99999999999 failed: no",
+	} {
+		got, rest := task.CutAttemptPrefix(text)
+		same(t, "attempt in "+text, got, 0)
+		same(t, "text", rest, text)
+	}
+}
+
+// TestStepAttemptCommandsRoundTrip encodes random commands with the fields of level 8 that concern steps, and decodes them again.
+func TestStepAttemptCommandsRoundTrip(t *testing.T) {
+	t.Parallel()
+	r := rand.New(rand.NewPCG(8, 2))
+	for range 200 {
+		attempt, name := 1+r.Uint32N(task.MaxStepAttempt), strconv.Itoa(r.Int())
+		commands := []task.Command{
+			&task.WriteJournal{Writes: []task.JournalWrite{{Attempt: attempt, Run: r.IntN(2) == 0}, {Name: name}}},
+			&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Steps: []task.JournalEntry{{Name: name, DetailLen: r.Uint32(), Attempt: attempt}}}}},
+			&task.Finish{Outcomes: []task.Outcome{{Kind: task.OutcomeFail, UsedSteps: true}, {Kind: task.OutcomeRelease}}},
+			&task.ImportTasks{Tasks: []task.ImportedTask{{
+				Errors: []task.AttemptError{{Message: name, Step: name, StepAttempt: attempt}, {Cause: task.CauseTimeout}},
+			}}},
+		}
+		_, entry := (&group{}).encode(commands)
+		_, decoded, err := task.ReadEntry(entry)
+		same(t, "decode", err, nil)
+		for i, c := range commands {
+			same(t, "command", decoded[i], c)
+			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepAttempts)
+		}
+	}
+}
+
+func TestImportBelowStepAttemptsKeepsTheCountInTheError(t *testing.T) {
+	t.Parallel()
+	in := task.ImportedTask{Errors: []task.AttemptError{{Step: "a", StepAttempt: 3}, {Message: "own"}}}
+	in.Steps = []task.JournalEntry{{Kind: task.EntryStep, State: task.EntryFailed, Name: "a", Value: []byte("no"), Run: true, Attempt: 3}}
+	in.LimitTo(task.LevelRun)
+	same(t, "level", task.LevelOf(&task.ImportTasks{Tasks: []task.ImportedTask{in}}), task.LevelRun)
+	same(t, "error of the step", string(in.Steps[0].Value), "attempt 3 failed: no")
+	same(t, "errors", in.Errors, []task.AttemptError{{Message: "own"}})
+}
+
+func TestErrorsOfStepsAreDroppedBeforeThoseOfTheTask(t *testing.T) {
+	t.Parallel()
+	s := &stepStage{stepping: newStepping(t), leases: map[task.ID]task.Leased{}}
+	s.run([]string{"level 8", "enqueue", "lease", "fail 1 text=own", "lease"})
+	for attempt := range 12 {
+		s.run([]string{"step 1 a error=no forget=a attempt=" + strconv.Itoa(attempt+1)})
+	}
+	got, _ := s.machine().Task(1)
+	same(t, "errors", len(got.Errors), 10)
+	same(t, "oldest error", got.Errors[0].Message, "own")
+	same(t, "oldest attempt of the step", got.Errors[1].StepAttempt, 4)
+}
