@@ -475,7 +475,7 @@ def _read(hint: Any, value: Any) -> Any:
         return float(value)
     if hint is bytes:
         return b64decode(value)
-    if hint is datetime:
+    if isinstance(hint, type) and issubclass(hint, datetime):  # a test library may have replaced either class
         return read_time(value)
     if dataclasses.is_dataclass(hint) and isinstance(hint, type):
         return read(hint, value)

@@ -39,6 +39,7 @@ class Task(Generic[P, C, R]):
     def __init__(
         self, fn: Callable[P, C], kind: str = "", options: TaskOptions | None = None, client: Client | None = None,
         *, retry_on: RetryOn | None = None, qualified: bool | None = None, aliases: str | Sequence[str] | None = None,
+        supplied: str | Sequence[str] = (),
     ) -> None:  # fmt: skip
         functools.update_wrapper(self, fn)  # first, because it copies the attributes of a function that is a task itself
         qualified = not kind and (_switches.is_on("ROWLOCK_QUALIFIED_KINDS") if qualified is None else qualified)
@@ -52,7 +53,7 @@ class Task(Generic[P, C, R]):
         self.default_options = merge({}, options or {})
         self.is_async = inspect.iscoroutinefunction(fn)
         self._request_id: str | None = None
-        self._signature = Signature(fn, self.kind)
+        self._signature = Signature(fn, self.kind, (supplied,) if isinstance(supplied, str) else tuple(supplied))
 
     def __repr__(self) -> str:
         return f"<task {self.kind}>"
@@ -126,13 +127,14 @@ def task(fn: Callable[P, R], /) -> Task[P, R, R]: ...
 @overload
 def task(
     *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[TaskOptions],
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (),
+    **options: Unpack[TaskOptions],
 ) -> _Decorator: ...  # fmt: skip
 
 
 def task(
     fn: Any = None, /, *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Any,
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (), **options: Any,
 ) -> Any:  # fmt: skip
     """Turn a sync or async function into a task: `@task` or `@task(queue="mail", max_attempts=5)`.
 
@@ -140,13 +142,21 @@ def task(
     - `qualified` makes that default `module.function`. ROWLOCK_QUALIFIED_KINDS=1 sets it for all tasks.
     - `aliases` are former kinds, whose waiting tasks the function also runs.
     - `retry_on` limits retries to these exceptions and `RetryAfter`. Any other makes the task a dead letter.
+    - `supplied` names the parameters that a decorator below `@task` passes, such as a database session. They are not sent.
 
     See `TaskOptions` for the rest.
     """
 
     def make(fn: Any) -> Task[..., Any, Any]:
         made: Task[..., Any, Any] = Task(
-            fn, kind, cast("TaskOptions", options), client, retry_on=retry_on, qualified=qualified, aliases=aliases
+            fn,
+            kind,
+            cast("TaskOptions", options),
+            client,
+            retry_on=retry_on,
+            qualified=qualified,
+            aliases=aliases,
+            supplied=supplied,
         )
         for name in (made.kind, *made.aliases):
             if name in defined:

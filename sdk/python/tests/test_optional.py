@@ -14,6 +14,7 @@ from typing import Any
 
 import rowlock.testing
 from rowlock import Client, NewTask, Worker, current_task, task
+from tests.samples import task_of
 from tests.server import BINARY, Server
 
 EXAMPLES = Path(__file__).parents[1] / "examples"
@@ -66,6 +67,15 @@ class Models(unittest.TestCase):
         with rowlock.testing.memory():
             self.assertEqual(mirror.enqueue(Point(1, 2)).result(), Point(2, 1))
         self.assertIn("Expected `int`", rowlock.testing.run(NewTask("mirror", {"x": "a"})).error)
+
+    @needs("msgspec")
+    def test_a_field_of_a_struct_that_defaults_to_none_is_optional(self) -> None:
+        import msgspec
+
+        line = msgspec.defstruct("Line", [("sku", str), ("gift_note", str, None)], rename="camel")
+        handler = task_of(line)
+        self.assertEqual(handler.arguments(handler.new(line("tea")).data()).args, (line("tea"),))
+        self.assertRaises(rowlock.Permanent, handler.arguments, b'{"sku":null}')
 
 
 class Frameworks(unittest.TestCase):

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import collections
 import enum
+import functools
 import json
 import os
 import subprocess
 import sys
 import typing
 import unittest
+import warnings
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime, timedelta, timezone
@@ -22,6 +24,8 @@ from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pydantic
+from django.utils.functional import lazy
+from django.utils.text import format_lazy
 
 from rowlock import NewTask, Permanent, Task, task
 from rowlock._values import dumps, loads
@@ -123,6 +127,74 @@ class Rounded(pydantic.BaseModel):
 class Traced(pydantic.BaseModel):
     _id: UUID = pydantic.PrivateAttr(default_factory=uuid4)
 
+
+@dataclass
+class Note:
+    text: str = None
+    copies: int = 1
+
+
+class Address(typing.NamedTuple):
+    street: str
+    flat: str = None
+
+
+@pydantic.dataclasses.dataclass
+class Checked:
+    text: str = pydantic.Field(default=None)
+
+
+class Body(pydantic.BaseModel):
+    day: date = pydantic.Field(None, alias="Day")
+    note: Note = None
+    copies: int = 1
+    reason: str | None = "none given"
+    replies: dict[str, list[Body]] = {}
+
+
+class Bodies(pydantic.RootModel[list[Body]]):
+    pass
+
+
+class Nullable(pydantic.BaseModel):
+    note: str | None = "none given"
+
+
+class Either(pydantic.BaseModel):
+    body: Body | Nullable
+    text: str = None
+
+
+@dataclass
+class Switch:
+    order: bool
+
+
+# The first use of the SDK and of the annotations happens in either state, and each is followed by the other.
+FROZEN = """
+from __future__ import annotations
+import contextlib, dataclasses, sys
+from datetime import date, datetime
+from freezegun import freeze_time
+
+@dataclasses.dataclass
+class Stay:
+    days: list[date]
+
+real = (datetime, date)
+for frozen in sys.argv[1:]:
+    with freeze_time("2030-01-31") if frozen == "frozen" else contextlib.nullcontext():
+        import rowlock
+
+        def book(at: datetime, stay: Stay) -> date | None:
+            assert (type(at), type(stay.days[0])) == real, (at, stay)
+            return stay.days[0]
+
+        with rowlock.testing.memory() as tasks:
+            receipt = rowlock.task(book).enqueue(datetime.now(), Stay([today := date.today()]))
+            assert receipt.result() == today
+        assert isinstance(rowlock.records.read(rowlock.TaskInfo, {"run_at": "2030-01-31T00:00:00Z"}).run_at, datetime)
+"""
 
 strict = mock.patch.dict(os.environ, ROWLOCK_STRICT_VALUES="1")
 
@@ -258,6 +330,51 @@ class Values(unittest.TestCase):
             with self.subTest(hint=hint):
                 self.assertEqual(repr(arrive(hint, value)), repr(want))
 
+    @strict
+    def test_a_bool_is_a_number(self):
+        for hint, value, want in [
+            (int, True, 1),
+            (float | None, True, 1.0),
+            (Charge, Charge(False), Charge(0)),
+            (dict[int, int], {True: False}, {1: 0}),
+            (list[float | int | bool], [True, 1, 1.0], [True, 1, 1.0]),
+        ]:
+            with self.subTest(hint=hint):
+                self.assertEqual(repr(arrive(hint, value)), repr(want))
+        self.assertEqual(loads(b'{"order":true}', Charge | Switch), Switch(True))
+
+    @strict
+    def test_a_field_that_defaults_to_none_is_optional(self):
+        nested = Body(note=Note(), reason=None, replies={"a": [Body()]})
+        for value in (Note(), Address("Main St"), Checked(), Body(), nested, Bodies([nested]), Either(body=Nullable(note=None))):
+            with self.subTest(value), warnings.catch_warnings():
+                warnings.simplefilter("error")
+                self.assertEqual(arrive(type(value), value), value)
+
+    def test_no_other_field_accepts_null(self):
+        for hint, payload in [(Note, b'{"copies":null}'), (Body, b'{"Day":null,"copies":null}'), (Address, b"[null,null]")]:
+            with self.subTest(hint=hint):
+                self.assertRaises(Permanent, task_of(hint).arguments, payload)
+
+    @strict
+    def test_a_lazy_string_is_a_string(self):
+        text = format_lazy("{}", "hello")
+        for hint, value, want in [
+            (str, text, "hello"),
+            (str | Path, text, "hello"),
+            (Any, {text: [text]}, {"hello": ["hello"]}),
+            (Note, Note(text), Note("hello")),
+        ]:
+            with self.subTest(hint=hint):
+                received = arrive(hint, value)
+                self.assertEqual((type(received), received), (type(want), want))
+        self.assertRaisesRegex(InvalidError, "cannot be encoded", task_of(Any).new, lazy(list, list)())
+
+    def test_dates_keep_their_types_under_freezegun(self):
+        for states in (["frozen", "real"], ["real", "frozen"]):
+            with self.subTest(states), strict:
+                subprocess.run([sys.executable, "-c", FROZEN, *states], check=True)
+
     def test_only_ambiguous_unions_name_their_member(self):
         self.assertEqual(task_of(str | Path).new(Path("a")).data(), b'{"value":"a"}')
         self.assertEqual(task_of(str | Path).new("a").data(), b'{"value":"a","$types":{"value":["str"]}}')
@@ -298,7 +415,9 @@ class Values(unittest.TestCase):
             ({"lines": [{"text": 1}]}, Page, "lines.0.text: Input should be a valid string"),
             ({"lines": [{}]}, Page, "lines.0: Line requires text"),
             ("1", int, "Input should be a valid integer"),
-            (True, int, "Input should be a valid integer"),
+            (1.0, int, "Input should be a valid integer"),
+            ("1", float, "Input should be a valid number"),
+            (1, bool, "Input should be a valid boolean"),
             ("green", Color, "Input should be 'red' or 'blue'"),
             (0, date, "Input should be a date in ISO 8601 format"),
         ]:
@@ -426,6 +545,26 @@ class Arguments(unittest.TestCase):
             mail.new(too="ada")
         with self.assertRaisesRegex(InvalidError, r"takes \*rest"):
             Task(lambda *rest: None)
+
+    def test_a_decorator_supplies_parameters_by_position_or_by_keyword(self):
+        def first(session: object, n: int, day: date = date.min):
+            return session, n, day
+
+        def middle(n: int, session: object, day: date = date.min):
+            return session, n, day
+
+        def last(n: int, day: date = date.min, *, session: object, **more):
+            return session, n, day
+
+        for fn, before, named in [(first, ["db"], {}), *((fn, [], {"session": "db"}) for fn in (first, middle, last))]:
+            handler = Task(functools.wraps(fn)(functools.partial(fn, *before, **named)), supplied="session")
+            with self.subTest(fn.__name__, by_keyword=bool(named)):
+                payload = handler.new(7, date.max).data()
+                self.assertEqual(payload, b'{"n":7,"day":"9999-12-31"}')
+                bound = handler.arguments(payload)
+                self.assertEqual(handler(*bound.args, **bound.kwargs), ("db", 7, date.max))
+                self.assertRaisesRegex(TypeError, "unexpected keyword argument 'session'", handler.new, 7, session="other")
+        self.assertRaisesRegex(InvalidError, "first has no parameter 'db'", task(supplied=["session", "db"]), first)
 
     def test_an_option_that_isnt_one_is_refused(self) -> None:
         with self.assertRaisesRegex(InvalidError, "a task has no option 'dellay': did you mean 'delay'"):

@@ -17,7 +17,7 @@ from decimal import Decimal
 from typing import Any
 
 from rowlock._values import hints, orm
-from rowlock._values.encode import SECRET, dumps, is_secret
+from rowlock._values.encode import SECRET, dumps, is_lazy_string, is_secret
 
 PLACEHOLDERS = {"{{nominal_time}}": "2030-01-31T00:00:00Z", "{{nominal_unix}}": "1896048000", "{{nominal_date}}": "2030-01-31"}
 """Sample values for the placeholders that the server replaces in the payload of a schedule."""
@@ -76,7 +76,7 @@ class _Comparison:
 
     def compare(self, sent: Any, received: Any, path: _Path) -> None:
         before = self.found.effect
-        self._compare(sent, received, path)
+        self._compare(str(sent) if is_lazy_string(sent) else sent, received, path)
         if before < self.found.effect is Effect.LOST and _equal(sent, received, exactly=False):
             self.found.effect = Effect.CHANGED  # the value's own equality ignores the part that differs
 

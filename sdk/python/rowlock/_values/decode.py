@@ -5,6 +5,7 @@ or reject a type that tasks may use. Importing Pydantic takes about 100 ms, so t
 """
 
 import contextlib
+import copy
 import dataclasses
 import enum
 import functools
@@ -21,9 +22,10 @@ from typing import Annotated, Any, Literal
 
 import pydantic
 from pydantic import AfterValidator, BeforeValidator, PlainValidator, TypeAdapter, ValidationError, WrapValidator
+from pydantic_core import CoreSchema, core_schema
 from typing_extensions import TypedDict
 
-from rowlock._values import hints
+from rowlock._values import hints, nulls
 from rowlock._values.encode import dumps
 
 Convert = Callable[[Any], Any]
@@ -72,6 +74,17 @@ def _generic(origin: Any, *args: Any) -> Any:
     return origin[args]
 
 
+def _with_schema(schema: CoreSchema) -> Any:
+    return Annotated[Any, pydantic.GetPydanticSchema(lambda *_: copy.copy(schema))]
+
+
+def _number(cls: type, schema: CoreSchema) -> Any:
+    """Accept a bool too, as type checkers do. It is converted, so that a union prefers a member that declares a bool."""
+    from_bool = core_schema.no_info_after_validator_function(cls, core_schema.bool_schema(strict=True))
+    either = core_schema.union_schema([schema, from_bool], mode="left_to_right", custom_error_type=f"{cls.__name__}_type")
+    return _with_schema(either)
+
+
 def _iso(cls: Any) -> Any:
     def read(value: Any, validate: Convert) -> Any:
         if not isinstance(value, str):
@@ -82,21 +95,22 @@ def _iso(cls: Any) -> Any:
             parsed = validate(value)
             return parsed.replace(tzinfo=timezone(parsed.utcoffset())) if getattr(parsed, "tzinfo", None) else parsed
 
-    return Annotated[cls, WrapValidator(read)]
+    # Pydantic does not recognize the class while a test library has replaced it.
+    return Annotated[_with_schema(getattr(core_schema, f"{cls.__name__}_schema")()), WrapValidator(read)]
 
 
 _BYTES = _then(pydantic.StrictStr, lambda text: b64decode(text.replace("\n", ""), altchars=b"-_", validate=True))
 _LEAVES: dict[Any, Any] = {
     hints.NoneType: None,
     bool: pydantic.StrictBool,
-    int: pydantic.StrictInt,
-    float: pydantic.StrictFloat,
+    int: _number(int, core_schema.int_schema(strict=True)),
+    float: _number(float, core_schema.float_schema(strict=True)),
     str: pydantic.StrictStr,
     bytes: _BYTES,
     bytearray: _then(_BYTES, bytearray),
     Decimal: Annotated[Decimal, pydantic.Field(allow_inf_nan=True)],
     timedelta: Annotated[timedelta, BeforeValidator(lambda v: timedelta(seconds=v) if type(v) in (int, float) else v)],
-    **{cls: _iso(cls) for cls in (datetime, date, time)},
+    **{cls: _iso(cls) for cls in map(hints.standard, (datetime, date, time))},
 }
 
 
@@ -122,11 +136,9 @@ def _rewrite(hint: Any) -> Any:
     if issubclass(cls, enum.Enum):
         return _choice(cls, list(cls)) if len(cls) else Any
     if hints.is_pydantic(cls):
-        return Annotated[Any, PlainValidator(lambda value: _model(cls, value))]
+        return Annotated[Any, PlainValidator(lambda value: _record(_model, cls, value))]
     if hints.is_msgspec(cls):
-        import msgspec
-
-        return Annotated[Any, PlainValidator(lambda value: msgspec.convert(value, hint))]
+        return Annotated[Any, PlainValidator(lambda value: _record(_struct, hint, value))]
     if dataclasses.is_dataclass(cls):
         return _lazy(lambda: _dataclass(hint))
     if hints.is_typeddict(cls):
@@ -197,7 +209,8 @@ def _choice(hint: Any, choices: Any) -> Any:
 
 def _union(options: list[Any]) -> Any:
     if all(isinstance(option, type) and option in hints.SCALARS for option in options):
-        return _generic(typing.Union, *(_LEAVES[option] for option in options))
+        bool_first = sorted(options, key=lambda option: option is not bool)  # or a number would convert it
+        return _generic(typing.Union, *(_LEAVES[option] for option in bool_first))
     if hints.NoneType in options:
         rest = [option for option in options if option is not hints.NoneType]
         return _generic(typing.Union, _union(rest) if len(rest) > 1 else _rewrite(rest[0]), None)
@@ -234,6 +247,25 @@ def _best_of(options: list[Any]) -> Convert:
     return choose
 
 
+def _record(validate: Callable[[Any, Any], Any], hint: Any, value: Any) -> Any:
+    """Read a class that its own library validates."""
+    try:
+        return validate(hint, value)
+    except ValueError:
+        if (rest := nulls.omit_defaults(value, hint)) == value:
+            raise
+    return validate(hint, rest)
+
+
+def _struct(hint: Any, value: Any) -> Any:
+    import msgspec
+
+    try:
+        return msgspec.convert(value, hint)
+    except msgspec.ValidationError as e:  # it is not a ValueError in every version
+        raise ValueError(str(e)) from None
+
+
 def _model(cls: Any, value: Any) -> Any:
     try:
         return cls.model_validate_json(dumps(value), by_alias=True, by_name=True)
@@ -244,6 +276,18 @@ def _model(cls: Any, value: Any) -> Any:
 def _object(fields: Mapping[str, Any], extra: Literal["allow", "ignore"]) -> Convert:
     shape = typing.cast("Any", TypedDict)("Fields", {name: _rewrite(hint) for name, hint in fields.items()}, total=False)
     return TypeAdapter(pydantic.with_config(extra=extra)(shape)).validator.validate_python
+
+
+def _arguments(cls: type, fields: Mapping[str, Any]) -> Convert:
+    """Return the reader of a constructor's arguments. It omits a null that is the field's default."""
+    validate, optional = _object(fields, "ignore"), hints.none_defaults(cls)
+
+    def read(value: Any) -> Any:
+        if isinstance(value, dict):
+            value = {name: item for name, item in value.items() if item is not None or name not in optional}
+        return validate(value)
+
+    return read if optional else validate
 
 
 def _typeddict(hint: Any) -> Convert:
@@ -259,7 +303,7 @@ def _typeddict(hint: Any) -> Convert:
 def _dataclass(hint: Any) -> Convert:
     cls, annotations = hints.class_of(hint), hints.fields(hint)
     fields = dataclasses.fields(cls)
-    validate = _object({f.name: annotations.get(f.name, Any) for f in fields if f.init}, "ignore")
+    validate = _arguments(cls, {f.name: annotations.get(f.name, Any) for f in fields if f.init})
     required = [f.name for f in fields if f.init and f.default is f.default_factory is dataclasses.MISSING]
     derived = {f.name: _validator(annotations.get(f.name, Any)) for f in fields if not f.init}
 
@@ -278,7 +322,7 @@ def _dataclass(hint: Any) -> Convert:
 
 def _namedtuple(hint: Any) -> Convert:
     cls, annotations = hints.class_of(hint), hints.fields(hint)
-    validate = _object({name: annotations.get(name, Any) for name in cls._fields}, "ignore")
+    validate = _arguments(cls, {name: annotations.get(name, Any) for name in cls._fields})
 
     def build(value: Any) -> Any:
         if isinstance(value, list):

@@ -10,6 +10,7 @@ import dataclasses
 import enum
 import functools
 import json
+import sys
 from base64 import b64encode
 from collections import deque
 from collections.abc import Iterator, Mapping
@@ -71,6 +72,8 @@ class Encoder(json.JSONEncoder):
             return list(o)
         if isinstance(o, Mapping):
             return dict(o)
+        if is_lazy_string(o):
+            return str(o)
         if is_secret(o):
             raise TypeError(SECRET)
         if not isinstance(o, Iterator) and (adapter := _adapter(cls)):
@@ -98,6 +101,11 @@ SECRET = (
 def is_secret(value: Any) -> bool:
     """Report whether a value is one of Pydantic's secret types."""
     return hasattr(value, "get_secret_value")
+
+
+def is_lazy_string(value: Any) -> bool:
+    """Report whether a value is one of Django's lazy strings, without importing Django. Its promises can have other types too."""
+    return isinstance(value, getattr(sys.modules.get("django.utils.functional"), "Promise", ())) and value == str(value)
 
 
 @functools.lru_cache(maxsize=256)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import datetime
 import inspect
 import os
 import sys
@@ -104,7 +105,20 @@ def unwrap(hint: Any) -> Any:
         return unwrap(hint.__supertype__)
     if isinstance(hint, dataclasses.InitVar):
         return unwrap(hint.type)
+    if isinstance(hint, type) and hint is not object:
+        return standard(hint)
     return Any if hint is None or hint is object or isinstance(hint, (str, typing.ForwardRef)) else hint
+
+
+def standard(cls: type) -> Any:
+    """Return the class of the `datetime` module that a test library has replaced with `cls`, or else `cls`.
+
+    A replacement is a subclass that is installed in that module, or that counts the original's instances as its own.
+    """
+    original = next((base for base in cls.__mro__ if base.__module__ == "datetime" and hasattr(base, "min")), None)
+    if original is None:
+        return cls
+    return original if getattr(datetime, original.__name__) is cls or isinstance(vars(original)["min"], cls) else cls
 
 
 def members(hint: Any) -> list[Any]:
@@ -137,6 +151,18 @@ def fields(hint: Any) -> dict[str, Any]:
         inherited = zip(getattr(typing.get_origin(base), "__parameters__", ()), typing.get_args(base), strict=False)
         variables = {variable: _substitute(arg, variables) for variable, arg in inherited} | variables
     return {name: _substitute(field, variables) for name, field in found.items()}
+
+
+def none_defaults(cls: Any) -> set[str]:
+    """Return the names of the fields whose default is None. They are optional, whatever their annotations say."""
+    if is_namedtuple(cls):
+        defaults = cls._field_defaults
+    elif is_msgspec(cls):
+        defaults = dict(zip(reversed(cls.__struct_fields__), reversed(cls.__struct_defaults__), strict=False))
+    else:
+        declared = getattr(cls, "__pydantic_fields__", None) or getattr(cls, "__dataclass_fields__", {})
+        defaults = {name: field.default for name, field in declared.items()}
+    return {name for name, default in defaults.items() if default is None}
 
 
 def _globals_of(definition: Any) -> dict[str, Any]:

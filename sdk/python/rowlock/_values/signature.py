@@ -6,7 +6,7 @@ import inspect
 import json
 import sys
 import typing
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from rowlock._values import compare, fallback, hints, orm
@@ -23,8 +23,8 @@ MEMBERS = "$types"
 class _Resolved:
     """The types of a function's parameters and result."""
 
-    def __init__(self, fn: Any) -> None:
-        signature, inner = hints.signature_of(fn), inspect.unwrap(fn)
+    def __init__(self, fn: Any, supplied: Collection[str]) -> None:
+        signature, inner = _without(hints.signature_of(fn), supplied), inspect.unwrap(fn)
         self.namespace: dict[str, Any] = getattr(inner, "__globals__", {})
         self.missing: set[str] = set()
         local = {p.__name__: p for p in getattr(inner, "__type_params__", ())}
@@ -50,9 +50,13 @@ class _Resolved:
 class Signature:
     """The payload format of a function: an object of arguments by name, or the only argument if that is an object itself."""
 
-    def __init__(self, fn: Callable[..., Any], kind: str) -> None:
-        self._fn, self._kind = fn, kind
-        self._signature = hints.signature_of(fn)
+    def __init__(self, fn: Callable[..., Any], kind: str, supplied: Collection[str] = ()) -> None:
+        self._fn, self._kind, self._supplied = fn, kind, supplied
+        declared = hints.signature_of(fn)
+        if unknown := [name for name in supplied if name not in declared.parameters]:
+            raise InvalidError(f"task {kind} has no parameter {unknown[0]!r}, which is listed in supplied")
+        self._signature = _without(declared, supplied)
+        self._call_signature = _without(_by_keyword_after(declared, supplied), supplied)
         self._resolved: _Resolved | None = None
         self._policy = Policy()
         parameters = self._signature.parameters.values()
@@ -70,7 +74,7 @@ class Signature:
         """Evaluate annotations on first use, and again when a missing name has been defined since."""
         resolved = self._resolved
         if resolved is None or (resolved.missing and any(name in resolved.namespace for name in resolved.missing)):
-            resolved = self._resolved = _Resolved(self._fn)
+            resolved = self._resolved = _Resolved(self._fn, self._supplied)
         return resolved
 
     @property
@@ -91,6 +95,8 @@ class Signature:
             extra = arguments.pop(self._extra, {})
             if clash := extra.keys() & set(self._names):
                 raise InvalidError(f"cannot enqueue {self._kind}: keyword {min(clash)} has the name of a positional-only parameter")
+            if clash := extra.keys() & set(self._supplied):
+                raise TypeError(f"got an unexpected keyword argument {min(clash)!r}")
             arguments |= extra
         payload = arguments[resolved.whole] if resolved.whole and arguments else arguments
         types = resolved.types
@@ -167,7 +173,7 @@ class Signature:
         arguments = {name: received.pop(name) for name in self._names if name in received}
         if self._extra:
             arguments[self._extra] = received
-        return inspect.BoundArguments(self._signature, arguments)  # type: ignore[arg-type]
+        return inspect.BoundArguments(self._call_signature, arguments)  # type: ignore[arg-type]
 
     def _read(self, value: Any, resolved: _Resolved) -> dict[str, Any]:
         """Accept both payload layouts, because adding or removing an optional parameter switches between them."""
@@ -217,6 +223,20 @@ class Signature:
             if name not in arguments:
                 raise ValueError(f"argument {name} is missing")
         return arguments
+
+
+def _without(signature: inspect.Signature, names: Collection[str]) -> inspect.Signature:
+    return signature.replace(parameters=[p for p in signature.parameters.values() if p.name not in names])
+
+
+def _by_keyword_after(signature: inspect.Signature, supplied: Collection[str]) -> inspect.Signature:
+    """Pass the arguments that follow a supplied one by keyword, so that the decorator can pass its own in either way."""
+    parameters, follows = [], False
+    for p in signature.parameters.values():
+        follows |= p.name in supplied
+        if p.kind is not p.VAR_POSITIONAL:
+            parameters.append(p.replace(kind=p.KEYWORD_ONLY) if follows and p.kind is p.POSITIONAL_OR_KEYWORD else p)
+    return signature.replace(parameters=parameters)
 
 
 def _is_members(value: Any) -> bool:

@@ -1,0 +1,62 @@
+"""Prepares JSON for Pydantic and msgspec, which write a field `note: str = None` as null but refuse to read that null."""
+
+from __future__ import annotations
+
+import functools
+import typing
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from rowlock._values import hints
+
+
+class _Field(NamedTuple):
+    hint: Any
+    rejects_default: bool = False
+    """Its default is None, and its annotation excludes None."""
+
+
+def omit_defaults(value: Any, *annotations: Any) -> Any:
+    """Return parsed JSON without those nulls, at any depth. In a union, every member that has the key must have such a field."""
+    if not isinstance(value, (list, dict)):
+        return value
+    options = [option for hint in annotations for option in _options(hint)]
+    if isinstance(value, list):
+        items = [arg for option in options for arg in typing.get_args(option)]
+        return [omit_defaults(item, *items) for item in value]
+    kept = {}
+    for key, item in value.items():
+        fields = [field for option in options if (field := _field(option, key))]
+        if not (item is None and fields and all(field.rejects_default for field in fields)):
+            kept[key] = omit_defaults(item, *(field.hint for field in fields))
+    return kept
+
+
+def _options(hint: Any) -> Iterator[Any]:
+    for option in hints.members(hint):
+        if getattr(option, "__pydantic_root_model__", False):
+            yield from _options(hints.fields(option)["root"])
+        else:
+            yield option
+
+
+def _field(hint: Any, key: str) -> _Field | None:
+    cls = hints.class_of(hint)
+    if hints.is_model(cls) or hints.is_typeddict(cls):
+        return _fields_by_key(hint).get(key)
+    is_mapping = isinstance(cls, type) and issubclass(cls, dict)
+    return _Field((Any, *typing.get_args(hint))[-1]) if is_mapping or hint is Any else None
+
+
+@functools.lru_cache(maxsize=256)
+def _fields_by_key(hint: Any) -> dict[Any, _Field]:
+    cls = hints.class_of(hint)
+    optional = hints.none_defaults(cls)
+    found: dict[Any, _Field] = {
+        name: _Field(annotation, name in optional and not any(m in (Any, hints.NoneType) for m in hints.members(annotation)))
+        for name, annotation in hints.fields(hint).items()
+    }
+    if hints.is_msgspec(cls):
+        return {key: found[name] for name, key in zip(cls.__struct_fields__, cls.__struct_encode_fields__, strict=True)}
+    declared = getattr(cls, "__pydantic_fields__", {})
+    return found | {f.validation_alias: found[name] for name, f in declared.items() if isinstance(f.validation_alias, str)}
