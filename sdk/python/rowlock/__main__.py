@@ -7,8 +7,9 @@ import logging
 import os
 import re
 import sys
+from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Literal
 
 from rowlock import _app, _launch, _supervisor, errors
 from rowlock._pool import StartupError
@@ -111,6 +112,9 @@ def pairs(text: str) -> dict[str, str]:
 Option = tuple[str, Callable[[str], Any], str, str]
 """Name, parser, metavariable and help."""
 
+Launcher = Literal["none", "script", "manage.py"]
+"""The application's program that has called the command."""
+
 # These set the attribute of `Worker` that has the same name.
 SETTINGS: list[Option] = [
     ("queues", numbers, "Q[=WEIGHT],…", "queues to serve, with optional weights (default: the queues of the tasks)"),
@@ -133,7 +137,7 @@ SETTINGS: list[Option] = [
 ]
 
 # With their defaults.
-COMMAND_OPTIONS: list[tuple[Option, str]] = [
+COMMAND_OPTIONS: list[tuple[Option, str | None]] = [
     (("processes", processes, "N|auto", "processes that run handlers; auto: one per CPU; 0: no supervision (default 1)"), "1"),
     (("max_tasks_per_child", count, "N", "replace a process after this many tasks"), "0"),
     (
@@ -141,7 +145,7 @@ COMMAND_OPTIONS: list[tuple[Option, str]] = [
         "0",
     ),
     (("fork", boolean_or_auto, "true|false", "import the application once and fork the processes (default false)"), "false"),
-    (("rerun_launcher", boolean, "true|false", "run the script that calls this command in each process (default false)"), "false"),
+    (("rerun_launcher", boolean, "true|false", "run the script that calls this command in each process (default: warn)"), None),
     (("middleware", words, "MODULE:NAME,…", "functions that return a context manager to wrap each handler"), ""),
     (("on_start", words, "MODULE:NAME,…", "functions that each process calls before its first task"), ""),
     (("on_stop", words, "MODULE:NAME,…", "functions that each process calls after its last task"), ""),
@@ -202,7 +206,7 @@ def add_worker_options(worker: argparse._ActionsContainer) -> None:
     worker.add_argument("--reload", action="store_true", help="restart when a Python file below this directory changes")
 
 
-def _resolve(options: argparse.Namespace) -> None:
+def _resolve(options: argparse.Namespace, launcher: Launcher = "none") -> None:
     """Add the values that `_app.load` and `_supervisor.run` derive from the flags and the environment."""
     options.settings = {name: value for name, *_ in SETTINGS if (value := getattr(options, name)) is not None}
     for name in ("until_empty", "step_as_run", "refuse_plain_payloads"):
@@ -216,7 +220,11 @@ def _resolve(options: argparse.Namespace) -> None:
             except (argparse.ArgumentTypeError, ValueError) as e:
                 raise _app.UsageError(f"{_variable(name)}: {e}") from None
     names = (*options.targets, *options.middleware, *options.on_start, *options.on_stop)
-    options.rerun_launcher |= any(name.partition(":")[0] == "__main__" for name in names)  # only running it defines them
+    needs_script = any(name.partition(":")[0] == "__main__" for name in names)  # only running it defines them
+    if needs_script or launcher == "manage.py":
+        options.rerun_launcher = True
+    options.may_miss_setup = launcher == "script" and options.rerun_launcher is None
+    options.required_hooks = _launch.hooks() if options.may_miss_setup else Counter()
     options.default_name = default_name()
     options.multiprocess = options.processes not in (0, 1)
     if options.processes == "auto":
@@ -228,8 +236,12 @@ def _resolve(options: argparse.Namespace) -> None:
 def _run(options: argparse.Namespace, arguments: Sequence[str]) -> int:
     """Run the worker and return the exit status."""
     obstacle = "they were turned off with --processes 0" if CAN_SUPERVISE else "they need a POSIX system"
-    if options.processes and CAN_SUPERVISE:
+    is_supervised = options.processes and CAN_SUPERVISE
+    if is_supervised or options.multiprocess or options.reload:
         _app.start_logging(options.log_level)
+        if options.may_miss_setup:
+            log.warning("handlers run in other processes, without what %s has set up. %s", sys.argv[0], _launch.RERUN_ADVICE)
+    if is_supervised:
         try:
             return _supervisor.run(options)
         except _supervisor.UnsupervisableError as e:
@@ -242,6 +254,7 @@ def _run(options: argparse.Namespace, arguments: Sequence[str]) -> int:
         log.warning("handlers that hang cannot be killed: supervised processes are off because %s", obstacle)
     if worker is None:
         return _supervisor.run(options, arguments)
+    _launch.require_hooks(options.required_hooks, _launch.hooks())
     worker.run()
     if worker.drained:
         log.info("an operator drained this worker")
@@ -253,7 +266,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return run_command(arguments)
 
 
-def run_command(arguments: Sequence[str] | None, *, setup: str = "pass", is_subprocess: bool = False) -> int:
+def run_command(arguments: Sequence[str] | None, *, setup: str = "pass", launcher: Launcher = "script") -> int:
     """Run the command line. `setup` is a statement that this process has run, and that each child runs first."""
     if fds := _launch.passed_descriptors():
         from rowlock import _child  # it needs POSIX
@@ -268,9 +281,10 @@ def run_command(arguments: Sequence[str] | None, *, setup: str = "pass", is_subp
             _app.import_all(options.targets)
             print(_app.apply_schedules(options.prune, options.dry_run))
             return 0
-        _resolve(options)
+        _resolve(options, launcher)
         options.child_command = _launch.child_command(options.rerun_launcher, setup)
-        if is_subprocess:  # started by `_subprocesses`, with the same arguments
+        if (hooks := _launch.passed_hooks()) is not None:  # started by `_subprocesses`, with the same arguments
+            options.required_hooks = hooks
             options.processes, options.multiprocess, options.reload = 0, False, False
         return _run(options, arguments)
     except StartupError as e:
@@ -282,4 +296,4 @@ def run_command(arguments: Sequence[str] | None, *, setup: str = "pass", is_subp
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_command(None, launcher="none"))

@@ -12,7 +12,7 @@ import sys
 from contextlib import suppress
 from functools import partial
 
-from rowlock import _app, _interrupt, _template, errors
+from rowlock import _app, _interrupt, _launch, _template, errors
 from rowlock._api import transport_of
 from rowlock._channel import Channel
 from rowlock._http import Message
@@ -85,12 +85,12 @@ def _serve(worker: Worker, channel: Channel, max_memory: int, app: Application) 
 
     settings = hosting(worker).settings
     if (transport := transport_of(app.client)) is None:
-        channel.send(("ready", Hello(settings(), None, 0.0)))
+        channel.send(("ready", Hello(settings(), None, 0.0, _launch.hooks())))
         channel.receive()
         return
     runner = Runner(app, on_outcome, lambda *progress: channel.send(("progress", *progress)))
     with StopSignals() as signals, runner:
-        channel.send(("ready", Hello(settings(), transport.config, transport.attempt_timeout)))
+        channel.send(("ready", Hello(settings(), transport.config, transport.attempt_timeout, _launch.hooks())))
         obey = partial(_obey, worker, runner, channel, signals)
         if worker.concurrency == 1:  # only the main thread can set signal handlers, or be interrupted in a blocking call
             _interrupt.allow_signal()

@@ -13,7 +13,7 @@ import selectors
 import signal
 import socket
 import subprocess
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -49,6 +49,7 @@ class Hello:
     config: Any
     """Of the client's transport; None if it has a custom caller."""
     attempt_timeout: float
+    hooks: Counter[str]
 
     def client(self) -> Client:
         """Return a client for the same servers."""

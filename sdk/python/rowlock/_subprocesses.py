@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import logging
 import subprocess
 import time
@@ -16,14 +17,12 @@ POLL_INTERVAL = 0.05
 RESTART_DELAY = 1.0
 
 
-def run(arguments: Sequence[str], processes: int, stop_requests: Callable[[], int]) -> int:
+def run(arguments: Sequence[str], options: argparse.Namespace, stop_requests: Callable[[], int]) -> int:
     """Run the command line in each process until all have exited, and return the first status that is not 0."""
-    command = [
-        *_launch.plain_command("from rowlock.__main__ import run_command; sys.exit(run_command(None, is_subprocess=True))"),
-        *arguments,
-    ]
+    plain = [*_launch.plain_command("from rowlock.__main__ import main; sys.exit(main())"), *arguments]
+    command = _launch.own_command() if options.rerun_launcher else plain
     running: list[subprocess.Popen[bytes]] = []
-    start_times = [0.0] * processes
+    start_times = [0.0] * options.processes
     status = forwarded = 0
     try:
         while running or start_times:
@@ -33,7 +32,7 @@ def run(arguments: Sequence[str], processes: int, stop_requests: Callable[[], in
                     process.terminate()
             while start_times and start_times[0] <= time.monotonic():
                 del start_times[0]
-                running.append(subprocess.Popen(command, env=_launch.environment()))
+                running.append(_launch.start_subprocess(command, options.required_hooks))
             time.sleep(POLL_INTERVAL)
             for process in [p for p in running if p.poll() is not None]:
                 running.remove(process)

@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
-from rowlock import _subprocesses, errors
+from rowlock import _launch, _subprocesses, errors
 from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._loop import Loop
 from rowlock._pool import ProcessPool, StartupError
@@ -32,7 +32,7 @@ class UnsupervisableError(Exception):
 
 def run(options: argparse.Namespace, arguments: Sequence[str] | None = None) -> int:
     """Run the worker until it stops, and return the exit status. With `arguments`, run those in plain subprocesses instead."""
-    run_once = partial(_run_pool, options) if arguments is None else partial(_subprocesses.run, arguments, options.processes)
+    run_once = partial(_run_pool, options) if arguments is None else partial(_subprocesses.run, arguments, options)
     with StopSignals() as signals:
         if options.reload:
             _run_with_reload(run_once, signals)
@@ -49,6 +49,8 @@ def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> 
                 return 0
             if hello.config is None:
                 raise UnsupervisableError("they cannot use a Client with a custom caller")
+            _launch.require_hooks(options.required_hooks, hello.hooks)
+            options.required_hooks.clear()  # after a reload, the application may have other hooks
             settings = _scaled(hello.settings, options.processes)
             pool.quota = hello.settings.max_tasks or math.inf
             with hello.client() as client:

@@ -28,6 +28,36 @@ def describe():
 sys.exit(main())
 """
 
+HOOKED_APP = """
+import contextlib, sys, rowlock
+from rowlock.__main__ import main
+from tests.supervised import pid
+
+class Caller:
+    def __getattr__(self, name, transport=rowlock.Client()._caller):
+        return getattr(transport, name)
+
+custom = rowlock.Worker([pid], rowlock.Client(caller=Caller()))
+rowlock.around_task(lambda task: contextlib.nullcontext())
+
+if __name__ == "__main__":
+    import hooked
+    if sys.argv.pop(1) == "tenant":
+        rowlock.before_enqueue(lambda task: None)
+    sys.exit(main())
+"""
+
+# It changes the directory and installs a driver. Like django-configurations, it also replaces create_parser.
+MANAGE = """
+import os, sqlite3, sys
+from django.core.management import base, execute_from_command_line
+os.chdir(os.path.dirname(__file__))
+sys.modules["native_driver"] = sqlite3
+create_parser = base.BaseCommand.create_parser
+base.BaseCommand.create_parser = lambda self, prog_name, subcommand: create_parser(self, prog_name, subcommand)
+execute_from_command_line(sys.argv)
+"""
+
 SLOW_CHILD = """
 import os, time
 if os.getsid(0) == os.getpid():
@@ -85,6 +115,44 @@ class Startup(CommandTest):
         self.assertEqual(self.lines("launches"), [str(first.pid)])
         self.assert_exits(self.python(*command, "--rerun-launcher=true"))
         self.assertEqual(len(self.lines("launches")), 3)
+
+    def test_a_launcher_gets_a_warning_unless_it_sets_the_flag(self):
+        self.write("launch.py", LAUNCHER)
+        arguments = ["worker", "tests.supervised", "--queues", self.queue, "--until-empty"]
+        self.assert_exits(self.python("-m", "rowlock", *arguments))
+        self.assert_exits(self.python("launch.py", *arguments, "--rerun-launcher=false"))
+        self.assert_exits(self.python("launch.py", *arguments, "--processes=0"))
+        self.assertNotIn("has set up", "".join(self.lines("log")))
+        self.assert_exits(self.python("launch.py", *arguments))
+        self.assertEqual("".join(self.lines("log")).count("without what launch.py has set up"), 1)
+
+    def test_a_launcher_is_refused_if_the_processes_lack_its_hooks(self):
+        self.write("hooked.py", HOOKED_APP)
+        for target in (["hooked"], ["hooked:custom", "--processes=2"]):  # supervised processes, and independent workers
+            with self.subTest(target):
+                arguments, receipt = ["worker", *target, "--queues", self.queue, "--until-empty"], self.enqueue(app.pid)
+                self.write("log", "")
+                self.assert_exits(self.python("hooked.py", "tenant", *arguments), 1)
+                self.assertIn("the worker's processes lack: hooked.<lambda>.", "".join(self.lines("log")))
+                self.assertEqual(self.client.get(receipt.id).state, "pending")
+                self.assert_exits(self.python("hooked.py", "plain", *arguments))
+                self.assertEqual(self.client.get(receipt.id).state, "completed")
+
+    def test_independent_workers_run_the_launcher_again_on_request(self):
+        self.write("hooked.py", "from tests.supervised import record; record(__name__)" + HOOKED_APP)
+        arguments = ["worker", "hooked:custom", "--processes=2", "--queues", self.queue, "--until-empty", "--rerun-launcher=true"]
+        self.assert_exits(self.python("hooked.py", "tenant", *arguments))
+        self.assertEqual(len(self.lines("__main__")), 5)  # the command, two processes that find the caller, and two workers
+
+    def test_manage_py_runs_in_each_process(self):
+        self.write("site/manage.py", MANAGE)
+        settings = "import native_driver; INSTALLED_APPS, ROWLOCK_IMPORTS = ['rowlock.django'], ['tests.supervised']"
+        self.write("site/settings.py", settings)
+        receipt = self.enqueue(app.pid)
+        flags = ["--settings=settings", "--queues", self.queue, "--max-tasks-per-child=100", "--until-empty"]
+        self.assert_exits(command := self.python("site/manage.py", "rowlock_worker", *flags))
+        self.assertNotEqual(receipt.result(LONGEST), command.pid)
+        self.assertNotIn("WARNING", "".join(self.lines("log")))
 
     def test_django_settings_that_cannot_load_twice_run_the_handlers_in_the_command(self):
         self.write("settings.py", PORT + "INSTALLED_APPS, ROWLOCK_IMPORTS = ['rowlock.django'], ['tests.supervised']")
