@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import sys
 import threading
 import traceback
@@ -17,7 +18,7 @@ from rowlock._control import Control, wait_for_worker
 from rowlock._http import Message
 from rowlock._interrupt import Handler, Interrupted, Target, signal_allowed
 from rowlock._steps.store import Store
-from rowlock._threads import AsyncThread
+from rowlock._threads import AsyncThread, lent_loop
 from rowlock.keyring import UnreadableError
 from rowlock.outcome import Middleware, Outcome
 from rowlock.running import Parent, with_result
@@ -113,23 +114,41 @@ class Attempt(Handler):
         return with_result(parent, stored and self.store.decrypt(subject, stored))
 
     def run_without_worker(self, task: Task[..., Any, Any]) -> Outcome:
-        """Run any handler and enforce its timeout. An async one gets a thread, because the caller may be running an event loop."""
-        running, ended, ends = self.running, threading.Event(), list[Outcome]()
+        """Run any handler and enforce its timeout. If the call is awaited, async code runs on the caller's event loop."""
+        running, ended, loop = self.running, threading.Event(), lent_loop()
         with ExitStack() as stack:
             if running.timeout_seconds:
                 stack.enter_context(signal_allowed())
                 stack.callback(ended.set)
                 threading.Thread(target=self._enforce_timeout, args=[ended], name="rowlock-timeout", daemon=True).start()
             if task.is_async:
-                thread = threading.Thread(target=lambda: ends.append(asyncio.run(self.run_async(task))))
-                thread.start()
-                thread.join()
-            end = ends[0] if task.is_async else self.run(task)
+                end = self._run_on(loop, task) if loop else self._run_on_new_loop(task)
+            else:
+                end = self.run(task, AsyncThread(loop) if loop else None)
         if self.control.interrupted and end.state != "suspended":  # a worker ignores what a stuck handler returns or raises
             return outcome.failed(
                 running, end.exception if isinstance(end.exception, errors.Stopped) else errors.Stopped("timeout")
             )
         return end
+
+    def _run_on(self, loop: asyncio.AbstractEventLoop, task: Task[..., Any, Any]) -> Outcome:
+        """If the loop stops first, release the task, as a worker does when it shuts down."""
+        future = asyncio.run_coroutine_threadsafe(self.run_async(task), loop)
+        while loop.is_running() and not future.done():
+            concurrent.futures.wait([future], POLL_INTERVAL)
+        if future.done() and not future.cancelled():
+            return future.result()
+        with suppress(RuntimeError):  # the loop is closed
+            self.control.stop("shutdown")
+        return Outcome("released")
+
+    def _run_on_new_loop(self, task: Task[..., Any, Any]) -> Outcome:
+        """Use a thread, because the caller may be blocking an event loop in this one."""
+        ends = list[Outcome]()
+        thread = threading.Thread(target=lambda: ends.append(asyncio.run(self.run_async(task))))
+        thread.start()
+        thread.join()
+        return ends[0]
 
     def _enforce_timeout(self, ended: threading.Event) -> None:
         if ended.wait(self.running.timeout_seconds):

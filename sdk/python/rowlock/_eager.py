@@ -195,6 +195,8 @@ def held(client: Client) -> Iterator[None]:
 class Eager:
     """Implements `Caller`. All eager clients of a process share their tasks, except those that are created in `isolated`."""
 
+    runs_handlers = True
+
     def __init__(self) -> None:
         self._tasks = _tasks
         self.codec = _tasks.get().client.codec

@@ -9,7 +9,7 @@ import re
 import time
 from base64 import b64decode, b64encode
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from functools import partial
@@ -26,7 +26,7 @@ from rowlock._memory_steps import Journals
 from rowlock._plan import T
 from rowlock._steps.store import Store
 from rowlock.client import Client
-from rowlock.outcome import Outcome
+from rowlock.outcome import Middleware, Outcome
 from rowlock.records import TaskInfo
 from rowlock.running import Parent, RunningTask, now
 from rowlock.tasks import Task
@@ -117,8 +117,11 @@ class Stored:
 class Cluster:
     """Implements `Caller` in memory, and acts as one worker that runs tasks on request."""
 
-    def __init__(self, *, step_as_run: bool = False) -> None:
+    runs_handlers = True
+
+    def __init__(self, *, step_as_run: bool = False, middleware: Iterable[Middleware] = ()) -> None:
         self.client = Client(caller=self)
+        self.middleware = tuple(middleware)
         self._tasks: dict[str, Stored] = {}
         self._answers: dict[str, Any] = {}
         self._schedules: dict[str, dict[str, Any]] = {}
@@ -217,7 +220,7 @@ class Cluster:
     def _attempt(self, t: Stored, handler: Task[..., Any, Any], running: RunningTask) -> Outcome:
         t.state, t.reason, t.running = "running", "", running
         attempt, retries = (
-            Attempt(running, store=self._store),
+            Attempt(running, store=self._store, middleware=self.middleware),
             {"attempt_baseline": t.baseline, "backoff": t.message.get("backoff")},
         )
         attempt.connect(self._journals.lease(t.id) | retries, now() + (running.timeout_seconds or math.inf))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import os
 import queue
 import sys
@@ -14,6 +15,8 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 CLEANUP_TIMEOUT = 1.0  # seconds for asyncio tasks that handlers left behind
+
+_lent = threading.local()  # in a thread of `lend_loop`, the caller's event loop
 
 
 def are_greenlets() -> bool:
@@ -84,11 +87,11 @@ class ThreadPool:
 
 
 class AsyncThread:
-    """An asyncio event loop in its own thread, started on first use."""
+    """An asyncio event loop in its own thread, started on first use, or a `loop` that another thread already runs."""
 
-    def __init__(self) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop | None = None) -> None:
         self._lock = threading.Lock()
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._loop = loop
         self._closed = False
 
     def submit(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
@@ -121,3 +124,28 @@ class AsyncThread:
                 loop.stop()
 
             loop.call_soon_threadsafe(stop)
+
+
+async def lend_loop(function: Callable[[], T]) -> T:
+    """Call a blocking function in a thread in which `lent_loop` returns this event loop.
+
+    The thread is not one of the loop's executor, because the coroutines that the function waits for may need those.
+    """
+    loop, done = asyncio.get_running_loop(), Future[T]()
+    done.set_running_or_notify_cancel()
+
+    def run() -> None:
+        _lent.loop = loop
+        try:
+            done.set_result(function())
+        except BaseException as e:
+            done.set_exception(e)
+
+    threading.Thread(target=contextvars.copy_context().run, args=[run], name="rowlock-call", daemon=True).start()
+    return await asyncio.wrap_future(done)
+
+
+def lent_loop() -> asyncio.AbstractEventLoop | None:
+    """Return the event loop that awaits this thread, unless it has stopped."""
+    loop: asyncio.AbstractEventLoop | None = getattr(_lent, "loop", None)
+    return loop if loop is not None and loop.is_running() else None

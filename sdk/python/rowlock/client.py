@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from urllib.parse import quote
 
-from rowlock import _api, _config, _fork, _hooks, _http, _plan, _switches, _values, errors, records
+from rowlock import _api, _config, _fork, _hooks, _http, _plan, _switches, _threads, _values, errors, records
 from rowlock._plan import Plan, Request, T
 from rowlock._producer import Producer, derived
 from rowlock.batches import Batches
@@ -169,7 +169,9 @@ class Client:
         return await self._arun(_plan.single(Request(method, path, body, query, wait, retry_for)), long_poll=wait > 0)
 
     async def _arun(self, plan: Plan[T], long_poll: bool = False, until: float = math.inf) -> T:
-        if not isinstance(self._caller, _http.Transport):  # a test double, which may block
+        if getattr(self._caller, "runs_handlers", False):  # they may use the caller's connections, which belong to this loop
+            return await _threads.lend_loop(lambda: _plan.run(self._caller, plan))
+        if not isinstance(self._caller, _http.Transport):  # a custom caller, which may block
             return await asyncio.to_thread(_plan.run, self._caller, plan)
         from rowlock import _aio
 

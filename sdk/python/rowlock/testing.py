@@ -12,7 +12,7 @@ The backoff of a step is such a sleep. A call or field that is not modelled rais
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -23,7 +23,7 @@ from rowlock._memory import SUSPENDED, Cluster, Stored, handler_of
 from rowlock._memory_requests import validate
 from rowlock.client import use_client
 from rowlock.options import NewTask
-from rowlock.outcome import Outcome
+from rowlock.outcome import Middleware, Outcome
 from rowlock.records import TaskInfo
 from rowlock.running import RunningTask
 from rowlock.tasks import Task
@@ -37,13 +37,14 @@ def run(
     """Run one attempt as a worker would: `run(send_mail.new(to="ada"), attempt=3).state == "completed"`.
 
     The fields are those of `RunningTask`, which the handler sees in `current_task()`. `on_progress` is called with the percent
-    and message of each progress report, and `on_output` with the text that the handler writes to its task. `step_as_run` is the
-    setting of `Worker`.
+    and message of each progress report, and `on_output` with the text that the handler writes to its task. `step_as_run` and
+    `middleware` are the settings of `Worker`.
 
     When the handler waits, its children run, time is skipped, and it resumes. `signals` has the payloads of the signals that have
     arrived, by name. A wait for another signal times out, and without a timeout the state is `suspended`.
     """
-    return _Single(step_as_run=fields.pop("step_as_run", False)).run(new, handler, signals or {}, fields)
+    single = _Single(step_as_run=fields.pop("step_as_run", False), middleware=fields.pop("middleware", ()))
+    return single.run(new, handler, signals or {}, fields)
 
 
 class _Single(Cluster):
@@ -72,13 +73,13 @@ class _Single(Cluster):
 
 
 @contextmanager
-def memory(*, allow_failures: bool = False, step_as_run: bool = False) -> Iterator[Memory]:
+def memory(*, allow_failures: bool = False, step_as_run: bool = False, middleware: Iterable[Middleware] = ()) -> Iterator[Memory]:
     """Replace the default client with an in-memory one for the duration of the block.
 
     If a handler raised an exception on its last attempt and the test never checked the outcome of that task, leaving the block
-    raises `AssertionError`. `allow_failures` disables this check. `step_as_run` is the setting of `Worker`.
+    raises `AssertionError`. `allow_failures` disables this check. `step_as_run` and `middleware` are the settings of `Worker`.
     """
-    m = Memory(step_as_run=step_as_run)
+    m = Memory(step_as_run=step_as_run, middleware=middleware)
     before = use_client(m.client)
     try:
         yield m
@@ -93,7 +94,10 @@ def memory(*, allow_failures: bool = False, step_as_run: bool = False) -> Iterat
 
 
 class Memory(Cluster):
-    """Tasks that were enqueued in memory. `client` is a `Client` for programs that pass one around."""
+    """Tasks that were enqueued in memory. `client` is a `Client` for programs that pass one around.
+
+    A test that gets it from a fixture can set `middleware`.
+    """
 
     def enqueued(self, task: Task[..., Any, Any] | str | None = None) -> list[TaskInfo]:
         """Return the enqueued tasks in order, optionally only those of one task or kind."""

@@ -185,6 +185,23 @@ class OtherLibraries(Guide):
         self.assertEqual(names["count_twice"]("two words"), 2)
         self.assertEqual([(t.state, t.max_attempts) for t in self.client.list(kind="count_words")], [("scheduled", 3)])
 
+    def test_flask_middleware_in_the_test_double(self):
+        import flask
+
+        app = flask.Flask("shop")
+        middleware = [lambda task: app.app_context()]
+
+        @rowlock.task
+        def app_name() -> str:
+            return flask.current_app.name
+
+        with rowlock.testing.memory(middleware=middleware):
+            self.assertEqual(app_name.enqueue().result(), "shop")
+        with rowlock.testing.memory() as tasks:
+            tasks.middleware = middleware
+            self.assertEqual(app_name.enqueue().result(), "shop")
+        self.assertEqual(rowlock.testing.run(app_name.new(), middleware=middleware).result, b'"shop"')
+
     def test_flask(self):
         import sqlite3
 

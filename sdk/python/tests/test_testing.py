@@ -12,10 +12,12 @@ import pdb
 import random
 import re
 import signal
+import threading
 import time
 import unittest
 from collections import defaultdict
-from contextlib import suppress
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, suppress
 from datetime import datetime, timezone
 
 import rowlock.testing
@@ -435,6 +437,79 @@ class Attempts(unittest.TestCase):
         self.assertEqual(rowlock.testing.run(wrong.new()).error.splitlines()[0], "never")
         self.assertIn("at wrong (test_testing.py:", rowlock.testing.run(wrong.new()).error)
         self.assertEqual(rowlock.testing.run(total.new(), parents=[]).result, b"0")
+
+
+class EventLoops(unittest.TestCase):
+    """Connection pools belong to one event loop."""
+
+    def setUp(self) -> None:
+        self.clients = (rowlock.testing.Memory().client, rowlock.Client(eager=True))
+
+    def test_an_awaited_call_runs_async_code_on_the_callers_loop(self) -> None:
+        @task(max_attempts=1)
+        async def loop_id() -> int:
+            return id(asyncio.get_running_loop())
+
+        @task(max_attempts=1)
+        async def parent() -> int:
+            return await (await rowlock.steps.aspawn("child", loop_id)).aresult()
+
+        @task(max_attempts=1)
+        def decorated():
+            return loop_id()
+
+        async def view(client: rowlock.Client) -> None:
+            for handler in (loop_id, parent, decorated):
+                self.assertEqual(await (await client.aenqueue(handler.new())).aresult(60), await loop_id())
+            self.assertNotEqual(client.enqueue(loop_id.new()).result(60), await loop_id())  # this call blocks the loop
+
+        for client in self.clients:
+            asyncio.run(view(client))
+
+    def test_a_handler_can_use_the_executor_of_that_loop(self) -> None:
+        @task(max_attempts=1, timeout=30)
+        async def resolve() -> int:
+            return await asyncio.to_thread(int)
+
+        async def view(client: rowlock.Client) -> int:
+            asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+            return await (await client.aenqueue(resolve.new())).aresult()
+
+        self.assertEqual([asyncio.run(view(client)) for client in self.clients], [0, 0])
+
+    def test_a_task_runs_again_if_that_loop_stops(self) -> None:
+        loop, again = asyncio.new_event_loop(), threading.Event()
+        self.addCleanup(loop.close)
+
+        @task(max_attempts=1)
+        async def outlive() -> None:
+            if asyncio.get_running_loop() is loop:
+                loop.stop()
+                await asyncio.Event().wait()
+            again.set()
+
+        client = self.clients[0]
+        call = loop.create_task(client.enqueue(outlive.new()).aresult())
+        loop.run_forever()
+        self.assertTrue(again.wait(60))
+        loop.run_until_complete(asyncio.wait(asyncio.all_tasks(loop)))
+        self.assertIsNone(call.result())
+
+    def test_middleware_wraps_sync_and_async_handlers(self) -> None:
+        loops = []
+
+        @asynccontextmanager
+        async def transaction(running: rowlock.RunningTask):
+            loops.append((running.kind, asyncio.get_running_loop()))
+            yield
+
+        async def view() -> None:
+            with rowlock.testing.memory(middleware=[transaction]):
+                await add.enqueue(1).aresult()
+                await total.enqueue().aresult()
+            self.assertEqual(loops, [(kind, asyncio.get_running_loop()) for kind in ("add", "total")])
+
+        asyncio.run(view())
 
 
 class Timeouts(unittest.TestCase):
