@@ -40,6 +40,7 @@ type cold struct {
 	interruptions []Interruption // oldest first
 	delayed       attemptDelay
 	lostLeases    uint16
+	unreached     Unreached
 }
 
 // tickRef identifies a tick of a schedule.
@@ -88,6 +89,7 @@ const (
 	coldSteps
 	coldDelayed
 	coldLostLeases
+	coldUnreached
 )
 
 func newCold(t *NewTask, l *resolvedParents) cold {
@@ -182,6 +184,9 @@ func (c *cold) append(b []byte) []byte {
 	}
 	if c.lostLeases != 0 {
 		b = appendUint(append(b, coldLostLeases), uint64(c.lostLeases))
+	}
+	if c.unreached.Since != 0 {
+		b = appendBytes(appendInt(append(b, coldUnreached), c.unreached.Since), c.unreached.Reason)
 	}
 	if len(c.steps) > 0 {
 		b = appendBytes(append(b, coldSteps), c.steps)
@@ -306,6 +311,8 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.delayed = r.attemptDelay()
 	case coldLostLeases:
 		c.lostLeases = uint16(r.uintMax(1<<16 - 1))
+	case coldUnreached:
+		c.unreached = Unreached{Since: r.int(), Reason: r.string()}
 	case coldSteps:
 		c.steps = r.bytes()
 	case coldJournal:
@@ -414,7 +421,7 @@ func (c *cold) clone() {
 	c.ref = strings.Clone(c.ref)
 	c.singleton, c.sticky, c.require = strings.Clone(c.singleton), strings.Clone(c.sticky), cloneLabels(c.require)
 	c.tick.schedule = strings.Clone(c.tick.schedule)
-	c.origin = strings.Clone(c.origin)
+	c.origin, c.unreached.Reason = strings.Clone(c.origin), strings.Clone(c.unreached.Reason)
 }
 
 func cloneLabels(labels []Label) []Label {

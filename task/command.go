@@ -216,7 +216,7 @@ type Outcome struct {
 	ID      ID
 	Token   uint64
 	Kind    OutcomeKind
-	Data    []byte       // result, or error text
+	Data    []byte       // the result, the error, or why a snoozed task did not reach its handler (LevelUnreached)
 	Delay   Duration     // length of a snooze, or minimum backoff after a failure
 	Revoke  RevokeReason // if the leader proposed the outcome, the reason to give the worker
 	Session uint64       // if not 0, the lease must belong to this session

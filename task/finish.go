@@ -31,6 +31,7 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	if o.UsedSteps && o.Kind != OutcomeComplete {
 		m.noteSteps(s, r)
 	}
+	m.noteUnreached(s, r, o)
 	if o.Kind == OutcomeFail {
 		if wait := m.quotaSnooze(r); wait > 0 {
 			o = &Outcome{ID: o.ID, Kind: OutcomeSnooze, Delay: max(o.Delay, wait), Revoke: o.Revoke}

@@ -102,6 +102,9 @@ func LevelOf(c Command) uint32 {
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeLost }) {
 			return LevelLostLeases
 		}
+		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.isUnreached() }) {
+			return LevelUnreached
+		}
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Shielded }) {
 			return LevelStepRules
 		}

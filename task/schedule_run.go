@@ -3,6 +3,7 @@ package task
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // LevelScheduleHealth is the feature level from which a schedule records how its runs ended, and may have a deadline.
@@ -234,14 +235,29 @@ func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
 	return slices.Clone(s.runs.ended), s.runs.success
 }
 
+// OpenRuns returns the ID and group of the oldest unfinished run of every schedule, and of its newest KeptRuns.
+func (m *Machine) OpenRuns() (runs []Run) {
+	for _, s := range m.schedules.sorted {
+		for i, id := range s.live {
+			if i == 0 || i >= len(s.live)-KeptRuns {
+				runs = append(runs, Run{ID: id, Group: m.groupOf(id)})
+			}
+		}
+	}
+	return runs
+}
+
 // RunTasks describes the live tasks of a run by an example of each condition. An ID is 0 if no task is in that condition.
 type RunTasks struct {
 	Nominal, Created Time
 	Running          ID
-	Retrying         ID   // an unfinished task that has failed
+	Retrying         ID   // an unfinished task that has failed, or that retries a step
 	Dead             ID   // a dead letter
 	Waiting          ID   // a scheduled or blocked task
 	Pending          []ID // pending tasks that differ in their queue, kind or options; at most maxPendingExamples
+	// Deferred is a scheduled task whose last lease did not reach its handler. Unreached describes that task, or else a pending one.
+	Deferred  ID
+	Unreached Unreached
 }
 
 const maxPendingExamples = 8
@@ -269,11 +285,27 @@ func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
 			out.Nominal, out.Created = m.coldOf(r).tick.nominal, r.enqueued
 		}
 		out.note(r, m.tasks.extra(r))
+		if out.Retrying == 0 && r.state != DeadLetter && r.flags&flagJournal != 0 && m.journalOf(r).lastRetried().attempt != 0 {
+			out.Retrying = r.id
+		}
+		if out.Deferred == 0 && m.tasks.extra(r).token != 0 && (r.state == Scheduled || r.state == Pending) {
+			out.noteUnreached(r, m.coldOf(r).unreached)
+		}
 		if s := m.tasks.shape(r); r.state == Pending && len(shapes) < maxPendingExamples && !slices.Contains(shapes, s) {
 			shapes, out.Pending = append(shapes, s), append(out.Pending, r.id)
 		}
 	}
 	return out
+}
+
+func (t *RunTasks) noteUnreached(r *record, u Unreached) {
+	if u.Since == 0 {
+		return
+	}
+	t.Unreached = Unreached{Since: u.Since, Reason: strings.Clone(u.Reason)}
+	if r.state == Scheduled {
+		t.Deferred = r.id
+	}
 }
 
 func (t *RunTasks) note(r *record, x *extra) {

@@ -103,6 +103,7 @@ func (c coder) outcome(ctx context.Context, t *RawTask, err error) error {
 
 // wait holds an undecodable task until its progress message is recorded, and then returns an error that snoozes it.
 func (c coder) wait(ctx context.Context, t *RawTask, why error) error {
+	t.Unreached("a worker cannot decode the task")
 	hold := progressDelay
 	if t.Timeout > 0 { // a timeout would count as a failed attempt
 		hold = min(hold, t.Timeout/2)

@@ -42,6 +42,21 @@ func (t *RawTask) Postpone(d time.Duration) error {
 	return Snooze(d)
 }
 
+// Unreached declares that the task could not be passed on to the code that does its work, such as an HTTP endpoint that is down. Call it
+// before you return Snooze or Postpone. The health of a schedule then counts the run as not started, and shows the reason, which must
+// contain no secret.
+//
+// It has no effect on a task that is not run by a Worker.
+func (t *RawTask) Unreached(reason string) {
+	if l, ok := t.sink.(*lease); ok {
+		l.table.mu.Lock()
+		defer l.table.mu.Unlock()
+		if l.state == leaseRunning {
+			l.outcome.Unreached = clip(reason, maxProgressBytes)
+		}
+	}
+}
+
 // pause is the state of PauseWorker. It is guarded by leaseTable.mu.
 type pause struct {
 	reason   string // empty if the worker is not paused

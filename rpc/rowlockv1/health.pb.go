@@ -30,18 +30,22 @@ type ScheduleHealth struct {
 	//
 	//   - paused: the schedule is paused.
 	//   - stopped*: max_failures stopped the schedule.
-	//   - no_worker*: a run is waiting, and no connected worker can take it.
-	//   - blocked*: the latest tick was skipped or is held because an earlier run is unfinished.
-	//   - failing*: a run is a dead letter and no later run has succeeded since, or an unfinished run has a failed attempt.
-	//   - overdue*: a run cannot start or has not succeeded by its deadline, or a tick is late, missed or refused.
+	//   - no_worker*: no connected worker has been able to take a run for a minute.
+	//   - blocked*: an unfinished run has one of the problems below, and ticks are skipped or held because of it.
+	//   - failing*: a run is a dead letter and no later run has succeeded since, or a run has a failed attempt after its first minute.
+	//   - overdue*: a run has not reached its handler for a minute or has missed its deadline, or a tick was lost and no run started within
+	//     a minute of it.
 	//   - finished: the schedule has no more ticks, because of max_runs or its end.
 	//   - new: no run has ended yet.
 	//   - unknown: the outcome of the last run is not recorded, or the run was cancelled.
 	//   - ok: the last run succeeded.
+	//
+	// If the schedule has deadline_seconds, a run may wait and retry until that deadline instead of for a minute.
 	Verdict string `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
-	// One sentence that explains the verdict. The wording may change. It quotes errors only to callers that may read them.
+	// Explains the verdict, and what holds up a run that still has time. The wording may change. It quotes errors only to callers that may
+	// read them.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Whether the schedule needs attention.
+	// Whether the schedule needs attention. Alerts fire for exactly these schedules.
 	Unhealthy bool `protobuf:"varint,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// The task to look at, if any: the one that failed, waits or blocks. For a workflow or batch, it is one of its tasks.
 	TaskId string `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`

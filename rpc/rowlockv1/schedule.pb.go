@@ -914,7 +914,8 @@ type PutScheduleRequest struct {
 	Workflow *ScheduledWorkflow `protobuf:"bytes,13,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	Batch    *ScheduledBatch    `protobuf:"bytes,14,opt,name=batch,proto3" json:"batch,omitempty"`
 	// Report the schedule as overdue if a run has not succeeded this long after its tick's nominal time. At least 1; 0 means the schedule's
-	// interval, up to a day, plus a minute. It does not stop a run. It requires feature level 6.
+	// interval, up to a day, plus a minute. It does not stop a run. If it is set, it also delays the reports that a run has no worker or has
+	// a failed attempt. It requires feature level 6.
 	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
 	// The remaining Schedule fields are accepted and ignored, so that a schedule can be read and put back unchanged.
 	Revision        uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`

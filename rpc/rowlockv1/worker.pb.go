@@ -559,7 +559,10 @@ type Outcome struct {
 	Result isOutcome_Result `protobuf_oneof:"result"`
 	// The attempt has started a step, which the journal may not show. A graceful cancellation then runs the handler again, so that it can
 	// compensate. It is ignored below feature level 8.
-	UsedSteps     bool `protobuf:"varint,10,opt,name=used_steps,json=usedSteps,proto3" json:"used_steps,omitempty"`
+	UsedSteps bool `protobuf:"varint,10,opt,name=used_steps,json=usedSteps,proto3" json:"used_steps,omitempty"`
+	// With snoozed_seconds, why the task did not reach its handler, such as "the endpoint responded with 503". The health of a schedule
+	// then counts the run as not started. It is ignored below feature level 8.
+	Unreached     string `protobuf:"bytes,11,opt,name=unreached,proto3" json:"unreached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -683,6 +686,13 @@ func (x *Outcome) GetUsedSteps() bool {
 		return x.UsedSteps
 	}
 	return false
+}
+
+func (x *Outcome) GetUnreached() string {
+	if x != nil {
+		return x.Unreached
+	}
+	return ""
 }
 
 type isOutcome_Result interface {
@@ -2487,10 +2497,12 @@ func (x *FailResponse) GetState() Task_State {
 }
 
 type SnoozeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	DelaySeconds  float64                `protobuf:"fixed64,3,opt,name=delay_seconds,json=delaySeconds,proto3" json:"delay_seconds,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	TaskId       string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Token        uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	DelaySeconds float64                `protobuf:"fixed64,3,opt,name=delay_seconds,json=delaySeconds,proto3" json:"delay_seconds,omitempty"`
+	// See Outcome.unreached.
+	Unreached     string `protobuf:"bytes,4,opt,name=unreached,proto3" json:"unreached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2544,6 +2556,13 @@ func (x *SnoozeRequest) GetDelaySeconds() float64 {
 		return x.DelaySeconds
 	}
 	return 0
+}
+
+func (x *SnoozeRequest) GetUnreached() string {
+	if x != nil {
+		return x.Unreached
+	}
+	return ""
 }
 
 type SnoozeResponse struct {
@@ -3206,7 +3225,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x18\n" +
 	"\apercent\x18\x03 \x01(\rR\apercent\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\x8e\x03\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xac\x03\n" +
 	"\aOutcome\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x1e\n" +
@@ -3219,7 +3238,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\tsuspended\x18\t \x01(\v2\x16.rowlock.v1.SuspensionH\x00R\tsuspended\x12\x1d\n" +
 	"\n" +
 	"used_steps\x18\n" +
-	" \x01(\bR\tusedStepsB\b\n" +
+	" \x01(\bR\tusedSteps\x12\x1c\n" +
+	"\tunreached\x18\v \x01(\tR\tunreachedB\b\n" +
 	"\x06result\"q\n" +
 	"\aFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
@@ -3380,11 +3400,12 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\n" +
 	"used_steps\x18\x04 \x01(\bR\tusedSteps\"<\n" +
 	"\fFailResponse\x12,\n" +
-	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"c\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"\x81\x01\n" +
 	"\rSnoozeRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12#\n" +
-	"\rdelay_seconds\x18\x03 \x01(\x01R\fdelaySeconds\"\x10\n" +
+	"\rdelay_seconds\x18\x03 \x01(\x01R\fdelaySeconds\x12\x1c\n" +
+	"\tunreached\x18\x04 \x01(\tR\tunreached\"\x10\n" +
 	"\x0eSnoozeResponse\"?\n" +
 	"\x0eReleaseRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +

@@ -52,7 +52,7 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 	case *pb.Outcome_Failed:
 		return out, failed(&out, r.Failed)
 	case *pb.Outcome_SnoozedSeconds:
-		out.Kind = task.OutcomeSnooze
+		out.Kind, out.Data = task.OutcomeSnooze, s.unreached(o.GetUnreached())
 		out.Delay, err = message.Microseconds("outcomes.", "snoozed_seconds", r.SnoozedSeconds)
 		return out, err
 	case *pb.Outcome_Suspended:
@@ -181,13 +181,21 @@ func (s *Service) Fail(ctx context.Context, req *pb.FailRequest) (*pb.FailRespon
 	return &pb.FailResponse{State: message.States[state]}, err
 }
 
+// unreached returns the data of a snooze that did not reach the handler, or nil if there is none or the cluster cannot record it.
+func (s *Service) unreached(reason string) []byte {
+	if reason == "" || s.featureLevel() < task.LevelUnreached {
+		return nil
+	}
+	return []byte(message.Clip(reason))
+}
+
 // Snooze postpones a task without counting the attempt.
 func (s *Service) Snooze(ctx context.Context, req *pb.SnoozeRequest) (*pb.SnoozeResponse, error) {
 	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	o.Kind = task.OutcomeSnooze
+	o.Kind, o.Data = task.OutcomeSnooze, s.unreached(req.GetUnreached())
 	if o.Delay, err = message.Microseconds("", "delay_seconds", req.GetDelaySeconds()); err != nil {
 		return nil, err
 	}

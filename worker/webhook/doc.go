@@ -14,6 +14,9 @@
 // probes, until the endpoint works. It also pauses after five tasks in a row get 401, 403, 404, 502, a busy status or a broken connection.
 // The handler may have received those requests, so they have their usual outcome.
 //
+// For the health of a schedule, a run that gets 503 or one of Config.BusyStatus has not reached its handler. A run that gets 429 waits
+// for a limit.
+//
 // Errors omit the URL's path, query and password, and the values of configured headers.
 //
 // With the task ID and the token, a handler can use the HTTP routes of durable steps. After it has suspended the task, its response is

@@ -139,6 +139,7 @@ func (e *endpoint) call(ctx context.Context, t *worker.RawTask) error {
 	began := time.Now()
 	seen, err := e.post(ctx, t)
 	if e.breaker != nil && e.breaker.observe(t, t.ID, seen, began, time.Now()) {
+		t.Unreached("the endpoint cannot be reached")
 		return t.Postpone(0)
 	}
 	return err
@@ -254,6 +255,9 @@ func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte, hid
 	case c.snoozes(t, code):
 		pause := c.retryAfter(resp.Header.Get("Retry-After"))
 		fmt.Fprintf(t.Output(), "put back for %s: the URL answered %s\n", pause, hide(resp.Status))
+		if code != http.StatusTooManyRequests { // which is a working limit
+			t.Unreached(fmt.Sprintf("the endpoint responded with %d", code))
+		}
 		return worker.Snooze(pause)
 	}
 	err := fmt.Errorf("webhook: %s", hide(resp.Status))
