@@ -24,9 +24,8 @@ const (
 var Formats = []string{FormatJSON, FormatSlack, FormatAlertmanager, FormatPagerDuty}
 
 const (
-	// Alertmanager forgets an alert at its end time and when it restarts, so a firing alert is sent again every repeatEvery. It ends
-	// firingFor after the last message, which outlasts elections and retries.
-	repeatEvery, firingFor = time.Minute, 15 * time.Minute
+	// An alert ends in Alertmanager firingFor after the last message, which outlasts elections and retries.
+	firingFor = 15 * time.Minute
 	// testFor is how long a test alert fires in Alertmanager. It exceeds the default group_wait, so that receivers are notified.
 	testFor = 2 * time.Minute
 	// maxSummary and maxKey are PagerDuty's limits, in bytes.
@@ -55,16 +54,13 @@ func splitRoutingKey(text string) (rest, key string) {
 	return u.String(), key
 }
 
-// slackEscaper keeps text from becoming a mention or a disguised link, in Slack's markup and in Mattermost's.
-var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@\u200b", "](", "]\u200b(")
-
 // encode returns the URL and the body of a notification.
 func (r *Record) encode(m *message) (to string, body []byte, err error) {
 	to = r.URL
 	var content any = m
 	switch r.Format {
 	case FormatSlack:
-		content = map[string]string{"text": slackEscaper.Replace(m.Text)}
+		content = map[string]string{"text": m.slack()}
 	case FormatAlertmanager:
 		content = m.alertmanager()
 	case FormatPagerDuty:
@@ -103,7 +99,7 @@ func (m *message) alertmanager() (alerts []any) {
 			text = c.String()
 		}
 		if c.Over { // Alertmanager keeps the old end time unless the new one has passed on its own clock
-			end = m.At.Add(-resolveDelay)
+			end = m.At.Add(-ResolveDelay)
 		}
 		add(map[string]string{"cause": c.ID, "queue": c.Queue, "schedule": c.Schedule}, text, c.Since, end)
 	}
@@ -125,6 +121,9 @@ func (m *message) pagerDuty(key string) any {
 		return event
 	}
 	event["event_action"] = "trigger"
+	if m.Status != test && m.dashboard != "" {
+		event["links"] = []any{map[string]string{"href": m.link(&m.all[0]), "text": "Rowlock dashboard"}}
+	}
 	event["payload"] = map[string]any{
 		"summary": summary(text), "source": "rowlock " + m.ClusterID, "severity": severity, "timestamp": m.At,
 		"custom_details": map[string]any{"alert": m.Alert, "causes": m.Causes},

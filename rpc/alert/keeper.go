@@ -28,8 +28,8 @@ const (
 	maxCauses = 50
 	// LookEvery is how often the leader evaluates alerts, and retries their notifications.
 	LookEvery = 10 * time.Second
-	// resolveDelay is how long a condition must be false before its cause is resolved, so that a flapping condition fires only once.
-	resolveDelay = 2 * time.Minute
+	// ResolveDelay is how long a condition must be false before its cause is resolved, so that a flapping condition fires only once.
+	ResolveDelay = 2 * time.Minute
 )
 
 // Keeper evaluates alerts and sends their notifications while its member is the leader.
@@ -38,6 +38,8 @@ type Keeper struct {
 	now    func() time.Time
 	logger *slog.Logger
 	sender *sender
+	// dashboard is the address that notifications link to, or empty.
+	dashboard string
 
 	lookMu  longlock.Mutex // serializes Look, and guards the fields below
 	samples samples
@@ -49,7 +51,7 @@ type Keeper struct {
 	backups  Backups                  // may be nil
 	verdicts map[string]BackupVerdict // by condition, as of the current Look
 
-	// seen has, by alert and cause, the time from which resolveDelay counts. It is reset when leadership is lost.
+	// seen has, by alert and cause, the time from which ResolveDelay counts. It is reset when leadership is lost.
 	seen map[string]map[string]time.Time
 
 	openMu sync.Mutex  // guards open
@@ -142,8 +144,9 @@ func (k *Keeper) process(ctx context.Context, r *Record, seen map[string]time.Ti
 	ended := slices.ContainsFunc(found, func(c Cause) bool { return c.until != 0 })
 	r.Checked = max(r.Checked, k.checked)
 	found = r.admit(found)
-	repeat := r.Format == FormatAlertmanager && len(r.Causes) > 0 && now.Sub(r.SentAt).Abs() >= repeatEvery
-	if k.update(r, seen, found, now) || r.Due == "" && (repeat || slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.New })) {
+	changed := k.update(r, seen, found, now)
+	repeat := r.repeat(found, now)
+	if changed || r.Due == "" && (repeat || slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.New })) {
 		r.Due = r.notificationID(now)
 	}
 	if r.Due == "" && !ended && !reset {
@@ -167,13 +170,18 @@ func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout) // the next Look waits for this one
 	defer cancel()
 	current := r.observed(found)
+	current.dashboard = k.dashboard
 	k.addEvidence(ctx, current)
 	for _, m := range current.messages(k.node.Status().ClusterID, now) {
 		if err := r.send(ctx, k.sender, m); err != nil {
 			return err
 		}
 		for _, c := range m.Causes {
-			find(r.Causes, c.ID).New = false
+			sent := find(r.Causes, c.ID)
+			sent.New, sent.SentAt = false, now.UTC().Truncate(time.Second)
+			if f := find(found, c.ID); f != nil {
+				sent.Latest = f.Latest
+			}
 		}
 		r.Causes = filter(r.Causes, func(c Cause) bool { return find(m.Resolved, c.ID) == nil })
 	}
@@ -201,7 +209,7 @@ func (r *Record) admit(found []Cause) (admitted []Cause) {
 	return admitted
 }
 
-// update adds and resolves an alert's causes, and reports whether it did either. A cause fires for at least resolveDelay after its
+// update adds and resolves an alert's causes, and reports whether it did either. A cause fires for at least ResolveDelay after its
 // delivery, because Alertmanager notifies nobody of an alert that ends at once.
 func (k *Keeper) update(r *Record, seen map[string]time.Time, found []Cause, now time.Time) (changed bool) {
 	for _, f := range found {
@@ -224,7 +232,7 @@ func (k *Keeper) update(r *Record, seen map[string]time.Time, found []Cause, now
 		switch unknown := c.Condition == FailureRate && k.samples.incomplete(now) || k.verdicts[c.Condition].Unknown; {
 		case c.New || unknown:
 			seen[c.ID] = now
-		case !c.Over && (replaced || now.Sub(seen[c.ID]) >= resolveDelay):
+		case !c.Over && (replaced || now.Sub(seen[c.ID]) >= ResolveDelay):
 			c.Over, changed = true, true
 		}
 	}
@@ -279,6 +287,7 @@ func (k *Keeper) put(ctx context.Context, r *Record) error {
 
 // Test sends a test notification. A PagerDuty incident does not end by itself, so that test becomes a cause, which Look resolves.
 func (k *Keeper) Test(ctx context.Context, r *Record) error {
+	r.dashboard = k.dashboard
 	m := r.message(test, k.node.Status().ClusterID, k.now())
 	m.ID = r.Name + "-test-" + strconv.FormatInt(k.now().UnixMilli(), 36)
 	if err := r.send(ctx, k.sender, m); err != nil || r.Format != FormatPagerDuty || find(r.Causes, test) != nil {

@@ -33,7 +33,8 @@ type Record struct {
 	// Shared is set while the receiver may have an open incident from 0.4.0, in which all causes shared one identity.
 	Shared bool `json:"shared,omitempty"`
 
-	revision uint64
+	revision  uint64
+	dashboard string // see Keeper.LinkTo; set only for a notification
 }
 
 // Conditions are the thresholds of an alert. Each queue is compared with them separately. An alert for all queues also fires if a
@@ -79,6 +80,9 @@ type Cause struct {
 	// New is set until the receiver knows of the cause. Over is set from its resolution until the receiver knows of that.
 	New  bool `json:"new,omitempty"`
 	Over bool `json:"over,omitempty"`
+	// SentAt is when the receiver was last told of the cause, and Latest is ScheduleProblem.Latest as of then. Notifications omit both.
+	SentAt time.Time `json:"sent_at,omitzero"`
+	Latest task.Time `json:"latest,omitempty"`
 
 	until     task.Time // see ScheduleProblem.Until
 	recovered bool      // the condition no longer holds
@@ -120,7 +124,7 @@ func (r *Record) observed(found []Cause) *Record {
 	for i := range current.Causes {
 		c := &current.Causes[i]
 		f := find(found, c.ID)
-		c.recovered = f == nil || f.until != 0
+		c.recovered, c.SentAt, c.Latest = f == nil || f.until != 0, time.Time{}, 0
 		if f != nil {
 			c.Value, c.Verdict, c.Reason, c.TaskID = f.Value, f.Verdict, f.Reason, f.TaskID
 		}

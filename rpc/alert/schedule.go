@@ -22,6 +22,8 @@ type Schedules interface {
 type ScheduleProblem struct {
 	Name, Verdict, Reason, TaskID string
 	Queues                        []string
+	// Latest is the state time at which the newest problem began, such as the failure of another run.
+	Latest task.Time
 	// Until is the state time at which the problem ended, or 0. A problem that began and ended between two evaluations is still reported.
 	Until task.Time
 }
@@ -60,7 +62,7 @@ func (k *Keeper) scheduleCauses(r *Record, now time.Time) (found []Cause) {
 		if at := slices.IndexFunc(p.Queues, r.covers); at >= 0 && task.MatchAnyQueue(r.Schedules, p.Name) && (p.Until == 0 || p.Until > r.Checked) {
 			found = append(found, Cause{
 				Queue: p.Queues[at], Condition: Schedule, Value: 1, Since: now.UTC().Truncate(time.Second),
-				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason), until: p.Until,
+				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason), Latest: p.Latest, until: p.Until,
 			})
 		}
 	}

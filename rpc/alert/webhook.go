@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,7 +47,8 @@ type message struct {
 	// Resolved lists the causes that this message resolves. The status is resolved only if no other cause remains.
 	Resolved []Cause `json:"resolved,omitempty"`
 
-	all []Cause // includes the recovered and the resolved causes
+	all       []Cause // includes the recovered and the resolved causes
+	dashboard string  // see Keeper.LinkTo
 }
 
 // The statuses of a notification.
@@ -59,7 +61,7 @@ const (
 // messages returns the requests of the notification that is due. PagerDuty takes one for each change.
 func (r *Record) messages(clusterID string, now time.Time) (list []*message) {
 	add := func(id string, causes ...Cause) {
-		part, status := Record{Name: r.Name, Due: id, Causes: causes}, firing
+		part, status := Record{Name: r.Name, Due: id, Causes: causes, dashboard: r.dashboard}, firing
 		if len(part.Firing()) == 0 {
 			status = resolved
 		}
@@ -74,14 +76,15 @@ func (r *Record) messages(clusterID string, now time.Time) (list []*message) {
 		}
 	}
 	if r.Shared {
-		add(r.Due+"-shared", Cause{Over: true, Since: now.Add(-resolveDelay)})
+		add(r.Due+"-shared", Cause{Over: true, Since: now.Add(-ResolveDelay)})
 	}
 	return list
 }
 
 func (r *Record) message(status, clusterID string, now time.Time) *message {
 	m := &message{ID: r.Due, Alert: r.Name, Status: status, ClusterID: clusterID, At: now.UTC().Truncate(time.Second), Causes: r.Firing()}
-	title := "Rowlock alert " + r.Name
+	m.dashboard = r.dashboard
+	title := m.title()
 	if status == test {
 		m.Text = title + ": this is a test."
 		return m
@@ -91,25 +94,7 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 		m.Text = title + " is over."
 		return m
 	}
-	var lines []string
-	section := func(heading string, causes []Cause) {
-		for i, c := range causes {
-			if i == 0 {
-				lines = append(lines, title+heading)
-			}
-			switch {
-			case c.Over:
-				lines = append(lines, "- "+strings.ReplaceAll(c.ID, "/", " "))
-			case c.recovered && c.Condition == Schedule: // other conditions may only be unknown
-				lines = append(lines, "- (ended) "+c.String())
-			default:
-				lines = append(lines, "- "+c.String())
-			}
-		}
-	}
-	section(" fires:", filter(m.Causes, func(c Cause) bool { return c.New }))
-	section(" no longer fires for:", m.Resolved)
-	section(" still fires:", filter(m.Causes, func(c Cause) bool { return !c.New }))
+	lines := slices.Concat(m.news((*Cause).line), m.section(" still fires:", m.known(), (*Cause).line))
 	m.Text = strings.Join(lines, "\n")
 	// Causes omits the recovered causes that the receiver knows, but is never empty while the alert fires.
 	if holding := filter(m.Causes, func(c Cause) bool { return c.New || !c.recovered }); len(holding) > 0 {
@@ -117,6 +102,44 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 	}
 	return m
 }
+
+func (m *message) title() string { return "Rowlock alert " + m.Alert }
+
+// known returns the firing causes of which the receiver has already been told.
+func (m *message) known() []Cause {
+	return filter(m.all, func(c Cause) bool { return !c.New && !c.Over && c.ID != test })
+}
+
+// news returns the lines about the causes that have begun or ended.
+func (m *message) news(line func(*Cause) string) []string {
+	return slices.Concat(
+		m.section(" fires:", filter(m.Causes, func(c Cause) bool { return c.New }), line),
+		m.section(" no longer fires for:", m.Resolved, line))
+}
+
+// section returns a heading and a line for each cause, or nothing if there is no cause.
+func (m *message) section(heading string, causes []Cause, line func(*Cause) string) (lines []string) {
+	if len(causes) > 0 {
+		lines = append(lines, m.title()+heading)
+	}
+	for i := range causes {
+		lines = append(lines, line(&causes[i]))
+	}
+	return lines
+}
+
+// line describes a cause as an item of a list.
+func (c *Cause) line() string {
+	switch {
+	case c.Over:
+		return "- " + c.name()
+	case c.recovered && c.Condition == Schedule: // other conditions may only be unknown
+		return "- (ended) " + c.String()
+	}
+	return "- " + c.String()
+}
+
+func (c *Cause) name() string { return strings.ReplaceAll(c.ID, "/", " ") }
 
 // newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they must not be able to use one to read from
 // the server's network. The client therefore follows no redirects, and response bodies are never shown.

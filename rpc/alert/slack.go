@@ -1,0 +1,41 @@
+package alert
+
+import (
+	"fmt"
+	"strings"
+)
+
+// maxNamed is how many of the causes that a Slack channel already knows are named in another message.
+const maxNamed = 10
+
+// slackEscaper keeps text from becoming a mention or a disguised link, in Slack's markup and in Mattermost's.
+var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;", "@", "@\u200b", "](", "]\u200b(")
+
+// slack returns the text for a chat. People read every message there, so it describes only the causes that have changed, and names the
+// others.
+func (m *message) slack() string {
+	if m.Status != firing {
+		return slackEscaper.Replace(m.Text)
+	}
+	lines := m.news(func(c *Cause) string {
+		if c.Over || m.dashboard == "" {
+			return c.line()
+		}
+		return c.line() + "\n  " + m.link(c)
+	})
+	if known := m.known(); len(known) > 0 {
+		var names []string
+		for i := range known[:min(len(known), maxNamed)] {
+			names = append(names, known[i].name())
+		}
+		if len(known) > maxNamed {
+			names = append(names, fmt.Sprintf("and %d more", len(known)-maxNamed))
+		}
+		details := "rowlock alert list"
+		if m.dashboard != "" {
+			details = m.link(&Cause{})
+		}
+		lines = append(lines, m.title()+" still fires for: "+strings.Join(names, ", "), "Details: "+details)
+	}
+	return slackEscaper.Replace(strings.Join(lines, "\n"))
+}
