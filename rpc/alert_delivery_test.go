@@ -95,6 +95,63 @@ func TestPagerDutyIncidentsAreResolved(t *testing.T) {
 	})
 }
 
+// TestCauseThatStaysIsRepeated has a job that fails every ten seconds and then stays failed, and one that failed once.
+func TestCauseThatStaysIsRepeated(t *testing.T) {
+	pager, chat, plain := newHook(t), newHook(t), newHook(t)
+	simulate(t, func(t *testing.T) {
+		m := startExamined(t, withTTL(24*time.Hour), func(_ *raftfsm.Config, c *Config) { c.DashboardURL = "https://ops.test/rowlock/#/tasks" })
+		for format, url := range map[string]string{"pagerduty": pager.URL + "?routing_key=k", "slack": chat.URL, "json": plain.URL} {
+			put := &pb.PutAlertRequest{Name: format, Schedules: []string{"*"}, Queues: []string{"reports"}, Format: format, Url: url}
+			m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), put))
+		}
+		session := m.session("reports")
+		fail := func(name, text string) {
+			m.trigger(name)
+			m.kill(m.leaseNext(session), text)
+			m.look()
+		}
+		for _, name := range []string{"once", "often"} {
+			put := daily(name)
+			put.Spec.StartAt = timestamppb.New(time.Now().AddDate(0, 0, 1))
+			m.must(m.schedules().PutSchedule(m.ctx(), put))
+			fail(name, "the lock is held")
+		}
+		for i := range 7 {
+			fail("often", fmt.Sprint("error ", i))
+		}
+		time.Sleep(5 * time.Minute)
+		if last := fmt.Sprint(pager.got()[len(pager.got())-1]); !strings.Contains(last, "error 6") || !strings.Contains(last, "#/schedules/often") {
+			t.Errorf("the last event is %s, want the last error and a link", last)
+		}
+		const once, often = "trigger pagerduty/schedule/once", "trigger pagerduty/schedule/often"
+		expect := func(step string, messages int, events ...string) {
+			t.Helper()
+			if got := pager.events(); !slices.Equal(got, events) || len(chat.got()) != messages || len(plain.got()) != messages {
+				t.Fatalf("%s: got the events %q, and %d and %d messages, want %q and %d", step, got, len(chat.got()), len(plain.got()), events, messages)
+			}
+		}
+		expect("the failures", 2, once, often, often, often, often)
+		for _, step := range []time.Duration{235 * time.Minute / 2, 220 * time.Minute / 2} {
+			m.ahead.Add(int64(step))
+			m.look()
+			expect("within four hours", 2)
+		}
+		m.ahead.Add(int64(15 * time.Minute))
+		m.look()
+		m.look()
+		expect("after four hours", 3, once, often)
+
+		const details = "\nDetails: https://ops.test/rowlock/#/"
+		second := fmt.Sprint(chat.got()[1]["text"])
+		if !strings.HasSuffix(second, "\n  https://ops.test/rowlock/#/schedules/often\nRowlock alert slack still fires for: schedule once"+details) {
+			t.Errorf("the second message is %q, want a link, and only the name of the first cause", second)
+		}
+		if got, want := chat.got()[2]["text"], "Rowlock alert slack still fires for: schedule once, schedule often"+details; got != want {
+			t.Errorf("the reminder is %q, want %q", got, want)
+		}
+	})
+}
+
 // TestAbandonedIncidentsAreResolved checks that a receiver's incidents end when their alert is deleted or gets another receiver.
 func TestAbandonedIncidentsAreResolved(t *testing.T) {
 	first, second := newHook(t), newHook(t)
@@ -220,7 +277,7 @@ var fates = []fate{
 	{[4]string{"start cancel", "another"}, [2]int{-1, -1}},
 	{[4]string{"start", "", "", "succeed"}, [2]int{3, 3}},
 	{[4]string{"start", "another"}, [2]int{3, 3}}, // it hangs
-	{[4]string{"start cancel"}, [2]int{3, 3}},
+	{[4]string{"start cancel"}, [2]int{-1, -1}},
 	{[4]string{"start fail", "trigger start fail"}, [2]int{0, 0}},
 	{[4]string{"start fail another"}, [2]int{0, 0}},
 	{[4]string{"start another", "fail"}, [2]int{1, 1}},
@@ -304,6 +361,7 @@ func checkFates(t *testing.T, h *hook, random *rand.Rand) {
 	}
 	for name, from := range due {
 		own := slices.DeleteFunc(slices.Clone(got), func(e string) bool { return !strings.HasSuffix(e, name) })
+		own = slices.Compact(own) // another problem triggers the same incident
 		if want := []string{"trigger a/schedule/" + name, "resolve a/schedule/" + name}; from >= 0 && !slices.Equal(own, want) {
 			t.Errorf("got %q, want %q", own, want)
 		}

@@ -288,7 +288,7 @@ type fixedProblems struct {
 
 // fixProblems must be called before the first alert is created.
 func (m *member) fixProblems() *fixedProblems {
-	f := &fixedProblems{real: diagnosis.Watch{Node: m.node, Now: time.Now}}
+	f := &fixedProblems{real: m.scheduleWatch()}
 	m.server.alerts.WatchSchedules(f)
 	return f
 }

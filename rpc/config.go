@@ -80,6 +80,8 @@ type Config struct {
 	AlertCredentials alert.Credentials
 	// AlertNetwork carries the requests to those webhooks. The default is TCP, with the proxy of the environment.
 	AlertNetwork network.Network
+	// DashboardURL is the address at which people open the dashboard. If it is set, notifications link to it.
+	DashboardURL string
 	// Now is this member's own clock, for measuring durations. The default is time.Now.
 	Now func() time.Time
 	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The default is Now.

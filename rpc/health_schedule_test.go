@@ -101,6 +101,8 @@ func TestScheduleHealthFollowsItsRuns(t *testing.T) {
 		m.must(m.schedules().PutSchedule(m.ctx(), put))
 		m.hasHealth("nightly", "new", "has not run yet")
 		m.trigger("nightly")
+		m.hasHealth("nightly", "new", "No worker that serves queue reports")
+		time.Sleep(time.Minute)
 		m.hasHealth("nightly", "no_worker", "No worker that serves queue reports")
 		session := m.session("reports")
 		l := m.leaseNext(session)
@@ -136,8 +138,13 @@ func TestScheduleHealthFollowsItsRuns(t *testing.T) {
 	})
 }
 
+func (m *member) scheduleWatch() diagnosis.Watch {
+	return diagnosis.Watch{Node: m.node, Now: time.Now, Waits: m.server.schedules.waits}
+}
+
 func TestScheduleHealthOfTicks(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
 		hung, failed, cut := m.session("hung"), m.session("failed"), m.session("cut")
 		m.must(m.queues.DrainQueue(m.ctx(), &pb.DrainQueueRequest{Name: "refused"}))
 		m.putEverySecond(&pb.PutScheduleRequest{Name: "refused"})
@@ -154,18 +161,25 @@ func TestScheduleHealthOfTicks(t *testing.T) {
 
 		m.hasHealth("failed", "stopped", "boom")
 		m.hasHealth("once", "finished", "")
-		m.awaitHealth("refused", "overdue", "was refused")
-		m.awaitHealth("cut", "overdue", "a later tick cancelled it")
-		h := m.awaitHealth("hung", "blocked", "has been running on worker w1")
+		time.Sleep(5 * time.Second)
+		for _, name := range []string{"refused", "cut", "hung"} {
+			if h := m.health(name); h.GetUnhealthy() {
+				t.Errorf("%s is %v after five seconds, want it to have a minute", name, h)
+			}
+		}
+		time.Sleep(time.Minute)
+		m.hasHealth("refused", "overdue", "was refused")
+		m.hasHealth("cut", "overdue", "a later tick cancelled it")
+		h := m.hasHealth("hung", "blocked", "has been running on worker w1")
 		if h.GetTaskId() != l.GetId() || h.GetLostTicks() == 0 || strip(h) != "skipped running" {
 			t.Errorf("got %v, want ticks that were skipped because of task %s", h, l.GetId())
 		}
-		m.awaitHealth("patient", "no_worker", "skipped")
+		m.hasHealth("patient", "new", "skipped")
 		m.awaitHealth("stale", "no_worker", "time to live expired")
 		m.hasHealth("stale", "no_worker", "No worker that serves queue stale")
 		m.session("stale")
 		m.hasHealth("stale", "failing", "did not start")
-		problems, err := diagnosis.Watch{Node: m.node, Now: time.Now}.Unhealthy(m.ctx())
+		problems, err := m.scheduleWatch().Unhealthy(m.ctx())
 		var reported []string
 		for _, p := range problems {
 			reported = append(reported, p.Name)
@@ -224,7 +238,7 @@ func TestScheduleDeadlineAndSlowRun(t *testing.T) {
 		m.ahead.Store(int64(3 * time.Hour))
 		m.hasHealth("nightly", "overdue", "the deadline has passed")
 		m.cancelAll(l.GetId())
-		m.hasHealth("nightly", "overdue", "cancelled")
+		m.hasHealth("nightly", "unknown", "cancelled")
 		m.trigger("nightly")
 		m.completeWith(m.leaseNext(session), nil)
 		m.hasHealth("nightly", "ok", "")
@@ -232,7 +246,8 @@ func TestScheduleDeadlineAndSlowRun(t *testing.T) {
 }
 
 func TestScheduleHealthOfGroups(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
 		for name, put := range map[string]*pb.PutScheduleRequest{
 			"flow":  {Workflow: &pb.ScheduledWorkflow{Tasks: []*pb.NewTask{{Queue: "flow.a", Ref: "a"}, {Queue: "flow.b", Ref: "b"}}}},
 			"batch": {Batch: &pb.ScheduledBatch{Tasks: []*pb.NewTask{{Queue: "batch.a"}, {Queue: "batch.b"}}}},
@@ -241,6 +256,7 @@ func TestScheduleHealthOfGroups(t *testing.T) {
 			m.must(m.schedules().PutSchedule(m.ctx(), put))
 			a := m.session(name + ".a")
 			m.trigger(name)
+			time.Sleep(time.Minute)
 			m.hasHealth(name, "no_worker", "queue "+name+".b")
 			b := m.session(name + ".b")
 			dead := m.leaseNext(b)
@@ -349,6 +365,7 @@ func TestUnhealthyAmongManySchedules(t *testing.T) {
 		for _, name := range want {
 			m.trigger(name)
 		}
+		time.Sleep(time.Minute)
 		var got []string
 		for req, more := (&pb.ListSchedulesRequest{Limit: 3, Unhealthy: true}), true; more; more = req.GetCursor() != "" {
 			page, err := c.ListSchedules(m.ctx(), req)
@@ -364,6 +381,7 @@ func TestUnhealthyAmongManySchedules(t *testing.T) {
 		values := series(t, m.registry)
 		for name, want := range map[string]float64{
 			"rowlock_schedules_by_verdict no_worker": 4, "rowlock_schedules_by_verdict new": 246, "rowlock_schedule_unhealthy _other": 2,
+			"rowlock_schedule_alerting _other": 2, "rowlock_schedule_alerting s007": 1,
 			"rowlock_schedule_unhealthy s007": 1, "rowlock_schedule_verdict s099 no_worker": 1, "rowlock_schedule_verdict s000 new": 0,
 		} {
 			if values[name] != want {

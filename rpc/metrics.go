@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
 	"github.com/rowlock/rowlock/rpc/internal/watch"
 )
 
@@ -69,12 +70,12 @@ func (m *metrics) unregister(r prometheus.Registerer) {
 	}
 }
 
-func newMetrics(c *Config, guard *access.Guard, conns func() uint64) *metrics {
+func newMetrics(c *Config, guard *access.Guard, waits *diagnosis.Waits, conns func() uint64) *metrics {
 	return &metrics{
 		calls: newCallMetrics(), queues: newQueueCollector(c.Node, c.MetricQueues, c.AgreedNow),
 		watch:      watch.NewMetrics(),
 		operations: newOperationCollector(c.Node),
-		schedules:  newScheduleCollector(c.Node, c.MetricQueues, c.AgreedNow),
+		schedules:  newScheduleCollector(c.Node, waits, c.MetricQueues, c.AgreedNow),
 		limits:     newLimitCollector(c.Node),
 		denied:     guard.Denials(),
 		expiry:     expiryMetric(c.Security),

@@ -2,13 +2,13 @@ package rpc
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
 	"github.com/rowlock/rowlock/rpc/node"
-	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -16,21 +16,24 @@ import (
 // totals count all schedules.
 type scheduleCollector struct {
 	node  node.Lessor
+	waits *diagnosis.Waits
 	limit int
 	now   func() time.Time
 
-	totals, unhealthy, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
+	totals, unhealthy, alerting, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
 }
 
-func newScheduleCollector(n node.Lessor, limit int, now func() time.Time) *scheduleCollector {
+func newScheduleCollector(n node.Lessor, waits *diagnosis.Waits, limit int, now func() time.Time) *scheduleCollector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help+" Leader only.", labels, nil)
 	}
 	return &scheduleCollector{
-		node: n, limit: limit, now: now,
+		node: n, waits: waits, limit: limit, now: now,
 		totals: desc("rowlock_schedules_by_verdict", "All schedules by the verdict of their health.", "verdict"),
 		unhealthy: desc("rowlock_schedule_unhealthy", "1 if the schedule is unhealthy. As many schedules as queues get their own label, "+
 			"unhealthy ones first; `_other` counts the remaining unhealthy ones.", "schedule"),
+		alerting: desc("rowlock_schedule_alerting", "Like `rowlock_schedule_unhealthy`, but it stays 1 for two minutes after a success has ended "+
+			"a problem, so that no failure falls between two scrapes.", "schedule"),
 		verdict: desc("rowlock_schedule_verdict", "1 for the schedule's current verdict.", "schedule", "verdict"),
 		lastRun: desc("rowlock_schedule_last_run_timestamp_seconds", "Unix time of the tick of the newest run, or 0.", "schedule"),
 		lastSuccess: desc("rowlock_schedule_last_success_timestamp_seconds",
@@ -41,32 +44,35 @@ func newScheduleCollector(n node.Lessor, limit int, now func() time.Time) *sched
 }
 
 func (c *scheduleCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.totals, c.unhealthy, c.verdict, c.lastRun, c.lastSuccess, c.duration, c.slow} {
+	for _, d := range []*prometheus.Desc{c.totals, c.unhealthy, c.alerting, c.verdict, c.lastRun, c.lastSuccess, c.duration, c.slow} {
 		ch <- d
 	}
 }
 
 type namedHealth struct {
 	name string
-	*pb.ScheduleHealth
+	diagnosis.ScheduleReport
 }
 
 func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	if !c.node.Status().Serving {
 		return
 	}
-	var unhealthy, others []namedHealth
-	totals, unlabelled := map[string]int{}, 0
+	var unhealthy, ended, others []namedHealth
+	totals, one := map[string]int{}, map[bool]float64{true: 1}
+	var unlabelledUnhealthy, unlabelledAlerting float64
 	err := diagnosis.ExamineSchedules(context.Background(), c.node, c.now(), func(e *diagnosis.Examiner, s *task.Schedule) {
-		h := e.ScheduleHealth(s)
+		h, list := e.Schedule(s, c.waits), &others
 		totals[h.GetVerdict()]++
-		switch {
-		case h.GetUnhealthy() && len(unhealthy) < c.limit:
-			unhealthy = append(unhealthy, namedHealth{s.Name, h})
-		case h.GetUnhealthy():
-			unlabelled++
-		case len(others) < c.limit:
-			others = append(others, namedHealth{s.Name, h})
+		unlabelledUnhealthy += one[h.GetUnhealthy()]
+		unlabelledAlerting += one[h.Alerting]
+		if h.GetUnhealthy() {
+			list = &unhealthy
+		} else if h.Alerting {
+			list = &ended
+		}
+		if len(*list) < c.limit {
+			*list = append(*list, namedHealth{s.Name, h})
 		}
 	})
 	if err != nil { // partial totals would look healthier than they are
@@ -78,14 +84,18 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, verdict := range diagnosis.ScheduleVerdicts {
 		gauge(c.totals, float64(totals[verdict]), verdict)
 	}
-	gauge(c.unhealthy, float64(unlabelled), otherQueues)
-	one := map[bool]float64{true: 1}
-	for _, h := range append(unhealthy, others[:min(len(others), c.limit-len(unhealthy))]...) {
+	labelled := slices.Concat(unhealthy, ended, others)
+	for _, h := range labelled[:min(len(labelled), c.limit)] {
+		unlabelledUnhealthy -= one[h.GetUnhealthy()]
+		unlabelledAlerting -= one[h.Alerting]
 		gauge(c.unhealthy, one[h.GetUnhealthy()], h.name)
+		gauge(c.alerting, one[h.Alerting], h.name)
 		gauge(c.verdict, 1, h.name, h.GetVerdict())
 		gauge(c.lastRun, float64(h.GetLastRun().GetNominalAt().GetSeconds()), h.name)
 		gauge(c.lastSuccess, float64(h.GetLastSuccess().GetEndedAt().GetSeconds()), h.name)
 		gauge(c.duration, h.GetLastRun().GetDurationSeconds(), h.name)
 		gauge(c.slow, one[h.GetSlow()], h.name)
 	}
+	gauge(c.unhealthy, unlabelledUnhealthy, otherQueues)
+	gauge(c.alerting, unlabelledAlerting, otherQueues)
 }

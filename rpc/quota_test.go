@@ -460,6 +460,7 @@ func TestScheduleThatWaitsForAQuotaIsOverdue(t *testing.T) {
 			Name: "held", Spec: task.ScheduleSpec{Expression: fmt.Sprintf("0 %d * * *", noon.Hour())}, Template: task.NewTask{Queue: "q"},
 			Policy: task.SchedulePolicy{Grace: time.Minute.Microseconds()}, Next: noon.UnixMicro(),
 		}))
+		time.Sleep(time.Minute) // which a new leader has to fire late ticks
 		m.awaitHealth("held", "overdue", "quota has delayed")
 	})
 }

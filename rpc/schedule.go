@@ -25,6 +25,7 @@ type scheduleService struct {
 	node   node.Lessor
 	limits message.Limits
 	now    func() time.Time
+	waits  *diagnosis.Waits
 
 	nameLocks [256]longlock.Mutex // indexed by the hash of a schedule's name; see change
 }
@@ -121,7 +122,7 @@ func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*p
 	var v task.Schedule
 	var health *pb.ScheduleHealth
 	err := s.readSchedule(ctx, name, stale, func(view *raftfsm.View, found *task.Schedule) {
-		v, health = *found, diagnosis.NewExaminer(view, s.node.Sessions(), s.now(), permit.From(ctx).Reads).ScheduleHealth(found)
+		v, health = *found, diagnosis.NewExaminer(view, s.node.Sessions(), s.now(), permit.From(ctx).Reads).Schedule(found, s.waits).ScheduleHealth
 	})
 	if err != nil {
 		return nil, err
@@ -184,7 +185,7 @@ func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedul
 			if !permit.From(ctx).Covers(item.Queues()...) {
 				return false, nil
 			}
-			health = exam.ScheduleHealth(item)
+			health = exam.Schedule(item, s.waits).ScheduleHealth
 			return health.GetUnhealthy() || !req.GetUnhealthy(), nil
 		},
 		add: func(item *task.Schedule) bool {

@@ -77,14 +77,15 @@ func New(cfg Config) (*Server, error) {
 		Record:  s.record,
 		CatchUp: func(ctx context.Context) error { return s.peers.CatchUp(ctx, cfg.Node) },
 	})
-	s.metrics = newMetrics(&cfg, s.guard, func() uint64 { return s.apiConns.refused.Load() + s.httpConns.refused.Load() })
+	waits := diagnosis.NewWaits(cfg.Node, cfg.AgreedNow)
+	s.metrics = newMetrics(&cfg, s.guard, waits, func() uint64 { return s.apiConns.refused.Load() + s.httpConns.refused.Load() })
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
 	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.RequestMemory, cfg.Now, cfg.Logger)
 	s.metrics.workers, s.metrics.budget = s.workers.Collectors(), s.budget.Collectors()
 	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)
-	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.AgreedNow}
+	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.AgreedNow, waits: waits}
 	s.backups = newBackupService(cfg.Node, cfg.Version)
 	s.activity = activity.Open(activity.Config{
 		Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Teams: s.guard.Teams, Now: cfg.AgreedNow, Logger: cfg.Logger,
@@ -94,7 +95,8 @@ func New(cfg Config) (*Server, error) {
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.UseNetwork(cfg.AlertNetwork)
-	s.alerts.WatchSchedules(diagnosis.Watch{Node: cfg.Node, Output: s.output, Now: cfg.AgreedNow})
+	s.alerts.LinkTo(cfg.DashboardURL)
+	s.alerts.WatchSchedules(diagnosis.Watch{Node: cfg.Node, Output: s.output, Now: cfg.AgreedNow, Waits: waits})
 	s.alerts.WatchBackups((&clusterService{node: cfg.Node, now: cfg.Now, agreedNow: cfg.AgreedNow, backups: cfg.Backups}).backupVerdicts)
 	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
 		return nil, errors.Join(err, s.close())
@@ -205,6 +207,7 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.watchHealth(inner) })
 	group.Go(func() { s.activity.Run(inner) })
 	group.Go(func() { s.alerts.Run(inner, alert.LookEvery) })
+	group.Go(func() { s.schedules.waits.Run(inner) })
 	group.Go(func() { s.watch.Run(inner) })
 	group.Go(func() { s.forward.Run(inner) })
 	group.Go(func() { s.guard.Run(inner) })

@@ -137,8 +137,7 @@ groups:
           summary: "Queue {{ $labels.queue }} has {{ $value }} dead letters"
           runbook_url: https://github.com/rowlock/rowlock/blob/main/docs/runbook/dead-letters.md
       - alert: RowlockScheduleUnhealthy
-        expr: max by (cluster, namespace, schedule) (rowlock_schedule_unhealthy) > 0
-        for: 5m
+        expr: max by (cluster, namespace, schedule) (max_over_time(rowlock_schedule_alerting[2m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "Schedule {{ $labels.schedule }} is failing or not running"

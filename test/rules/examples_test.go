@@ -181,11 +181,11 @@ var taskExamples = []example{{
 		rowlock_queue_tasks{instance="n2", queue="mail", state="dead_letter"} _x21 10x60
 		rowlock_queue_tasks{instance="n1", queue="mail", state="pending"} 90x84`},
 }, {
-	alert: "RowlockScheduleUnhealthy", after: 7 * time.Minute, says: "Schedule nightly is failing or not running",
+	alert: "RowlockScheduleUnhealthy", after: 2 * time.Minute, says: "Schedule nightly is failing or not running",
 	fires: `
-		rowlock_schedule_unhealthy{instance="n1", schedule="nightly"} 0x3 1x5 stale
-		rowlock_schedule_unhealthy{instance="n2", schedule="nightly"} _x10 1x74`,
-	quiet: []string{`rowlock_schedule_unhealthy{instance="n1", schedule="nightly"} 0x3 1x6 0x75`},
+		rowlock_schedule_alerting{instance="n1", schedule="nightly"} 0x3 1x3 0 0 1x3 stale
+		rowlock_schedule_alerting{instance="n2", schedule="nightly"} _x15 1x69`,
+	quiet: []string{`rowlock_schedule_alerting{instance="n1", schedule="nightly"} 0x84`},
 }, {
 	alert: "RowlockSchedulesLate", after: 4 * time.Minute, says: "A schedule tick is late by 1m 1s",
 	fires: `rowlock_schedule_lag_seconds{instance="n1"} 0x3 61x80`,

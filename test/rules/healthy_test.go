@@ -30,7 +30,7 @@ const member = `
 // leader holds the series that only the leader exports. %[2]s precedes its samples, and %[3]s follows them.
 const leader = `
 	task_queue_size{job="rowlock", instance="%[1]s", queue="mail"} %[2]s 20 400 10 0 30 800 5 20 400 10 0 30 800 5 %[3]s
-	rowlock_schedule_unhealthy{job="rowlock", instance="%[1]s", schedule="nightly"} %[2]s 0x50 %[3]s
+	rowlock_schedule_alerting{job="rowlock", instance="%[1]s", schedule="nightly"} %[2]s 0x50 %[3]s
 	rowlock_worker_sessions{job="rowlock", instance="%[1]s"} %[2]s 8x50 %[3]s
 	rowlock_queue_workers{job="rowlock", instance="%[1]s", queue="mail"} %[2]s 8x50 %[3]s
 	rowlock_member_silent_seconds{job="rowlock", instance="%[1]s", member="n3"} %[2]s 0x50 %[3]s

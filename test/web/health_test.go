@@ -87,7 +87,7 @@ func fillSchedules(t *testing.T, c *client.Client) (hung string) {
 			return ctx.Err()
 		},
 	})
-	_, err := schedules.Put(ctx, hungSchedule, "@every 1s", args(kind), options)
+	_, err := schedules.Put(ctx, hungSchedule, "@every 1s", args(kind), options, client.SucceedWithin(time.Second))
 	must(t, err)
 	_, err = schedules.Put(ctx, "sync-ledger", nightly(0), args("sync"), options)
 	must(t, err)
@@ -99,7 +99,7 @@ func fillSchedules(t *testing.T, c *client.Client) (hung string) {
 	}
 	hung = <-started
 	awaitVerdict(t, c, hungSchedule, "blocked")
-	_, err = schedules.Put(ctx, hungSchedule, nightly(0), args(kind), options) // only a trigger can start the next run
+	_, err = schedules.Put(ctx, hungSchedule, nightly(0), args(kind), options, client.SucceedWithin(time.Second)) // only a trigger can start the next run
 	must(t, err)
 	return hung
 }

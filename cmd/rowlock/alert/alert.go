@@ -27,8 +27,9 @@ Use these alerts if you do not collect metrics. Prometheus covers more condition
 whole cluster.
 
 The leader evaluates alerts every 10 seconds. It sends one notification when a cause, such as a queue or
-a schedule, starts firing, and one when it is resolved. An alert without --queues also fires when a
-member's clock disagrees with the others, or the cluster's time is ahead of the clocks.`,
+a schedule, starts firing, a reminder every four hours, and one when it is resolved. An alert without
+--queues also fires when a member's clock disagrees with the others, or the cluster's time is ahead of the
+clocks.`,
 		Example: `  rowlock alert put billing --queues 'billing.*' --failure-rate 5% --age 15m --url-file hook.url
   rowlock alert put anything --dead-letters 10 --format slack --url-file slack.url
   rowlock alert put cron --schedules '*' --url-file hook.url
@@ -51,10 +52,12 @@ The field resolved lists the causes that have ended. The status is firing as lon
 A notification is retried with the same id unless the response is 2xx. Redirects are not followed. The other
 values of --format are:
 
-  slack         only the text, for Slack, Mattermost and Google Chat
+  slack         only the text, for Slack, Mattermost and Google Chat, with links if the servers have
+                --dashboard-url
   alertmanager  for http://HOST:9093/api/v2/alerts; the labels are alertname="RowlockAlert", alert,
                 cluster_id, severity="warning", cause and, if they apply, queue and schedule
-  pagerduty     for https://events.pagerduty.com/v2/enqueue?routing_key=KEY, with the integration key`,
+  pagerduty     for https://events.pagerduty.com/v2/enqueue?routing_key=KEY, with the integration key;
+                each further failed run of a schedule triggers its incident again`,
 		Example: `  rowlock alert put billing --queues 'billing.*' --failure-rate 5% --age 15m --url-file hook.url
   echo "$SLACK_URL" | rowlock alert put anything --dead-letters 10 --format slack --url-file -`,
 		Args: cli.Args(1, 1),

@@ -56,7 +56,9 @@ tick creates, fills and closes a batch:
 In both cases, omit QUEUE, because the file specifies it. The run finishes when all its tasks have finished.
 
 --max-runs and --max-failures stop the schedule until you run 'schedule resume'. A run is overdue unless
-it succeeds within --deadline. The default is the schedule's interval, up to a day, plus a minute.`,
+it succeeds within --deadline. The default is the schedule's interval, up to a day, plus a minute.
+Without --deadline, a run is also reported if it has no worker for a minute, or has a failed attempt after
+its first minute. With --deadline, those reports wait until the deadline too.`,
 		Example: `  rowlock schedule put nightly reports --cron '30 2 * * *' --zone Europe/Berlin --kind build --payload '{"for":"{{nominal_time}}"}'
   rowlock schedule put poll mail --every 90s --jitter 10s --overlap skip --timeout 1m
   rowlock schedule put month-end books --cron '0 22 L * *' --catch-up 3 --dry-run
@@ -142,7 +144,7 @@ func (s *schedulePut) add(flags *pflag.FlagSet) {
 	flags.Uint32Var(&s.history, "history", 0, "number of ticks to keep in the history, up to 1000 (default 100)")
 	flags.Uint32Var(&s.runs, "max-runs", 0, "stop after this many runs (default never)")
 	flags.Uint32Var(&s.failed, "max-failures", 0, "stop after this many consecutive dead letters (default never)")
-	flags.Var(&s.within, "deadline", "report a run as overdue if it has not succeeded this long after its tick; 0 for the default")
+	flags.Var(&s.within, "deadline", "report a run as overdue if it has not succeeded this long after its tick, and don't report a missing worker before then; 0 for the default")
 	flags.BoolVar(&s.paused, "paused", false, "pause the schedule")
 	flags.BoolVar(&s.dryRun, "dry-run", false, "validate the schedule and show its next ticks without saving it")
 	flags.StringVar(&s.graph, "workflow", "", "workflow file to submit on each tick, or - for stdin")

@@ -62,13 +62,18 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 	return handler, nil
 }
 
-// alertFlags configure how a server authenticates to the webhooks of alerts.
-type alertFlags struct{ alert.Credentials }
+// alertFlags configure the notifications of alerts, and how a server authenticates to their webhooks.
+type alertFlags struct {
+	alert.Credentials
+	dashboard string
+}
 
 func (a *alertFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&a.URLs, "alert-urls", nil,
 		"alert webhooks, including the paths below them, to which the other --alert flags apply")
-	cli.Settings(flags, "alert-urls")
+	flags.StringVar(&a.dashboard, "dashboard-url", "",
+		"address at which people open the dashboard, such as https://rowlock.example.com, for links in the notifications of alerts")
+	cli.Settings(flags, "alert-urls", "dashboard-url")
 	addCredentialFlags(flags, &a.Files, "alert", "requests to --alert-urls")
 }
 
@@ -81,6 +86,9 @@ func (a *alertFlags) check() error {
 	}
 	if err := a.CheckURLs(); err != nil {
 		return cli.Usagef("--alert-urls: %v", err)
+	}
+	if err := alert.CheckDashboard(a.dashboard); err != nil {
+		return cli.Usagef("--dashboard-url: %v", err)
 	}
 	if err := a.Files.Check(); err != nil {
 		return cli.Usagef("alert credentials: %v", err)

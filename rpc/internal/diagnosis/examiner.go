@@ -141,7 +141,7 @@ func failureCause(t *task.Task) string {
 		return "A run did not start before its time to live expired"
 	case t.Reason == task.ReasonPoison:
 		return "The worker died during a run"
-	case t.State != task.DeadLetter && t.Failures > 0:
+	case t.State != task.DeadLetter && t.State != task.None:
 		fallback = "An attempt failed"
 	}
 	return cmp.Or(filter.ErrorSummary(filter.LastError(t)), fallback)

@@ -25,8 +25,22 @@ type period struct {
 	tasks    task.RunTasks // of an open run
 
 	lost   uint32           // ticks in a series
-	oldest task.Time        // the first tick of a series
 	latest task.LedgerEntry // the last entry of a series
+	// loss is the last entry of a series whose ticks were meant to run, and firstLoss is the first such tick, or 0 if there is none.
+	loss      task.LedgerEntry
+	firstLoss task.Time
+}
+
+// prepend adds an earlier entry to a series.
+func (p *period) prepend(e *task.LedgerEntry) {
+	p.lost += max(e.Missed, 1)
+	if !isLoss(e) {
+		return
+	}
+	if p.firstLoss == 0 {
+		p.loss = *e
+	}
+	p.firstLoss = e.Nominal
 }
 
 func (p *period) hasEnded() bool { return p.ID != 0 && !p.open }
@@ -94,14 +108,14 @@ func (r *runReader) ledgerPeriods() []period {
 			case e.Origin == task.FromBackfill, e.Outcome == task.TickQueued, !fired && e.Origin == task.FromTrigger:
 			case !fired && r.rewound(&e, periods):
 			case !fired && n > 0 && periods[n-1].lost > 0 && periods[n-1].latest.Outcome == e.Outcome:
-				periods[n-1].lost += max(e.Missed, 1)
-				periods[n-1].oldest = e.Nominal
+				periods[n-1].prepend(&e)
 			case n == task.KeptRuns:
 				return periods
 			case fired:
 				periods = append(periods, r.run(task.Run{ID: e.Task, Group: e.Group, Nominal: e.Nominal}))
 			default:
-				periods = append(periods, period{Run: task.Run{Nominal: max(e.Nominal, e.Last)}, lost: max(e.Missed, 1), oldest: e.Nominal, latest: e})
+				periods = append(periods, period{Run: task.Run{Nominal: max(e.Nominal, e.Last)}, latest: e})
+				periods[n].prepend(&e)
 			}
 		}
 		if len(entries) < ledgerPage {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -21,7 +22,7 @@ type finding struct {
 	task            task.ID
 	since           task.Time
 	until           task.Time // when a success ended the problem, or 0
-	early           bool      // the run may still succeed in time, so alerts ignore the problem
+	early           bool      // the run still has time, so this is only a remark
 }
 
 func findingOf(verdict string, id task.ID, format string, args ...any) *finding {
@@ -39,23 +40,35 @@ func problemOf(verdict string, since task.Time, id task.ID, cause string, effect
 	return &finding{verdict: verdict, task: id, since: since, reason: cause + "."}
 }
 
-// scheduleExam examines one schedule by one rule: every tick must create a run, and every run must succeed by its deadline.
+// scheduleExam examines one schedule. The schedule is unhealthy for these causes and no others:
+//
+//   - A run failed or missed its deadline, or has a failed attempt after its first minute.
+//   - A tick was lost, and no run started within a minute of it.
+//   - A run has not reached its handler for a minute, and does not merely wait for busy workers or a limit.
+//
+// A declared deadline replaces the minute of a run.
 type scheduleExam struct {
 	*Examiner
 	*pastRuns
 	of       *task.Schedule
+	waits    *Waits
 	calendar *cron.Schedule // parsed on first use
 }
 
-// ScheduleHealth determines a schedule's health.
-func (e *Examiner) ScheduleHealth(s *task.Schedule) *pb.ScheduleHealth {
-	health, _ := e.schedule(s)
-	return health
+// ScheduleReport is the one decision about a schedule that the API, the metrics and the alerts report.
+type ScheduleReport struct {
+	*pb.ScheduleHealth
+	// Alerting is set while the schedule is unhealthy, and for alert.ResolveDelay after a success has ended a problem. A failure is then
+	// seen even if the next run succeeds before anyone looks.
+	Alerting bool
+
+	problem *finding  // the main current problem, or else the one that ended last; may be nil
+	latest  task.Time // when the newest problem began
 }
 
-// schedule also returns the problem for alerts to report: the main one that is due, or else the one that ended last. It may be nil.
-func (e *Examiner) schedule(s *task.Schedule) (*pb.ScheduleHealth, *finding) {
-	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s}
+// Schedule determines a schedule's health.
+func (e *Examiner) Schedule(s *task.Schedule, waits *Waits) ScheduleReport {
+	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s, waits: waits}
 	out := &pb.ScheduleHealth{UsualSeconds: message.Seconds(x.usual), RecentRuns: make([]*pb.ScheduleRun, len(x.periods))}
 	for i := range x.periods {
 		p := &x.periods[i]
@@ -70,23 +83,32 @@ func (e *Examiner) schedule(s *task.Schedule) (*pb.ScheduleHealth, *finding) {
 		out.LastSuccess = x.view(&period{Run: x.success}, e.now)
 	}
 	out.Slow = out.GetLastRun().GetSlow() || x.isSlow(&x.oldest, e.now)
-	var current, due, ended *finding
+	var current, early, ended *finding
+	var latest task.Time
 	for _, f := range x.problems() {
 		switch {
 		case f.early:
-			current = cmp.Or(current, f)
+			early = cmp.Or(early, f)
+			continue
 		case f.until == 0:
-			current, due = cmp.Or(current, f), cmp.Or(due, f)
+			current = cmp.Or(current, f)
 		case ended == nil || f.until > ended.until:
 			ended = f
 		}
+		latest = max(latest, f.since)
 	}
-	f := cmp.Or(current, x.noProblem())
-	out.Verdict, out.Reason, out.Unhealthy, out.Since = f.verdict, f.reason, isUnhealthy(f.verdict), message.Timestamp(f.since)
+	f := current
+	if f == nil {
+		if f = x.noProblem(); early != nil {
+			f.task, f.reason = early.task, f.reason+" "+early.reason
+		}
+	}
+	out.Verdict, out.Reason, out.Unhealthy, out.Since = f.verdict, f.reason, current != nil, message.Timestamp(f.since)
 	if f.task != 0 {
 		out.TaskId = f.task.String()
 	}
-	return out, cmp.Or(due, ended)
+	alerting := current != nil || ended != nil && e.now-ended.until < alert.ResolveDelay.Microseconds()
+	return ScheduleReport{ScheduleHealth: out, Alerting: alerting, problem: cmp.Or(current, ended), latest: latest}
 }
 
 // problems judges each run and tick on its own, so that none hides another. The result is in the order of verdicts in health.proto.
@@ -104,24 +126,13 @@ func (x *scheduleExam) problems() []*finding {
 	for i := range slices.Backward(x.ended) {
 		found = append(found, x.judgeEnded(&x.ended[i]))
 	}
-	if due := min(x.of.Due, x.of.Next+x.of.Spec.Jitter); x.of.Next != 0 && x.now-due > max(x.of.Policy.Grace, usualWait) {
-		cause := "The leader is behind"
-		if _, suspended := x.Suspended(); suspended {
-			cause = "The cluster is suspended"
-		} else if due < x.of.Due {
-			cause = "A quota has delayed the ticks"
-		}
-		found = append(found, problemOf(verdictOverdue, x.of.Next, 0, cause, "a tick has not fired"))
-	}
-	var next task.ID
+	found = append(found, x.judgeUnfired())
 	for i := range x.periods {
-		p := &x.periods[i]
-		if p.lost > 0 {
-			found = append(found, x.judgeLost(p, next))
+		if p := &x.periods[i]; p.lost > 0 {
+			found = append(found, x.judgeLost(i))
 		} else if p.open && p.ID != x.oldest.ID {
 			found = append(found, x.judgeOpen(p))
 		}
-		next = cmp.Or(p.ID, next)
 	}
 	found = slices.DeleteFunc(found, func(f *finding) bool { return f == nil })
 	order := []string{verdictNoWorker, verdictBlocked, verdictFailing, verdictOverdue}
@@ -143,75 +154,58 @@ func (x *scheduleExam) isLate(run *task.Run, at task.Time) bool {
 	return over > 0 && over > x.interval(run.Nominal)
 }
 
-// interval returns the time from a tick to the next, up to maxInterval. A trigger gets the interval of the tick that follows it.
-func (x *scheduleExam) interval(nominal task.Time) task.Duration {
+// tickAfter returns the schedule's first tick after a time, or 0 if there is none or its expression cannot be evaluated.
+func (x *scheduleExam) tickAfter(after task.Time) task.Time {
 	if x.calendar == nil {
 		spec := x.of.Spec
 		spec.End = 0 // the last tick has an interval too
 		parsed, err := cron.Stored(&spec)
 		if err != nil {
-			return maxInterval
+			return 0
 		}
 		x.calendar = parsed
 	}
-	tick, _ := x.calendar.Tick(x.of.Name, nominal-1)
-	if next, _ := x.calendar.Tick(x.of.Name, tick); tick != 0 && next != 0 {
+	tick, _ := x.calendar.Tick(x.of.Name, after)
+	return tick
+}
+
+// interval returns the time from a tick to the next, up to maxInterval. A trigger gets the interval of the tick that follows it.
+func (x *scheduleExam) interval(nominal task.Time) task.Duration {
+	tick := x.tickAfter(nominal - 1)
+	if next := x.tickAfter(tick); tick != 0 && next != 0 {
 		return min(next-tick, maxInterval)
 	}
 	return maxInterval
 }
 
-// judgeOpen judges an unfinished run. Without a declared deadline, the run must also neither block a tick nor have an obstacle after its
-// first minute.
+// judgeOpen judges an unfinished run.
 func (x *scheduleExam) judgeOpen(run *period) *finding {
-	verdict, id, cause := x.obstacle(run)
-	heldUp := verdict != "" && x.age(&run.Run, x.now) >= usualWait
+	held, failed := x.obstacle(&run.tasks), cmp.Or(run.tasks.Dead, run.tasks.Retrying)
+	pastFirstMinute := x.age(&run.Run, x.now) >= usualWait
+	stuck := held != nil && pastFirstMinute && x.now-x.waits.heldSince(run) >= usualWait
+	late := x.isLate(&run.Run, x.now)
+	due := late || run.tasks.Dead != 0 || x.of.Policy.Deadline == 0 && (stuck || failed != 0 && pastFirstMinute)
 	var effects []string
 	if blocked := x.blockedTicks(); blocked != "" && run.ID == x.oldest.ID {
-		heldUp, effects = true, append(effects, blocked)
-		if verdict != verdictNoWorker {
-			verdict = verdictBlocked
-		}
+		effects = append(effects, blocked)
 	}
-	late := x.isLate(&run.Run, x.now)
+	switch {
+	case failed != 0 && (!stuck || held.verdict != verdictNoWorker):
+		held = &obstacle{verdictFailing, failed, failureCause(x.liveTask(failed))}
+	case held == nil && !due && len(effects) == 0:
+		return nil
+	case held == nil:
+		held = &obstacle{verdictOverdue, run.example(), x.cause(run.example())}
+	}
+	if len(effects) > 0 && held.verdict != verdictNoWorker {
+		held.verdict = verdictBlocked
+	}
 	if late {
 		effects = append(effects, "the deadline has passed")
-	} else if verdict == "" {
-		return nil
 	}
-	if id == 0 {
-		id = run.example()
-		cause = x.cause(id)
-	}
-	f := problemOf(cmp.Or(verdict, verdictOverdue), run.Nominal, id, cause, effects...)
-	f.early = !late && run.tasks.Dead == 0 && (!heldUp || x.of.Policy.Deadline != 0)
+	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
+	f.early = !due
 	return f
-}
-
-// obstacle returns a task of an unfinished run that has failed or cannot start, if there is one. Waiting for a turn, behind busy workers or
-// a limit, is no obstacle.
-func (x *scheduleExam) obstacle(run *period) (verdict string, id task.ID, cause string) {
-	for _, id := range run.tasks.Pending {
-		if why := x.noWorker(x.liveTask(id)); why != nil {
-			return verdictNoWorker, id, causeOf(why)
-		}
-	}
-	if id := cmp.Or(run.tasks.Dead, run.tasks.Retrying); id != 0 {
-		return verdictFailing, id, failureCause(x.liveTask(id))
-	}
-	_, suspended := x.Suspended()
-	for _, id := range run.tasks.Pending {
-		if suspended || x.Hold(id).Paused || x.pausedWorkers(x.liveTask(id)) != nil {
-			return verdictOverdue, id, x.cause(id)
-		}
-	}
-	// A worker that pauses postpones the task that it has leased.
-	if t := x.liveTask(run.tasks.Waiting); t.State == task.Scheduled && !t.Reason.Suspended() && x.age(&run.Run, x.now) >= 0 {
-		if why := x.pausedWorkers(t); why != nil {
-			return verdictOverdue, t.ID, causeOf(why)
-		}
-	}
-	return "", 0, ""
 }
 
 // example returns the task that best explains why a run is unfinished.
@@ -221,10 +215,6 @@ func (p *period) example() task.ID {
 		pending = p.tasks.Pending[0]
 	}
 	return cmp.Or(p.tasks.Running, pending, p.tasks.Waiting)
-}
-
-func isOverlap(e *task.LedgerEntry) bool {
-	return e.Outcome == task.TickSkipped && (e.Code == task.ScheduleOverlap || e.Code == task.ScheduleFull)
 }
 
 // blockedTicks describes the ticks that the oldest unfinished run holds back, if there are any.
@@ -238,23 +228,55 @@ func (x *scheduleExam) blockedTicks() string {
 	return ""
 }
 
-// judgeEnded judges a run that has ended. An operator may cancel a run, if another run succeeds by its deadline.
+// judgeEnded judges a run that has ended.
 func (x *scheduleExam) judgeEnded(run *task.Run) (f *finding) {
 	until := x.nextSuccess(run.ID, run.Ended)
 	switch {
 	case run.State == task.DeadLetter:
 		f = x.failure(verdictFailing, run)
 	case run.Superseded:
-		f = problemOf(verdictOverdue, run.Nominal, 0, "A run did not finish before a later tick cancelled it")
-	case run.State == task.None, until != 0 && until < x.of.UpdatedAt, !x.isLate(run, cmp.Or(until, x.now)):
-		return nil // a new definition does not make earlier successes late
+		return x.judgeSuperseded(run)
+	case run.State != task.Completed, !x.endedLate(run, until):
+		return nil
 	case run.Retried:
 		return nil // it was judged while it was open or a dead letter, and its repair must not alert again
-	case run.State == task.Cancelled:
-		f = problemOf(verdictOverdue, run.Nominal, 0, "A run was cancelled or deleted", "the deadline has passed")
 	default:
 		f = problemOf(verdictOverdue, run.Nominal, 0, "A run took "+spanText(run.Ended-run.Created), "it succeeded after its deadline")
 	}
+	f.until = until
+	return f
+}
+
+// endedLate reports whether a run's work was done after its deadline. A new definition does not make earlier successes late.
+func (x *scheduleExam) endedLate(run *task.Run, done task.Time) bool {
+	return done >= x.of.UpdatedAt && x.isLate(run, done)
+}
+
+// judgeSuperseded judges a run that the overlap policy cancelled. It has missed its deadline unless a later run succeeds by then, or an
+// operator cancels a later run.
+func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
+	waiting, count := *run, 0
+	for _, other := range x.ended {
+		switch {
+		case other.Superseded && other.ID >= run.ID:
+			count++
+		case other.State == task.Cancelled && other.ID > run.ID:
+			return nil
+		}
+	}
+	until := x.nextSuccess(run.ID, run.Ended)
+	if until == 0 && count >= task.KeptRuns { // earlier runs of the series may have been forgotten, so it may date from the last success
+		waiting.Nominal = min(run.Nominal, max(x.success.Ended, x.of.UpdatedAt))
+		waiting.Created = waiting.Nominal
+	}
+	if !x.endedLate(&waiting, cmp.Or(until, x.now)) {
+		return nil
+	}
+	held := &obstacle{verdict: verdictOverdue, cause: "A run did not finish before a later tick cancelled it"}
+	if until == 0 {
+		held = cmp.Or(x.obstacle(&x.oldest.tasks), held)
+	}
+	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, "the deadline has passed")
 	f.until = until
 	return f
 }
@@ -272,29 +294,6 @@ func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string)
 		}
 	}
 	return problemOf(verdict, run.Ended, id, failureCause(t), effects...)
-}
-
-// judgeLost judges a series of ticks that created no run. next is the first run that was created after them, or 0.
-func (x *scheduleExam) judgeLost(p *period, next task.ID) *finding {
-	e, ticks := &p.latest, CountOf(p.lost, "tick")
-	var f *finding
-	switch {
-	case e.Code == task.SchedulePaused, e.Code == task.ScheduleEnded, e.Code == task.TickRanEarly: // it was not meant to run
-		return nil
-	case isOverlap(e) && x.of.Policy.Deadline != 0: // the run in its way may take until the deadline
-		return nil
-	case isOverlap(e):
-		f = problemOf(verdictOverdue, p.oldest, 0, "An earlier run was unfinished", ticks+" skipped")
-	case e.Outcome == task.TickMissed:
-		f = problemOf(verdictOverdue, p.oldest, 0, "The cluster missed "+ticks+", which the misfire policy does not fire late")
-	default:
-		f = problemOf(verdictOverdue, p.oldest, 0, capitalized(message.ViewTick(x.of.Name, e).GetMessage()), "a tick was refused")
-	}
-	f.until = x.nextSuccess(0, e.Nominal+e.Late)
-	if f.until == 0 && next != 0 { // a rewind corrects the times of runs, but not those in the ledger
-		f.until = x.nextSuccess(next, 0)
-	}
-	return f
 }
 
 // nextSuccess returns the first time, from the given time on, at which the run id or a later run succeeded. It returns 0 if none has.

@@ -36,13 +36,15 @@ type Watch struct {
 	Node   node.Lessor
 	Output *output.Service
 	Now    func() time.Time
+	Waits  *Waits
 }
 
-// Unhealthy omits early problems, so that a failed attempt or a worker that starts on demand wakes nobody.
+// Unhealthy returns the schedules that have a problem, or had one among their recent runs.
 func (w Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
 	err = ExamineSchedules(ctx, w.Node, w.Now(), func(e *Examiner, s *task.Schedule) {
-		if _, f := e.schedule(s); f != nil {
-			p := alert.ScheduleProblem{Name: s.Name, Verdict: f.verdict, Reason: f.reason, Queues: s.Queues(), Until: f.until}
+		report := e.Schedule(s, w.Waits)
+		if f := report.problem; f != nil {
+			p := alert.ScheduleProblem{Name: s.Name, Verdict: f.verdict, Reason: f.reason, Queues: s.Queues(), Latest: report.latest, Until: f.until}
 			if f.task != 0 {
 				p.TaskID = f.task.String()
 			}
