@@ -264,6 +264,8 @@ class Runner:
                 log_failure(running, end.exception or RuntimeError(end.error), end.state == "permanent", end.no_retry)
         except Exception:  # a broken log filter must not lose the outcome
             traceback.print_exc()
+        if end.state != "completed" and (journal := journal_of(running)):
+            result |= journal.report()
         if state.journal is not None and (end.state in ("completed", "permanent") or running.stopped == "cancelled"):
             self._store.cache.drop(running.id)
         state.disconnect()

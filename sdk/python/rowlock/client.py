@@ -12,7 +12,7 @@ import os
 import time
 import uuid
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from urllib.parse import quote
 
@@ -334,25 +334,44 @@ class Client:
 
         Raises `TimeoutError` if it has not ended within the timeout.
         """
-        until = math.inf if timeout is None else time.monotonic() + errors.seconds(timeout)
-        wait = PATIENCE
-        while (task := _plan.run(self._caller, self._poll(task_id, wait, until))) is None:
-            wait = LONGEST_WAIT
-        return task
+        return self._wait(functools.partial(self._poll_end, task_id), timeout)
 
     async def await_task(self, task_id: str, timeout: Duration | None = None) -> TaskInfo:
         """Like `wait`, for asyncio."""
+        return await self._await(functools.partial(self._poll_end, task_id), timeout)
+
+    def wait_for_checkpoint(self, task_id: str, name: str, *, after: int = 0, timeout: Duration | None = None) -> StepInfo:
+        """Return a task's checkpoint once it exists. To wait until it changes, pass the `number` of the previous result as `after`.
+
+        Values that are overwritten in the meantime are skipped. Raises `StateError` with the reason "task_ended" if the task ends
+        first, `NotFoundError` if it is deleted, and `TimeoutError` at the timeout. It requires feature level 8.
+        """
+        return self._wait(functools.partial(self._poll_checkpoint, task_id, name, after), timeout)
+
+    async def await_checkpoint(self, task_id: str, name: str, *, after: int = 0, timeout: Duration | None = None) -> StepInfo:
+        """Like `wait_for_checkpoint`, for asyncio."""
+        return await self._await(functools.partial(self._poll_checkpoint, task_id, name, after), timeout)
+
+    def _wait(self, poll: Callable[[float, float], Plan[T | None]], timeout: Duration | None) -> T:
+        """Repeat a long poll, which takes its length and the deadline, until it has a result."""
+        until = math.inf if timeout is None else time.monotonic() + errors.seconds(timeout)
+        wait = PATIENCE
+        while (found := _plan.run(self._caller, poll(wait, until))) is None:
+            wait = LONGEST_WAIT
+        return found
+
+    async def _await(self, poll: Callable[[float, float], Plan[T | None]], timeout: Duration | None) -> T:
         until = math.inf if timeout is None else time.monotonic() + errors.seconds(timeout)
         start, wait = time.monotonic(), PATIENCE
         while True:
             if await self._can_long_poll():
-                task = await self._arun(self._poll(task_id, wait, until), long_poll=True)
+                found = await self._arun(poll(wait, until), long_poll=True)
                 wait = ASYNC_WAIT
-            elif (task := await self._arun(self._poll(task_id, SHORTEST_WAIT, until), until=until)) is None:
+            elif (found := await self._arun(poll(SHORTEST_WAIT, until), until=until)) is None:
                 now = time.monotonic()  # the pauses grow, so that thousands of waits do not overload the server
                 await asyncio.sleep(min(0.25 + (now - start) / 2, ASYNC_WAIT, until - now))
-            if task is not None:
-                return task
+            if found is not None:
+                return found
 
     async def _can_long_poll(self) -> bool:
         if not isinstance(self._caller, _http.Transport):
@@ -361,19 +380,36 @@ class Client:
 
         return await _aio.can_long_poll(self._caller)
 
-    def _poll(self, task_id: str, wait: float, until: float) -> Plan[TaskInfo | None]:
-        """Make one long poll, and return the task if it has ended."""
+    def _poll_end(self, task_id: str, wait: float, until: float) -> Plan[TaskInfo | None]:
+        response = yield from self._poll(task_id, wait, until)
+        return None if response is None else self._task(response["task"])
+
+    def _poll_checkpoint(self, task_id: str, name: str, after: int, wait: float, until: float) -> Plan[StepInfo | None]:
+        if not name:  # the server would wait for the end of the task
+            raise errors.InvalidError("a wait for a checkpoint requires its name")
+        response = yield from self._poll(task_id, wait, until, checkpoint=name, after=after, omit_payload=True)
+        if response is None:
+            return None
+        if not response.get("checkpoint"):
+            text = f"task {task_id} ended as {response['task']['state']} without saving checkpoint {name!r}"
+            raise errors.StateError(text, reason="task_ended")
+        return self._step(response["checkpoint"])
+
+    def _poll(self, task_id: str, wait: float, until: float, **awaited: Any) -> Plan[dict[str, Any] | None]:
+        """Make one long poll, and return the response if the wait is over."""
         path = f"/v1/tasks/{_part(task_id)}"
         left = max(until - time.monotonic(), SHORTEST_WAIT)
-        query = {"wait_seconds": min(wait, left)}
+        query = {"wait_seconds": min(wait, left), **awaited}
         try:
-            response = yield Request("GET", f"{path}:wait", None, query, min(wait, left), left if left < self.retry_for else None)
+            response: dict[str, Any] = yield Request(
+                "GET", f"{path}:wait", None, query, min(wait, left), left if left < self.retry_for else None
+            )
         except errors.UnavailableError as e:
             if left < self.retry_for:
                 raise errors._WaitTimeoutError(f"the state of task {task_id} is unknown at the timeout: {e}") from None
             raise
         if response["done"]:
-            return self._task(response["task"])
+            return response
         if time.monotonic() >= until:
             raise TimeoutError(f"task {task_id} is still {response['task']['state']} at the timeout")
         if wait == PATIENCE:

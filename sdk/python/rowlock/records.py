@@ -33,6 +33,10 @@ class TaskError:
     cause: str = ""
     message: str = ""
     worker_id: str = ""
+    step: str = ""
+    """Set if it was an attempt of this step that failed, and not the task's attempt."""
+    step_attempt: int = 0
+    """The number of the step's attempt, from 1."""
 
 
 @dataclass(frozen=True)
@@ -117,6 +121,10 @@ class TaskInfo:
     """The token has only the viewer role on the queue, so `payload` and `result` are empty."""
     values_omitted: bool = False
     """The call that returned this record omits `payload` and `result`. `Client.get` includes them."""
+    failing_step: TaskError | None = None
+    """The last failed attempt of a step that is still being retried."""
+    step_errors: list[TaskError] = field(default_factory=list)
+    """The most recent errors after which a step was retried, oldest first."""
 
     @property
     def ended(self) -> bool:
@@ -170,6 +178,8 @@ class StepInfo:
     """A graceful cancellation was delivered here."""
     mailbox: str = ""
     """The mailbox of a signal, if that is not its name."""
+    attempt: int = 0
+    """The number of the attempt that failed, for a step that waits for its retry."""
 
     def decode(self, into: Any = Any) -> Any:
         """Read the value as JSON, into a type if one is given. Raise `ValueError` if it was omitted."""

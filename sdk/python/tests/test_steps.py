@@ -16,6 +16,7 @@ from rowlock import (
     Client,
     NewBatch,
     Permanent,
+    StateError,
     StepFailed,
     Stopped,
     TaskFailedError,
@@ -151,6 +152,53 @@ class Steps(Scenarios, Rules, CommandTest):
         self.assertEqual(self.result(ident), [sum(range(300)), 2500, "x" * 1_000_000])
         self.assertEqual(paths.count("/v1/journals:write"), writes)
         self.assertGreater(paths.count(f"/v1/journals/{ident}"), 1)
+
+    def test_a_failing_step_is_logged_and_recorded(self):
+        @task
+        def job():
+            steps.step("charge", throw, LookupError("gateway says no"), max_attempts=5, backoff=[0.001, "1h"])
+
+        with self.assertLogs("rowlock.worker", "WARNING") as logged:
+            ident = self.begin(job)
+            eventually("two failures", lambda: len(self.client.get(ident).step_errors) == 2)
+        found = self.client.get(ident)
+        self.assertEqual((found.errors, found.retry_count), ([], 0))
+        failing = found.failing_step
+        self.assertEqual((failing.step, failing.step_attempt, failing.message), ("charge", 2, "LookupError: gateway says no"))
+        self.assertEqual(sum("step 'charge'" in line and "gateway says no" in line for line in logged.output), 2)
+
+    def test_a_graceful_cancellation_runs_only_a_handler_that_has_started_a_step(self):
+        @task
+        def job(uses_steps: bool):
+            return steps.step("charge", fail) if uses_steps else fail()
+
+        for uses_steps in (True, False):
+            ident = self.begin(job, uses_steps, max_attempts=3, backoff=["1h"])
+            eventually("a failure", lambda ident=ident: self.client.get(ident).retry_count == 1)
+            self.client.cancel(ident, grace="1h")
+            ended = self.client.wait(ident, LONGEST)
+            self.assertEqual((ended.state, ended.attempt), ("cancelled", 2 if uses_steps else 1))
+
+    def test_a_caller_waits_for_a_checkpoint(self):
+        @task
+        def order():
+            status = steps.checkpoint("status", "")
+            status.save("paid")
+            steps.wait("packed")
+            status.save("shipped")
+
+        ident = self.begin(order)
+        paid = self.client.wait_for_checkpoint(ident, "status", timeout=LONGEST)
+        self.assertEqual(paid.decode(), "paid")
+        with self.assertRaises(TimeoutError):
+            self.client.wait_for_checkpoint(ident, "status", after=paid.number, timeout=0.02)
+        self.client.signal(ident, "packed")
+        shipped = asyncio.run(self.client.await_checkpoint(ident, "status", after=paid.number, timeout=LONGEST))
+        self.assertEqual(shipped.decode(), "shipped")
+        with self.assertRaisesRegex(StateError, "ended as completed without saving checkpoint 'other'"):
+            self.client.wait_for_checkpoint(ident, "other", timeout=LONGEST)
+        with self.assertRaisesRegex(ValueError, "requires its name"):
+            self.client.wait_for_checkpoint(ident, "")
 
     def test_a_write_whose_response_is_lost_is_applied_once(self):
         applied = set()

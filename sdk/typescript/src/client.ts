@@ -17,7 +17,7 @@ import { Queues } from "./queues.js";
 import { Schedules } from "./schedules.js";
 import { type StepInfo, stepInfo } from "./steps/info.js";
 import { type Recipient, type SendOptions, type SendReceipt, sendMessage, sendSignal } from "./steps/messages.js";
-import type { Page } from "./steps/store.js";
+import type { Entry, Page } from "./steps/store.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
 import {
   CALL_OPTIONS,
@@ -100,6 +100,7 @@ const checkWait = optionCheck("wait", { signal: true, timeout: true });
 const checkResult = optionCheck("result", { signal: true, timeout: true, type: true });
 const checkOutput = optionCheck("output", { attempt: true, follow: true, signal: true });
 const checkSteps = optionCheck("steps", { omitValues: true, signal: true });
+const checkCheckpoint = optionCheck("waitForCheckpoint", { after: true, signal: true, timeout: true });
 const checkCancel = optionCheck("cancel", { ...CALL_OPTIONS, grace: true });
 const checkKey = optionCheck("a task's key", { queue: true, unique: true });
 const checkCorrection = optionCheck<Correction>("a correction", {
@@ -186,6 +187,13 @@ const DEFAULT_ATTEMPT = 10_000;
 /** The duration of one long poll of `wait`, in seconds. */
 const WAIT = 30;
 const SILENT: Logger = { info: () => {}, warn: () => {} };
+
+/** The response to a long poll. */
+interface WaitAnswer {
+  task: ApiTask;
+  done: boolean;
+  checkpoint?: Entry;
+}
 
 /** A connection to a cluster. One per process is enough, and the process can exit without closing it. */
 export class Client {
@@ -325,7 +333,7 @@ export class Client {
     id: TaskRef<Result>,
     options: { signal?: AbortSignal; timeout?: Duration } = {},
   ): Promise<TaskInfo<Result>> {
-    return withTypedResult(id, await taskInfo(this.codec, await this.#wait(idOf(id), undefined, options)));
+    return withTypedResult(id, await taskInfo(this.codec, (await this.#wait(idOf(id), {}, options)).task));
   }
 
   /** Waits until a task leaves a state, even briefly: for example, until a pending task has been leased. */
@@ -334,15 +342,33 @@ export class Client {
     state: State,
     options: { signal?: AbortSignal; timeout?: Duration } = {},
   ): Promise<TaskInfo> {
-    return taskInfo(this.codec, await this.#wait(idOf(id), state, options));
+    return taskInfo(this.codec, (await this.#wait(idOf(id), { leaves_state: state }, options)).task);
+  }
+
+  /**
+   * Returns a task's checkpoint once it exists. To wait until it changes, pass the `number` of the previous result as `after`. Values
+   * that are overwritten in the meantime are skipped. If the task ends first, this throws a `state` error with the reason `task_ended`.
+   * Like `wait`, it continues through server restarts. It requires feature level 8.
+   */
+  async waitForCheckpoint(
+    id: TaskRef,
+    name: string,
+    options: { after?: number | undefined; signal?: AbortSignal; timeout?: Duration } = {},
+  ): Promise<StepInfo> {
+    if (!name) throw new RowlockError("invalid", "a wait for a checkpoint requires its name");
+    const awaited = { checkpoint: name, after: options.after, omit_payload: true };
+    const { task, checkpoint } = await this.#wait(idOf(id), awaited, options, checkCheckpoint);
+    if (checkpoint) return stepInfo(this.codec, checkpoint);
+    const message = `task ${task.id} ended as ${task.state} without saving checkpoint ${JSON.stringify(name)}`;
+    throw new RowlockError("state", message, { reason: "task_ended" });
   }
 
   async #wait(
     id: string,
-    leaves: State | undefined,
+    awaited: { leaves_state?: State; checkpoint?: string; after?: number | undefined },
     options: { signal?: AbortSignal; timeout?: Duration },
     check = checkWait,
-  ): Promise<ApiTask> {
+  ): Promise<WaitAnswer> {
     check(options, this.link.logger);
     const { signal, timeout } = options;
     const until =
@@ -350,22 +376,24 @@ export class Client {
     for (;;) {
       const left = Math.max(until - performance.now(), 0) / 1000;
       const wait = Math.min(left, WAIT);
-      const path = `/tasks/${part(id)}:wait${query({ wait_seconds: Math.max(wait, 0.001), leaves_state: leaves })}`;
+      const path = `/tasks/${part(id)}:wait${query({ wait_seconds: Math.max(wait, 0.001), ...awaited })}`;
       try {
-        const answer = await this.link.call<{ task: ApiTask; done: boolean }>({
+        const answer = await this.link.call<WaitAnswer>({
           method: "GET",
           path,
           signal,
           wait: wait * 1000,
           retryFor: Math.min(left * 1000, 3_600_000),
         });
-        if (answer.done) return answer.task;
+        if (answer.done) return answer;
       } catch (e) {
         if (!RowlockError.is(e, "overloaded") && !RowlockError.is(e, "unavailable")) throw e;
         await sleep(1000, signal);
       }
-      if (performance.now() >= until)
-        throw new RowlockError("unavailable", `task ${id} has not finished within ${timeout}`);
+      if (performance.now() >= until) {
+        const what = awaited.checkpoint ? `saved checkpoint ${JSON.stringify(awaited.checkpoint)}` : "finished";
+        throw new RowlockError("unavailable", `task ${id} has not ${what} within ${timeout}`);
+      }
     }
   }
 
@@ -381,7 +409,7 @@ export class Client {
       type?: { readonly result: StandardSchema<unknown, Result> | undefined };
     } = {},
   ): Promise<Result> {
-    const ended = await this.#wait(idOf(id), undefined, options, checkResult);
+    const { task: ended } = await this.#wait(idOf(id), {}, options, checkResult);
     checkKind(id, ended.kind);
     if (ended.state !== "completed") {
       const t = await taskInfo(this.codec, ended);
@@ -479,8 +507,8 @@ export class Client {
   }
 
   /**
-   * Cancels unfinished tasks and tells running handlers to stop. With `grace`, a task that has started gets that long to compensate: its
-   * current wait or next step throws `TaskCancelled`.
+   * Cancels unfinished tasks and tells running handlers to stop. With `grace`, a task that runs or uses steps gets that long to
+   * compensate: its current wait or next step throws `TaskCancelled`.
    */
   cancel(
     ids: TaskRef | readonly TaskRef[],

@@ -21,6 +21,10 @@ export interface TaskError {
   cause: "failed" | "permanent" | "timeout" | "worker_lost";
   message?: string;
   workerId?: string;
+  /** Set if it was an attempt of this step that failed, and not the task's attempt. */
+  step?: string;
+  /** The number of the step's attempt, from 1. */
+  stepAttempt?: number;
 }
 
 /** The last progress report of a running task. */
@@ -69,6 +73,10 @@ export interface TaskInfo<Result = unknown> {
   timeout: number;
   /** The newest errors, oldest first. */
   errors: TaskError[];
+  /** The last failed attempt of a step that is still being retried. */
+  failingStep?: TaskError;
+  /** The newest errors after which a step was retried, oldest first. */
+  stepErrors?: TaskError[];
   /**
    * Why it is a dead letter: `failed`, `attempts_exhausted`, `expired`, `poison`, `dependency_failed`. Why it was cancelled: `cancelled`,
    * `replaced`, `superseded`, `dependency_failed`, `not_needed`, `parent_cancelled`. Why it is suspended: `sleeping`,

@@ -233,6 +233,7 @@ class Step:
         journal, name, limit = self._journal, self._name, Limit(self._name, self._timeout, not self._is_run)
         self._started, self._error, tokens = time.monotonic(), None, (in_step.set((journal.branches, name)), step_limit.set(limit))
         with journal.lock:
+            journal.started_step = True
             journal.limits.running.add(limit)
             journal.failures.unrecorded[name] = [f for f in journal.failures.undecided.values() if f.deprecated]
         try:
@@ -289,11 +290,10 @@ class Step:
         """Return the sleep before the step's next attempt, or the entry of its final failure."""
         journal, name, failure, policy = self._journal, self._name, self._failure(error), self._policy
         assert policy is not None
-        number = retries.failures_in(journal.entries.get(("step", name), {}).get("error", "")) + 1
-        if self._is_run:  # the handler never gets the traceback
-            log.warning(
-                "step %r of task %s failed, attempt %d of %d", name, journal.running.id, number, policy.max_attempts, exc_info=error
-            )
+        number = retries.failures_in(journal.entries.get(("step", name), {})) + 1
+        log.warning(
+            "step %r of task %s failed, attempt %d of %d", name, journal.running.id, number, policy.max_attempts, exc_info=error
+        )
         if (delay := policy.delay(number, error)) is None or self._is_final(error):
             write = yield from journal.with_codec(partial(journal.failures.describe, failure, "by_operator"))
             return (yield from journal.write_result(write))
@@ -301,9 +301,10 @@ class Step:
         # The sleep comes first, because a failure without it is final.
         sleep = {"kind": "sleep", "name": name + retries.SUFFIX, "seconds": delay}
         [backoff] = yield from journal.write([sleep | {"forget": self._number_of("sleep", name + retries.SUFFIX)}])
-        write = journal.step_write(
-            name, self._is_run, error=failures.summary(error, retries.prefix(number)), seconds=failure.seconds
-        )
+        fields: Message = {"error": failures.summary(error), "attempt": number}
+        if journal.level < retries.LEVEL:
+            fields = {"error": failures.summary(error, retries.prefix(number))}
+        write = journal.step_write(name, self._is_run, seconds=failure.seconds, **fields)
         yield from journal.write([write | {"forget": self._number_of("step", name)}])
         return backoff
 

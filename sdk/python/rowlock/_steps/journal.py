@@ -82,6 +82,8 @@ class Journal(JournalState):
         """The signals whose payloads the handler has."""
         self.began = False
         """The attempt has started something new."""
+        self.started_step = False
+        """The attempt has called the function of a step."""
         self.held: dict[str, Callable[[], Operation[None]]] = {}
         """The writes of checkpoints whose saves may repeat those of an earlier attempt."""
         self._lease = lease
@@ -246,6 +248,10 @@ class Journal(JournalState):
             self.cancel_requested = requested and not self.cancelled
             if self.cancel_requested:
                 self.limits.cancel()
+
+    def report(self) -> Message:
+        """Return the fields of an outcome from which the servers decide whether a graceful cancellation runs the handler again."""
+        return {"used_steps": True} if self.started_step and self.level >= 8 else {}
 
     def interruption(self, entry: Message) -> Operation[NoReturn]:
         """Raise the cancellation in the turn of the entry at which it is delivered."""

@@ -1,6 +1,6 @@
 """The retry policy of a step.
 
-While a step waits for a retry, its entry is failed, its error starts with `prefix`, and there is a sleep whose name ends in
+While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep whose name ends in
 `SUFFIX`. The write that records the value or the final failure removes the sleep. All SDKs use this form.
 """
 
@@ -14,12 +14,15 @@ from dataclasses import dataclass
 
 from rowlock import errors
 from rowlock._control import control
+from rowlock._http import Message
 from rowlock._options import backoff_message
 from rowlock.errors import Duration
 from rowlock.options import BackoffPolicy
 from rowlock.running import RunningTask
 
 SUFFIX = " (retry)"
+LEVEL = 8
+"""The feature level from which the number is a field. Below it, the error starts with `prefix`."""
 SHORTEST_DELAY, LONGEST_DELAY = 0.001, 100 * 365 * 86400.0
 
 
@@ -28,10 +31,10 @@ def prefix(attempt: int) -> str:
     return f"attempt {attempt} failed: "
 
 
-def failures_in(recorded: str) -> int:
-    """Return the number in the prefix of an error, or 0."""
-    match = re.match(r"attempt (\d+) failed: ", recorded)
-    return int(match[1]) if match else 0
+def failures_in(entry: Message) -> int:
+    """Return the number of the attempt that a step's entry records, or 0."""
+    match = re.match(r"attempt (\d+) failed: ", entry.get("error", ""))
+    return int(entry.get("attempt") or (match[1] if match else 0))
 
 
 @dataclass(frozen=True)

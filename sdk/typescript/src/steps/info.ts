@@ -19,6 +19,8 @@ export interface StepInfo {
   /** Reading `value` throws, because it is not included: for example, the task has finished and the value was large. */
   valueOmitted: boolean;
   error?: string;
+  /** The number of the attempt that failed, for a step that waits for its retry. */
+  attempt?: number;
   startedAt?: Date;
   finishedAt?: Date;
   /** When the sleep ends or the wait times out. */

@@ -36,6 +36,8 @@ export interface JournalLease extends Holder {
   readonly deadline: number;
   /** Whether the attempt has restarted the count of the task's attempts. */
   hasProgressed: boolean;
+  /** Whether the attempt has called the function of a step. */
+  hasStartedStep?: boolean;
   /** Stops the handler, because the server has refused the lease's token. */
   revoke(): Promise<void>;
 }
@@ -70,6 +72,10 @@ export class LeaseStore implements JournalStore {
 
   load(): Promise<Page> {
     return this.access.cache.read(this.lease.given.id, (after, since) => this.#read(after, since));
+  }
+
+  noteStep(): void {
+    this.lease.hasStartedStep = true;
   }
 
   async write(write: Write): Promise<Written> {

@@ -1,9 +1,10 @@
-// While a step waits for a retry, its entry is failed, its error starts with "attempt N failed: ", and there is a sleep whose name ends in
-// RETRY_SUFFIX. The write that records the value or the final failure removes the sleep. All SDKs use this form.
+// While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep whose name ends in
+// RETRY_SUFFIX. The write that records the value or the final failure removes the sleep. All SDKs use this form. Below
+// ATTEMPTS_LEVEL, the number is not a field, and the error starts with "attempt N failed: " instead.
 import type { ApiBackoff } from "../options.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Journal } from "./journal.js";
-import { type Entry, RETRY_SUFFIX, type Write } from "./store.js";
+import { ATTEMPTS_LEVEL, type Entry, RETRY_SUFFIX, type Write } from "./store.js";
 
 /** In seconds. */
 const SHORTEST_DELAY = 0.001;
@@ -21,7 +22,8 @@ export function entriesOf(journal: Journal, name: string): Entry[] {
 
 /** Returns the number of the step's attempt that has just run. */
 export function attemptOf(journal: Journal, name: string): number {
-  return Number(/^attempt (\d+) failed: /.exec(journal.get("step", name)?.error ?? "")?.[1] ?? 0) + 1;
+  const entry = journal.get("step", name);
+  return (entry?.attempt ?? Number(/^attempt (\d+) failed: /.exec(entry?.error ?? "")?.[1] ?? 0)) + 1;
 }
 
 /** Records a failed attempt of a step that has more, and returns the sleep until the next. */
@@ -38,8 +40,11 @@ export async function scheduleRetry(
   // The sleep comes first, because a failure without it is final.
   const old = retrySleep(journal, name);
   const sleep = await journal.write({ kind: "sleep", name: name + RETRY_SUFFIX, seconds: delay }, old && [old]);
-  const error = truncate(`attempt ${attempt} failed: ${failure.error}`, MAX_MESSAGE);
-  await journal.write({ ...failure, error }, previous && [previous]);
+  const numbered =
+    (journal.store.terms.feature_level ?? 0) >= ATTEMPTS_LEVEL
+      ? { attempt }
+      : { error: truncate(`attempt ${attempt} failed: ${failure.error}`, MAX_MESSAGE) };
+  await journal.write({ ...failure, ...numbered }, previous && [previous]);
   return sleep;
 }
 

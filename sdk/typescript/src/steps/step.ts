@@ -133,6 +133,7 @@ class StepCall {
           signal?.throwIfAborted();
           if (failuresBefore > 0) flow.failures.followers.add(name);
           this.#isRunning = true;
+          journal.store.noteStep();
           result = await this.#call(policy);
         } catch (e) {
           this.#isRunning = false;
@@ -236,14 +237,18 @@ class StepCall {
       this.#throw(retries ? finalFailure(name, message, { cause: error }) : error, entry ? undefined : write);
     }
     const isListed = isRun && this.options.final?.some((type) => chainOf(error).some((e) => e instanceof type));
-    if (retries && !failure.permanent && !isListed && !isAborted && attemptOf(journal, name) < retries.maxAttempts) {
+    const attempt = attemptOf(journal, name);
+    if (retries && !isAborted) {
+      const what = `step ${JSON.stringify(name)} failed, attempt ${attempt} of ${retries.maxAttempts}`;
+      flow.owner.task.log.warn("%s: %s", what, traceOf(error));
+    }
+    if (retries && !failure.permanent && !isListed && !isAborted && attempt < retries.maxAttempts) {
       // A cancellation that was delivered between the two writes would miss the sleep.
       return flow.order.during(scheduleRetry(journal, name, write, retries.backoff, failure.retryAfter));
     }
     write.error_detail = isRun ? encodeFailure(error) : encodeError(error);
     // An aborted step has attempts left, so it runs again if the handler fails without acting on its error.
     const entry = await this.#record({ ...write, reopen: isAborted ? "by_retry" : "by_operator" });
-    if (isRun) flow.owner.task.output(`${traceOf(error)}\n`);
     if (this.#isOutOfTime) await this.#yield();
     if (isRun) return this.#replayFailure(entry) as Promise<never>;
     await flow.turn(entry);

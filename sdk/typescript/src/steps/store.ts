@@ -31,6 +31,8 @@ export interface Entry {
   reopened?: boolean;
   /** The failure is that of `steps.run`. */
   run?: boolean;
+  /** The number of the attempt that failed, for a step that waits for its retry. */
+  attempt?: number;
   /** It delivers a graceful cancellation. */
   interrupted?: boolean;
   mailbox?: string;
@@ -62,6 +64,8 @@ export interface Page {
 export const RULES_LEVEL = 6;
 /** The feature level that `run` and `stopped` require. */
 export const RUN_LEVEL = 7;
+/** The feature level that `attempt` and an outcome's `used_steps` require. */
+export const ATTEMPTS_LEVEL = 8;
 
 /** The server's limit for `error_detail`, and the limit that leaves room for encryption. */
 export const MAX_DETAIL = 16 << 10;
@@ -96,6 +100,7 @@ export interface Write {
   interrupt?: boolean;
   run?: boolean;
   stopped?: boolean;
+  attempt?: number;
 }
 
 /** What the server asks of an attempt, in a lease or a write's result. */
@@ -149,6 +154,8 @@ export interface JournalStore extends ValuePolicy {
   readonly stopped: StopCause | undefined;
   /** Returns the whole journal. Its entries are shared with later attempts, so only `plain`, `constant` and `span` may be set. */
   load(): Promise<Page>;
+  /** Notes that the function of a step is called. The outcome reports it, so that a graceful cancellation runs the handler again. */
+  noteStep(): void;
   /** Resolves when the write is durable. */
   write(write: Write): Promise<Written>;
   /** Returns an entry's value, decoded by the codec. It fetches an omitted value. */

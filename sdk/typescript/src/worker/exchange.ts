@@ -7,7 +7,7 @@ import type { Caller } from "../link.js";
 import type { Suspension } from "../steps/store.js";
 import type { LeasedTask } from "./running.js";
 
-/** The outcome of an attempt in the API's form. It has exactly one of the optional fields. */
+/** The outcome of an attempt in the API's form. It has exactly one of the optional fields, besides `used_steps`. */
 export interface ApiOutcome {
   task_id: string;
   token: string;
@@ -17,6 +17,7 @@ export interface ApiOutcome {
   released?: boolean;
   crashed?: string;
   suspended?: Suspension;
+  used_steps?: boolean;
 }
 
 export interface ExchangeRequest {

@@ -18,6 +18,8 @@ export class Lease {
   rejected = false;
   /** Whether the attempt has restarted the count of the task's attempts. */
   hasProgressed = false;
+  /** Whether the attempt has called the function of a step. */
+  hasStartedStep = false;
   /** How long its sandbox may take to clean up after a timeout. */
   cleanupTime = 0;
   #controller: AbortController | undefined;

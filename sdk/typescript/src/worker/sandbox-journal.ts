@@ -15,6 +15,7 @@ import { type LeasedTask, stoppedBy } from "./running.js";
 
 type Call =
   | { load: true }
+  | { step: true }
   | { write: Write }
   | { open: Entry }
   | { warn: string; message: string }
@@ -51,6 +52,7 @@ export class SandboxStore implements JournalStore {
   readonly deadline: number;
   readonly strictValues: boolean | undefined;
   readonly #calls = new Map<number, (response: JournalResponse) => void>();
+  #hasStartedStep = false;
 
   constructor(
     data: JournalData,
@@ -72,6 +74,11 @@ export class SandboxStore implements JournalStore {
 
   load(): Promise<Page> {
     return this.#call({ load: true });
+  }
+
+  noteStep(): void {
+    if (!this.#hasStartedStep) this.send({ id: ++lastId, call: { step: true } });
+    this.#hasStartedStep = true;
   }
 
   write(write: Write): Promise<Written> {
@@ -111,6 +118,7 @@ export class SandboxStore implements JournalStore {
 export async function serveJournal(store: JournalStore, { id, call }: JournalRequest): Promise<JournalResponse> {
   try {
     if ("load" in call) return { id, value: await loadOpened(store) };
+    if ("step" in call) return { id, value: store.noteStep() };
     if ("write" in call) return { id, value: await store.write(call.write) };
     if ("open" in call) return { id, value: await store.open(call.open) };
     if ("warn" in call) return { id, value: store.warn(call.warn, call.message) };

@@ -3,7 +3,7 @@ import { url as inspectorUrl } from "node:inspector";
 import type { Client } from "../client.js";
 import { performance, setImmediate, wallClock } from "../clock.js";
 import { messageOf, RowlockError } from "../errors.js";
-import { noteCancelling } from "../steps/store.js";
+import { ATTEMPTS_LEVEL, noteCancelling } from "../steps/store.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Settled } from "./attempt.js";
 import type { Settings } from "./config.js";
@@ -309,7 +309,14 @@ function sizeOf(outcome: Settled): number {
   return outcome.kind === "failed" ? MAX_MESSAGE : 0;
 }
 
-function apiOutcome({ given: { id: task_id, token }, outcome }: Lease): ApiOutcome {
+function apiOutcome(lease: Lease): ApiOutcome {
+  const outcome = apiResult(lease);
+  const isReported = lease.outcome?.kind !== "completed" && (lease.given.feature_level ?? 0) >= ATTEMPTS_LEVEL;
+  if (lease.hasStartedStep && isReported) outcome.used_steps = true;
+  return outcome;
+}
+
+function apiResult({ given: { id: task_id, token }, outcome }: Lease): ApiOutcome {
   switch (outcome?.kind) {
     case "completed":
       return {
