@@ -382,12 +382,12 @@ class Fields(unittest.TestCase):
             "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
             "POST /v1/tasks": "acked_below producer_id sequence",
             "GET /v1/tasks/x": "omit_payload",
-            "GET /v1/tasks/x:wait": "leaves_state omit_payload",
+            "GET /v1/tasks/x:wait": "leaves_state omit_payload checkpoint after",
             "GET /v1/tasks/x/steps": "after",
             "POST /v1/tasks:delete": "only_state",
             "POST /v1/tasks:signal": "payload_json",
             "NewTask": "depends_on payload_json",
-            "JournalWrite": "value_json",
+            "JournalWrite": "attempt value_json",
         }
         self.assertEqual({where: " ".join(fields) for where, fields in refused.items()}, want)
 
