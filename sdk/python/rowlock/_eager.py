@@ -206,7 +206,7 @@ class Eager:
         wait: float = 0.0, retry_for: float | None = None, line: Line | None = None,
     ) -> Any:  # fmt: skip
         tasks, running = self._tasks.get(), current.get()
-        if path.endswith(":wait"):
+        if path.endswith(":wait") and "checkpoint" not in (query or {}):  # the model refuses that field
             return self._wait(tasks, path.removesuffix(":wait"), wait)
         if path == "/v1/sessions":
             raise errors.InvalidError("in eager mode, tasks run where they are enqueued: unset ROWLOCK_EAGER to run a worker")

@@ -60,6 +60,9 @@ class Eager(unittest.TestCase):
         self.client.workflows.enqueue(Graph().add("a", note.new("task")))
         self.assertEqual(ran, ["hook", "task"] * 3)
 
+    def test_a_wait_for_a_checkpoint_is_refused(self):
+        self.assertRaisesRegex(InvalidError, "checkpoint", self.client.wait_for_checkpoint, note.enqueue("task").id, "status")
+
     def test_the_switch(self):
         self.assertEqual([self.client.eager, Client(eager=False).eager], [True, False])
         self.assertRaisesRegex(InvalidError, "unset ROWLOCK_EAGER", Worker([note]).run)
