@@ -11,8 +11,18 @@ const inputs = new Set(["Selection", "NewTask", "Misfire"]);
 /** Message fields that no response omits. */
 const alwaysSet = new Set(["Queue.settings", "Operation.selection", "Schedule.spec", "MemberState.member", "Quota.limits", "Quota.use"]);
 
-/** Scalars that have explicit presence in the .proto files. */
-const optional = new Set(["redacted", "max_failed_percent", "failure_rate", "age_seconds", "dead_letters", "summary"]);
+/** Scalars that have explicit presence in the .proto files, by name or by message and name. */
+const optional = new Set([
+  "redacted",
+  "max_failed_percent",
+  "failure_rate",
+  "age_seconds",
+  "dead_letters",
+  "summary",
+  "TaskError.step",
+  "TaskError.step_attempt",
+  "JournalEntry.attempt",
+]);
 
 const referenced = (field) => (field.$ref ?? field.allOf?.[0]?.$ref)?.split("/").at(-1);
 const isMessage = (field) => field.format === "date-time" || schemas[referenced(field)]?.type === "object";
@@ -35,7 +45,7 @@ for (const [name, schema] of Object.entries(schemas)) {
   const present = ([key, field]) =>
     isMessage(field)
       ? alwaysSet.has(`${name}.${key}`) || (name.toLowerCase().endsWith(`${key}response`) && referenced(field) !== undefined)
-      : inRequests.has(name) && !optional.has(key);
+      : inRequests.has(name) && !optional.has(key) && !optional.has(`${name}.${key}`);
   const added = Object.entries(schema.properties).filter(present);
   schema.required = [...(schema.required ?? []), ...added.map(([key]) => key)];
 }

@@ -78,8 +78,9 @@ export function payloadPreview(t: Task): string {
 
 function Status({ task: t, held }: { task: Task; held?: string }) {
   const now = useNow();
-  const last = t.errors.at(-1);
-  const summary = last?.summary ?? last?.message;
+  const step = t.failing_step;
+  const last = step ?? t.errors.at(-1);
+  const summary = `${step ? `Step “${step.step}”: ` : ""}${last?.summary ?? last?.message ?? ""}`;
   // The error of a task that has run again since must not look like the outcome of that run.
   const earlier = t.state === "completed" || t.state === "running";
   const after = (text: ComponentChildren) => (
@@ -87,7 +88,10 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
       {text}
       {text && summary && " · "}
       {summary && (
-        <span class={earlier ? undefined : "last-error"} title={`${plural(t.retry_count, "failed attempt")}: ${summary}`}>
+        <span
+          class={earlier ? undefined : "last-error"}
+          title={`${plural(step?.step_attempt ?? t.retry_count, "failed attempt")}: ${summary}`}
+        >
           {earlier ? `Earlier error: ${summary}` : summary}
         </span>
       )}

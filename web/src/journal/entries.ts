@@ -57,6 +57,7 @@ export function remarks(e: JournalEntry, entries: JournalEntry[]): string[] {
 
 function failureRemark(e: JournalEntry): string {
   if (e.state !== "failed" && e.state !== "timed_out") return "";
+  if (e.attempt) return `attempt ${e.attempt} failed, and it will be retried`;
   if (e.reopened) return "reopened: it runs again unless later work depends on the failure";
   if (e.provisional) return `provisional: ${e.by_operator ? "an operator's" : "a"} retry may undo the failure`;
   return e.confirmed ? "the failure stands: a retry replays it" : "";

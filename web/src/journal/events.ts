@@ -1,7 +1,7 @@
 // A journal's entries as events of the task's timeline.
 
 import { count, duration, plural } from "../format";
-import type { JournalEntry } from "../schema";
+import type { JournalEntry, TaskError } from "../schema";
 import { unix } from "../time";
 import { arrivedEarly, elapsed, signalOf, winnerOf } from "./entries";
 
@@ -10,6 +10,8 @@ export interface JournalEvent {
   tone?: string;
   title: string;
   remark?: string;
+  summary?: string;
+  text?: string;
 }
 
 /** The timeline shows only the latest events. The list of steps has all entries. */
@@ -30,6 +32,21 @@ export function journalEvents(entries: JournalEntry[]): JournalEvent[] {
   if (events.length <= maxEvents) return events;
   const omitted = events.length - maxEvents + 1;
   return [{ at: events[omitted - 1]?.at, title: `${count(omitted)} earlier step events`, remark: "see Steps" }, ...events.slice(omitted)];
+}
+
+/** Returns the failed attempts after which steps were retried. Consecutive attempts of a step with the same error are one event. */
+export function stepErrorEvents(errors: TaskError[] = []): JournalEvent[] {
+  const repeats = (e: TaskError, next?: TaskError) => next !== undefined && next.step === e.step && next.message === e.message;
+  return errors
+    .filter((e, i) => !repeats(e, errors[i + 1]))
+    .map((e) => ({
+      at: e.at,
+      tone: "failed",
+      title: `Step “${e.step}” failed${e.worker_id && ` on ${e.worker_id}`}`,
+      remark: plural(e.step_attempt ?? 0, "failed attempt"),
+      summary: e.summary ?? e.message,
+      text: e.message,
+    }));
 }
 
 const endings: Record<string, string> = { done: "completed", failed: "failed", timed_out: "timed out", cancelled: "was cancelled" };
@@ -60,6 +77,7 @@ function entryEvents(e: JournalEntry): JournalEvent[] {
     case "child":
       return [start(`Spawned child ${name}`), ...end(`Child ${name} ${ending}`)];
     default:
+      if (e.attempt) return []; // see stepErrorEvents
       return end(`Step ${name} ${ending}`);
   }
 }

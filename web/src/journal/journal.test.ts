@@ -109,3 +109,15 @@ test("a failure says whether a retry undoes it", () => {
   expect(say({ provisional: true, by_operator: true })).toMatch(/provisional: an operator's retry/);
   expect(say({ provisional: true, reopened: true })).toMatch(/^reopened/);
 });
+
+test("a step that is being retried shows its error and its count", () => {
+  const error = (step_attempt: number, message: string) => ({ at: at(step_attempt), step: "pay", step_attempt, message, worker_id: "" });
+  const task = { ...base, state: "pending", step_errors: [error(118, "timeout"), error(119, "no"), error(120, "no")] };
+  const failed = { ...entry("step", "pay", "failed", 120, 120), attempt: 120 };
+  const events = taskEvents({ task: task as unknown as Task, entries: [failed] }, 1.8e9 + 1000).filter((e) => e.title.includes("pay"));
+  expect(events.map((e) => `${e.title}, ${e.remark}: ${e.summary}`)).toEqual([
+    "Step “pay” failed, 118 failed attempts: timeout",
+    "Step “pay” failed, 120 failed attempts: no",
+  ]);
+  expect(remarks(failed, [])).toEqual(["attempt 120 failed, and it will be retried"]);
+});

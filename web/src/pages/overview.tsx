@@ -85,7 +85,7 @@ function failuresOf(activity: GetActivityResponse | undefined, range: Range) {
   const complete = observed > 0.99 * (range.to - range.from);
   const partial = activity.truncated.includes(true);
   const amount = (n: string) => (partial ? (num(n) ? `≥ ${count(n)}` : "–") : count(n));
-  const share = num(failed_attempts) / num(ended);
+  const share = Math.min(num(failed_attempts) / num(ended), 1); // a step can fail several times in one attempt of its task
   return {
     failed: amount(failed_attempts),
     died: amount(dead_lettered),

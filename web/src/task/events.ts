@@ -3,7 +3,7 @@
 import { namedTasks } from "../audit-target";
 import { count, died, duration, plural, word } from "../format";
 import { isSuspended, isWait } from "../journal/entries";
-import { journalEvents } from "../journal/events";
+import { journalEvents, stepErrorEvents } from "../journal/events";
 import type { AuditRecord, Interruption, JournalEntry, Task, TaskError } from "../schema";
 import { unix, upcoming } from "../time";
 import type { Run } from "../viewer/log";
@@ -41,6 +41,7 @@ export function taskEvents({ task, runs = [], changes = [], entries = [] }: Sour
     ...audited.map(change),
     ...lastStart(task, audited, waits),
     ...stepEvents(entries),
+    ...stepErrorEvents(task.step_errors),
   ];
   return [enqueued(task), ...omitted(task), ...past.sort((a, b) => unix(a.at) - unix(b.at)), present(task, now)];
 }
