@@ -1,0 +1,73 @@
+package client_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rowlock/rowlock/client"
+)
+
+func TestSyncSchedules(t *testing.T) {
+	c := connect()
+	defer c.Close()
+	ctx, s, prune := t.Context(), c.Schedules(), client.SyncOptions{Prune: "sync-shop-"}
+	yearly := func(name string, options ...client.ScheduleOption) client.DeclaredSchedule {
+		return client.DeclaredSchedule{Name: "sync-" + name, Expression: "@yearly", Args: Report{}, Options: options}
+	}
+	sync := func(o client.SyncOptions, wantDeleted int, declared ...client.DeclaredSchedule) {
+		t.Helper()
+		if deleted, err := s.Sync(client.WithRequestID(ctx, "sync"), declared, o); err != nil || len(deleted) != wantDeleted {
+			t.Fatalf("deleted %v with error %v, want %d schedules", deleted, err, wantDeleted)
+		}
+	}
+	stored := func(want ...string) {
+		t.Helper()
+		var names []string
+		for info, err := range s.List(ctx, "sync-") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			names = append(names, strings.TrimPrefix(info.Name, "sync-"))
+		}
+		if !slices.Equal(names, want) {
+			t.Fatalf("got the schedules %v, want %v", names, want)
+		}
+	}
+	graph := client.NewGraph("nightly")
+	graph.Add("report", Report{})
+	sync(prune, 0, yearly("shop-a"), client.DeclaredSchedule{Name: "sync-shop-b", Expression: "@yearly", Workflow: graph})
+	sync(client.SyncOptions{}, 0, yearly("other"))
+	sync(client.SyncOptions{Prune: prune.Prune, DryRun: true}, 2, yearly("shop-new"))
+	for name, invalid := range map[string]client.DeclaredSchedule{
+		"sync-shop-new":     yearly("shop-new"),
+		"sync-shop-zone":    yearly("shop-zone", client.InZone("Nowhere")),
+		"sync-shop-preview": yearly("shop-preview", client.PreviewOnly()),
+		"sync-shop-empty":   {Name: "sync-shop-empty", Expression: "@yearly"},
+	} {
+		_, err := s.Sync(ctx, []client.DeclaredSchedule{yearly("shop-new"), invalid}, prune)
+		if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), name) {
+			t.Errorf("got %v, want ErrInvalid for %s", err, name)
+		}
+	}
+	stored("other", "shop-a", "shop-b")
+
+	if err := s.Pause(ctx, "sync-shop-a"); err != nil {
+		t.Fatal(err)
+	}
+	sync(prune, 1, yearly("shop-a", client.KeepTicks(7)))
+	if got, err := s.Get(ctx, "sync-shop-a"); err != nil || !got.Paused || got.HistoryTicks != 7 {
+		t.Errorf("got %+v and %v, want a changed schedule that is still paused", got, err)
+	}
+	stored("other", "shop-a")
+
+	var pages []client.DeclaredSchedule
+	for i := range 101 {
+		pages = append(pages, yearly(fmt.Sprint("shop-", i)))
+	}
+	sync(prune, 1, pages...)
+	sync(prune, len(pages))
+	sync(client.SyncOptions{Prune: "sync-"}, 1)
+}
