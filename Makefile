@@ -42,7 +42,7 @@ CORE_TASK := ^Test(Transcripts|Model)$$
 CORE_TEST := $(GO_TEST) -json -short -shuffle=on -timeout 30m
 REPORT    := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
 
-NESTED_MODULES := bench/peers test/k8s test/k8s/unittest test/rules test/web
+NESTED_MODULES := bench/peers test/k8s test/k8s/unittest test/outbox test/rules test/web
 LINT           := $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
 
 # Debian packages that tests need.
@@ -274,6 +274,8 @@ web-test: web-lint ## Test the dashboard and the load balancer guide (as root, i
 moving-test: peers $(TOOLS)/golangci-lint ## Test migration from asynq and River, the outbox and the peer benchmarks (as root on Debian, installs the peers if missing)
 	@.ci/packages $(PEER_PACKAGES)
 	go test -count=1 -run 'Outbox|ImportPostgres' ./test/e2e
+	cd test/outbox && $(LINT)
+	cd test/outbox && go test -count=1 ./...
 	cd bench/peers && $(LINT)
 	cd bench/peers && go test -count=1 ./...
 	go run ./bench/run steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null

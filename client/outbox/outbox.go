@@ -1,5 +1,6 @@
-// Package outbox enqueues tasks as part of a PostgreSQL transaction. A program inserts tasks into an outbox table along with its own rows,
-// and 'rowlock outbox' relays them to their queues. The tasks exist if and only if the transaction commits:
+// Package outbox enqueues tasks as part of a PostgreSQL or SQLite transaction. A program inserts tasks into an outbox table along with its
+// own rows, and a relay moves them to their queues: package [github.com/rowlock/rowlock/client/outbox/relay] in the program, or
+// 'rowlock outbox' for PostgreSQL. The tasks exist if and only if the transaction commits:
 //
 //	tx, err := db.BeginTx(ctx, nil)
 //	...
@@ -9,7 +10,8 @@
 //	...
 //	err = tx.Commit()
 //
-// Schema returns the SQL that creates the table. To use a library other than database/sql, execute the SQL that Statement returns.
+// For SQLite, call the methods of [SQLite] instead. Schema returns the SQL that creates the table. To use a library other than
+// database/sql, execute the SQL that Statement returns.
 package outbox
 
 import (
@@ -25,8 +27,20 @@ import (
 // Default is the table that 'rowlock outbox' relays by default.
 const Default Table = "rowlock_outbox"
 
-// Table is the name of an outbox table, optionally with its schema, as in "shop.outbox".
+// Table is the name of an outbox table in PostgreSQL, optionally with its schema, as in "shop.outbox".
 type Table string
+
+// AnyTable is a [Table] or a [SQLiteTable].
+type AnyTable interface {
+	Enqueue(ctx context.Context, tx Tx, args client.Args, options ...client.Option) error
+	EnqueueMany(ctx context.Context, tx Tx, tasks []client.NewTask) error
+	Statement(tasks ...client.NewTask) (query, argument string, err error)
+	Schema() string
+	Quoted() string
+
+	// insert returns the statement that inserts a row for each element of a JSON array.
+	insert() string
+}
 
 // Tx is a transaction, such as a *sql.Tx or a wrapper around one.
 type Tx interface {
@@ -46,6 +60,10 @@ func (t Table) Enqueue(ctx context.Context, tx Tx, args client.Args, options ...
 
 // EnqueueMany inserts tasks with a single statement.
 func (t Table) EnqueueMany(ctx context.Context, tx Tx, tasks []client.NewTask) error {
+	return enqueue(ctx, t, tx, tasks)
+}
+
+func enqueue(ctx context.Context, t AnyTable, tx Tx, tasks []client.NewTask) error {
 	if len(tasks) == 0 {
 		return nil
 	}
@@ -61,11 +79,19 @@ func (t Table) EnqueueMany(ctx context.Context, tx Tx, tasks []client.NewTask) e
 
 // Statement returns the SQL statement that inserts tasks, and its single argument.
 func (t Table) Statement(tasks ...client.NewTask) (query, argument string, err error) {
+	return statement(t, tasks)
+}
+
+func statement(t AnyTable, tasks []client.NewTask) (query, argument string, err error) {
 	list, err := json.Marshal(tasks)
 	if err != nil {
 		return "", "", fmt.Errorf("outbox: %w", err)
 	}
-	return "INSERT INTO " + t.Quoted() + " (task) SELECT jsonb_array_elements($1::text::jsonb)", string(list), nil
+	return t.insert(), string(list), nil
+}
+
+func (t Table) insert() string {
+	return "INSERT INTO " + t.Quoted() + " (task) SELECT jsonb_array_elements($1::text::jsonb)"
 }
 
 // Schema returns the SQL statement that creates the table if it does not exist.

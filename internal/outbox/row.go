@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,11 +19,20 @@ import (
 // outboxRow is an outbox row and the result of sending it.
 type outboxRow struct {
 	id, task    string
+	claim       string    // in SQLite, the row's number of claims, including this one
 	sentBefore  time.Time // time of an earlier request for this row, which may have been applied; zero if there was none
 	enqueued    bool
 	refusal     string // why the row was not enqueued
 	retry       bool   // the row should be retried automatically
 	notEnqueued bool   // no request for this row has created a task, so the row can get a new ID
+}
+
+// sentAt records that the row may have been sent at a Unix time. forgotten is whether that is more than outboxResendWindow ago.
+func (l *outboxRow) sentAt(unix string, forgotten bool) {
+	sent, err := strconv.ParseInt(unix, 10, 64)
+	if l.sentBefore = time.Unix(sent, 0); forgotten || err != nil {
+		l.markUnknown()
+	}
 }
 
 // markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an earlier request for it. The row gets a
@@ -33,12 +43,13 @@ func (l *outboxRow) markUnknown() {
 		"or set its error to NULL to enqueue it", l.sentBefore.UTC().Format(time.RFC3339))
 }
 
-// refusal is the JSON record from which rejectStatement updates a rejected row.
+// refusal is the JSON record from which a rejected row is updated.
 type refusal struct {
 	ID    string `json:"id"`
 	Error string `json:"error"`
 	Again bool   `json:"again"`
 	Known bool   `json:"known"`
+	Claim string `json:"claim,omitempty"`
 }
 
 // send enqueues the row's task. It returns an error only if the failure affects all rows. A failure that is specific to this row is
@@ -100,16 +111,9 @@ func affectsAllRows(e *client.Error) bool {
 	return false
 }
 
-// refusalRecord returns the row's refusal, without the characters that the database's encoding may be unable to store.
-func (l *outboxRow) refusalRecord(encoding string) refusal {
-	why := strings.ReplaceAll(l.refusal, "\x00", "")
-	if encoding != "UTF8" {
-		why = strings.Map(func(r rune) rune {
-			if r > '~' {
-				return '?'
-			}
-			return r
-		}, why)
-	}
-	return refusal{ID: l.id, Error: why, Again: l.retry, Known: l.notEnqueued}
+// refusalRecord returns the row's refusal, without the NUL characters that databases cannot store.
+func (l *outboxRow) refusalRecord() refusal {
+	return refusal{ID: l.id, Error: strings.ReplaceAll(l.refusal, "\x00", ""), Again: l.retry, Known: l.notEnqueued, Claim: l.claim}
 }
+
+func seconds(d time.Duration) int64 { return int64(d / time.Second) }

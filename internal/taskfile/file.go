@@ -128,17 +128,17 @@ type LineError = input.LineError
 
 // lines calls fn with each task and the line on which it starts.
 func (f *File) lines(fn func(number int, t *rowlockv1.NewTask) error) error {
-	return f.scan(maxLineBytes, func(number int, text []byte) error {
+	return f.Scan(maxLineBytes, func(number int, text []byte) error {
 		t, err := parseOver(text, f.defaults, f.defaultQueue)
 		if err != nil {
-			return inLine(number, err)
+			return InLine(number, err)
 		}
 		return fn(number, t)
 	})
 }
 
-// scan calls fn with each JSON value of the file.
-func (f *File) scan(longest int, fn func(number int, text []byte) error) error {
+// Scan calls fn with each JSON value of the file.
+func (f *File) Scan(longest int, fn func(number int, text []byte) error) error {
 	file, err := os.Open(f.path)
 	if err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// inLine wraps an error in a LineError for a value that starts on the given line. A syntax error in a multi-line value gets the line on
+// InLine wraps an error in a LineError for a value that starts on the given line. A syntax error in a multi-line value gets the line on
 // which it occurs.
-func inLine(number int, err error) error {
+func InLine(number int, err error) error {
 	var syntax *input.JSONError
 	if errors.As(err, &syntax) && syntax.Line > 0 {
 		return &LineError{Line: number + syntax.Line - 1, Err: &input.JSONError{Character: syntax.Character, Problem: syntax.Problem}}
@@ -24,7 +24,7 @@ func inLine(number int, err error) error {
 func Values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
 	return values(r, longest, func(line int, text []byte) error {
 		if err := fn(line, text); err != nil {
-			return inLine(line, err)
+			return InLine(line, err)
 		}
 		return nil
 	})

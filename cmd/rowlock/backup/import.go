@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/taskfile"
+	"github.com/rowlock/rowlock/internal/taskfile/record"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -116,7 +117,7 @@ func (i *importer) importFile(cmd *cobra.Command, connect *cli.ClientFlags, out 
 		return cli.Usagef("%s", err)
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	i.source = file.Records
+	i.source = func(fn func(int, *rowlockv1.Task) error) error { return record.Each(file, fn) }
 	if err := i.skipSupersededLines(); err != nil {
 		return cli.Usagef("%s: %s; nothing was imported", sourceName(path), err)
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 
 	library "github.com/rowlock/rowlock/client/outbox"
@@ -48,12 +47,12 @@ whether the task exists.`,
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
-	o := outbox.Relay{Close: cli.ClosePostgres}
-	var dsn string
+	o := outbox.Relay{TimeoutName: "--db-timeout"}
+	var dsn, table string
 	var once bool
 	flags := cmd.Flags()
 	flags.StringVar(&dsn, "dsn", "", "PostgreSQL URL or key=value string (default: PG* environment variables)")
-	flags.StringVar((*string)(&o.Table), "table", string(library.Default), "outbox table name")
+	flags.StringVar(&table, "table", string(library.Default), "outbox table name")
 	flags.DurationVar(&o.PollInterval, "poll", time.Second, "polling interval")
 	flags.DurationVar(&o.Timeout, "db-timeout", 30*time.Second, "timeout of a database statement, and of the row locks of a stalled relay")
 	flags.BoolVar(&once, "once", false, "exit when the table is empty")
@@ -69,10 +68,11 @@ whether the task exists.`,
 			return err
 		}
 		o.Log = slog.New(slog.NewTextHandler(p.Stderr, nil))
-		o.Connect = func(ctx context.Context) (*pgconn.PgConn, error) { return cli.ConnectPostgres(ctx, config) }
+		o.DB, o.Table = &database{config: config}, library.Table(table)
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			if o.Tasks = c.TaskAPI; !once {
-				return o.Run(ctx)
+				o.Run(ctx)
+				return nil
 			}
 			total, err := o.Once(ctx)
 			if err != nil {

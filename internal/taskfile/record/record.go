@@ -1,4 +1,6 @@
-package taskfile
+// Package record reads files of exported tasks. It is separate from package taskfile, which the SDK's relay links, because the format of
+// an export belongs to the command line's output.
+package record
 
 import (
 	"bytes"
@@ -9,18 +11,19 @@ import (
 
 	"github.com/rowlock/rowlock/input"
 	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/internal/taskfile"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // maxRecordBytes is enough for the JSON form of any task that fits in a request of 4 MiB.
 const maxRecordBytes = 16 << 20
 
-// Records calls fn for each task in a file that 'rowlock task export' or 'rowlock backup extract' wrote, and stops at the first error.
-func (f *File) Records(fn func(line int, t *rowlockv1.Task) error) error {
-	return f.scan(maxRecordBytes, func(number int, text []byte) error {
+// Each calls fn for each task in a file that 'rowlock task export' or 'rowlock backup extract' wrote, and stops at the first error.
+func Each(f *taskfile.File, fn func(line int, t *rowlockv1.Task) error) error {
+	return f.Scan(maxRecordBytes, func(number int, text []byte) error {
 		t, err := parseRecord(text)
 		if err != nil {
-			return inLine(number, err)
+			return taskfile.InLine(number, err)
 		}
 		return fn(number, t)
 	})

@@ -1,0 +1,81 @@
+package relay
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+)
+
+// database is the relay's view of a program's pool. It holds a connection only during a statement or a transaction.
+type database struct {
+	pool *sql.DB
+	tx   *sql.Tx            // nil outside a transaction
+	end  context.CancelFunc // interrupts tx
+}
+
+func (*database) Connect(context.Context) error { return nil }
+
+func (d *database) Query(ctx context.Context, statement string, args ...string) (all [][]string, err error) {
+	query, params := d.pool.QueryContext, make([]any, len(args))
+	if d.tx != nil {
+		query = d.tx.QueryContext
+	}
+	for i, arg := range args {
+		params[i] = arg
+	}
+	rows, err := query(ctx, statement, params...)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		row, err := scan(rows)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, row)
+	}
+	return all, rows.Err()
+}
+
+func scan(rows *sql.Rows) ([]string, error) {
+	row, err := rows.Columns()
+	if err != nil {
+		return nil, err
+	}
+	values := make([]any, len(row))
+	for i := range values {
+		values[i] = new(sql.NullString)
+	}
+	err = rows.Scan(values...)
+	text := make([]string, len(values))
+	for i, value := range values {
+		text[i] = value.(*sql.NullString).String
+	}
+	return text, err
+}
+
+// Begin and Commit end the transaction's own context if theirs ends first, because database/sql has one context for both.
+func (d *database) Begin(ctx context.Context) (err error) {
+	life, end := context.WithCancel(context.WithoutCancel(ctx))
+	defer context.AfterFunc(ctx, end)()
+	if d.tx, err = d.pool.BeginTx(life, nil); err != nil {
+		end()
+	}
+	d.end = end
+	return err
+}
+
+func (d *database) Commit(ctx context.Context) error {
+	defer d.Release(ctx)
+	defer context.AfterFunc(ctx, d.end)()
+	return d.tx.Commit()
+}
+
+func (d *database) Release(context.Context) {
+	if d.tx != nil {
+		d.end() // first, because a rollback would wait for a database that does not respond
+		_ = d.tx.Rollback()
+		d.tx = nil
+	}
+}
