@@ -39,4 +39,6 @@ type Config struct {
 	Client client.Config
 	// Logger receives the server's log. By default, warnings and errors go to standard error.
 	Logger *slog.Logger
+
+	noSocket bool
 }

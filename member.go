@@ -49,7 +49,7 @@ func start(ctx context.Context, c Config) (*Server, error) {
 		if s.client, err = member.InProcessClient(c.Client); err != nil {
 			return err
 		}
-		s.handler = member.Handler()
+		s.handler = member.Handler
 		if ctx.Err() == nil {
 			close(ready)
 		}
@@ -112,7 +112,7 @@ func (c Config) member(ctx context.Context) (m server.Config, err error) {
 			APIAddr: cmp.Or(c.APIAddr, inprocess.Addr), HTTPAddr: cmp.Or(c.HTTPAddr, inprocess.Addr), MemoryLimit: limit,
 			Surroundings: c.securityReport,
 		},
-		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version,
+		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version, Socket: !c.noSocket,
 		Logger: cmp.Or(c.Logger, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))),
 	}
 	if err := c.secure(&m); err != nil || c.BackupTo == nil {

@@ -20,16 +20,26 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
+	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
-// ErrLocked means that another server is using the data directory.
+// ErrLocked means that another server is using the data directory. If it is an embedded server, the error names its [SocketAddr].
 var ErrLocked = nodeerror.ErrLocked
+
+// SocketAddr returns the address of the Unix socket on which the server in the data directory dir accepts other processes, for
+// client.Config.Addrs and the command line. Only the server's user can open the socket, and has full access without TLS or a token.
+func SocketAddr(dir string) string {
+	if abs, err := filepath.Abs(dir); err == nil {
+		dir = abs
+	}
+	return unixsocket.Scheme + filepath.Join(dir, unixsocket.Name)
+}
 
 // lockRetry is the interval at which Open retries a locked directory.
 const lockRetry = 50 * time.Millisecond
@@ -37,7 +47,7 @@ const lockRetry = 50 * time.Millisecond
 // Server is a running server. It is safe for concurrent use.
 type Server struct {
 	client  *client.Client
-	handler http.Handler
+	handler func(prefix string) http.Handler
 	stop    context.CancelFunc
 
 	finishing sync.Once
@@ -77,10 +87,10 @@ type TB interface {
 	Fatal(args ...any)
 }
 
-// OpenTest starts a server in a temporary directory, and closes it when the test ends.
+// OpenTest starts a server in a temporary directory, and closes it when the test ends. The server has no socket.
 func OpenTest(t TB) *Server {
 	t.Helper()
-	s, err := Open(context.Background(), Config{Dir: t.TempDir()})
+	s, err := Open(context.Background(), Config{Dir: t.TempDir(), noSocket: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,17 +109,10 @@ func (s *Server) Client() *client.Client { return s.client }
 //
 // Every request that reaches the handler has full access, so wrap it in the program's authentication. The handler refuses changes that
 // browsers send from other origins.
-func (s *Server) Dashboard(prefix string) http.Handler {
-	prefix = strings.TrimSuffix("/"+strings.Trim(prefix, "/"), "/")
-	routes := http.StripPrefix(prefix, s.handler)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == prefix { // the page's links are relative
-			http.Redirect(w, r, prefix+"/", http.StatusTemporaryRedirect)
-			return
-		}
-		routes.ServeHTTP(w, r)
-	})
-}
+//
+// The handler leaves compression and redirects to the program's middleware, and serves each path with or without a trailing slash. Its
+// streams end after three seconds, so that [http.Server.Shutdown] does not wait for an open tab. The dashboard reconnects.
+func (s *Server) Dashboard(prefix string) http.Handler { return s.handler(prefix) }
 
 // Done returns a channel that is closed when the server has stopped, after Close or a fatal error such as a failed disk.
 func (s *Server) Done() <-chan struct{} { return s.done }

@@ -99,6 +99,12 @@ func descriptors(text string) (found []int) {
 	return found
 }
 
+// unixSockets returns the number of Unix sockets that were created in dir. It finds none without /proc.
+func unixSockets(dir string) int {
+	table, _ := os.ReadFile("/proc/self/net/unix")
+	return strings.Count(string(table), " "+dir+"/")
+}
+
 // globals returns the settings of the runtime and the number of global metrics.
 func globals() [4]uint64 {
 	s := []metrics.Sample{{Name: "/gc/gogc:percent"}, {Name: "/gc/gomemlimit:bytes"}, {Name: "/sched/gomaxprocs:threads"}}
@@ -141,8 +147,8 @@ func TestSchedulesStepsAndBackupsLeaveTheProcessUnchanged(t *testing.T) {
 		return slices.ContainsFunc(must(backup.List(ctx, must(bucket.Open(ctx, config.BackupDir)), "", archive.Keys{})), func(e backup.Entry) bool { return !e.Verified.IsZero() })
 	})
 	must(c.Enqueue(ctx, nap{})) // the host's heap exceeds MemoryLimit
-	if after, open := globals(), descriptors("socket:"); after != before || !slices.Equal(open, sockets) {
-		t.Errorf("got the settings %v and sockets %v, want %v and %v", after, open, before, sockets)
+	if after, open := globals(), descriptors("socket:"); after != before || len(open) != len(sockets)+unixSockets(dir) {
+		t.Errorf("got the settings %v and sockets %v, want %v, %v and the Unix socket", after, open, before, sockets)
 	}
 	if err := gateway.PopulateQueryParameters(&emptypb.Empty{}, nil, nil); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("got %v from grpc-gateway's query parser, want the error of the host's parser", err)
@@ -199,7 +205,7 @@ func TestOpenWaitsForTheDirectoryUntilTheDeadline(t *testing.T) {
 
 // TestOpenLeavesTheProgramsFilesAlone also fails if a server creates a name that is missing from the list in store/dir.go.
 func TestOpenLeavesTheProgramsFilesAlone(t *testing.T) {
-	config := rowlock.Config{Dir: t.TempDir()}
+	config := rowlock.Config{Dir: shortDir(t)}
 	own := filepath.Join(config.Dir, "app.sqlite")
 	check(t, os.WriteFile(own, []byte("rows"), 0o600))
 	created := map[string]bool{}
@@ -215,7 +221,7 @@ func TestOpenLeavesTheProgramsFilesAlone(t *testing.T) {
 		check(t, r.Close())
 		list()
 	}
-	if got := string(must(os.ReadFile(own))); got != "rows" || !created["incoming"] {
+	if got := string(must(os.ReadFile(own))); got != "rows" || !created["incoming"] || !created["rowlock.sock"] {
 		t.Fatalf("the program's file contains %q, and the directory %v", got, created)
 	}
 	delete(created, "app.sqlite")
@@ -355,18 +361,25 @@ func TestDashboardUnderAPrefix(t *testing.T) {
 			}
 			return response.Body
 		}
-		script := regexp.MustCompile(`src="\.(/[^"]+)"`).FindSubmatch(must(io.ReadAll(send(200, "GET", "", ""))))
+		script := regexp.MustCompile(`src="\.(/[^"]+)"`).FindSubmatch(must(io.ReadAll(send(200, "GET", "/", ""))))
 		must(io.ReadAll(send(200, "GET", string(script[1]), "")))
 		const task = `{"tasks": [{"queue": "mail"}]}`
 		send(403, "POST", "/v1/tasks", task, "Sec-Fetch-Site", "cross-site")
 		send(403, "POST", "/v1/tasks", task, "Sec-Fetch-Site", "same-site")
 		send(403, "POST", "/v1/tasks", task, "Origin", "http://other.example.com")
-		live := bufio.NewScanner(send(200, "POST", "/v1/live", `{"calls": [{"path": "queues"}]}`, "Sec-Fetch-Site", "same-origin"))
+		follow := func() *bufio.Scanner {
+			return bufio.NewScanner(send(200, "POST", "/v1/live", `{"calls": [{"path": "queues"}]}`, "Sec-Fetch-Site", "same-origin"))
+		}
+		live, began := follow(), time.Now()
 		send(200, "POST", "/v1/tasks", task, "Origin", "http://app.example.com")
 		for !strings.Contains(live.Text(), `"mail"`) {
-			if !live.Scan() {
+			if live.Scan() {
+				continue
+			}
+			if live.Err() != nil || time.Since(began) > time.Minute {
 				t.Fatalf("the stream ended without the new queue: %v", live.Err())
 			}
+			live = follow() // as the page does when a stream has reached its age limit
 		}
 		check(t, r.Close())
 		eventually(t, "the stream has ended", func() bool { return !live.Scan() })

@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 const (
@@ -170,7 +172,7 @@ func (t *serverTransport) ServerHandshake(c net.Conn) (net.Conn, credentials.Aut
 		return nil, nil, err
 	case encrypted:
 		return t.TransportCredentials.ServerHandshake(t.files.track(next)) // It closes the connection on failure.
-	case t.plaintext:
+	case t.plaintext, c.LocalAddr().Network() == unixsocket.Network:
 		return insecure.NewCredentials().ServerHandshake(next)
 	}
 	return nil, nil, ErrPlaintext

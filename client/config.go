@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/rowlock/rowlock/client/keyring"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 // DefaultAddr is the default API address of a server.
@@ -32,6 +33,7 @@ const (
 type Config struct {
 	// Addrs are the API addresses of some or all members, as host:port or host. The default is [DefaultAddr]. Behind a reverse proxy, an
 	// address may end in a path prefix: example.com:443/rowlock. HTTPS_PROXY and NO_PROXY apply, except to loopback addresses.
+	// The socket of an embedded server is unix:PATH, and needs no credentials.
 	Addrs []string
 	// Name is the producer name shown to operators. The default is the host name.
 	Name string
@@ -113,6 +115,9 @@ func (c Config) withDefaults() (Config, error) {
 func completeAddr(addr string) (string, error) {
 	if addr == "" {
 		return "", errors.New("client: an address is empty")
+	}
+	if unixsocket.Is(addr) {
+		return addr, nil
 	}
 	if target, prefix := splitPrefix(addr); target != addr {
 		full, err := completeAddr(target)

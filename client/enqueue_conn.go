@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/internal/base/enqueuewire"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -89,6 +90,9 @@ func (c *enqueueConn) dial(ctx context.Context) (net.Conn, error) {
 	if dial := c.pool.config.Dial; dial != nil { // the remote address of a tunnel need not be one that Dial understands
 		target, _ := splitPrefix(c.endpoint.addr)
 		return dial(ctx, target)
+	}
+	if network, path := unixsocket.Split(c.endpoint.addr); network == "unix" { // the remote address is where the socket was created
+		return new(net.Dialer).DialContext(ctx, network, path)
 	}
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: c.route.authority}}); err != nil || proxy != nil {
 		return nil, errDeclined // gRPC tunnels through it

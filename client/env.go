@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client/keyring"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 // FromEnv returns a Client configured from the environment; see ConfigFromEnv.
@@ -114,9 +115,12 @@ func tokenIn(path string) (string, error) {
 	return "", fmt.Errorf("%s has no token", path)
 }
 
-// local reports whether all addresses are loopback addresses.
+// local reports whether all addresses are loopback addresses or sockets.
 func local(addrs []string) bool {
 	for _, addr := range addrs {
+		if unixsocket.Is(addr) {
+			continue
+		}
 		addr, _ = splitPrefix(addr)
 		host, _, err := net.SplitHostPort(addr)
 		if err != nil {

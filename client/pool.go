@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -119,7 +120,7 @@ func (p *pool) dial(addr string) (*endpoint, error) {
 	e := &endpoint{addr: addr}
 	options := append([]grpc.DialOption{grpc.WithTransportCredentials(observingCredentials{p.transport, e})}, p.options...)
 	target, prefix := splitPrefix(addr)
-	conn, err := grpc.NewClient("passthrough:///"+target, append(options, withPrefix(prefix)...)...)
+	conn, err := grpc.NewClient(unixsocket.Target(target), append(options, withPrefix(prefix)...)...)
 	if err != nil {
 		return nil, fmt.Errorf("client: address %q: %w", addr, err)
 	}

@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 // gRPC reports a proxy's HTTP response and a stream that a proxy broke off only in the text of an error. The transport policy in
@@ -72,7 +74,7 @@ func (p *pool) ofProxy(status int, original *Error) *Error {
 // splitPrefix separates host:port from the path under which a reverse proxy serves the API.
 func splitPrefix(addr string) (target, prefix string) {
 	i := strings.IndexByte(addr, '/')
-	if i <= 0 || addr[i-1] == ':' { // such as unix:/path
+	if i <= 0 || addr[i-1] == ':' || unixsocket.Is(addr) {
 		return addr, ""
 	}
 	return addr[:i], strings.TrimRight(addr[i:], "/")

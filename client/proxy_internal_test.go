@@ -10,6 +10,7 @@ func TestAddressWithPrefix(t *testing.T) {
 		"[::1]/tasks":        "[::1]:7300/tasks",
 		"n1/":                "n1:7300",
 		"unix:/run/api.sock": "unix:/run/api.sock",
+		"unix:a:b/api.sock":  "unix:a:b/api.sock",
 	} {
 		if got, err := completeAddr(addr); got != want || err != nil {
 			t.Errorf("completeAddr(%q) = %q, %v; want %q", addr, got, err, want)

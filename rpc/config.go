@@ -31,6 +31,8 @@ type Config struct {
 	APIAddr string
 	// HTTPAddr is the host:port for the JSON gateway, metrics and probes. The default is 127.0.0.1:7302.
 	HTTPAddr string
+	// Socket is a further listener for gRPC, which an embedded server sets. Run closes it. It may be nil.
+	Socket net.Listener
 	// Version is the version that GetStatus reports.
 	Version string
 	// Logger is required.

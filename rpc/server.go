@@ -194,7 +194,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.metrics.unregister(s.cfg.Registerer)
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var group sync.WaitGroup
-	failed := make(chan error, 5)
+	failed := make(chan error, 6)
 	serve := func(what string, fn func() error) {
 		group.Go(func() {
 			err := fn()
@@ -217,6 +217,9 @@ func (s *Server) Run(ctx context.Context) error {
 	serve("gRPC", func() error { return s.grpc.Serve(s.apiListener) })
 	serve("the gateway", func() error { return s.grpc.Serve(s.inner) })
 	serve("this process", func() error { return s.grpc.Serve(s.local) })
+	if s.cfg.Socket != nil {
+		serve("the socket", func() error { return s.grpc.Serve(s.bound(s.cfg.Socket)) })
+	}
 	serve("HTTP", func() error { return s.http.Serve(s.httpListener) })
 
 	var err error

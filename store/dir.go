@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/store/disk"
 )
 
@@ -43,7 +44,7 @@ func usedNames() []string {
 	return []string{
 		tagName, lockName, incomingName, stateName, logName, segmentsName, imagesName, outputName, quarantineName, setAsideName,
 		identityName, identityName + disk.New, divergedName, divergedName + disk.New,
-		restoringName, restoringName + disk.New, activityName, activityName + disk.New,
+		restoringName, restoringName + disk.New, activityName, activityName + disk.New, unixsocket.Name,
 	}
 }
 
@@ -80,7 +81,25 @@ func (d Dir) Output() string { return d.path(outputName) }
 // Activity returns the path of the activity history, from which the dashboard draws its charts.
 func (d Dir) Activity() string { return d.path(activityName) }
 
-// Incoming returns the directory of temporary files, such as images in transit and files under construction. Open empties it.
+// Socket returns the path of the socket on which an embedded server listens.
+func (d Dir) Socket() string { return d.path(unixsocket.Name) }
+
+func (d Dir) hasSocket() bool {
+	info, err := os.Lstat(d.Socket())
+	return err == nil && info.Mode().Type() == fs.ModeSocket
+}
+
+// socketHint returns the part of ErrLocked that names the socket, or "" if the lock's owner has none.
+func (d Dir) socketHint() string {
+	path, err := filepath.Abs(d.Socket())
+	if err != nil || !d.hasSocket() {
+		return ""
+	}
+	return ", which accepts clients at " + unixsocket.Scheme + path + " (--addr, ROWLOCK_ADDR)"
+}
+
+// Incoming returns the directory of temporary files, such as images in transit and files under construction. Open empties it. Only its
+// owner can enter it.
 func (d Dir) Incoming() string { return d.path(incomingName) }
 
 // SetAsideCommands returns the directory of the commands that an operator has removed from the log.
@@ -135,13 +154,16 @@ func lockDir(d Dir) (*dirLock, error) {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		defer f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: data directory %s is in use by another process%s", ErrLocked, d, lockOwner(f))
+			return nil, fmt.Errorf("%w: data directory %s is in use by another process%s", ErrLocked, d, lockOwner(f)+d.socketHint())
 		}
 		return nil, fmt.Errorf("lock data directory %s: %w", d, err)
 	}
 	// The process ID is used only in error messages. Ignore write errors, so that a member can start on a full disk.
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
+	}
+	if d.hasSocket() { // a server crashed, or the directory is a copy
+		_ = os.Remove(d.Socket())
 	}
 	return &dirLock{f}, nil
 }

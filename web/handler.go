@@ -3,10 +3,12 @@ package web
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
 	"fmt"
+	"html"
 	"io/fs"
 	"net/http"
 	"path"
@@ -80,6 +82,14 @@ func compress(content []byte) []byte {
 	return out.Bytes()
 }
 
+type prefixKey struct{}
+
+// WithPrefix makes the page load its files from an absolute path prefix. It is for a request whose address does not end in a slash, where
+// the page's relative links would miss the last segment.
+func WithPrefix(ctx context.Context, prefix string) context.Context {
+	return context.WithValue(ctx, prefixKey{}, prefix)
+}
+
 type handler map[string]*file
 
 func (files handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -99,9 +109,11 @@ func (files handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Vary", "Accept-Encoding")
+	h.Add("Vary", "Accept-Encoding")
 	content, tag := f.content, f.tag()
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if prefix, ok := r.Context().Value(prefixKey{}).(string); ok && name == "/index.html" {
+		content, tag = bytes.ReplaceAll(content, []byte(`="./`), []byte(`="`+html.EscapeString(prefix)+"/")), tag+"-prefix"
+	} else if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
 		content, tag = f.compressed(), tag+"-gzip"
 	}

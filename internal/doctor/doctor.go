@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -92,7 +93,7 @@ func (d *Doctor) dial(addr string) (*grpc.ClientConn, error) {
 	if d.Credentials != nil {
 		options = append(options, grpc.WithPerRPCCredentials(d.Credentials))
 	}
-	return grpc.NewClient("passthrough:///"+addr, options...)
+	return grpc.NewClient(unixsocket.Target(addr), options...)
 }
 
 // http returns a client and the URL scheme for the members' HTTP ports.
@@ -118,7 +119,9 @@ func withPort(addr, reached string) string {
 		return addr
 	}
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
-		if h, _, err := net.SplitHostPort(reached); err == nil {
+		if unixsocket.Is(reached) {
+			host = "localhost"
+		} else if h, _, err := net.SplitHostPort(reached); err == nil {
 			host = h
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 const (
@@ -50,14 +52,15 @@ func (d *Doctor) resolve(ctx context.Context, addr string) bool {
 	return true
 }
 
-// checkPort reports whether addr accepts a TCP connection, and adds a finding.
+// checkPort reports whether addr accepts a connection, and adds a finding.
 func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
-	if !d.resolve(ctx, addr) {
+	network, address := unixsocket.Split(addr)
+	if network == "tcp" && !d.resolve(ctx, addr) {
 		return false
 	}
 	dialer := net.Dialer{Timeout: d.timeout()}
 	start := d.Now()
-	conn, err := dialer.DialContext(ctx, "tcp", addr)
+	conn, err := dialer.DialContext(ctx, network, address)
 	if err != nil {
 		fix := "check that the member is listening on this port, and that firewalls, network policies and services allow the connection"
 		if errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/internal/manual"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -100,7 +101,7 @@ const anonymousName = "anonymous"
 
 // probeAuth sends a request without a token over the given transport.
 func (d *Doctor) probeAuth(ctx context.Context, addr string, transport credentials.TransportCredentials) authResult {
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(transport))
+	conn, err := grpc.NewClient(unixsocket.Target(addr), grpc.WithTransportCredentials(transport))
 	if err != nil {
 		return authNoResponse
 	}
@@ -139,6 +140,11 @@ func (d *Doctor) anonymousTLS() credentials.TransportCredentials {
 // checkProtection checks a member's encryption, access control and settings. It reports whether the member has tokens enabled, even if they
 // are still optional.
 func (d *Doctor) checkProtection(ctx context.Context, addr string) bool {
+	if unixsocket.Is(addr) {
+		d.add(Unknown, "settings", addr, "if the server has an API port, specify it with --addr", "only the server's user can open the socket, "+
+			"which does not show how ports are protected")
+		return false
+	}
 	plain, encrypted := d.probes[addr].plain, d.probes[addr].encrypted
 	if plain == authNoResponse && encrypted == authNoResponse {
 		return false // Another finding reports that the member does not respond.

@@ -35,6 +35,8 @@ type Config struct {
 	Audit   AuditConfig
 	// Memory sets the memory limit, overwriting Node.Memory, and tunes the garbage collector. Nil leaves both unchanged.
 	Memory *MemoryConfig
+	// Socket also serves the API on a Unix socket in the data directory, if one can be created there.
+	Socket bool
 	// AddProcessors raises GOMAXPROCS for the whole process if the machine has few cores.
 	AddProcessors bool
 

@@ -88,7 +88,10 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	api.AgreedNow, api.Network, api.AlertNetwork = s.node.Now, c.Network, c.Network
 	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
 	api.Backups = backupStatus(c.Backups)
-	s.api, err = rpc.New(api)
+	api.Socket = s.listenOnSocket()
+	if s.api, err = rpc.New(api); err != nil && api.Socket != nil {
+		return errors.Join(err, api.Socket.Close())
+	}
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/members"
 )
@@ -59,6 +60,9 @@ func (g *Guard) identifyWith(ctx context.Context, port Port, need freshness) (*P
 	}
 	if port == Clients && hasMemberCertificate(ctx) {
 		return g.member, nil
+	}
+	if port == Clients && fromSocket(ctx) {
+		return bootstrap, nil
 	}
 	if g.cfg.Anonymous {
 		return g.anonymous, nil
@@ -139,4 +143,11 @@ func forwardedForMember(ctx context.Context) bool {
 func hasMemberCertificate(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && cert.ShownBy(p.AuthInfo).Member
+}
+
+// fromSocket reports whether the caller opened the socket of an embedded server. Only the owner of the data directory can, so the caller has
+// the identity of the embedding program, and shares its request IDs.
+func fromSocket(ctx context.Context) bool {
+	p, ok := peer.FromContext(ctx)
+	return ok && p.Addr != nil && p.Addr.Network() == unixsocket.Network
 }

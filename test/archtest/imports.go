@@ -13,7 +13,7 @@ const everything = "*"
 // allowedImports lists the components that each component may import. See component for how packages are assigned.
 var allowedImports = map[string][]string{
 	"task":      {},
-	"cert":      {"input"},
+	"cert":      {"input", "socket"},
 	"rowlockv1": {},
 	"input":     {},
 	"outbound":  {},
@@ -21,15 +21,16 @@ var allowedImports = map[string][]string{
 	"inprocess": {},
 	"longlock":  {},
 	"nodeerror": {},
-	"store":     {"task", "outbound", "nodeerror"},
+	"socket":    {},
+	"store":     {"task", "outbound", "nodeerror", "socket"},
 	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock", "nodeerror"},
-	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror"},
+	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket"},
 	"web":       {"rowlockv1"},
-	"client":    {"rowlockv1", "cert", "input", "longlock"},
+	"client":    {"rowlockv1", "cert", "input", "longlock", "socket"},
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess"},
-	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess"},
-	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "socket"},
+	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket"},
+	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket"},
 	"examples":  {".", "client", "worker"},
 	"test":      {everything},
 	"bench":     {everything, "test"}, // benchmarks start servers as the end-to-end tests do
@@ -52,7 +53,7 @@ var excepted = map[string][]string{
 }
 
 // unlinked matches the modules that the SDK must not link.
-var unlinked = regexp.MustCompile(`^(github\.com/hashicorp/raft(-boltdb.*)?|go\.etcd\.io/bbolt|github\.com/grpc-ecosystem/grpc-gateway/v2|github\.com/spf13/cobra)(/|$)`)
+var unlinked = regexp.MustCompile(`^(github\.com/hashicorp/raft(-boltdb.*)?|go\.etcd\.io/bbolt|github\.com/grpc-ecosystem/grpc-gateway/v2|github\.com/spf13/cobra|github\.com/jackc/pgx/v5)(/|$)`)
 
 // serverLayers lists the components that the SDK, including its test doubles, must not link.
 var serverLayers = []string{"store", "raftfsm"}
@@ -76,6 +77,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/nodeerror" { // a leaf that the server's layers share
 		return "nodeerror"
+	}
+	if rel == "internal/base/unixsocket" { // a leaf that the server and the SDK share
+		return "socket"
 	}
 	if rel == "internal/base/bucket" { // store/bucket without the S3 client
 		return "store"
@@ -111,6 +115,9 @@ func Imports(packages []Package) []string {
 				continue
 			}
 			if rel == "client/clienttest" && slices.Contains(validation, target) {
+				continue
+			}
+			if rel == "client/outbox/relay" && target == "internal/outbox" { // the relay of the command line; Links checks what it brings along
 				continue
 			}
 			to := component(target)

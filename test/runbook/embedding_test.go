@@ -1,6 +1,7 @@
 package runbook
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -8,10 +9,29 @@ import (
 	"github.com/rowlock/rowlock/test/process"
 )
 
-// killUnderLoad kills the application three times while it takes signups. The file acknowledged lists the successful ones.
-const killUnderLoad = `
+const startFunction = `
 trap 'tail *.log' ERR
 start() { "$APP" >>welcomed 2>>app.log & app=$!; await curl -s "$LISTEN"; }
+`
+
+// restoreAndResume backs up the running application through its socket, and replaces its directory with the backup. Its arguments are the
+// guide's commands that connect, restore and resume. The node ID stands for the default, which is the name of this host.
+const restoreAndResume = `
+curl -fsS "$LISTEN/signup" -d email=ada; echo ada >acknowledged
+%s
+rowlock doctor --addr "unix:$PWD/jobs/rowlock.sock" -o json >doctor.json || true
+grep 'the embedded server has no HTTP port' doctor.json
+mkdir backups; rowlock backup save --to backups --addr unix:jobs/rowlock.sock
+kill $app; wait $app
+mv jobs lost
+%s --node-id web-n1 --advertise-raft $OLD_RAFT
+start
+{ %s} | grep resumed
+kill $app; wait $app
+`
+
+// killUnderLoad kills the application three times while it takes signups. The file acknowledged lists the successful ones.
+const killUnderLoad = `
 signups() { local n=0; while curl -fs "$LISTEN/signup" -d "email=$1-$((++n))"; do echo "$1-$n" >>acknowledged; done; }
 for round in 1 2 3; do
   start
@@ -20,7 +40,6 @@ for round in 1 2 3; do
   await grep -x ${round}a-10 acknowledged
   kill -9 $app; wait
 done
-mv jobs n1
 export ROWLOCK_SESSION_TTL=5s # releases the killed workers' tasks sooner
 `
 
@@ -39,7 +58,8 @@ ROWLOCK_ADDR= "$APP" 2>refused.log &
 await grep 'belongs to a cluster with other members' refused.log
 `
 
-// TestEmbeddedApplicationGrows kills the example application under load, and then moves it to three members as the guide describes.
+// TestEmbeddedApplicationGrows kills the example application under load or restores its backup, and then moves it to three members as the
+// guide describes.
 func TestEmbeddedApplicationGrows(t *testing.T) {
 	t.Parallel()
 	app, err := process.BuildTool(t.Context(), t.TempDir(), "./examples/go/embedded")
@@ -54,14 +74,24 @@ func TestEmbeddedApplicationGrows(t *testing.T) {
 	if !strings.Contains(strings.ReplaceAll(read(t, "../../examples/go/embedded/main.go"), "\n\t", "\n"), excerpt) {
 		t.Errorf("the example lacks the guide's code:\n%s", excerpt)
 	}
-	port, err := process.Reserve(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer port.Release()
 	credentials, move := guideBlocks(t, "servers", "Form a cluster", 3)[0], guideBlocks(t, "embedding", "Move to a cluster", 2)
-	runClusterExample(t, "export APP='"+app+"' ADMIN_PASSWORD=secret ROWLOCK_ADDR= LISTEN="+port.Addrs[0]+killUnderLoad+credentials+`
+	connect, restore := guideBlocks(t, "embedding", "Connect from another process", 1)[0], guideBlocks(t, "embedding", "Restore a backup", 2)
+	for name, before := range map[string]string{
+		"killed":   killUnderLoad,
+		"restored": "start\n" + fmt.Sprintf(restoreAndResume, connect, strings.TrimSpace(restore[0]), restore[1]),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ports, err := process.Reserve(2)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer ports.Release()
+			environment := fmt.Sprintf("export APP='%s' ADMIN_PASSWORD=secret ROWLOCK_ADDR= LISTEN=%s OLD_RAFT=%s", app, ports.Addrs[0], ports.Addrs[1])
+			runClusterExample(t, environment+startFunction+before+"mv jobs n1\n"+credentials+`
 for i in 1 2 3; do NODE=n$i; `+strings.TrimSpace(onLoopback.Replace(move[0]))+` 2>$NODE.log & pid[i]=$!; done
 for i in 1 2 3; do await grep -w ready n$i.log; done
 `+onLoopback.Replace(move[1])+confirmAll)
+		})
+	}
 }

@@ -44,7 +44,7 @@ func runClusterExample(t *testing.T, commands string) {
 	defer cancel()
 	dir := t.TempDir()
 	out := runBash(ctx, t, dir, prelude+setup+commands, "PAGE_DIR="+dir, "ROWLOCK_TIMEOUT="+waitTimeout.String())
-	for _, want := range []string{`n1\s`, `n2\s`, `n3\s`, `n\d\s+leader`, placeholders["id"] + `$`} {
+	for _, want := range []string{`(web-)?n1\s`, `n2\s`, `n3\s`, `(web-)?n\d\s+leader`, placeholders["id"] + `$`} {
 		if !regexp.MustCompile(`(?m)^` + want).MatchString(out) {
 			t.Errorf("no line matches %s:\n%s", want, out)
 		}

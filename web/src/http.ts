@@ -38,6 +38,15 @@ export interface ApiRequest {
 export const onSlowRequest = new Set<() => void>();
 const slowAfter = 5000;
 
+/** The page's path as a directory. A router may serve the page at /jobs as well as /jobs/. */
+export const pageDirectory = () => location.pathname.replace(/\/?$/, "/");
+
+/** Returns a URL that is relative to the page's directory, whether or not the page's address ends in a slash. */
+function belowPage(url: string): string {
+  const last = location.pathname.split("/").pop();
+  return last ? `./${last}/${url}` : url;
+}
+
 /** Sends a request and returns the response, whatever its status. */
 export async function open({ method, url, body }: ApiRequest, signal?: AbortSignal): Promise<Response> {
   const headers: Record<string, string> = {};
@@ -47,7 +56,8 @@ export async function open({ method, url, body }: ApiRequest, signal?: AbortSign
     for (const listener of onSlowRequest) listener();
   }, slowAfter);
   try {
-    return await fetch(url, { method, headers, body: JSON.stringify(body), signal, cache: "no-store", credentials: "same-origin" });
+    const init: RequestInit = { method, headers, body: JSON.stringify(body), signal, cache: "no-store", credentials: "same-origin" };
+    return await fetch(belowPage(url), init);
   } catch (e) {
     throw networkFailure(e, signal);
   } finally {

@@ -1,4 +1,4 @@
-import { beforeEach, expect, test, vi } from "vitest";
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { outage, useGet } from "./query";
 import { useTaskSearch } from "./task-search";
 import { renderHook, stubFetch } from "./testing";
@@ -11,7 +11,7 @@ const queue = (pending: number) => ({ queue: { pending: String(pending) } });
 
 /** A server whose stream sends only what the test pushes. */
 function fakeServer(respond: (signal: AbortSignal) => Response | Promise<Response>) {
-  const server = { polls: 0, write: (_text: string) => {}, respond };
+  const server = { polls: 0, streams: 0, write: (_text: string) => {}, end: () => {}, respond };
   stubFetch((url, { signal }) => {
     if (url !== "v1/live") {
       server.polls++;
@@ -19,6 +19,8 @@ function fakeServer(respond: (signal: AbortSignal) => Response | Promise<Respons
     }
     const body = new ReadableStream({
       start(controller) {
+        server.streams++;
+        server.end = () => controller.close();
         server.write = (text) => controller.enqueue(new TextEncoder().encode(text));
         signal?.addEventListener("abort", () => controller.error(signal.reason));
       },
@@ -43,6 +45,34 @@ test("streamed responses appear at once, even after a slow request, and replace 
     await pass(4);
   }
   expect(server.polls).toBe(1);
+});
+
+test("a stream that the server ends after some seconds is replaced at once, without polling", async () => {
+  const server = fakeServer(() => Response.json(queue(0)));
+  const hook = renderHook(() => useGet("queues/{name}", { name: "mounted" }, { every: 1000 }));
+  await pass(0.1);
+  for (const pending of [1, 2, 3]) {
+    expect(server.streams).toBe(pending);
+    server.write(event(queue(pending)));
+    await pass(3);
+    server.end();
+    await pass(0.1);
+    expect(hook.current.data).toEqual(queue(pending));
+  }
+  expect(server.polls).toBe(1);
+});
+
+test("requests go below a page whose address has no trailing slash", async () => {
+  history.replaceState(null, "", "/admin/jobs");
+  onTestFinished(() => history.replaceState(null, "", "/"));
+  const paths = new Set<string>();
+  stubFetch((url) => {
+    paths.add(new URL(url, location.href).pathname);
+    return Response.json(queue(1));
+  });
+  renderHook(() => useGet("queues/{name}", { name: "mail" }));
+  await pass(0.1);
+  expect([...paths]).toEqual(["/admin/jobs/v1/queues/mail", "/admin/jobs/v1/live"]);
 });
 
 test("a slow request does not overwrite a newer streamed response", async () => {

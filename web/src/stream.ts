@@ -18,6 +18,7 @@ const maxRequests = 50;
 const silenceLimit = 12_000; // the server sends a heartbeat every 5 s
 const gatherDelay = 50; // lets a new page register all its requests
 const restDelay = 60_000;
+const shortestLife = 1000; // an embedded server ends each stream after a few seconds; an earlier end is a failure
 
 export class LiveStream {
   private current: { abort: AbortController; keys: string[] } | undefined;
@@ -79,6 +80,8 @@ export class LiveStream {
     this.current = stream;
 
     const token = session.token;
+    const began = Date.now();
+    const answered = new Set<string>();
     let delay = 0;
     let watchdog = setTimeout(() => {
       delay = restDelay; // probably a proxy that buffers responses
@@ -95,9 +98,15 @@ export class LiveStream {
           if (key === undefined) continue;
           this.failures = 0;
           this.delivered.add(key);
+          answered.add(key);
           this.subscriber.receive(key, status === 200 ? answer : failureOf(status, answer, token));
         }
         this.subscriber.confirm([...this.delivered]);
+      }
+      if (this.current === stream && answered.size > 0 && Date.now() - began >= shortestLife) {
+        this.subscriber.lose([...this.delivered].filter((key) => !answered.has(key) && this.delivered.delete(key)));
+        this.current = undefined;
+        this.update();
       }
     } catch (e) {
       if (e instanceof Failure && !e.transient && e.status !== 401) delay = restDelay; // for example, an earlier server version

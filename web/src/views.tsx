@@ -4,6 +4,7 @@ import { Bookmark, Pencil, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
 import { type Filter, showTasks } from "./filter";
 import { word } from "./format";
+import { pageDirectory } from "./http";
 import { href } from "./route";
 import { Store, useStore } from "./store";
 import { presets } from "./time-range";
@@ -19,7 +20,7 @@ export interface View {
   to: string; // the URL of the tasks page with the filter
 }
 
-const key = `rowlock.views:${location.pathname}`; // several clusters may be behind one host
+const key = `rowlock.views:${pageDirectory()}`; // several clusters may be behind one host
 const tasks = href("tasks");
 
 const isView = (v: View | null) => typeof v?.name === "string" && typeof v.to === "string" && v.to.startsWith(tasks);

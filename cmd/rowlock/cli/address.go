@@ -4,8 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 // defaultAPIPort is used when an address has no port.
@@ -18,7 +21,15 @@ func checkAPIAddrs(addrs []string) error {
 	if len(addrs) == 0 {
 		return Usagef("--addr is empty: want host[:port],…")
 	}
-	return CheckAddrs("addr", addrs)
+	return CheckAddrs("addr", slices.DeleteFunc(slices.Clone(addrs), unixsocket.Is))
+}
+
+// withPort adds the default port to a host that has none.
+func withPort(addr string) string {
+	if _, _, err := net.SplitHostPort(addr); err != nil && !unixsocket.Is(addr) {
+		return net.JoinHostPort(addr, defaultAPIPort)
+	}
+	return addr
 }
 
 // CheckAddrs validates the API addresses given with a flag, and returns a usage error for the first invalid address.

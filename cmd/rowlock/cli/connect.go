@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/rpc/access"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -43,7 +44,7 @@ type ClientFlags struct {
 // ClientFlags registers the connection flags.
 func (p *Program) ClientFlags(flags *pflag.FlagSet) *ClientFlags {
 	f := &ClientFlags{p: p}
-	flags.StringSliceVar(&f.addrs, "addr", []string{client.DefaultAddr}, "API addresses of some or all members, host[:port],…")
+	flags.StringSliceVar(&f.addrs, "addr", []string{client.DefaultAddr}, "API addresses of some or all members, host[:port],…, or unix:PATH for an embedded server")
 	flags.StringVar(&f.tokenFile, "token-file", "", "file containing the API token; alternatively, set ROWLOCK_TOKEN")
 	flags.DurationVar(&f.callTimeout, "call-timeout", 15*time.Second, "timeout for each request")
 	flags.StringVar(&f.reason, "reason", "", "reason to record in the audit log")
@@ -228,16 +229,14 @@ func (f *ClientFlags) invoke(ctx context.Context, method string, request, reply 
 // probeTimeout limits a connection attempt that only tests an address.
 const probeTimeout = 3 * time.Second
 
-// checkReachable fails at once if none of the addresses accepts a TCP connection. The SDK would keep retrying, which suits a service but
+// checkReachable fails at once if none of the addresses accepts a connection. The SDK would keep retrying, which suits a service but
 // not an interactive command.
 func (f *ClientFlags) checkReachable(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: probeTimeout}
 	var problem error
 	for _, addr := range f.addrs {
-		if _, _, err := net.SplitHostPort(addr); err != nil {
-			addr = net.JoinHostPort(addr, defaultAPIPort)
-		}
-		conn, err := dialer.DialContext(ctx, "tcp", addr)
+		network, address := unixsocket.Split(withPort(addr))
+		conn, err := dialer.DialContext(ctx, network, address)
 		if err == nil {
 			return conn.Close()
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 )
 
 // tlsFlags name the TLS files of a client. Setting any of them enables TLS.
@@ -138,6 +139,9 @@ func firstToken(file []byte) (string, error) {
 
 func allLoopback(addrs []string) bool {
 	for _, addr := range addrs {
+		if unixsocket.Is(addr) {
+			continue
+		}
 		host, _, err := net.SplitHostPort(addr)
 		if err != nil {
 			host = addr
@@ -152,6 +156,9 @@ func allLoopback(addrs []string) bool {
 // diagnose probes the server after a transport error. It returns a message if the server requires TLS or a client certificate that the
 // flags do not provide, and "" otherwise.
 func (f *tlsFlags) diagnose(ctx context.Context, addr string) string {
+	if unixsocket.Is(addr) {
+		return ""
+	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	// Skipping verification is safe because the probe sends no application data.

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"net"
-
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/doctor"
 )
@@ -29,10 +27,7 @@ func (p *Program) Doctor(f *ClientFlags) (*doctor.Doctor, error) {
 		d.TLS = files.Client(nil)
 	}
 	for _, addr := range f.addrs {
-		if _, _, err := net.SplitHostPort(addr); err != nil {
-			addr = net.JoinHostPort(addr, defaultAPIPort)
-		}
-		d.Addrs = append(d.Addrs, addr)
+		d.Addrs = append(d.Addrs, withPort(addr))
 	}
 	for _, secret := range []string{f.tokenFile, f.tls.key, f.keys.file} {
 		if secret != "" {

@@ -55,7 +55,9 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		if m, err = stream.Recv(); err != nil {
-			out.fail(status.Convert(err))
+			if r.Context().Err() == nil {
+				out.fail(status.Convert(err))
+			}
 			return
 		}
 	}

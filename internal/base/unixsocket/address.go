@@ -1,0 +1,39 @@
+// Package unixsocket is the Unix socket on which an embedded server accepts the other processes of its user. Its address is unix:PATH.
+package unixsocket
+
+import (
+	"net/url"
+	"strings"
+)
+
+const (
+	// Name is the socket's name in a data directory.
+	Name = "rowlock.sock"
+	// Scheme precedes the path in an address.
+	Scheme = "unix:"
+)
+
+// Is reports whether an API address names a socket. In unix:7300, unix is the name of a host.
+func Is(addr string) bool {
+	path, ok := strings.CutPrefix(addr, Scheme)
+	return ok && path != "" && (path[0] < '0' || path[0] > '9')
+}
+
+// Split returns the arguments of net.Dial for any API address.
+func Split(addr string) (network, address string) {
+	if Is(addr) {
+		return "unix", addr[len(Scheme):]
+	}
+	return "tcp", addr
+}
+
+// Target returns the gRPC target for any API address.
+func Target(addr string) string {
+	switch {
+	case !Is(addr):
+		return "passthrough:///" + addr
+	case strings.HasPrefix(addr, Scheme+"/"): // gRPC parses a URL, but a path may contain any character
+		return (&url.URL{Scheme: "unix", Path: "/" + strings.TrimLeft(addr[len(Scheme):], "/")}).String()
+	}
+	return addr
+}

@@ -1,0 +1,76 @@
+package unixsocket
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+// Network is the network of both addresses of an accepted connection. No other listener reports it, so it proves that the peer was allowed
+// to open the socket.
+const Network = "rowlock-socket"
+
+// Listen creates a socket at path that only this user can open, and replaces a file of that name. Closing the listener removes the socket.
+//
+// A socket accepts connections before its mode can be set, and the umask belongs to the whole process. It is therefore created in private, a
+// directory on the same file system that only this user can enter, and then moved.
+func Listen(path, private string) (net.Listener, error) {
+	// The first name is at least as long as the final one, so that a path that is too long for clients fails here.
+	first := filepath.Join(private, strings.Repeat("s", max(1, len(path)-len(private)-1)))
+	inner, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: first})
+	if err != nil {
+		return nil, err
+	}
+	file, err := os.Lstat(first)
+	if err == nil {
+		err = os.Chmod(first, 0o600)
+	}
+	if err == nil {
+		err = os.Rename(first, path)
+	}
+	if err != nil {
+		return nil, errors.Join(err, inner.Close())
+	}
+	inner.SetUnlinkOnClose(false)
+	return &listener{Listener: inner, close: sync.OnceValue(func() error {
+		if now, err := os.Lstat(path); err == nil && os.SameFile(file, now) { // after a failure, the next server may have replaced it
+			_ = os.Remove(path)
+		}
+		return inner.Close()
+	})}, nil
+}
+
+type listener struct {
+	net.Listener
+	close    func() error
+	accepted atomic.Uint64
+}
+
+func (l *listener) Close() error { return l.close() }
+
+func (l *listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return conn{c, address(l.accepted.Add(1))}, nil
+}
+
+// conn has an address of its own, because the API tells connections apart by address, and the peers of a Unix socket have none.
+type conn struct {
+	net.Conn
+	addr address
+}
+
+func (c conn) LocalAddr() net.Addr  { return c.addr }
+func (c conn) RemoteAddr() net.Addr { return c.addr }
+
+type address uint64
+
+func (address) Network() string  { return Network }
+func (a address) String() string { return "socket:" + strconv.FormatUint(uint64(a), 10) }
