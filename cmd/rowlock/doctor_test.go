@@ -198,6 +198,51 @@ func TestDoctorReportsLostDisk(t *testing.T) {
 	}
 }
 
+// TestDoctorReportsRefusedToken checks that a member with an empty disk, which knows no named token, is not mistaken for a wrong address.
+func TestDoctorReportsRefusedToken(t *testing.T) {
+	t.Parallel()
+	root, named := filepath.Join(t.TempDir(), "root"), filepath.Join(t.TempDir(), "named")
+	do := func(addr string, args ...string) {
+		t.Helper()
+		if code, _, stderr := run(t, addr, args...); code != cli.ExitDone {
+			t.Fatalf("%s: exit code %d: %s", args, code, stderr)
+		}
+	}
+	at := reserve(t, 2)
+	do(at[0], "token", "new", "--out", root)
+	a := started(t, "server", "--data-dir", t.TempDir(), "--node-id", "n1", "--bootstrap-expect", "1", "--bootstrap-token-file", root)
+	defer a.stop()
+	do(a.API, "token", "create", "oncall", "--role", "admin", "--out", named, "--token-file", root)
+	second := []string{
+		"server", "--node-id", "n2", "--join", a.API, "--api-addr", at[0], "--raft-addr", at[1], "--bootstrap-token-file", root, "--data-dir",
+	}
+	b := started(t, append(second, t.TempDir())...)
+	awaitFinding(t, a.API, "2 of 2 voters are healthy", "", "--token-file", named)
+	b.stop()
+	awaitFinding(t, a.API, "1 of 2 voters respond", "", "--token-file", root)
+	b, err := bootUntil("looking for a cluster", append(second, t.TempDir())...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.stop()
+	both := a.API + "," + at[0]
+	awaitFinding(t, both, "restarted with empty data directories", "disaster.md", "--token-file", root)
+	for _, flag := range []string{"--client-only=false", "--client-only"} {
+		var causes []string
+		for _, f := range findings(t, both, "--token-file", named, flag) {
+			if f.Grade == doctor.Bad && !strings.Contains(f.Found, "not ready") {
+				causes = append(causes, f.Check)
+				if !strings.Contains(f.Mend, "bootstrap token") {
+					t.Errorf("%s: got %+v, want the advice to use the bootstrap token", flag, f)
+				}
+			}
+		}
+		if !slices.Equal(causes, []string{"token", "group"}) {
+			t.Errorf("%s: the bad findings are %q, want the token and the missing leader", flag, causes)
+		}
+	}
+}
+
 // reserve returns n addresses that stay reserved until the test ends.
 func reserve(t *testing.T, n int) []string {
 	t.Helper()

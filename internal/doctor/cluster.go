@@ -259,7 +259,7 @@ func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 			gone = append(gone, id)
 		}
 	}
-	need := len(voters)/2 + 1
+	need, intact := len(voters)/2+1, reachable-len(unchecked)
 	switch {
 	case len(voters) == 0:
 		d.add(Bad, "group", "leader", "list all members in --addr, start those that are down, "+
@@ -272,11 +272,14 @@ func (d *Doctor) diagnoseNoLeader(ctx context.Context) {
 		d.add(Bad, "group", "leader", "restart them with their previous --raft-addr and --advertise-host, "+
 			"or point those names at them: addresses cannot be updated without a leader",
 			"no leader: the members are running, but the recorded address is unreachable for %s", strings.Join(moved, ", "))
+	case intact < need && intact+len(d.refusing) >= need:
+		d.add(Bad, "group", "leader", fixUnverifiedToken, "no leader, and the token was refused at %s, "+
+			"so it is unknown whether the data there is intact or lost", strings.Join(d.refusing, ", "))
 	case reachable < need:
 		d.add(Bad, "group", "leader", fmt.Sprintf("start %s: quorum needs %d more. "+
 			"Only if their disks are permanently lost: %s", strings.Join(gone, ", "), need-reachable, manual.Disaster),
 			"no leader: %d of %d voters respond, and quorum is %d", reachable, len(voters), need)
-	case reachable-len(unchecked) < need:
+	case intact < need:
 		d.add(Bad, "group", "leader", "list the API addresses of all members in --addr",
 			"no leader: the Raft port is open at %s, but it is unknown whether the data there is intact or lost", strings.Join(unchecked, ", "))
 	default:

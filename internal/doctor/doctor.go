@@ -46,6 +46,7 @@ type Doctor struct {
 	resolved map[string]bool // host names that were resolved
 	examined map[string]bool // API addresses that were examined
 	members  []*member       // members that responded
+	refusing []string        // API addresses that refused the token
 	listing  []*rowlockv1.MemberState
 
 	backupHealth *rowlockv1.GetBackupHealthResponse // nil if the leader did not report it

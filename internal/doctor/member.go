@@ -11,6 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -121,7 +122,7 @@ func (d *Doctor) health(ctx context.Context, conn *grpc.ClientConn, addr string)
 func (d *Doctor) measure(ctx context.Context, conn *grpc.ClientConn, m *member) (best time.Duration) {
 	client := rowlockv1.NewClusterServiceClient(conn)
 	for calls := 0; calls < minRoundTrips || best > slowRoundTrip && calls < maxRoundTrips; calls++ {
-		bounded, cancel := context.WithTimeout(ctx, d.timeout())
+		bounded, cancel := context.WithTimeout(ctx, d.timeout()+members.LeaderPatience) // it waits for a leader before it refuses a token
 		sent := d.Now()
 		resp, err := client.GetStatus(bounded, &rowlockv1.GetStatusRequest{})
 		trip := d.Now().Sub(sent)

@@ -23,13 +23,19 @@ const maxResponseBytes = 1 << 20
 
 const fixPort = "use the address of an API port (default 7300); with TLS, specify the CA with --tls-ca"
 
+const fixUnverifiedToken = "run the doctor with the bootstrap token in --token-file, which members accept without a leader"
+
 // diagnoseRequestError adds a finding for a failed API request. Either the token was rejected, or addr is not a working API port.
 func (d *Doctor) diagnoseRequestError(ctx context.Context, addr string, err error) {
 	s := status.Convert(err)
 	denied := s.Code() == codes.Unauthenticated || s.Code() == codes.PermissionDenied
 	switch {
+	case s.Code() == codes.Unavailable && strings.Contains(s.Message(), "cannot verify tokens"): // Its reason is that of any request without a leader.
+		d.explained, d.refusing = true, append(d.refusing, addr)
+		d.add(Bad, "token", addr, fixUnverifiedToken,
+			"the member refuses the token, because it has no record of it and no leader to ask: its data directory may be empty")
 	case denied && !strings.Contains(s.Message(), "unexpected HTTP status code"): // gRPC also gives these codes to plain HTTP responses.
-		d.explained = true
+		d.explained, d.refusing = true, append(d.refusing, addr)
 		if d.Credentials == nil {
 			d.add(Bad, "token", addr, "pass a token with --token-file or ROWLOCK_TOKEN", "the server requires a token: %s", s.Message())
 			return
