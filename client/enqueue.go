@@ -20,7 +20,8 @@ type Args interface {
 	Kind() string
 }
 
-// WithOptions is implemented by Args that have default options. Options passed to a call override them.
+// WithOptions is implemented by Args that have default options. Options passed to a call override them. A call that sets
+// the run time, with [Delay], [RunAt] or [Debounce], overrides a default Delay and a default RunAt.
 type WithOptions interface {
 	EnqueueOptions() []Option
 }
@@ -193,9 +194,30 @@ func buildIn(queue string, t *rowlockv1.NewTask, args Args, options []Option) er
 		for _, o := range w.EnqueueOptions() {
 			o(t)
 		}
+		dropReplacedRunTime(t, options)
 	}
 	for _, o := range options {
 		o(t)
 	}
 	return nil
+}
+
+// dropReplacedRunTime removes a default delay from t if the options set a time, and a default time if they set a delay. An option is only
+// a function, so it is tried on a copy.
+func dropReplacedRunTime(t *rowlockv1.NewTask, options []Option) {
+	if len(options) == 0 || t.DelaySeconds == 0 && t.RunAt == nil {
+		return
+	}
+	const unset = -1 // Delay(0) also sets a delay
+	given := proto.CloneOf(t)
+	given.DelaySeconds, given.RunAt = unset, nil
+	for _, o := range options {
+		o(given)
+	}
+	if given.RunAt != nil {
+		t.DelaySeconds = 0
+	}
+	if given.DelaySeconds != unset {
+		t.RunAt = nil
+	}
 }

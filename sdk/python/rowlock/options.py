@@ -101,8 +101,13 @@ def without_none(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def merge(options: Mapping[str, Any], changes: Mapping[str, Any]) -> TaskOptions:
-    """Return task options with changes applied. Raise InvalidError for an unknown option, even if it is None."""
+    """Return task options with changes applied. Raise InvalidError for an unknown option, even if it is None.
+
+    `delay` and `run_at` both say when the task runs, so a change of either replaces the other.
+    """
     check(changes)
+    if changes.get("delay") is not None or changes.get("run_at") is not None:
+        options = {**options, "delay": None, "run_at": None}
     return cast("TaskOptions", without_none({**options, **changes}))
 
 

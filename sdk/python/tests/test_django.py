@@ -262,6 +262,13 @@ class Backend(unittest.TestCase):
             self.assertAlmostEqual(info.run_at, later, delta=timedelta(milliseconds=1))
         self.assertEqual(self.jobs.add.get_result(result.id).task.run_after, later)
 
+    def test_run_after_replaces_a_default_delay(self):
+        from rowlock.django.backend import RowlockBackend
+
+        later = timezone.now() + timedelta(days=1)
+        result = RowlockBackend("default", {"OPTIONS": {"delay": 60}}).enqueue(self.jobs.add.using(run_after=later), (), {})
+        self.assertAlmostEqual(self.client.get(result.id).run_at, later, delta=timedelta(milliseconds=1))
+
     def test_invalid_calls_are_refused(self):
         from django.tasks.exceptions import TaskResultDoesNotExist
 

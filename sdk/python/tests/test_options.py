@@ -79,11 +79,18 @@ def outbox_row(new):
     return row
 
 
+def layered(options, layer):
+    """Return the options after a layer, whose `delay` or `run_at` replaces both earlier ones."""
+    times = {"delay", "run_at"}
+    replaced = times if any(layer.get(name) is not None for name in times) else set()
+    return {name: value for name, value in options.items() if name not in replaced} | layer
+
+
 def spellings(client, defined, last):
     """Return the ways to send a task with the options of `defined`, and then those of `last`."""
     t = defined.options(**last)
     new, first = t.new(7), ("tasks", 0)
-    unmerged = NewTask("charge", {"order": 7}, {**defined.default_options, **last})
+    unmerged = NewTask("charge", {"order": 7}, layered(defined.default_options, last))
     return {
         "enqueue": lambda: sent(lambda: t.enqueue(7), *first),
         "aenqueue": lambda: sent(lambda: asyncio.run(t.aenqueue(7)), *first),
@@ -117,7 +124,7 @@ class Spellings(unittest.TestCase):
                 for _ in range(4)
             ]
             for layer in layers:
-                final |= layer
+                final = layered(final, layer)
             want, parents = {"kind": "charge", "queue": "default"}, []
             for name in (name for name, value in final.items() if value is not None):
                 want |= OPTIONS[name][1]
@@ -133,6 +140,13 @@ class Spellings(unittest.TestCase):
                     self.assertEqual(b64decode(got.pop("payload")), b'{"order":7}')
                     self.assertCountEqual(got.pop("dependencies", []), parents)
                     self.assertEqual(got, want | {"graph": {"ref": "x"}, "batch": {"batch_id": "D"}}.get(name, {}))
+
+    def test_the_run_time_of_a_call_replaces_the_default(self):
+        client = Client(caller=Recorder())
+        for default, given in (("delay", "run_at"), ("run_at", "delay")):
+            defined = task(client=client, **{default: OPTIONS[default][0]})(charge)
+            got = defined.options(**{given: OPTIONS[given][0]}).new(7).message(client.codec)
+            self.assertEqual({name: got[name] for name in got.keys() & {"delay_seconds", "run_at"}}, OPTIONS[given][1])
 
     def test_a_misspelled_option_is_refused_even_if_it_is_none(self):
         t = task(charge)

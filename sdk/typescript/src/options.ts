@@ -167,10 +167,17 @@ export function ownOptions<T extends object>(options: T): T {
   return { ...options, ...Object.fromEntries(inherited.map((name) => [name, Reflect.get(options, name)])) };
 }
 
-/** Combines two sets of options. An option that is undefined keeps its default, and so does a queue that is null. */
+/**
+ * Combines two sets of options. An option that is undefined keeps its default, and so does a queue that is null. Any option that says when
+ * the task runs replaces a default `delay` or `runAt`.
+ */
 export function mergeOptions(defaults: TaskOptions, given: TaskOptions): TaskOptions {
   const merged: Record<string, unknown> = { ...defaults };
   const own = ownOptions(given) as Record<string, unknown>;
+  if ((own.delay ?? own.runAt ?? undefined) !== undefined || own.debounce) {
+    delete merged.delay;
+    delete merged.runAt;
+  }
   for (const name of Object.keys(own)) {
     const value = own[name];
     if (value !== undefined && !(value === null && name === "queue")) merged[name] = value;

@@ -140,3 +140,22 @@ for (const [name, connect] of Object.entries(clients)) {
     });
   });
 }
+
+describe("the run time of a call", () => {
+  it("replaces the task's default", async (t) => {
+    const client = server.client();
+    t.after(() => client.close());
+    const [hour, runAt] = [3_600_000, new Date("2040-01-01T00:00:00Z")];
+    const cases: [defaults: TaskOptions, given: TaskOptions, due: number][] = [
+      [{ delay: "5h" }, { runAt }, runAt.getTime()],
+      [{ runAt }, { delay: "1h" }, Date.now() + hour],
+      [{ delay: "5h" }, { debounce: { key: "run time", delay: "1h" } }, Date.now() + hour],
+      [{ runAt }, { priority: 1 }, runAt.getTime()],
+    ];
+    for (const [defaults, given, due] of cases) {
+      const { id } = await client.enqueue(task<number>("remind", defaults), 1, given);
+      const got = (await client.get(id)).runAt?.getTime() ?? 0;
+      assert.ok(Math.abs(got - due) < hour / 2, JSON.stringify({ defaults, given, got }));
+    }
+  });
+});

@@ -117,7 +117,7 @@ class RowlockBackend(BaseTaskBackend):
         using = {"backend": self.alias, "priority": task.priority, "queue_name": task.queue_name}
         if task.run_after is not None:
             aware = task.run_after if timezone.is_aware(task.run_after) else timezone.make_aware(task.run_after)
-            options["run_at"], using["run_after"] = aware, task.run_after.isoformat()
+            options, using["run_after"] = dict(merge(options, {"run_at": aware})), task.run_after.isoformat()
         now, labels = timezone.now(), options.get("labels", {})
         if len(labels) < MAX_LABELS:
             options["labels"] = {**labels, ENQUEUED_AT: (now if timezone.is_aware(now) else timezone.make_aware(now)).isoformat()}
