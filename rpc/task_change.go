@@ -54,7 +54,7 @@ func (c *change) parentsFirst() {
 }
 
 // propose replicates one command for all tasks of the request, and records the result for each.
-func (c *change) propose(ctx context.Context, n node.Writer, cmd task.Command) error {
+func (c *change) propose(ctx context.Context, n node.State, cmd task.Command) error {
 	res, err := node.Propose(ctx, n, node.Once(c.request, cmd), false)
 	if err != nil {
 		return err
@@ -68,6 +68,12 @@ func (c *change) propose(ctx context.Context, n node.Writer, cmd task.Command) e
 			return fault.ErrMixedUp
 		case item.Code == task.NotLive:
 			c.notLive = append(c.notLive, i)
+		case item.Code == task.UniqueTaken: // the item identifies the refused task, not the holder
+			queue := ""
+			if move, ok := cmd.(*task.Move); ok {
+				queue = move.Queue
+			}
+			c.refuse(i, keyTakenIn(n, item.ID, queue))
 		case item.Code.Err() != nil:
 			c.refuse(i, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
 		}

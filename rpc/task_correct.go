@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
@@ -44,6 +42,7 @@ type correction struct {
 	index   int // position in the request
 	command task.Command
 	queue   string // the queue in which the task will run
+	key     string // the unique key of a copy
 	copied  int    // payload bytes of a command that enqueues a copy
 }
 
@@ -124,7 +123,7 @@ func (s *taskService) planCorrection(v *raftfsm.View, t *task.Task, edit *task.C
 	case edit.Retry && t.State.Finished():
 		n, _, err := message.Rerun(t, &task.Rewind{}, s.now().UnixMicro(), v.FeatureLevel())
 		n = corrected(n, t, edit)
-		return correction{command: &task.Enqueue{Tasks: []task.NewTask{n}}, queue: queue, copied: message.CopiedBytes(&n)}, err
+		return correction{command: &task.Enqueue{Tasks: []task.NewTask{n}}, queue: queue, key: n.UniqueKey, copied: message.CopiedBytes(&n)}, err
 	case !edit.Retry || v.FeatureLevel() >= task.LevelCorrectInPlace:
 		return correction{command: edit, queue: queue}, nil
 	}
@@ -189,7 +188,7 @@ func submitUngrouped(ctx context.Context, n node.Writer, cs []task.Command) ([]t
 // recordCorrection converts the result of one command into the task's part of the response.
 func (s *taskService) recordCorrection(c *change, t *correction, res task.Result) error {
 	reply := newEnqueueReply(1)
-	if err := fillResults(s.node, []task.NewTask{{Queue: t.queue}}, res, reply, nil); err != nil {
+	if err := fillResults(s.node, []task.NewTask{{Queue: t.queue, UniqueKey: t.key}}, res, reply, nil); err != nil {
 		return err
 	}
 	switch item := res.Items[0]; {
@@ -200,7 +199,7 @@ func (s *taskService) recordCorrection(c *change, t *correction, res task.Result
 	case item.Code == task.WrongState:
 		c.refuse(t.index, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
 	case item.Code == task.UniqueTaken && item.ID == c.ids[t.index]:
-		c.refuse(t.index, fault.New(codes.AlreadyExists, "unique_taken", "the unique key is taken by another task in queue %q", t.queue))
+		c.refuse(t.index, keyTakenIn(s.node, item.ID, t.queue))
 	default:
 		c.results[t.index].Error = reply[0].GetError()
 	}

@@ -239,6 +239,8 @@ func fillResults(n node.Inspector, tasks []task.NewTask, res task.Result, reply 
 		switch item.Code {
 		case task.QueueFull:
 			r.TaskId, r.Error = "", full.refusal(tasks[i].Queue)
+		case task.UniqueTaken:
+			r.Existing, r.Error = true, fault.Part(keyTaken(n, &tasks[i], item.ID))
 		case task.QuotaExceeded:
 			r.Error = full.overQuota(tasks[i].Refusal())
 		case task.Draining:
@@ -255,13 +257,12 @@ func setResult(r *pb.EnqueueResult, item *task.Item) {
 		r.TaskId = item.ID.String()
 	}
 	switch item.Code {
-	case task.OK:
+	case task.OK, task.UniqueTaken: // fillResults describes the key
 	case task.Existing:
 		r.Existing = true
 	case task.NoSuchBatch, task.BatchClosed:
 		r.Error = fault.Part(&fault.Batch{Code: item.Code})
 	default:
-		r.Existing = item.Code == task.UniqueTaken
 		r.Error = fault.Part(&fault.Task{ID: item.ID, Code: item.Code})
 	}
 }

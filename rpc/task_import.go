@@ -294,8 +294,9 @@ func (c *importCall) fillResults(indexes []int, proposed []task.ImportedTask, it
 		case task.QueueFull:
 			r.Error = c.full.refusal(c.tasks[p].Queue)
 		case task.UniqueTaken:
-			r.HolderId = task.ID(item.Other).String()
-			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Holder: task.ID(item.Other), Key: c.tasks[p].UniqueKey})
+			holder, key := task.ID(item.Other), c.tasks[p].UniqueKey
+			until := windowEnd(c.full.node, c.tasks[p].Queue, key, holder)
+			r.HolderId, r.Error = holder.String(), fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Holder: holder, Key: key, Until: until})
 		case task.ParentMissing:
 			r.MissingParentIds = c.missingParents(&proposed[i])
 			r.Error = fault.Part(&fault.Import{ID: item.ID, Code: item.Code, Missing: r.MissingParentIds})

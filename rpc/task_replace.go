@@ -27,7 +27,7 @@ func (s *taskService) planReplacement(v *raftfsm.View, t *task.Task, edit *task.
 		return correction{}, errCorrectionLevel("correcting a task with dependents, a unique or ordered key, a workflow or a schedule", level)
 	}
 	n := corrected(message.RetryOf(t, s.now().UnixMicro()), t, edit)
-	step := correction{command: &task.Replace{ID: t.ID, Task: n}, queue: n.Queue, copied: len(n.Payload)}
+	step := correction{command: &task.Replace{ID: t.ID, Task: n}, queue: n.Queue, key: n.UniqueKey, copied: len(n.Payload)}
 	if !atomic {
 		step.command = &task.Enqueue{Tasks: []task.NewTask{n}}
 	}

@@ -58,7 +58,7 @@ func (s *workflowService) proposeGraph(ctx context.Context, requestID string, cm
 				return res, err
 			}
 		case res.Code != task.OK && len(res.Items) == 1:
-			return res, graphRefusal(cmd.Tasks, &res.Items[0])
+			return res, graphRefusal(s.node, cmd.Tasks, &res.Items[0])
 		default:
 			return res, res.Code.Err()
 		}
@@ -82,7 +82,7 @@ func (s *workflowService) resolve(ctx context.Context, tasks []task.NewTask) err
 }
 
 // graphRefusal returns an error that names the task and field that caused a graph's rejection.
-func graphRefusal(tasks []task.NewTask, item *task.Item) error {
+func graphRefusal(n node.Inspector, tasks []task.NewTask, item *task.Item) error {
 	if item.Other == 0 || item.Other > uint64(len(tasks)) {
 		return item.Code
 	}
@@ -91,7 +91,8 @@ func graphRefusal(tasks []task.NewTask, item *task.Item) error {
 	case task.NoSuchBatch, task.BatchClosed:
 		return &fault.InGraph{Ref: tasks[item.Other-1].Ref, Err: &fault.Batch{Code: item.Code}}
 	case task.UniqueTaken:
-		field = "unique_key"
+		t := &tasks[item.Other-1]
+		return &fault.InGraph{Ref: t.Ref, Field: "unique_key", Err: keyTaken(n, t, item.ID)}
 	case task.DependencyFailed:
 		field = "dependencies"
 		if item.ID != 0 {

@@ -67,6 +67,16 @@ func (m *Machine) claimOf(e uniqueEntry, ended bool, mode UniqueMode) (resp Item
 	return Item{ID: e.holder, Code: UniqueTaken}, 0, false
 }
 
+// KeyWindow returns the holder of a unique key and the end of the key's window. Both are 0 unless a window is open.
+func (m *Machine) KeyWindow(queue, key string) (holder ID, until Time) {
+	if q := m.queueNames[queue]; q != nil {
+		if e := m.unique[makeUniqueKey(q.number, key)]; e.until > m.now {
+			return e.holder, e.until
+		}
+	}
+	return 0, 0
+}
+
 // takeKey makes the task id the holder of a key in q.
 func (m *Machine) takeKey(q *queue, key uniqueKey, id ID, window Duration) {
 	if dead := m.keptKeys[key]; dead != 0 && !m.loading {

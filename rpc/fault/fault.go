@@ -95,12 +95,13 @@ type Task struct {
 	ID    task.ID
 	Code  task.Code
 	State task.State // the task's state, or None if unknown
+	Until task.Time  // for UniqueTaken, the end of the key's window, or 0
 }
 
 func (e *Task) Error() string {
 	switch {
 	case e.Code == task.UniqueTaken:
-		return fmt.Sprintf("the unique key is taken by task %s", e.ID)
+		return fmt.Sprintf("the unique key is taken by task %s%s", e.ID, Window(e.Until))
 	case e.Code == task.DependencyFailed && e.ID == 0:
 		return "a required parent task has failed or was cancelled or deleted: retry the parent first, or depend on any outcome (when: any)"
 	case e.Code == task.TooManyBatches:
@@ -116,6 +117,16 @@ func (e *Task) Error() string {
 }
 
 func (e *Task) Unwrap() error { return e.Code }
+
+// Window returns the clause that a refusal adds for a unique key whose window ends at until, or "" if until is 0. An unfinished task holds
+// its key beyond the window. The time is rounded up, so that a request at that time is not refused by the window.
+func Window(until task.Time) string {
+	if until == 0 {
+		return ""
+	}
+	end := time.UnixMicro(until).Add(time.Second - time.Microsecond).UTC().Format(time.RFC3339)
+	return " at least until its window ends at " + end + ", even if that task has finished or was deleted"
+}
 
 // Batch is a state machine error about a batch. If ID is 0, it refers to the batch_id field of a task.
 type Batch struct {
@@ -203,7 +214,8 @@ type Import struct {
 	State   task.State
 	Holder  task.ID
 	Key     string
-	Missing []string // IDs of the missing parents
+	Until   task.Time // the end of the key's window, or 0
+	Missing []string  // IDs of the missing parents
 }
 
 // Error describes the conflict and its remedy.
@@ -222,7 +234,7 @@ func (e *Import) Error() string {
 	case task.HasDependants:
 		return fmt.Sprintf("task %s already exists and is %s: it cannot be replaced because other tasks depend on it", e.ID, e.State)
 	case task.UniqueTaken:
-		return fmt.Sprintf("task %s: its unique key %q is taken by task %s", e.ID, e.Key, e.Holder)
+		return fmt.Sprintf("task %s: its unique key %q is taken by task %s%s", e.ID, e.Key, e.Holder, Window(e.Until))
 	case task.IDOutOfRange:
 		return fmt.Sprintf("task %s: the ID is too large to have been assigned: use the ID from the export or backup", e.ID)
 	case task.ParentMissing:
