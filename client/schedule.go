@@ -64,8 +64,10 @@ type ScheduleInfo struct {
 	CreatedAt  time.Time `json:"created_at,omitzero"`
 	UpdatedAt  time.Time `json:"updated_at,omitzero"` // the time of the last put
 	// Deadline is the value of SucceedWithin, or 0.
-	Deadline time.Duration  `json:"-"` // JSON has deadline_seconds
-	Health   ScheduleHealth `json:"health,omitzero"`
+	Deadline time.Duration `json:"-"` // JSON has deadline_seconds
+	// EffectiveDeadline is the deadline of the next run: Deadline, or else the default. Lists omit it.
+	EffectiveDeadline time.Duration  `json:"-"` // JSON has effective_deadline_seconds
+	Health            ScheduleHealth `json:"health,omitzero"`
 	// Task, Workflow or Batch is what each tick enqueues, with all options, in the API's form.
 	Task     *rowlockv1.NewTask           `json:"-"`
 	Workflow *rowlockv1.ScheduledWorkflow `json:"-"`
@@ -86,10 +88,11 @@ func (s ScheduleInfo) MarshalJSON() ([]byte, error) {
 	type plain ScheduleInfo
 	return json.Marshal(struct {
 		plain
-		JitterSeconds   float64 `json:"jitter_seconds,omitzero"`
-		GraceSeconds    float64 `json:"grace_seconds"`
-		DeadlineSeconds float64 `json:"deadline_seconds,omitzero"`
-	}{plain(s), s.Jitter.Seconds(), s.Grace.Seconds(), s.Deadline.Seconds()})
+		JitterSeconds    float64 `json:"jitter_seconds,omitzero"`
+		GraceSeconds     float64 `json:"grace_seconds"`
+		DeadlineSeconds  float64 `json:"deadline_seconds,omitzero"`
+		EffectiveSeconds float64 `json:"effective_deadline_seconds,omitzero"`
+	}{plain(s), s.Jitter.Seconds(), s.Grace.Seconds(), s.Deadline.Seconds(), s.EffectiveDeadline.Seconds()})
 }
 
 // Misfire is the policy for ticks that are later than the grace period, for example after an outage.

@@ -30,7 +30,7 @@ func TestNoFieldIsLost(t *testing.T) {
 
 	apifields.Check(t, convert[Backfilled, pb.BackfillResult], nil)
 	apifields.Check(t, convert[BatchInfo, pb.Batch], nil)
-	apifields.Check(t, convert[DeadLetterGroups, pb.ListDeadLetterGroupsResponse], nil)
+	apifields.Check(t, convert[DeadLetterGroups, pb.ListDeadLetterGroupsResponse], omitted{"only by_schedule requests it": "DeadLetterGroup.schedule"})
 	apifields.Check(t, convert[Event, pb.Event], nil)
 	apifields.Check(t, convert[Explanation, pb.ExplainTaskResponse], omitted{"Explain decodes it": "ExplainTaskResponse.task"})
 	apifields.Check(t, convert[Imported, pb.ImportResult], omitted{"Imported must stay comparable": "ImportResult.missing_parent_ids"})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/internal/permit"
@@ -40,7 +41,7 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 	}
 	selected := raftfsm.Scan{Queue: req.GetQueue(), Within: within, Kind: req.GetKind(), States: []task.State{task.DeadLetter}}
 	dead := newSearch(s.node, selected, f, s.now())
-	g := groups{by: map[groupKey]*group{}}
+	g := groups{by: map[groupKey]*group{}, bySchedule: req.GetBySchedule()}
 	err = s.node.Read(ctx, true, func(v *raftfsm.View) error {
 		g.workers = readKnownWorkers(permit.From(ctx), v)
 		return nil
@@ -62,16 +63,17 @@ func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.Lis
 	return out, nil
 }
 
-// groups counts dead letters by queue, kind and error fingerprint.
+// groups counts dead letters by queue, kind and error fingerprint, and optionally by schedule.
 type groups struct {
-	by      map[groupKey]*group
-	prints  filter.Prints
-	workers knownWorkers
+	bySchedule bool
+	by         map[groupKey]*group
+	prints     filter.Prints
+	workers    knownWorkers
 }
 
 type groupKey struct {
-	queue, kind string
-	print       filter.Print
+	queue, kind, schedule string
+	print                 filter.Print
 }
 
 type group struct {
@@ -84,13 +86,16 @@ type group struct {
 }
 
 func (g *groups) add(t *task.Task) {
-	key := groupKey{t.Queue, t.Kind, g.prints.Of(t)} // queue and kind are separate strings, so the key can outlive t
+	key := groupKey{queue: t.Queue, kind: t.Kind, print: g.prints.Of(t)} // queue and kind are separate strings, so the key can outlive t
+	if g.bySchedule {
+		key.schedule = t.Schedule
+	}
 	x := g.by[key]
 	if x == nil {
 		if len(g.by) == maxGroups {
 			return
 		}
-		x = &group{first: t.FinishedAt}
+		x, key.schedule = &group{first: t.FinishedAt}, strings.Clone(key.schedule)
 		g.by[key] = x
 	}
 	x.tasks++
@@ -112,10 +117,14 @@ func (g *groups) largest(limit int) []*pb.DeadLetterGroup {
 			ExampleSummary: message.ErrorSummary(string(x.text)),
 		})
 		x.workers.describe(out[len(out)-1])
+		if g.bySchedule {
+			out[len(out)-1].Schedule = &key.schedule
+		}
 	}
 	slices.SortFunc(out, func(a, b *pb.DeadLetterGroup) int {
 		return cmp.Or(cmp.Compare(b.GetTasks(), a.GetTasks()), b.GetLastAt().AsTime().Compare(a.GetLastAt().AsTime()),
-			cmp.Compare(a.GetFingerprint(), b.GetFingerprint()), cmp.Compare(a.GetQueue(), b.GetQueue()), cmp.Compare(a.GetKind(), b.GetKind()))
+			cmp.Compare(a.GetFingerprint(), b.GetFingerprint()), cmp.Compare(a.GetQueue(), b.GetQueue()), cmp.Compare(a.GetKind(), b.GetKind()),
+			cmp.Compare(a.GetSchedule(), b.GetSchedule()))
 	})
 	return out[:min(limit, len(out))]
 }

@@ -128,7 +128,7 @@ func (s *scheduleService) read(ctx context.Context, name string, stale bool) (*p
 		return nil, err
 	}
 	out := viewSchedule(&v, true)
-	out.Health = health
+	out.Health, out.EffectiveDeadlineSeconds = health, message.Seconds(diagnosis.Deadline(&v))
 	if parsed, err := cron.Stored(&v.Spec); err == nil && v.Next != 0 {
 		out.NextTimes = nextTimes(parsed, v.Next)
 	}

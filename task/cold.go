@@ -240,7 +240,7 @@ func (c *cold) read(r *reader) {
 	}
 }
 
-// readLastError decodes the fields up to the errors, and returns the last error, if there is one.
+// readLastError is like read, but returns the last error, if there is one, instead of storing the errors.
 func (c *cold) readLastError(r *reader) (last AttemptError, ok bool) {
 	for len(r.b) > 0 {
 		if tag := r.byte(); tag != coldErrors {
@@ -250,7 +250,6 @@ func (c *cold) readLastError(r *reader) (last AttemptError, ok bool) {
 		for range r.count() {
 			last, ok = r.error(), true
 		}
-		break
 	}
 	return last, ok
 }

@@ -342,7 +342,7 @@ func (t *Sight) load(r *record) {
 		t.filled = false
 		t.setCold(&cold{})
 	}
-	t.Errors, t.Payload, t.PayloadOnDisk = nil, nil, false
+	t.Errors, t.Schedule, t.Payload, t.PayloadOnDisk = nil, "", nil, false
 	if r.shape != t.shape { // consecutive tasks usually share a shape
 		t.shape = r.shape
 		t.m.outlineShape(&t.Task, t.m.tasks.shape(r))
@@ -381,7 +381,7 @@ func (t *Sight) Fill() {
 	t.filled = true
 }
 
-// FillLastError decodes only the last error. It takes a third of the time of Fill.
+// FillLastError sets only the last error and the schedule. It is faster than Fill.
 func (t *Sight) FillLastError() {
 	b := t.coldBytes()
 	if b == nil {
@@ -395,6 +395,7 @@ func (t *Sight) FillLastError() {
 	if len(c.labels) > 0 {
 		t.labels = c.labels[:0]
 	}
+	t.Schedule = c.tick.schedule
 	if ok {
 		t.errors = append(t.errors[:0], last)
 		t.Errors = t.errors

@@ -80,7 +80,8 @@ func TestFieldsHaveFlags(t *testing.T) {
 		{"enqueue mail", &rowlockv1.NewTask{}, "ref payload_json backoff added_by"},
 		{"schedule put s q", &rowlockv1.ScheduleSpec{}, ""},
 		{"schedule put s q", &rowlockv1.PutScheduleRequest{}, "spec misfire task paused dry_run request_id schedule " +
-			"revision next_at next_due_at next_times queued_at live_task_ids live_workflow_ids live_batch_ids health live_tasks created_at updated_at runs failures ended description"},
+			"revision next_at next_due_at next_times queued_at live_task_ids live_workflow_ids live_batch_ids health live_tasks created_at updated_at runs failures ended description " +
+			"effective_deadline_seconds"},
 		{"queue set mail", &rowlockv1.QueueSettings{}, "backoff"},
 		{"batch create", &rowlockv1.CreateBatchRequest{}, "added_by"},
 		{"task list", &rowlockv1.ListTasksRequest{}, "newest_first omit_payload older_than_seconds stale"},

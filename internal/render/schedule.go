@@ -49,9 +49,10 @@ type Schedule struct {
 	CreatedAt     *time.Time   `json:"created_at,omitempty"`
 	UpdatedAt     *time.Time   `json:"updated_at,omitempty"`
 
-	DeadlineSeconds float64        `json:"deadline_seconds,omitempty"`
-	Health          ScheduleHealth `json:"health"`
-	Redacted        bool           `json:"redacted,omitempty"`
+	DeadlineSeconds          float64        `json:"deadline_seconds,omitempty"`
+	EffectiveDeadlineSeconds float64        `json:"effective_deadline_seconds,omitempty"`
+	Health                   ScheduleHealth `json:"health"`
+	Redacted                 bool           `json:"redacted,omitempty"`
 }
 
 // Template is the task that a tick enqueues. Omitted fields use the queue's defaults.

@@ -15,8 +15,9 @@ var (
 	// neverSet matches the fields that the servers do not set in a schedule, and fractions of seconds.
 	neverSet = regexp.MustCompile(`\.(nanos|payload_json|run_at|depends_on|added_by|dependencies\.task_id)$|` +
 		`\.(tasks?|on_\w+)\.batch_id$|\.(task|on_\w+)\.(ref|dependencies|on_parent_failure)$`)
-	// summarized matches the fields that the table conveys through others: the live IDs, and the health's reason and summary of runs.
-	summarized = regexp.MustCompile(`^\.(live_tasks$|health\.)`)
+	// summarized matches the fields that the table conveys through others: the live IDs, the declared deadline, and the health's
+	// reason and summary of runs.
+	summarized = regexp.MustCompile(`^\.(live_tasks$|effective_deadline_seconds$|health\.)`)
 	// overriding matches the fields that replace others in the output.
 	overriding = regexp.MustCompile(`\.(delays_seconds|catch_up_ticks|paused|next_times)$`)
 )

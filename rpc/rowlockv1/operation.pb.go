@@ -1236,7 +1236,9 @@ type ListDeadLetterGroupsRequest struct {
 	// A CEL filter.
 	Where string `protobuf:"bytes,3,opt,name=where,proto3" json:"where,omitempty"`
 	// The number of largest groups to return, 1 to 1,000. The default is 100.
-	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Put the runs of different schedules into different groups.
+	BySchedule    bool `protobuf:"varint,5,opt,name=by_schedule,json=bySchedule,proto3" json:"by_schedule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1297,6 +1299,13 @@ func (x *ListDeadLetterGroupsRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListDeadLetterGroupsRequest) GetBySchedule() bool {
+	if x != nil {
+		return x.BySchedule
+	}
+	return false
 }
 
 type ListDeadLetterGroupsResponse struct {
@@ -1388,6 +1397,8 @@ type DeadLetterGroup struct {
 	ExampleReason string `protobuf:"bytes,9,opt,name=example_reason,json=exampleReason,proto3" json:"example_reason,omitempty"`
 	// The line of example_error that names the cause. Unset if the message is one short line.
 	ExampleSummary *string `protobuf:"bytes,10,opt,name=example_summary,json=exampleSummary,proto3,oneof" json:"example_summary,omitempty"`
+	// The schedule that enqueued the group's tasks, or empty if none did. Unset unless the groups were formed with by_schedule.
+	Schedule *string `protobuf:"bytes,11,opt,name=schedule,proto3,oneof" json:"schedule,omitempty"`
 	// Up to 10 workers that ran the last attempts, with the most dead letters first.
 	Workers []*WorkerFailures `protobuf:"bytes,20,rep,name=workers,proto3" json:"workers,omitempty"`
 	// The number of such workers. It counts up to 100.
@@ -1494,6 +1505,13 @@ func (x *DeadLetterGroup) GetExampleReason() string {
 func (x *DeadLetterGroup) GetExampleSummary() string {
 	if x != nil && x.ExampleSummary != nil {
 		return *x.ExampleSummary
+	}
+	return ""
+}
+
+func (x *DeadLetterGroup) GetSchedule() string {
+	if x != nil && x.Schedule != nil {
+		return *x.Schedule
 	}
 	return ""
 }
@@ -1631,18 +1649,20 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\x16AbortOperationResponse\x123\n" +
 	"\toperation\x18\x01 \x01(\v2\x15.rowlock.v1.OperationR\toperation\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"s\n" +
+	"\t_replayed\"\x94\x01\n" +
 	"\x1bListDeadLetterGroupsRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05where\x18\x03 \x01(\tR\x05where\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\xb3\x01\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x1f\n" +
+	"\vby_schedule\x18\x05 \x01(\bR\n" +
+	"bySchedule\"\xb3\x01\n" +
 	"\x1cListDeadLetterGroupsResponse\x123\n" +
 	"\x06groups\x18\x01 \x03(\v2\x1b.rowlock.v1.DeadLetterGroupR\x06groups\x12!\n" +
 	"\fgroups_total\x18\x02 \x01(\x04R\vgroupsTotal\x12\x1f\n" +
 	"\vtasks_total\x18\x03 \x01(\x04R\n" +
 	"tasksTotal\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xfc\x04\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xaa\x05\n" +
 	"\x0fDeadLetterGroup\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -1655,14 +1675,16 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\rexample_error\x18\b \x01(\tR\fexampleError\x12%\n" +
 	"\x0eexample_reason\x18\t \x01(\tR\rexampleReason\x12,\n" +
 	"\x0fexample_summary\x18\n" +
-	" \x01(\tH\x00R\x0eexampleSummary\x88\x01\x01\x124\n" +
+	" \x01(\tH\x00R\x0eexampleSummary\x88\x01\x01\x12\x1f\n" +
+	"\bschedule\x18\v \x01(\tH\x01R\bschedule\x88\x01\x01\x124\n" +
 	"\aworkers\x18\x14 \x03(\v2\x1a.rowlock.v1.WorkerFailuresR\aworkers\x12#\n" +
 	"\rworkers_total\x18\x15 \x01(\rR\fworkersTotal\x12R\n" +
 	"\rworker_labels\x18\x16 \x03(\v2-.rowlock.v1.DeadLetterGroup.WorkerLabelsEntryR\fworkerLabels\x1a?\n" +
 	"\x11WorkerLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
-	"\x10_example_summary2\xb4\x04\n" +
+	"\x10_example_summaryB\v\n" +
+	"\t_schedule2\xb4\x04\n" +
 	"\x10OperationService\x12W\n" +
 	"\x0eStartOperation\x12!.rowlock.v1.StartOperationRequest\x1a\".rowlock.v1.StartOperationResponse\x12W\n" +
 	"\x0eCountOperation\x12!.rowlock.v1.CountOperationRequest\x1a\".rowlock.v1.CountOperationResponse\x12Q\n" +

@@ -382,9 +382,12 @@ type Schedule struct {
 	// The schedule is overdue if a run has not succeeded this long after its tick; 0 means the default.
 	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
 	// Unset in the response to a dry run.
-	Health        *ScheduleHealth `protobuf:"bytes,41,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Health *ScheduleHealth `protobuf:"bytes,41,opt,name=health,proto3" json:"health,omitempty"`
+	// The deadline of the next run: deadline_seconds, or else the default, which begins when the tick fires and includes the task's delay.
+	// Omitted in lists and in the response to a dry run.
+	EffectiveDeadlineSeconds float64 `protobuf:"fixed64,42,opt,name=effective_deadline_seconds,json=effectiveDeadlineSeconds,proto3" json:"effective_deadline_seconds,omitempty"`
+	unknownFields            protoimpl.UnknownFields
+	sizeCache                protoimpl.SizeCache
 }
 
 func (x *Schedule) Reset() {
@@ -618,6 +621,13 @@ func (x *Schedule) GetHealth() *ScheduleHealth {
 		return x.Health
 	}
 	return nil
+}
+
+func (x *Schedule) GetEffectiveDeadlineSeconds() float64 {
+	if x != nil {
+		return x.EffectiveDeadlineSeconds
+	}
+	return 0
 }
 
 // ScheduledWorkflow is a workflow that each tick enqueues atomically, like EnqueueGraph.
@@ -918,24 +928,25 @@ type PutScheduleRequest struct {
 	// a failed attempt. It requires feature level 6.
 	DeadlineSeconds float64 `protobuf:"fixed64,40,opt,name=deadline_seconds,json=deadlineSeconds,proto3" json:"deadline_seconds,omitempty"`
 	// The remaining Schedule fields are accepted and ignored, so that a schedule can be read and put back unchanged.
-	Revision        uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`
-	NextAt          *timestamppb.Timestamp   `protobuf:"bytes,21,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"`
-	NextDueAt       *timestamppb.Timestamp   `protobuf:"bytes,22,opt,name=next_due_at,json=nextDueAt,proto3" json:"next_due_at,omitempty"`
-	NextTimes       []*timestamppb.Timestamp `protobuf:"bytes,23,rep,name=next_times,json=nextTimes,proto3" json:"next_times,omitempty"`
-	QueuedAt        *timestamppb.Timestamp   `protobuf:"bytes,24,opt,name=queued_at,json=queuedAt,proto3" json:"queued_at,omitempty"`
-	LiveTaskIds     []string                 `protobuf:"bytes,25,rep,name=live_task_ids,json=liveTaskIds,proto3" json:"live_task_ids,omitempty"`
-	CreatedAt       *timestamppb.Timestamp   `protobuf:"bytes,26,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
-	UpdatedAt       *timestamppb.Timestamp   `protobuf:"bytes,27,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
-	LiveTasks       uint32                   `protobuf:"varint,28,opt,name=live_tasks,json=liveTasks,proto3" json:"live_tasks,omitempty"`
-	Runs            uint32                   `protobuf:"varint,29,opt,name=runs,proto3" json:"runs,omitempty"`
-	Failures        uint32                   `protobuf:"varint,30,opt,name=failures,proto3" json:"failures,omitempty"`
-	Ended           string                   `protobuf:"bytes,31,opt,name=ended,proto3" json:"ended,omitempty"`
-	LiveWorkflowIds []string                 `protobuf:"bytes,32,rep,name=live_workflow_ids,json=liveWorkflowIds,proto3" json:"live_workflow_ids,omitempty"`
-	LiveBatchIds    []string                 `protobuf:"bytes,33,rep,name=live_batch_ids,json=liveBatchIds,proto3" json:"live_batch_ids,omitempty"`
-	Description     string                   `protobuf:"bytes,34,opt,name=description,proto3" json:"description,omitempty"`
-	Health          *ScheduleHealth          `protobuf:"bytes,41,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Revision                 uint64                   `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`
+	NextAt                   *timestamppb.Timestamp   `protobuf:"bytes,21,opt,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"`
+	NextDueAt                *timestamppb.Timestamp   `protobuf:"bytes,22,opt,name=next_due_at,json=nextDueAt,proto3" json:"next_due_at,omitempty"`
+	NextTimes                []*timestamppb.Timestamp `protobuf:"bytes,23,rep,name=next_times,json=nextTimes,proto3" json:"next_times,omitempty"`
+	QueuedAt                 *timestamppb.Timestamp   `protobuf:"bytes,24,opt,name=queued_at,json=queuedAt,proto3" json:"queued_at,omitempty"`
+	LiveTaskIds              []string                 `protobuf:"bytes,25,rep,name=live_task_ids,json=liveTaskIds,proto3" json:"live_task_ids,omitempty"`
+	CreatedAt                *timestamppb.Timestamp   `protobuf:"bytes,26,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	UpdatedAt                *timestamppb.Timestamp   `protobuf:"bytes,27,opt,name=updated_at,json=updatedAt,proto3" json:"updated_at,omitempty"`
+	LiveTasks                uint32                   `protobuf:"varint,28,opt,name=live_tasks,json=liveTasks,proto3" json:"live_tasks,omitempty"`
+	Runs                     uint32                   `protobuf:"varint,29,opt,name=runs,proto3" json:"runs,omitempty"`
+	Failures                 uint32                   `protobuf:"varint,30,opt,name=failures,proto3" json:"failures,omitempty"`
+	Ended                    string                   `protobuf:"bytes,31,opt,name=ended,proto3" json:"ended,omitempty"`
+	LiveWorkflowIds          []string                 `protobuf:"bytes,32,rep,name=live_workflow_ids,json=liveWorkflowIds,proto3" json:"live_workflow_ids,omitempty"`
+	LiveBatchIds             []string                 `protobuf:"bytes,33,rep,name=live_batch_ids,json=liveBatchIds,proto3" json:"live_batch_ids,omitempty"`
+	Description              string                   `protobuf:"bytes,34,opt,name=description,proto3" json:"description,omitempty"`
+	Health                   *ScheduleHealth          `protobuf:"bytes,41,opt,name=health,proto3" json:"health,omitempty"`
+	EffectiveDeadlineSeconds float64                  `protobuf:"fixed64,42,opt,name=effective_deadline_seconds,json=effectiveDeadlineSeconds,proto3" json:"effective_deadline_seconds,omitempty"`
+	unknownFields            protoimpl.UnknownFields
+	sizeCache                protoimpl.SizeCache
 }
 
 func (x *PutScheduleRequest) Reset() {
@@ -1183,6 +1194,13 @@ func (x *PutScheduleRequest) GetHealth() *ScheduleHealth {
 		return x.Health
 	}
 	return nil
+}
+
+func (x *PutScheduleRequest) GetEffectiveDeadlineSeconds() float64 {
+	if x != nil {
+		return x.EffectiveDeadlineSeconds
+	}
+	return 0
 }
 
 type PutScheduleResponse struct {
@@ -2296,7 +2314,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\tterminate\x10\x03\x12\n" +
 	"\n" +
 	"\x06cancel\x10\x04\x12\x13\n" +
-	"\x0freplace_waiting\x10\x05\"\xc3\t\n" +
+	"\x0freplace_waiting\x10\x05\"\x81\n" +
+	"\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04spec\x18\x02 \x01(\v2\x18.rowlock.v1.ScheduleSpecR\x04spec\x12'\n" +
@@ -2331,7 +2350,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\bredacted\x18\x1e \x01(\bH\x00R\bredacted\x88\x01\x01\x12 \n" +
 	"\vdescription\x18\x1f \x01(\tR\vdescription\x12)\n" +
 	"\x10deadline_seconds\x18( \x01(\x01R\x0fdeadlineSeconds\x122\n" +
-	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06healthB\v\n" +
+	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06health\x12<\n" +
+	"\x1aeffective_deadline_seconds\x18* \x01(\x01R\x18effectiveDeadlineSecondsB\v\n" +
 	"\t_redacted\"R\n" +
 	"\x11ScheduledWorkflow\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
@@ -2358,7 +2378,7 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\vworkflow_id\x18\n" +
 	" \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
-	"\bbatch_id\x18\v \x01(\tR\abatchId\"\x89\n" +
+	"\bbatch_id\x18\v \x01(\tR\abatchId\"\xc7\n" +
 	"\n" +
 	"\x12PutScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
@@ -2397,7 +2417,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x11live_workflow_ids\x18  \x03(\tR\x0fliveWorkflowIds\x12$\n" +
 	"\x0elive_batch_ids\x18! \x03(\tR\fliveBatchIds\x12 \n" +
 	"\vdescription\x18\" \x01(\tR\vdescription\x122\n" +
-	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06health\"\x91\x01\n" +
+	"\x06health\x18) \x01(\v2\x1a.rowlock.v1.ScheduleHealthR\x06health\x12<\n" +
+	"\x1aeffective_deadline_seconds\x18* \x01(\x01R\x18effectiveDeadlineSeconds\"\x91\x01\n" +
 	"\x13PutScheduleResponse\x120\n" +
 	"\bschedule\x18\x01 \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1a\n" +

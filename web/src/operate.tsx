@@ -9,6 +9,7 @@ import { count, num, plural } from "./format";
 import { useGet } from "./query";
 import { go, href } from "./route";
 import type { Operation, Selection } from "./schema";
+import { jobOf } from "./task/name";
 import { TaskState } from "./task/state";
 import { Problem } from "./ui/basics";
 import { Form, show } from "./ui/dialog";
@@ -80,7 +81,7 @@ function Operate({ action, selection, what, about, close }: Change & { close: ()
             <ul>
               {n.examples.slice(0, 3).map((t) => (
                 <li key={t.id}>
-                  <code>{t.id}</code> {t.queue} {t.kind && `· ${t.kind}`} <TaskState task={t} />
+                  <code>{t.id}</code> {t.queue} {jobOf(t) && `· ${jobOf(t)}`} <TaskState task={t} />
                 </li>
               ))}
             </ul>

@@ -8,6 +8,7 @@ import { isSuspended } from "./journal/entries";
 import { usePoll } from "./query";
 import { go, href } from "./route";
 import type { Task } from "./schema";
+import { jobOf } from "./task/name";
 import { TaskState } from "./task/state";
 import { changedAt, previewBytes, searchPage } from "./task-search";
 import { unix, useNow } from "./time";
@@ -33,16 +34,17 @@ export function TaskRow({ task: t, queue = true, held, focused, children, ...res
   const open = (e: MouseEvent) => {
     if (e.target instanceof Element && !e.target.closest("a, input, label, .box") && !getSelection()?.toString()) go(to);
   };
+  const job = jobOf(t);
   const labels = Object.entries(t.labels).map(([key, value]) => `${key}=${value}`);
   const contents = [payloadPreview(t), ...labels, t.unique_key].filter(Boolean).join("  ");
   return (
     <tr {...rest} onClick={open}>
       {children}
       <td class="what">
-        <a id={`row-${t.id}`} href={to} onFocus={focused}>
-          {t.kind || t.id}
+        <a id={`row-${t.id}`} href={to} title={t.schedule ? job : undefined} onFocus={focused}>
+          {job || t.id}
         </a>
-        {t.kind && <small>{t.id}</small>}
+        {job && <small>{t.id}</small>}
       </td>
       {queue && <td class="where">{t.queue}</td>}
       <td class="how" data-suspended={isSuspended(t)}>

@@ -8,6 +8,7 @@ import { Failure, toFailure } from "./http";
 import { keepAge, useGet, useHeld, usePoll } from "./query";
 import { historyEntry } from "./route";
 import type { SearchTasksResponse, Task } from "./schema";
+import { jobOf } from "./task/name";
 
 /** Requests a page. During a rolling upgrade the leader may not support searches yet, but the member that serves this page does. */
 export async function searchPage(params: SearchParams, signal?: AbortSignal): Promise<SearchTasksResponse> {
@@ -115,7 +116,7 @@ export function changedAt(t: Task): string | undefined {
 }
 
 const sortKeys: Record<string, (t: Task) => string | number> = {
-  kind: (t) => t.kind,
+  kind: jobOf,
   queue: (t) => t.queue,
   state: (t) => t.state,
   time: (t) => Date.parse(changedAt(t) ?? ""),

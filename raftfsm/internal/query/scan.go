@@ -96,8 +96,8 @@ func (s *Scan) Next(ctx context.Context, read Reader, limit int) (found []task.T
 func weight(t *task.Task) int { return t.Size() + t.Journal.Bytes }
 
 // Each advances the scan like Next, but passes the tasks to visit instead of copying them. A task is valid only during that call, and may
-// lack its rarely used fields, except for the last error. visit should take less than a microsecond, because without a filter it runs under
-// the state lock.
+// lack its rarely used fields, except for the last error and the schedule. visit should take less than a microsecond, because without a
+// filter it runs under the state lock.
 func (s *Scan) Each(ctx context.Context, read Reader, visit func(t *task.Task)) error {
 	s.pacer.Rest()
 	if s.Live() && s.Filter.All() {

@@ -34,7 +34,7 @@ _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *_CALLBACKS), _NEW_T
 # Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from revision on.
 SCHEDULE = """spec task workflow batch overlap paused dry_run misfire history_ticks max_runs max_failures deadline_seconds
     revision next_at next_due_at next_times queued_at live_task_ids created_at updated_at live_tasks runs failures ended
-    live_workflow_ids live_batch_ids description health"""
+    live_workflow_ids live_batch_ids description health effective_deadline_seconds"""
 
 # The values of a field in any message: a regular expression, or a type with the least and the largest size or number. A missing
 # or zero value selects the default.

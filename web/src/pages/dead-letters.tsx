@@ -9,6 +9,7 @@ import { operate } from "../operate";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import type { DeadLetterGroup } from "../schema";
+import { jobOf } from "../task/name";
 import { unix } from "../time";
 import type { Range } from "../time-range";
 import { Button, Empty, Page, Panel, Pending, When } from "../ui/basics";
@@ -31,7 +32,7 @@ export function DeadLetters({ route }: { route: Route }) {
   const change = (next: Partial<Filter>) => go(filterURL("dead-letters", { ...filter, ...next, state: "" }));
   const selected = selection(filter, range);
   const { queue, kind, where } = selected;
-  const { data, error } = useGet("dead-letter-groups", { queue, kind, where, limit: 200 }, { every: 5000 });
+  const { data, error } = useGet("dead-letter-groups", { queue, kind, where, limit: 200, by_schedule: true }, { every: 5000 });
   const narrow = needsScan(filter) || filter.kind !== "";
   const what = `all ${narrow ? "matching " : ""}dead letters${queue ? ` in ${queue}` : ""}`;
   const order = orders.find((o) => o.id === filter.sort);
@@ -107,7 +108,7 @@ export function DeadLetters({ route }: { route: Route }) {
 
 /** The most frequent causes, in one queue or in all. */
 export function WhatFails({ queue = "" }: { queue?: string }) {
-  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 }, { every: 5000 });
+  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3, by_schedule: true }, { every: 5000 });
   if (error?.status === 403) return null; // a leader of an earlier version requires a queue from scoped tokens
   const filter = deadLetters({ path: [], query: new URLSearchParams() });
   return (
@@ -128,7 +129,7 @@ const maxSampled = 10;
 const Causes = ({ of: groups, ...scope }: Scope & { of: DeadLetterGroup[] }) => (
   <ul class="causes">
     {groups.map((g, i) => (
-      <Cause key={`${g.queue}\n${g.kind}\n${g.fingerprint}`} of={g} sampled={i < maxSampled} {...scope} />
+      <Cause key={`${g.queue}\n${g.kind}\n${g.schedule}\n${g.fingerprint}`} of={g} sampled={i < maxSampled} {...scope} />
     ))}
   </ul>
 );
@@ -136,6 +137,7 @@ const Causes = ({ of: groups, ...scope }: Scope & { of: DeadLetterGroup[] }) => 
 function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetterGroup; sampled: boolean }) {
   // An empty kind in a selection means any kind, so a group without a kind needs a condition.
   const where = [...page.where, `fingerprint == ${quote(g.fingerprint)}`, ...(g.kind ? [] : ['kind == ""'])];
+  if (g.schedule !== undefined) where.push(`schedule == ${quote(g.schedule)}`); // a leader of an earlier version mixes the schedules
   const filter = { ...page, queue: g.queue, kind: g.kind, where, sort: "" };
   const tasks = showTasks(filter);
   const search = searchParams(filter, range);
@@ -145,11 +147,11 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
     <div class="about-cause">
       <div class="error-text">{message}</div>
       {variants}
-      <small>{[g.queue, g.kind].filter(Boolean).join(" · ")}</small>
+      <small>{[g.queue, jobOf(g)].filter(Boolean).join(" · ")}</small>
     </div>
   );
   const start = (action: "retry" | "delete") => () =>
-    operate({ action, selection: selection(filter, range), what: `${g.kind || g.queue} tasks with this error`, about });
+    operate({ action, selection: selection(filter, range), what: `${g.schedule || g.kind || g.queue} tasks with this error`, about });
   const access = { queue: g.queue, small: true };
   return (
     <li>
@@ -162,6 +164,14 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
         </a>
         {variants}
         <small>
+          {g.schedule && (
+            <>
+              <a href={href(["schedules", g.schedule])}>
+                <strong>{g.schedule}</strong>
+              </a>
+              {" in "}
+            </>
+          )}
           <a href={href(["queues", g.queue])}>{g.queue}</a>
           {g.kind && ` · ${g.kind}`}
           {g.example_error && ` · ${died(g.example_reason)}`} · last <When at={g.last_at} />

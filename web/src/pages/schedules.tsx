@@ -333,7 +333,11 @@ function One({ name }: { name: string }) {
               <Fact name="Labels">{labels.length > 0 && labels.map((label) => <Tag key={label}>{label}</Tag>)}</Fact>
               <Fact name="On overlap">{overlaps[s.overlap]}</Fact>
               <Fact name="Missed ticks">{misfires[s.misfire?.policy ?? "fire_once"]}</Fact>
-              <Fact name="Deadline">{s.deadline_seconds > 0 && `${duration(s.deadline_seconds)} after each tick`}</Fact>
+              <Fact name="Deadline">
+                {s.deadline_seconds > 0
+                  ? `${duration(s.deadline_seconds)} after each tick`
+                  : s.effective_deadline_seconds > 0 && `${duration(s.effective_deadline_seconds)} after the next tick (default)`}
+              </Fact>
               <Fact name="Jitter">{s.spec.jitter_seconds > 0 && duration(s.spec.jitter_seconds)}</Fact>
               <Fact name="Ends">{s.spec.end_at && dateTime(s.spec.end_at)}</Fact>
               <Fact name="Runs">{s.max_runs > 0 && `${s.runs} of ${s.max_runs}`}</Fact>

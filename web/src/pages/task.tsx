@@ -11,6 +11,7 @@ import { href, type Route } from "../route";
 import type { Task } from "../schema";
 import { TaskActions } from "../task/actions";
 import { TaskDetails } from "../task/details";
+import { jobOf } from "../task/name";
 import { TaskState } from "../task/state";
 import { Message, Timeline } from "../task/timeline";
 import { relative, unix, useNow } from "../time";
@@ -45,7 +46,7 @@ function TaskView({ task: t }: { task: Task }) {
       }
       title={
         <>
-          {t.kind || "Task"} <TaskState task={t} />
+          {jobOf(t) || "Task"} <TaskState task={t} />
         </>
       }
       actions={

@@ -7,6 +7,7 @@ import { Finding } from "../health/verdict";
 import { useGet } from "../query";
 import { href, type Route } from "../route";
 import type { Worker } from "../schema";
+import { jobOf } from "../task/name";
 import { Message } from "../task/timeline";
 import { unix, useNow } from "../time";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
@@ -193,7 +194,7 @@ function One({ id }: { id: string }) {
                     {data.tasks.map((t) => (
                       <tr key={t.id}>
                         <th scope="row">
-                          <a href={href(["tasks", t.id])}>{t.kind || t.id}</a>
+                          <a href={href(["tasks", t.id])}>{jobOf(t) || t.id}</a>
                         </th>
                         <td>{t.queue}</td>
                         <td>

@@ -150,7 +150,11 @@ function ScheduleForm({ of, close }: { of?: Schedule; close: () => void }) {
           </Field>
         )}
       </div>
-      <Field label="Deadline (minutes)" name="deadline_seconds" hint="The schedule is overdue if no run succeeds this soon after a tick">
+      <Field
+        label="Deadline (minutes)"
+        name="deadline_seconds"
+        hint="The schedule is overdue if no run succeeds this soon after a tick. Setting a deadline also delays the report that no worker has started a run, which otherwise comes after a minute."
+      >
         <input type="number" min="0" step="any" placeholder="Default" {...bind("deadline")} />
       </Field>
       <details open={Boolean(first.attempts || first.timeout || first.jitter || first.runs)}>

@@ -9,7 +9,7 @@ import { batchOutcome } from "../outcome";
 import { useGet, usePoll } from "../query";
 import { href } from "../route";
 import type { Schedule, ScheduleTick } from "../schema";
-import { dateTime, dayTime } from "../time";
+import { dateTime, dayTime, unix } from "../time";
 import { Button, Pending, State, Tag } from "../ui/basics";
 import { ListFooter } from "../ui/listing";
 import { backfill } from "./backfill";
@@ -24,24 +24,42 @@ export function targetOf(tick: Pick<ScheduleTick, "task_id" | "workflow_id" | "b
   return tick.batch_id ? ["batches", tick.batch_id] : null;
 }
 
-async function readOutcome([page, id]: Target, signal: AbortSignal): Promise<string> {
+interface Outcome {
+  state: string;
+  /** The time from the run's creation to its end, if it has ended. */
+  seconds?: number;
+}
+
+const outcomeOf = (state: string, from?: string, to?: string): Outcome => ({
+  state,
+  seconds: from && to ? unix(to) - unix(from) : undefined,
+});
+
+async function readOutcome([page, id]: Target, signal: AbortSignal): Promise<Outcome> {
   try {
-    if (page === "tasks") return (await get("tasks/{id}", { id, omit_payload: true }, signal)).task.state;
-    if (page === "workflows") return (await get("workflows/{id}", { id }, signal)).workflow.state;
-    return batchOutcome((await get("batches/{id}", { id }, signal)).batch);
+    if (page === "tasks") {
+      const { task } = await get("tasks/{id}", { id, omit_payload: true }, signal);
+      return outcomeOf(task.state, task.enqueued_at, task.finished_at);
+    }
+    if (page === "workflows") {
+      const { workflow } = await get("workflows/{id}", { id }, signal);
+      return outcomeOf(workflow.state, workflow.created_at, workflow.ended_at);
+    }
+    const { batch } = await get("batches/{id}", { id }, signal);
+    return outcomeOf(batchOutcome(batch), batch.created_at, batch.ended_at);
   } catch (e) {
     if (!(e instanceof Failure) || e.transient) throw e;
-    return e.status === 404 ? "not_kept" : "unknown";
+    return { state: e.status === 404 ? "not_kept" : "unknown" };
   }
 }
 
 const final = ["completed", "cancelled", "not_kept", "unknown"];
 
 /** Returns the outcomes by ID. Final ones are requested only once. */
-function useOutcomes(targets: Target[]): Record<string, string> {
-  const known = useRef<Record<string, string>>({});
+function useOutcomes(targets: Target[]): Record<string, Outcome> {
+  const known = useRef<Record<string, Outcome>>({});
   const load = async (signal: AbortSignal) => {
-    const open = targets.filter(([, id]) => !final.includes(known.current[id] ?? ""));
+    const open = targets.filter(([, id]) => !final.includes(known.current[id]?.state ?? ""));
     const read = await Promise.all(open.map(async (target) => [target[1], await readOutcome(target, signal)]));
     known.current = { ...known.current, ...Object.fromEntries(read) };
     return known.current;
@@ -67,6 +85,7 @@ export function ScheduleHistory({ schedule }: { schedule: Schedule }) {
             <th>Time</th>
             <th>Tick</th>
             <th>Result</th>
+            <th class="n">Duration</th>
             <th>Enqueued</th>
           </tr>
         </thead>
@@ -81,11 +100,15 @@ export function ScheduleHistory({ schedule }: { schedule: Schedule }) {
   );
 }
 
-function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule: Schedule; outcomes: Record<string, string> }) {
+function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule: Schedule; outcomes: Record<string, Outcome> }) {
   const fired = t.outcome === "fired"; // otherwise the target is an earlier run that blocked the tick
   const target = targetOf(t);
   const link = target && <a href={href(target)}>{target[1]}</a>;
-  const outcome = fired && target && outcomes[target[1]];
+  const id = fired ? target?.[1] : undefined;
+  const outcome = id ? outcomes[id] : undefined;
+  // The health has only the recent runs, but it also has those that are unfinished or no longer kept.
+  const run = id ? s.health?.recent_runs.find((r) => targetOf(r)?.[1] === id) : undefined;
+  const seconds = run?.duration_seconds || outcome?.seconds;
   return (
     <tr>
       <td>{t.nominal_at && <span title={dateTime(t.nominal_at)}>{dayTime(t.nominal_at, zoneOf(s))}</span>}</td>
@@ -99,7 +122,8 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
         {t.missed_ticks > 1 && <div class="faint">{plural(t.missed_ticks, "consecutive tick")}</div>}
         {fired && t.late_seconds >= 1 && <span class="faint"> {duration(t.late_seconds)} late</span>}
       </td>
-      <td>{outcome && <State of={outcome} />}</td>
+      <td>{outcome && <State of={outcome.state} />}</td>
+      <td class="n">{seconds !== undefined && <span data-is="Duration">{duration(seconds)}</span>}</td>
       <td>
         {fired && link}
         {t.nominal_at && t.origin === "tick" && (t.outcome === "missed" || t.outcome === "skipped") && (

@@ -1,0 +1,18 @@
+package diagnosis
+
+import (
+	"cmp"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+// Deadline returns the time in which a schedule's next run must succeed.
+//
+// Invariant: it is the limit that scheduleExam.isLate applies to that run.
+func Deadline(s *task.Schedule) task.Duration {
+	if s.Policy.Deadline != 0 {
+		return s.Policy.Deadline
+	}
+	x := scheduleExam{of: s}
+	return s.Template.Delay + x.interval(cmp.Or(s.Next, s.UpdatedAt)) + usualWait
+}
