@@ -23,8 +23,10 @@ import (
 func NewRecord(t *rowlockv1.Task) Task {
 	r := NewTask(t)
 	r.Interruptions, r.FailingStep = nil, nil
-	for i := range r.Errors {
-		r.Errors[i].Summary = ""
+	for _, list := range [][]TaskError{r.Errors, r.StepErrors} {
+		for i := range list {
+			list[i].Summary = ""
+		}
 	}
 	r.Payload, r.PayloadBase64 = exact(t.GetPayload())
 	r.Result, r.ResultBase64 = exact(t.GetResult())

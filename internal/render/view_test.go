@@ -39,7 +39,8 @@ func TestNoFieldIsLost(t *testing.T) {
 	})
 	checkJSON(t, NewToken, nil)
 	checkJSON(t, NewWorker, omitted{
-		"the error is a released string": "TaskError.at TaskError.attempt TaskError.cause TaskError.worker_id TaskError.summary",
+		"the error is a released string": `TaskError.at TaskError.attempt TaskError.cause TaskError.worker_id TaskError.summary
+			TaskError.step TaskError.step_attempt`,
 	})
 	checkJSON(t, NewWorkflow, nil)
 	checkJSON(t, one[AuditRecord, pb.AuditRecord], nil)
@@ -55,7 +56,7 @@ func TestNoFieldIsLostInAnExport(t *testing.T) {
 		p, _ = NewRecord(p).Proto()
 		return p
 	}, apifields.Omitted{
-		"the export omits them": "Journal.version Journal.unchanged Dependency.ref Task.interruptions TaskError.summary",
+		"the export omits them": "Journal.version Journal.unchanged Dependency.ref Task.interruptions Task.failing_step TaskError.summary",
 		"an import ignores them": `Task.payload_bytes Task.heartbeat_at Task.nominal_at Task.progress Task.redacted Task.token Task.fingerprint
 			Task.ref Task.callback_of Task.callback`,
 	})
