@@ -12,7 +12,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// ruleModel applies random commands at LevelStepRules or a later level, and checks the rules of ADR 24 against a ledger and the previous journals.
+// ruleModel applies random commands from LevelStepRules on, and checks the rules of ADR 24 against a ledger and the previous journals.
 type ruleModel struct {
 	*journalModel
 	journals map[task.ID][]task.JournalEntry // as of the previous command
