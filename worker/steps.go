@@ -13,7 +13,7 @@ func (w *Worker) handlerContext(ctx context.Context, cancel context.CancelCauseF
 	l.task.journal, l.codec = &l.journal, journalCodec{&w.coder, &l.task}
 	return l.journal.Start(ctx, journal.Attempt{
 		Task: l.given, Store: w.journals, Cache: w.journalCache, Codec: &l.codec, Postponer: &l.codec, TraceContext: &l.task.TraceContext,
-		Log: l, Cancel: cancel, Goroutine: l.goroutine, StepAsRun: w.config.StepAsRun,
+		Log: l, Warner: l, Cancel: cancel, Goroutine: l.goroutine, StepAsRun: w.config.StepAsRun,
 	})
 }
 
@@ -40,4 +40,10 @@ func (c *journalCodec) Decode(ctx context.Context, subject string, data []byte) 
 func (c *journalCodec) Postpone(ctx context.Context, reason string) error {
 	c.task.Progress(0, reason)
 	return c.wait(ctx, c.task, nil)
+}
+
+// WarnOfOlderReceive implements journal.Warner.
+func (l *lease) WarnOfOlderReceive(mailbox, older, newer string) {
+	l.task.Logger().Warn("a receive waits behind an older one, which gets the next message; race a receive with steps.First, "+
+		"which withdraws it if it loses", "mailbox", mailbox, "older", older, "receive", newer)
 }

@@ -175,7 +175,8 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 // groupWatcher follows the process group of a program.
 type groupWatcher struct {
 	started func(leader int)
-	failed  func() // called before the processes that a failed program has left running are killed
+	failed  func()       // called before the processes that a failed program has left running are killed
+	spared  func() []int // returns the processes that are killed without a report, like their descendants
 }
 
 // reportKilled names the background processes that were killed, in the worker's log and in the task's output.

@@ -45,9 +45,11 @@ func (c Config) runGroup(ctx context.Context, cmd *exec.Cmd, watcher groupWatche
 		if c.Crontab {
 			return nil, programs.wait(cmd)
 		}
-		if killed = groupMembers(pid); len(killed) > 0 && exitFailed(pid) {
-			watcher.failed()
-			killed = groupMembers(pid)
+		if len(groupMembers(pid, nil)) > 0 {
+			if exitFailed(pid) {
+				watcher.failed()
+			}
+			killed = groupMembers(pid, watcher.spared())
 		}
 	case <-ctx.Done():
 		if errors.Is(context.Cause(ctx), steps.ErrSuspended) {
@@ -66,11 +68,12 @@ func (c Config) runGroup(ctx context.Context, cmd *exec.Cmd, watcher groupWatche
 	return killed, programs.wait(cmd)
 }
 
-// groupMembers lists the live processes of a group other than its leader, as "name (PID)". The list is empty if /proc is not mounted.
-func groupMembers(leader int) (members []string) {
+// groupMembers lists the live processes of a group as "name (PID)", without its leader, the spared ones and their descendants. The list is
+// empty if /proc is not mounted.
+func groupMembers(leader int, spared []int) (members []string) {
 	all := groupProcesses(leader)
 	for _, pid := range slices.Sorted(maps.Keys(all)) {
-		if pid != leader {
+		if pid != leader && !slices.ContainsFunc(all.ancestry(pid), func(p *process) bool { return slices.Contains(spared, p.pid) }) {
 			members = append(members, fmt.Sprintf("%s (%d)", all[pid].name, pid))
 		}
 	}

@@ -36,6 +36,8 @@ type jobs struct {
 	mu       sync.Mutex // guards what follows
 	leader   int        // of the script's process group
 	commands map[int]bool
+	// candidates are the background processes of 'rowlock step candidate'.
+	candidates []int
 }
 
 func (j *jobs) started(leader int) {
@@ -76,6 +78,18 @@ func (j *jobs) snapshot() (all processes, commands []int) {
 type command struct {
 	*jobs
 	pid int // 0 if unknown
+}
+
+func (c *command) markCandidate() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.candidates = append(c.candidates, c.pid)
+}
+
+func (j *jobs) candidatePIDs() []int {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Clone(j.candidates)
 }
 
 func (c *command) leave() {
@@ -123,16 +137,18 @@ func piped(from, to *process) bool {
 	return from.stdout == to.stdin && strings.HasPrefix(to.stdin, "pipe:")
 }
 
-// signalChildren sends a signal to the program that a step command is running, and to its descendants.
-func (c *command) signalChildren(signal os.Signal) {
+// signalChildren sends a signal to the program that a step command is running, and to its descendants. It reports whether there is one.
+func (c *command) signalChildren(signal os.Signal) (found bool) {
 	all, _ := c.snapshot()
 	for pid := range all {
 		if pid == c.pid || !slices.Contains(all.ancestry(pid), all[c.pid]) {
 			continue
 		}
+		found = true
 		if p, err := os.FindProcess(pid); err == nil {
 			_ = p.Signal(signal) // fails only if it has exited
 			_ = p.Release()
 		}
 	}
+	return found
 }

@@ -51,6 +51,9 @@ func (s *script) perform(ctx context.Context, req stepsocket.Request, run runCom
 	switch req.Op {
 	case stepsocket.Exec, stepsocket.Run:
 		return runStep(ctx, req, run)
+	case stepsocket.Candidate:
+		req.Op = stepsocket.Exec
+		return nil, s.keep(journal.Candidate(ctx, req.Name, func(ctx context.Context) ([]byte, error) { return runStep(ctx, req, run) }))
 	case stepsocket.Checkpoint, stepsocket.Save:
 		return s.checkpoint(ctx, req)
 	case stepsocket.Sleep:
@@ -130,7 +133,7 @@ func (s *script) checkpoint(ctx context.Context, req stepsocket.Request) (_ []by
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, prefix := range req.Forget {
-		s.handles = slices.DeleteFunc(s.handles, func(h journal.Handle) bool { return strings.HasPrefix(h.Entry().GetName(), prefix) })
+		s.handles = slices.DeleteFunc(s.handles, func(h journal.Handle) bool { return strings.HasPrefix(h.Name(), prefix) })
 		for name := range s.cursors {
 			if name != req.Name && strings.HasPrefix(name, prefix) {
 				delete(s.cursors, name)
@@ -148,6 +151,16 @@ func (s *script) keep(h journal.Handle, err error) error {
 		s.handles = append(s.handles, h)
 	}
 	return err
+}
+
+// awaitCandidate returns when the program of a candidate is no longer needed.
+func (s *script) awaitCandidate(ctx context.Context, name string) {
+	s.mu.Lock()
+	handles := slices.DeleteFunc(slices.Clone(s.handles), func(h journal.Handle) bool { return h.Name() != name })
+	s.mu.Unlock()
+	for _, h := range handles {
+		h.AwaitEnd(ctx)
+	}
 }
 
 func (s *script) spawn(ctx context.Context, req stepsocket.Request) ([]byte, error) {
@@ -169,7 +182,7 @@ func (s *script) find(ctx context.Context, names []string) (found []journal.Hand
 	defer s.mu.Unlock()
 	byName := map[string][]journal.Handle{}
 	for _, h := range s.handles {
-		byName[h.Entry().GetName()] = append(byName[h.Entry().GetName()], h)
+		byName[h.Name()] = append(byName[h.Name()], h)
 		if len(names) == 0 && h.Entry().GetKind() == rowlockv1.JournalEntry_child {
 			found = append(found, h)
 		}
@@ -179,7 +192,7 @@ func (s *script) find(ctx context.Context, names []string) (found []journal.Hand
 		case 1:
 			found = append(found, matches[0])
 		case 0:
-			return nil, journal.Fail(ctx, fmt.Errorf("%q has not been started with 'rowlock step spawn', 'timer' or 'signal'", name))
+			return nil, journal.Fail(ctx, fmt.Errorf("%q is not from 'rowlock step spawn', 'timer', 'signal' or 'candidate'", name))
 		default:
 			return nil, journal.Fail(ctx, fmt.Errorf("%q is ambiguous: give the child, timer and signal different names", name))
 		}
@@ -208,7 +221,7 @@ func (s *script) first(ctx context.Context, req stepsocket.Request) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	return line([]byte(handles[i].Entry().GetName())), nil
+	return line([]byte(handles[i].Name())), nil
 }
 
 // line returns value with a final newline.

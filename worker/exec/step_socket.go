@@ -36,6 +36,7 @@ type stepSocket struct {
 	closed   context.Context // done when the script has exited
 	stop     context.CancelFunc
 	serving  sync.WaitGroup
+	drained  sync.Map // the pipes that drainInput holds
 }
 
 func listenForSteps(ctx context.Context, kill func()) (*stepSocket, error) {
@@ -88,9 +89,9 @@ func (s *stepSocket) accept(ctx context.Context) {
 // watcher returns the hooks for runGroup. s may be nil.
 func (s *stepSocket) watcher() groupWatcher {
 	if s == nil {
-		return groupWatcher{started: func(int) {}, failed: func() {}}
+		return groupWatcher{started: func(int) {}, failed: func() {}, spared: func() []int { return nil }}
 	}
-	return groupWatcher{started: s.jobs.started, failed: s.abort}
+	return groupWatcher{started: s.jobs.started, failed: s.abort, spared: s.jobs.candidatePIDs}
 }
 
 func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
@@ -106,12 +107,16 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 	defer c.leave()
 	ctx, cancel := context.WithCancelCause(journal.WithPatience(ctx, c.patience))
 	defer cancel(nil)
-	s.serving.Go(func() { c.read(in, cancel) })
+	isCandidate := req.Op == stepsocket.Candidate
+	if isCandidate {
+		c.markCandidate()
+	}
+	s.serving.Go(func() { c.read(in, cancel, isCandidate) })
 	s.script.begin()
 	if req.Op == stepsocket.Run && journal.From(ctx).StepAsRun() {
 		req.Op = stepsocket.Exec
 	}
-	c.stoppable = req.Op == stepsocket.Exec
+	c.stoppable = req.Op == stepsocket.Exec || isCandidate
 	output, err := s.script.do(ctx, req, c.run)
 	if journal.Pauses(err) {
 		// The command stays blocked until it is killed, so that the script cannot continue after it.
@@ -120,7 +125,13 @@ func (s *stepSocket) serve(ctx context.Context, conn net.Conn) {
 		<-s.closed.Done()
 		return
 	}
+	if !c.ran.Load() && (req.Op == stepsocket.Exec || req.Op == stepsocket.Run) {
+		s.drainInput(c.command, journal.From(ctx).Took(req.Name))
+	}
 	_ = c.send(s.script.response(req, c.ran.Load(), output, err)) // fails if the command was killed
+	if isCandidate && err == nil {
+		s.script.awaitCandidate(ctx, req.Name)
+	}
 }
 
 // connection is a step command that is waiting for its response.
@@ -128,7 +139,8 @@ type connection struct {
 	*command
 	outcome chan stepsocket.Outcome // closed if the command ends without one
 	ran     atomic.Bool
-	// stoppable means that a graceful cancellation sends SIGTERM to the program.
+	killed  atomic.Bool // the outcome of a program that has timed out is still unread
+	// stoppable means that a graceful cancellation or a lost race sends SIGTERM to the program.
 	stoppable bool
 
 	sending sync.Mutex // guards out, which an abandoned run may still use
@@ -143,12 +155,17 @@ func (c *connection) send(resp stepsocket.Response) error {
 	return c.out.Encode(resp)
 }
 
-// read receives the outcome of a step's program. If the command ends instead, the script has cancelled its operation.
-func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc) {
-	var outcome stepsocket.Outcome
-	if in.Decode(&outcome) == nil {
-		c.outcome <- outcome
-		return
+// read receives the outcome of a step's program or, for a candidate, of each of its runs. If the command ends instead, the script has
+// cancelled its operation.
+func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc, repeats bool) {
+	for {
+		var outcome stepsocket.Outcome
+		if in.Decode(&outcome) != nil {
+			break
+		}
+		if c.outcome <- outcome; !repeats {
+			return
+		}
 	}
 	cancel(errCommandEnded)
 	close(c.outcome)
@@ -156,10 +173,13 @@ func (c *connection) read(in *json.Decoder, cancel context.CancelCauseFunc) {
 
 // run implements runCommand. At a shutdown, it still waits for the program, which receives the signal too and may finish.
 func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, error) {
-	c.ran.Store(true)
+	if c.ran.Store(true); c.killed.Swap(false) {
+		<-c.outcome
+	}
 	if err := c.send(stepsocket.Response{Run: true, Key: key}); err != nil {
 		return stepsocket.Outcome{}, err
 	}
+	var terminate <-chan time.Time
 	for done := ctx.Done(); ; {
 		select {
 		case outcome, ok := <-c.outcome:
@@ -171,10 +191,15 @@ func (c *connection) run(ctx context.Context, key string) (stepsocket.Outcome, e
 		case <-done:
 			if done = nil; errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(context.Cause(ctx), journal.ErrTimeout) {
 				c.signalChildren(os.Kill)
+				c.killed.Store(true)
 				return stepsocket.Outcome{}, ctx.Err()
 			}
-			if c.stoppable && errors.Is(context.Cause(ctx), journal.ErrTaskCancelled) {
-				c.signalChildren(syscall.SIGTERM)
+			if cause := context.Cause(ctx); c.stoppable && (errors.Is(cause, journal.ErrTaskCancelled) || errors.Is(cause, journal.ErrLoser)) {
+				terminate = time.After(0)
+			}
+		case <-terminate:
+			if !c.signalChildren(syscall.SIGTERM) { // the program may not have started yet
+				terminate = time.After(acceptPause)
 			}
 		}
 	}

@@ -26,7 +26,8 @@
 // counted. Ignoring the error does not help: all later calls return it too, and the task suspends whatever the handler returns.
 //
 // Steps and waits can run in concurrent goroutines. A wait then blocks until the others have been outside this package for half a second.
-// [Parallel] knows its branches, so it needs no such delay. Results return in their recorded order.
+// [Parallel] knows its branches, so it needs no such delay. Goroutines have no guaranteed order, so race steps with [Candidate] and
+// [First], which records the winner.
 //
 // # Errors
 //

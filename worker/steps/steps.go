@@ -20,7 +20,7 @@ var (
 	ErrSuspended = journal.ErrSuspended
 	// ErrSignalTimeout means that a signal did not arrive in time. If the handler returns it, the task fails permanently.
 	ErrSignalTimeout = journal.ErrSignalTimeout
-	// ErrCancelled is the result of a timer or signal that First cancelled. If the handler returns it, the task fails permanently.
+	// ErrCancelled is the result of a timer, signal or candidate that First cancelled. If the handler returns it, the task fails permanently.
 	ErrCancelled = journal.ErrLoser
 	// ErrStepTimeout means that the function of a step exceeded its Timeout.
 	ErrStepTimeout = journal.ErrStepTimeout
@@ -73,14 +73,19 @@ func Do(ctx context.Context, name string, fn func(context.Context) error, option
 }
 
 func step[T any](ctx context.Context, name string, fn func(context.Context) (T, error), o journal.Options) (T, error) {
-	data, err := journal.Step(ctx, name, o, func(ctx context.Context) ([]byte, error) {
+	data, err := journal.Step(ctx, name, o, encoding(name, fn))
+	return decode[T](ctx, name, data, err)
+}
+
+// encoding returns a function that encodes the value of fn.
+func encoding[T any](name string, fn func(context.Context) (T, error)) journal.Func {
+	return func(ctx context.Context) ([]byte, error) {
 		value, err := fn(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return encode(ctx, name, value)
-	})
-	return decode[T](ctx, name, data, err)
+	}
 }
 
 func do(ctx context.Context, name string, fn func(context.Context) error, o journal.Options) error {

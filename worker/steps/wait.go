@@ -15,7 +15,7 @@ type Handle interface {
 	handle() journal.Handle
 }
 
-// Future is a timer, signal or child that has been started. It is valid for one attempt.
+// Future is a timer, signal or child that has been started, or a Candidate. It is valid for one attempt.
 type Future[T any] struct{ entry journal.Handle }
 
 func future[T any](entry journal.Handle, err error) (*Future[T], error) {
@@ -28,13 +28,13 @@ func future[T any](entry journal.Handle, err error) (*Future[T], error) {
 func (f *Future[T]) handle() journal.Handle { return f.entry }
 
 // Name returns the name of the journal entry.
-func (f *Future[T]) Name() string { return f.entry.Entry().GetName() }
+func (f *Future[T]) Name() string { return f.entry.Name() }
 
-// ID returns the task ID of a child, and "" for a timer or signal.
+// ID returns the task ID of a child, and "" for other futures.
 func (f *Future[T]) ID() string { return f.entry.Entry().GetChildId() }
 
 // Result returns the signal's payload or the child's result, or ErrSuspended if it is not ready. The error is ErrSignalTimeout,
-// ErrCancelled, ErrTaskCancelled or a *ChildFailedError if there will be none.
+// ErrCancelled, ErrTaskCancelled or a *ChildFailedError if there will be none. For a Candidate, it runs the step if necessary, like Run.
 func (f *Future[T]) Result(ctx context.Context) (result T, err error) {
 	results, err := All(ctx, f)
 	if err != nil {
@@ -99,6 +99,14 @@ func Message[T any](ctx context.Context, name, mailbox string, timeout time.Dura
 	return future[T](journal.Signal(ctx, name, mailbox, timeout))
 }
 
+// Candidate returns a future for a step, which runs as in Run when First, All or Result needs it. If it loses a race, its context is
+// cancelled with the cause ErrCancelled, it is not retried, and it has no result. A function that ignores its context is left running.
+func Candidate[T any](ctx context.Context, name string, fn func(context.Context) (T, error), options ...StepOption) (*Future[T], error) {
+	return future[T](journal.Candidate(ctx, name, func(ctx context.Context) ([]byte, error) {
+		return journal.Step(ctx, name, optionsOf(ctx, true, options), encoding(name, fn))
+	}))
+}
+
 // Spawn enqueues a child exactly once, without waiting for it. R is the type of its result. The child runs in the parent's queue unless
 // its arguments or options name another, and continues the parent's trace. Cancelling the parent cancels it. The client's middleware does
 // not apply.
@@ -161,6 +169,8 @@ func Keep() FirstOption { return func(o *firstOptions) { o.keep = true } }
 
 // First suspends the task until one of the handles is ready, and returns the one that became ready first, even if it failed. It records
 // the winner under name, and cancels the pending handles. A cancelled handle never wins. To mix types, pass a []Handle.
+//
+// To race steps, pass futures from Candidate. Unlike the winner of a race between goroutines, that of First is the same in every replay.
 func First[H Handle](ctx context.Context, name string, handles []H, options ...FirstOption) (winner H, err error) {
 	var o firstOptions
 	for _, option := range options {

@@ -45,12 +45,19 @@ func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ..
 	}
 	req.Inside = p.Getenv(stepsocket.EnvStep)
 	req.Shield, _ = cmd.Flags().GetBool(shieldFlag) // all step commands have it
+	if req.Op == stepsocket.Candidate && p.Getenv(envCandidate) == "" {
+		resp, err := startCandidate(p, req, command)
+		return conclude(p, resp, err)
+	}
 	conn, err := net.Dial("unix", path)
 	if err != nil {
 		return cli.Exitf(stepsocket.ExitError, "cannot reach the worker: the attempt has ended, or this is another user (%s)",
 			cli.Cause(err))
 	}
 	defer conn.Close()
+	if req.Op == stepsocket.Candidate {
+		return serveCandidate(ctx, p, conn, command)
+	}
 	in, out := json.NewDecoder(conn), json.NewEncoder(conn)
 	receive := func() (resp stepsocket.Response, err error) {
 		err = in.Decode(&resp)
@@ -77,6 +84,11 @@ func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ..
 		case <-time.After(killTime):
 		}
 	}
+	return conclude(p, resp, err)
+}
+
+// conclude prints the worker's response, or returns its error.
+func conclude(p *cli.Program, resp stepsocket.Response, err error) error {
 	switch {
 	case err != nil:
 		return cli.Exitf(stepsocket.ExitError, "the attempt was interrupted (%s)", cli.Cause(err))

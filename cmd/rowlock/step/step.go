@@ -31,7 +31,7 @@ Exit codes:
   2      usage error, or not running under 'rowlock worker --exec'
   122    the task was cancelled gracefully: compensate, and exit with this code
   123    a child failed
-  124    a step or wait timed out, or 'step first' cancelled the timer or signal
+  124    a step or wait timed out, or 'step first' cancelled the timer, signal or candidate
   125    the journal could not be used, for example because a name was used twice
   other  the exit code of the command of 'step exec'`,
 		Example: `  rowlock step exec ask -- ./ask-manager
@@ -55,7 +55,7 @@ Exit codes:
 		spawnCommand(p),
 		timeCommand(p, stepsocket.Timer, "Start a timer for 'step first' or 'step all', without waiting"),
 		signalCommand(p, stepsocket.Signal, "Expect a signal for 'step first' or 'step all', without waiting"),
-		allCommand(p), firstCommand(p),
+		candidateCommand(p), allCommand(p), firstCommand(p),
 	)
 	return cmd
 }
@@ -72,7 +72,8 @@ It runs again if the worker dies before that, so pass ROWLOCK_IDEMPOTENCY_KEY to
 
 A failed command is retried with the task's attempts and backoff. After the last attempt, or if it exits with
 100 or a code of --final, the failure is final: this and all later attempts of the task get that exit code.
-A graceful cancellation sends the command SIGTERM.`
+A graceful cancellation sends the command SIGTERM. If the command does not run, input that is piped to it is
+discarded.`
 	cmd.Example = `  invoice=$(rowlock step exec invoice -- ./create-invoice "$order")
   rowlock step exec pay --final 3 -- sh -c './pay --key "$ROWLOCK_IDEMPOTENCY_KEY"'`
 	cmd.Flags().IntSlice(finalFlag, nil, "exit codes that are not retried")
@@ -206,8 +207,8 @@ cancels them.`,
 func allCommand(p *cli.Program) *cobra.Command {
 	return &cobra.Command{
 		Use:   "all [NAME…]",
-		Short: "Suspend the task until children, timers or signals are all ready, and print their results",
-		Long: `Suspend the task until children, timers or signals are all ready, and print their results.
+		Short: "Wait until children, timers, signals or candidates are all ready, and print their results",
+		Long: `Wait until children, timers, signals or candidates are all ready, and print their results.
 
 Without names, it waits for all children that this attempt has spawned. Results are printed in order, each
 ending in a newline. If any failed, nothing is printed, and the exit code is that of the first failure.`,
@@ -222,11 +223,11 @@ ending in a newline. If any failed, nothing is printed, and the exit code is tha
 func firstCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "first NAME CANDIDATE…",
-		Short: "Suspend the task until a child, timer or signal is ready, and print its name",
-		Long: `Suspend the task until a child, timer or signal is ready, and print its name.
+		Short: "Wait until a child, timer, signal or candidate is ready, and print its name",
+		Long: `Wait until a child, timer, signal or candidate is ready, and print its name.
 
 The winner is recorded as NAME, and the other candidates are cancelled. Print its result with
-'step all'.`,
+'step all'. To race commands, define them with 'step candidate'.`,
 		Example: `  rowlock step signal approved; rowlock step signal rejected; rowlock step timer expired 3d
   winner=$(rowlock step first decision approved rejected expired)`,
 		Args: cli.Args(2, -1),

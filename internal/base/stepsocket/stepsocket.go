@@ -3,6 +3,8 @@
 // Each command opens a connection to the attempt's Unix socket, sends a Request as JSON and receives a Response. For a step that has to
 // run, the worker first sends a Response with Run set, and the command sends the Outcome. If the step times out, the final Response
 // arrives before that. A command that suspends the task gets no response: the worker kills the script.
+//
+// A candidate keeps its connection after the first Response. It then receives one with Run set for each attempt, until the worker closes it.
 package stepsocket
 
 import "time"
@@ -31,6 +33,7 @@ type Op string
 const (
 	Exec       Op = "exec"
 	Run        Op = "run"
+	Candidate  Op = "candidate"
 	Checkpoint Op = "checkpoint"
 	Save       Op = "save"
 	Sleep      Op = "sleep"

@@ -33,7 +33,8 @@ type explainer struct {
 
 // Task returns at least one reason why a task is not running, most important first.
 func Task(v *raftfsm.View, keeper *session.Keeper, t *task.Task) []*pb.Reason {
-	return explainer{v, keeper}.explain(t)
+	e := explainer{v, keeper}
+	return append(e.explain(t), e.queuedReceives(t)...)
 }
 
 // explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".

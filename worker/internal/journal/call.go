@@ -75,13 +75,7 @@ func (j *Journal) call(ctx context.Context, l limit, fn Func) (value []byte, tim
 	late := fmt.Errorf("%w after %v", ErrStepTimeout, l.timeout.Round(time.Millisecond))
 	ctx, cancel := context.WithTimeoutCause(ctx, l.timeout, late)
 	defer cancel()
-	done := make(chan ending, 1)
-	go func() {
-		var e ending
-		defer func() { e.panicked = j.notePanic(recover()); done <- e }()
-		e.value, e.err = fn(ctx)
-		e.returned = true
-	}()
+	done := j.callAside(ctx, fn)
 	abandon := time.NewTimer(l.timeout + l.grace)
 	defer abandon.Stop()
 	select {
@@ -94,6 +88,18 @@ func (j *Journal) call(ctx context.Context, l limit, fn Func) (value []byte, tim
 	case <-abandon.C:
 		return nil, true, fmt.Errorf("%w: %w", late, context.DeadlineExceeded)
 	}
+}
+
+// callAside calls fn in a new goroutine.
+func (j *Journal) callAside(ctx context.Context, fn Func) <-chan ending {
+	done := make(chan ending, 1)
+	go func() {
+		var e ending
+		defer func() { e.panicked = j.notePanic(recover()); done <- e }()
+		e.value, e.err = fn(ctx)
+		e.returned = true
+	}()
+	return done
 }
 
 // ending is how a function in another goroutine ended.

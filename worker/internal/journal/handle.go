@@ -13,11 +13,17 @@ import (
 // maxDuration is the longest sleep or timeout that the servers accept.
 const maxDuration = 100 * 365 * 24 * time.Hour
 
-// Handle is a sleep, signal or child. Its state may be stale: if it is pending, waiting for it suspends the task, and the servers resume
-// the task at once if it has become ready in the meantime.
-type Handle struct{ slot *slot }
+// Handle is a sleep, signal, child or candidate. Its state may be stale: if it is pending, waiting for it suspends the task, and the servers
+// resume the task at once if it has become ready in the meantime.
+type Handle struct {
+	slot *slot
+	step *candidate // nil for the other kinds
+}
 
-// Entry returns the handle's entry, which must not be modified.
+// Name returns the name of the handle's entry.
+func (h Handle) Name() string { return h.slot.name }
+
+// Entry returns the handle's entry, which must not be modified. A candidate may have none.
 func (h Handle) Entry() *pb.JournalEntry { return h.slot.entry() }
 
 // Timer returns the handle of a sleep that ends after d or, if it is not zero, at until.
@@ -49,6 +55,7 @@ func Signal(ctx context.Context, name, mailbox string, timeout time.Duration) (H
 			return j.fail(invalidName("mailbox", mailbox))
 		}
 		w.Mailbox = mailbox
+		j.warnOfOlderReceive(mailbox, name)
 		return j.requireLevel6(k)
 	})
 }
@@ -64,7 +71,7 @@ func start(ctx context.Context, k key, fill func(*Journal, *pb.JournalWrite) err
 	slot, err := j.claim(k)
 	// A signal that arrived early is written too, which records where the handler reached it.
 	if e := slot.entry(); err != nil || e != nil && (k.kind != pb.JournalEntry_signal || e.GetPosition() != 0) {
-		return Handle{slot}, err
+		return Handle{slot: slot}, err
 	}
 	w := &pb.JournalWrite{Kind: k.kind, Name: k.name}
 	if err = fill(j, w); err == nil {
@@ -76,7 +83,23 @@ func start(ctx context.Context, k key, fill func(*Journal, *pb.JournalWrite) err
 	if err != nil {
 		j.release(slot)
 	}
-	return Handle{slot}, err
+	return Handle{slot: slot}, err
+}
+
+// warnOfOlderReceive warns, once in an attempt, if a new receive has to wait behind another. The handler has probably abandoned that one,
+// which the worker cannot see.
+func (j *Journal) warnOfOlderReceive(mailbox, name string) {
+	older := ""
+	j.mu.Lock()
+	for k, s := range j.slots {
+		if e := s.entry(); !j.warned && k.kind == pb.JournalEntry_signal && pending(e) && cmp.Or(e.GetMailbox(), k.name) == mailbox {
+			older, j.warned = k.name, true
+		}
+	}
+	j.mu.Unlock()
+	if older != "" && j.attempt.Warner != nil {
+		j.attempt.Warner.WarnOfOlderReceive(mailbox, older, name)
+	}
 }
 
 // All returns the values of handles, or suspends until all are ready. Its error is the first failure in list order.
@@ -89,10 +112,14 @@ func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	if err := s.journal.cancellationAt(handles); err != nil {
 		return nil, err
 	}
-	slots := make([]*slot, len(handles))
+	steps, others := s.journal.split(handles)
+	if err := s.complete(ctx, steps); err != nil {
+		return nil, err
+	}
+	slots := make([]*slot, len(others))
 	var due time.Time
 	timed := true
-	for i, h := range handles {
+	for i, h := range others {
 		if slots[i] = h.slot; pending(h.Entry()) {
 			d := deadlineOf(h.slot)
 			if timed = timed && !d.IsZero() && h.slot.kind != pb.JournalEntry_child; d.After(due) {
@@ -110,19 +137,28 @@ func All(ctx context.Context, handles ...Handle) ([][]byte, error) {
 	values := make([][]byte, len(handles))
 	for i, h := range handles {
 		s.passed()
-		if err := failureOf(h.Entry()); err != nil {
-			if stopped := s.awaitTurn(ctx, h.Entry()); stopped != nil {
-				return nil, stopped
-			}
-			s.journal.give(err, h)
-			return nil, err
-		}
-		if values[i], err = s.journal.value(h.Entry()); err != nil {
+		if values[i], err = s.resultOf(ctx, h); err != nil {
 			return nil, err
 		}
 	}
 	s.journal.give(nil, handles...)
 	return values, nil
+}
+
+// resultOf returns the value or failure of a handle that is ready.
+func (s *scope) resultOf(ctx context.Context, h Handle) ([]byte, error) {
+	if h.step != nil {
+		return h.step.outcome()
+	}
+	err := failureOf(h.Entry())
+	if err == nil {
+		return s.journal.value(h.Entry())
+	}
+	if stopped := s.awaitTurn(ctx, h.Entry()); stopped != nil {
+		return nil, stopped
+	}
+	s.journal.give(err, h)
+	return nil, err
 }
 
 // awaitTurn holds a provisional timeout or failure of a child at the barrier. No recorded work has followed it, so it must not overtake

@@ -37,6 +37,12 @@ type Postponer interface {
 	Postpone(ctx context.Context, reason string) error
 }
 
+// Warner logs warnings.
+type Warner interface {
+	// WarnOfOlderReceive is called when a receive starts while an older one, which gets the next message, waits on the same mailbox.
+	WarnOfOlderReceive(mailbox, older, newer string)
+}
+
 // Attempt is what a Journal needs from the attempt that it belongs to.
 type Attempt struct {
 	Task  *pb.LeasedTask
@@ -44,6 +50,8 @@ type Attempt struct {
 	Cache *Cache // may be nil
 	Codec client.Codec
 	Log   FailureLog // may be nil
+	// Warner, which may be nil, is told of a mistake in the handler.
+	Warner Warner
 	// Postponer is needed only below feature level 6.
 	Postponer Postponer
 	// TraceContext points to the trace context for children, which middleware may change.
@@ -91,6 +99,7 @@ type Journal struct {
 	pause           time.Duration // the servers ask for a snooze instead of another step
 	cancelRequested bool          // a graceful cancellation waits to be delivered
 	cancelDelivered bool
+	warned          bool // see warnOfOlderReceive
 	shields         int  // calls of Shield in progress
 	shieldSuspended bool // a Shield has returned only because its scope is suspended
 	// The handler has received a failure of Step, or a failed child or timeout, and may be compensating.
@@ -103,13 +112,15 @@ type Journal struct {
 	panicStack []byte // see PanicStack
 }
 
-// scope is the handler, one branch of Parallel, or the function of a step.
+// scope is the handler, one branch of Parallel, an attempt of a candidate, or the function of a step.
 type scope struct {
 	journal *Journal
 	parent  *scope
 	group   *group    // set for a branch
 	step    string    // the step whose function this is
 	owner   Goroutine // the goroutine that runs the handler or the branch
+
+	abandon <-chan struct{} // set for a candidate; closed when it has lost
 
 	active  int     // operations in progress, including the parked waits
 	started int     // operations so far
@@ -249,6 +260,7 @@ func (s *scope) leave() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.active, s.active = j.active-1, s.active-1
+	j.turns.returned = true
 	j.notify()
 }
 

@@ -13,14 +13,17 @@ import (
 // react, so that the results of a large fan-out are not delayed for long.
 const maxTurn = 50 * time.Millisecond
 
-// turns returns results to concurrent goroutines in their recorded order, so that a replay of a race has the same winner.
+// turns returns results to concurrent goroutines in their recorded order, and lets the handler react to each. It cannot see the goroutines
+// themselves, so it waits for them only briefly. First does not depend on it.
 type turns struct {
 	now     time.Time // the servers' time, as far as results have shown it
 	waiting []*turn   // latest first
 	timer   *time.Timer
 
 	ended, given time.Time // when the last result was recorded, and when the handler received it
-	reacted      bool      // the handler has since made a call that began after that result
+	count        int       // the results so far
+	returned     bool      // a call has returned since the last of them
+	reacted      bool      // the handler has since made a call that follows that result
 	ignored      int       // the consecutive results to which the handler has not reacted in time
 	missed       int       // the results that the handler has not asked for in time
 }
@@ -28,8 +31,8 @@ type turns struct {
 // turn is a result that waits to be returned.
 type turn struct {
 	*slot
-	started, ended, asked time.Time
-	ready                 chan struct{}
+	ended, asked time.Time
+	ready        chan struct{}
 }
 
 // orderResults sets the order of the recorded results. A worker learns of a signal or a child only between attempts, so one that ended
@@ -54,17 +57,25 @@ func orderResults(loaded []slot) {
 	}
 	slices.SortStableFunc(results, byEnd)
 	for i := 1; i < len(results); i++ {
-		if results[i].started().Before(results[i-1].ended) {
-			results[i].after = results[i-1]
-		}
+		results[i].after = results[i-1]
 	}
 }
 
 func (s *slot) started() time.Time { return s.entry().GetStartedAt().AsTime() }
 
+// follows reports whether the call of a slot can be a reaction to the last result: it was made after that result had been returned. A
+// recorded start is late by the time that its write took, so it can prove that two calls overlapped, but never that they did not.
+func (t *turns) follows(s *slot) bool {
+	return s.calledAfter == t.count && !s.started().Before(t.ended)
+}
+
 // noteCall ends the turn of the last result if the handler's call follows from it. The caller holds mu.
 func (j *Journal) noteCall(s *slot) {
-	if t := &j.turns; !t.reacted && (s.entry() == nil || !s.started().Before(t.ended)) {
+	t := &j.turns
+	if t.returned {
+		s.calledAfter = t.count
+	}
+	if !t.reacted && (s.entry() == nil || t.follows(s)) {
 		t.reacted, t.ignored = true, 0
 		j.giveTurns()
 	}
@@ -78,7 +89,7 @@ func (s *scope) takeTurn(ctx context.Context, slots ...*slot) {
 	defer j.mu.Unlock()
 	for _, slot := range slots {
 		if ended := cmp.Or(slot.ended, slot.entry().GetFinishedAt().AsTime()); !ended.Before(next.ended) {
-			next.slot, next.started, next.ended = slot, slot.started(), ended
+			next.slot, next.ended = slot, ended
 		}
 	}
 	if next.slot == nil {
@@ -138,7 +149,7 @@ func (t *turns) delay(next *turn) (limit time.Duration) {
 	switch {
 	case next.followsUntaken():
 		limit = maxTurn/time.Duration(1+t.missed) - min(time.Since(next.asked), time.Since(t.given))
-	case !t.reacted && next.started.Before(t.ended):
+	case !t.reacted && !t.follows(next.slot):
 		limit = min(maxTurn/time.Duration(1+t.ignored), next.ended.Sub(t.ended)) - time.Since(t.given)
 	}
 	if limit < time.Millisecond { // timers are not that precise
@@ -149,6 +160,7 @@ func (t *turns) delay(next *turn) (limit time.Duration) {
 
 func (t *turns) give(next *turn) {
 	next.taken, t.ended, t.given, t.reacted = true, next.ended, time.Now(), false
+	t.count, t.returned = t.count+1, false
 }
 
 // giveTurns returns the waiting results that are due. The caller holds mu.

@@ -16,7 +16,7 @@ type winner struct {
 }
 
 // First returns the index of the handle that became ready first, or suspends until one is. The others are cancelled unless keep is set.
-// The servers decide the race. Below feature level 6, the worker does, and records the winner as a step.
+// The servers decide the race. If it has steps, and below feature level 6, the worker does, and records the winner as a step.
 func First(ctx context.Context, name string, handles []Handle, keep bool) (int, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {
@@ -24,13 +24,20 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 	}
 	defer s.leave()
 	j, k := s.journal, key{pb.JournalEntry_step, name}
-	if j.level6() && j.lookup(k) == nil {
+	hasSteps := slices.ContainsFunc(handles, func(h Handle) bool { return h.step != nil })
+	if j.level6() && j.lookup(k) == nil && !hasSteps {
 		k.kind = pb.JournalEntry_race
 	}
-	defer j.expectWait(k)()
+	start := s.raceSteps
+	if !hasSteps {
+		start = s.startRace
+		defer j.expectWait(k)()
+	} else if inner := j.lookup(key{pb.JournalEntry_race, name}); inner != nil {
+		j.pass(inner)
+	}
 	race, err := j.claim(k)
 	if err == nil && race.entry() == nil {
-		err = s.startRace(ctx, k, handles, keep)
+		err = start(ctx, k, handles, keep)
 	}
 	if err == nil {
 		err = s.waitFor(ctx, firstDeadline(handles), race)
@@ -44,12 +51,15 @@ func First(ctx context.Context, name string, handles []Handle, keep bool) (int, 
 		return 0, j.noCandidates(name, handles)
 	}
 	i, err := j.recordedWinner(race.entry(), handles)
-	if err == nil {
-		s.takeTurn(ctx, race, handles[i].slot)
-		s.passed()
+	if err != nil {
+		return 0, err
+	}
+	j.settleSteps(handles, handles[i], keep)
+	s.takeTurn(ctx, race, handles[i].slot)
+	if s.passed(); handles[i].step == nil {
 		j.give(failureOf(handles[i].Entry()), handles[i])
 	}
-	return i, err
+	return i, nil
 }
 
 // firstDeadline returns the earliest deadline of the pending sleeps and signals, or zero.
@@ -119,15 +129,21 @@ func (s *scope) decideLocally(ctx context.Context, k key, handles []Handle, keep
 	if best == nil {
 		return s.suspend(ctx, wait{numbers: pendingNumbers(handles), first: true})
 	}
-	value, _ := json.Marshal(winner{best.GetKind().String(), best.GetName()}) // two strings always encode
-	w, err := s.journal.valueWrite(k, value)
+	if keep {
+		return s.journal.recordWinner(k, best, nil)
+	}
+	return s.journal.recordWinner(k, best, pendingNumbers(handles))
+}
+
+// recordWinner writes a race that the worker has decided, and cancels and removes other entries in the same write.
+func (j *Journal) recordWinner(k key, won *pb.JournalEntry, cancel []uint32, removed ...*slot) error {
+	value, _ := json.Marshal(winner{won.GetKind().String(), won.GetName()}) // two strings always encode
+	w, err := j.valueWrite(k, value)
 	if err != nil {
 		return err
 	}
-	if !keep {
-		w.Cancel = pendingNumbers(handles)
-	}
-	result, err := s.journal.write(w)
+	w.Cancel = cancel
+	result, err := j.write(w, removed...)
 	if e := result.GetEntry(); e.GetValueOmitted() { // saves reading it back
 		e.Value, e.ValueOmitted = w.GetValue(), false
 	}

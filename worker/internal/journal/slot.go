@@ -33,9 +33,11 @@ type slot struct {
 	failures int  // how many calls of the step have failed in this attempt, including replays
 
 	stop  context.CancelCauseFunc // see startRunning
-	after *slot                   // the recorded result that arrived just before this one, if this one was in progress then
+	after *slot                   // the recorded result that arrived just before this one
 	ended time.Time               // its place in the order of results; zero unless the attempt started with the result
 	taken bool                    // the handler has received the result
+
+	calledAfter int // turns.count at the time of the call, if the last of those results had been returned
 }
 
 // endContext cancels the context of the step's last function. The caller holds mu.

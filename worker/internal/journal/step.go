@@ -140,8 +140,11 @@ func (c *stepCall) run(fn Func) ([]byte, error) {
 	}
 	j.startedStep.Store(true)
 	limit, begin := j.limitOf(c.Options), time.Now()
-	value, timedOut, err := j.call(inner, limit, intercepted(c.ctx, k.name, fn))
+	value, timedOut, err := j.call(inner, limit, c.abandonable(intercepted(c.ctx, k.name, fn)))
 	c.endRunning()
+	if c.abandon != nil && wraps(err, errAbandoned) {
+		return nil, err
+	}
 	if err != nil && isStopped(inner) && j.ctx.Err() == nil {
 		return nil, cmp.Or(c.interrupt(true), err)
 	}
@@ -213,4 +216,13 @@ func (c *stepCall) deliver(f *failure, final bool) error {
 		j.standing = append(j.standing, f)
 	}
 	return f.err
+}
+
+// Took returns for how long the recorded run of a step lasted, or 0. j may be nil.
+func (j *Journal) Took(name string) time.Duration {
+	if j == nil {
+		return 0
+	}
+	s := j.lookup(key{pb.JournalEntry_step, name})
+	return s.entry().GetFinishedAt().AsTime().Sub(s.started())
 }
