@@ -27,11 +27,11 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overlo
 from rowlock import _django, _hooks, errors, records, tasks
 from rowlock._control import control
 from rowlock._http import Message
-from rowlock._steps import execution
+from rowlock._steps import candidates, execution, races
 from rowlock._steps.drivers import Operation
 from rowlock._steps.drivers import arun as _arun
 from rowlock._steps.drivers import run as _run
-from rowlock._steps.journal import Journal, current_journal
+from rowlock._steps.journal import RESULTS, Journal, current_journal
 from rowlock._steps.replay import NEVER, stamp
 from rowlock._values import stored
 from rowlock.errors import ChildFailed, Duration, SignalTimeout, StepFailed, StepTimeout, Suspended, TaskCancelled
@@ -46,9 +46,9 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Child", "ChildFailed", "Cursor", "Handle", "SignalTimeout", "StepFailed", "StepTimeout", "Suspended", "TaskCancelled",
-    "aall", "acheckpoint", "afirst", "all", "areceive", "arun", "asignal", "asleep", "asleep_until", "aspawn", "aspawn_many",
-    "astep", "atimer", "atimer_until", "await_signal", "checkpoint", "first", "idempotency_key", "receive", "run", "shield",
-    "signal", "sleep", "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
+    "aall", "acandidate", "acheckpoint", "afirst", "all", "areceive", "arun", "asignal", "asleep", "asleep_until", "aspawn",
+    "aspawn_many", "astep", "atimer", "atimer_until", "await_signal", "candidate", "checkpoint", "first", "idempotency_key",
+    "receive", "run", "shield", "signal", "sleep", "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
 ]  # fmt: skip
 
 P = ParamSpec("P")
@@ -293,9 +293,12 @@ class _Slot:
     journal: Journal
     entry: Message
     hint: Any
+    step: candidates.Candidate | None = None  # if it is set, the entry is only a placeholder
 
     def value(self) -> Operation[Any]:
         """Return the result of an entry that has ended, or raise its failure."""
+        if self.step:
+            return self.step.result()
         entry = self.entry
         kind, name, state = entry["kind"], entry["name"], entry["state"]
         failure: Exception
@@ -316,11 +319,11 @@ class _Slot:
 
 
 class Handle(Generic[T_co]):
-    """A timer, signal or child that a handler can wait for, alone or with `all` or `first`."""
+    """A timer, signal, child or candidate that a handler can wait for, alone or with `all` or `first`."""
 
     def __init__(self, journal: Journal, entry: Message, hint: Any) -> None:
         self.kind: str = entry["kind"]
-        """sleep, signal or child."""
+        """sleep, signal, child or step."""
         self.name: str = entry["name"]
         self._slot = _Slot(journal, entry, hint)
 
@@ -328,7 +331,7 @@ class Handle(Generic[T_co]):
         return f"<{self.kind} {self.name!r}>"
 
     def result(self) -> T_co:
-        """Wait for the result. Raise `SignalTimeout` or `ChildFailed` if there is none."""
+        """Wait for the result. Raise `SignalTimeout`, `ChildFailed` or `StepFailed` if there is none."""
         return _run(_all(_blocking(self._slot.journal), [self]))[0]
 
     async def aresult(self) -> T_co:
@@ -343,6 +346,58 @@ class Child(Handle[T_co]):
     def id(self) -> str:
         """The ID of the task; empty if it was not created because its unique key was taken."""
         return str(self._slot.entry.get("child_id", ""))
+
+
+def candidate(
+    name: str, fn: Callable[..., T], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
+) -> Handle[T]:  # fmt: skip
+    """Return a handle for a step, which runs as in `run`, but in its own thread, when `first`, `all` or `result` needs it.
+
+    If it loses a race, it is not retried and has no result. Its thread is abandoned, and stops at `current_task().check()`.
+    """
+    return _run(_candidate(_blocking(), name, partial(fn, *args, **kwargs), into, max_attempts, backoff, timeout, final or ()))
+
+
+@overload
+async def acandidate(
+    name: str, fn: Callable[..., Awaitable[T]], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
+) -> Handle[T]: ...  # fmt: skip
+@overload
+async def acandidate(
+    name: str, fn: Callable[..., Plain], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
+) -> Handle[Plain]: ...  # fmt: skip
+async def acandidate(
+    name: str, fn: Callable[..., Any], /, *args: Any, into: Any = None, max_attempts: int | None = None,
+    backoff: _Backoff | None = None, timeout: Duration | None = None, final: execution.Final = (), **kwargs: Any,
+) -> Handle[Any]:  # fmt: skip
+    """Like `candidate`, for asyncio. The function runs on the event loop, and is cancelled if it loses."""
+    call = partial(fn, *args, **kwargs)
+    return await _arun(_candidate(current_journal(), name, call, into, max_attempts, backoff, timeout, final or ()))
+
+
+def _candidate(journal: Journal, name: str, call: partial[Any], into: Any, *options: Any) -> Operation[Handle[Any]]:
+    with journal.operation():
+        journal.running.check()
+        yield from journal.prepare(f"step {name!r}")
+        if journal.claim("step", name) is None:  # a replay reaches the entry even if it never asks for the result
+            journal.release("step", name)
+    handle: Handle[Any] = Handle(journal, {"kind": "step", "name": name, "number": 0, "state": "done"}, Any)
+    step = execution.Step(journal, name, stored.return_type(call.func) if into is None else into, *options)
+    _slot(handle).step = candidates.Candidate(journal, name, step, call, asyncio._get_running_loop())
+    return handle
+
+
+def _steps_of(handles: Sequence[Handle[Any]]) -> list[candidates.Candidate]:
+    return [step for handle in handles if (step := _slot(handle).step)]
+
+
+def _entries_of(handles: Sequence[Handle[Any]]) -> list[Message]:
+    """Return the current entries of the handles that are not steps."""
+    _pending(handles)
+    return [_slot(handle).entry for handle in handles if handle.kind != "step"]
 
 
 def all(handles: Iterable[Handle[T]]) -> list[T]:  # noqa: A001
@@ -362,11 +417,12 @@ def _all(journal: Journal, handles: Sequence[Handle[T]]) -> Operation[list[T]]:
             results.append((yield from _slot(handle).value()))
         return results
 
+    yield from candidates.complete(journal, _steps_of(handles))
     while True:
-        with journal.operation():
+        with journal.operation(catchable=(*RESULTS, StepFailed)):
             journal.running.check()
             yield from journal.prepare(f"the wait for {getattr(handles[0], 'name', '')!r}" if handles else "a wait")
-            pending, entries = _pending(handles), [_slot(h).entry for h in handles]
+            pending, entries = _pending(handles), _entries_of(handles)
             if interrupted := next((e for e in entries if e.get("interrupted")), None):
                 yield from journal.interruption(interrupted)
             if not pending:
@@ -378,7 +434,10 @@ def _all(journal: Journal, handles: Sequence[Handle[T]]) -> Operation[list[T]]:
 
 
 def first(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
-    """Return the handle that was ready first, and record that choice. Cancel the others, unless `keep` is set."""
+    """Return the handle that was ready first, and record that choice. Cancel the others, unless `keep` is set.
+
+    To race steps, pass handles from `candidate`. Unlike the winner of a race between threads, this one is the same in every replay.
+    """
     journal, listed = _blocking(), list(handles)
     with journal.waits.expecting():
         return _run(_first(journal, name, listed, keep))
@@ -394,6 +453,10 @@ async def afirst(name: str, handles: Iterable[H], *, keep: bool = False) -> H:
 def _first(journal: Journal, name: str, handles: Sequence[H], keep: bool) -> Operation[H]:
     if not handles:
         raise errors.Permanent(f"first({name!r}) needs at least one handle")
+    if steps := _steps_of(handles):
+        return _winner(
+            name, handles, (yield from races.StepRace(journal, name, steps, partial(_entries_of, handles), keep).winner())
+        )
     while True:
         with journal.operation():
             journal.running.check()
@@ -424,7 +487,7 @@ def _race(journal: Journal, name: str, handles: Sequence[Handle[Any]], keep: boo
     if race.get("interrupted"):
         yield from journal.interruption(race)
     if race["state"] == "cancelled":
-        raise _all_cancelled(name)
+        raise races.all_cancelled(name)
     return race
 
 
@@ -448,11 +511,7 @@ def _is_cancelled(handle: Handle[Any]) -> bool:
 
 def _check_candidates(name: str, handles: Sequence[Handle[Any]]) -> None:
     if not any(not _is_cancelled(h) for h in handles):
-        raise _all_cancelled(name)
-
-
-def _all_cancelled(name: str) -> Exception:
-    return errors.Permanent(f"all handles of first({name!r}) are cancelled: pass keep=True to the first() that they lost")
+        raise races.all_cancelled(name)
 
 
 def _winner(name: str, handles: Sequence[H], recorded: Any) -> H:
@@ -467,7 +526,7 @@ def _winner(name: str, handles: Sequence[H], recorded: Any) -> H:
 
 def _slot(handle: Handle[Any]) -> _Slot:
     if not isinstance(handle, Handle):
-        raise errors.Permanent(f"expected a handle from timer, signal or spawn, not {type(handle).__name__}")
+        raise errors.Permanent(f"expected a handle from timer, signal, spawn or candidate, not {type(handle).__name__}")
     return handle._slot  # noqa: SLF001
 
 
@@ -569,11 +628,30 @@ async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, 
 @overload
 async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, into: object = Any) -> Any: ...
 async def areceive(name: str, mailbox: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
-    """Like `receive`, for asyncio."""
+    """Like `receive`, for asyncio. Cancelling the call withdraws it, so that it takes no message from the mailbox."""
     if not (journal := current_journal()).store.codec_may_block and (entry := journal.replayed("signal", name)):
         return _run(journal.value(entry, into))
-    with journal.waits.expecting():
-        return await (await asignal(name, timeout, into=into, mailbox=mailbox)).aresult()
+    try:
+        with journal.waits.expecting():
+            handle = await asignal(name, timeout, into=into, mailbox=mailbox)
+            if _is_cancelled(handle) and not _slot(handle).entry.get("interrupted"):
+                await _arun(_renew(_slot(handle), partial(_reception, journal, name, mailbox, timeout)))
+            return await handle.aresult()
+    except asyncio.CancelledError:
+        if mailbox and mailbox != name:  # a signal stays open, because its sender would be refused
+            journal.withdraw(name)
+        raise
+
+
+def _renew(slot: _Slot, fields: Callable[[], Message]) -> Operation[None]:
+    """Replay a receive that an earlier attempt has withdrawn. It starts again if the handler waits instead of cancelling it."""
+    journal, entry = slot.journal, slot.entry
+    yield from journal.waits.wait([entry])
+    with journal.operation():
+        yield from journal.begin()
+        slot.entry = yield from journal.write_result(
+            {"kind": "signal", "name": entry["name"], "forget": [entry["number"]], **fields()}
+        )
 
 
 @overload

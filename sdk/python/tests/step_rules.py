@@ -200,6 +200,76 @@ class RunRules:
             with self.subTest(threads=threads), mock.patch.multiple("rowlock._steps.replay", POLLS=10_000):
                 self.assertEqual((self.result(self.begin(buys, threads)), effect), (None, ["fast"] * 2))
 
+    def test_a_cancelled_receive_takes_no_message(self):
+        @task
+        async def polls():
+            got = []
+            for turn, (seconds, early) in enumerate(((0.01, ""), (0.01, "a"), (LONGEST, ""), (LONGEST, ""))):
+                message = asyncio.create_task(steps.areceive(f"message/{turn}", "inbox"))
+                tick = asyncio.create_task(steps.asleep(f"tick/{turn}", seconds))
+                await asyncio.wait([message, tick], return_when=asyncio.FIRST_COMPLETED)
+                got.append(message.result() if message.done() else "tick")
+                if early:  # the receive takes it before it is cancelled
+                    await steps.arun("send", lambda text=early: self.client.send(current_task().id, "inbox", text) and None)
+                message.cancel()
+                tick.cancel()
+                if turn == 2:
+                    await steps.arun("send again", lambda: self.client.send(current_task().id, "inbox", "b") and None)
+            return got
+
+        with self.assertNoLogs("rowlock.worker", "WARNING"):
+            self.assertEqual(self.result(self.begin(polls)), ["tick", "tick", "a", "b"])
+
+    def test_a_withdrawn_receive_starts_again_if_a_replay_waits_for_it(self):
+        effect = Effects()
+
+        @task
+        async def wavers():
+            message = asyncio.create_task(steps.areceive("message", "inbox"))
+            await steps.arun("work", eventually, lambda: "message" in self.states(current_task().id))
+            if effect.count("cancel") == 0:
+                effect("cancel")
+                message.cancel()
+                await asyncio.wait([message])
+            await steps.asleep("nap", 0.01)
+            return await message
+
+        self.until(ident := self.begin(wavers), "waiting_for_signal", lambda: self.states(ident).get("nap") == "done")
+        self.client.send(ident, "inbox", "hello")
+        self.assertEqual((self.result(ident), effect.count("cancel")), ("hello", 1))
+
+    def test_a_receive_behind_an_older_one_is_reported(self):
+        @task
+        def abandons():
+            steps.signal("old", mailbox="inbox")
+            with suppress(steps.SignalTimeout):
+                steps.receive("new", "inbox", 0.01)
+
+        with self.assertLogs("rowlock.worker", "WARNING") as logs:
+            self.result(self.begin(abandons))
+        self.assertRegex(logs.output[0], "'new' of task .* waits behind 'old', which gets the next message in mailbox 'inbox'")
+
+    def test_a_losing_step_is_told_to_stop_and_has_no_result(self):
+        started, stopped = threading.Event(), threading.Event()
+
+        def slow():
+            started.set()
+            try:
+                current_task().sleep(10 * LONGEST)
+            finally:
+                stopped.set()
+
+        @task
+        def hedges():
+            loser = steps.candidate("slow", slow)
+            steps.first("race", [loser, steps.candidate("fast", started.wait, LONGEST)])
+            self.assertTrue(stopped.wait(LONGEST))
+            loser.result()
+
+        with self.assertRaisesRegex(TaskFailedError, "the step 'slow' was cancelled by first"):
+            self.result(ident := self.begin(hedges))
+        self.assertEqual(self.states(ident), {"fast": "done", "race": "done"})
+
     def test_a_signal_that_arrives_during_a_step_follows_it(self):
         winners = []
 

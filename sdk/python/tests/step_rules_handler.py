@@ -97,10 +97,10 @@ class Attempt:
 
     def got(self, op: Op, value: Any) -> list[Op]:
         """Note the value of an op, and return the ops that it selects."""
-        if op["op"] in ("timer", "message", "spawn"):
+        if op["op"] in ("timer", "message", "spawn", "candidate"):
             self.handles[op["name"]], value = value, None
         value = value.name if op["op"] == "race" else ",".join(value) if op["op"] == "await" else value
-        if op["op"] not in ("timer", "message"):
+        if op["op"] not in ("timer", "message", "candidate"):
             self.note("got", self.label(op), (value or "-").rstrip("."))
         return list(op.get("then", {}).get(value, ()))
 
@@ -139,9 +139,12 @@ class Sync(Attempt):
             getattr(self, f"run_{op['op']}", self.durable)(op)
 
     def durable(self, op: Op) -> None:
+        value: Any
         with self.noting_errors(op):
             if op["op"] == "step":
                 value = (steps.run if op.get("run") else steps.step)(op["name"], self.effect, op, **step_options(op))
+            elif op["op"] == "candidate":
+                value = steps.candidate(op["name"], self.effect, op)
             else:
                 function, args, options = self.arguments(op)
                 value = getattr(steps, function)(*args, **options)
@@ -208,9 +211,12 @@ class Async(Attempt):
             await getattr(self, f"run_{op['op']}", self.durable)(op)
 
     async def durable(self, op: Op) -> None:
+        value: Any
         with self.noting_errors(op):
             if op["op"] == "step":
                 value = await (steps.arun if op.get("run") else steps.astep)(op["name"], self.effect, op, **step_options(op))
+            elif op["op"] == "candidate":
+                value = await steps.acandidate(op["name"], self.effect, op)
             else:
                 function, args, options = self.arguments(op)
                 value = await getattr(steps, f"a{function}")(*args, **options)

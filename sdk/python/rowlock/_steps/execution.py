@@ -53,33 +53,44 @@ class Step:
 
     def run(self, function: Callable[[], Any]) -> Any:
         """Perform the step, blocking."""
-        while True:
-            with self._journal.operation(self._name):
-                if drivers.run(self._begin()):
-                    with self._executing() as limit:
-                        self._value = self._call(function, limit)
-                    if inspect.iscoroutine(self._value):
-                        self._value.close()
-                        raise errors.Permanent(
-                            f"the function of step {self._name!r} is async: use {'arun' if self._is_run else 'astep'}"
-                        )
-                    drivers.run(self._end())
-            if self._wait is None:
-                return self._value
-            drivers.run(self._journal.waits.wait([self._wait], timed=self._is_run))
+        while wait := self.attempt(function):
+            drivers.run(self._journal.waits.wait([wait], timed=self._is_run))
+        return self._value
+
+    def attempt(self, function: Callable[[], Any]) -> Message | None:
+        """Call the function at most once. Return the entry to wait for, unless the step has its value."""
+        with self._journal.operation(self._name):
+            if drivers.run(self._begin()):
+                with self._executing() as limit:
+                    self._value = self._call(function, limit)
+                if inspect.iscoroutine(self._value):
+                    self._value.close()
+                    raise errors.Permanent(
+                        f"the function of step {self._name!r} is async: use {'arun' if self._is_run else 'astep'}"
+                    )
+                drivers.run(self._end())
+        return self._wait
 
     async def arun(self, function: Callable[[], Any]) -> Any:
         """Perform the step in asyncio."""
-        while True:
-            with self._journal.operation(self._name):
-                if await drivers.arun(self._begin()):
-                    with self._executing() as limit, limit.cancelling():
-                        value = function()
-                        self._value = await value if inspect.isawaitable(value) else value
-                    await drivers.arun(self._end())
-            if self._wait is None:
-                return self._value
-            await drivers.arun(self._journal.waits.wait([self._wait], timed=self._is_run))
+        while wait := await self.aattempt(function):
+            await drivers.arun(self._journal.waits.wait([wait], timed=self._is_run))
+        return self._value
+
+    async def aattempt(self, function: Callable[[], Any]) -> Message | None:
+        """Like `attempt`, for asyncio."""
+        with self._journal.operation(self._name):
+            if await drivers.arun(self._begin()):
+                with self._executing() as limit, limit.cancelling():
+                    value = function()
+                    self._value = await value if inspect.isawaitable(value) else value
+                await drivers.arun(self._end())
+        return self._wait
+
+    @property
+    def value(self) -> Any:
+        """The value, once an attempt has returned None."""
+        return self._value
 
     # Before the function
 

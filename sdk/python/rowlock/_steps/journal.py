@@ -36,7 +36,7 @@ T = TypeVar("T")
 MAX_NAME = 256
 UPGRADE_SNOOZE = 10.0  # seconds after which a call that needs newer servers is tried again
 
-_RESULTS = (errors.SignalTimeout, errors.ChildFailed, errors.TaskCancelled)  # errors that every replay raises too
+RESULTS = (errors.SignalTimeout, errors.ChildFailed, errors.TaskCancelled)  # errors that every replay raises too
 _has_control = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]").search
 _creation_lock = _fork.Lock()
 
@@ -86,6 +86,8 @@ class Journal(JournalState):
         """The attempt has called the function of a step."""
         self.held: dict[str, Callable[[], Operation[None]]] = {}
         """The writes of checkpoints whose saves may repeat those of an earlier attempt."""
+        self._withdrawn: set[Key] = set()  # the receives that the handler has cancelled, until that is written
+        self._warned = False
         self._lease = lease
         self._page: Message | None = lease.get("journal") or {}  # until all pages are loaded
         self._iterations: dict[str, int] = dict(self._page.get("iterations") or {})
@@ -94,7 +96,7 @@ class Journal(JournalState):
     # Operations
 
     @contextmanager
-    def operation(self, step: str = "", catchable: tuple[type[Exception], ...] = _RESULTS) -> Iterator[None]:
+    def operation(self, step: str = "", catchable: tuple[type[Exception], ...] = RESULTS) -> Iterator[None]:
         """Delay the suspension and the outcome while an operation is in progress. Its first action must be `prepare`.
 
         The handler may recover from the errors of `step` and from those that are `catchable`. Any other error fails the attempt.
@@ -152,8 +154,32 @@ class Journal(JournalState):
     def _flush(self) -> Operation[None]:
         with self.lock:
             held, self.held = self.held, {}
+            known = {key: self.entries[key] for key in self._withdrawn if key in self.entries}
+            self._withdrawn.difference_update(known)
+            live = {key: e | {"state": "cancelled"} for key, e in known.items() if e["state"] in ("pending", "done")}
+            self.entries |= live
+        if live:
+            yield from self.write([{"cancel": sorted(e["number"] for e in live.values())}])
         for write in held.values():
             yield from write()
+
+    def withdraw(self, receive: str) -> None:
+        """Note that the handler has cancelled a receive. Before anything new starts, its message returns to the mailbox."""
+        with self.lock:
+            if not (self.suspension or self.broken or self.running.stopped):  # the end of an attempt cancels tasks too
+                self._withdrawn.add(("signal", receive))
+
+    def _warn_of_older_receive(self, name: str, mailbox: str) -> None:
+        with self.lock:
+            waiting = (e for e in self.entries.values() if e["kind"] == "signal" and not e.get("finished_at"))
+            older = next((e for e in waiting if e["state"] == "pending" and (e.get("mailbox") or e["name"]) == mailbox), None)
+            if older is None or self._warned:
+                return
+            self._warned = True
+        log.warning(
+            "the receive %r of task %s waits behind %r, which gets the next message in mailbox %r: "
+            "race a receive with steps.first, or cancel its asyncio task", name, self.running.id, older["name"], mailbox,
+        )  # fmt: skip
 
     def replayed(self, kind: str, name: str) -> Message | None:
         """Claim and return an entry that is done, if that needs no operation. A resume spends most of its time here."""
@@ -187,6 +213,7 @@ class Journal(JournalState):
 
     def _reach(self, key: Key) -> None:
         self._claimed.add(key)
+        self._withdrawn.discard(key)
         if self.replay.unreached.pop(key, None):
             self.progressed.wake()
 
@@ -205,6 +232,8 @@ class Journal(JournalState):
                     if kind == "child":
                         yield from self.replay.pass_barrier()
                     yield from self.begin()
+                    if mailbox := writes[0].get("mailbox"):
+                        self._warn_of_older_receive(missing[0], mailbox)
                     self.order.expect(drivers.caller())
                     entries.update(zip(missing, (yield from self.write(writes)), strict=True))
             except BaseException:

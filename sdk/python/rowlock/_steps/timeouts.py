@@ -19,6 +19,10 @@ from rowlock import errors
 from rowlock._steps import drivers
 
 
+class Abandoned(BaseException):
+    """Ends an attempt of a step that has lost its race, without a record."""
+
+
 class Limit:
     """The conditions that stop one call of a step's function."""
 
@@ -72,8 +76,8 @@ class Limit:
                 raise reasons[0] from None
             raise
 
-    def in_thread(self, function: Callable[[], Any]) -> Any:
-        """Call a function in a new thread, and abandon it at the timeout."""
+    def in_thread(self, function: Callable[[], Any], *unless: concurrent.futures.Future[Any]) -> Any:
+        """Call a function in a new thread, and abandon it at the timeout, or when one of the futures is done."""
         future = drivers.new_future()
 
         def call() -> None:
@@ -83,8 +87,9 @@ class Limit:
                 future.set_result((None, e))
 
         threading.Thread(target=contextvars.copy_context().run, args=[call], name="rowlock-step", daemon=True).start()
-        if not concurrent.futures.wait([future], min(self._seconds, threading.TIMEOUT_MAX)).done:
-            raise self.timeout()
+        done, _ = concurrent.futures.wait([future, *unless], min(self._seconds, threading.TIMEOUT_MAX), "FIRST_COMPLETED")
+        if future not in done:
+            raise Abandoned if done else self.timeout()
         value, raised = future.result()
         if raised is not None:
             raise raised

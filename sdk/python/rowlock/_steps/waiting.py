@@ -22,12 +22,18 @@ LINGER = 5.0  # seconds without an operation after which a branch that is still 
 REFRESH_INTERVAL = 0.1  # seconds between requests for an entry that is pending after its deadline
 
 
+def rewrite(entry: Message) -> Message:
+    """Return a write whose result has the current state of an entry."""
+    return {field: entry[field] for field in ("kind", "name", "mailbox", "candidates") if entry.get(field)}
+
+
 class _Wait(Event):
     def __init__(self, entries: Sequence[Message], first: bool, candidates: Sequence[Message]) -> None:
         self.entries, self.first, self.caller = entries, first, caller()
         self.watched = [e for e in (*entries, *candidates) if e["state"] == "pending"]
         self.deadline = (min if first else max)((stamp(e, "deadline") or NEVER for e in self.watched), default=NEVER)
         self.due = False
+        self.withdrawn = entries[0]["state"] == "cancelled"
         self.in_shield = False  # a `shield` block has been open since the wait began
 
 
@@ -47,7 +53,10 @@ class Waits:
     def wait(
         self, entries: Sequence[Message], first: bool = False, candidates: Sequence[Message] = (), timed: bool = True
     ) -> Operation[None]:
-        """Raise `Suspended` once no branch can make progress. A `timed` wait returns if a deadline ends an entry before that."""
+        """Raise `Suspended` once no branch can make progress. A `timed` wait returns if a deadline ends an entry before that.
+
+        A wait for a withdrawn receive returns instead, because the handler has not cancelled the receive again.
+        """
         journal, me = self._journal, _Wait(entries, first, candidates)
         with journal.lock:
             self.all[me], me.in_shield = None, journal.shields > 0
@@ -64,7 +73,7 @@ class Waits:
                         pause = None if me.due else Pause(woken, self._decide()) if next(iter(self.all)) is me else woken
                     if pause is not None:
                         yield pause
-                    elif (yield from self._read(me)):
+                    elif me.withdrawn or (yield from self._read(me)):
                         return
         except BaseException:
             self._order.release()
@@ -142,7 +151,7 @@ class Waits:
         """Repeat the writes of a wait's entries, and report whether one has ended."""
         journal = self._journal
         old = [e for e in wait.entries if (e.get("deadline") or e["kind"] == "race") and journal.holds(e)]
-        new = yield from journal.write([{f: e[f] for f in ("kind", "name", "mailbox", "candidates") if e.get(f)} for e in old])
+        new = yield from journal.write([rewrite(e) for e in old])
         with journal.lock:
             journal.check_open()
             if any(n["number"] == e["number"] and n["state"] != "pending" for e, n in zip(old, new, strict=True)):
@@ -170,6 +179,11 @@ class Waits:
             self._quiet = True
             return journal.branches.settling_time()
         self._fail_if_uncaught()
+        if withdrawn := [wait for wait in self.all if wait.withdrawn]:
+            for wait in withdrawn:
+                wait.due = True
+                wait.wake()
+            return POLL
         if thread := journal.branches.root.thread:
             journal.unwinding = None if journal.branches.root.waiting else stacks.handled_in(thread)
         # A branch that waits for all of its entries cannot continue before any one of them is ready.
