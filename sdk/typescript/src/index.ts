@@ -34,7 +34,7 @@ export {
 } from "./schedules.js";
 export type { Checkpoint } from "./steps/checkpoint.js";
 export { ChildFailed, SignalTimeout, StepFailed, StepTimeout, Suspended, TaskCancelled } from "./steps/errors.js";
-export type { Child, Handle } from "./steps/handles.js";
+export type { Child, Handle, StepHandle } from "./steps/handles.js";
 export type { StepInfo } from "./steps/info.js";
 export type { Recipient, SendOptions, SendReceipt } from "./steps/messages.js";
 export type { RunOptions, StepOptions } from "./steps/options.js";

@@ -9,7 +9,9 @@ import {
   Permanent,
   SignalTimeout,
   StepFailed,
+  type StepHandle,
   StepTimeout,
+  Suspended,
   steps,
   TaskCancelled,
   task,
@@ -54,7 +56,7 @@ export interface Job {
 /** Where an op runs. `signal` is aborted when another branch fails fast. */
 interface Scope extends Job {
   actor: string;
-  handles: Map<string, Handle>;
+  handles: Map<string, Handle | StepHandle>;
   statuses: Map<string, Promise<Checkpoint<unknown>>>;
   signal?: AbortSignal | undefined;
 }
@@ -104,7 +106,7 @@ async function effect(s: Scope, op: Op, label: string, key: string): Promise<str
 async function durable(s: Scope, op: Op, label: string): Promise<unknown> {
   const { name = "", ms = 0, mailbox = name, timeout } = op;
   const handles = (op.of ?? []).map((h) => s.handles.get(h) as Handle);
-  const keep = (handle: Handle): void => void s.handles.set(name, handle);
+  const keep = (handle: Handle | StepHandle): void => void s.handles.set(name, handle);
   switch (op.until ?? op.op) {
     case "step": {
       const fn = (key: string) => effect(s, op, label, key);
@@ -112,6 +114,8 @@ async function durable(s: Scope, op: Op, label: string): Promise<unknown> {
       if (op.run) return steps.run(name, fn, { ...options, final: op.final ? [ProviderError] : [] });
       return steps.step(name, fn, { ...options, ...(op.attempts && { backoff }) });
     }
+    case "candidate":
+      return keep(await steps.candidate(name, (key) => effect(s, op, label, key)));
     case "sleep":
       return steps.sleep(name, ms);
     case "date":
@@ -143,10 +147,10 @@ async function noted(s: Scope, op: Op): Promise<void> {
   try {
     value = String((await durable(s, op, label)) ?? "-");
   } catch (e) {
-    note(s, "threw", label, codeOf(e));
+    if (!(e instanceof Suspended)) note(s, "threw", label, codeOf(e));
     throw e;
   }
-  if (op.op !== "timer" && op.op !== "message") note(s, "got", label, value.split(".")[0] ?? "");
+  if (!["timer", "message", "candidate"].includes(op.op)) note(s, "got", label, value.split(".")[0] ?? "");
   await block(s, op.then?.[value]);
 }
 

@@ -60,6 +60,17 @@ export function retainZones(): void {
   areZonesRetained = true;
 }
 
+/**
+ * Returns a promise whose rejection does not end the process if nothing awaits it yet. A handler may start several operations and await
+ * them one by one, and its attempt may end before it has awaited all.
+ */
+export function handled<T>(promise: Promise<T>): Promise<T> {
+  zone.run(undefined, () => promise.catch(nothing));
+  return promise;
+}
+
+const nothing = (): void => {};
+
 /** The branches of one attempt. */
 export class Branches {
   /** Called when a branch continues. */
@@ -75,6 +86,7 @@ export class Branches {
   #unexplained: Marked | undefined;
   #captures = 0;
   #isClosed = false;
+  #isUnwinding = false;
 
   /** Starts watching, or returns undefined if the runtime lacks promise hooks, as Bun does. */
   static watch(): Branches | undefined {
@@ -83,8 +95,21 @@ export class Branches {
   }
 
   private constructor() {
-    if (watchers === 0) removeHooks = v8.promiseHooks.createHook(Branches.#hooks) as () => void;
-    watchers++;
+    Branches.#retainHooks();
+  }
+
+  static #retainHooks(): void {
+    if (watchers++ === 0) removeHooks = v8.promiseHooks.createHook(Branches.#hooks) as () => void;
+  }
+
+  /**
+   * Marks all promises of a handler whose attempt has ended as handled when they settle. The SDK is about to reject its calls, and the
+   * promises that depend on those may never be awaited. It is not known when the last one settles, so the hooks stay.
+   */
+  unwind(): void {
+    if (this.#isUnwinding) return;
+    this.#isUnwinding = true;
+    Branches.#retainHooks();
   }
 
   /** Describes what a running branch awaits, or returns undefined if none is running. Call it when no microtask is queued. */
@@ -129,8 +154,8 @@ export class Branches {
   static readonly #hooks = {
     init(promise: Marked, parent: Marked | undefined): void {
       const owner = lender ?? zone.getStore();
-      if (!(owner instanceof Branches) || owner.#isClosed) return;
-      if (lender) promise[ORIGIN] = owner.#derived;
+      if (!(owner instanceof Branches)) return;
+      if (lender || owner.#isClosed) promise[ORIGIN] = owner.#derived;
       else if (parent !== undefined) owner.#continues(promise, parent);
       else if (++owner.#captures <= MAX_CAPTURES) {
         const limit = Error.stackTraceLimit;
@@ -144,6 +169,7 @@ export class Branches {
       const origin = promise[ORIGIN];
       if (!origin) return;
       origin.isSettled = true;
+      if (origin.owner.#isUnwinding && !lender) void handled(promise);
       if (origin.owner.#unexplained === promise) origin.owner.#unexplained = undefined;
       origin.owner.#remove(promise);
     },

@@ -1,5 +1,6 @@
 import { optionCheck } from "../unknown-options.js";
 import { decodeRecorded } from "../values/recorded.js";
+import { handled } from "./branches.js";
 import type { Flow } from "./flow.js";
 
 /** A value that a handler can overwrite, such as the position of a long loop. */
@@ -37,27 +38,28 @@ export function checkpoint(flow: Flow, name: string, initial: unknown): Promise<
       await journal.save(name, value, own, forget);
       if (own >= saved) [saved, current] = [own, decodeRecorded(value)];
     };
+    const save: Checkpoint<unknown>["save"] = async (next, options = {}) => {
+      checkSave(options, console);
+      const { forget } = options;
+      const value = journal.encode("checkpoint", name, next);
+      await flow.run(async () => {
+        if (forget === undefined && !flow.hasStarted && (isSame(held, value) || repeats-- > 0)) {
+          [held, current] = [value, decodeRecorded(value)];
+          flow.heldSaves.set(name, () => isSame(sent, value) || write(value));
+        } else {
+          await flow.prepare();
+          await write(value, forget);
+          if (forget !== undefined) flow.failures.forget(forget);
+        }
+        journal.throwIfStopped();
+      });
+    };
     return {
       get value() {
         if (!held) repeats = 0;
         return current;
       },
-      async save(next, options = {}) {
-        checkSave(options, console);
-        const { forget } = options;
-        const value = journal.encode("checkpoint", name, next);
-        await flow.run(async () => {
-          if (forget === undefined && !flow.hasStarted && (isSame(held, value) || repeats-- > 0)) {
-            [held, current] = [value, decodeRecorded(value)];
-            flow.heldSaves.set(name, () => isSame(sent, value) || write(value));
-          } else {
-            await flow.prepare();
-            await write(value, forget);
-            if (forget !== undefined) flow.failures.forget(forget);
-          }
-          journal.throwIfStopped();
-        });
-      },
+      save: (next, options) => handled(save(next, options)),
     };
   });
 }

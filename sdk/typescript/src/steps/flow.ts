@@ -2,9 +2,9 @@ import { clearTimeout, performance, setImmediate, setTimeout } from "../clock.js
 import { inSpan } from "../trace.js";
 import { causesOf, Permanent, waitForKey } from "../worker/outcome.js";
 import type { RunningTask } from "../worker/running.js";
-import { Branches, type StepZone, zone } from "./branches.js";
+import { Branches, handled, type StepZone, zone } from "./branches.js";
 import { StepFailures } from "./deprecated.js";
-import { TaskCancelled } from "./errors.js";
+import { Suspended, TaskCancelled } from "./errors.js";
 import { type Interruption, Journal, Postponed } from "./journal.js";
 import { deadlineOf, Order } from "./order.js";
 import type { Entry, JournalStore, Suspension } from "./store.js";
@@ -29,6 +29,8 @@ const BLIND_PATIENCE = 250;
 const BLIND_ERROR_PATIENCE = 5_000;
 /** How soon a wait is refreshed again if its deadline has not passed on the server. */
 const REFRESH_INTERVAL = 100;
+/** The most steps that are rejected after an attempt has ended, which is the size of the largest journal. */
+const MAX_RELEASES = 20_000;
 
 /**
  * Schedules the journal operations of one attempt. An operation that has to wait resolves only if its deadline passes first, so no catch
@@ -73,6 +75,10 @@ export class Flow {
   #isAbandoned = false;
   #isSuspended = false;
   #onIdle: (() => void) | undefined;
+  /** The calls of `steps.run` that have not settled, with their names. */
+  readonly #unsettled = new Map<(error: unknown) => void, string>();
+  /** The names of those that were rejected. It is undefined until the attempt has its outcome. */
+  #released: Set<string> | undefined;
 
   constructor(
     readonly owner: FlowOwner,
@@ -90,6 +96,16 @@ export class Flow {
   /** Whether a branch waits for an entry. */
   get hasWaits(): boolean {
     return this.#waits.size > 0;
+  }
+
+  /** Whether an operation is neither finished nor parked. */
+  get isActive(): boolean {
+    return this.#active > 0;
+  }
+
+  /** Whether the handler can start no more work. */
+  get isClosed(): boolean {
+    return this.#closed;
   }
 
   /** The call of the step whose function is running. */
@@ -116,10 +132,38 @@ export class Flow {
   run<T>(operation: () => Promise<T>): Promise<T> {
     if (this.step) {
       const why = "a recorded step does not run again, so move the call out of its function";
-      return Promise.reject(new Permanent(`step ${JSON.stringify(this.step.name)} uses the journal: ${why}`));
+      return handled(Promise.reject(new Permanent(`step ${JSON.stringify(this.step.name)} uses the journal: ${why}`)));
     }
-    const result = zone.run(undefined, () => this.#run(operation));
+    const result = handled(zone.run(undefined, () => this.#run(operation)));
     return this.owner.branches?.own(result) ?? result;
+  }
+
+  /**
+   * Returns a promise that settles like a step's result, or else rejects once the attempt has its outcome. The handler cannot know that a
+   * step will wait for a retry, so it may hold what other tasks need, such as a limiter's slot, until the step settles.
+   */
+  releasing<T>(name: string, result: Promise<T>): Promise<T> {
+    const { branches } = this.owner;
+    if (!branches) return result; // the rejection could end the process
+    const follow = (resolve: (value: T) => void, reject: (error: unknown) => void): void => {
+      this.#unsettled.set(reject, name);
+      void result.then(resolve, reject).then(() => this.#unsettled.delete(reject));
+      if (this.#released) setImmediate(() => this.#release());
+    };
+    return branches.own(handled(zone.run(undefined, () => new Promise(follow))));
+  }
+
+  /** Rejects the unsettled steps. A loop that ignores errors stops when it repeats a name, or has more names than a journal. */
+  #release(): void {
+    this.#released ??= new Set();
+    for (const [reject, name] of this.#unsettled) {
+      if (this.#released.has(name) || this.#released.size >= MAX_RELEASES) continue;
+      this.#released.add(name);
+      this.#isSuspended = false; // the calls that follow are not those of a late branch
+      this.owner.branches?.unwind();
+      reject(new Suspended());
+    }
+    this.#unsettled.clear();
   }
 
   async #run<T>(operation: () => Promise<T>): Promise<T> {
@@ -213,9 +257,9 @@ export class Flow {
 
   /**
    * Waits, within an operation, for the first or all of some entries. It resolves if one has changed at a deadline of the `watched`
-   * entries before the attempt is suspended.
+   * entries, or `withdrawn` is aborted, before the attempt is suspended.
    */
-  async wait(pending: Entry[], first: boolean, watched = pending): Promise<void> {
+  async wait(pending: Entry[], first: boolean, watched = pending, withdrawn?: AbortSignal): Promise<void> {
     const { journal } = this;
     const lost = pending.find((e) => !journal.has(e));
     if (lost) {
@@ -228,8 +272,9 @@ export class Flow {
     if (this.failures.open.size > 0) await this.recordEarlier();
     const deadlines = watched.map((e) => (e.state === "pending" ? deadlineOf(e) : Infinity));
     let due = first || watched.length === 0 ? Math.min(...deadlines) : Math.max(...deadlines);
-    for (;;) {
-      await this.park((go) => this.#closed || this.order.alarm(due, go));
+    while (!withdrawn?.aborted || this.#closed) {
+      await this.park((go) => this.#closed || this.#alarmUnless(due, withdrawn, go));
+      if (withdrawn?.aborted) continue;
       const hasPassed = due <= this.order.latest;
       if ((await journal.refresh(pending)) && !this.#closed) break;
       // If the server may not have reached the deadline, the alarm keeps its time, so that it precedes later results.
@@ -238,6 +283,21 @@ export class Flow {
     }
     this.#waits.delete(wait);
     this.#renewPatience();
+  }
+
+  /** Calls back once, at a time or when a signal is aborted while the attempt is open. */
+  #alarmUnless(due: number, withdrawn: AbortSignal | undefined, go: () => void): void {
+    const ring = (): void => {
+      withdrawn?.removeEventListener("abort", withdraw);
+      go();
+    };
+    const withdraw = (): void => {
+      if (this.#closed) return;
+      this.order.dropAlarm(ring);
+      go();
+    };
+    withdrawn?.addEventListener("abort", withdraw);
+    this.order.alarm(due, ring);
   }
 
   /** Returns the numbers of the entries that a graceful cancellation interrupts together with a step. */
@@ -272,7 +332,11 @@ export class Flow {
    * Lets the running steps finish and writes what must be kept. `thrown` holds the handler's error. It returns or throws what replaces
    * the handler's own outcome, if anything does.
    */
-  async close(thrown: { error: unknown } | undefined): Promise<Interruption | "cancelled" | undefined> {
+  close(thrown: { error: unknown } | undefined): Promise<Interruption | "cancelled" | undefined> {
+    return this.#close(thrown).finally(() => setImmediate(() => this.#release()));
+  }
+
+  async #close(thrown: { error: unknown } | undefined): Promise<Interruption | "cancelled" | undefined> {
     const { failures, journal } = this;
     this.#stop(thrown !== undefined);
     if (this.#active > 0 || !this.order.isEmpty) {

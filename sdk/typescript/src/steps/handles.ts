@@ -1,6 +1,7 @@
 import { contentOf } from "../values/json.js";
 import { decodeRecorded } from "../values/recorded.js";
 import { Permanent } from "../worker/outcome.js";
+import { Candidate, KEEP } from "./candidate.js";
 import { ChildFailed, SignalTimeout } from "./errors.js";
 import type { Flow } from "./flow.js";
 import { deadlineOf } from "./order.js";
@@ -14,23 +15,29 @@ export interface Handle<Result = unknown, Kind extends "sleep" | "signal" | "chi
   result(): Promise<Result>;
 }
 
+/** A step that runs when `first`, `all` or `result` needs it. Its `result` settles as `steps.run` does. */
+export interface StepHandle<Result = unknown> {
+  readonly kind: "step";
+  readonly name: string;
+  result(): Promise<Result>;
+}
+
 /** A child task. Its `result` throws `ChildFailed` if the child does not complete. */
 export interface Child<Result = unknown> extends Handle<Result, "child"> {
   /** The child's task ID; empty if its unique key was taken. */
   readonly id: string;
 }
 
-/** Handles, or the promises that `timer`, `signal` and `spawn` return. */
-export type Handles = readonly (Handle | PromiseLike<Handle>)[];
+/** Handles, or the promises that `timer`, `signal`, `spawn` and `candidate` return. */
+export type Handles = readonly (Handle | StepHandle | PromiseLike<Handle | StepHandle>)[];
 
 /** The results of a list of handles. */
 export type Results<List extends Handles> = {
-  -readonly [I in keyof List]: Awaited<List[I]> extends Handle<infer Result> ? Result : never;
+  -readonly [I in keyof List]: Awaited<List[I]> extends { result(): Promise<infer Result> } ? Result : never;
 };
 
 /** How many values of one `all` are fetched at once. */
 const MAX_READS = 32;
-const KEEP = "to wait for a loser of first, pass { keep: true }";
 
 /** The handle of an entry. */
 export class EntryHandle {
@@ -68,7 +75,16 @@ export class EntryHandle {
 
   /** Waits for all handles, and returns their results or throws the first failure in the list. */
   static all(flow: Flow, list: readonly unknown[]): Promise<unknown[]> {
-    return flow.run(() => EntryHandle.#results(flow, EntryHandle.#checked(flow, list)));
+    const steps = list.filter((h) => Candidate.belongsTo(flow, h));
+    const others = list.filter((h) => !Candidate.belongsTo(flow, h));
+    const results = flow.run(() => EntryHandle.#results(flow, EntryHandle.#checked(flow, others)));
+    if (steps.length === 0) return results;
+    const ended = Promise.allSettled([results, ...steps.map((h) => h.result())]);
+    return ended.then(async () => {
+      const values: unknown[] = [];
+      for (const h of list) values.push(await (Candidate.belongsTo(flow, h) ? h.result() : (await results).shift()));
+      return values;
+    });
   }
 
   static async #results(flow: Flow, handles: EntryHandle[]): Promise<unknown[]> {
@@ -102,15 +118,21 @@ export class EntryHandle {
   }
 
   /** Waits for the first handle, and records it. */
-  static first(flow: Flow, name: string, list: readonly unknown[], keep: boolean): Promise<EntryHandle> {
-    return flow.run(async () => {
+  static first(flow: Flow, name: string, list: readonly unknown[], keep: boolean): Promise<EntryHandle | Candidate> {
+    const steps = list.filter((h) => Candidate.belongsTo(flow, h));
+    const result = flow.run(async () => {
       const { journal } = flow;
-      const handles = EntryHandle.#checked(flow, list);
+      const handles = EntryHandle.#checked(
+        flow,
+        list.filter((h) => !Candidate.belongsTo(flow, h)),
+      );
       // A race is recorded as a step if the worker has decided it, so the two kinds share their names.
       const recorded = (): Entry | undefined => journal.get("step", name) ?? journal.get("race", name);
-      journal.claim("step", name);
+      const decidedByServer = journal.get("race", name);
+      if (decidedByServer) flow.order.reach(decidedByServer);
+      if (!journal.claim("step", name) && steps.length > 0)
+        await Candidate.race(flow, name, steps, () => handles.map((h) => h.#entry), keep);
       let race = recorded();
-      if (race) flow.order.reach(race);
       while (!race || race.state === "pending") {
         const entries = handles.map((h) => h.#entry);
         if (race) await flow.wait([race], true, entries.filter(isPending));
@@ -123,30 +145,35 @@ export class EntryHandle {
           ? contentOf(Buffer.from(race.value ?? "", "base64"))
           : decodeRecorded(await flow.order.during(journal.open(race)));
       const was = value as { kind?: string; name?: string } | null | undefined;
-      const winner = handles.find((h) => h.kind === was?.kind && h.name === was.name);
+      const winner = [...handles, ...steps].find((h) => h.kind === was?.kind && h.name === was.name);
       if (!winner) {
         const problem =
           race.state === "done" ? "has recorded a winner that is not among its handles" : `is ${race.state}`;
         throw new Permanent(`first(${JSON.stringify(name)}) ${problem}: rename it`);
       }
+      Candidate.settle(steps, winner, keep);
+      if (winner instanceof Candidate) return flow.turn(race).then(() => winner);
       // An attempt learns the winner at the first deadline at the latest.
       const candidates = new Set(race.candidates);
       const deadlines = handles
         .map((h) => h.#entry)
         .filter((e) => candidates.has(e.number))
         .map(deadlineOf);
-      const time = flow.order.timeOf(isPending(winner.#entry) ? race : winner.#entry);
+      const time = flow.order.timeOf(isPending(winner.#entry) || steps.length > 0 ? race : winner.#entry);
       await flow.turn(winner.#entry, Math.min(time, ...deadlines));
       // The handler acts on the winner even if it never asks for its result.
       journal.receive(winner.#entry);
       journal.dependOn(winner.#entry);
       return winner;
     });
+    return steps.length > 0 ? flow.releasing(name, result) : result;
   }
 
   static #checked(flow: Flow, list: readonly unknown[]): EntryHandle[] {
     if (list.every((h): h is EntryHandle => h instanceof EntryHandle && h.#flow === flow)) return [...list];
-    throw new Permanent("all and first take handles from steps.timer, steps.signal or steps.spawn of the same attempt");
+    throw new Permanent(
+      "all and first take handles from steps.timer, steps.signal, steps.spawn or steps.candidate of the same attempt",
+    );
   }
 }
 

@@ -179,6 +179,17 @@ export class Journal {
     if (slot?.entry?.number === entry.number) slot.isReceived = true;
   }
 
+  isReceived({ kind, name }: Entry): boolean {
+    return this.#slots.get(kind)?.get(name)?.isReceived === true;
+  }
+
+  /** Returns the oldest receive that waits on a mailbox. */
+  receiver(mailbox: string): Entry | undefined {
+    for (const { entry } of this.#slots.get("signal")?.values() ?? [])
+      if (entry?.state === "pending" && (entry.mailbox || entry.name) === mailbox) return entry;
+    return undefined;
+  }
+
   /** Notes that the handler has been given a result. If it is a failure, it must be confirmed before any new work. */
   dependOn(entry: Entry): void {
     if (entry.kind !== "step" && (entry.state === "failed" || entry.state === "timed_out")) this.hasFailedWait = true;

@@ -197,6 +197,10 @@ export class Order {
     this.#failures = [];
   }
 
+  dropAlarm(go: () => void): void {
+    this.#alarms = this.#alarms.filter((alarm) => alarm.go !== go);
+  }
+
   dropAlarms(): void {
     this.#alarms = [];
   }

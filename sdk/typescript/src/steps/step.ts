@@ -26,11 +26,22 @@ export function keyOf({ journal, owner }: Flow, name: string): string {
   return `${journal.store.terms.key_prefix || owner.task.id}${iteration ? `.${iteration}` : ""}/${name}`;
 }
 
-/** Returns the recorded value of a step, or runs its function. `isRun` is false for the deprecated `steps.step`. */
-export function step(flow: Flow, isRun: boolean, name: string, fn: StepFunction, options?: Options): Promise<unknown> {
+/**
+ * Returns the recorded value of a step, or runs its function. `isRun` is false for the deprecated `steps.step`. Once `lost` is
+ * aborted, the call records nothing more and throws that signal's reason.
+ */
+export function step(
+  flow: Flow,
+  isRun: boolean,
+  name: string,
+  fn: StepFunction,
+  options?: Options,
+  lost?: AbortSignal,
+): Promise<unknown> {
   const entry = flow.canReplay && flow.journal.claimIf("step", name, isOpen);
   if (entry) return flow.replayed(entry, recordedValue(entry));
-  return flow.run(() => new StepCall(flow, isRun, name, fn, options ?? {}).result());
+  const result = flow.run(() => new StepCall(flow, isRun, name, fn, options ?? {}, lost).result());
+  return isRun ? flow.releasing(name, result) : result;
 }
 
 /** One call of a step. Its methods run within the step's operation. */
@@ -52,6 +63,7 @@ class StepCall {
     private readonly name: string,
     private readonly fn: StepFunction,
     private readonly options: Options,
+    private readonly lost: AbortSignal | undefined,
   ) {
     this.#journal = flow.journal;
     this.#hasRetries = isRun || options.maxAttempts !== undefined || options.backoff !== undefined;
@@ -117,10 +129,11 @@ class StepCall {
         // The function of `steps.step` may have consumed what it captured, so it is called again only in a new attempt.
         const isWaiting = sleep?.state === "pending" || (!this.isRun && hasFailed);
         if (sleep && isWaiting && !signal?.aborted && !this.#isStopped)
-          await flow.wait([sleep], false, this.isRun ? [sleep] : []);
+          await flow.wait([sleep], false, this.isRun ? [sleep] : [], this.lost);
         const admitted = flow.admit(!sleep);
         if (admitted !== undefined) await admitted;
         journal.throwIfStopped();
+        this.lost?.throwIfAborted();
         if (!this.#isStopped && journal.isCancelRequested && flow.shields === 0) await this.#interrupt();
         if (this.#isStopped) await this.#interrupt();
         if (journal.pause > 0) throw new Postponed("waiting for memory", { kind: "snoozed", delay: journal.pause });
@@ -130,13 +143,15 @@ class StepCall {
         const failuresBefore = flow.failures.count;
         let result: unknown;
         try {
+          this.lost?.throwIfAborted();
           signal?.throwIfAborted();
           if (failuresBefore > 0) flow.failures.followers.add(name);
           this.#isRunning = true;
           journal.store.noteStep();
-          result = await this.#call(policy);
+          result = await this.#unlessLost(this.#call(policy));
         } catch (e) {
           this.#isRunning = false;
+          this.lost?.throwIfAborted();
           const isAborted = signal?.aborted || (!this.isRun && flow.failures.count > failuresBefore && isAbort(e));
           sleep = await this.#fail(e, policy, secondsSince(start), isAborted);
           this.#stop = this.#signal = undefined;
@@ -179,7 +194,7 @@ class StepCall {
   /** Continues in a new attempt, which has a new timeout, if this one has recorded anything. */
   async #yield(): Promise<void> {
     const entry = this.#journal.lastFinished;
-    if (entry && this.#journal.has(entry)) await this.flow.wait([entry], false);
+    if (entry && this.#journal.has(entry)) await this.flow.wait([entry], false, [entry], this.lost);
   }
 
   /** Calls the function, and abandons it at its timeout. */
@@ -207,6 +222,20 @@ class StepCall {
         settle(result);
       };
       call.then(end(resolve), end(reject));
+    });
+  }
+
+  /** Abandons a running function when the step loses its race. */
+  #unlessLost(call: Promise<unknown>): Promise<unknown> {
+    const { lost } = this;
+    if (!lost) return call;
+    return new Promise((resolve, reject) => {
+      const abandon = (): void => {
+        reject(lost.reason);
+        this.#controller.abort(lost.reason);
+      };
+      lost.addEventListener("abort", abandon);
+      void call.then(resolve, reject).then(() => lost.removeEventListener("abort", abandon));
     });
   }
 

@@ -8,9 +8,11 @@ import { checkShape, checkUnused, optionCheck } from "../unknown-options.js";
 import { contentOf, droppedError, isDropped } from "../values/json.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "../values/schema.js";
 import { Permanent } from "../worker/outcome.js";
+import { handled } from "./branches.js";
+import { Candidate } from "./candidate.js";
 import { type Checkpoint, checkpoint } from "./checkpoint.js";
 import type { Flow } from "./flow.js";
-import { type Child, EntryHandle, type Handle, type Handles, type Results } from "./handles.js";
+import { type Child, EntryHandle, type Handle, type Handles, type Results, type StepHandle } from "./handles.js";
 import { isOpen, Postponed } from "./journal.js";
 import type { RunOptions, StepOptions } from "./options.js";
 import { flowOf } from "./scope.js";
@@ -36,7 +38,8 @@ export interface Steps {
    * Returns the recorded value of a step, or runs `fn` and resolves when its value is durable. `fn` runs at least once, and never again
    * once it is recorded. It receives the step's idempotency key.
    *
-   * A step that fails is retried. It throws `StepFailed` once its error is `Permanent` or `final`, or it has used up its attempts.
+   * A step that fails is retried. It throws `StepFailed` once its error is `Permanent` or `final`, or it has used up its attempts. If the
+   * attempt ends before the step does, as during a backoff, it throws `Suspended`, which a `catch` block should rethrow.
    */
   run<T>(name: string, fn: (idempotencyKey: string) => T, options?: RunOptions): Promise<Awaited<T>>;
   /**
@@ -84,9 +87,14 @@ export interface Steps {
     ...args: PayloadArgs<Input>
   ): Promise<Child<Result>>;
   spawn(name: string, kind: string, payload?: unknown, options?: TaskOptions): Promise<Child>;
+  /**
+   * Like `run`, but returns a handle. The step runs when `first`, `all` or `result` needs it. If it loses a race, its abort signal is
+   * aborted, it is not retried, and it has no result.
+   */
+  candidate<T>(name: string, fn: (idempotencyKey: string) => T, options?: RunOptions): Promise<StepHandle<Awaited<T>>>;
   /** Waits until all handles are ready. It returns their results, or throws the first failure in the list. */
   all<const List extends Handles>(handles: List): Promise<Results<List>>;
-  /** Returns the handle that became ready first, and records it. The other handles are cancelled unless `keep` is set. */
+  /** Returns the handle that became ready first, and records it. The other handles are cancelled unless `keep` is set. To race steps, use `candidate`. */
   first<const List extends Handles>(
     name: string,
     handles: List,
@@ -159,6 +167,15 @@ async function signal(flow: Flow, name: string, given: Timeout, from?: { mailbox
     if (from) flow.journal.checkName("mailbox", from.mailbox);
     if (from && !flow.journal.hasRules)
       throw new Postponed("waiting for an upgrade: mailboxes require feature level 6");
+    const older = from && flow.journal.receiver(from.mailbox);
+    if (older) {
+      const [it, other, mailbox] = [name, older.name, from.mailbox].map((text) => JSON.stringify(text));
+      const problem = `the receive ${it} waits behind ${other}, which gets the next message in mailbox ${mailbox}`;
+      flow.journal.store.warn(
+        "older receive",
+        `${problem}: race a receive with steps.first, which withdraws it if it loses`,
+      );
+    }
     if (timeout === undefined) return { ...from };
     const seconds = secondsOf(
       typeof timeout === "number" ? Math.max(timeout, 0) : timeout,
@@ -227,9 +244,16 @@ function inFlow<A extends unknown[]>(
     try {
       return call(flowOf(), ...args);
     } catch (e) {
-      return Promise.reject(e);
+      return handled(Promise.reject(e));
     }
   };
+}
+
+/** Like `inFlow`, for a function whose promise is not that of an operation. */
+function asyncInFlow<A extends unknown[]>(
+  call: (flow: Flow, ...args: A) => Promise<unknown>,
+): (...args: A) => Promise<unknown> {
+  return inFlow((flow, ...args: A) => handled(call(flow, ...args)));
 }
 
 type StepArguments = [name: string, fn: () => unknown, options?: StepOptions];
@@ -251,12 +275,15 @@ export const steps = {
     flow.run(() => signal(flow, name, timeout, { mailbox })),
   ),
   spawn: inFlow(spawn),
-  all: inFlow(async (flow, handles: Handles) => EntryHandle.all(flow, await Promise.all(handles))),
-  first: inFlow(async (flow, name: string, handles: Handles, options: { keep?: boolean } = {}) => {
+  candidate: inFlow((flow, ...[name, fn, options]: StepArguments) =>
+    flow.run(async () => new Candidate(flow, name, (lost) => step(flow, true, name, fn, options, lost))),
+  ),
+  all: asyncInFlow(async (flow, handles: Handles) => EntryHandle.all(flow, await Promise.all(handles))),
+  first: asyncInFlow(async (flow, name: string, handles: Handles, options: { keep?: boolean } = {}) => {
     checkFirst(options, console);
     return EntryHandle.first(flow, name, await Promise.all(handles), options.keep === true);
   }),
-  shield: inFlow(async (flow, fn: () => unknown) => {
+  shield: asyncInFlow(async (flow, fn: () => unknown) => {
     flow.shields++;
     try {
       return await fn();

@@ -1,0 +1,155 @@
+// What becomes of a handler's promises: late awaits, shared limiters and lost races. It also runs the guide's examples of them.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { describe, it } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { type Duration, Permanent, Suspended, steps, TaskCancelled, task } from "@rowlock/sdk";
+import { TestClient } from "@rowlock/sdk/testing";
+import { transformSync } from "esbuild";
+import { until } from "./programs.js";
+import { limiter } from "./step-rules-handler.js";
+
+// The test runner fails a test that causes an unhandled rejection.
+const turns = async (): Promise<void> => {
+  for (let i = 0; i < 20; i++) await nextTurn();
+};
+
+/** Returns the example of the guide that follows a text, as a handler that returns an expression. */
+function example(after: string, given: Record<string, unknown>, result = "undefined"): () => Promise<unknown> {
+  const guide = readFileSync(new URL("../../../../docs/guides/steps.md", import.meta.url), "utf8");
+  assert.ok(guide.includes(after), after);
+  const code = /```ts\n(.*?)```/s.exec(guide.slice(guide.indexOf(after)))?.[1];
+  const source = transformSync(`async () => { ${code} return ${result} }`, { loader: "ts", treeShaking: false }).code;
+  const names = { steps, TaskCancelled, ...given };
+  return new Function(...Object.keys(names), `return ${source}`)(...Object.values(names));
+}
+
+async function begin(handler: () => Promise<unknown>, timeout: Duration = "1m") {
+  const warnings: string[] = [];
+  const client = new TestClient({ logger: { info: () => {}, warn: (message) => void warnings.push(message) } });
+  const type = task("job", { backoff: { delays: ["1h"] }, timeout }, handler);
+  const { id } = await client.enqueue(type);
+  const run = async (scheduled = false) => {
+    await client.run(type, { scheduled });
+    await turns();
+    return client.get(id);
+  };
+  return { client, id, run, warnings };
+}
+
+describe("the promises of steps", { timeout: 60_000 }, () => {
+  it("may be awaited after they have rejected", async () => {
+    const decline = () => Promise.reject(new Permanent("declined"));
+    const { run } = await begin(async () => {
+      const late = await steps.signal("late", 1);
+      const cursor = await steps.checkpoint("cursor", 0);
+      await steps.sleep("nap", "1m");
+      const promises = [
+        steps.run("run", decline),
+        steps.shield(() => steps.run("shielded", decline)),
+        steps.all([steps.candidate("candidate", decline)]),
+        steps.first("empty", []),
+        steps.spawn("child", null as never),
+        late.result(),
+        cursor.save(1, null as never),
+      ];
+      await steps.run("slow", turns);
+      await turns();
+      return (await Promise.allSettled(promises)).map((result) => result.status);
+    });
+    assert.deepEqual((await run(true)).result, Array(7).fill("rejected"));
+  });
+
+  it("free a shared limiter when their attempt ends, even if nothing awaits them", async () => {
+    const limit = limiter(1);
+    const calls: string[] = [];
+    const caught: unknown[] = [];
+    const call = async (name: string): Promise<void> => {
+      try {
+        await limit(() => steps.run(name, () => assert.ok(calls.push(name) > 1)));
+      } catch (e) {
+        caught.push(e);
+        await nextTurn();
+        throw new Error("wrapped", { cause: e });
+      }
+    };
+    const { run } = await begin(async () => {
+      const [a, b] = [call("a"), call("b")];
+      await a;
+      await b;
+    }, "6s"); // b, which waits for the limiter, delays the suspension by a third of that
+    assert.equal((await run()).reason, "sleeping");
+    await until(() => caught.length === 2);
+    assert.ok(caught.every((e) => e instanceof Suspended));
+    assert.deepEqual([(await run(true)).state, calls], ["completed", ["a", "a", "b"]]);
+  });
+
+  it("free a shared limiter when a race of steps is suspended", async () => {
+    const limit = limiter(1);
+    let calls = 0;
+    const flaky = () => steps.candidate("flaky", () => assert.ok(++calls > 1));
+    const { run } = await begin(() => limit(async () => (await steps.first("race", [flaky()])).name));
+    assert.equal((await run(true)).result, "flaky");
+  });
+
+  it("do not keep a loop running that ignores their errors", async () => {
+    let tries = 0;
+    const { run } = await begin(async () => {
+      for (;;) await steps.run("busy", () => assert.fail()).catch(() => tries++);
+    });
+    assert.deepEqual([(await run()).reason, tries], ["sleeping", 1]);
+  });
+
+  it("are reported if a receive starts behind one that has lost a race", async () => {
+    const races = {
+      native: () => Promise.race([steps.receive("old", "inbox"), steps.run("work", () => {})]),
+      first: () => steps.first("race", [steps.message("old", "inbox"), steps.candidate("work", () => {})]),
+    };
+    for (const [name, race] of Object.entries(races)) {
+      const { run, warnings } = await begin(() => race().then(() => steps.receive("new", "inbox")));
+      assert.equal((await run()).reason, "waiting_for_signal");
+      const expected = /"new" waits behind "old", which gets the next message in mailbox "inbox"/;
+      assert.equal(warnings.filter((w) => expected.test(w)).length, name === "native" ? 1 : 0, name);
+    }
+  });
+});
+
+describe("the guide", { timeout: 60_000 }, () => {
+  it("races steps", async () => {
+    const signals: AbortSignal[] = [];
+    const bought: unknown[] = [];
+    const quote = (carrier: string, signal: AbortSignal) =>
+      signals.push(signal) && carrier === "ups" ? 7 : new Promise(() => {});
+    const buy = (carrier: string, price: number) => assert.ok(bought.push(`${carrier} ${price}`) > 1);
+    const { run } = await begin(example("## Races", { quote, buy }));
+    assert.deepEqual(
+      [(await run(true)).state, bought, signals.length, signals[0]?.aborted],
+      ["completed", ["ups 7", "ups 7"], 2, true],
+    );
+  });
+
+  it("stops a limiter's queue at a cancellation", async () => {
+    const users = ["ada", "bob", "eve", "joe"];
+    const mailed: string[] = [];
+    const mail = async (user: string): Promise<void> => {
+      if (mailed.push(user) === 2) await job.client.cancel(job.id, { grace: "1h" });
+    };
+    const job = await begin(example("A cancellation is delivered once", { users, mail, limit: limiter(1) }));
+    assert.deepEqual([(await job.run()).state, mailed], ["cancelled", ["ada", "bob"]]);
+  });
+
+  it("counts each message once only if the checkpoint forgets it", async () => {
+    const carts = {
+      "a checkpoint holds its latest value": "tea,tea,milk,tea,milk,checkout",
+      "Forget the receive": "tea,milk,checkout",
+    };
+    for (const [after, cart] of Object.entries(carts)) {
+      const { client, id, run } = await begin(example(after, {}, "cart.value.join()"));
+      for (const item of ["tea", "milk", "checkout"]) {
+        await client.send(id, "items", item);
+        await run();
+      }
+      assert.equal((await client.get(id)).result, cart);
+    }
+  });
+});
