@@ -123,7 +123,7 @@ func (in interpreter) run(ctx context.Context, o op) error {
 		}
 		return err
 	}
-	if o.Op != "timer" && o.Op != "message" {
+	if !o.onlyStarts() {
 		in.note("got", label, cmp.Or(strings.TrimRight(value, "."), "-"))
 	}
 	return in.block(ctx, o.Then[value])
@@ -140,6 +140,8 @@ func (in interpreter) durable(ctx context.Context, o op, label string) (string, 
 	switch o.Op {
 	case "step":
 		return in.step(ctx, o, label)
+	case "candidate":
+		return keep(steps.Candidate(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }))
 	case "sleep":
 		due := time.UnixMilli(in.Started + int64(o.MS))
 		switch o.Until {

@@ -102,7 +102,7 @@ func (c *checker) call(line int, e event) {
 	}
 	p, i := c.find(e.label)
 	for _, later := range c.called {
-		if q, k := c.find(later); p.precedes(i, q, k) && !c.inReplacedChild(event{label: e.label}) {
+		if q, k := c.find(later); p.Op != "candidate" && p.precedes(i, q, k) && !c.inReplacedChild(event{label: e.label}) {
 			c.report(line, outOfOrder, "%s ran after %s", e.label, later)
 			break
 		}

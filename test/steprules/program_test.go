@@ -36,6 +36,9 @@ type op struct {
 	Branches [][]op          `json:"branches,omitempty"`
 }
 
+// onlyStarts reports whether an op returns a handle, and adds no value to the ledger.
+func (o op) onlyStarts() bool { return o.Op == "timer" || o.Op == "message" || o.Op == "candidate" }
+
 // job is the payload of a task.
 type job struct {
 	Ledger  string `json:"ledger"`

@@ -75,7 +75,7 @@ func (s *script) block(ops []op) {
 
 func (s *script) durable(o op) {
 	function := "durable"
-	if o.Op == "timer" || o.Op == "message" {
+	if o.onlyStarts() {
 		function = "start"
 	}
 	s.line("%s %s$SUFFIX %s || exit", function, cmp.Or(o.Name, strings.Join(o.Of, ",")), s.arguments(o))
@@ -103,14 +103,16 @@ func (s *script) arguments(o op) string {
 		flags += " --final " + exitCodes[busy] + "," + exitCodes[declined]
 	}
 	command := "exec"
-	if !o.Run {
+	if o.Op == "candidate" {
+		command = o.Op
+	} else if !o.Run {
 		command = "run"
 	}
 	if !o.Run && o.Attempts > 0 {
 		flags += fmt.Sprintf(" --retry-delays %v", retryDelay)
 	}
 	switch due := s.Started + int64(o.MS); {
-	case o.Op == "step":
+	case o.Op == "step", o.Op == "candidate":
 		return command + fmt.Sprintf(` %s%s -- bash -c 'effect "$@"' - %[1]s$SUFFIX %[3]v %q %d %s`,
 			o.Name, flags, seconds(o.MS), o.After, o.Size, strings.Join(codes(o.Calls), " "))
 	case o.Until == "date":

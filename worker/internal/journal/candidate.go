@@ -155,19 +155,25 @@ func (s *scope) drive(ctx context.Context, steps []*candidate, race *slot, deadl
 		if pending(race.entry()) {
 			waits = append(waits, wait{numbers: []uint32{race.entry().GetNumber()}, slots: []*slot{race}, due: deadline})
 		}
+		next := firstOf(waits)
 		if !running {
 			if err := j.settle(nil, key{}); err != nil {
 				return err
 			}
-			return s.suspend(ctx, combine(waits))
+			if err := s.suspend(ctx, next); err != nil {
+				return err
+			}
+			continue
 		}
-		poll := nextPoll(waits, polled)
+		if latest := polled.Add(maxPoll); next.due.IsZero() || next.due.After(latest) {
+			next.due = latest
+		}
 		select {
 		case <-changes:
 		case <-ctx.Done():
 			return j.interrupted(interruption(ctx))
-		case <-time.After(time.Until(poll.due)):
-			j.refresh(&poll)
+		case <-time.After(max(time.Until(next.due), refreshPause-time.Since(polled))):
+			j.refresh(&next)
 			polled = time.Now()
 		}
 	}
@@ -190,15 +196,16 @@ func (s *scope) launchDue(steps []*candidate) (waits []wait, running bool) {
 	return waits, running
 }
 
-// nextPoll returns the entries of several waits, and when to read them again.
-func nextPoll(waits []wait, last time.Time) wait {
-	poll := wait{due: last.Add(maxPoll)}
+// firstOf is like combine, but the wait can also end during the attempt.
+func firstOf(waits []wait) wait {
+	first := combine(waits)
+	first.first = true
 	for _, w := range waits {
-		if poll.slots = append(poll.slots, w.slots...); !w.due.IsZero() && w.due.Before(poll.due) {
-			poll.due = last.Add(max(w.due.Sub(last), refreshPause))
+		if first.slots = append(first.slots, w.slots...); first.due.IsZero() || !w.due.IsZero() && w.due.Before(first.due) {
+			first.due = w.due
 		}
 	}
-	return poll
+	return first
 }
 
 // abandon stops the running attempts of candidates, and returns when none can write to the journal any more.

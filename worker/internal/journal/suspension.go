@@ -95,7 +95,7 @@ func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) erro
 	return s.suspend(ctx, w)
 }
 
-// refresh repeats the writes of a due wait, whose results have the entries as they are now. It reports whether all are ready.
+// refresh repeats the writes of a due wait, whose results have the entries as they are now. It reports whether it is over.
 func (j *Journal) refresh(w *wait) (ready bool) {
 	j.settling.Lock()
 	defer j.settling.Unlock()
@@ -110,6 +110,9 @@ func (j *Journal) refresh(w *wait) (ready bool) {
 	results, _ := j.send(writes) // the suspension does not depend on it
 	for _, r := range results {
 		j.updateCandidates(r)
+	}
+	if w.first {
+		return slices.ContainsFunc(w.slots, func(s *slot) bool { return !pending(s.entry()) })
 	}
 	return !slices.ContainsFunc(w.slots, func(s *slot) bool { return pending(s.entry()) })
 }

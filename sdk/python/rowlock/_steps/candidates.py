@@ -138,6 +138,7 @@ def drive(
 
     `race` names the servers' race of the other handles, and `deadline` is the first of their deadlines.
     """
+    journal.order.release()  # after a wait, the results of the steps would be held back for the caller
     polled = time.monotonic()
     while True:
         with journal.lock:
