@@ -39,11 +39,11 @@ func (d *database) Query(ctx context.Context, statement string, args ...string) 
 }
 
 func scan(rows *sql.Rows) ([]string, error) {
-	row, err := rows.Columns()
+	columns, err := rows.Columns()
 	if err != nil {
 		return nil, err
 	}
-	values := make([]any, len(row))
+	values := make([]any, len(columns))
 	for i := range values {
 		values[i] = new(sql.NullString)
 	}
