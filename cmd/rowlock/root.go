@@ -34,6 +34,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/workers"
 	"github.com/rowlock/rowlock/cmd/rowlock/workflow"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/manual"
 )
 
 // rootCommand assembles all commands.
@@ -46,7 +47,9 @@ func rootCommand(p *cli.Program) *cobra.Command {
 Flags take precedence over environment variables (ROWLOCK_API_ADDR for --api-addr), which take precedence over
 the YAML file named by --config (api-addr: …).
 
-Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 server unavailable or timed out.`,
+Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 server unavailable or timed out.
+
+Manual: ` + manual.Index,
 		Example: `  rowlock dev                                       # start a development server
   rowlock worker --queues mail --exec ./send.sh     # run a program for each task
   rowlock enqueue mail --payload '{"to":"ada"}'     # enqueue a task`,
@@ -91,40 +94,16 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 refused, 5 serve
 	// Create cobra's built-in commands now, so that the code below configures them like the other commands.
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
-	configureBuiltins(root)
+	configureHelp(p, root)
 	requireSubcommand(root)
 	for _, cmd := range root.Commands() {
 		if cmd.HasSubCommands() && !cmd.Runnable() { // 'rowlock doctor' has subcommands but is also runnable.
 			requireSubcommand(cmd)
 		}
 	}
-	p.WrapHelp(root)
 	cli.ReadAsTyped(root)
 	registerCompletions(p, root)
 	return root
-}
-
-// configureBuiltins adds examples to cobra's help and completion commands, and makes 'rowlock help' reject an unknown command.
-func configureBuiltins(root *cobra.Command) {
-	for _, own := range root.Commands() {
-		switch own.Name() {
-		case "help":
-			own.Example = "  rowlock help task get"
-			own.Run = nil
-			own.RunE = func(_ *cobra.Command, args []string) error {
-				cmd, rest, err := root.Find(args)
-				if err != nil || len(rest) > 0 {
-					return unknownCommand(cmd, args[len(args)-max(1, len(rest))])
-				}
-				return cmd.Help()
-			}
-		case "completion":
-			own.Example = "  rowlock completion bash >/etc/bash_completion.d/rowlock"
-			for _, shell := range own.Commands() {
-				shell.Example = "  " + shell.CommandPath()
-			}
-		}
-	}
 }
 
 // requireSubcommand makes a command group report a missing or unknown subcommand with a one-line usage error. The root command prints its
@@ -280,7 +259,7 @@ func suggestFlag(cmd *cobra.Command, name string) string {
 
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	if err.GetSpecifiedShortnames() != "" {
-		return cli.Usagef("unknown flag -%s; '%s --help' lists the flags", err.GetSpecifiedName(), cmd.CommandPath())
+		return cli.Usagef("unknown flag -%s; '%s' lists the flags", err.GetSpecifiedName(), cli.HelpCommand(cmd))
 	}
 	if meant := suggestFlag(cmd, err.GetSpecifiedName()); meant != "" {
 		return cli.Usagef("unknown flag --%s: did you mean %s?", err.GetSpecifiedName(), meant)
@@ -294,5 +273,5 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	if near := input.Nearest(err.GetSpecifiedName(), names); near != "" {
 		return cli.Usagef("unknown flag --%s: did you mean --%s?", err.GetSpecifiedName(), near)
 	}
-	return cli.Usagef("unknown flag --%s; '%s --help' lists the flags", err.GetSpecifiedName(), cmd.CommandPath())
+	return cli.Usagef("unknown flag --%s; '%s' lists the flags", err.GetSpecifiedName(), cli.HelpCommand(cmd))
 }

@@ -156,7 +156,7 @@ func TestSystemdUnits(t *testing.T) {
 			t.Errorf("%s: TimeoutStopSec is %q, which kills tasks within the grace period", unit, stop)
 		}
 		command := strings.Fields(settings["[Service]ExecStart"])
-		code, help, _ := run(t, "", command[1], "--help")
+		code, help, _ := run(t, "", "help", command[1])
 		if code != cli.ExitDone {
 			t.Fatalf("%s: no command %s", unit, command[1])
 		}

@@ -2,11 +2,12 @@
 // the docs directory.
 package manual
 
-// Root is the URL of the docs directory.
-const Root = "https://github.com/rowlock/rowlock/blob/main/docs/"
+// Root is the URL of the docs directory at the tag of this version. 'make version' keeps it current.
+const Root = "https://github.com/rowlock/rowlock/blob/v0.6.0/docs/"
 
 // The pages that the command line refers to.
 const (
+	Index    = Root + "README.md"
 	Filters  = Root + "guides/filters.md"
 	Servers  = Root + "guides/servers.md"
 	TLS      = Root + "guides/tls.md#turn-it-on-in-a-running-cluster"

@@ -9,7 +9,7 @@ import (
 
 // TestLinkedPagesExist checks that each link refers to a page in the repository, so that renaming a page cannot break it.
 func TestLinkedPagesExist(t *testing.T) {
-	for _, page := range []string{Filters, Servers, TLS, Tokens, Backups, Disaster} {
+	for _, page := range []string{Index, Filters, Servers, TLS, Tokens, Backups, Disaster} {
 		path, ok := strings.CutPrefix(page, Root)
 		path, _, _ = strings.Cut(path, "#")
 		if !ok {

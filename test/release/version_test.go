@@ -35,6 +35,10 @@ var versionCopies = map[string]string{
 	"sdk/typescript/package.json":        `("name": "@rowlock/sdk",\s*"version": ")([^"]*)`,
 }
 
+// repositoryLink matches a link to a file of the repository. Its second group must be the tag of this version, so that a help text or an
+// alert leads to the manual of the version that printed it.
+const repositoryLink = `(github\.com/rowlock/rowlock/blob/)([A-Za-z0-9._-]+)`
+
 func read(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(root, path))
@@ -50,22 +54,33 @@ func sourceVersion(t *testing.T) string {
 }
 
 func TestVersionCopies(t *testing.T) {
-	want := sourceVersion(t)
+	version := sourceVersion(t)
 	for path, pattern := range versionCopies {
-		literal := regexp.MustCompile(pattern)
-		if *update {
-			if err := os.WriteFile(filepath.Join(root, path), []byte(literal.ReplaceAllString(read(t, path), "${1}"+want)), 0o600); err != nil {
-				t.Fatal(err)
-			}
+		checkCopies(t, path, pattern, version)
+	}
+	// The changelog and test data may quote the links of earlier versions.
+	linking := []string{"-c", "safe.directory=*", "grep", "-lzIE", repositoryLink, "--", ":!CHANGELOG.md", ":!*/testdata/*"}
+	for _, path := range nulSeparated(t, "git", linking...) {
+		checkCopies(t, path, repositoryLink, "v"+version)
+	}
+}
+
+// checkCopies checks that the second group of each match of pattern in a file is want. With -update, it rewrites the file first.
+func checkCopies(t *testing.T, path, pattern, want string) {
+	t.Helper()
+	literal := regexp.MustCompile(pattern)
+	if *update {
+		if err := os.WriteFile(filepath.Join(root, path), []byte(literal.ReplaceAllString(read(t, path), "${1}"+want)), 0o600); err != nil {
+			t.Fatal(err)
 		}
-		matches := literal.FindAllStringSubmatch(read(t, path), -1)
-		if len(matches) == 0 {
-			t.Errorf("%s: no version matches %s", path, pattern)
-		}
-		for _, match := range matches {
-			if match[2] != want {
-				t.Errorf("%s: got version %s, want %s: run 'make version'", path, match[2], want)
-			}
+	}
+	matches := literal.FindAllStringSubmatch(read(t, path), -1)
+	if len(matches) == 0 {
+		t.Errorf("%s: no version matches %s", path, pattern)
+	}
+	for _, match := range matches {
+		if match[2] != want {
+			t.Errorf("%s: got version %s, want %s: run 'make version'", path, match[2], want)
 		}
 	}
 }

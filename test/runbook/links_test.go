@@ -58,7 +58,7 @@ func TestLinks(t *testing.T) {
 				}
 			}
 			fallthrough
-		case ".go", ".yaml":
+		case ".go", ".yaml", ".tpl", ".json":
 			for _, target := range address.FindAllString(read(t, path), -1) {
 				targets = append(targets, filepath.Join(root, "docs", strings.TrimPrefix(target, manual.Root)))
 			}

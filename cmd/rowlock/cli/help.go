@@ -24,12 +24,12 @@ type helpSection struct {
 // The flag sections of ordinary commands and of server commands, ordered by how often users need them.
 var (
 	commandSections = []helpSection{
-		{title: "Flags"},
+		{title: ownFlags},
 		{"Logs", `log-(file|files|size|age|level|format)`},
-		{"Connection", `addr|call-timeout|credentials-dir|payload-keys|reason|tls-.*|token-file`},
+		{"Connection", `addr|call-timeout|credentials-dir|payload-keys|reason|tls-(ca|cert|key)|token-file`},
 	}
 	serverSections = []helpSection{
-		{title: "Flags"},
+		{title: ownFlags},
 		{"Membership", `node-id|advertise-host|join|bootstrap-expect|max-voters|max-feature-level|leave-on-stop|shutdown-delay|raft-profile|statefulset.*`},
 		{"Access", `tls-.*|oidc-.*|credentials-dir|bootstrap-token-file|accept-anonymous|http-allowed-hosts|insecure|audit-.*`},
 		{OwnTasks, `queues|kinds|concurrency|exec|http|pool|name|labels|grace-period|snooze|busy-for|send-output|payload-keys|refuse-plain-payloads|max-running`},
@@ -39,6 +39,9 @@ var (
 		{"Scheduled backups", `backup-.*`},
 	}
 )
+
+// ownFlags is the title of the help section for the flags that belong to no other section.
+const ownFlags = "Flags"
 
 // OwnTasks is the title of the help section for a server's embedded worker, which has the same flags as a standalone worker.
 const OwnTasks = "Embedded worker"
@@ -68,9 +71,27 @@ func FlagGroups(cmd *cobra.Command) (groups []FlagGroup) {
 	return slices.DeleteFunc(all, func(g FlagGroup) bool { return !g.Flags.HasAvailableFlags() })
 }
 
-// PrintUsage writes the part of a command's help that follows the description. Flag descriptions are wrapped at width columns, unless width
-// is 0.
-func PrintUsage(w io.Writer, cmd *cobra.Command, width int) {
+// abridge returns the flags of a command's short help, and the number of flags that it omits. The short help has the flags named in
+// common or, if there are none, --addr and the flags of the first section, which are the command's own.
+func abridge(groups []FlagGroup, common []string) (short []FlagGroup, omitted int) {
+	kept := pflag.NewFlagSet("", pflag.ContinueOnError)
+	for _, g := range groups {
+		g.Flags.VisitAll(func(flag *pflag.Flag) {
+			switch {
+			case flag.Hidden:
+			case flag.Name == "addr", slices.Contains(common, flag.Name), len(common) == 0 && g.Title == ownFlags:
+				kept.AddFlag(flag)
+			default:
+				omitted++
+			}
+		})
+	}
+	return []FlagGroup{{ownFlags, kept}}, omitted
+}
+
+// printUsage writes the part of a command's help that follows the description, with the given flags. Flag descriptions are wrapped at width
+// columns, unless width is 0.
+func printUsage(w io.Writer, cmd *cobra.Command, flags []FlagGroup, width int) {
 	between := ""
 	section := func(title, text string) {
 		fmt.Fprintf(w, "%s%s:\n%s\n", between, title, strings.TrimRight(text, "\n "))
@@ -108,7 +129,7 @@ func PrintUsage(w io.Writer, cmd *cobra.Command, width int) {
 		}
 		section(title, others)
 	}
-	for _, g := range FlagGroups(cmd) {
+	for _, g := range flags {
 		section(g.Title, g.Flags.FlagUsagesWrapped(width))
 	}
 	if cmd.HasAvailableSubCommands() {
@@ -150,15 +171,28 @@ func reflow(text string, width int) string {
 	return b.String()
 }
 
-// WrapHelp makes the help of root and its subcommands wrap at the width of the terminal.
-func (p *Program) WrapHelp(root *cobra.Command) {
-	root.SetUsageFunc(func(cmd *cobra.Command) error {
-		PrintUsage(cmd.OutOrStderr(), cmd, render.Width(p.Stdout))
-		return nil
-	})
-	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
-		width := render.Width(p.Stdout)
-		fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n", reflow(strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), width))
-		PrintUsage(cmd.OutOrStdout(), cmd, width)
-	})
+// PrintHelp prints a command's help with all its flags, wrapped at the width of the terminal.
+func (p *Program) PrintHelp(cmd *cobra.Command) {
+	p.printHelp(cmd, FlagGroups(cmd))
+}
+
+// PrintShortHelp prints a command's help with only its common flags (see abridge), and says how to list the others.
+func (p *Program) PrintShortHelp(cmd *cobra.Command, common []string) {
+	flags, omitted := abridge(FlagGroups(cmd), common)
+	p.printHelp(cmd, flags)
+	if omitted > 0 {
+		fmt.Fprintf(cmd.OutOrStdout(), "\nRun '%s' to list all flags (%d more).\n", HelpCommand(cmd), omitted)
+	}
+}
+
+func (p *Program) printHelp(cmd *cobra.Command, flags []FlagGroup) {
+	width := render.Width(p.Stdout)
+	fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n", reflow(strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), width))
+	printUsage(cmd.OutOrStdout(), cmd, flags, width)
+}
+
+// HelpCommand returns the command line that lists all flags of cmd, such as "rowlock help task list".
+func HelpCommand(cmd *cobra.Command) string {
+	program := cmd.Root().Name()
+	return program + " help" + strings.TrimPrefix(cmd.CommandPath(), program)
 }

@@ -20,7 +20,7 @@ func TestPrintUsage(t *testing.T) {
 	}
 	root.AddCommand(cmd)
 	var b bytes.Buffer
-	PrintUsage(&b, cmd, 70)
+	printUsage(&b, cmd, FlagGroups(cmd), 70)
 	got := regexp.MustCompile(`(?m)^(\S.*):$|^ +(?:-h, )?(--[a-z-]+)`).FindAllString(b.String(), -1)
 	for i := range got {
 		got[i] = strings.TrimSpace(got[i])
@@ -34,7 +34,7 @@ func TestPrintUsage(t *testing.T) {
 		}
 	}
 	b.Reset()
-	PrintUsage(&b, root, 0)
+	printUsage(&b, root, FlagGroups(root), 0)
 	if !strings.Contains(b.String(), "Commands:\n  work") {
 		t.Error(b.String())
 	}

@@ -34,7 +34,7 @@ so that the queue's setting applies.`,
 	put.add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !put.anyChanged(cmd.Flags()) && len(args) == 1 {
-			return cli.Usagef("nothing to change; 'rowlock schedule set --help' lists the flags")
+			return cli.Usagef("nothing to change; 'rowlock help schedule set' lists the flags")
 		}
 		part, err := put.task.Changes(p, cmd.Flags())
 		if err != nil {

@@ -16,7 +16,7 @@ kubernetesProvider:
 tests:
   - it: refuses another size
     set: {persistence.size: 40Gi}
-    asserts: [failedTemplate: {errorPattern: "persistence.size=20Gi .* 'Grow the volume'"}]
+    asserts: [failedTemplate: {errorPattern: "persistence.size=20Gi .*/disk-full.md#grow-the-volume"}]
   - it: refuses another storage class
     set: {persistence.storageClass: fast}
     asserts: [failedTemplate: {errorPattern: 'persistence.storageClass=""'}]

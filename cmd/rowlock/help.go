@@ -1,0 +1,67 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+)
+
+// commonFlags names the flags that --help shows for the commands that have many. For any other command, it shows the command's own flags,
+// but not those for logs and credentials. 'rowlock help COMMAND' shows all flags.
+var commonFlags = map[string]string{
+	"rowlock dev": "api-addr concurrency data-dir exec http http-addr log-level queues",
+	"rowlock server": "advertise-host api-addr bootstrap-expect bootstrap-token-file config data-dir http-addr join node-id raft-addr " +
+		"tls-ca tls-cert tls-key",
+	"rowlock worker":  "concurrency exec grace-period http kinds max-running queues until-empty",
+	"rowlock enqueue": "at delay from-file kind max-attempts output payload priority request-id timeout unique-key wait",
+
+	"rowlock step spawn": "delay kind max-attempts payload priority timeout",
+
+	"rowlock task list":   "all kind limit output queue search since state where",
+	"rowlock task send":   "kind message-id output payload queue start unique-key",
+	"rowlock task cancel": "all dry-run grace kind output queue state where yes",
+	"rowlock task delete": "all dry-run kind output queue state where yes",
+	"rowlock task retry":  "all dry-run from-step kind only-step output payload queue state where yes",
+	"rowlock dlq purge":   "all dry-run group kind output queue where yes",
+	"rowlock dlq retry":   "all canary dry-run group kind output queue rate where yes",
+
+	"rowlock schedule put": "catch-up cron dry-run every kind max-attempts output overlap payload timeout zone",
+	"rowlock schedule set": "catch-up cron dry-run every kind max-attempts output overlap payload timeout zone",
+
+	"rowlock backup extract": "from id identity kind output queue state to to-time verify-key where",
+	"rowlock backup import":  "dry-run from id identity on-conflict output queue state verify-key where yes",
+	"rowlock backup restore": "advertise-raft data-dir dry-run from identity member node-id output to-time verify-key yes",
+}
+
+// configureHelp makes --help show the common flags, and 'rowlock help' all flags. It also adds examples to cobra's help and completion
+// commands.
+func configureHelp(p *cli.Program, root *cobra.Command) {
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		p.PrintShortHelp(cmd, strings.Fields(commonFlags[cmd.CommandPath()]))
+	})
+	for _, own := range root.Commands() {
+		switch own.Name() {
+		case "help":
+			own.Short, own.Long = "Describe a command with all its flags", ""
+			own.Example = "  rowlock help task get"
+			own.Run = nil
+			own.RunE = func(_ *cobra.Command, args []string) error {
+				cmd, rest, err := root.Find(args)
+				if err != nil || len(rest) > 0 {
+					return unknownCommand(cmd, args[len(args)-max(1, len(rest))])
+				}
+				cmd.InitDefaultHelpFlag() // cobra adds these flags only to the command that runs.
+				cmd.InitDefaultVersionFlag()
+				p.PrintHelp(cmd)
+				return nil
+			}
+		case "completion":
+			own.Example = "  rowlock completion bash >/etc/bash_completion.d/rowlock"
+			for _, shell := range own.Commands() {
+				shell.Example = "  " + shell.CommandPath()
+			}
+		}
+	}
+}
