@@ -101,7 +101,7 @@ build: ## Build bin/rowlock
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/rowlock ./cmd/rowlock
 
 .PHONY: version
-version: ## Copy cmd/rowlock/VERSION to the SDKs, the chart, the manifests and the release configuration
+version: ## Copy cmd/rowlock/VERSION to the SDKs, the chart, the manifests, the release configuration and the links to the manual
 	go test -count=1 ./test/release -run '^TestVersionCopies$$' -update
 
 .PHONY: release
@@ -232,6 +232,20 @@ web: web/node_modules ## Rebuild the dashboard (web/dist); needs Node.js 20.19 o
 web/node_modules: web/package-lock.json
 	cd web && npm ci --ignore-scripts --no-audit --no-fund --loglevel error
 	@touch $@
+
+docs/site/node_modules: docs/site/package-lock.json
+	cd docs/site && npm ci --ignore-scripts --no-audit --no-fund --loglevel error
+	@touch $@
+
+.PHONY: docs
+docs: docs/site/node_modules ## Build the manual as a site with search, in bin/docs; needs Node.js 20 or later
+	cd docs/site && node_modules/.bin/vitepress build
+	@echo 'To read it at http://127.0.0.1:8000, run: python3 -m http.server --bind 127.0.0.1 --directory bin/docs'
+
+.PHONY: docs-test
+docs-test: docs web/node_modules ## Test the site's navigation, search and link check in Chromium
+	@.ci/packages chromium
+	cd test/web && $(GO_TEST) -tags manual -run '^TestManual' .
 
 test/oidc/node_modules: test/oidc/package-lock.json
 	cd test/oidc && npm ci --ignore-scripts --no-audit --no-fund --loglevel error

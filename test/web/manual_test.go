@@ -1,0 +1,134 @@
+//go:build manual
+
+package web
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/rowlock/rowlock/internal/manual"
+)
+
+// openManual serves the site that was built from root, and opens one of its pages.
+func openManual(t *testing.T, root, page string) *browser {
+	t.Helper()
+	server := httptest.NewServer(http.FileServer(http.Dir(filepath.Join(root, "bin", "docs"))))
+	t.Cleanup(server.Close)
+	b := open(t)
+	b.do(t, chromedp.Navigate(server.URL+page))
+	b.until(t, "the page's scripts", `document.querySelector("#app")?.__vue_app__`)
+	return b
+}
+
+// buildManual builds a site from the given files instead of the repository. It returns their directory and the output of the build.
+func buildManual(t *testing.T, files map[string]string) (root, output string, err error) {
+	t.Helper()
+	root = t.TempDir()
+	for name, text := range files {
+		must(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o700))
+		must(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o600))
+	}
+	cmd := exec.CommandContext(t.Context(), "node_modules/.bin/vitepress", "build")
+	cmd.Dir, cmd.Env = filepath.Join("..", "..", "docs", "site"), append(os.Environ(), "ROWLOCK_TEST_MANUAL="+root)
+	out, err := cmd.CombinedOutput()
+	return root, string(out), err
+}
+
+// attributes returns an attribute of each element that a selector matches.
+func attributes(t *testing.T, b *browser, selector, name string) []string {
+	t.Helper()
+	return ask[[]string](t, b, `[...document.querySelectorAll(`+quote(selector)+`)].map((e) => e.getAttribute(`+quote(name)+`))`)
+}
+
+// TestManualSearch searches the site that `make docs` built, and follows a result.
+func TestManualSearch(t *testing.T) {
+	b := openManual(t, filepath.Join("..", ".."), "/")
+	b.picture(t, "manual-home")
+	for _, search := range []struct{ words, want string }{
+		{"grow the volume", "/docs/runbook/disk-full.html#grow-the-volume"},
+		{"ROWLOCK_VACUUM_RATE", "/docs/configuration.html#server-memory-and-disk"},
+		{"start scripts", "/sdk/python/docs/workers.html#start-scripts"},
+	} {
+		b.click(t, "Search")
+		b.until(t, "the search field", `document.activeElement.id === "localsearch-input"`)
+		b.press(t, search.words)
+		result := `document.querySelector(` + quote(`.result[href="`+search.want+`"]`) + `)`
+		b.until(t, "a result for "+search.words, `document.activeElement.value === `+quote(search.words)+` && `+result)
+		b.picture(t, "manual-search")
+		b.clickOn(t, search.want, result)
+		b.until(t, "the section "+search.want, `location.pathname + location.hash === `+quote(search.want)+
+			` && document.getElementById(location.hash.slice(1))?.getBoundingClientRect().top < innerHeight`)
+	}
+	b.picture(t, "manual-page")
+	b.click(t, "Search")
+	b.until(t, "the search field", `document.activeElement.id === "localsearch-input"`)
+	b.press(t, "xyzzyplugh")
+	b.see(t, "No results for")
+	b.press(t, kb.Escape)
+
+	foreign := ask[[]string](t, b, `performance.getEntriesByType("resource").map((e) => e.name).filter((url) => !url.startsWith(origin))`)
+	if len(foreign) > 0 {
+		t.Errorf("got requests to %v, want none to other hosts", foreign)
+	}
+	b.quiet(t)
+}
+
+func TestManualNavigationHasEveryPage(t *testing.T) {
+	root := filepath.Join("..", "..")
+	links := attributes(t, openManual(t, root, "/docs/"), ".VPSidebar a, .VPNavBarMenu a", "href")
+	for _, pattern := range []string{"docs/*.md", "docs/*/*.md", "sdk/*/README.md", "sdk/*/docs/*.md"} {
+		pages, err := filepath.Glob(filepath.Join(root, pattern))
+		if err != nil || len(pages) == 0 {
+			t.Fatalf("%s: got %d pages and error %v", pattern, len(pages), err)
+		}
+		for _, page := range pages {
+			if want := strings.NewReplacer(root, "", "README.md", "", ".md", ".html").Replace(page); !slices.Contains(links, want) {
+				t.Errorf("the navigation lacks %s: link to it in docs/README.md or in the README.md of its directory", want)
+			}
+		}
+	}
+}
+
+func TestManualKeepsTextAnchorsAndLinks(t *testing.T) {
+	lines := []string{"Use {{nominal_time}}, `{{run}}` and <ID> as in {a=b}", "<NAME> starts this line"}
+	root, output, err := buildManual(t, map[string]string{
+		"docs/README.md": "# Contents\n\n## Guides\n\n[a page](page.md)\n",
+		"docs/page.md": "# Page\n\n<!-- setup: true -->\n\n" + strings.Join(lines, "\n\n") + "\n\n## 0.6.0: a member's `--data_dir`\n\n" +
+			"[up](README.md#guides), [here](#060-a-members---data_dir) and [code](../main.go#L1)\n",
+		"main.go": "package main\n",
+	})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	b := openManual(t, root, "/docs/page.html")
+	for _, line := range lines {
+		b.see(t, strings.ReplaceAll(line, "`", ""))
+	}
+	b.gone(t, "setup")
+	want := []string{"/docs/#guides", "#060-a-members---data_dir", strings.TrimSuffix(manual.Root, "docs/") + "main.go#L1"}
+	if got := attributes(t, b, "main p a", "href"); !slices.Equal(got, want) {
+		t.Errorf("got the links %q, want %q", got, want)
+	}
+	b.quiet(t)
+}
+
+func TestManualBuildFailsOnBrokenLink(t *testing.T) {
+	for _, link := range []string{"missing.go", "README.md#missing"} {
+		_, output, err := buildManual(t, map[string]string{
+			"docs/README.md": "# Contents\n\n## Guides\n\n[a page](page.md)\n",
+			"docs/page.md":   "# Page\n\n[link](" + link + ")\n",
+		})
+		if err == nil || !strings.Contains(output, "docs/page.md: broken link to ") {
+			t.Errorf("%s: got error %v, want a broken link in docs/page.md\n%s", link, err, output)
+		}
+	}
+}
