@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
-	"github.com/chromedp/chromedp/kb"
 
 	"github.com/rowlock/rowlock/internal/manual"
 )
@@ -52,17 +51,16 @@ func attributes(t *testing.T, b *browser, selector, name string) []string {
 // TestManualSearch searches the site that `make docs` built, and follows a result.
 func TestManualSearch(t *testing.T) {
 	b := openManual(t, filepath.Join("..", ".."), "/")
-	b.picture(t, "manual-home")
 	for _, search := range []struct{ words, want string }{
 		{"grow the volume", "/docs/runbook/disk-full.html#grow-the-volume"},
-		{"ROWLOCK_VACUUM_RATE", "/docs/configuration.html#server-memory-and-disk"},
 		{"start scripts", "/sdk/python/docs/workers.html#start-scripts"},
+		{"ROWLOCK_VACUUM_RATE", "/docs/configuration.html#server-memory-and-disk"},
 	} {
 		b.click(t, "Search")
 		b.until(t, "the search field", `document.activeElement.id === "localsearch-input"`)
 		b.press(t, search.words)
 		result := `document.querySelector(` + quote(`.result[href="`+search.want+`"]`) + `)`
-		b.until(t, "a result for "+search.words, `document.activeElement.value === `+quote(search.words)+` && `+result)
+		b.until(t, "a result with an excerpt for "+search.words, result+`?.querySelector(".excerpt")`)
 		b.picture(t, "manual-search")
 		b.clickOn(t, search.want, result)
 		b.until(t, "the section "+search.want, `location.pathname + location.hash === `+quote(search.want)+
@@ -73,7 +71,6 @@ func TestManualSearch(t *testing.T) {
 	b.until(t, "the search field", `document.activeElement.id === "localsearch-input"`)
 	b.press(t, "xyzzyplugh")
 	b.see(t, "No results for")
-	b.press(t, kb.Escape)
 
 	foreign := ask[[]string](t, b, `performance.getEntriesByType("resource").map((e) => e.name).filter((url) => !url.startsWith(origin))`)
 	if len(foreign) > 0 {

@@ -14,6 +14,9 @@ const here = (path) => fileURLToPath(new URL(path, import.meta.url));
 const root = process.env.ROWLOCK_TEST_MANUAL ?? here("../../..");
 const version = repository.split("/").at(-1);
 
+// The pages have wide examples and tables, and a flag that names a row must not break at its hyphens.
+const style = `#app .content-container { max-width: none } .vp-doc td:first-child code { white-space: nowrap }`;
+
 // A page is compiled to a module that imports Vue. The pages are outside this directory, so they would not find its node_modules.
 const resolveVue = {
   name: "resolve-vue",
@@ -25,7 +28,10 @@ const resolveVue = {
 export default defineConfig({
   title: "Rowlock",
   description: "A distributed task scheduler in one binary",
-  head: [["link", { rel: "icon", href: "data:," }]],
+  head: [
+    ["link", { rel: "icon", href: "data:," }],
+    ["style", {}, style],
+  ],
   srcDir: root,
   srcExclude: ["bin/**", "**/build/**", "**/testdata/**"], // VitePress itself excludes node_modules and dist.
   outDir: join(root, "bin/docs"),
