@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -48,16 +49,27 @@ func (r latencyRow) median(figure func(latencyRound) float64) float64 {
 	return middle
 }
 
-// markdown formats the row. The ratio is the median of each round's ratio, because the machine's speed varies between rounds.
+// quietP99 returns the p99 that the table shows for the same server without background work. It is infinite if the table shows none.
+func (r latencyRow) quietP99() float64 {
+	values := make([]float64, len(r.rounds))
+	for i, round := range r.rounds {
+		values[i] = cmp.Or(round.quietP99, math.Inf(1))
+	}
+	middle, _ := median(values)
+	return middle
+}
+
+// markdown formats the row. The ratio divides two medians, so that it agrees with the table.
 func (r latencyRow) markdown(details bool) string {
 	p50 := r.median(func(r latencyRound) float64 { return r.p50 })
+	p99 := r.median(func(r latencyRound) float64 { return r.p99 })
 	ratio := "–"
-	if v := r.median(func(r latencyRound) float64 { return r.p99 / r.quietP99 }); !math.IsInf(v, 1) {
-		ratio = fmt.Sprintf("%.1f", v)
+	if quiet := r.quietP99(); !math.IsInf(quiet, 1) {
+		ratio = fmt.Sprintf("%.1f", p99/quiet)
 	}
 	cells := []string{
 		fmt.Sprintf("%.1f ms", p50),
-		fmt.Sprintf("%.1f ms", r.median(func(r latencyRound) float64 { return r.p99 })),
+		fmt.Sprintf("%.1f ms", p99),
 		fmt.Sprintf("%.1f ms", r.median(func(r latencyRound) float64 { return r.p999 })),
 		ratio,
 		fmt.Sprintf("%.1f ms", r.median(func(r latencyRound) float64 { return r.probeP99 })),

@@ -92,6 +92,14 @@ func TestWindowEndsWithTheBackgroundWork(t *testing.T) {
 	}
 }
 
+// The rounds' own ratios are 3, 1 and 1, whose median would contradict the table.
+func TestLatencyRatioFollowsFromTheTable(t *testing.T) {
+	row := latencyRow{"backup", []latencyRound{{p99: 30, quietP99: 10}, {p99: 20, quietP99: 20}, {p99: 8, quietP99: 8}}}
+	if got, want := row.markdown(false), "| backup | 0.0 ms | 20.0 ms | 0.0 ms | 2.0 | 0.0 ms |\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestLatencyTableShowsMedians(t *testing.T) {
 	var r latencyResults
 	for _, round := range []latencyRound{

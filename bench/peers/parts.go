@@ -167,7 +167,7 @@ func measureDelayed(rtt time.Duration) func(context.Context, system, time.Durati
 		if err != nil {
 			return fmt.Errorf("pick-up: %w", err)
 		}
-		f[roundTrip.at(rtt)], f[pickupP50.at(rtt)], f[pickupTrips.at(rtt)] = measured, times.P50, times.P50/measured
+		f[roundTrip.at(rtt)], f[pickupP50.at(rtt)] = measured, times.P50
 		err = measureRates(ctx, s, each, f, enqueueRate{enqueueOne.at(rtt), "one", s.produce, 1, newLedger()},
 			enqueueRate{enqueueMany.at(rtt), "many", s.produce, manyCallers, newLedger()})
 		if err != nil {

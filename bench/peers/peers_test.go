@@ -218,7 +218,8 @@ func TestResultsFormatTablesAndChart(t *testing.T) {
 	const rtt = 10 * time.Millisecond
 	ours.rounds, other.rounds = append(ours.rounds, figures{tlsConnections: 30_000}), append(other.rounds, figures{tlsConnections: 15_000})
 	far := row{peer: peer{name: "Rowlock, 3 members", members: 3}, rounds: []figures{
-		{roundTrip.at(rtt): 10.1, pickupP50.at(rtt): 13.1, pickupTrips.at(rtt): 1.3},
+		{roundTrip.at(rtt): 10.1, pickupP50.at(rtt): 12}, {roundTrip.at(rtt): 10, pickupP50.at(rtt): 14},
+		{roundTrip.at(rtt): 11, pickupP50.at(rtt): 13.1},
 	}}
 	gone := row{peer: peer{name: "Gone", members: 1}, absent: &missingError{"gone", "install it"}}
 	empty := row{peer: emptyServerPeer(), rounds: []figures{{ownConnections: 40_000}}}

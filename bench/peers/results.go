@@ -32,6 +32,11 @@ func (r *results) missing(p peer) bool {
 
 // median returns the median of a column over the rounds, or false if the column was not measured.
 func (r row) median(c column) (float64, bool) {
+	if c.trips { // It divides two medians, so that it agrees with the table.
+		pickup, measured := r.median(pickupP50.at(c.rtt))
+		trip, ok := r.median(roundTrip.at(c.rtt))
+		return pickup / trip, measured && ok
+	}
 	var values []float64
 	for _, f := range r.rounds {
 		if v, ok := f[c]; ok {
