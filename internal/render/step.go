@@ -155,9 +155,9 @@ func (s Step) state(retrying map[string]bool) string {
 	case s.Reopened:
 		return s.State + " (reopened)"
 	case s.Provisional:
-		return s.State + " (provisional)"
+		return s.State + " (a retry may repeat it)"
 	case s.Confirmed:
-		return s.State + " (standing)"
+		return s.State + " (a retry keeps this failure)"
 	}
 	return s.State
 }

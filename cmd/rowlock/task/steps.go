@@ -20,8 +20,9 @@ func stepsCommand(p *cli.Program) *cobra.Command {
 		Short: "List a task's steps, checkpoints, sleeps, signals, messages and children",
 		Long: `List a task's steps, checkpoints, sleeps, signals, messages, races and children.
 
-A failure or timeout is provisional if a retry may undo it, and reopened once a retry has asked for that. It is
-standing if later work depends on it: a retry replays it, unless 'rowlock task retry --only-step' names it.
+The state of a failure or timeout says what a retry of the task does with it. A retry may repeat the entry, which is
+shown as reopened once a retry has asked for that. If later work may depend on the failure, a retry keeps the failure
+and gives it to the handler again, unless 'rowlock task retry --only-step' names the entry.
 An interrupted entry is where the handler received a graceful cancellation.`,
 		Example: "  rowlock task steps 000000000001A\n  rowlock task steps 000000000001A -o json | jq -r '.[].child_id // empty'",
 		Args:    cli.Args(1, 1),
