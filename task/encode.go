@@ -256,11 +256,7 @@ func (c *ExpireSessions) encode(b []byte) []byte {
 	b = appendUint(b, c.Term)
 	b = appendUint(b, uint64(len(c.Sessions)))
 	for _, s := range c.Sessions {
-		b = appendUint(b, s.Session)
-		b = appendUint(b, uint64(len(s.Started)))
-		for _, t := range s.Started {
-			b = appendUint(b, t)
-		}
+		b = appendTokens(appendUint(b, s.Session), s.Started)
 	}
 	return b
 }
@@ -269,12 +265,7 @@ func (c *ExpireSessions) decode(r *reader) {
 	c.Term = r.uint()
 	c.Sessions = make([]Expiry, r.count())
 	for i := range c.Sessions {
-		s := &c.Sessions[i]
-		s.Session = r.uint()
-		s.Started = make([]uint64, r.count())
-		for j := range s.Started {
-			s.Started[j] = r.uint()
-		}
+		c.Sessions[i] = Expiry{Session: r.uint(), Started: r.tokens()}
 	}
 }
 

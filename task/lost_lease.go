@@ -33,10 +33,7 @@ func (m *Machine) loseLease(s slot, r *record) {
 	}
 	if c.lostLeases < MaxLostLeases(m.tasks.shape(r).maxDeaths) {
 		m.setCold(r, c)
-		m.recordInterruption(r, worker)
-		m.tasks.extend(r).attempt--
-		m.placeFirst(r)
-		m.transit(s, r, Pending)
+		m.undoAttempt(s, r, worker)
 		return
 	}
 	x := m.tasks.extend(r)

@@ -251,8 +251,13 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 func (m *Machine) requeue(s slot, r *record) {
 	worker := m.sessions.all[r.owner].worker
 	m.leave(s, r)
-	m.recordInterruption(r, worker)
 	m.confirmStepFailures(s, r)
+	m.undoAttempt(s, r, worker)
+}
+
+// undoAttempt records the attempt as an interruption and makes the task pending. The task must not be in a list; see leave.
+func (m *Machine) undoAttempt(s slot, r *record, worker string) {
+	m.recordInterruption(r, worker)
 	m.tasks.extend(r).attempt--
 	m.placeFirst(r)
 	m.transit(s, r, Pending)

@@ -137,6 +137,8 @@ func (x *session) renew(now time.Time) {
 }
 
 // Opened starts tracking a session, with the default TTL.
+//
+// Deprecated: The Keeper tracks each session that the log opens, with that session's own TTL.
 func (s *Keeper) Opened(id uint64) { s.track(&task.Session{ID: id}) }
 
 // track starts tracking a session, with a full TTL.
