@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/rowlock/rowlock/internal/base/taskoption"
+	"github.com/rowlock/rowlock/internal/base/view"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -99,7 +99,7 @@ func (s *store) debounce(k *storedTask, t *rowlockv1.NewTask) {
 	s.update(k)
 }
 
-var copyOptions = taskoption.Copier[rowlockv1.Task, rowlockv1.NewTask]()
+var copyOptions = view.Options[rowlockv1.Task, rowlockv1.NewTask](view.NewRules())
 
 // create stores a task that was admitted. It takes its unique key.
 func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
@@ -108,14 +108,14 @@ func (s *store) create(t *rowlockv1.NewTask, workflow string) *rowlockv1.Task {
 	}
 	now := time.Now()
 	out := &rowlockv1.Task{
-		Id: s.id(), Priority: 5, Payload: t.GetPayload(), PayloadBytes: uint32(len(t.GetPayload())), EnqueuedAt: timestamppb.New(now),
+		Id: s.id(), Payload: t.GetPayload(), PayloadBytes: uint32(len(t.GetPayload())), EnqueuedAt: timestamppb.New(now),
 		DependsOn: t.GetDependsOn(), Dependencies: t.GetDependencies(), OnParentFailure: t.GetOnParentFailure(),
 		Ref: t.GetRef(), BatchId: t.GetBatchId(), WorkflowId: workflow,
 	}
 	copyOptions(out, t)
 	out.MaxAttempts = cmp.Or(t.GetMaxAttempts(), 25)
-	if t.Priority != nil {
-		out.Priority = t.GetPriority()
+	if t.Priority == nil {
+		out.Priority = 5
 	}
 	k := &storedTask{request: t, task: out, runAt: now.Add(duration(t.GetDelaySeconds()))}
 	if at := t.GetRunAt().AsTime(); at.After(now) {

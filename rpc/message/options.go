@@ -1,15 +1,25 @@
 package message
 
 import (
-	"github.com/rowlock/rowlock/internal/base/taskoption"
+	"github.com/rowlock/rowlock/internal/base/view"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
+// optionRules convert the options whose types differ between the forms of a task.
+var optionRules = view.NewRules(
+	view.Convert(Seconds), view.Convert(LabelMap), view.Convert(ViewBackoff),
+	view.Convert(func(n uint8) uint32 { return uint32(n) }),
+	view.Convert(func(n uint16) uint32 { return uint32(n) }),
+	// A priority of 0 must stay set, because an absent priority means the default.
+	view.Convert(func(n uint8) *uint32 { return new(uint32(n)) }),
+	view.Convert(func(n uint32) *uint32 { return &n }),
+)
+
 var (
-	copyRetryOptions    = taskoption.Copier[task.NewTask, task.Task]()
-	copyImportOptions   = taskoption.Copier[pb.NewTask, pb.Task]()
-	copyTemplateOptions = taskoption.Copier[pb.NewTask, task.NewTask]()
+	copyRetryOptions    = view.Options[task.NewTask, task.Task](optionRules)
+	copyImportOptions   = view.Options[pb.NewTask, pb.Task](optionRules)
+	copyTemplateOptions = view.Options[pb.NewTask, task.NewTask](optionRules)
 )
 
 // RetryOf returns a new task with the payload and options of t. The window of its unique key ends when that of t would have.
@@ -24,7 +34,7 @@ func RetryOf(t *task.Task, now task.Time) task.NewTask {
 
 // asNewTask returns the payload, run time and options of an exported task, so that they can be validated like those of a new task.
 func asNewTask(t *pb.Task) *pb.NewTask {
-	n := &pb.NewTask{Payload: t.GetPayload(), RunAt: t.GetRunAt(), Priority: new(t.GetPriority())}
+	n := &pb.NewTask{Payload: t.GetPayload(), RunAt: t.GetRunAt()}
 	copyImportOptions(n, t)
 	return n
 }
@@ -36,12 +46,7 @@ var uniqueModes = [...]pb.UniqueMode{
 
 // ViewTemplate converts the task that a schedule enqueues back to its API form, with or without the payload.
 func ViewTemplate(t *task.NewTask, payload bool) *pb.NewTask {
-	out := &pb.NewTask{
-		Priority: new(uint32(t.Priority)), MaxAttempts: uint32(t.MaxAttempts), MaxWorkerDeaths: uint32(t.MaxWorkerDeaths),
-		DelaySeconds: Seconds(t.Delay), TimeoutSeconds: Seconds(t.Timeout), TtlSeconds: Seconds(t.TTL),
-		UniqueWindowSeconds: Seconds(t.UniqueWindow), DebounceMaxSeconds: Seconds(t.MaxWait),
-		Labels: LabelMap(t.Labels), Require: LabelMap(t.Require), Backoff: ViewBackoff(t.Backoff),
-	}
+	out := &pb.NewTask{DelaySeconds: Seconds(t.Delay), TtlSeconds: Seconds(t.TTL), DebounceMaxSeconds: Seconds(t.MaxWait)}
 	copyTemplateOptions(out, t)
 	if payload {
 		out.Payload = t.Payload

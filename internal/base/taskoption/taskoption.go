@@ -1,4 +1,5 @@
-// Package taskoption derives the list of task options from the API, and copies them between the types that represent a task.
+// Package taskoption derives the list of task options from the API. view.Options copies them between the types that
+// represent a task.
 //
 // An option is a field that the messages NewTask and Task both declare, apart from the payload and the fields that tie one task to its
 // run time or to other tasks. Every copy of a task keeps its options.
@@ -34,28 +35,4 @@ func All() (options []Option) {
 		}
 	}
 	return options
-}
-
-// Copier returns a function that makes a shallow copy of each option that has the same name and type in both structs. A duration's name
-// may omit the suffix Seconds. Options whose types differ are left for the caller to convert.
-func Copier[To, From any]() func(*To, *From) {
-	type pair struct{ to, from []int }
-	var pairs []pair
-	for _, o := range All() {
-		for _, name := range slices.Compact([]string{o.GoName, strings.TrimSuffix(o.GoName, "Seconds")}) {
-			to, ok := reflect.TypeFor[To]().FieldByName(name)
-			if from, _ := reflect.TypeFor[From]().FieldByName(name); ok && to.Type == from.Type {
-				pairs = append(pairs, pair{to.Index, from.Index})
-			}
-		}
-	}
-	return func(to *To, from *From) {
-		if from == nil { // an absent protobuf message
-			return
-		}
-		dst, src := reflect.ValueOf(to).Elem(), reflect.ValueOf(from).Elem()
-		for _, p := range pairs {
-			dst.FieldByIndex(p.to).Set(src.FieldByIndex(p.from))
-		}
-	}
 }

@@ -25,6 +25,8 @@ import (
 	"sync"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/rowlock/rowlock/internal/base/taskoption"
 )
 
 // copier copies one addressable value to another, which starts as zero.
@@ -76,6 +78,19 @@ func Copy[To, From any](r *Rules, to *To, from From) {
 		plan, _ = r.plans.LoadOrStore(key, r.plan(key.to, key.from))
 	}
 	plan.(copier)(reflect.ValueOf(to).Elem(), reflect.ValueOf(&from).Elem())
+}
+
+// Options returns a function that copies every task option between two structs that represent a task. The destination's options must be
+// zero. Options panics if a struct lacks an option, or if no rule converts its type.
+func Options[To, From any](r *Rules) func(*To, *From) {
+	var steps []step
+	for _, o := range taskoption.All() {
+		name := strings.TrimSuffix(o.Name, "_seconds")
+		to, from := find(reflect.TypeFor[To](), name), find(reflect.TypeFor[From](), name)
+		steps = append(steps, newStep(to, from, r.plan(to.Type, from.Type)))
+	}
+	each := dereference(reflect.TypeFor[*From](), inOrder(steps))
+	return func(to *To, from *From) { each(reflect.ValueOf(to).Elem(), reflect.ValueOf(from)) }
 }
 
 func (r *Rules) plan(to, from reflect.Type) copier {
@@ -189,6 +204,10 @@ func (r *Rules) fields(to, from reflect.Type, complete copier) copier {
 	if complete != nil {
 		steps = append(steps, step{whole, whole, complete, false})
 	}
+	return inOrder(steps)
+}
+
+func inOrder(steps []step) copier {
 	return func(to, from reflect.Value) {
 		for _, s := range steps {
 			if value := part(from, s.from); !s.keepsZero || !value.IsZero() {

@@ -76,8 +76,10 @@ func TestViewToMessage(t *testing.T) {
 
 func TestMistakesInAViewPanic(t *testing.T) {
 	for want, f := range map[string]func(){
-		"view: rowlockv1.Task has no field Quue": func() { view.Copy(rules, new(struct{ Quue string }), &pb.Task{}) },
-		"view: no rule converts string to bool":  func() { view.Copy(rules, new(struct{ Queue bool }), &pb.Task{}) },
+		"view: rowlockv1.Task has no field Quue":          func() { view.Copy(rules, new(struct{ Quue string }), &pb.Task{}) },
+		"view: no rule converts string to bool":           func() { view.Copy(rules, new(struct{ Queue bool }), &pb.Task{}) },
+		"view: no rule converts int to string":            func() { view.Options[pb.Task, struct{ Queue int }](rules) },
+		"view: struct { Queue string } has no field kind": func() { view.Options[struct{ Queue string }, pb.Task](rules) },
 	} {
 		func() {
 			defer func() {
