@@ -99,6 +99,8 @@ linters:
       - {linters: [errcheck, bodyclose], path: '_test\.go$'}
       # Deprecated steps must keep working.
       - {linters: [staticcheck], path: '_test\.go$', text: 'SA1019: .*steps\.(Step|Do) '}
+      # The deprecated handlers are the reference for the server's routes.
+      - {linters: [staticcheck], path: 'httpapi/routes_test\.go$', text: 'SA1019: .*gateway\.Register'}
       # The T of rapid has no TempDir: each round cleans up after itself.
       - {linters: [usetesting], source: 'os\.MkdirTemp', path: 'store/model_test\.go$'}
 

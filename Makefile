@@ -221,7 +221,7 @@ generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-
 	go test ./cmd/rowlock -run '^Test(Configuration|Metrics)Page$$' -update
 	go test ./web -run '^TestTypesFile$$' -update
 	go test ./rpc/access -run '^Test(SecurityPage|DashboardRoles)$$' -update
-	go test ./rpc/gateway -run '^TestOpenAPI3File$$' -update
+	go test ./rpc/gateway -run '^Test(OpenAPI3|RouteTable)File$$' -update
 	go test ./test/clients -run '^TestJavaProtosAreCurrent$$' -update
 
 .PHONY: web

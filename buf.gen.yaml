@@ -7,7 +7,7 @@ plugins:
     out: .
     opt: [paths=source_relative]
   # A package of its own, gateway, so that whoever links rowlockv1, the SDK say, links no gateway code.
-  - local: protoc-gen-grpc-gateway
+  - local: [go, run, ./rpc/gateway/internal/deprecate] # wraps protoc-gen-grpc-gateway
     out: rpc/gateway
     strategy: all
     exclude_types: [externalscaler.ExternalScaler]

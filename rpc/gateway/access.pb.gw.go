@@ -387,6 +387,8 @@ func local_request_AccessService_ListAudit_0(ctx context.Context, marshaler runt
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterAccessServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAccessServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.AccessServiceServer) error {
 	mux.Handle(http.MethodGet, pattern_AccessService_WhoAmI_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -574,6 +576,8 @@ func RegisterAccessServiceHandlerServer(ctx context.Context, mux *runtime.ServeM
 
 // RegisterAccessServiceHandlerFromEndpoint is same as RegisterAccessServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAccessServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -598,6 +602,8 @@ func RegisterAccessServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.
 
 // RegisterAccessServiceHandler registers the http handlers for service AccessService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAccessServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterAccessServiceHandlerClient(ctx, mux, extGateway.NewAccessServiceClient(conn))
 }
@@ -607,6 +613,8 @@ func RegisterAccessServiceHandler(ctx context.Context, mux *runtime.ServeMux, co
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.AccessServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.AccessServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAccessServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.AccessServiceClient) error {
 	mux.Handle(http.MethodGet, pattern_AccessService_WhoAmI_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

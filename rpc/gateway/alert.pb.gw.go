@@ -200,6 +200,8 @@ func local_request_AlertService_TestAlert_0(ctx context.Context, marshaler runti
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterAlertServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAlertServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.AlertServiceServer) error {
 	mux.Handle(http.MethodPut, pattern_AlertService_PutAlert_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -287,6 +289,8 @@ func RegisterAlertServiceHandlerServer(ctx context.Context, mux *runtime.ServeMu
 
 // RegisterAlertServiceHandlerFromEndpoint is same as RegisterAlertServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAlertServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -311,6 +315,8 @@ func RegisterAlertServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.S
 
 // RegisterAlertServiceHandler registers the http handlers for service AlertService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAlertServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterAlertServiceHandlerClient(ctx, mux, extGateway.NewAlertServiceClient(conn))
 }
@@ -320,6 +326,8 @@ func RegisterAlertServiceHandler(ctx context.Context, mux *runtime.ServeMux, con
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.AlertServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.AlertServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterAlertServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.AlertServiceClient) error {
 	mux.Handle(http.MethodPut, pattern_AlertService_PutAlert_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

@@ -241,6 +241,8 @@ func local_request_BatchService_CancelBatch_0(ctx context.Context, marshaler run
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterBatchServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterBatchServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.BatchServiceServer) error {
 	mux.Handle(http.MethodPost, pattern_BatchService_CreateBatch_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -348,6 +350,8 @@ func RegisterBatchServiceHandlerServer(ctx context.Context, mux *runtime.ServeMu
 
 // RegisterBatchServiceHandlerFromEndpoint is same as RegisterBatchServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterBatchServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -372,6 +376,8 @@ func RegisterBatchServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.S
 
 // RegisterBatchServiceHandler registers the http handlers for service BatchService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterBatchServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterBatchServiceHandlerClient(ctx, mux, extGateway.NewBatchServiceClient(conn))
 }
@@ -381,6 +387,8 @@ func RegisterBatchServiceHandler(ctx context.Context, mux *runtime.ServeMux, con
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.BatchServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.BatchServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterBatchServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.BatchServiceClient) error {
 	mux.Handle(http.MethodPost, pattern_BatchService_CreateBatch_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

@@ -342,6 +342,8 @@ func local_request_ClusterService_RewindTime_0(ctx context.Context, marshaler ru
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterClusterServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterClusterServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.ClusterServiceServer) error {
 	mux.Handle(http.MethodGet, pattern_ClusterService_GetStatus_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -549,6 +551,8 @@ func RegisterClusterServiceHandlerServer(ctx context.Context, mux *runtime.Serve
 
 // RegisterClusterServiceHandlerFromEndpoint is same as RegisterClusterServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterClusterServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -573,6 +577,8 @@ func RegisterClusterServiceHandlerFromEndpoint(ctx context.Context, mux *runtime
 
 // RegisterClusterServiceHandler registers the http handlers for service ClusterService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterClusterServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterClusterServiceHandlerClient(ctx, mux, extGateway.NewClusterServiceClient(conn))
 }
@@ -582,6 +588,8 @@ func RegisterClusterServiceHandler(ctx context.Context, mux *runtime.ServeMux, c
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.ClusterServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.ClusterServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterClusterServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.ClusterServiceClient) error {
 	mux.Handle(http.MethodGet, pattern_ClusterService_GetStatus_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

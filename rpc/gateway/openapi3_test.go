@@ -1,10 +1,8 @@
 package gateway
 
 import (
-	"bytes"
 	"encoding/json"
 	"flag"
-	"os"
 	"strings"
 	"testing"
 
@@ -13,7 +11,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/gateway/internal/describe"
 )
 
-var update = flag.Bool("update", false, "regenerate rowlock.openapi.json")
+var update = flag.Bool("update", false, "regenerate rowlock.openapi.json and the route table")
 
 // TestOpenAPI3File checks that the description is valid, and that the embedded file is current.
 func TestOpenAPI3File(t *testing.T) {
@@ -21,15 +19,7 @@ func TestOpenAPI3File(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const file = "rowlock.openapi.json"
-	if *update {
-		if err := os.WriteFile(file, want, 0o644); err != nil { //nolint:gosec // a public document
-			t.Fatal(err)
-		}
-	}
-	if text, err := os.ReadFile(file); err != nil || !bytes.Equal(text, want) {
-		t.Errorf("stale (make generate): %s %v", file, err)
-	}
+	checkGenerated(t, "rowlock.openapi.json", want)
 	api, err := openapi3.NewLoader().LoadFromData(want)
 	if err != nil {
 		t.Fatal(err)

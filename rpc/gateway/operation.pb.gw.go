@@ -244,6 +244,8 @@ func local_request_OperationService_ListDeadLetterGroups_0(ctx context.Context, 
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterOperationServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOperationServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.OperationServiceServer) error {
 	mux.Handle(http.MethodPost, pattern_OperationService_StartOperation_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -371,6 +373,8 @@ func RegisterOperationServiceHandlerServer(ctx context.Context, mux *runtime.Ser
 
 // RegisterOperationServiceHandlerFromEndpoint is same as RegisterOperationServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOperationServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -395,6 +399,8 @@ func RegisterOperationServiceHandlerFromEndpoint(ctx context.Context, mux *runti
 
 // RegisterOperationServiceHandler registers the http handlers for service OperationService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOperationServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterOperationServiceHandlerClient(ctx, mux, extGateway.NewOperationServiceClient(conn))
 }
@@ -404,6 +410,8 @@ func RegisterOperationServiceHandler(ctx context.Context, mux *runtime.ServeMux,
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.OperationServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.OperationServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOperationServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.OperationServiceClient) error {
 	mux.Handle(http.MethodPost, pattern_OperationService_StartOperation_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

@@ -116,6 +116,8 @@ func local_request_OutputService_GetOutput_0(ctx context.Context, marshaler runt
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterOutputServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOutputServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.OutputServiceServer) error {
 	mux.Handle(http.MethodPost, pattern_OutputService_WriteOutput_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -163,6 +165,8 @@ func RegisterOutputServiceHandlerServer(ctx context.Context, mux *runtime.ServeM
 
 // RegisterOutputServiceHandlerFromEndpoint is same as RegisterOutputServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOutputServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -187,6 +191,8 @@ func RegisterOutputServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.
 
 // RegisterOutputServiceHandler registers the http handlers for service OutputService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOutputServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterOutputServiceHandlerClient(ctx, mux, extGateway.NewOutputServiceClient(conn))
 }
@@ -196,6 +202,8 @@ func RegisterOutputServiceHandler(ctx context.Context, mux *runtime.ServeMux, co
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.OutputServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.OutputServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterOutputServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.OutputServiceClient) error {
 	mux.Handle(http.MethodPost, pattern_OutputService_WriteOutput_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

@@ -519,6 +519,8 @@ func local_request_QueueService_DeleteQueue_1(ctx context.Context, marshaler run
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterQueueServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQueueServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.QueueServiceServer) error {
 	mux.Handle(http.MethodGet, pattern_QueueService_ListQueues_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -746,6 +748,8 @@ func RegisterQueueServiceHandlerServer(ctx context.Context, mux *runtime.ServeMu
 
 // RegisterQueueServiceHandlerFromEndpoint is same as RegisterQueueServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQueueServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -770,6 +774,8 @@ func RegisterQueueServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.S
 
 // RegisterQueueServiceHandler registers the http handlers for service QueueService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQueueServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterQueueServiceHandlerClient(ctx, mux, extGateway.NewQueueServiceClient(conn))
 }
@@ -779,6 +785,8 @@ func RegisterQueueServiceHandler(ctx context.Context, mux *runtime.ServeMux, con
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.QueueServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.QueueServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQueueServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.QueueServiceClient) error {
 	mux.Handle(http.MethodGet, pattern_QueueService_ListQueues_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

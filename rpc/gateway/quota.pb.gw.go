@@ -222,6 +222,8 @@ func local_request_QuotaService_DeleteQuota_0(ctx context.Context, marshaler run
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterQuotaServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQuotaServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.QuotaServiceServer) error {
 	mux.Handle(http.MethodPut, pattern_QuotaService_SetQuota_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -309,6 +311,8 @@ func RegisterQuotaServiceHandlerServer(ctx context.Context, mux *runtime.ServeMu
 
 // RegisterQuotaServiceHandlerFromEndpoint is same as RegisterQuotaServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQuotaServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -333,6 +337,8 @@ func RegisterQuotaServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.S
 
 // RegisterQuotaServiceHandler registers the http handlers for service QuotaService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQuotaServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterQuotaServiceHandlerClient(ctx, mux, extGateway.NewQuotaServiceClient(conn))
 }
@@ -342,6 +348,8 @@ func RegisterQuotaServiceHandler(ctx context.Context, mux *runtime.ServeMux, con
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.QuotaServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.QuotaServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterQuotaServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.QuotaServiceClient) error {
 	mux.Handle(http.MethodPut, pattern_QuotaService_SetQuota_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

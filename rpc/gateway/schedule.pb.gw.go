@@ -572,6 +572,8 @@ func local_request_ScheduleService_DeleteSchedule_1(ctx context.Context, marshal
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterScheduleServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterScheduleServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.ScheduleServiceServer) error {
 	mux.Handle(http.MethodPut, pattern_ScheduleService_PutSchedule_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -819,6 +821,8 @@ func RegisterScheduleServiceHandlerServer(ctx context.Context, mux *runtime.Serv
 
 // RegisterScheduleServiceHandlerFromEndpoint is same as RegisterScheduleServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterScheduleServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -843,6 +847,8 @@ func RegisterScheduleServiceHandlerFromEndpoint(ctx context.Context, mux *runtim
 
 // RegisterScheduleServiceHandler registers the http handlers for service ScheduleService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterScheduleServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterScheduleServiceHandlerClient(ctx, mux, extGateway.NewScheduleServiceClient(conn))
 }
@@ -852,6 +858,8 @@ func RegisterScheduleServiceHandler(ctx context.Context, mux *runtime.ServeMux, 
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.ScheduleServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.ScheduleServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterScheduleServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.ScheduleServiceClient) error {
 	mux.Handle(http.MethodPut, pattern_ScheduleService_PutSchedule_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

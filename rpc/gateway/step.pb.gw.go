@@ -331,6 +331,8 @@ func local_request_StepService_RetryFromStep_0(ctx context.Context, marshaler ru
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterStepServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterStepServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.StepServiceServer) error {
 	mux.Handle(http.MethodPost, pattern_StepService_WriteJournal_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -478,6 +480,8 @@ func RegisterStepServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux
 
 // RegisterStepServiceHandlerFromEndpoint is same as RegisterStepServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterStepServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -502,6 +506,8 @@ func RegisterStepServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.Se
 
 // RegisterStepServiceHandler registers the http handlers for service StepService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterStepServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterStepServiceHandlerClient(ctx, mux, extGateway.NewStepServiceClient(conn))
 }
@@ -511,6 +517,8 @@ func RegisterStepServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.StepServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.StepServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterStepServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.StepServiceClient) error {
 	mux.Handle(http.MethodPost, pattern_StepService_WriteJournal_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

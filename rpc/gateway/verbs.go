@@ -1,32 +1,25 @@
 package gateway
 
 import (
-	"encoding/json"
 	"net/http"
 	"strings"
 	"sync"
+
+	"github.com/rowlock/rowlock/rpc/internal/routetable"
 )
 
 // verbs are the routes that end with a verb, such as "POST tasks/*/complete" for POST /v1/tasks/{task_id}:complete.
 var verbs = sync.OnceValue(func() map[string]bool {
-	var api struct {
-		Paths map[string]map[string]json.RawMessage `json:"paths"`
-	}
-	if err := json.Unmarshal(OpenAPI, &api); err != nil {
-		panic(err) // the description is embedded, so this is a build error
-	}
 	found := map[string]bool{}
-	for path, methods := range api.Paths {
-		noun, verb, ends := strings.Cut(strings.TrimPrefix(path, prefix), ":")
+	for _, route := range routetable.All {
+		noun, verb, ends := strings.Cut(strings.TrimPrefix(route.Path, prefix), ":")
 		if !ends {
 			continue
 		}
 		if collection, _, one := strings.Cut(noun, "/"); one {
 			noun = collection + "/*"
 		}
-		for method := range methods {
-			found[strings.ToUpper(method)+" "+noun+"/"+verb] = true
-		}
+		found[route.HTTPMethod+" "+noun+"/"+verb] = true
 	}
 	return found
 })

@@ -134,6 +134,8 @@ func local_request_WatchService_WaitTask_1(ctx context.Context, marshaler runtim
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterWatchServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWatchServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.WatchServiceServer) error {
 	mux.Handle(http.MethodGet, pattern_WatchService_WaitTask_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -181,6 +183,8 @@ func RegisterWatchServiceHandlerServer(ctx context.Context, mux *runtime.ServeMu
 
 // RegisterWatchServiceHandlerFromEndpoint is same as RegisterWatchServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWatchServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -205,6 +209,8 @@ func RegisterWatchServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.S
 
 // RegisterWatchServiceHandler registers the http handlers for service WatchService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWatchServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterWatchServiceHandlerClient(ctx, mux, extGateway.NewWatchServiceClient(conn))
 }
@@ -214,6 +220,8 @@ func RegisterWatchServiceHandler(ctx context.Context, mux *runtime.ServeMux, con
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.WatchServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.WatchServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWatchServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.WatchServiceClient) error {
 	mux.Handle(http.MethodGet, pattern_WatchService_WaitTask_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

@@ -612,6 +612,8 @@ func local_request_WorkerService_EvictWorker_0(ctx context.Context, marshaler ru
 // StreamingRPC :currently unsupported pending https://github.com/grpc/grpc-go/issues/906.
 // Note that using this registration option will cause many gRPC library features to stop working. Consider using RegisterWorkerServiceHandlerFromEndpoint instead.
 // GRPC interceptors will not work for this type of registration. To use interceptors, you must use the "runtime.WithMiddlewares" option in the "runtime.NewServeMux" call.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWorkerServiceHandlerServer(ctx context.Context, mux *runtime.ServeMux, server extGateway.WorkerServiceServer) error {
 	mux.Handle(http.MethodPost, pattern_WorkerService_OpenSession_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())
@@ -899,6 +901,8 @@ func RegisterWorkerServiceHandlerServer(ctx context.Context, mux *runtime.ServeM
 
 // RegisterWorkerServiceHandlerFromEndpoint is same as RegisterWorkerServiceHandler but
 // automatically dials to "endpoint" and closes the connection when "ctx" gets done.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWorkerServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.ServeMux, endpoint string, opts []grpc.DialOption) (err error) {
 	conn, err := grpc.NewClient(endpoint, opts...)
 	if err != nil {
@@ -923,6 +927,8 @@ func RegisterWorkerServiceHandlerFromEndpoint(ctx context.Context, mux *runtime.
 
 // RegisterWorkerServiceHandler registers the http handlers for service WorkerService to "mux".
 // The handlers forward requests to the grpc endpoint over "conn".
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWorkerServiceHandler(ctx context.Context, mux *runtime.ServeMux, conn *grpc.ClientConn) error {
 	return RegisterWorkerServiceHandlerClient(ctx, mux, extGateway.NewWorkerServiceClient(conn))
 }
@@ -932,6 +938,8 @@ func RegisterWorkerServiceHandler(ctx context.Context, mux *runtime.ServeMux, co
 // Note: the gRPC framework executes interceptors within the gRPC handler. If the passed in "extGateway.WorkerServiceClient"
 // doesn't go through the normal gRPC flow (creating a gRPC client etc.) then it will be up to the passed in
 // "extGateway.WorkerServiceClient" to call the correct interceptors. This client ignores the HTTP middlewares.
+//
+// Deprecated: Send HTTP requests to a server's HTTP address, which serves the same routes.
 func RegisterWorkerServiceHandlerClient(ctx context.Context, mux *runtime.ServeMux, client extGateway.WorkerServiceClient) error {
 	mux.Handle(http.MethodPost, pattern_WorkerService_OpenSession_0, func(w http.ResponseWriter, req *http.Request, pathParams map[string]string) {
 		ctx, cancel := context.WithCancel(req.Context())

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
 	"maps"
 	"mime"
 	"net/http"
@@ -13,7 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/rowlock/rowlock/rpc/gateway"
+	"github.com/rowlock/rowlock/rpc/internal/routetable"
 )
 
 // A route maps an HTTP method and a path to a unary gRPC method.
@@ -52,39 +51,23 @@ func shapeOf(path string, withVerb bool) (s shape, parameter string) {
 	return s, parameter
 }
 
-// routes returns the routes of the OpenAPI description, by shape and HTTP method. The description and the types are generated from the
-// same files, so an error is a broken build.
+// routes returns the routes by shape and HTTP method. The table and the types are generated from the same files, so an error is a broken
+// build.
 var routes = sync.OnceValue(func() map[shape]map[string]*route {
-	var api struct {
-		Paths map[string]map[string]struct {
-			OperationID string
-			Parameters  []struct{ In string }
-		}
-	}
-	if err := json.Unmarshal(gateway.OpenAPI, &api); err != nil {
-		panic(err)
-	}
 	table := map[shape]map[string]*route{}
-	for path, operations := range api.Paths {
-		s, parameter := shapeOf(path, true)
+	for _, r := range routetable.All {
+		s, parameter := shapeOf(r.Path, true)
 		if table[s] == nil {
 			table[s] = map[string]*route{}
 		}
-		for httpMethod, operation := range operations {
-			// The IDs of a method's additional routes end with a digit.
-			service, name, _ := strings.Cut(strings.TrimRight(operation.OperationID, "23456789"), "_")
-			method := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName("rowlock.v1." + service + "." + name))).(protoreflect.MethodDescriptor)
-			r := &route{
-				method:    "/rowlock.v1." + service + "/" + name,
-				request:   must(protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())),
-				response:  must(protoregistry.GlobalTypes.FindMessageByName(method.Output().FullName())),
-				parameter: method.Input().Fields().ByName(protoreflect.Name(strings.Trim(parameter, "{}"))),
-				writes:    httpMethod != "get",
-			}
-			for _, p := range operation.Parameters {
-				r.body = r.body || p.In == "body"
-			}
-			table[s][strings.ToUpper(httpMethod)] = r
+		method := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(r.Service + "." + r.Method))).(protoreflect.MethodDescriptor)
+		table[s][r.HTTPMethod] = &route{
+			method:    "/" + r.Service + "/" + r.Method,
+			request:   must(protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())),
+			response:  must(protoregistry.GlobalTypes.FindMessageByName(method.Output().FullName())),
+			parameter: method.Input().Fields().ByName(protoreflect.Name(strings.Trim(parameter, "{}"))),
+			body:      r.Body,
+			writes:    r.HTTPMethod != http.MethodGet,
 		}
 	}
 	return table
