@@ -121,6 +121,12 @@ func put(r *rowlockv1.EnqueueRequest, tasks []encoded, shown bool) int {
 
 // checkText rejects a message with a string that is not valid UTF-8, which protobuf cannot encode.
 func checkText(m proto.Message) error {
+	// For many tasks, a trial encoding is much faster than the search that names the field.
+	if r, ok := m.(*rowlockv1.EnqueueRequest); ok && len(r.GetTasks()) > 1 {
+		if _, err := proto.Marshal(r); err == nil {
+			return nil
+		}
+	}
 	if field := fields.OddText(m); field != "" {
 		return refuse("%s isn't valid UTF-8: only payloads and results can contain binary data", field)
 	}

@@ -97,7 +97,10 @@ func TestInvalidUTF8IsRefusedLocally(t *testing.T) {
 		"Cancel":   second(c.Cancel(t.Context(), "0000000000001", odd)),
 		"Pause":    c.Queues().Pause(t.Context(), odd),
 		"Workflow": second(c.Workflows().Enqueue(t.Context(), client.NewGraph("g").Add("a", raw("a"), client.Label("k", odd)))),
-		"Batch":    second(c.Batches().Create(t.Context(), client.NewBatch{OnDeath: &client.NewTask{Args: raw(odd)}})),
+		"Raw": second(rowlockv1.NewTaskServiceClient(c.Conn()).Enqueue(t.Context(), &rowlockv1.EnqueueRequest{
+			Tasks: []*rowlockv1.NewTask{{Queue: "a"}, {Queue: "a", Kind: odd}},
+		})),
+		"Batch": second(c.Batches().Create(t.Context(), client.NewBatch{OnDeath: &client.NewTask{Args: raw(odd)}})),
 	} {
 		if !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("%s: got %v, want ErrInvalid", name, err)

@@ -105,7 +105,7 @@ func (s *scanner) readCell(afterDelimiter bool) (more bool, err error) {
 	for leading, closed := true, false; ; {
 		c, err := s.read()
 		switch {
-		case errors.Is(err, io.EOF):
+		case err != nil && errors.Is(err, io.EOF): // errors.Is is too slow for every byte
 			return false, nil
 		case err != nil:
 			return false, err

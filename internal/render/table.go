@@ -16,6 +16,7 @@ type Table struct {
 	writer   table.Writer
 	headless bool
 	columns  []column
+	lines    []byte
 }
 
 // widthMax is the maximum column width. It keeps free text, such as an error message, from breaking the layout.
@@ -68,6 +69,9 @@ func (t *Table) Row(values ...any) {
 	t.open().AppendRow(row)
 }
 
+// Line adds a line above the rows. It is not aligned, and so costs much less than a row.
+func (t *Table) Line(s string) { t.lines = append(append(t.lines, Plain(s)...), '\n') }
+
 // Pair adds a name and its value. It adds nothing if the value is empty.
 func (t *Table) Pair(name, value string) {
 	if value != "" {
@@ -79,11 +83,14 @@ func (t *Table) Pair(name, value string) {
 func (t *Table) Write(w io.Writer) error { return t.write(w) }
 
 func (t *Table) write(w io.Writer) error {
-	text := t.text(Width(w))
-	if text == "" { // the table has no rows
+	out := t.lines
+	if text := t.text(Width(w)); text != "" {
+		out = append(out, text+"\n"...)
+	}
+	if len(out) == 0 {
 		return nil
 	}
-	_, err := io.WriteString(w, text+"\n")
+	_, err := w.Write(out)
 	return err
 }
 

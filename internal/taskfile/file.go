@@ -21,6 +21,7 @@ const (
 	batchBytes = 3 << 20
 	// maxLineBytes is enough for a base64-encoded payload and the other fields.
 	maxLineBytes = 2 * MaxPayloadBytes
+	bufferBytes  = 64 << 10
 )
 
 // File is a file of tasks that can be read more than once.
@@ -31,6 +32,7 @@ type File struct {
 	temporary    bool
 	defaultQueue string
 	defaults     *rowlockv1.NewTask // may be nil
+	checked      *cache             // nil until Check succeeds
 }
 
 // Open opens a task file, or stdin for "-". Stdin and pipes are copied to a temporary file, so that the tasks can be validated before they
@@ -76,8 +78,9 @@ func (f *File) spool(source io.Reader) error {
 	return nil
 }
 
-// Close removes the temporary file, if there is one.
+// Close removes the temporary files.
 func (f *File) Close() error {
+	f.checked.close()
 	if f.temporary {
 		return os.Remove(f.path)
 	}
@@ -92,13 +95,28 @@ type Batch struct {
 	Lines []int
 }
 
-// Check validates the whole file. It returns the number of tasks, or the error of the first invalid line.
-func (f *File) Check() (tasks int, err error) {
-	err = f.lines(func(int, *rowlockv1.NewTask) error {
+// Check validates the whole file. It returns the number of tasks, or the error of the first invalid line. It caches the tasks, so that
+// Batches does not parse them again.
+func (f *File) Check() (tasks int, err error) { return f.check(newCache(maxCacheBytes)) }
+
+func (f *File) check(c *cache) (tasks int, err error) {
+	p, t := newParser(f.defaults, f.defaultQueue), &rowlockv1.NewTask{}
+	err = f.Scan(maxLineBytes, func(number int, text []byte) error {
+		if err := p.parse(text, t); err != nil {
+			return InLine(number, err)
+		}
 		tasks++
+		c.add(number, t)
 		return nil
 	})
-	return tasks, err
+	if err != nil {
+		c.close()
+		return tasks, err
+	}
+	c.flush()
+	f.checked.close()
+	f.checked = c
+	return tasks, nil
 }
 
 // Batches calls fn for each batch in order, and stops at the first error.
@@ -128,9 +146,19 @@ type LineError = input.LineError
 
 // lines calls fn with each task and the line on which it starts.
 func (f *File) lines(fn func(number int, t *rowlockv1.NewTask) error) error {
+	p, skip := newParser(f.defaults, f.defaultQueue), 0
+	if c := f.checked; c != nil {
+		if err := c.each(fn); err != nil || !c.partial {
+			return err
+		}
+		skip = c.tasks
+	}
 	return f.Scan(maxLineBytes, func(number int, text []byte) error {
-		t, err := parseOver(text, f.defaults, f.defaultQueue)
-		if err != nil {
+		if skip--; skip >= 0 {
+			return nil
+		}
+		t := &rowlockv1.NewTask{}
+		if err := p.parse(text, t); err != nil {
 			return InLine(number, err)
 		}
 		return fn(number, t)

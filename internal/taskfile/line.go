@@ -3,7 +3,7 @@ package taskfile
 import (
 	"errors"
 	"fmt"
-	"regexp"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -24,29 +24,69 @@ var reader = fields.Reader{
 
 // parse parses and validates one task. A task without a queue goes to defaultQueue.
 func parse(text []byte, defaultQueue string) (*rowlockv1.NewTask, error) {
-	return parseOver(text, nil, defaultQueue)
+	t := &rowlockv1.NewTask{}
+	if err := newParser(nil, defaultQueue).parse(text, t); err != nil {
+		return nil, err
+	}
+	return t, nil
 }
 
-// parseOver is like parse, but takes omitted fields from defaults, which may be nil.
-func parseOver(text []byte, defaults *rowlockv1.NewTask, defaultQueue string) (*rowlockv1.NewTask, error) {
-	t, read := &rowlockv1.NewTask{}, reader.Read
-	if defaults != nil {
-		t, read = proto.CloneOf(defaults), reader.ReadOver
+// parser parses tasks and takes the fields that they omit from defaults. It is not safe for concurrent use.
+type parser struct {
+	reader   fields.Reader
+	queue    string
+	defaults *rowlockv1.NewTask             // may be nil
+	given    []protoreflect.FieldDescriptor // the fields that defaults sets
+	zeroed   []protoreflect.FieldDescriptor // the fields that the current text sets to zero
+}
+
+func newParser(defaults *rowlockv1.NewTask, defaultQueue string) *parser {
+	p := &parser{reader: reader, queue: defaultQueue, defaults: defaults}
+	if defaults == nil {
+		return p
 	}
-	if err := read(text, t); err != nil {
-		return nil, explainFieldError(err)
+	for field := range defaults.ProtoReflect().Range {
+		p.given = append(p.given, field)
 	}
-	if defaults != nil && t.GetRunAt() != nil && t.GetDelaySeconds() != 0 { // Only one is allowed, so drop the default.
-		if proto.Equal(t.GetRunAt(), defaults.GetRunAt()) {
+	p.reader.OnZero = func(_ protoreflect.Message, field protoreflect.FieldDescriptor) { p.zeroed = append(p.zeroed, field) }
+	return p
+}
+
+// parse replaces t with the task in text, and validates it. t may share values with the defaults.
+func (p *parser) parse(text []byte, t *rowlockv1.NewTask) error {
+	*t, p.zeroed = rowlockv1.NewTask{}, p.zeroed[:0]
+	if err := p.reader.Read(text, t); err != nil {
+		return explainFieldError(err)
+	}
+	p.addDefaults(t.ProtoReflect())
+	if p.defaults != nil && t.GetRunAt() != nil && t.GetDelaySeconds() != 0 { // Only one is allowed, so drop the default.
+		if proto.Equal(t.GetRunAt(), p.defaults.GetRunAt()) {
 			t.RunAt = nil
-		} else if t.GetDelaySeconds() == defaults.GetDelaySeconds() {
+		} else if t.GetDelaySeconds() == p.defaults.GetDelaySeconds() {
 			t.DelaySeconds = 0
 		}
 	}
 	if t.GetQueue() == "" {
-		t.Queue = defaultQueue
+		t.Queue = p.queue
 	}
-	return t, Check(t)
+	return Check(t)
+}
+
+// addDefaults sets the fields and map entries that the text omits.
+func (p *parser) addDefaults(m protoreflect.Message) {
+	for _, field := range p.given {
+		value := p.defaults.ProtoReflect().Get(field)
+		if field.IsMap() {
+			own := m.Mutable(field).Map()
+			for key, entry := range value.Map().Range {
+				if !own.Has(key) {
+					own.Set(key, entry)
+				}
+			}
+		} else if !m.Has(field) && !slices.Contains(p.zeroed, field) {
+			m.Set(field, value)
+		}
+	}
 }
 
 // Parse parses and validates a single task, which must name its queue.
@@ -105,10 +145,8 @@ func UniqueMode(name string) (rowlockv1.UniqueMode, error) {
 	return rowlockv1.UniqueMode(rowlockv1.UniqueMode_value[mode]), nil
 }
 
-var queueName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,127}$`)
-
 // QueueName reports whether name is a valid queue name.
-func QueueName(name string) bool { return queueName.MatchString(name) }
+func QueueName(name string) bool { return message.ValidQueue(name) }
 
 // maxPriority is the highest task priority.
 const maxPriority = 9
@@ -119,7 +157,7 @@ func Check(t *rowlockv1.NewTask) error {
 	switch {
 	case t.GetQueue() == "":
 		return errors.New("a queue is required")
-	case !queueName.MatchString(t.GetQueue()):
+	case !QueueName(t.GetQueue()):
 		return fmt.Errorf("queue %q: a name is up to 128 letters, digits, '.', '_' and '-', beginning with a letter or digit", t.GetQueue())
 	case t.GetPriority() > maxPriority:
 		return fmt.Errorf("priority %d: want 0 to %d", t.GetPriority(), maxPriority)

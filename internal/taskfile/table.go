@@ -80,7 +80,7 @@ func (t *Table) scan(r io.Reader, fn func(line int, text []byte) error) error {
 	if t.Found != nil {
 		t.Found(rows)
 	}
-	var task objectWriter
+	task := newObjectWriter(rows.Columns)
 	for {
 		line, values, err := rows.Read()
 		if errors.Is(err, io.EOF) {
@@ -89,7 +89,7 @@ func (t *Table) scan(r io.Reader, fn func(line int, text []byte) error) error {
 		if err != nil {
 			return err
 		}
-		if err := fn(line, task.encode(rows.Columns, values, fields)); err != nil {
+		if err := fn(line, task.encode(values, fields)); err != nil {
 			return err
 		}
 	}
@@ -117,38 +117,48 @@ func (t *Table) locate(columns []string) (fields []fieldColumn, err error) {
 }
 
 // objectWriter encodes rows. It keeps the order of the columns, which encoding a map would lose.
-type objectWriter struct{ bytes.Buffer }
+type objectWriter struct {
+	bytes.Buffer
+	encoder *json.Encoder
+	keys    []string // what precedes each column's value, such as ,"email":
+}
 
-// encode returns a row's task. The result is valid until the next call.
-func (w *objectWriter) encode(columns, values []string, fields []fieldColumn) []byte {
-	w.Reset()
-	w.WriteString(`{"payload":{`)
+func newObjectWriter(columns []string) *objectWriter {
+	w := &objectWriter{}
+	w.encoder = json.NewEncoder(w)
+	w.encoder.SetEscapeHTML(false)
 	for i, column := range columns {
-		if i > 0 {
+		if w.Reset(); i > 0 {
 			w.WriteByte(',')
 		}
-		w.member(column, values[i])
+		w.text(column)
+		w.keys = append(w.keys, w.String()+":")
+	}
+	return w
+}
+
+// encode returns a row's task. The result is valid until the next call.
+func (w *objectWriter) encode(values []string, fields []fieldColumn) []byte {
+	w.Reset()
+	w.WriteString(`{"payload":{`)
+	for i, key := range w.keys {
+		w.WriteString(key)
+		w.text(values[i])
 	}
 	w.WriteByte('}')
 	for _, f := range fields {
 		if value := input.Trim(values[f.column]); value != "" {
 			w.WriteByte(',')
-			w.member(f.field, value)
+			w.text(f.field)
+			w.WriteByte(':')
+			w.text(value)
 		}
 	}
 	w.WriteByte('}')
 	return w.Bytes()
 }
 
-func (w *objectWriter) member(name, value string) {
-	w.text(name)
-	w.WriteByte(':')
-	w.text(value)
-}
-
 func (w *objectWriter) text(s string) {
-	encoder := json.NewEncoder(w)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(s)   // a string always encodes
+	_ = w.encoder.Encode(s) // a string always encodes
 	w.Truncate(w.Len() - 1) // the newline that Encode appends
 }

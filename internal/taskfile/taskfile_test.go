@@ -22,7 +22,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-func write(t *testing.T, text string) *File {
+func write(t testing.TB, text string) *File {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "tasks.jsonl")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

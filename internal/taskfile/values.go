@@ -33,7 +33,7 @@ func Values(r io.Reader, longest int, fn func(line int, text []byte) error) erro
 // values calls fn with each JSON value of a file and the line on which it starts. The values can be one per line, span several lines, or be
 // the elements of a single array, and can be separated by commas. A syntax error is returned as an *input.LineError.
 func values(r io.Reader, longest int, fn func(line int, text []byte) error) error {
-	s := splitter{in: bufio.NewReaderSize(input.NewReader(r), 64<<10), line: 1, maxBytes: longest}
+	s := splitter{in: bufio.NewReaderSize(input.NewReader(r), bufferBytes), line: 1, maxBytes: longest}
 	list, closed := 0, false // list is the line on which the enclosing array starts, or 0.
 	for first := true; ; first = false {
 		c, err := s.skip()
@@ -96,35 +96,38 @@ func (s *splitter) value(c byte) ([]byte, error) {
 		return s.scalar()
 	}
 	last := c // the last byte that was not white space
-	for depth, quoted := 1, false; depth > 0; {
-		c, err := s.in.ReadByte()
-		switch {
-		case errors.Is(err, io.EOF), quoted && c == '\n', c == '{' && !quoted && s.line > begin && !bytes.ContainsRune([]byte(":,["), rune(last)):
+	depth, quoted, escaped := 1, false, false
+	for depth > 0 {
+		chunk, err := s.in.Peek(max(s.in.Buffered(), 1))
+		if errors.Is(err, io.EOF) {
 			return nil, &LineError{Line: begin, Err: input.ErrCutOff}
-		case err != nil:
+		} else if err != nil {
 			return nil, err
-		case len(s.text) == s.maxBytes:
-			return nil, &LineError{Line: begin, Err: fmt.Errorf("the line is longer than %d bytes", s.maxBytes)}
 		}
-		s.text = append(s.text, c)
-		switch {
-		case c == '\n':
-			s.line++
-		case quoted && c == '\\':
-			if c, err = s.in.ReadByte(); err == nil {
-				s.text = append(s.text, c)
+		n := 0
+		for ; n < len(chunk) && depth > 0; n++ {
+			c := chunk[n]
+			switch {
+			case escaped:
+				escaped = false
+			case quoted && c == '\n', c == '{' && !quoted && s.line > begin && last != ':' && last != ',' && last != '[':
+				return nil, &LineError{Line: begin, Err: input.ErrCutOff}
+			case len(s.text)+n >= s.maxBytes:
+				return nil, &LineError{Line: begin, Err: fmt.Errorf("the line is longer than %d bytes", s.maxBytes)}
+			case quoted:
+				quoted, escaped = c != '"', c == '\\'
+			case c == '\n':
+				s.line++
+			case c == '{' || c == '[':
+				depth, last = depth+1, c
+			case c == '}' || c == ']':
+				depth, last = depth-1, c
+			case c != ' ' && c != '\t' && c != '\r':
+				quoted, last = c == '"', c
 			}
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == '{' || c == '[':
-			depth++
-		case c == '}' || c == ']':
-			depth--
 		}
-		if c != ' ' && c != '\t' && c != '\r' && c != '\n' {
-			last = c
-		}
+		s.text = append(s.text, chunk[:n]...)
+		_, _ = s.in.Discard(n) // The bytes are buffered.
 	}
 	return s.text, nil
 }

@@ -120,7 +120,7 @@ func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
 func (s *fileSender) table(t *render.Table, page []fileResult) {
 	for _, result := range page {
 		if result.Error == nil {
-			t.Row(result.TaskID)
+			t.Line(result.TaskID)
 		}
 	}
 }

@@ -57,7 +57,7 @@ func (t *tableFlags) configure(p *cli.Program, flags *pflag.FlagSet, file *taskf
 	}
 	config := &taskfile.Table{Options: options, Fields: t.fields}
 	config.Found = func(r *table.Reader) {
-		config.Found = nil // the file is read twice
+		config.Found = nil // a large file is read twice
 		fmt.Fprintf(p.Stderr, "Reading CSV with the delimiter %q and the header on line %d: %.40q.\n", r.Delimiter, r.HeaderLine, r.Columns)
 	}
 	file.ReadAsTable(config)
