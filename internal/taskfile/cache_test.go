@@ -46,7 +46,7 @@ func TestCacheKeepsTheBatches(t *testing.T) {
 	unwritable.close()
 	caches := map[string]*cache{
 		"whole": newCache(maxCacheBytes), "empty": newCache(0), "small": newCache(100), "half": newCache(bufferBytes + 100),
-		"no room for the large task": newCache(4 * bufferBytes), "unwritable": unwritable,
+		"no room for the large task": newCache(3 * bufferBytes), "unwritable": unwritable,
 	}
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	caches["no directory"] = newCache(maxCacheBytes)
