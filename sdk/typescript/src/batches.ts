@@ -1,10 +1,10 @@
 import { fromApi, part } from "./api.js";
-import type { Client } from "./client.js";
+import type { ApiClient } from "./api-client.js";
+import type { CallOptions } from "./call.js";
 import { type Duration, seconds, sleep } from "./duration.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import type { ApiError } from "./errors.js";
 import { sendWithLease } from "./lease.js";
-import type { CallOptions } from "./link.js";
 import type { NewTask } from "./task.js";
 import { optionCheck } from "./unknown-options.js";
 
@@ -69,7 +69,7 @@ export interface BatchInfo {
 
 /** Manages groups of tasks that are counted together and trigger callbacks. */
 export class Batches {
-  constructor(private readonly client: Client) {}
+  constructor(private readonly client: ApiClient) {}
 
   /** Creates a batch. Add tasks with the `inBatch` option, and then call `close`. */
   async create(batch: NewBatch = {}, options: CallOptions = {}): Promise<BatchInfo> {

@@ -1,18 +1,21 @@
 import { randomUUID } from "node:crypto";
 import { fromApi, part, query } from "./api.js";
+import type { TaskRef } from "./api-client.js";
 import { Batches } from "./batches.js";
+import type { CallOptions, Logger } from "./call.js";
 import { performance } from "./clock.js";
 import { type Codec, outputSubject } from "./codec.js";
 import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
 import { type Duration, milliseconds, seconds, sleep } from "./duration.js";
 import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } from "./encode.js";
+import type { Receipt } from "./errors.js";
 import { type ApiError, errorOf, PartialError, RowlockError } from "./errors.js";
 import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
 import { withLease } from "./lease.js";
-import { type Call, type Caller, type CallOptions, Link, type Logger, type Patience } from "./link.js";
+import { type Call, type Caller, Link, type Patience } from "./link.js";
 import { mergeOptions, ownOptions, type TaskOptions, timestamp } from "./options.js";
-import { Producer, type Receipt } from "./producer.js";
+import { Producer } from "./producer.js";
 import { Queues } from "./queues.js";
 import { Schedules } from "./schedules.js";
 import { type StepInfo, stepInfo } from "./steps/info.js";
@@ -173,9 +176,6 @@ interface OutputAnswer {
   more: boolean;
   state: State;
 }
-
-/** A task's ID, or the receipt that `enqueue` returned. */
-export type TaskRef<Result = unknown> = string | Receipt<Result>;
 
 /** The result schemas of the types that were enqueued. Receipts stay plain data. */
 const resultSchemas = new WeakMap<Receipt, StandardSchema>();

@@ -1,5 +1,4 @@
 import { inspect, types } from "node:util";
-import type { Receipt } from "./producer.js";
 
 /**
  * The machine-readable cause of an error. A code also matches the one in brackets: `RowlockError.is(error, "state")` is true for `"draining"`.
@@ -103,6 +102,18 @@ export class RowlockError extends Error {
     const own = (error as unknown as RowlockError).code;
     return code === undefined || own === code || (code === "state" && STATE_CODES.has(own));
   }
+}
+
+/** The result of enqueueing one task. */
+export interface Receipt<Result = unknown> {
+  /** The task's ID. */
+  id: string;
+  /** The unique key was taken, and `id` is the task that has it. */
+  existing: boolean;
+  /** Why enqueueing failed, in the receipts of a `PartialError`. */
+  error?: RowlockError;
+  /** Only for the compiler: the handler's result type. */
+  readonly result?: Result;
 }
 
 /** Some tasks of `enqueueMany` failed, and the others are enqueued. The code and details are those of the first failure. */

@@ -1,5 +1,8 @@
 /** The Rowlock SDK, for enqueueing and running tasks. See README.md. */
+
+export type { TaskRef } from "./api-client.js";
 export type { BatchCallback, BatchInfo, NewBatch } from "./batches.js";
+export type { CallOptions, Logger } from "./call.js";
 export {
   type Change,
   Client,
@@ -8,19 +11,17 @@ export {
   type Explanation,
   type Query,
   type TaskOutput,
-  type TaskRef,
 } from "./client.js";
 export type { Codec } from "./codec.js";
 export type { ConnectionConfig, TlsConfig } from "./connection.js";
 export type { Duration } from "./duration.js";
 export type { EnqueueMiddleware } from "./encode.js";
+export type { Receipt } from "./errors.js";
 export { type ErrorCode, type ErrorDetails, PartialError, RowlockError } from "./errors.js";
 export type { Progress, State, TaskError, TaskInfo } from "./info.js";
 export { type Keyring, keyringOf, openKeyring } from "./keyring.js";
-export type { CallOptions, Logger } from "./link.js";
 export type { Backoff, TaskOptions } from "./options.js";
 export { Outbox, type OutboxConfig, type Transaction } from "./outbox.js";
-export type { Receipt } from "./producer.js";
 export type { QueueInfo, QueueSettings, Rate } from "./queues.js";
 export {
   type Backfilled,

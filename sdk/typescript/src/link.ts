@@ -1,3 +1,4 @@
+import type { Logger } from "./call.js";
 import { performance } from "./clock.js";
 import { type Connection, firstToken } from "./connection.js";
 import { sleep } from "./duration.js";
@@ -7,12 +8,6 @@ import { NoResponse } from "./http.js";
 import { Member } from "./member.js";
 import { proxyFor } from "./proxy.js";
 import { onAbort } from "./signals.js";
-
-/** Receives messages about lost connections and similar events. `console`, pino and winston all fit. */
-export interface Logger {
-  info(message: string): void;
-  warn(message: string): void;
-}
 
 /** Time limits, in milliseconds. */
 export interface Patience {
@@ -39,17 +34,6 @@ export interface Call {
   retryFor?: number | undefined;
   /** When `retryFor` began to count, by `performance.now`, if the call had to wait for its turn. */
   since?: number | undefined;
-}
-
-/** Options of calls that change something. */
-export interface CallOptions {
-  /** Aborts the call. If it may have been applied by then, the error is `unknown_outcome`. */
-  signal?: AbortSignal | undefined;
-  /**
-   * An ID of up to 64 bytes. A call that repeats an ID within 24 h is not applied again, and returns the first response. After
-   * `unknown_outcome`, retry with the same ID, even from a restarted program.
-   */
-  requestId?: string | undefined;
 }
 
 /** Handles a client's calls: a Link, or a test double. */

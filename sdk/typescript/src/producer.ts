@@ -1,23 +1,13 @@
 import { createHash } from "node:crypto";
+import type { CallOptions } from "./call.js";
 import { performance, setImmediate } from "./clock.js";
+import type { Receipt } from "./errors.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import { ProxyLimitError } from "./failures.js";
 import { withoutLeases } from "./lease.js";
-import type { Caller, CallOptions } from "./link.js";
+import type { Caller } from "./link.js";
 import { type Bounds, Numbering } from "./numbering.js";
 import { onAbort } from "./signals.js";
-
-/** The result of enqueueing one task. */
-export interface Receipt<Result = unknown> {
-  /** The task's ID. */
-  id: string;
-  /** The unique key was taken, and `id` is the task that has it. */
-  existing: boolean;
-  /** Why enqueueing failed, in the receipts of a `PartialError`. */
-  error?: RowlockError;
-  /** Only for the compiler: the handler's result type. */
-  readonly result?: Result;
-}
 
 // A retry under the same request ID must be divided in the same way, so these limits cannot change.
 const MAX_TASKS = 1_000;

@@ -1,7 +1,7 @@
 import { fromApi, part } from "./api.js";
-import type { Client } from "./client.js";
+import type { ApiClient } from "./api-client.js";
+import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
-import type { CallOptions } from "./link.js";
 import { apiBackoff, type Backoff } from "./options.js";
 import { optionCheck } from "./unknown-options.js";
 
@@ -94,7 +94,7 @@ export interface QueueInfo {
 
 /** Inspects and configures queues. */
 export class Queues {
-  constructor(private readonly client: Client) {}
+  constructor(private readonly client: ApiClient) {}
 
   async get(name: string): Promise<QueueInfo> {
     return queueInfo((await this.client.call<{ queue: object }>("GET", `/queues/${part(name)}`)).queue);

@@ -1,10 +1,10 @@
 import { fromApi, part } from "./api.js";
+import type { ApiClient } from "./api-client.js";
 import { checkScheduledBatch, encodeBatch, type NewBatch } from "./batches.js";
-import type { Client } from "./client.js";
+import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
-import type { CallOptions } from "./link.js";
 import { timestamp } from "./options.js";
 import type { NewTask } from "./task.js";
 import { CALL_OPTIONS, callOptions, optionCheck } from "./unknown-options.js";
@@ -194,7 +194,7 @@ export interface Backfilled {
 
 /** Manages schedules. Each tick creates its task once, even across leader changes. */
 export class Schedules {
-  constructor(private readonly client: Client) {}
+  constructor(private readonly client: ApiClient) {}
 
   /**
    * Creates or replaces a schedule. An expression is cron with five or six fields, `@hourly`, `@every 90s` or similar. With several,

@@ -1,5 +1,5 @@
+import type { CallOptions, Logger } from "./call.js";
 import { RowlockError } from "./errors.js";
-import type { CallOptions, Logger } from "./link.js";
 
 /** Bounds the memory for warnings that were already given. */
 const MAX_WARNINGS = 1000;

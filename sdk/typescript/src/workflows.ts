@@ -1,9 +1,9 @@
 import { fromApi, part, query } from "./api.js";
-import type { Client } from "./client.js";
+import type { ApiClient } from "./api-client.js";
+import type { CallOptions } from "./call.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
 import { sendWithLease } from "./lease.js";
-import type { CallOptions } from "./link.js";
 import type { NewTask } from "./task.js";
 import { callOptions, checkCallOptions } from "./unknown-options.js";
 
@@ -39,7 +39,7 @@ export interface WorkflowInfo {
 
 /** Manages graphs of dependent tasks. */
 export class Workflows {
-  constructor(private readonly client: Client) {}
+  constructor(private readonly client: ApiClient) {}
 
   /** Enqueues a graph atomically. */
   async enqueue<G extends Graph>(

@@ -1,5 +1,6 @@
 import { clearTimeout, performance, setImmediate, setTimeout } from "../clock.js";
 import { inSpan } from "../trace.js";
+import type { Suspension } from "../worker/outcome.js";
 import { causesOf, Permanent, waitForKey } from "../worker/outcome.js";
 import type { RunningTask } from "../worker/running.js";
 import { Branches, handled, type StepZone, zone } from "./branches.js";
@@ -7,7 +8,7 @@ import { StepFailures } from "./deprecated.js";
 import { Suspended, TaskCancelled } from "./errors.js";
 import { type Interruption, Journal, Postponed } from "./journal.js";
 import { deadlineOf, Order } from "./order.js";
-import type { Entry, JournalStore, Suspension } from "./store.js";
+import type { Entry, JournalStore } from "./store.js";
 
 /** The attempt, as its flow sees it. */
 export interface FlowOwner {

@@ -1,11 +1,11 @@
 // Sends signals and messages to tasks.
 import { randomUUID } from "node:crypto";
-import type { Client, TaskRef } from "../client.js";
+import type { ApiClient, TaskRef } from "../api-client.js";
+import type { CallOptions } from "../call.js";
 import { entrySubject } from "../codec.js";
 import { encodeTask } from "../encode.js";
 import { RowlockError } from "../errors.js";
 import { withLease } from "../lease.js";
-import type { CallOptions } from "../link.js";
 import type { NewTask } from "../task.js";
 import { CALL_OPTIONS, callOptions, optionCheck } from "../unknown-options.js";
 import { snapshot } from "../values/policy.js";
@@ -41,7 +41,7 @@ const checkSend = optionCheck<SendOptions>("send", { ...CALL_OPTIONS, messageId:
 
 /** `target` has the request's fields that identify the task. */
 export async function sendSignal(
-  client: Client,
+  client: ApiClient,
   target: object,
   name: string,
   value: unknown,
@@ -54,7 +54,7 @@ export async function sendSignal(
 
 /** `to` has the request's fields that identify the task, or the task to start. */
 export async function sendMessage(
-  client: Client,
+  client: ApiClient,
   to: { start?: NewTask },
   name: string,
   value: unknown,
@@ -74,13 +74,13 @@ export async function sendMessage(
   return { id, duplicate: duplicate === true, started: started === true };
 }
 
-async function starting(client: Client, task: NewTask): Promise<object> {
+async function starting(client: ApiClient, task: NewTask): Promise<object> {
   const start = await encodeTask(client.encoding, task);
   if (start.unique_key) return { queue: start.queue, unique_key: start.unique_key, start: withLease(start) };
   throw new RowlockError("invalid", "a task that a message starts needs a key, as in type.of(payload, { unique })");
 }
 
-async function encode({ encoding, codec }: Client, name: string, payload: unknown): Promise<string> {
+async function encode({ encoding, codec }: ApiClient, name: string, payload: unknown): Promise<string> {
   const what = `the payload of signal ${JSON.stringify(name)}`;
   let { bytes } = snapshot(encoding, payload, what, "signal");
   if (bytes.length > 0) bytes = await codec.encode(entrySubject("signal", name), bytes);

@@ -137,14 +137,6 @@ export function noteCancelling(terms: Terms): void {
   terms.onCancelling?.();
 }
 
-/** The entries that a task waits for: the first of them, or all. */
-export interface Suspension {
-  entries: number[];
-  first: boolean;
-  /** A graceful cancellation does not interrupt the wait. */
-  shielded?: boolean | undefined;
-}
-
 /** The journal of one lease. Its methods reject with a `RowlockError`, whose code is `stale_lease` if the lease is lost. */
 export interface JournalStore extends ValuePolicy {
   readonly terms: Terms;

@@ -1,4 +1,4 @@
-import type { Stored } from "./memory.js";
+import type { Stored } from "./records.js";
 
 const keyOf = (t: Stored): string => JSON.stringify([t.queue, t.singleton_key]);
 

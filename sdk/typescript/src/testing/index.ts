@@ -22,7 +22,8 @@ import { type RunningTask, runningTask, type Surroundings } from "../worker/runn
 import { inProcess } from "../worker/sandbox.js";
 import type { Worker, WorkerConfig } from "../worker/worker.js";
 import { aroundMatchers, hasMatcher, matches } from "./matching.js";
-import { Memory, type RunSettings, type Stored } from "./memory.js";
+import { Memory, type RunSettings } from "./memory.js";
+import type { Stored } from "./records.js";
 
 export { type TestServer, type TestServerConfig, useServer } from "./server.js";
 

@@ -5,13 +5,12 @@ import {
   RETRY_SUFFIX,
   RUN_LEVEL,
   type StepKind,
-  type Suspension,
   type Terms,
   type Write,
   type Written,
 } from "../steps/store.js";
-import type { Outcome } from "../worker/outcome.js";
-import type { ApiNewTask, Stored } from "./memory.js";
+import type { Outcome, Suspension } from "../worker/outcome.js";
+import type { ApiNewTask, Stored } from "./records.js";
 import { confirmSteps, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
 import { type Item, isBackoff, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
 

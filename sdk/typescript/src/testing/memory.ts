@@ -1,11 +1,12 @@
 import { deserialize, serialize } from "node:v8";
+import type { Logger } from "../call.js";
 import { afterHandlerTime, performance } from "../clock.js";
 import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
 import type { Encoding } from "../encode.js";
 import { errorOf, RowlockError } from "../errors.js";
 import { hasEnded, type State } from "../info.js";
-import type { Call, Caller, Logger } from "../link.js";
+import type { Call, Caller } from "../link.js";
 import { JournalCache } from "../steps/cache.js";
 import { LeaseStore } from "../steps/lease-store.js";
 import { type JournalStore, noteCancelling } from "../steps/store.js";
@@ -16,73 +17,16 @@ import { type StopCause, Stopped } from "../worker/outcome.js";
 import { runningTask, type Surroundings } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
 import { type ApiWrite, Journals } from "./journals.js";
+import type { ApiNewTask, Stored } from "./records.js";
 import { checkFields, SCHEDULE, unsupported, validate, validateQueue } from "./requests.js";
 import { type ApiSchedule, taskOfTick, validateSchedule } from "./schedules.js";
 import { type ApiWorker, Sessions, type Started } from "./sessions.js";
 import { UniqueKeys } from "./unique-keys.js";
 
-/** A new task in the API's form. */
-export interface ApiNewTask {
-  queue: string;
-  kind: string;
-  payload?: string;
-  priority?: number;
-  delay_seconds?: number;
-  run_at?: string;
-  max_attempts?: number;
-  timeout_seconds?: number;
-  backoff?: { initial_seconds?: number; maximum_seconds?: number; multiplier?: number; delays_seconds?: number[] };
-  unique_key?: string;
-  unique_mode?: string;
-  unique_window_seconds?: number;
-  debounce_max_seconds?: number;
-  ttl_seconds?: number;
-  fair_key?: string;
-  singleton_key?: string;
-  ordered?: boolean;
-  sticky_key?: string;
-  labels?: Record<string, string>;
-  trace_context?: string;
-  depends_on?: string[];
-  dependencies?: { task_id?: string; ref?: string; when: string }[];
-  on_parent_failure?: string;
-  batch_id?: string;
-  added_by?: { task_id: string };
-  ref?: string;
-  schedule?: string;
-  nominal_at?: string;
-  callback_of?: string;
-  callback?: string;
-}
-
 // The servers omit the values that exceed these limits, in bytes.
 const LEASE_RESULTS = 256 << 10; // of the parents of one task
 const REQUEST_RESULTS = 64 << 10; // of the parents that have completed before one enqueue request
 const FINISHED_VALUE = 256; // of one entry in the journal of a finished task
-
-/** A stored task in the API's form. */
-export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
-  id: string;
-  spawned_by?: string;
-  waiting_for?: string[];
-  unreceived?: number;
-  cancel_at?: string;
-  expires_at?: string | undefined;
-  state: State;
-  payload: string;
-  priority: number;
-  max_attempts: number;
-  attempt: number;
-  retry_count: number;
-  enqueued_at: string;
-  run_at: string;
-  errors: object[];
-  result: string;
-  reason: string;
-  dependencies: { task_id: string; when: string }[];
-  /** The original request. */
-  given: ApiNewTask;
-}
 
 /** A task's parent, even if it is deleted. */
 interface ParentLink {

@@ -1,7 +1,7 @@
 // What the test client accepts. A field that is not listed here is refused, so that a new option is never ignored silently.
 
 import { errorOf, RowlockError } from "../errors.js";
-import type { ApiNewTask } from "./memory.js";
+import type { ApiNewTask } from "./records.js";
 
 /**
  * The fields of the messages inside requests. The test client acts as one worker that has every label and never dies, so

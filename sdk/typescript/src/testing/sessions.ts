@@ -4,7 +4,7 @@ import type { Settled } from "../worker/attempt.js";
 import type { ApiOutcome } from "../worker/exchange.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
 import type { LeasedTask } from "../worker/running.js";
-import type { Stored } from "./memory.js";
+import type { Stored } from "./records.js";
 
 /** A task that has started. The controller is aborted if it is cancelled. */
 export interface Started {

@@ -1,5 +1,5 @@
 import { hasEnded } from "../info.js";
-import type { ApiNewTask, Stored } from "./memory.js";
+import type { ApiNewTask, Stored } from "./records.js";
 
 type Keyed = Pick<ApiNewTask, "queue" | "unique_key">;
 

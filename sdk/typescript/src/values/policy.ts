@@ -1,6 +1,7 @@
 // Decides whether a value that would arrive in another form is accepted, logged or refused.
+
+import type { Logger } from "../call.js";
 import { RowlockError } from "../errors.js";
-import type { Logger } from "../link.js";
 import { bytesOf } from "./json.js";
 import { type Encoded, encodePayload } from "./payload.js";
 

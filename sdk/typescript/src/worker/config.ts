@@ -1,7 +1,7 @@
 import { hostname } from "node:os";
+import type { Logger } from "../call.js";
 import { type Duration, milliseconds } from "../duration.js";
 import { RowlockError } from "../errors.js";
-import type { Logger } from "../link.js";
 import type { DeclaredSchedule } from "../schedules.js";
 import type { AnyHandledTask } from "../task.js";
 import { optionCheck } from "../unknown-options.js";

@@ -4,7 +4,7 @@ import { performance } from "../clock.js";
 import { sleep } from "../duration.js";
 import { type ApiError, errorOf, RowlockError } from "../errors.js";
 import type { Caller } from "../link.js";
-import type { Suspension } from "../steps/store.js";
+import type { Suspension } from "./outcome.js";
 import type { LeasedTask } from "./running.js";
 
 /** The outcome of an attempt in the API's form. It has exactly one of the optional fields, besides `used_steps`. */

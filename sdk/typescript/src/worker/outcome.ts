@@ -1,6 +1,5 @@
 import { type Duration, milliseconds } from "../duration.js";
 import { isError, messageOf } from "../errors.js";
-import type { Suspension } from "../steps/store.js";
 
 // Unlike instanceof, a brand also identifies errors from another copy of this package.
 const brand = Symbol.for("rowlock.outcome");
@@ -194,4 +193,12 @@ export function returned(value: unknown): Outcome {
 /** Returns the outcome of a task whose key another worker may have: a snooze for as long as the task has existed, within bounds. */
 export function waitForKey(enqueuedAt: Date): { kind: "snoozed"; delay: number } {
   return { kind: "snoozed", delay: Math.min(Math.max(Date.now() - enqueuedAt.getTime(), MIN_KEY_WAIT), MAX_KEY_WAIT) };
+}
+
+/** The entries that a task waits for: the first of them, or all. */
+export interface Suspension {
+  entries: number[];
+  first: boolean;
+  /** A graceful cancellation does not interrupt the wait. */
+  shielded?: boolean | undefined;
 }

@@ -1,7 +1,7 @@
 // Messages between a worker and a sandbox process. They are sent by structured clone.
-import type { Suspension } from "../steps/store.js";
+
 import type { Hints } from "../values/hints.js";
-import type { StopCause } from "./outcome.js";
+import type { StopCause, Suspension } from "./outcome.js";
 import type { TaskData, TaskLog } from "./running.js";
 import type { JournalData, JournalRequest, JournalResponse } from "./sandbox-journal.js";
 

@@ -1,0 +1,59 @@
+import type { State } from "../info.js";
+
+/** A new task in the API's form. */
+export interface ApiNewTask {
+  queue: string;
+  kind: string;
+  payload?: string;
+  priority?: number;
+  delay_seconds?: number;
+  run_at?: string;
+  max_attempts?: number;
+  timeout_seconds?: number;
+  backoff?: { initial_seconds?: number; maximum_seconds?: number; multiplier?: number; delays_seconds?: number[] };
+  unique_key?: string;
+  unique_mode?: string;
+  unique_window_seconds?: number;
+  debounce_max_seconds?: number;
+  ttl_seconds?: number;
+  fair_key?: string;
+  singleton_key?: string;
+  ordered?: boolean;
+  sticky_key?: string;
+  labels?: Record<string, string>;
+  trace_context?: string;
+  depends_on?: string[];
+  dependencies?: { task_id?: string; ref?: string; when: string }[];
+  on_parent_failure?: string;
+  batch_id?: string;
+  added_by?: { task_id: string };
+  ref?: string;
+  schedule?: string;
+  nominal_at?: string;
+  callback_of?: string;
+  callback?: string;
+}
+
+/** A stored task in the API's form. */
+export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
+  id: string;
+  spawned_by?: string;
+  waiting_for?: string[];
+  unreceived?: number;
+  cancel_at?: string;
+  expires_at?: string | undefined;
+  state: State;
+  payload: string;
+  priority: number;
+  max_attempts: number;
+  attempt: number;
+  retry_count: number;
+  enqueued_at: string;
+  run_at: string;
+  errors: object[];
+  result: string;
+  reason: string;
+  dependencies: { task_id: string; when: string }[];
+  /** The original request. */
+  given: ApiNewTask;
+}
