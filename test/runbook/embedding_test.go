@@ -21,6 +21,7 @@ curl -fsS "$LISTEN/signup" -d email=ada; echo ada >acknowledged
 %s
 rowlock doctor --addr "unix:$PWD/jobs/rowlock.sock" -o json >doctor.json || true
 grep 'the embedded server has no HTTP port' doctor.json
+rowlock check --addr unix:jobs/rowlock.sock
 mkdir backups; rowlock backup save --to backups --addr unix:jobs/rowlock.sock
 kill $app; wait $app
 mv jobs lost

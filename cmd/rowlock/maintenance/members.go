@@ -30,7 +30,7 @@ func (m *memberSelector) check() error {
 	return nil
 }
 
-// memberAddr is a member's ID and API address. The zero value stands for the member at --addr.
+// memberAddr is a member's ID and API address. An empty address stands for the member at --addr.
 type memberAddr struct{ id, addr string }
 
 // choose returns the selected members. Without --member or --all, it selects the member at --addr.
@@ -49,6 +49,9 @@ func (m *memberSelector) choose(ctx context.Context, c *cli.Connection) ([]membe
 		names = append(names, id)
 		if !m.all && m.member != id && m.member != s.GetMember().GetServerId() {
 			continue
+		}
+		if len(resp.GetMembers()) == 1 { // it is the member at --addr, and may have no port
+			return []memberAddr{{id: id}}, nil
 		}
 		if s.GetApiAddress() == "" {
 			return nil, cli.Exitf(cli.ExitUnavailable,
