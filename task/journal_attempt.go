@@ -39,7 +39,8 @@ func AttemptPrefix(attempt uint32) string {
 	return attemptStart + strconv.FormatUint(uint64(attempt), 10) + attemptEnd
 }
 
-// CutAttemptPrefix reverses AttemptPrefix. It returns 0 and the whole text if that has no prefix, or nothing else.
+// CutAttemptPrefix returns the attempt number in the prefix of text, and the rest of text. If there is no valid prefix, or nothing
+// follows it, it returns 0 and the whole text.
 func CutAttemptPrefix(text string) (attempt uint32, rest string) {
 	number, _, _ := strings.Cut(strings.TrimPrefix(text, attemptStart), attemptEnd)
 	n, _ := strconv.ParseUint(number, 10, 32)

@@ -27,7 +27,8 @@ type outboxRow struct {
 	notEnqueued bool   // no request for this row has created a task, so the row can get a new ID
 }
 
-// sentAt records that the row may have been sent at a Unix time. forgotten is whether that is more than outboxResendWindow ago.
+// sentAt records the Unix time at which the row may first have been sent. forgotten means that the time is older than outboxResendWindow,
+// so that the outcome is unknown.
 func (l *outboxRow) sentAt(unix string, forgotten bool) {
 	sent, err := strconv.ParseInt(unix, 10, 64)
 	if l.sentBefore = time.Unix(sent, 0); forgotten || err != nil {

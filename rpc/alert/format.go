@@ -24,7 +24,7 @@ const (
 var Formats = []string{FormatJSON, FormatSlack, FormatAlertmanager, FormatPagerDuty}
 
 const (
-	// An alert ends in Alertmanager firingFor after the last message, which outlasts elections and retries.
+	// firingFor is how long Alertmanager keeps an alert firing after the last message. It is long enough to cover elections and retries.
 	firingFor = 15 * time.Minute
 	// testFor is how long a test alert fires in Alertmanager. It exceeds the default group_wait, so that receivers are notified.
 	testFor = 2 * time.Minute

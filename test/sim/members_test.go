@@ -109,7 +109,7 @@ func TestReplacedVoterIsRemoved(t *testing.T) {
 				restarted.Start()
 				time.Sleep(time.Until(died.Add(595 * time.Second)))
 				c.Await("the removal", func() bool { return !isMember(c, dead) })
-				if c.Leader() != restarted { // a member that has restarted counts anew
+				if c.Leader() != restarted { // a member that has restarted restarts its count
 					between(t, "the dead voter was removed", time.Since(died), 10*time.Minute, 11*time.Minute)
 				}
 				c.AwaitVoters(3)

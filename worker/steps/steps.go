@@ -103,7 +103,8 @@ func Shield(ctx context.Context, fn func() error) error { return journal.Shield(
 
 // IdempotencyKey returns a key that is the same in every attempt and rerun of the task: "TASK_ID/NAME", or "TASK_ID.ITERATION/NAME" after a
 // checkpoint has forgotten the name. Pass it to other systems, because a step runs again if its worker dies before the result is recorded.
-// It returns "" outside a handler.
+// Keys are unique only within one cluster, so add a prefix of your own if several clusters call the same system. It returns "" outside a
+// handler.
 func IdempotencyKey(ctx context.Context, name string) string {
 	j := journal.From(ctx)
 	if j == nil {

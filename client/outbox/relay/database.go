@@ -55,7 +55,8 @@ func scan(rows *sql.Rows) ([]string, error) {
 	return text, err
 }
 
-// Begin and Commit end the transaction's own context if theirs ends first, because database/sql has one context for both.
+// Begin starts a transaction that outlives ctx. database/sql uses one context for a whole transaction, so Begin creates a separate one.
+// Begin and Commit cancel that context if their ctx is done before they return.
 func (d *database) Begin(ctx context.Context) (err error) {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, end)()

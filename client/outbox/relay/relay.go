@@ -32,7 +32,8 @@ type Config struct {
 	Table outbox.AnyTable
 	// PollInterval is how often an idle relay looks for rows. The default is 1 s.
 	PollInterval time.Duration
-	// Timeout limits a statement and, in PostgreSQL, the row locks of a stalled relay: 1 s to 24 h. The default is 30 s.
+	// Timeout limits how long a statement may run and, in PostgreSQL, how long a stalled relay may hold row locks. It must be between 1 s
+	// and 24 h. The default is 30 s.
 	Timeout time.Duration
 	// Logger receives failures and rejected rows. By default, warnings go to standard error.
 	Logger *slog.Logger

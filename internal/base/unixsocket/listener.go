@@ -17,8 +17,9 @@ const Network = "rowlock-socket"
 
 // Listen creates a socket at path that only this user can open, and replaces a file of that name. Closing the listener removes the socket.
 //
-// A socket accepts connections before its mode can be set, and the umask belongs to the whole process. It is therefore created in private, a
-// directory on the same file system that only this user can enter, and then moved.
+// A socket accepts connections before its mode can be set, and changing the umask would affect the whole process. Listen therefore
+// creates the socket in the directory private, sets its mode, and moves it to path. That directory must be on the same file system, and
+// accessible only to this user.
 func Listen(path, private string) (net.Listener, error) {
 	// The first name is at least as long as the final one, so that a path that is too long for clients fails here.
 	first := filepath.Join(private, strings.Repeat("s", max(1, len(path)-len(private)-1)))

@@ -112,7 +112,8 @@ func (s *Service) wait(ctx context.Context, a *awaited, d time.Duration) (*pb.Wa
 	}
 }
 
-// refuseWait responds to a request that may not wait. It is answered if its checkpoint is already there, so that a client can poll with it.
+// refuseWait handles a request that is not allowed to wait. If the request names a checkpoint and the wait is already over, it returns
+// the result, so that clients can still poll.
 func (s *Service) refuseWait(ctx context.Context, a *awaited) (*pb.WaitTaskResponse, error) {
 	if a.GetCheckpoint() != "" {
 		if out, err := s.read(ctx, a, false, false); err != nil || out.GetDone() {

@@ -353,7 +353,7 @@ class Client:
         return await self._await(functools.partial(self._poll_checkpoint, task_id, name, after), timeout)
 
     def _wait(self, poll: Callable[[float, float], Plan[T | None]], timeout: Duration | None) -> T:
-        """Repeat a long poll, which takes its length and the deadline, until it has a result."""
+        """Call `poll(wait_seconds, deadline)` repeatedly until it yields a result other than None."""
         until = math.inf if timeout is None else time.monotonic() + errors.seconds(timeout)
         wait = PATIENCE
         while (found := _plan.run(self._caller, poll(wait, until))) is None:

@@ -10,7 +10,7 @@ import (
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// maxPoll is the longest time for which a race does not ask the servers about its other handles while its steps run.
+// maxPoll is the maximum interval between polls of a race's other handles while its steps run.
 const maxPoll = time.Second
 
 // errAbandoned ends an attempt of a candidate without a record.

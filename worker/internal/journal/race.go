@@ -16,7 +16,8 @@ type winner struct {
 }
 
 // First returns the index of the handle that became ready first, or suspends until one is. The others are cancelled unless keep is set.
-// The servers decide the race. If it has steps, and below feature level 6, the worker does, and records the winner as a step.
+// The servers normally decide the race. If the race includes steps or the feature level is below 6, the worker decides it and records the
+// winner as a step.
 func First(ctx context.Context, name string, handles []Handle, keep bool) (int, error) {
 	s, err := enterLive(ctx, key{})
 	if err != nil {

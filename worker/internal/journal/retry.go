@@ -70,7 +70,8 @@ func (c *stepCall) awaitRetry(backoff *slot) error {
 	return nil
 }
 
-// failedAttempts returns how many attempts of the step the journal has. It has no entry if the write that follows the sleep was lost.
+// failedAttempts returns the number of failed attempts that the journal records for the step. It returns 0 if there is no backoff sleep,
+// or if the sleep was written but the step's entry was lost.
 func (c *stepCall) failedAttempts() int {
 	if c.backoff() == nil {
 		return 0

@@ -95,7 +95,7 @@ func (s *scope) waitFor(ctx context.Context, due time.Time, slots ...*slot) erro
 	return s.suspend(ctx, w)
 }
 
-// refresh repeats the writes of a due wait, whose results have the entries as they are now. It reports whether it is over.
+// refresh fetches the current state of a due wait's pending entries by repeating their writes. It reports whether the wait is over.
 func (j *Journal) refresh(w *wait) (ready bool) {
 	j.settling.Lock()
 	defer j.settling.Unlock()

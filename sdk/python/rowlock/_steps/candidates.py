@@ -27,7 +27,7 @@ LONGEST_POLL = 1.0  # seconds for which a race does not ask the servers about it
 
 
 class Candidate:
-    """The journal's lock guards it. With a loop, the function runs there."""
+    """The journal's lock guards its state. Its function runs on `loop`, if that is given."""
 
     def __init__(
         self, journal: Journal, name: str, step: Step, function: Callable[[], Any], loop: asyncio.AbstractEventLoop | None

@@ -89,7 +89,7 @@ class Step:
 
     @property
     def value(self) -> Any:
-        """The value, once an attempt has returned None."""
+        """The step's result, once an attempt has returned no entry to wait for."""
         return self._value
 
     # Before the function

@@ -17,7 +17,7 @@ class _Field(NamedTuple):
 
 
 def omit_defaults(value: Any, *annotations: Any) -> Any:
-    """Return parsed JSON without those nulls, at any depth. In a union, every member that has the key must have such a field."""
+    """Remove the nulls of fields that default to None, at any depth. In a union, every member with the key must agree."""
     if not isinstance(value, (list, dict)):
         return value
     options = [option for hint in annotations for option in _options(hint)]

@@ -230,7 +230,7 @@ def _without(signature: inspect.Signature, names: Collection[str]) -> inspect.Si
 
 
 def _by_keyword_after(signature: inspect.Signature, supplied: Collection[str]) -> inspect.Signature:
-    """Pass the arguments that follow a supplied one by keyword, so that the decorator can pass its own in either way."""
+    """Make the parameters from the first supplied one on keyword-only, so that a decorator can pass its own either way."""
     parameters, follows = [], False
     for p in signature.parameters.values():
         follows |= p.name in supplied

@@ -9,7 +9,7 @@ import { parseTime } from "./order.js";
 import { entriesOf, retrySleep } from "./retries.js";
 import type { Entry } from "./store.js";
 
-/** The longest time for which a race does not ask the servers about its other handles while its steps run, in milliseconds. */
+/** The maximum interval between polls of a race's other handles while its steps run, in milliseconds. */
 const POLL = 1_000;
 export const KEEP = "to wait for a loser of first, pass { keep: true }";
 

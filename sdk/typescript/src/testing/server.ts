@@ -131,7 +131,8 @@ function connect(client: Client, url: string): Undo {
   );
   Object.assign(link, {
     connection: other.connection,
-    // The client would keep a producer session for the next server, where another client may have its ID. Request IDs need none.
+    // Open no producer session: the client would reuse it on the next server, where its ID may belong to another client. Request IDs
+    // work without a session.
     call: <T>(request: Call) => (request.path === "/producers" ? Promise.resolve({} as T) : other.call<T>(request)),
     stream: other.stream.bind(other),
     next: other.next.bind(other),
