@@ -134,9 +134,10 @@ func playFates(t *testing.T, c *sim.Cluster, app *sim.Program, seen *reports, ra
 	failover, restart := 1+random.IntN(16), []int{0, 10, 12, 14}[random.IntN(4)]
 	for i := range int((fateLength + 3*time.Minute) / step) {
 		next := time.Now().Add(step)
-		if i == restart {
+		switch i {
+		case restart:
 			disruptions[1+random.IntN(2)](c)
-		} else if i == failover {
+		case failover:
 			disruptions[0](c)
 		}
 		c.Await("the next observation", func() bool { return !time.Now().Before(next) })
