@@ -180,9 +180,8 @@ func (j *job) check(err error) {
 	}
 }
 
-func (*job) sleep(d time.Duration) {
-	time.Sleep(d) // fixed wait: a fate is a script in fake time
-}
+// sleep lets fake time pass, unless the test has ended.
+func (j *job) sleep(d time.Duration) { _ = takes(d)(j.ctx, nil) }
 
 func (j *job) startWorker() {
 	w, err := worker.New(j.app.Client, worker.Config{
