@@ -44,7 +44,7 @@ Create a full backup with 'rowlock backup save' first. Archiving resumes after t
 destination. If there is none, or the members no longer have those entries, it starts after the newest full
 backup.
 
-Members retain unarchived entries for one day, up to the server's --archive-log-keep (default 1GiB), so run
+Members retain unarchived entries for 25 hours, up to the server's --archive-log-keep (default 1GiB), so run
 this command about hourly. Servers started with --archive-to archive automatically every few seconds.
 
 DESTINATION is a directory or s3://bucket/prefix.`,
