@@ -138,10 +138,13 @@ var taskExamples = []example{{
 		task_queue_size{job="rowlock", instance="n1", queue="shrinks"} 2000-10x84
 		task_queue_size{job="rowlock", instance="n1", queue="small"} 0+1x84`},
 }, {
+	// The leader changes in between.
 	alert: "RowlockNoWorkers", after: 8 * time.Minute, says: "5 tasks of queue mail are pending, and no worker serves it",
 	fires: `
-		task_queue_size{job="rowlock", instance="n1", queue="mail"} 5x84
-		rowlock_queue_workers{job="rowlock", instance="n1", queue="mail"} 3x5 0x80
+		task_queue_size{job="rowlock", instance="n1", queue="mail"} 5x10 stale
+		rowlock_queue_workers{job="rowlock", instance="n1", queue="mail"} 3x5 0x4 stale
+		task_queue_size{job="rowlock", instance="n2", queue="mail"} _x11 5x73
+		rowlock_queue_workers{job="rowlock", instance="n2", queue="mail"} _x11 0x73
 		task_queue_size{job="rowlock", instance="n1", queue="other"} 5x84
 		rowlock_queue_workers{job="rowlock", instance="n1", queue="other"} 3x84`,
 	quiet: []string{`

@@ -104,7 +104,7 @@ spec:
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.6.0/docs/runbook/no-leader.md
         # The Prometheus Operator sets its own service label, and renames Rowlock's to exported_service.
         - alert: RowlockSlowAPI
-          expr: histogram_quantile(0.99, sum by (cluster, namespace, le, service, exported_service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask"}[5m]))) > 0.5
+          expr: histogram_quantile(0.99, sum by (cluster, namespace, le, service, exported_service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask|JoinCluster"}[5m]))) > 0.5
           for: 5m
           labels: {severity: warning}
           annotations:
@@ -152,7 +152,7 @@ spec:
             summary: "Queue {{ $labels.queue }} has {{ $value }} tasks and is growing"
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.6.0/docs/runbook/capacity.md
         - alert: RowlockNoWorkers
-          expr: task_queue_size{job="rowlock"} > 0 and rowlock_queue_workers == 0
+          expr: max by (cluster, namespace, queue) (task_queue_size{job="rowlock"} > 0 and rowlock_queue_workers == 0)
           for: 5m
           labels: {severity: warning}
           annotations:
