@@ -34,7 +34,7 @@ func TestJobsAreNamed(t *testing.T) {
 	s.until(t, "the schedule in the title", `document.querySelector("h1")?.innerText.startsWith("rotate-logs")`)
 
 	s.visit(t, "#/schedules/rotate-logs")
-	s.see(t, "after the next tick (default)")
+	s.see(t, "after the tick (default)")
 	s.until(t, "the run's duration", `/^[\d.]+ m?s$/.test(document.querySelector('[data-is="Duration"]')?.innerText)`)
 	s.picture(t, "jobs-schedule")
 	s.click(t, "Edit")

@@ -336,7 +336,7 @@ function One({ name }: { name: string }) {
               <Fact name="Deadline">
                 {s.deadline_seconds > 0
                   ? `${duration(s.deadline_seconds)} after each tick`
-                  : s.effective_deadline_seconds > 0 && `${duration(s.effective_deadline_seconds)} after the next tick (default)`}
+                  : s.effective_deadline_seconds > 0 && `${duration(s.effective_deadline_seconds)} after the tick (default)`}
               </Fact>
               <Fact name="Jitter">{s.spec.jitter_seconds > 0 && duration(s.spec.jitter_seconds)}</Fact>
               <Fact name="Ends">{s.spec.end_at && dateTime(s.spec.end_at)}</Fact>
