@@ -282,7 +282,7 @@ func TestNotificationListsCurrentCauses(t *testing.T) {
 
 // fixedProblems reports the unhealthy schedules that a test chooses, and until then the real ones.
 type fixedProblems struct {
-	real diagnosis.Watch
+	real *diagnosis.Watch
 	list atomic.Pointer[[]alert.ScheduleProblem]
 }
 

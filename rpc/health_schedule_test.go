@@ -138,9 +138,7 @@ func TestScheduleHealthFollowsItsRuns(t *testing.T) {
 	})
 }
 
-func (m *member) scheduleWatch() diagnosis.Watch {
-	return diagnosis.Watch{Node: m.node, Now: time.Now, Waits: m.server.schedules.waits}
-}
+func (m *member) scheduleWatch() *diagnosis.Watch { return m.server.metrics.schedules.watch }
 
 func TestScheduleHealthOfTicks(t *testing.T) {
 	simulate(t, func(t *testing.T) {
@@ -386,6 +384,33 @@ func TestUnhealthyAmongManySchedules(t *testing.T) {
 		} {
 			if values[name] != want {
 				t.Errorf("%s is %v, want %v", name, values[name], want)
+			}
+		}
+	})
+}
+
+// TestWebhookAndMetricAgreeOnABriefProblem has two failed attempts that each last a moment, and that only one of the two observes.
+func TestWebhookAndMetricAgreeOnABriefProblem(t *testing.T) {
+	h := newHook(t)
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
+		put := &pb.PutAlertRequest{Name: "a", Schedules: []string{"*"}, Format: "pagerduty", Url: h.URL + "?routing_key=k"}
+		m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), put))
+		session := m.session("reports")
+		for name, observe := range map[string]func(){"scraped": func() { series(t, m.registry) }, "evaluated": m.look} {
+			m.must(m.schedules().PutSchedule(m.ctx(), daily(name)))
+			m.trigger(name)
+			l := m.leaseNext(session)
+			time.Sleep(time.Minute)
+			m.look()
+			m.failWith(l, "busy")
+			observe()
+			m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{l.GetId()}}))
+			m.completeWith(m.leaseNext(session), nil)
+			m.look()
+			events, value := h.events(), series(t, m.registry)["rowlock_schedule_alerting "+name]
+			if !slices.Equal(events, []string{"trigger a/schedule/" + name}) || value != 1 {
+				t.Errorf("%s: got the events %q and the value %v, want one trigger and 1", name, events, value)
 			}
 		}
 	})

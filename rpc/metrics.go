@@ -70,12 +70,12 @@ func (m *metrics) unregister(r prometheus.Registerer) {
 	}
 }
 
-func newMetrics(c *Config, guard *access.Guard, waits *diagnosis.Waits, conns func() uint64) *metrics {
+func newMetrics(c *Config, guard *access.Guard, health *diagnosis.Watch, conns func() uint64) *metrics {
 	return &metrics{
 		calls: newCallMetrics(), queues: newQueueCollector(c.Node, c.MetricQueues, c.AgreedNow),
 		watch:      watch.NewMetrics(),
 		operations: newOperationCollector(c.Node),
-		schedules:  newScheduleCollector(c.Node, waits, c.MetricQueues, c.AgreedNow),
+		schedules:  newScheduleCollector(health, c.MetricQueues),
 		limits:     newLimitCollector(c.Node),
 		denied:     guard.Denials(),
 		expiry:     expiryMetric(c.Security),

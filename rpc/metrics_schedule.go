@@ -3,37 +3,33 @@ package rpc
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
-	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
 )
 
 // scheduleCollector exports the health of schedules on the leader. At most limit schedules get their own label, unhealthy ones first. The
 // totals count all schedules.
 type scheduleCollector struct {
-	node  node.Lessor
-	waits *diagnosis.Waits
+	watch *diagnosis.Watch
 	limit int
-	now   func() time.Time
 
 	totals, unhealthy, alerting, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
 }
 
-func newScheduleCollector(n node.Lessor, waits *diagnosis.Waits, limit int, now func() time.Time) *scheduleCollector {
+func newScheduleCollector(watch *diagnosis.Watch, limit int) *scheduleCollector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help+" Leader only.", labels, nil)
 	}
 	return &scheduleCollector{
-		node: n, waits: waits, limit: limit, now: now,
+		watch: watch, limit: limit,
 		totals: desc("rowlock_schedules_by_verdict", "All schedules by the verdict of their health.", "verdict"),
 		unhealthy: desc("rowlock_schedule_unhealthy", "1 if the schedule is unhealthy. As many schedules as queues get their own label, "+
 			"unhealthy ones first; `_other` counts the remaining unhealthy ones.", "schedule"),
-		alerting: desc("rowlock_schedule_alerting", "Like `rowlock_schedule_unhealthy`, but it stays 1 for two minutes after a success has ended "+
-			"a problem, so that no failure falls between two scrapes.", "schedule"),
+		alerting: desc("rowlock_schedule_alerting", "Like `rowlock_schedule_unhealthy`, but it stays 1 for two minutes after a problem has "+
+			"ended, so that no failure falls between two scrapes.", "schedule"),
 		verdict: desc("rowlock_schedule_verdict", "1 for the schedule's current verdict.", "schedule", "verdict"),
 		lastRun: desc("rowlock_schedule_last_run_timestamp_seconds", "Unix time of the tick of the newest run, or 0.", "schedule"),
 		lastSuccess: desc("rowlock_schedule_last_success_timestamp_seconds",
@@ -51,28 +47,29 @@ func (c *scheduleCollector) Describe(ch chan<- *prometheus.Desc) {
 
 type namedHealth struct {
 	name string
-	diagnosis.ScheduleReport
+	*diagnosis.ScheduleReport
+	alerting bool
 }
 
 func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
-	if !c.node.Status().Serving {
+	if !c.watch.Node.Status().Serving {
 		return
 	}
 	var unhealthy, ended, others []namedHealth
 	totals, one := map[string]int{}, map[bool]float64{true: 1}
 	var unlabelledUnhealthy, unlabelledAlerting float64
-	err := diagnosis.ExamineSchedules(context.Background(), c.node, c.now(), func(e *diagnosis.Examiner, s *task.Schedule) {
-		h, list := e.Schedule(s, c.waits), &others
+	err := c.watch.Examine(context.Background(), func(s *task.Schedule, h *diagnosis.ScheduleReport, alerting bool) {
+		list := &others
 		totals[h.GetVerdict()]++
 		unlabelledUnhealthy += one[h.GetUnhealthy()]
-		unlabelledAlerting += one[h.Alerting]
+		unlabelledAlerting += one[alerting]
 		if h.GetUnhealthy() {
 			list = &unhealthy
-		} else if h.Alerting {
+		} else if alerting {
 			list = &ended
 		}
 		if len(*list) < c.limit {
-			*list = append(*list, namedHealth{s.Name, h})
+			*list = append(*list, namedHealth{s.Name, h, alerting})
 		}
 	})
 	if err != nil { // partial totals would look healthier than they are
@@ -87,9 +84,9 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	labelled := slices.Concat(unhealthy, ended, others)
 	for _, h := range labelled[:min(len(labelled), c.limit)] {
 		unlabelledUnhealthy -= one[h.GetUnhealthy()]
-		unlabelledAlerting -= one[h.Alerting]
+		unlabelledAlerting -= one[h.alerting]
 		gauge(c.unhealthy, one[h.GetUnhealthy()], h.name)
-		gauge(c.alerting, one[h.Alerting], h.name)
+		gauge(c.alerting, one[h.alerting], h.name)
 		gauge(c.verdict, 1, h.name, h.GetVerdict())
 		gauge(c.lastRun, float64(h.GetLastRun().GetNominalAt().GetSeconds()), h.name)
 		gauge(c.lastSuccess, float64(h.GetLastSuccess().GetEndedAt().GetSeconds()), h.name)

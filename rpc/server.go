@@ -77,15 +77,15 @@ func New(cfg Config) (*Server, error) {
 		Record:  s.record,
 		CatchUp: func(ctx context.Context) error { return s.peers.CatchUp(ctx, cfg.Node) },
 	})
-	waits := diagnosis.NewWaits(cfg.Node, cfg.AgreedNow)
-	s.metrics = newMetrics(&cfg, s.guard, waits, func() uint64 { return s.apiConns.refused.Load() + s.httpConns.refused.Load() })
+	health := &diagnosis.Watch{Node: cfg.Node, Now: cfg.AgreedNow, Waits: diagnosis.NewWaits(cfg.Node, cfg.AgreedNow)}
+	s.metrics = newMetrics(&cfg, s.guard, health, func() uint64 { return s.apiConns.refused.Load() + s.httpConns.refused.Load() })
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
 	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.RequestMemory, cfg.Now, cfg.Logger)
 	s.metrics.workers, s.metrics.budget = s.workers.Collectors(), s.budget.Collectors()
 	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)
-	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.AgreedNow, waits: waits}
+	s.schedules = &scheduleService{node: cfg.Node, limits: cfg.Limits, now: cfg.AgreedNow, waits: health.Waits}
 	s.backups = newBackupService(cfg.Node, cfg.Version)
 	s.activity = activity.Open(activity.Config{
 		Member: cfg.Node, Peers: s.peers, Path: cfg.ActivityFile, Teams: s.guard.Teams, Now: cfg.AgreedNow, Logger: cfg.Logger,
@@ -96,7 +96,8 @@ func New(cfg Config) (*Server, error) {
 	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.UseNetwork(cfg.AlertNetwork)
 	s.alerts.LinkTo(cfg.DashboardURL)
-	s.alerts.WatchSchedules(diagnosis.Watch{Node: cfg.Node, Output: s.output, Now: cfg.AgreedNow, Waits: waits})
+	health.Output = s.output
+	s.alerts.WatchSchedules(health)
 	s.alerts.WatchBackups((&clusterService{node: cfg.Node, now: cfg.Now, agreedNow: cfg.AgreedNow, backups: cfg.Backups}).backupVerdicts)
 	if s.forward, err = members.NewLeaderForwarder(cfg.Node, s.peers, s.guard.Forwarding); err != nil {
 		return nil, errors.Join(err, s.close())

@@ -235,11 +235,11 @@ func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
 	return slices.Clone(s.runs.ended), s.runs.success
 }
 
-// OpenRuns returns the ID and group of the oldest unfinished run of every schedule, and of its newest KeptRuns.
+// OpenRuns returns the ID and group of the oldest unfinished run of every schedule that is not paused, and of its newest KeptRuns.
 func (m *Machine) OpenRuns() (runs []Run) {
 	for _, s := range m.schedules.sorted {
 		for i, id := range s.live {
-			if i == 0 || i >= len(s.live)-KeptRuns {
+			if !s.paused && (i == 0 || i >= len(s.live)-KeptRuns) {
 				runs = append(runs, Run{ID: id, Group: m.groupOf(id)})
 			}
 		}

@@ -80,18 +80,22 @@ func summary(text string) string {
 
 // alertmanager returns an alert for each cause. The start time is always set, because Alertmanager would otherwise use the end time.
 func (m *message) alertmanager() (alerts []any) {
-	add := func(labels map[string]string, text string, start, end time.Time) {
+	add := func(labels map[string]string, text, link string, start, end time.Time) {
 		maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })
 		maps.Copy(labels, map[string]string{"alertname": "RowlockAlert", "alert": m.Alert, "cluster_id": m.ClusterID, "severity": "warning"})
 		if start.After(end) {
 			start = end
 		}
-		alerts = append(alerts, map[string]any{
+		alert := map[string]any{
 			"labels": labels, "annotations": map[string]string{"summary": summary(text), "description": text}, "startsAt": start, "endsAt": end,
-		})
+		}
+		if m.dashboard != "" {
+			alert["generatorURL"] = link
+		}
+		alerts = append(alerts, alert)
 	}
 	if m.Status == test {
-		add(map[string]string{"test": "true"}, m.Text, m.At, m.At.Add(testFor))
+		add(map[string]string{"test": "true"}, m.Text, m.dashboard, m.At, m.At.Add(testFor))
 	}
 	for _, c := range m.all {
 		text, end := m.Text, m.At.Add(firingFor)
@@ -101,7 +105,7 @@ func (m *message) alertmanager() (alerts []any) {
 		if c.Over { // Alertmanager keeps the old end time unless the new one has passed on its own clock
 			end = m.At.Add(-ResolveDelay)
 		}
-		add(map[string]string{"cause": c.ID, "queue": c.Queue, "schedule": c.Schedule}, text, c.Since, end)
+		add(map[string]string{"cause": c.ID, "queue": c.Queue, "schedule": c.Schedule}, text, m.link(&c), c.Since, end)
 	}
 	return alerts
 }

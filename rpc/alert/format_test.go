@@ -45,6 +45,14 @@ func TestPagerDutyEvents(t *testing.T) {
 	}
 }
 
+func TestAlertmanagerGetsALink(t *testing.T) {
+	r := Record{Name: "a", Format: FormatAlertmanager, dashboard: "https://ops.test/#/", Causes: []Cause{{ID: "schedule/s", Schedule: "s"}}}
+	_, body, err := r.encode(r.message(firing, "c", time.Now()))
+	if want := `"generatorURL":"https://ops.test/#/schedules/s"`; err != nil || !strings.Contains(string(body), want) {
+		t.Errorf("got %s and %v, want %s", body, err, want)
+	}
+}
+
 // TestAlertmanager sends notifications to a real Alertmanager, and checks that its receiver learns of each cause and its end.
 func TestAlertmanager(t *testing.T) {
 	path, err := exec.LookPath("prometheus-alertmanager")

@@ -21,7 +21,7 @@ func (k *Keeper) LinkTo(dashboard string) {
 	}
 }
 
-// link returns the address of the dashboard's page for a cause. The dashboard's address must be known.
+// link returns the address of the dashboard's page for a cause. The result is meaningless if the dashboard's address is unknown.
 func (m *message) link(c *Cause) string {
 	switch {
 	case c.Schedule != "":

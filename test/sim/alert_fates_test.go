@@ -64,6 +64,14 @@ var fates = []fate{
 		j.sleep(200 * time.Second)
 		j.check(j.app.Schedules().Resume(j.ctx, j.name))
 	}},
+	{name: "resume-before-the-worker", every: daily, play: func(j *job) {
+		j.without(3*time.Minute, func() {
+			j.trigger()
+			j.check(j.app.Schedules().Pause(j.ctx, j.name))
+			j.sleep(150 * time.Second)
+			j.check(j.app.Schedules().Resume(j.ctx, j.name))
+		})
+	}},
 	{name: "cancel", every: daily, deadline: time.Minute, play: func(j *job) { j.cancel(j.once(takes(time.Hour))) }},
 	{name: "quick-retry", every: anyPeriod, overlap: keepsRuns, play: func(j *job) { j.once(failsFor(5 * time.Second)) }},
 	{name: "own-snooze", every: daily, play: func(j *job) {

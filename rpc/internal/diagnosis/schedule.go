@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rowlock/rowlock/rpc/alert"
 	"github.com/rowlock/rowlock/rpc/message"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
@@ -58,9 +57,6 @@ type scheduleExam struct {
 // ScheduleReport is the one decision about a schedule that the API, the metrics and the alerts report.
 type ScheduleReport struct {
 	*pb.ScheduleHealth
-	// Alerting is set while the schedule is unhealthy, and for alert.ResolveDelay after a success has ended a problem. A failure is then
-	// seen even if the next run succeeds before anyone looks.
-	Alerting bool
 
 	problem *finding  // the main current problem, or else the one that ended last; may be nil
 	latest  task.Time // when the newest problem began
@@ -107,8 +103,7 @@ func (e *Examiner) Schedule(s *task.Schedule, waits *Waits) ScheduleReport {
 	if f.task != 0 {
 		out.TaskId = f.task.String()
 	}
-	alerting := current != nil || ended != nil && e.now-ended.until < alert.ResolveDelay.Microseconds()
-	return ScheduleReport{ScheduleHealth: out, Alerting: alerting, problem: cmp.Or(current, ended), latest: latest}
+	return ScheduleReport{ScheduleHealth: out, problem: cmp.Or(current, ended), latest: latest}
 }
 
 // problems judges each run and tick on its own, so that none hides another. The result is in the order of verdicts in health.proto.
@@ -323,6 +318,8 @@ func (x *scheduleExam) noProblem() *finding {
 		return findingOf(verdictNew, x.oldest.example(), "The first run has not ended yet")
 	case last.ID == 0:
 		return findingOf(verdictNew, 0, "The schedule has not run yet")
+	case last.Superseded:
+		return findingOf(verdictUnknown, 0, "The run of %s was cancelled by the overlap policy", clock(last.Nominal))
 	case last.State == task.Cancelled:
 		return findingOf(verdictUnknown, 0, "The run of %s was cancelled or deleted", clock(last.Nominal))
 	case last.State != task.Completed:

@@ -3,6 +3,8 @@ package diagnosis
 import (
 	"bytes"
 	"context"
+	"maps"
+	"sync"
 	"time"
 
 	"github.com/rowlock/rowlock/raftfsm"
@@ -15,13 +17,34 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
-// ExamineSchedules calls visit for every schedule in this member's state, by name, with an Examiner that quotes no errors.
-func ExamineSchedules(ctx context.Context, n node.Lessor, now time.Time, visit func(*Examiner, *task.Schedule)) (err error) {
+// Watch examines all schedules for the alerts and the metrics. It implements alert.Schedules.
+type Watch struct {
+	Node   node.Lessor
+	Output *output.Service
+	Now    func() time.Time
+	Waits  *Waits
+
+	mu sync.Mutex
+	// seen has, by schedule, the problem that was found last, for alert.ResolveDelay. A failed attempt or a wait leaves no record when it
+	// ends, so without this, the alerts and the metrics would each miss the brief problems that only the other has seen.
+	seen map[task.ID]finding
+}
+
+// Examine calls visit for every schedule in this member's state, by name, with a report that quotes no errors. alerting is set while the
+// schedule is unhealthy, and for alert.ResolveDelay afterwards.
+func (w *Watch) Examine(ctx context.Context, visit func(s *task.Schedule, r *ScheduleReport, alerting bool)) (err error) {
+	now := w.Now()
+	recent := func(f *finding) bool { return f != nil && now.Sub(time.UnixMicro(f.until)).Abs() < alert.ResolveDelay } // time can be rewound
+	w.mu.Lock()
+	maps.DeleteFunc(w.seen, func(_ task.ID, f finding) bool { return !recent(&f) })
+	w.mu.Unlock()
 	for after, more := "", true; more && err == nil; {
-		err = n.Read(ctx, true, func(v *raftfsm.View) error {
-			page, exam := v.Schedules("", after, ExaminedAtOnce), NewExaminer(v, n.Sessions(), now, func(string) bool { return false })
+		err = w.Node.Read(ctx, true, func(v *raftfsm.View) error {
+			page, exam := v.Schedules("", after, ExaminedAtOnce), NewExaminer(v, w.Node.Sessions(), now, func(string) bool { return false })
 			for i := range page {
-				visit(exam, &page[i])
+				report := exam.Schedule(&page[i], w.Waits)
+				w.share(page[i].ID, &report, now.UnixMicro())
+				visit(&page[i], &report, report.GetUnhealthy() || recent(report.problem))
 				after = page[i].Name
 			}
 			more = len(page) == ExaminedAtOnce
@@ -31,20 +54,27 @@ func ExamineSchedules(ctx context.Context, n node.Lessor, now time.Time, visit f
 	return err
 }
 
-// Watch implements alert.Schedules.
-type Watch struct {
-	Node   node.Lessor
-	Output *output.Service
-	Now    func() time.Time
-	Waits  *Waits
+// share remembers a report's current problem, or else adds the remembered problem to the report as one that has ended.
+func (w *Watch) share(id task.ID, r *ScheduleReport, now task.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if r.GetUnhealthy() {
+		if w.seen == nil {
+			w.seen = map[task.ID]finding{}
+		}
+		f := *r.problem
+		f.until = now
+		w.seen[id] = f
+	} else if f, ok := w.seen[id]; ok && (r.problem == nil || r.problem.until < f.until) {
+		r.problem, r.latest = &f, max(r.latest, f.since)
+	}
 }
 
 // Unhealthy returns the schedules that have a problem, or had one among their recent runs.
-func (w Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
-	err = ExamineSchedules(ctx, w.Node, w.Now(), func(e *Examiner, s *task.Schedule) {
-		report := e.Schedule(s, w.Waits)
-		if f := report.problem; f != nil {
-			p := alert.ScheduleProblem{Name: s.Name, Verdict: f.verdict, Reason: f.reason, Queues: s.Queues(), Latest: report.latest, Until: f.until}
+func (w *Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
+	err = w.Examine(ctx, func(s *task.Schedule, r *ScheduleReport, _ bool) {
+		if f := r.problem; f != nil {
+			p := alert.ScheduleProblem{Name: s.Name, Verdict: f.verdict, Reason: f.reason, Queues: s.Queues(), Latest: r.latest, Until: f.until}
 			if f.task != 0 {
 				p.TaskID = f.task.String()
 			}
@@ -61,7 +91,7 @@ const (
 )
 
 // Evidence returns the summary of a task's last error, and the end of its last lease's output.
-func (w Watch) Evidence(ctx context.Context, taskID string) (lastError, text string) {
+func (w *Watch) Evidence(ctx context.Context, taskID string) (lastError, text string) {
 	id, err := message.TaskID("id", taskID)
 	if err != nil {
 		return "", ""
