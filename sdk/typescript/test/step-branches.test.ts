@@ -43,6 +43,11 @@ async function activities(t: TestContext): Promise<Record<string, () => PromiseL
     "a request whose response is not read": () => fetch(url),
     // biome-ignore lint/suspicious/noThenProperty: libraries have promises of their own
     "a thenable": () => ({ then: later }) as unknown as PromiseLike<void>,
+    "a promise that is resolved with a timer's": () => new Promise((resolve) => resolve(pause(30))),
+    "a promise that is resolved with a thenable": () => {
+      const then = (done: () => void): void => void Promise.resolve().then(() => later(done));
+      return new Promise((resolve) => resolve({ then }));
+    },
     "a race with a timeout": () => Promise.race([pause(30), pause(60_000, undefined, { ref: false })]),
   };
 }

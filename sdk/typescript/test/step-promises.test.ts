@@ -24,6 +24,19 @@ function example(after: string, given: Record<string, unknown>, result = "undefi
   return new Function(...Object.keys(names), `return ${source}`)(...Object.values(names));
 }
 
+/** Returns a limiter that, like p-limit, resolves the promise of a call with the promise of its function. */
+function resolvingLimiter(slots: number): <T>(call: () => Promise<T>) => Promise<T> {
+  const limit = limiter(slots);
+  return (call) =>
+    new Promise((resolve) => {
+      limit(() => {
+        const result = call();
+        resolve(result);
+        return result;
+      }).catch(() => {});
+    });
+}
+
 async function begin(handler: () => Promise<unknown>, timeout: Duration = "1m") {
   const warnings: string[] = [];
   const client = new TestClient({ logger: { info: () => {}, warn: (message) => void warnings.push(message) } });
@@ -73,15 +86,34 @@ describe("the promises of steps", { timeout: 60_000 }, () => {
         throw new Error("wrapped", { cause: e });
       }
     };
-    const { run } = await begin(async () => {
+    const { run, warnings } = await begin(async () => {
       const [a, b] = [call("a"), call("b")];
       await a;
       await b;
     }, "6s"); // b, which waits for the limiter, delays the suspension by a third of that
     assert.equal((await run()).reason, "sleeping");
+    assert.match(warnings.join(), /call the limiter inside the step/);
     await until(() => caught.length === 2);
     assert.ok(caught.every((e) => e instanceof Suspended));
     assert.deepEqual([(await run(true)).state, calls], ["completed", ["a", "a", "b"]]);
+  });
+
+  it("do not delay a suspension when a limiter's promises follow them", async () => {
+    const limit = resolvingLimiter(2);
+    const down = () => assert.fail("down");
+    const call = (name: string) => limit(() => steps.run(name, down));
+    const handlers = {
+      await: async () => void (await call("a")),
+      all: () => Promise.all([call("a"), call("b")]),
+      allSettled: () => Promise.allSettled([call("a"), call("b")]),
+      race: async () =>
+        void (await limit(() => steps.first("race", [steps.candidate("a", down), steps.timer("late", "1h")]))),
+    };
+    for (const [name, handler] of Object.entries(handlers)) {
+      const { run, warnings } = await begin(handler, "6s");
+      assert.equal((await run()).reason, "sleeping", name);
+      assert.doesNotMatch(warnings.join(), /a suspension was delayed/, name);
+    }
   });
 
   it("free a shared limiter when a race of steps is suspended", async () => {
@@ -136,6 +168,28 @@ describe("the guide", { timeout: 60_000 }, () => {
     };
     const job = await begin(example("A cancellation is delivered once", { users, mail, limit: limiter(1) }));
     assert.deepEqual([(await job.run()).state, mailed], ["cancelled", ["ada", "bob"]]);
+  });
+
+  it("keeps no slot of a limiter during a backoff", async () => {
+    const users = ["ada", "bob", "eve"];
+    const tried: string[] = [];
+    const mail = async (user: string) => assert.ok(tried.push(user) > users.length);
+    const { run, warnings } = await begin(example("## Limiters", { users, mail, limit: resolvingLimiter(1) }), "6s");
+    assert.deepEqual([(await run()).reason, tried], ["sleeping", users]);
+    assert.doesNotMatch(warnings.join(), /a suspension was delayed/);
+    assert.equal((await run(true)).state, "completed");
+  });
+
+  it("skips the calls that are queued inside steps at a cancellation", async () => {
+    const mailed: string[] = [];
+    const mail = async (user: string): Promise<void> => {
+      mailed.push(user);
+      await turns();
+      await job.client.cancel(job.id, { grace: "1h" });
+      await turns();
+    };
+    const job = await begin(example("## Limiters", { users: ["ada", "bob"], mail, limit: resolvingLimiter(1) }));
+    assert.deepEqual([(await job.run()).state, mailed], ["cancelled", ["ada"]]);
   });
 
   it("counts each message once only if the checkpoint forgets it", async () => {

@@ -1,8 +1,9 @@
 // Detects branches of a handler that are still running outside steps, so that a wait does not suspend the task while they run.
 //
 // A branch can only continue when a promise that it awaits is settled. The promises of async functions, of `then` and of combinators such
-// as Promise.all depend on other promises, so they are ignored. Any other promise stands for a timer, I/O or an event, and a branch that
-// awaits one is running. Unlike a list of async resources, this sees a query on an open socket, and ignores intervals and idle pools.
+// as Promise.all depend on other promises, so they are ignored, and so is a promise that was resolved with another. Any other promise stands
+// for a timer, I/O or an event, and a branch that awaits one is running. Unlike a list of async resources, this sees a query on an open
+// socket, and ignores intervals and idle pools. It cannot tell a call in a limiter's queue from a query in a pool's queue.
 import { AsyncLocalStorage } from "node:async_hooks";
 import * as v8 from "node:v8";
 
@@ -81,6 +82,8 @@ export class Branches {
   readonly #derived: Origin = { owner: this };
   /** The continuations of promises that may be external. */
   readonly #awaiting = new Map<Marked, Wait>();
+  /** The origins of the promises that were resolved with a pending promise, by the continuation that will settle each. */
+  readonly #followers = new Map<Marked, Origin>();
   #previous: Origin | undefined;
   /** The promise whose callback is running, until it is settled or the callback awaits another. */
   #unexplained: Marked | undefined;
@@ -114,7 +117,9 @@ export class Branches {
 
   /** Describes what a running branch awaits, or returns undefined if none is running. Call it when no microtask is queued. */
   running(): string | undefined {
+    const followers = new Set(this.#followers.values());
     for (const [promise, { origin, previous }] of this.#awaiting) {
+      if (origin && followers.has(origin)) continue;
       const hasLostRace = previous?.isSettled && RACE.test(framesOf(previous)[0] ?? "");
       if (hasLostRace || (origin && !isExternal(framesOf(origin)))) this.#awaiting.delete(promise);
       else return `a promise that was created ${(origin && framesOf(origin).at(-1)?.trim()) ?? "elsewhere"}`;
@@ -146,6 +151,7 @@ export class Branches {
     this.#isClosed = true;
     this.onChange = undefined;
     this.#awaiting.clear();
+    this.#followers.clear();
     if (--watchers > 0) return;
     removeHooks?.();
     if (!areZonesRetained) zone.disable(); // before Node.js 24, each storage slows all promises
@@ -191,6 +197,12 @@ export class Branches {
 
   #continues(promise: Marked, parent: Marked): void {
     promise[ORIGIN] = this.#derived;
+    // A promise that no `then` has created runs a callback only to subscribe to the promise with which it was resolved.
+    const follower = this.#unexplained?.[ORIGIN];
+    if (follower && follower !== this.#derived) {
+      this.#followers.set(promise, follower);
+      this.onChange?.();
+    }
     this.#unexplained = undefined;
     const origin = parent[ORIGIN];
     if (origin === this.#previous) this.#previous = undefined;
@@ -199,6 +211,7 @@ export class Branches {
   }
 
   #remove(promise: Marked): void {
+    this.#followers.delete(promise);
     if (this.#awaiting.delete(promise)) this.onChange?.();
   }
 

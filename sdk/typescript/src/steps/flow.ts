@@ -476,7 +476,9 @@ export class Flow {
   #suspend(): void {
     const awaited = this.owner.branches?.running();
     if (awaited) {
-      const advice = "end that work before the wait, or move it into a step";
+      const advice =
+        "end that work before the wait, or move it into a step; if the branch waits for a limiter, " +
+        "call the limiter inside the step, as in steps.run(name, () => limit(work))";
       this.journal.store.warn("branch", `a suspension was delayed by a branch that still awaits ${awaited}: ${advice}`);
     }
     const isShielded = this.shields > 0 && this.journal.hasRules;
