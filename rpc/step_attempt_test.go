@@ -1,6 +1,8 @@
 package rpc
 
 import (
+	"regexp"
+	"slices"
 	"testing"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -55,6 +57,49 @@ func TestFailingStepIsVisible(t *testing.T) {
 		m.record(l, done)
 		if got := m.get(id); got.GetFailingStep() != nil || got.GetAttempt() != 1 {
 			t.Errorf("after the step has succeeded: %v", got)
+		}
+	})
+}
+
+func TestExplanationNamesABackoffOnce(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		session := m.session("q")
+		for _, sleeps := range []bool{false, true} {
+			id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+			l := m.leaseNext(session)
+			m.failStep(l, 2, "no")
+			want := []string{`^sleeping is retrying step "charge", .*; its next attempt is at .* UTC; the last error was: no$`}
+			if sleeps {
+				m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 60})
+				want = []string{`^step_failing is retrying step "charge", [^;]*; the last error was: no$`, `^sleeping .*"charge \(retry\)".*"nap"`}
+			}
+			m.suspendAll(l)
+			explanation, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: id})
+			m.check(err)
+			if !slices.EqualFunc(explanation.GetReasons(), want, func(r *pb.Reason, pattern string) bool {
+				hasTime := r.GetUntil() != nil
+				return regexp.MustCompile(pattern).MatchString(r.GetCode()+" "+r.GetMessage()) && hasTime == (r.GetCode() == "sleeping")
+			}) {
+				t.Errorf("the reasons are %v, want %q", explanation.GetReasons(), want)
+			}
+		}
+	})
+}
+
+func TestExplanationCountsTheAttemptsOfAFailedStep(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		session := m.session("q")
+		for lastError, want := range map[string]string{"no": `UTC; step \"charge\" failed 8 times; the last error`, "": "UTC; the last error"} {
+			id := m.enqueue(&pb.NewTask{Queue: "q"})[0]
+			l := m.leaseNext(session)
+			last := &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "charge", Error: lastError, Run: lastError != ""}
+			for _, e := range m.failStep(l, 7, "no") {
+				last.Forget = append(last.Forget, e.GetNumber())
+			}
+			m.record(l, last)
+			failure := &pb.Failure{Message: "no", Permanent: true}
+			m.must(m.workers.Fail(m.ctx(), &pb.FailRequest{TaskId: id, Token: l.GetToken(), Failure: failure}))
+			m.expectCall("GET", "/v1/tasks/"+id+":explain", "", want)
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -117,7 +118,7 @@ func Steps(now time.Time) func(*Table, []Step) {
 	return func(t *Table, page []Step) {
 		t.Head("number", "kind", "name", "state", "age", "took", "detail")
 		retrying := retryingSteps(page)
-		for _, s := range page {
+		for _, s := range withStepWinners(page) {
 			took := "-"
 			if s.StartedAt != nil && s.FinishedAt != nil {
 				took = Span(s.FinishedAt.Sub(*s.StartedAt))
@@ -137,6 +138,26 @@ func retryingSteps(entries []Step) map[string]bool {
 		}
 	}
 	return names
+}
+
+// withStepWinners returns a copy of entries in which a race that a step has won is done. A race entry covers only the handles that are not
+// steps, so the worker cancels it, and records the winner as a step with the race's name.
+func withStepWinners(entries []Step) []Step {
+	step := rowlockv1.JournalEntry_step.String()
+	records := map[string]Step{}
+	for _, s := range entries {
+		if kind, _ := s.winner(); s.Kind == step && kind == step {
+			records[s.Name] = s
+		}
+	}
+	out := slices.Clone(entries)
+	for i := range out {
+		race := &out[i]
+		if record, ok := records[race.Name]; ok && race.Kind == rowlockv1.JournalEntry_race.String() {
+			race.State, race.Value, race.FinishedAt, race.Candidates = record.State, record.Value, record.FinishedAt, nil
+		}
+	}
+	return out
 }
 
 // state returns the entry's state and, for a failure, whether a retry can undo it.
@@ -187,14 +208,22 @@ func (s Step) detail(now time.Time) string {
 // race describes the candidates of a race, and its winner.
 func (s Step) race() string {
 	var parts []string
-	var winner struct{ Kind, Name string }
-	if json.Unmarshal(s.Value, &winner) == nil && winner.Kind != "" {
-		parts = append(parts, fmt.Sprintf("won by %s %q", winner.Kind, winner.Name))
+	if kind, name := s.winner(); kind != "" {
+		parts = append(parts, fmt.Sprintf("won by %s %q", kind, name))
 	}
 	if len(s.Candidates) > 0 {
 		parts = append(parts, "among entries "+abridged(s.Candidates))
 	}
 	return strings.Join(parts, " ")
+}
+
+// winner returns the entry that the value names as the winner of a race, or empty strings.
+func (s Step) winner() (kind, name string) {
+	var winner struct{ Kind, Name string }
+	if json.Unmarshal(s.Value, &winner) != nil {
+		return "", ""
+	}
+	return winner.Kind, winner.Name
 }
 
 // abridged joins the first items of a list, and counts the others.
@@ -218,9 +247,10 @@ func (j *Journal) pairs(table *Table, id string, now time.Time) {
 	if j == nil {
 		return
 	}
-	shown := j.Entries[:min(len(j.Entries), stepsShown)]
+	entries := withStepWinners(j.Entries)
+	shown := entries[:min(len(entries), stepsShown)]
 	if !j.More {
-		shown = j.Entries[len(j.Entries)-len(shown):]
+		shown = entries[len(entries)-len(shown):]
 	}
 	retrying := retryingSteps(j.Entries)
 	for _, s := range shown {

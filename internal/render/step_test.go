@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"math/rand/v2"
+	"regexp"
 	"testing"
 	"time"
 
@@ -12,6 +13,28 @@ import (
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
+
+func TestRaceThatAStepWonIsDone(t *testing.T) {
+	entries := []Step{
+		{Kind: "race", Name: "carrier", State: "cancelled", Candidates: []uint32{1}},
+		{Kind: "step", Name: "carrier", State: "done", Value: []byte(`{"kind":"step","name":"dhl"}`)},
+		{Kind: "race", Name: "other", State: "cancelled", Candidates: []uint32{1}},
+		{Kind: "step", Name: "other", State: "done", Value: []byte(`7`)},
+	}
+	var rows, pairs Table
+	Steps(now)(&rows, entries)
+	(&Journal{Entries: entries}).pairs(&pairs, "T", now)
+	want := regexp.MustCompile(`race +carrier,? +done.* won by step "dhl"\n.*\n.*race +other,? +cancelled`)
+	for _, table := range []*Table{&rows, &pairs} {
+		var b bytes.Buffer
+		if err := table.Write(&b); err != nil || !want.Match(b.Bytes()) {
+			t.Errorf("got %q, %v; want %s", &b, err, want)
+		}
+	}
+	if entries[0].State != "cancelled" {
+		t.Error("a table has changed the entries, which JSON output shares")
+	}
+}
 
 func TestJournalSurvivesExport(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))

@@ -11,6 +11,9 @@ import (
 	"github.com/rowlock/rowlock/task/filter"
 )
 
+// retrySuffix ends the name of the sleep between the attempts of a step.
+const retrySuffix = " (retry)"
+
 // suspended describes the journal entries that a suspended task waits for.
 func (v explainer) suspended(t *task.Task) *pb.Reason {
 	const limit = 5
@@ -38,23 +41,39 @@ func (v explainer) suspended(t *task.Task) *pb.Reason {
 	return &pb.Reason{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}
 }
 
-// withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if the task only sleeps, because that sleep
-// is usually the step's backoff.
-func withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
+// withFailingStep adds a step that is being retried to the reasons of a task's state. It leads if the task only sleeps. If that sleep is
+// the step's backoff, the two are one reason, which keeps the code of the state.
+func (v explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Reason {
 	e, ok := t.FailingStep()
 	if !ok {
 		return reasons
 	}
-	r := &pb.Reason{Code: "step_failing"}
-	r.Message = fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s", e.Step, times(int(e.StepAttempt)), clock(e.At))
+	text := fmt.Sprintf("is retrying step %q, which has failed %s, most recently at %s", e.Step, times(int(e.StepAttempt)), clock(e.At))
+	var lastError string
 	if e.Message != "" {
-		r.Message += "; the last error was: " + filter.ErrorSummary(e.Message)
+		lastError = "; the last error was: " + filter.ErrorSummary(e.Message)
 	}
+	failing := &pb.Reason{Code: "step_failing", Message: text + lastError}
 	if t.Reason != task.ReasonSleeping {
-		return append(reasons, r)
+		return append(reasons, failing)
 	}
-	r.Until = message.Timestamp(t.RunAt)
-	return append([]*pb.Reason{r}, reasons...)
+	if awaited, total, _ := v.Awaited(t.ID, 1); total != 1 || awaited[0].Name != e.Step+retrySuffix {
+		return append([]*pb.Reason{failing}, reasons...)
+	}
+	text += "; its next attempt is at " + clock(t.RunAt) + lastError
+	return []*pb.Reason{{Code: t.Reason.String(), Message: text, Until: message.Timestamp(t.RunAt)}}
+}
+
+// finalStepFailure continues the explanation of a dead letter with the last step that failed for good after retries. The journal does not
+// count a step's last attempt, so the count comes from the errors of steps that directly precede the task's last error.
+func (v explainer) finalStepFailure(t *task.Task) string {
+	for i := len(t.Errors) - 2; i >= 0 && t.Errors[i].Step != ""; i-- {
+		e := &t.Errors[i]
+		if entry, _ := v.NamedEntry(t.ID, task.EntryStep, e.Step); entry.State == task.EntryFailed && entry.Attempt == 0 {
+			return fmt.Sprintf("; step %q failed %s", e.Step, times(int(e.StepAttempt)+1))
+		}
+	}
+	return ""
 }
 
 func (v explainer) awaited(e *task.JournalEntry) string {

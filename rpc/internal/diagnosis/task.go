@@ -39,7 +39,7 @@ func Task(v *raftfsm.View, keeper *session.Keeper, t *task.Task) []*pb.Reason {
 
 // explain returns at least one reason, most important first. Each message completes a sentence that starts with "Task X".
 func (v explainer) explain(t *task.Task) []*pb.Reason {
-	reasons := slices.Concat(withFailingStep(t, v.explainState(t)), lostLeases(t), stepNotes(t), v.retryWarnings(t))
+	reasons := slices.Concat(v.withFailingStep(t, v.explainState(t)), lostLeases(t), stepNotes(t), v.retryWarnings(t))
 	why, suspended := v.Suspended()
 	if !suspended || t.State.Finished() || t.State == task.DeadLetter || t.State == task.Running {
 		return reasons
@@ -74,7 +74,7 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 	case task.Completed, task.Cancelled:
 		return []*pb.Reason{explainFinished(t)}
 	case task.DeadLetter:
-		return []*pb.Reason{{Code: "dead_letter", Message: explainDead(t, v.failedParent(t)) + v.childRepair(t) + v.standingFailures(t)}}
+		return []*pb.Reason{{Code: "dead_letter", Message: v.explainDead(t) + v.childRepair(t) + v.standingFailures(t)}}
 	default:
 		return v.pending(t)
 	}
@@ -201,7 +201,7 @@ func (v explainer) failedParent(t *task.Task) string {
 	return ""
 }
 
-func explainDead(t *task.Task, failedParent string) string {
+func (v explainer) explainDead(t *task.Task) string {
 	why := "ended without success"
 	switch t.Reason {
 	case task.ReasonFailed:
@@ -217,8 +217,8 @@ func explainDead(t *task.Task, failedParent string) string {
 		}
 	case task.ReasonDependency:
 		why = "depends on a task that can no longer complete"
-		if failedParent != "" {
-			why = failedParent
+		if parent := v.failedParent(t); parent != "" {
+			why = parent
 		}
 	}
 	text := fmt.Sprintf("%s and has been a dead letter since %s", why, clock(t.FinishedAt))
@@ -228,6 +228,7 @@ func explainDead(t *task.Task, failedParent string) string {
 	if t.OriginQueue != "" {
 		text += fmt.Sprintf("; it failed in queue %s, and a retry moves it back there", t.OriginQueue)
 	}
+	text += v.finalStepFailure(t)
 	if n := len(t.Errors); n > 0 {
 		text += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
 	}
