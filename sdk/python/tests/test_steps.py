@@ -166,6 +166,8 @@ class Steps(Scenarios, Rules, CommandTest):
         failing = found.failing_step
         self.assertEqual((failing.step, failing.step_attempt, failing.message), ("charge", 2, "LookupError: gateway says no"))
         self.assertEqual(sum("step 'charge'" in line and "gateway says no" in line for line in logged.output), 2)
+        eventually("the output of both", lambda: self.client.output(ident).count("LookupError: gateway says no") == 2)
+        self.assertIn("step 'charge' failed, attempt 2 of 5:\nTraceback", self.client.output(ident))
 
     def test_a_graceful_cancellation_runs_only_a_handler_that_has_started_a_step(self):
         @task

@@ -7,6 +7,7 @@ import inspect
 import logging
 import math
 import time
+import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -305,6 +306,9 @@ class Step:
         log.warning(
             "step %r of task %s failed, attempt %d of %d", name, journal.running.id, number, policy.max_attempts, exc_info=error
         )
+        if not journal.store.simulated:  # as with a task's own failure, only a worker adds it to the output
+            trace = "".join(traceback.format_exception(error))
+            journal.running.write(f"step {name!r} failed, attempt {number} of {policy.max_attempts}:\n{trace}")
         if (delay := policy.delay(number, error)) is None or self._is_final(error):
             write = yield from journal.with_codec(partial(journal.failures.describe, failure, "by_operator"))
             return (yield from journal.write_result(write))
