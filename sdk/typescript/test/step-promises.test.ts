@@ -183,10 +183,11 @@ describe("the guide", { timeout: 60_000 }, () => {
   it("skips the calls that are queued inside steps at a cancellation", async () => {
     const mailed: string[] = [];
     const mail = async (user: string): Promise<void> => {
+      const signal = steps.abortSignal();
       mailed.push(user);
       await turns();
       await job.client.cancel(job.id, { grace: "1h" });
-      await turns();
+      await until(() => signal.aborted);
     };
     const job = await begin(example("## Limiters", { users: ["ada", "bob"], mail, limit: resolvingLimiter(1) }));
     assert.deepEqual([(await job.run()).state, mailed], ["cancelled", ["ada"]]);
