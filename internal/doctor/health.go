@@ -77,22 +77,29 @@ func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth)
 	}
 }
 
-// schedules reports the unhealthy schedules. They are warnings, because the cluster itself works.
+// schedules reports the unhealthy schedules. They are warnings, because the cluster itself works. It also names healthy schedules whose
+// latest ticks created no run, for an operator who wonders why.
 func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
-	unhealthy := 0
-	for request := (&rowlockv1.ListSchedulesRequest{Limit: 1000, Unhealthy: true}); ; {
+	unhealthy, skipping := 0, 0
+	for request := (&rowlockv1.ListSchedulesRequest{Limit: 1000}); ; {
 		page, err := rowlockv1.NewScheduleServiceClient(conn).ListSchedules(ctx, request)
 		if err != nil {
 			return err
 		}
 		for _, s := range page.GetSchedules() {
-			if s.GetHealth() == nil {
+			h := s.GetHealth()
+			if h == nil {
 				d.add(Unknown, "schedule", "all", "upgrade the servers", "the leader does not report the health of schedules")
 				return nil
 			}
-			if unhealthy++; unhealthy <= maxNamed {
-				d.add(Warning, "schedule", s.GetName(), "see its runs: rowlock schedule get "+s.GetName(),
-					"%s: %s", strings.ReplaceAll(s.GetHealth().GetVerdict(), "_", " "), strings.TrimSuffix(s.GetHealth().GetReason(), "."))
+			verdict, reason := strings.ReplaceAll(h.GetVerdict(), "_", " "), strings.TrimSuffix(h.GetReason(), ".")
+			if h.GetUnhealthy() {
+				if unhealthy++; unhealthy <= maxNamed {
+					d.add(Warning, "schedule", s.GetName(), "see its runs: rowlock schedule get "+s.GetName(), "%s: %s", verdict, reason)
+				}
+			} else if h.GetLostTicks() > 0 && !s.GetPaused() && skipping < maxNamed {
+				skipping++
+				d.add(Good, "schedule", s.GetName(), "", "its latest tick created no run, but it is still healthy: %s", reason)
 			}
 		}
 		if request.Cursor = page.GetNextCursor(); request.Cursor == "" {
