@@ -81,7 +81,7 @@ var fates = []fate{
 	{name: "brief-503", every: daily, play: func(j *job) { j.respond(http.StatusServiceUnavailable, 10*time.Second) }},
 	{name: "busy-workers-then-restart", every: daily, play: func(j *job) {
 		for range jobConcurrency {
-			_, err := j.app.Enqueue(j.ctx, client.Raw("other", []byte(`{}`)), client.Queue(j.name))
+			_, err := j.app.Enqueue(j.ctx, client.Raw("other", []byte(`{}`)), client.Queue(j.queue))
 			j.check(err)
 		}
 		j.trigger()
@@ -121,10 +121,10 @@ var fates = []fate{
 	{name: "long-outage", pages: true, every: frequently, play: func(j *job) { j.without(4*time.Minute, func() {}) }},
 	{name: "outage-past-deadline", pages: true, every: daily, deadline: 2 * time.Minute, play: func(j *job) { j.without(3*time.Minute, j.trigger) }},
 	{name: "paused-queue", pages: true, every: daily, play: func(j *job) {
-		j.check(j.app.Queues().Pause(j.ctx, j.name))
+		j.check(j.app.Queues().Pause(j.ctx, j.queue))
 		j.trigger()
 		j.sleep(100 * time.Second)
-		j.check(j.app.Queues().Resume(j.ctx, j.name))
+		j.check(j.app.Queues().Resume(j.ctx, j.queue))
 	}},
 	{name: "unavailable-endpoint", pages: true, every: daily, play: func(j *job) { j.respond(http.StatusServiceUnavailable, 100*time.Second) }},
 	{name: "unreachable-endpoint", pages: true, every: daily, play: func(j *job) { j.respond(0, 100*time.Second) }},
@@ -150,13 +150,14 @@ func failsFor(d time.Duration) worker.HandlerFunc {
 // jobConcurrency is the number of tasks that a job's worker runs at once.
 const jobConcurrency = 4
 
-// job is a schedule with a queue and a worker of the same name.
+// job is a schedule with its own queue and worker.
 type job struct {
 	fate
 	t          *testing.T
 	ctx        context.Context
 	app        *sim.Program
 	name       string
+	queue      string // the fate's name, so that later rounds add no queues
 	overlap    client.Overlap
 	every      time.Duration
 	handler    atomic.Pointer[worker.HandlerFunc] // replaces the usual handler
@@ -168,10 +169,10 @@ func startJob(t *testing.T, app *sim.Program, name string, f fate, random *rand.
 	if f.overlap == nil {
 		f.overlap = overlaps
 	}
-	j := &job{fate: f, t: t, ctx: t.Context(), app: app, name: name}
+	j := &job{fate: f, t: t, ctx: t.Context(), app: app, name: name, queue: f.name}
 	j.every, j.overlap = f.every[random.IntN(len(f.every))], f.overlap[random.IntN(len(f.overlap))]
 	options := []client.ScheduleOption{
-		client.OnOverlap(j.overlap), client.SucceedWithin(f.deadline), client.TaskOptions(client.Queue(name), client.Timeout(2*time.Hour)),
+		client.OnOverlap(j.overlap), client.SucceedWithin(f.deadline), client.TaskOptions(client.Queue(f.name), client.Timeout(2*time.Hour)),
 	}
 	if j.every == daily[0] {
 		options = append(options, client.StartingAt(time.Now().Add(time.Hour)))
@@ -193,7 +194,7 @@ func (j *job) sleep(d time.Duration) { _ = takes(d)(j.ctx, nil) }
 
 func (j *job) startWorker() {
 	w, err := worker.New(j.app.Client, worker.Config{
-		Name: j.name, Queues: map[string]int{j.name: 1}, Concurrency: jobConcurrency, GracePeriod: 2 * time.Second, Logger: j.app.Logger, Clock: time.Now,
+		Name: j.name, Queues: map[string]int{j.queue: 1}, Concurrency: jobConcurrency, GracePeriod: 2 * time.Second, Logger: j.app.Logger, Clock: time.Now,
 	})
 	j.check(err)
 	first := j.stopWorker == nil
@@ -267,9 +268,9 @@ func (j *job) without(d time.Duration, meanwhile func()) {
 
 // drained makes the queue refuse ticks for a time.
 func (j *job) drained(d time.Duration) {
-	j.check(j.app.Queues().Drain(j.ctx, j.name))
+	j.check(j.app.Queues().Drain(j.ctx, j.queue))
 	j.sleep(d)
-	j.check(j.app.Queues().Resume(j.ctx, j.name))
+	j.check(j.app.Queues().Resume(j.ctx, j.queue))
 }
 
 // respond posts a run to an endpoint that responds with a status for a time. With the status 0, it refuses connections.

@@ -159,5 +159,8 @@ func playFates(t *testing.T, c *sim.Cluster, app *sim.Program, seen *reports, ra
 		}
 		j.check(app.Schedules().Delete(t.Context(), j.name))
 		j.stopWorker()
+		_, err := app.Queues().Purge(t.Context(), j.queue)
+		j.check(err)
 	}
+	t.Logf("round %d ended at %s", round, time.Now().Format(time.DateTime))
 }
