@@ -116,7 +116,7 @@ func TestAlertmanager(t *testing.T) {
 
 func TestSlackGetsNoMarkup(t *testing.T) {
 	const markup = "<!channel> @here [a](b)"
-	r := Record{Format: FormatSlack, Causes: []Cause{{Condition: Schedule, Reason: markup, Error: markup, Output: markup}}}
+	r := Record{Format: FormatSlack, Causes: []Cause{{Condition: Schedule, Reason: markup, Error: markup, Output: markup, New: true}}}
 	_, body, err := r.encode(r.message(firing, "c", time.Now()))
 	var got struct{ Text string }
 	err = errors.Join(err, json.Unmarshal(body, &got))
