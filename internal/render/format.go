@@ -37,7 +37,7 @@ func (f *Format) Set(s string) error {
 
 // Write prints a value as JSON or YAML. Both use the same field names and order.
 func Write(w io.Writer, format Format, value any) error {
-	text, err := encode(value, "")
+	text, err := encode(value)
 	if err != nil {
 		return err
 	}
@@ -64,11 +64,11 @@ func Line(w io.Writer, format Format, value any) error {
 }
 
 // encode returns indented JSON with a trailing newline. It does not escape <, > and &.
-func encode(value any, prefix string) ([]byte, error) {
+func encode(value any) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
-	enc.SetIndent(prefix, "  ")
+	enc.SetIndent("", "  ")
 	if err := enc.Encode(value); err != nil {
 		return nil, fmt.Errorf("encoding the output: %w", err)
 	}

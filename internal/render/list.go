@@ -5,6 +5,9 @@ import (
 	"io"
 )
 
+// arrayEnd ends an indented JSON array that is not empty.
+const arrayEnd = "\n]\n"
+
 // List prints pages of items as a single JSON array, YAML sequence or table. It holds only one page in memory.
 type List[T any] struct {
 	w      io.Writer
@@ -40,21 +43,16 @@ func (l *List[T]) Page(items []T) error {
 	return t.write(l.w)
 }
 
+// pageJSON writes the items as an array that is left open. A later page continues the array with a comma, and Close ends it.
 func (l *List[T]) pageJSON(items []T, first bool) error {
-	var page bytes.Buffer
-	for i, item := range items {
-		if first && i == 0 {
-			page.WriteString("[\n  ")
-		} else {
-			page.WriteString(",\n  ")
-		}
-		text, err := encode(item, "  ")
-		if err != nil {
-			return err
-		}
-		page.Write(bytes.TrimRight(text, "\n"))
+	text, err := encode(items)
+	if err != nil {
+		return err
 	}
-	_, err := l.w.Write(page.Bytes())
+	if !first {
+		text[0] = ','
+	}
+	_, err = l.w.Write(bytes.TrimSuffix(text, []byte(arrayEnd)))
 	return err
 }
 
@@ -65,7 +63,7 @@ func (l *List[T]) Close(empty string) error {
 	case l.format == JSON && l.count == 0, l.format == YAML && l.count == 0:
 		text = "[]\n"
 	case l.format == JSON:
-		text = "\n]\n"
+		text = arrayEnd
 	case l.format == People && l.count == 0 && empty != "":
 		text = empty + "\n"
 	}
