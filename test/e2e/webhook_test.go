@@ -116,6 +116,30 @@ func TestServerAuthenticatesAlerts(t *testing.T) {
 	must(t, n, "alert", "test", "a")
 }
 
+func TestAlertsLinkToTheDashboardURL(t *testing.T) {
+	t.Parallel()
+	const dashboard = "https://ops.test/rowlock"
+	bodies := make(chan string, 1)
+	endpoint := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		select {
+		case bodies <- string(body):
+		default:
+		}
+	}))
+	defer endpoint.Close()
+	urlFile := filepath.Join(t.TempDir(), "url")
+	if err := os.WriteFile(urlFile, []byte(endpoint.URL), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n := serve(t, t.TempDir(), nil, "--dashboard-url", dashboard)
+	must(t, n, "alert", "put", "a", "--dead-letters", "0", "--format", "alertmanager", "--url-file", urlFile)
+	must(t, n, "alert", "test", "a")
+	if got := <-bodies; !strings.Contains(got, `"`+dashboard+`/#/"`) {
+		t.Errorf("got the notification %s, want a link to %s", got, dashboard)
+	}
+}
+
 // TestHTTPWorkerUsesMutualTLS starts with a client certificate that the endpoint rejects, and replaces it while the worker runs.
 func TestHTTPWorkerUsesMutualTLS(t *testing.T) {
 	t.Parallel()
