@@ -152,12 +152,16 @@ func parses(t *testing.T, program string, args []string) error {
 	if err != nil {
 		return fmt.Errorf("rowlock %s: %w\n%s", strings.Join(line, " "), err, out)
 	}
-	if out, err = exec.CommandContext(t.Context(), program, "help", args[0]).CombinedOutput(); err != nil {
-		return fmt.Errorf("rowlock help %s: %w\n%s", args[0], err, out)
+	command := args
+	if i := slices.IndexFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "-") }); i >= 0 {
+		command = args[:i]
+	}
+	if out, err = exec.CommandContext(t.Context(), program, append([]string{"help"}, command...)...).CombinedOutput(); err != nil {
+		return fmt.Errorf("rowlock help %s: %w\n%s", command, err, out)
 	}
 	for name := range flagsOf(corev1.Container{Args: args}) {
 		if !regexp.MustCompile(`(?m)^ +(-., )?` + name + `\b`).Match(out) {
-			return fmt.Errorf("rowlock help %s doesn't know %s", args[0], name)
+			return fmt.Errorf("rowlock help %s doesn't know %s", command, name)
 		}
 	}
 	return nil
