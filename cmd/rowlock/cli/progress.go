@@ -16,7 +16,7 @@ func (p *Program) Progress(total int64, what, unit string) *Progress {
 	if !IsTerminal(p.Stderr) {
 		return &Progress{}
 	}
-	return &Progress{bar: progressbar.NewOptions64(total,
+	bar := progressbar.NewOptions64(total,
 		progressbar.OptionSetWriter(render.Unguarded(p.Stderr)),
 		progressbar.OptionSetDescription(what),
 		progressbar.OptionSetItsString(unit),
@@ -25,7 +25,9 @@ func (p *Program) Progress(total int64, what, unit string) *Progress {
 		progressbar.OptionThrottle(100*time.Millisecond),
 		progressbar.OptionSetWidth(30),
 		progressbar.OptionClearOnFinish(),
-	)}
+	)
+	bar.StartWithoutRender() // Otherwise the clock starts at the first Add, and the first rate is far too high.
+	return &Progress{bar: bar}
 }
 
 // Add advances the bar by n. Errors are ignored, because a failure to draw the bar should not stop the operation.
