@@ -14,8 +14,8 @@ var commonFlags = map[string]string{
 	"rowlock dev": "api-addr concurrency data-dir exec http http-addr log-level queues",
 	"rowlock server": "advertise-host api-addr bootstrap-expect bootstrap-token-file config data-dir http-addr join node-id raft-addr " +
 		"tls-ca tls-cert tls-key",
-	"rowlock worker":  "concurrency exec grace-period http kinds max-running queues until-empty",
-	"rowlock enqueue": "at delay from-file kind max-attempts output payload priority request-id timeout unique-key wait",
+	"rowlock worker":  "concurrency crontab exec grace-period http kinds max-running queues until-empty",
+	"rowlock enqueue": "at csv-field delay from-file kind max-attempts output payload priority request-id timeout unique-key wait",
 
 	"rowlock step spawn": "delay kind max-attempts payload priority timeout",
 
