@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
 )
 
 // MaxPayloadBytes is the size limit of a task's payload.
@@ -101,8 +103,13 @@ func (f *File) Check() (tasks int, err error) { return f.check(newCache(maxCache
 
 func (f *File) check(c *cache) (tasks int, err error) {
 	p, t := newParser(f.defaults, f.defaultQueue), &rowlockv1.NewTask{}
+	limits := message.Limits{}.WithDefaults()
 	err = f.Scan(maxLineBytes, func(number int, text []byte) error {
 		if err := p.parse(text, t); err != nil {
+			return InLine(number, err)
+		}
+		// A server rejects a whole request for one invalid task, which would stop the load part-way.
+		if err := limits.NewTask(&task.NewTask{}, t); err != nil {
 			return InLine(number, err)
 		}
 		tasks++
