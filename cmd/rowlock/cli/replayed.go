@@ -11,5 +11,5 @@ func (f *ClientFlags) warnReplayed(reply any) {
 	}
 	f.warnedReplayed = true
 	fmt.Fprintf(f.p.Stderr, "Request ID %q was already used: the earlier response is replayed, and nothing is applied twice. "+
-		"Use a new --request-id for a different request.\n", f.requestID)
+		"That is expected for a retry. If this is a different request, it needs a new --request-id.\n", f.requestID)
 }

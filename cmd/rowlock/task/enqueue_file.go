@@ -77,6 +77,8 @@ type fileSender struct {
 	refused  int
 	replayed int   // tasks in batches whose response was replayed
 	first    error // error of the first rejected task
+
+	lastReplayed int // line of the last replayed task
 }
 
 // fileResult is the result of enqueueing one task from a file.
@@ -89,6 +91,9 @@ type fileResult struct {
 // send enqueues one batch. Its request ID is derived from --request-id and the batch number, so repeating the command creates no
 // duplicates.
 func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
+	if s.batches == 0 && len(b.Tasks) < s.total { // A killed command could not print its request ID later.
+		fmt.Fprintf(s.p.Stderr, "To resume after an interruption, repeat the command with --request-id %s\n", s.call.RequestID)
+	}
 	resp, err := s.tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", s.call.RequestID, s.batches)})
 	if err != nil {
 		return cli.InLine(err, b.Lines)
@@ -96,6 +101,7 @@ func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
 	s.batches++
 	if resp.GetReplayed() {
 		s.replayed += len(b.Tasks)
+		s.lastReplayed = b.Lines[len(b.Lines)-1]
 	}
 	page := make([]fileResult, len(resp.GetResults()))
 	for i, result := range resp.GetResults() {
@@ -112,7 +118,8 @@ func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
 			s.first = cli.Exitf(cli.ExitCode(result.GetError().GetCode()), "line %d: %s", b.Lines[i], refusal(result))
 		}
 	}
-	s.bar.Add(len(page))
+	s.bar.Clear()
+	defer s.bar.Add(len(page))
 	return s.out.Page(page)
 }
 
@@ -135,7 +142,9 @@ func (s *fileSender) outcome(err error) error {
 	}
 	fmt.Fprintf(s.p.Stderr, "Enqueued %d of %s.\n", s.accepted, render.Count(s.total, "task"))
 	if s.replayed > 0 {
-		fmt.Fprintf(s.p.Stderr, "The results for %s were replayed from an earlier request.\n", render.Count(s.replayed, "task"))
+		fmt.Fprintf(s.p.Stderr, "The results for %s were replayed from an earlier request. "+
+			"If you changed the file at or before line %d since then, tasks may be missing or duplicated.\n",
+			render.Count(s.replayed, "task"), s.lastReplayed)
 	}
 	if s.first != nil {
 		code, text := cli.Explain(context.Background(), s.first)
