@@ -48,19 +48,24 @@ func attributes(t *testing.T, b *browser, selector, name string) []string {
 	return ask[[]string](t, b, `[...document.querySelectorAll(`+quote(selector)+`)].map((e) => e.getAttribute(`+quote(name)+`))`)
 }
 
-// TestManualSearch searches the site that `make docs` built, and follows a result.
+// TestManualSearch searches the site that `make docs` built, and follows a result that must be among the first five.
 func TestManualSearch(t *testing.T) {
 	b := openManual(t, filepath.Join("..", ".."), "/")
 	for _, search := range []struct{ words, want string }{
 		{"grow the volume", "/docs/runbook/disk-full.html#grow-the-volume"},
 		{"start scripts", "/sdk/python/docs/workers.html#start-scripts"},
 		{"ROWLOCK_VACUUM_RATE", "/docs/configuration.html#server-memory-and-disk"},
+		{"rolling upgrade", "/docs/guides/servers.html#upgrade"},
+		{"how do I take a backup", "/docs/guides/backup.html#schedule-backups"},           // stop words
+		{"bounding queues", "/docs/guides/queues.html#bound-a-queue"},                     // stems
+		{"queue depth xyzzyplugh", "/docs/guides/queues.html#count-the-tasks-in-a-queue"}, // a word that the manual lacks
+		{"before you upgrade", "/CHANGELOG.html#before-you-upgrade"},                      // the newest version
 	} {
 		b.click(t, "Search")
 		b.until(t, "the search field", `document.activeElement.id === "localsearch-input"`)
 		b.press(t, search.words)
-		result := `document.querySelector(` + quote(`.result[href="`+search.want+`"]`) + `)`
-		b.until(t, "a result with an excerpt for "+search.words, result+`?.querySelector(".excerpt")`)
+		result := `[...document.querySelectorAll(".result")].slice(0, 5).find((e) => e.getAttribute("href") === ` + quote(search.want) + `)`
+		b.until(t, search.want+" with an excerpt among the first five results for "+search.words, result+`?.querySelector(".excerpt")`)
 		b.picture(t, "manual-search")
 		b.clickOn(t, search.want, result)
 		b.until(t, "the section "+search.want, `location.pathname + location.hash === `+quote(search.want)+

@@ -6,6 +6,7 @@ import { slug } from "github-slugger";
 import { defineConfig } from "vitepress";
 import { checkAnchors, repository, resolveLinks, rewrite } from "./links.js";
 import { navigation } from "./navigation.js";
+import { terms } from "./search.js";
 import { keepText } from "./text.js";
 
 const here = (path) => fileURLToPath(new URL(path, import.meta.url));
@@ -53,7 +54,8 @@ export default defineConfig({
     ],
     sidebar: navigation(root),
     outline: [2, 3],
-    search: { provider: "local", options: { detailedView: true, miniSearch: { searchOptions: { combineWith: "AND" } } } },
+    search: { provider: "local", options: { detailedView: true, miniSearch: { options: terms } } },
+    version: version.slice(1), // theme/index.js ranks this version's part of the changelog above the others.
   },
   vite: {
     plugins: [resolveVue],
