@@ -37,9 +37,9 @@ func recoverCommand(p *cli.Program) *cobra.Command {
 		Short: "Recover from permanent quorum loss using one stopped member",
 		Long: `Recover from permanent quorum loss using one stopped member.
 
-Use this only if you cannot restart a majority of the voters. Choose the survivor with the highest last_index,
-which the command prints before asking for confirmation. Writes that only the lost members stored are lost, so
-some completed tasks may run again.
+Use this only if you cannot restart a majority of the voters. The command prints the member's last log entry
+and its term before it asks for confirmation. Choose the survivor with the highest term, and among those the one
+with the highest entry. Writes that only the lost members stored are lost, so some completed tasks may run again.
 
 With the servers' --archive-to or --backup-to, the command compares the member with those destinations, and
 recommends the newest state. It never changes them, so you can also restore a newer archive afterward.
