@@ -22,8 +22,9 @@ Each row is a continuous range from a full backup to the end of the archived log
 backup restore' accepts any --to-time or --to-index in a range. MISSING is the number of log entries missing
 since the previous range.
 
-The last line shows the continuous recovery window. Pruning preserves at least 7 days of it, or --archive-keep
-if set. This command reads only names and manifests; use 'rowlock backup verify' to check the contents.`,
+The last lines show the recovery window, and any suspensions in it. Pruning preserves at least 7 days of it, or
+--archive-keep if set. This command reads only names and manifests; use 'rowlock backup verify' to check the
+contents.`,
 		Example: "  rowlock backup coverage --from /var/backups/rowlock\n  rowlock backup coverage --from s3://backups/rowlock -o json | jq '.[-1].to.time'",
 		Args:    cli.Args(0, 0),
 	}
@@ -81,6 +82,11 @@ func printRecoveryWindow(p *cli.Program, spans []logarchive.Span) {
 	if from.Time.UnixMicro() > 0 && to.Time.After(from.Time) {
 		fmt.Fprintf(p.Stdout, "\ncluster %s can be restored to any point in the last %s: %s to %s\n",
 			last.ClusterID, render.Span(to.Time.Sub(from.Time)), from.Clock(), to.Clock())
+		for i, s := range spans[1:] { // The window continues through a restore, but a suspended cluster archives nothing.
+			if end := spans[i].To; !end.Time.Before(from.Time) && s.From.Time.After(end.Time) {
+				fmt.Fprintf(p.Stdout, "except between %s and %s, when it was restored and suspended\n", end.Clock(), s.From.Clock())
+			}
+		}
 	}
 }
 
