@@ -196,7 +196,7 @@ describe("the guide", { timeout: 60_000 }, () => {
   it("counts each message once only if the checkpoint forgets it", async () => {
     const carts = {
       "a checkpoint holds its latest value": "tea,tea,milk,tea,milk,checkout",
-      "Forget the receive": "tea,milk,checkout",
+      "delete the recorded message": "tea,milk,checkout",
     };
     for (const [after, cart] of Object.entries(carts)) {
       const { client, id, run } = await begin(example(after, {}, "cart.value.join()"));
