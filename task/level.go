@@ -8,7 +8,7 @@ import (
 
 // SupportedLevel is the highest feature level that this version supports. Every change to the behavior of Apply, the record formats or the
 // state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
-const SupportedLevel = level8
+const SupportedLevel = level9
 
 // BaseLevel is the first feature level. A state that records no level is at this level.
 const BaseLevel uint32 = 1
@@ -28,8 +28,10 @@ const (
 	level6 uint32 = 6
 	// level7 was released in 0.5.0 and is frozen.
 	level7 uint32 = 7
-	// level8 has not been released.
+	// level8 was released in 0.6.0 and is frozen.
 	level8 uint32 = 8
+	// level9 has not been released.
+	level9 uint32 = 9
 )
 
 // LevelOf returns the lowest feature level at which a command may be proposed. Older versions would reject the command or ignore some of
