@@ -64,6 +64,8 @@ type Keeper struct {
 	term      uint64
 	lastCheck time.Time // time of the last check under a valid leader lease
 	all       map[uint64]*session
+
+	dispatcher Dispatcher // may be nil
 }
 
 // session is the leader's record of one worker session.
@@ -305,10 +307,13 @@ func (s *Keeper) check() time.Duration {
 	if marks {
 		changed = s.silenceChanges(now)
 	}
-	term := s.term
+	term, dispatcher := s.term, s.dispatcher
 	s.mu.Unlock()
 	if len(changed) > 0 {
 		s.mark(term, changed)
+	}
+	if len(due) > 0 && dispatcher != nil {
+		due = s.settle(dispatcher, due)
 	}
 	if len(due) > 0 {
 		s.expire(due)

@@ -43,8 +43,10 @@ type dispatcher struct {
 	waitLists  map[string]*waitList // by queue name or pattern
 	patterns   []*waitList          // the subset of waitLists that belong to patterns
 	requesters map[*leaseRequester]struct{}
-	streams    map[uint64]*workStream // by session
-	lost       lostLeases             // for sessions without a stream
+	leaving    map[*leaseRequester]struct{} // dropped requesters that still have a Lease command in flight
+	streams    map[uint64]*workStream       // by session
+	lost       lostLeases                   // for sessions without a stream
+	losses     lossLedger
 	dirty      []*leaseRequester
 	dirtyLists []*waitList
 	touched    []*leaseRequester // requesters whose lease count changed in the current entry
@@ -135,6 +137,9 @@ func (d *dispatcher) drop(t *leaseRequester) {
 		return
 	}
 	delete(d.requesters, t)
+	if t.inFlight > 0 {
+		d.leaving[t] = struct{}{}
+	}
 	for _, q := range t.queues {
 		if l := d.waitLists[q]; l != nil {
 			if l.remove(t); len(l.requesters) == 0 {
@@ -259,8 +264,12 @@ func (d *dispatcher) granted(t *leaseRequester, requested int, res task.Result, 
 	d.mu.Lock()
 	t.requested -= requested
 	t.inFlight--
+	if t.inFlight == 0 {
+		delete(d.leaving, t)
+	}
 	if t.replaying = res.Replayed; !t.replaying { // a replayed result also lists leases that have ended
 		t.held += len(res.Items)
+		d.losses.granted(res.Items, t.heard.Load())
 	}
 	t.updatePayloadSize(res.Leased)
 	t.concluded = t.concluded || !t.counted && (len(res.Leased) > 0 || err != nil)
@@ -337,6 +346,7 @@ func newDispatcher(n node.State, log *slog.Logger, m *dispatchMetrics, ended fun
 		ended: ended,
 		node:  n, log: log, metrics: m, wake: make(chan struct{}, 1),
 		waitLists: map[string]*waitList{}, requesters: map[*leaseRequester]struct{}{}, streams: map[uint64]*workStream{},
+		leaving: map[*leaseRequester]struct{}{},
 	}
 }
 

@@ -108,6 +108,7 @@ func (d *dispatcher) answered(asks []leaseProposal, err error) {
 // consecutive sweeps has missed a wake-up. One sweep is not evidence, because an entry's effects may still be in progress.
 func (d *dispatcher) sweep() {
 	d.inspect(func(m *task.Machine) {
+		d.losses.prune(m, d.requesters)
 		for _, l := range d.waitLists {
 			d.pushList(l)
 		}

@@ -24,7 +24,7 @@ func (s *Service) Exchange(ctx context.Context, req *pb.ExchangeRequest) (*pb.Ex
 		s.node.Sessions().MarkStarted(session.ID, req.GetStarted())
 	}
 	if req.GetRequestId() == "" || req.GetMaxTasks() == 0 {
-		out, _, err := s.exchange(ctx, &session, req, int(req.GetMaxTasks()), message.ExchangeWait(req))
+		out, _, err := s.exchange(ctx, &session, req, s.dispatch.losses.now(), int(req.GetMaxTasks()), message.ExchangeWait(req))
 		return out, err
 	}
 	return s.exchangeOnce(ctx, req)
@@ -33,7 +33,7 @@ func (s *Service) Exchange(ctx context.Context, req *pb.ExchangeRequest) (*pb.Ex
 // exchangeOnce serves a request that leases tasks under a request ID. A retry receives the tasks of the earlier response, or new ones if
 // none of those is still leased. Its outcomes are proposed again, because their tokens make them idempotent.
 func (s *Service) exchangeOnce(ctx context.Context, req *pb.ExchangeRequest) (*pb.ExchangeResponse, error) {
-	deadline := time.Now().Add(message.ExchangeWait(req))
+	heard, deadline := s.dispatch.losses.now(), time.Now().Add(message.ExchangeWait(req))
 	own, err := s.claimRequest(ctx, req.GetSessionId(), req.GetRequestId(), deadline)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (s *Service) exchangeOnce(ctx context.Context, req *pb.ExchangeRequest) (*p
 			maxTasks = int(req.GetMaxTasks())
 		}
 	}
-	out, granted, err := s.exchange(ctx, &session, req, maxTasks, max(time.Until(deadline), 0))
+	out, granted, err := s.exchange(ctx, &session, req, heard, maxTasks, max(time.Until(deadline), 0))
 	if err != nil || len(replayed) == 0 {
 		return out, err
 	}
@@ -71,9 +71,10 @@ func (s *Service) exchangeOnce(ctx context.Context, req *pb.ExchangeRequest) (*p
 	return out, nil
 }
 
-// exchange records the outcomes of a request and leases up to maxTasks. It returns the response and the tasks in it.
+// exchange records the outcomes of a request and leases up to maxTasks. It returns the response and the tasks in it. heard is when
+// the request arrived; see lossLedger.
 func (s *Service) exchange(
-	ctx context.Context, session *task.Session, req *pb.ExchangeRequest, maxTasks int, wait time.Duration,
+	ctx context.Context, session *task.Session, req *pb.ExchangeRequest, heard uint64, maxTasks int, wait time.Duration,
 ) (out *pb.ExchangeResponse, tasks []task.Leased, err error) {
 	out = &pb.ExchangeResponse{Drain: session.Draining}
 	outcomes := s.outcomes(session.ID, req.GetOutcomes(), func(token uint64, err error) {
@@ -81,6 +82,7 @@ func (s *Service) exchange(
 	})
 	call := newLeaseCall()
 	t := newLeaseRequester(session, call.deliver)
+	t.heard.Store(heard)
 	if !session.Draining {
 		t.capacity = maxTasks
 	}

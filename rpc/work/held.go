@@ -165,13 +165,19 @@ func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign 
 	return foreign, nil
 }
 
-// lose ends leases that their worker does not list. It may have run the tasks and dropped their outcomes, so the leases count as lost.
+// lose ends leases that their worker does not list. It may have run the tasks and dropped their outcomes, so the leases count as lost,
+// unless they are excused.
 func (s *Service) lose(session uint64, leases []task.LeaseRef) {
+	if len(leases) == 0 {
+		return
+	}
 	kind := task.OutcomeRelease
-	if len(leases) > 0 && s.featureLevel() >= task.LevelLostLeases {
+	if s.featureLevel() >= task.LevelLostLeases {
 		kind = task.OutcomeLost
 	}
-	s.dispatch.endLeases(session, leases, kind, task.RevokedUnlisted)
+	counted, excused := s.dispatch.Lose(leases)
+	s.dispatch.endLeases(session, counted, kind, task.RevokedUnlisted)
+	s.dispatch.release(session, excused, task.RevokedUnlisted)
 }
 
 // beat handles a heartbeat and queues its acknowledgement.

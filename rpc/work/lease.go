@@ -92,6 +92,7 @@ func (s *Service) Lease(ctx context.Context, req *pb.LeaseRequest) (*pb.LeaseRes
 // unaryRequester returns the requester for one Lease request.
 func (s *Service) unaryRequester(session *task.Session, call *leaseCall, requestID string) *leaseRequester {
 	t := newLeaseRequester(session, call.deliver)
+	t.heard.Store(s.dispatch.losses.now())
 	t.requestID = requestID
 	if requestID != "" && s.featureLevel() >= task.LevelRequestOwners {
 		t.owner = "session " + strconv.FormatUint(session.ID, 10) // a token's name has no spaces

@@ -30,6 +30,8 @@ type leaseRequester struct {
 	owner string
 	// replayed is set when a replayed response delivers tasks.
 	replayed atomic.Bool
+	// heard is when the request, or the stream's last message, arrived; see lossLedger.
+	heard atomic.Uint64
 	// counted is set for streams. Their capacity applies to all leases of the session, so held follows the state machine's count.
 	counted bool
 	// deliver passes tasks to the worker. It runs on the apply goroutine and must not block. It returns false if the stream or request has

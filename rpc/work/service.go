@@ -44,6 +44,7 @@ func New(n node.Lessor, limits message.Limits, waiting int, memory int64, now fu
 		metrics: newSessionMetrics(), turns: newTurns(memory), unlisted: map[uint64]*unlisted{},
 	}
 	s.dispatch = newDispatcher(n, log, newDispatchMetrics(), s.forget)
+	n.Sessions().SetDispatcher(s.dispatch)
 	return s
 }
 
