@@ -28,6 +28,13 @@ func TestStoredCronJob(t *testing.T) {
 			s.checkListings()
 
 			s.command("schedule", "trigger", name)
+			if r.replaces {
+				waiting := s.firstTask("host-a", "pending")
+				s.command("schedule", "trigger", name)
+				if got := s.firstTask("host-a", "cancelled"); got != waiting {
+					t.Errorf("replaced run: got %s, want %s", got, waiting)
+				}
+			}
 			s.command("worker", "--crontab", "--queues", "host-a", "--max-tasks", "1")
 			s.firstTask("host-a", "completed")
 		})

@@ -46,6 +46,9 @@ func (s *stored) resumeTasks(data string) {
 	if s.saga {
 		s.resumeSaga()
 	}
+	if s.races {
+		s.resumeRace()
+	}
 	ids := s.idsByKind("orders")
 	worker := s.work("orders", "sh order.sh")
 	s.command("task", "signal", ids["signal"], "approval", "--payload", `"yes"`)
@@ -58,7 +61,7 @@ func (s *stored) resumeTasks(data string) {
 		}
 	}
 
-	// The sleep and the delay of the unfinished child both last 9000 hours.
+	// The sleep, the delay of the unfinished child and the backoff of the failed step all last 9000 hours.
 	s.setClock(s.now.Add(9001 * time.Hour))
 	s.serve(data)
 	s.work("orders", "sh order.sh")
@@ -66,6 +69,9 @@ func (s *stored) resumeTasks(data string) {
 	s.result(ids["sleep"])
 	if got := s.result(ids["parent"]); !strings.Contains(got, "child done") || !strings.Contains(got, "late") {
 		s.t.Errorf("result of the parent: got %q, want the results of both children", got)
+	}
+	if s.races {
+		s.resumeFailingStep()
 	}
 
 	// A new task runs each step once, which also shows that the trace works.
@@ -109,6 +115,39 @@ func (s *stored) resumeSaga() {
 	s.checkSubset("steps of the saga", stored[:3], resumed[:3]) // a step that ran again would have other times
 }
 
+// resumeRace runs flaky.sh for a task that waits for a signal after its race. The script must get the recorded winner.
+func (s *stored) resumeRace() {
+	id := s.idsByKind("races")["waiting"]
+	defer s.work("races", "SHIP=1 sh flaky.sh").Kill()
+	s.command("task", "signal", id, "go")
+	if got, want := s.result(id), "near"; got != want {
+		s.t.Errorf("result of the race: got %q, want %q", got, want)
+	}
+}
+
+// resumeFailingStep runs flaky.sh after the backoff of a step that has used one of its two attempts. The step fails again, which must
+// fail the task. A step that had lost its count would wait for another attempt.
+func (s *stored) resumeFailingStep() {
+	id := s.idsByKind("races")["failing"]
+	type failure struct {
+		Step    string `json:"step"`
+		Attempt int    `json:"step_attempt"`
+	}
+	var t struct {
+		Failing failure `json:"failing_step"`
+		Errors  []any   `json:"errors"`
+	}
+	s.decode(s.command("task", "get", id, "-o", "json"), &t)
+	if want := (failure{"ship", 1}); t.Failing != want || len(t.Errors) > 0 {
+		s.t.Errorf("failing step: got %+v and the task's errors %v, want %+v and none", t.Failing, t.Errors, want)
+	}
+	defer s.work("races", "SHIP= sh flaky.sh").Kill()
+	s.await("the step's last attempt fails the task", func() bool {
+		s.decode(s.command("task", "get", id, "-o", "json"), &t)
+		return len(t.Errors) > 0
+	})
+}
+
 func (s *stored) idsByKind(queue string) map[string]string {
 	ids := map[string]string{}
 	var tasks []struct {
@@ -122,7 +161,7 @@ func (s *stored) idsByKind(queue string) map[string]string {
 	return ids
 }
 
-// traceSteps wraps the programs that order.sh runs as steps, so that each run appends a line to steps.log.
+// traceSteps wraps the programs that the handlers run as steps, so that each run appends a line to steps.log.
 func (s *stored) traceSteps() {
 	s.t.Helper()
 	if err := os.Mkdir(s.path("traced"), 0o700); err != nil {

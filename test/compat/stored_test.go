@@ -33,6 +33,9 @@ type release struct {
 	mailboxes   bool     // it has a quota, tasks with mailboxes, and their handler, cart.sh
 	saga        bool     // it has a task whose step exec has failed, and its handler, saga.sh
 	crontab     bool     // it has a schedule that was imported from a crontab
+	replaces    bool     // that schedule has the overlap policy replace-waiting
+	races       bool     // it has two tasks whose race a step won, one with a step's failed attempt, and their handler, flaky.sh
+	lostLease   bool     // it has a task whose lease was lost
 }
 
 var releases = []release{
@@ -46,6 +49,10 @@ var releases = []release{
 	{
 		version: "0.5.0", commit: "f9dd89ee", level: 7, lastIndex: 128, directories: []string{"data", "killed"},
 		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true,
+	},
+	{
+		version: "0.6.0", commit: "92de380b", level: 8, lastIndex: 166, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
 	},
 }
 
@@ -182,6 +189,18 @@ func (s *stored) checkListings() {
 	}
 	if s.secured {
 		s.checkSecurity()
+	}
+	if s.lostLease {
+		s.checkLostLease()
+	}
+}
+
+// checkLostLease checks the count of lost leases, which no listing has.
+func (s *stored) checkLostLease() {
+	s.t.Helper()
+	out := s.command("task", "explain", s.firstTask("lost", "pending"), "-o", "json")
+	if !bytes.Contains(out, []byte("lost 1 lease")) {
+		s.t.Errorf("explanation of the task: got %s, want 1 lost lease", out)
 	}
 }
 
