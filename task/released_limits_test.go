@@ -69,6 +69,16 @@ func TestLevel7LimitsAreFrozen(t *testing.T) {
 	})
 }
 
+// TestLevel8LimitsAreFrozen pins the further limits that Apply enforces in 0.6.0.
+func TestLevel8LimitsAreFrozen(t *testing.T) {
+	checkFrozen(t, frozenLimits{
+		"attempts of a step":          {MaxStepAttempt, 1<<31 - 1},
+		"lost leases, at least":       {int64(MaxLostLeases(1)), 5},
+		"lost leases, at most":        {int64(MaxLostLeases(255)), 257},
+		"reason of an unreached task": {maxUnreachedText, 128},
+	})
+}
+
 // frozenLimits holds the current and the released value of each limit.
 type frozenLimits map[string]struct{ got, want int64 }
 
