@@ -156,6 +156,12 @@ program_schedules() {
   printf 'HOME=/srv\nA=b\n0 3 * * * /usr/bin/backup --all\n*/5 * * * * cd /x && ./poll 50%%x\n' >crontab
   values 'rowlock schedule import crontab | tee imported.json'
   exits rowlock schedule apply -f imported.json
+
+  since 0.6.0
+  exits "rowlock schedule put latest builds --cron '0 4 29 2 *' --overlap replace-waiting --ttl 1h"
+  for _ in 1 2; do values rowlock schedule trigger latest -o json; done
+  for state in cancelled pending; do values "rowlock task list --queue builds --state $state -o json | jq 'map({reason})'"; done
+  values "rowlock schedule set latest --ttl 0 -o json | jq '{overlap, ttl: .task.ttl_seconds}'"
 }
 
 program_workflows() {

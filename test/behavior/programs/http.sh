@@ -74,3 +74,24 @@ program_steps() {
   values record_steps fetch 20000
   values record_steps charge 10
 }
+
+# A worker without threads chooses its session's time to live, retries a step, and saves a checkpoint. Another one loses its lease.
+program_own_worker() {
+  since 0.6.0
+  server
+  TASK=$(rowlock enqueue h) LOST=$(rowlock enqueue lost)
+  post /v1/sessions '{"worker":{"worker_id":"gone","queues":[{"queue":"lost"}]},"ttl_seconds":5}'; SESSION=$(pick .body.session_id)
+  exits 'http POST /v1/sessions/$SESSION:lease [] | jq -e .body.tasks[0]'
+  for ttl in 90000 3600; do post /v1/sessions '{"worker":{"worker_id":"sh","queues":[{"queue":"h"}]},"ttl_seconds":'$ttl'}'; done
+  http POST "/v1/sessions/$(pick .body.session_id):lease" {} >leased
+  write() { http POST /v1/journals:write "$(jq -c ".body.tasks[0] | {writes: [{task_id: .id, token, $1}]}" leased)"; }
+  values "write 'kind: \"sleep\", name: \"ship (retry)\", seconds: 3600'"
+  values "write 'kind: \"step\", name: \"ship\", error: \"busy\", attempt: 1'"
+  values "write 'kind: \"checkpoint\", name: \"status\", value_json: \"paid\"'"
+  values "http GET /v1/tasks/\$TASK:wait?checkpoint=status | jq '.body | {done, checkpoint, checkpoint_json}'"
+  values "rowlock task get \$TASK -o json | jq '{failing_step, step_errors, errors}'"
+  await 'rowlock task get $LOST -o json | jq -e ".state == \"pending\""'
+  values "rowlock task get \$LOST -o json | jq '{attempt, worker_deaths}'"
+  exits 'rowlock task explain $LOST -o json | grep lost_leases'
+  values "http GET '/v1/tasks?states%5B%5D=pending' | jq '.body.tasks | map({queue})'"
+}

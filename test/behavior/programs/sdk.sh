@@ -14,6 +14,12 @@ program_go_embedded() {
   for state in pending completed; do values "rowlock task list --state $state -o json | jq 'map({queue, payload, result})'"; done
 }
 
+program_go_declared() {
+  since 0.6.0
+  build_go declared/main.go
+  values "./app | jq '{pruned, listed: .listed | map({name, expression, task})}'"
+}
+
 http_sdk() {
   server
   export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
