@@ -84,6 +84,9 @@ func (c *codecConn) encodeRequest(ctx context.Context, args any) (any, error) {
 	case *rowlockv1.SignalTaskRequest:
 		r = proto.CloneOf(r)
 		return r, c.signal(ctx, r)
+	case *rowlockv1.CompleteStepRequest:
+		r = proto.CloneOf(r)
+		return r, c.stepResult(ctx, r)
 	case *rowlockv1.WriteJournalRequest:
 		if isAsStored(ctx) {
 			break

@@ -20,6 +20,17 @@ func (c *codecConn) signal(ctx context.Context, r *rowlockv1.SignalTaskRequest) 
 	return c.newTasks(ctx, r.GetStart())
 }
 
+// stepResult encodes a supplied result as a worker encodes the step's own.
+func (c *codecConn) stepResult(ctx context.Context, r *rowlockv1.CompleteStepRequest) error {
+	plain, err := plainBytes("result", r.GetResult(), r.GetResultJson())
+	if err != nil {
+		return err
+	}
+	r.ResultJson = nil
+	r.Result, err = encodeData(ctx, c.codec, EntrySubject(&rowlockv1.JournalEntry{Kind: rowlockv1.JournalEntry_step, Name: r.GetName()}), plain)
+	return err
+}
+
 // journalWrites encodes values, error details and the payloads of children.
 func (c *codecConn) journalWrites(ctx context.Context, writes []*rowlockv1.JournalWrite) error {
 	for _, w := range writes {

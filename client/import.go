@@ -152,7 +152,7 @@ func (t *TaskInfo) proto() *rowlockv1.Task {
 	p.Journal = t.journal()
 	p.StartedAt, p.HeartbeatAt, p.NominalAt, p.Progress, p.Result, p.Interruptions, p.WaitingFor, p.Redacted = nil, nil, nil, nil, nil, nil, nil, nil
 	p.WorkerId, p.Fingerprint, p.Schedule, p.WorkflowId, p.Ref, p.BatchId, p.CallbackOf, p.Callback = "", "", "", "", "", "", "", ""
-	p.Token, p.Unreceived, p.FailingStep = 0, 0, nil
+	p.Token, p.Unreceived, p.FailingStep, p.StepRetryAt, p.MissedSteps = 0, 0, nil, nil, nil
 	return p
 }
 

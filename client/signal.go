@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -32,16 +31,8 @@ func (c *Client) SignalByKey(ctx context.Context, queue, uniqueKey, name string,
 }
 
 func (c *Client) signal(ctx context.Context, req *rowlockv1.SignalTaskRequest, payload any) (_ SignalReceipt, err error) {
-	switch p := payload.(type) {
-	case nil:
-	case []byte:
-		req.Payload = p
-	case Bytes:
-		req.Payload = p
-	default:
-		if req.Payload, err = json.Marshal(p); err != nil {
-			return SignalReceipt{}, fmt.Errorf("%w: payload of signal %q: %w", ErrInvalid, req.GetName(), err)
-		}
+	if req.Payload, err = bytesOrJSON(payload); err != nil {
+		return SignalReceipt{}, fmt.Errorf("%w: payload of signal %q: %w", ErrInvalid, req.GetName(), err)
 	}
 	req.RequestId = requestID(ctx)
 	resp, err := c.journals.SignalTask(ctx, req)

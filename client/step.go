@@ -25,7 +25,8 @@ type Step struct {
 	// Value is the step's result, the checkpoint, the signal's payload or the child's result.
 	Value      []byte `json:"value,omitempty"`
 	ValueBytes int    `json:"value_bytes,omitempty"` // as stored
-	// ValueOmitted reports that the entry has a value that is not included. A finished task keeps only its small values.
+	// ValueOmitted reports that the entry has a value that is not included. A finished task keeps only its small values and
+	// its checkpoints.
 	ValueOmitted bool      `json:"value_omitted,omitempty"`
 	Error        string    `json:"error,omitempty"`
 	StartedAt    time.Time `json:"started_at,omitzero"`
@@ -36,6 +37,10 @@ type Step struct {
 	Awaited      bool      `json:"awaited,omitempty"`  // the task is suspended and waits for this entry
 	// Attempt is the number of the attempt that failed, for a step that waits for its retry.
 	Attempt int `json:"attempt,omitempty"`
+	// Backoff reports whether a sleep named "NAME (retry)" is the backoff of the step NAME. It is nil for other entries.
+	Backoff *bool `json:"backoff,omitempty"`
+	// Supplied reports that the step's result came from CompleteStep.
+	Supplied bool `json:"supplied,omitempty"`
 	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
 	ErrorDetail []byte `json:"error_detail,omitempty"`
 	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a retry may undo it. Reopened reports that a
@@ -152,6 +157,36 @@ func (c *Client) RetryOnlyStep(ctx context.Context, id, name string) (string, er
 	}
 	resp, err := c.journals.RetryFromStep(ctx, &rowlockv1.RetryFromStepRequest{TaskId: id, Name: name, Only: true, RequestId: requestID(ctx)})
 	return resp.GetTaskId(), err
+}
+
+// CompleteStep supplies the result of a step that keeps failing, and the task continues without running that step. A []byte result is sent
+// unchanged, nil is an empty result, and any other value is sent as JSON. It requires feature level 9.
+//
+// The step must be waiting for its retry, or have a final failure after which the handler has not continued. Otherwise the error is
+// ErrState, as it is for a running or finished task. A dead letter is retried, unless another of its steps has such a failure.
+func (c *Client) CompleteStep(ctx context.Context, id, name string, result any) error {
+	data, err := bytesOrJSON(result)
+	if err != nil {
+		return fmt.Errorf("%w: result of step %q: %w", ErrInvalid, name, err)
+	}
+	if err := c.RequireFeatureLevel(ctx, 9, "completing a step"); err != nil {
+		return err
+	}
+	_, err = c.journals.CompleteStep(ctx, &rowlockv1.CompleteStepRequest{TaskId: id, Name: name, Result: data, RequestId: requestID(ctx)})
+	return err
+}
+
+// bytesOrJSON returns bytes unchanged, nothing for nil, and any other value as JSON.
+func bytesOrJSON(value any) ([]byte, error) {
+	switch v := value.(type) {
+	case nil:
+		return nil, nil
+	case []byte:
+		return v, nil
+	case Bytes:
+		return v, nil
+	}
+	return json.Marshal(value)
 }
 
 // Child returns the API's form of a task that is spawned as a child. queue applies if neither the arguments nor the options name one.

@@ -119,6 +119,10 @@ type TaskInfo struct {
 	// which a step was retried, oldest first.
 	StepErrors  []TaskError `json:"step_errors,omitempty"`
 	FailingStep *TaskError  `json:"failing_step,omitempty"`
+	// StepRetryAt is when the earliest backoff of a step ends, if the task is suspended and waits for one.
+	StepRetryAt time.Time `json:"step_retry_at,omitzero"`
+	// MissedSteps names up to 10 recorded steps that the handler had not reached when it last suspended or completed.
+	MissedSteps []string `json:"missed_steps,omitempty"`
 	// CancelAt is when a graceful cancellation ends the task, if it has not ended by then.
 	CancelAt        time.Time `json:"cancel_at,omitzero"`
 	CancelDelivered bool      `json:"cancel_delivered,omitempty"` // the handler has been told of it

@@ -133,7 +133,7 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 		var refusal error
 		var remedy string
 		switch c := task.Inner(command).(type) {
-		case *task.Signal:
+		case *task.Signal, *task.CompleteStep:
 			if used := g.replica.footprint.Load(); used >= cluster.percent(journalPercent) && !g.awaited(c) && !g.retried(cs) {
 				g.refusals.Add(1)
 				return cluster.refusal(used)
@@ -164,9 +164,11 @@ func (g *memoryGuard) admitsWeights(c *task.SetQueue, limit uint64) (ok bool) {
 	return ok
 }
 
-// awaited reports whether a task waits for the signal. Such a signal adds no entry, and the task cannot finish without it.
-func (g *memoryGuard) awaited(c *task.Signal) (ok bool) {
-	g.replica.read(func(m *task.Machine) { ok = m.AwaitsSignal(c) })
+// awaited reports whether c is a signal that its task waits for. Such a signal adds no entry, and the task cannot finish without it.
+func (g *memoryGuard) awaited(c task.Command) (ok bool) {
+	if signal, is := c.(*task.Signal); is {
+		g.replica.read(func(m *task.Machine) { ok = m.AwaitsSignal(signal) })
+	}
 	return ok
 }
 

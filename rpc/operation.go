@@ -64,7 +64,7 @@ func (s *operationService) StartOperation(ctx context.Context, req *pb.StartOper
 
 // selection validates and authorizes a selection. Its queue must exist, so that a misspelled name is not mistaken for an empty result.
 func (s *operationService) selection(ctx context.Context, action pb.Operation_Action, in *pb.Selection) (*selection, error) {
-	sel, err := newSelection(action, in)
+	sel, err := newSelection(action, in, featureLevel(s.node))
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ const (
 
 func operationPlan(sel *selection, req *pb.StartOperationRequest) (plan task.OperationPlan, err error) {
 	plan = task.OperationPlan{
-		Action: sel.action, Queue: sel.queue, Kind: sel.kind, States: sel.states, Filter: sel.filter.String(),
+		Action: sel.action, Queue: sel.queue, Kind: sel.kind, States: sel.states, Filter: sel.where,
 		Name: req.GetName(), Expected: req.GetExpected(), Rate: req.GetRate(),
 	}
 	if err := message.CheckRequestID(req.GetRequestId()); err != nil {

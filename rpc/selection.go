@@ -31,12 +31,13 @@ type selection struct {
 	queue, kind string
 	within      []string // the queues that the caller may search; nil means all
 	states      []task.State
-	filter      *filter.Filter
+	where       string         // as the caller wrote it
+	filter      *filter.Filter // see filter.OfPlan
 }
 
 // setStates validates and sets the selected states. The default is all live states that the action covers.
-func (s *selection) setStates(words []pb.Task_State) error {
-	covered := s.action.Covers()
+func (s *selection) setStates(words []pb.Task_State, level uint32) error {
+	covered := s.action.CoversAt(level)
 	for i, w := range words {
 		st, ok := message.ParseState(w)
 		switch {
@@ -58,8 +59,8 @@ func (s *selection) scan() raftfsm.Scan {
 	return raftfsm.Scan{Queue: s.queue, Within: s.within, Kind: s.kind, States: s.states}
 }
 
-func newSelection(action pb.Operation_Action, in *pb.Selection) (*selection, error) {
-	s := &selection{queue: in.GetQueue(), kind: in.GetKind()}
+func newSelection(action pb.Operation_Action, in *pb.Selection, level uint32) (*selection, error) {
+	s := &selection{queue: in.GetQueue(), kind: in.GetKind(), where: in.GetWhere()}
 	switch action {
 	case pb.Operation_cancel:
 		s.action = task.OperationCancel
@@ -78,11 +79,16 @@ func newSelection(action pb.Operation_Action, in *pb.Selection) (*selection, err
 	if err := message.CheckLength("selection.", "kind", s.kind, message.MaxKind); err != nil {
 		return nil, err
 	}
-	if err := s.setStates(in.GetStates()); err != nil {
+	if err := s.setStates(in.GetStates(), level); err != nil {
 		return nil, err
 	}
 	var err error
-	s.filter, err = compile("selection.where", in.GetWhere())
+	if s.filter, err = compile("selection.where", s.where); err != nil {
+		return nil, err
+	}
+	if text := filter.OfPlan(&task.OperationPlan{Action: s.action, States: s.states, Filter: s.where}); text != s.where {
+		s.filter, err = filter.Stored(text)
+	}
 	return s, err
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/message"
@@ -44,6 +46,37 @@ func (s *stepService) RetryFromStep(ctx context.Context, req *pb.RetryFromStepRe
 		out.Removed = append(out.Removed, &pb.JournalEntry{Kind: e.GetKind(), Name: e.GetName(), State: e.GetState()})
 	}
 	return out, nil
+}
+
+// CompleteStep records a result in place of a step's failure.
+func (s *stepService) CompleteStep(ctx context.Context, req *pb.CompleteStepRequest) (*pb.CompleteStepResponse, error) {
+	c, err := message.CompleteStep(req)
+	if err != nil {
+		return nil, err
+	}
+	if level := featureLevel(s.node); level < task.LevelStepRepairs {
+		return nil, fault.New(codes.FailedPrecondition, "feature_level",
+			"completing a step requires feature level %d, and the cluster is at level %d: finish upgrading all members", task.LevelStepRepairs, level)
+	}
+	item, err := s.proposeOne(ctx, req.GetRequestId(), c)
+	switch {
+	case err != nil:
+		return nil, err
+	case item.ID != c.ID:
+		return nil, fault.ErrMixedUp
+	case item.Code == task.NotLive:
+		t, err := s.finishedTask(ctx, c.ID)
+		if err != nil {
+			return nil, err
+		}
+		return nil, &fault.Task{ID: c.ID, Code: task.WrongState, State: t.State}
+	case item.Code == task.WrongState:
+		return nil, fault.New(codes.FailedPrecondition, "wrong_state",
+			"task %s is running, and its worker may be running the step: try again when the task waits, or pause its queue first", c.ID)
+	case item.Code != task.OK:
+		return nil, &fault.Task{ID: c.ID, Code: item.Code, State: item.State}
+	}
+	return &pb.CompleteStepResponse{State: message.States[item.State]}, nil
 }
 
 // maxRewindRounds limits how often a Rewind is prepared again because its child has finished meanwhile.

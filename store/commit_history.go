@@ -52,6 +52,15 @@ func (w *writer) stageChunk(run *task.HistoryChunk, from int) error {
 
 func (w *writer) chunkTask(f *task.Finished) (chunkTask, error) {
 	t := chunkTask{id: f.ID, record: f.Record, payload: f.Payload}
+	if f.LacksValues() {
+		values, err := w.table(bucketOf(task.KindJournalValue))
+		if err != nil {
+			return t, err
+		}
+		t.record = f.StoredRecord(valueReader(values.get, func(err error) {
+			w.logger.Warn("omitting a damaged checkpoint from the history", "task", f.ID, "error", err)
+		}))
+	}
 	key := taskKey(f.ID)
 	if !f.PayloadOnDisk {
 		t.payloadCRC = checksum(key[:], f.Payload)

@@ -174,6 +174,28 @@ func (v *View) JournalValues(id task.ID, entries []task.JournalEntry) error {
 	})
 }
 
+// FillValues adds the values that a task lacks because it has finished since the view's commit; see task.Task.LacksValues. A damaged value
+// stays omitted, as it will be in the history.
+func (v *View) FillValues(t *task.Task) error {
+	return guard(func() error {
+		t.FillValues(valueReader(func(key []byte) []byte { return v.framed(bucketOf(task.KindJournalValue), key) }, func(error) {}))
+		return nil
+	})
+}
+
+// valueReader reads journal values through get, which returns a stored record or nil. It reports a missing or corrupt one to damaged.
+func valueReader(get func(key []byte) []byte, damaged func(error)) task.ValueReader {
+	return func(key []byte) []byte {
+		key = recordKey(task.KindJournalValue, key)
+		record, err := unframe(bucketOf(task.KindJournalValue), key, get(key))
+		if err != nil {
+			damaged(err)
+			return nil
+		}
+		return record
+	}
+}
+
 // ParentResult returns a copy of the result of a finished task that live tasks depend on; see task.ParentOutcome.ResultOnDisk.
 //
 // It returns ErrNotFound if no live task depends on it, and ErrCorrupt if the record is damaged.

@@ -96,7 +96,7 @@ func (m *Machine) execute(c Command, want bool) Result {
 	case *Cancel:
 		return m.cancelTasks(c)
 	case *Retry:
-		return m.each(c.IDs, None, m.retry)
+		return m.each(c.IDs, None, m.retryNow)
 	case *Delete:
 		return m.each(c.IDs, None, func(s slot, r *record) Code { return m.delete(s, r, c.Only) })
 	case *Reset:
@@ -183,6 +183,8 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.signal(c)
 	case *Rewind:
 		return m.rewind(c)
+	case *CompleteStep:
+		return m.completeStep(c)
 	case *Audited:
 		return m.executeAudited(c, want)
 	case *AuditGroup: // see auditGroup.observe

@@ -67,10 +67,12 @@ type TaskChange struct {
 type Finished struct {
 	ID       ID
 	Sequence uint64 // in its queue's history
-	Record   []byte // without the payload
+	Record   []byte // without the payload; see StoredRecord
 	Payload  []byte
 	// PayloadOnDisk means that Payload is nil, and the payload must be moved from the task's live record in the state file.
 	PayloadOnDisk bool
+
+	missing *missingValues // nil if Record is complete
 }
 
 // HistoryChunk is a run of finished tasks of one queue, with consecutive sequences.

@@ -106,6 +106,10 @@ const (
 	TickRanEarly
 	// QuotaExceeded refuses a task or queue, or delays a tick, that would exceed a quota.
 	QuotaExceeded
+	// StepNotFailing refuses a result for a step that has succeeded or was interrupted.
+	StepNotFailing
+	// FailureHandled refuses a result for a step after whose failure the handler has continued.
+	FailureHandled
 
 	codeCount
 )
@@ -172,6 +176,9 @@ var codeTexts = [codeCount]string{
 	SignalTooLate: "the signal is too late: the task's wait for it has timed out or was cancelled",
 	NoSuchStep: "the journal has no entry with this name: list the entries with 'rowlock task steps'; " +
 		"a step whose error failed the task has no entry, and a plain retry runs it again",
+	StepNotFailing: "the step is not failing: it has a result, or was interrupted; see 'rowlock task steps'",
+	FailureHandled: "the handler has continued after the step's failure, and may have compensated for it: " +
+		"see 'rowlock task explain' and 'rowlock task steps'",
 	TaskSuspended: "it is waiting for a sleep, signal or child: see 'rowlock task explain'; " +
 		"'rowlock task reschedule' ends a sleep, and 'rowlock task signal' ends a wait",
 	DocumentsFull: "a token, alert or setting is too large, or there are too many (limit 64 KiB each, 10,000 and 32 MiB in total): " +

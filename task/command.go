@@ -226,6 +226,9 @@ type Outcome struct {
 	Shielded bool
 	// UsedSteps means that the attempt has started a step. It requires LevelKnownSteps.
 	UsedSteps bool
+	// MissedSteps names the recorded entries that the handler had not reached when it completed or suspended. It requires
+	// LevelStepRepairs.
+	MissedSteps []string
 }
 
 // Finish records outcomes: Items[i] = {ID, Code, State}, where State is the task's resulting state. On NotLive, the proposer looks for the

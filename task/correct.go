@@ -54,8 +54,8 @@ func (m *Machine) correct(c *Correct) Result {
 			return code
 		}
 		m.applyCorrection(s, r, q, c)
-		if c.Retry && r.state != Blocked && !m.isSuspended(r) {
-			return m.retry(s, r)
+		if suspended := m.isSuspended(r); c.Retry && (r.state != Blocked && !suspended || suspended && m.retriesStep(r)) {
+			return m.retryNow(s, r)
 		}
 		return OK
 	})

@@ -21,6 +21,7 @@ const (
 	hasSteps
 	hasAddedBy
 	hasStepRules
+	hasStepRepairs
 
 	presenceEnd
 )
@@ -49,6 +50,7 @@ func (t *NewTask) presence() uint64 {
 	set(hasSteps, len(t.Steps) != 0 || t.SpawnedBy != 0)
 	set(hasAddedBy, t.AddedBy != LeaseRef{})
 	set(hasStepRules, t.usesStepRules())
+	set(hasStepRepairs, t.usesStepRepairs())
 	return p
 }
 
@@ -111,6 +113,9 @@ func (t *NewTask) append(b []byte) []byte {
 	if p&hasStepRules != 0 {
 		b = t.appendStepRules(b)
 	}
+	if p&hasStepRepairs != 0 {
+		b = t.appendStepRepairs(b)
+	}
 	return b
 }
 
@@ -170,6 +175,9 @@ func (t *NewTask) read(r *reader) {
 	}
 	if p&hasStepRules != 0 {
 		t.readStepRules(r)
+	}
+	if p&hasStepRepairs != 0 {
+		t.readStepRepairs(r)
 	}
 	t.Ordered = p&hasOrder != 0
 }
@@ -312,7 +320,7 @@ func (c *Finish) encode(b []byte) []byte {
 			b = append(appendNumbers(b, o.Await), o.suspensionFlags())
 		}
 	}
-	return b
+	return c.appendMissedSteps(b)
 }
 
 func (c *Finish) decode(r *reader) {
@@ -334,6 +342,7 @@ func (c *Finish) decode(r *reader) {
 			o.First, o.Shielded = flags&suspendFirst != 0, flags&suspendShielded != 0
 		}
 	}
+	c.readMissedSteps(r)
 }
 
 // The flags of an encoded suspension.

@@ -32,6 +32,7 @@ func (m *Machine) finishOne(o *Outcome) Item {
 		m.noteSteps(s, r)
 	}
 	m.noteUnreached(s, r, o)
+	m.noteMissedSteps(s, r, o)
 	if o.Kind == OutcomeFail {
 		if wait := m.quotaSnooze(r); wait > 0 {
 			o = &Outcome{ID: o.ID, Kind: OutcomeSnooze, Delay: max(o.Delay, wait), Revoke: o.Revoke}
@@ -97,6 +98,7 @@ func (m *Machine) isLastAttempt(r *record) bool {
 func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[r.owner].worker
 	m.countFailure(r)
+	m.failCanary(r)
 	m.leave(s, r)
 	m.clearLostLeases(r)
 	c, x := m.coldOf(r), m.tasks.extend(r)

@@ -49,7 +49,7 @@ func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 		q.cancelled++
 	}
 	f := Finished{ID: r.id, Sequence: q.history.next}
-	m.scratch = m.appendFinished(m.scratch[:0], r, q, to, worker, result)
+	m.scratch, f.missing = m.keepCheckpoints(m.appendFinished(m.scratch[:0], r, q, to, worker, result), r)
 	f.Record = m.dirty.copyBytes(m.scratch)
 	switch {
 	case r.payload != 0:
@@ -57,7 +57,7 @@ func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 	case r.payloadLen > 0:
 		f.PayloadOnDisk = true
 	}
-	size := uint64(len(f.Record) + int(r.payloadLen) + finishedOverhead)
+	size := uint64(f.recordBytes() + int(r.payloadLen) + finishedOverhead)
 	q.recent = append(q.recent, f)
 	m.recent.add(r.id, recentRef{queue: q.number, seq: f.Sequence})
 	m.dirty.bytes += int(size)

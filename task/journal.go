@@ -168,7 +168,7 @@ const (
 	// entryReopened: a retry wants this failed step to run again. For a child, see Machine.undoChildFailure.
 	entryReopened
 	// entryExtended: a uint32 length and an extension follow the name. It is the envelope of a signal or message, the candidates of a race,
-	// or the beginning of a step's error text, which the history keeps even if the error's detail is large.
+	// plainSleep, or the beginning of a step's error text, which the history keeps even if the error's detail is large.
 	entryExtended
 
 	// The remaining bits hold an entryMark.

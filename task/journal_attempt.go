@@ -72,26 +72,11 @@ type retriedStep struct {
 	at      Time
 }
 
-// lastRetried returns the step that failed last, of those that are still being retried.
-func (j journal) lastRetried() retriedStep {
-	var failed []entry
-	for _, e := range j.all() {
-		if e.attempt() != 0 {
-			failed = append(failed, e)
-		}
-	}
-	if len(failed) == 0 {
-		return retriedStep{}
-	}
-	sleeps := map[string]bool{}
-	for _, e := range j.all() {
-		if e.kind() == EntrySleep && e.state() != EntryCancelled {
-			sleeps[string(e.name())] = true
-		}
-	}
-	for _, e := range slices.Backward(failed) {
-		if name := string(e.name()); sleeps[name+retrySuffix] {
-			return retriedStep{name, e.attempt(), e.ended()}
+// lastRetried returns the step that failed last, of those whose attempts are numbered.
+func lastRetried(retries []stepRetry) retriedStep {
+	for _, r := range slices.Backward(retries) {
+		if e := r.step; e.attempt() != 0 {
+			return retriedStep{string(e.name()), e.attempt(), e.ended()}
 		}
 	}
 	return retriedStep{}

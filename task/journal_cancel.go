@@ -1,7 +1,6 @@
 package task
 
 import (
-	"bytes"
 	"math"
 	"slices"
 )
@@ -208,7 +207,7 @@ func (m *Machine) interrupt(s slot, r *record, numbers []uint32) {
 func (j journal) retriedSteps(sorted []uint32, selects func(entry) bool) (steps, sleeps []uint32) {
 	waits := map[string]uint32{}
 	for _, e := range j.all() {
-		if name, ok := bytes.CutSuffix(e.name(), []byte(retrySuffix)); ok && e.kind() == EntrySleep && contains(sorted, e.number()) {
+		if name, ok := e.delayedStep(); ok && contains(sorted, e.number()) {
 			waits[string(name)] = e.number()
 		}
 	}

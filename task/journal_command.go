@@ -1,6 +1,9 @@
 package task
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // WriteJournal changes the journals of running tasks. Items[i] = {ID, Code, State}, and Written[i] is the entry as it is after the write.
 // Code Existing means that the entry was already there. Every write is idempotent.
@@ -45,6 +48,8 @@ type JournalWrite struct {
 
 	// Attempt is the number of a failed step's attempt, if the step will be retried. It requires LevelStepAttempts.
 	Attempt uint32
+	// PlainSleep means that a sleep is not a step's backoff, although NamesBackoff accepts it. It requires LevelStepRepairs.
+	PlainSleep bool
 }
 
 // MaxErrorDetail is the size of the detail of a step's error.
@@ -60,12 +65,15 @@ type WriteNotes struct {
 // UsesStepRules reports whether the write requires LevelStepRules.
 func (w *JournalWrite) UsesStepRules() bool {
 	return w.ConfirmsFailures || w.Kind > EntryChild || w.Reopen != ReopenNever || w.Keep || w.Until != 0 || w.Interrupt ||
-		w.Run || w.Stopped || w.Attempt != 0 || len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
+		w.Run || w.Stopped || w.Attempt != 0 || w.PlainSleep ||
+		len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
 }
 
 // Level returns the lowest feature level that has the write's fields, apart from those of its child.
 func (w *JournalWrite) Level() uint32 {
 	switch {
+	case w.PlainSleep:
+		return LevelStepRepairs
 	case w.Attempt != 0:
 		return LevelStepAttempts
 	case w.Run || w.Stopped:
@@ -179,7 +187,7 @@ func (c *WriteJournal) encode(b []byte) []byte {
 		w := &c.Writes[i]
 		b = appendNumbers(appendNumbers(append(appendBytes(b, w.Detail), byte(w.Reopen)), w.Confirm), w.Candidates)
 		b = appendInt(appendBytes(appendBytes(b, w.ForgetPrefix), w.Mailbox), w.Until)
-		if b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped, w.Attempt != 0); w.Attempt != 0 {
+		if b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped, w.Attempt != 0, w.PlainSleep); w.Attempt != 0 {
 			b = appendUint(b, uint64(w.Attempt))
 		}
 	}
@@ -226,7 +234,7 @@ func (c *WriteJournal) decode(r *reader) {
 		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenByOperator))), r.numbers(), r.numbers()
 		w.ForgetPrefix, w.Mailbox, w.Until = r.string(), r.string(), r.int()
 		var hasAttempt bool
-		if r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped, &hasAttempt); hasAttempt {
+		if r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped, &hasAttempt, &w.PlainSleep); hasAttempt {
 			w.Attempt = r.number()
 		}
 	}
@@ -351,5 +359,24 @@ func (t *NewTask) readStepRules(r *reader) {
 	if r.bool() {
 		t.Inherits = new(Inheritance)
 		t.Inherits.read(r)
+	}
+}
+
+// usesStepRepairs reports whether a new task requires LevelStepRepairs.
+func (t *NewTask) usesStepRepairs() bool {
+	return slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.PlainSleep || e.Supplied })
+}
+
+// appendStepRepairs encodes the fields of a new task's entries that LevelStepRepairs adds.
+func (t *NewTask) appendStepRepairs(b []byte) []byte {
+	for i := range t.Steps {
+		b = appendFlags(b, t.Steps[i].PlainSleep, t.Steps[i].Supplied)
+	}
+	return b
+}
+
+func (t *NewTask) readStepRepairs(r *reader) {
+	for i := range t.Steps {
+		r.flags(&t.Steps[i].PlainSleep, &t.Steps[i].Supplied)
 	}
 }

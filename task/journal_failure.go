@@ -22,6 +22,8 @@ const (
 	markInterrupted
 	// markAbsolute: a pending sleep ends at a given time, and not after a duration.
 	markAbsolute
+	// markSupplied: an operator supplied the step's result. It requires LevelStepRepairs.
+	markSupplied
 
 	entryMarkCount
 )

@@ -46,7 +46,8 @@ func (e *JournalEntry) valid() bool {
 func (e *JournalEntry) validRules() bool {
 	return (len(e.Candidates) > 0) == (e.Kind == EntryRace) && (e.Kind != EntryMessage || e.State == EntryDone) &&
 		(e.Mailbox == "" || e.Kind == EntrySignal && len(e.Mailbox) <= MaxEntryName) &&
-		e.Attempt <= MaxStepAttempt &&
+		e.Attempt <= MaxStepAttempt && (!e.PlainSleep || NamesBackoff(e.Kind, e.Name)) &&
+		(!e.Supplied || e.Kind == EntryStep && e.State == EntryDone) &&
 		(e.DetailLen == 0 && !e.Run && e.Attempt == 0 || e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < max(len(e.Value), 1))
 }
 
@@ -59,6 +60,8 @@ func (e *JournalEntry) extension(j journal) []byte {
 		return newEnvelope(0, e.Digest, e.Starts, e.Mailbox)
 	case e.DetailLen != 0:
 		return j.errorStart(e.Value[:len(e.Value)-int(e.DetailLen)])
+	case e.PlainSleep:
+		return []byte(plainSleep)
 	}
 	return nil
 }
@@ -68,6 +71,8 @@ func (e *JournalEntry) restoreMark(adopted entry) {
 	switch {
 	case e.Interrupted && e.State == EntryCancelled:
 		adopted.setMark(markInterrupted)
+	case e.Supplied:
+		adopted.setMark(markSupplied)
 	case !adopted.failed():
 	case e.Confirmed:
 		adopted.setMark(markConfirmed)
@@ -129,12 +134,15 @@ func (m *Machine) adoptSteps(r *record, t *NewTask) {
 // LimitTo removes what a cluster at a lower feature level cannot store and does not need: it decides by time which failures stand, and its
 // workers derive keys from the task's ID. A task with other data of LevelStepRules still requires that level.
 func (t *NewTask) LimitTo(level uint32) {
-	if level >= LevelStepAttempts {
+	if level >= LevelStepRepairs {
 		return
 	}
 	t.Steps = slices.Clone(t.Steps)
 	for i := range t.Steps {
 		e := &t.Steps[i]
+		if e.PlainSleep, e.Supplied = false, false; level >= LevelStepAttempts {
+			continue
+		}
 		if e.Attempt != 0 && !e.Omitted {
 			e.Value = append([]byte(AttemptPrefix(e.Attempt)), e.Value...)
 		}

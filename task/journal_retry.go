@@ -1,25 +1,10 @@
 package task
 
 import (
-	"bytes"
 	"cmp"
 	"math"
 	"slices"
 )
-
-// retrySuffix ends the name of the sleep between the attempts of a step. The step's failure is final if there is no such sleep.
-const retrySuffix = " (retry)"
-
-// retrying returns the names of the steps that wait for a retry of their own.
-func (j journal) retrying() map[string]bool {
-	names := map[string]bool{}
-	for _, e := range j.all() {
-		if name, ok := bytes.CutSuffix(e.name(), []byte(retrySuffix)); ok && e.kind() == EntrySleep {
-			names[string(name)] = true
-		}
-	}
-	return names
-}
 
 // unmarkedFailures returns the sorted numbers of the failed steps that an operator's retry repeats although their worker did not say so:
 // those that are not waiting for a retry, and after which the handler has not continued.
@@ -232,7 +217,7 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
 	backoff, raced := name+retrySuffix, j.raced()
 	for _, e := range j.all() {
-		named := string(e.name()) == name && e.kind() != EntryMessage || e.kind() == EntrySleep && string(e.name()) == backoff
+		named := string(e.name()) == name && e.kind() != EntryMessage || e.isBackoff() && string(e.name()) == backoff
 		remove := named || e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone)
 		if remove {
 			removed = append(removed, e.number())

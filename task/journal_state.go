@@ -14,27 +14,53 @@ const LevelStepRules = level6
 // LevelRun is the feature level that introduces JournalWrite.Run, the interruption of running steps, and the keys of dead letters.
 const LevelRun = level7
 
-// stepState is what a task remembers about its steps besides the journal. It is a cold field that is decoded only when it is needed.
-// Its strings and slices alias the encoding.
+// stepState is what a task remembers about its steps besides the journal. It holds what must outlive the entries that caused it, because
+// checkpoints and repairs remove entries. It is a cold field that is decoded only when it is needed. Its strings and slices alias the
+// encoding, so they are valid only until the task changes.
+//
+// Invariant: the zero value is not stored, and the fields that a later feature level added are encoded only if one of them, or a later one,
+// is set. A state therefore has one encoding, which is the same in every version that can represent it, and so is the state hash.
 type stepState struct {
-	keyPrefix   string // the start of its idempotency keys, if that is not its ID
-	iterations  iterationTable
-	replaced    replacedChildren
-	digests     digestList
-	cancel      Cancellation
-	baseline    uint16 // the attempts before the last progress, which do not count towards the limit
-	undone      bool   // a child failure that the current lease saw has been undone; see Machine.undoChildFailure
-	repeats     bool   // a checkpoint has forgotten entries without changing its value, so new entries may repeat them
-	shielded    bool   // a graceful cancellation does not interrupt the last suspension
-	compensated bool   // the handler has completed after the cancellation was delivered
-	// If the current run was started for messages, held is their number and heldUpTo is their highest origin.
+	// keyPrefix starts the idempotency keys of the task's steps. If it is empty, the task's ID does. A rerun has the original's prefix, so
+	// that a service recognizes a repeated step.
+	keyPrefix string
+	// iterations tells the passes of a loop apart, whose steps have the same names but need different keys.
+	iterations iterationTable
+	// replaced has the key prefixes of the children that a repair removed, for the children that take their places.
+	replaced replacedChildren
+	// digests identifies recent messages, so that a duplicate is recognized after the first one's entry has been forgotten.
+	digests digestList
+	// cancel is the graceful cancellation, if any. Invariant: while cancel.At is set and the task is not a dead letter, it has an alarm.
+	cancel Cancellation
+	// baseline is the number of attempts before the last progress, which do not count towards the limit. For example, a task that allows 3
+	// attempts and records a step in attempt 3 has the baseline 2, and may run until attempt 5.
+	baseline uint16
+	// undone means that a child failure that the current lease saw has been undone; see Machine.undoChildFailure. Invariant: it is set only
+	// while the task is running.
+	undone bool
+	// repeats means that a checkpoint has forgotten entries without changing its value. New entries may repeat the forgotten ones, so they
+	// are not progress until a checkpoint changes.
+	repeats bool
+	// shielded means that a graceful cancellation does not interrupt the last suspension. It has no meaning unless the task is suspended.
+	shielded bool
+	// compensated means that the handler has completed after the cancellation was delivered. Only a finished task has it.
+	compensated bool
+	// If the current run was started for messages, held is their number and heldUpTo is their highest origin. They show whether the run
+	// has received any of them; see Machine.keepForMessages.
 	held, heldUpTo uint32
 
-	// These fields require LevelRun, and are encoded only if one is set.
-	unaware uint64 // the token of the lease during which the cancellation was requested
-	keptKey []byte // the uniqueKey under which a dead letter receives messages
+	// These fields require LevelRun.
 
-	usedSteps bool // an attempt has reported a step that the journal does not show; it requires LevelKnownSteps, and is encoded only if set
+	// unaware is the token of the lease during which the cancellation was requested. That attempt may have had an unrecorded effect.
+	unaware uint64
+	// keptKey is the uniqueKey under which a dead letter receives messages. Invariant: only a dead letter has it.
+	keptKey []byte
+
+	// usedSteps means that an attempt has reported a step that the journal does not show. It requires LevelKnownSteps.
+	usedSteps bool
+
+	// missed has the entries that the handler had not reached when it last suspended or completed. It requires LevelStepRepairs.
+	missed nameList
 }
 
 // emptyStepState is the encoding of the zero value, which is never stored.
@@ -44,11 +70,13 @@ func (st *stepState) append(b []byte) []byte {
 	b = appendBytes(appendBytes(appendBytes(appendBytes(b, st.keyPrefix), st.iterations), st.replaced), st.digests)
 	b = appendBool(appendBool(appendUint(st.cancel.append(b), uint64(st.baseline)), st.undone), st.repeats)
 	b = appendBool(appendBool(appendUint(appendUint(b, uint64(st.held)), uint64(st.heldUpTo)), st.shielded), st.compensated)
-	if st.unaware == 0 && len(st.keptKey) == 0 && !st.usedSteps {
-		return b
-	}
-	if b = appendBytes(appendUint(b, st.unaware), st.keptKey); st.usedSteps {
-		b = appendBool(b, true)
+	switch {
+	case len(st.missed) > 0:
+		return appendBytes(appendBool(appendBytes(appendUint(b, st.unaware), st.keptKey), st.usedSteps), st.missed)
+	case st.usedSteps:
+		return appendBool(appendBytes(appendUint(b, st.unaware), st.keptKey), true)
+	case st.unaware != 0 || len(st.keptKey) > 0:
+		return appendBytes(appendUint(b, st.unaware), st.keptKey)
 	}
 	return b
 }
@@ -63,6 +91,9 @@ func (r *reader) stepState() stepState {
 		st.unaware, st.keptKey = r.uint(), r.bytes()
 	}
 	st.usedSteps = len(r.b) > 0 && r.bool()
+	if len(r.b) > 0 {
+		st.missed = r.bytes()
+	}
 	return st
 }
 
@@ -84,7 +115,8 @@ func validStepState(b []byte) bool {
 	}
 	r := reader{b: b}
 	st := r.stepState()
-	return r.done() == nil && st.iterations.valid() && st.replaced.valid() && len(st.digests)%digestSize == 0 &&
+	_, namesValid := st.missed.decode()
+	return r.done() == nil && namesValid && st.iterations.valid() && st.replaced.valid() && len(st.digests)%digestSize == 0 &&
 		(len(st.keptKey) == 0 || len(st.keptKey) == len(uniqueKey{}))
 }
 
@@ -221,8 +253,10 @@ func (m *Machine) inherit(r *record, in *Inheritance) {
 func (t *Task) describeSteps(c *cold) {
 	st := c.stepState()
 	t.KeyPrefix, t.AttemptBaseline, t.Cancellation, t.WaitingFor = strings.Clone(st.keyPrefix), st.baseline, st.cancel, nil
-	if t.retried = (retriedStep{}); len(c.errors) > 0 {
-		t.retried = c.journal.lastRetried()
+	t.MissedSteps, _ = st.missed.decode()
+	if t.retried, t.StepRetryAt = (retriedStep{}), 0; len(c.errors) > 0 {
+		retries := c.journal.retries()
+		t.retried, t.StepRetryAt = lastRetried(retries), nextRetry(retries)
 	}
 	if t.Journal.Total == 0 { // no reader will add a page
 		t.Journal.Iterations = st.iterations.list()

@@ -45,6 +45,8 @@ type JournalEntry struct {
 	Keep        bool   // the race does not cancel its losers
 	Run         bool   // the failure was written with JournalWrite.Run; requires LevelRun
 	Attempt     uint32 // as in JournalWrite; requires LevelStepAttempts
+	PlainSleep  bool   // as in JournalWrite; requires LevelStepRepairs
+	Supplied    bool   // the result came from CompleteStep; likewise
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number
@@ -148,8 +150,9 @@ func (j journal) view(e entry) JournalEntry {
 		out.ByOperator = out.Provisional && e.mark() == markByOperator
 		out.Reopened = out.Provisional && e.kind() == EntryStep && e.has(entryReopened)
 	}
-	out.Interrupted = e.mark() == markInterrupted
+	out.Interrupted, out.Supplied = e.mark() == markInterrupted, e.mark() == markSupplied
 	if e.has(entryExtended) {
+		out.PlainSleep = e.kind() == EntrySleep
 		out.Candidates, out.Keep = e.candidates(), e.kind() == EntryRace && e.ref() != 0
 		out.Digest, out.Starts, out.origin = e.digest(), e.envelopeHas(envelopeStarts), e.origin()
 		if e.hasMailbox() {

@@ -1,9 +1,6 @@
 package task
 
-import (
-	"bytes"
-	"slices"
-)
+import "slices"
 
 // A suspended task is Scheduled or Blocked, and its reason says what it waits for.
 //
@@ -140,7 +137,7 @@ func (j journal) countEnd(r *record, e entry, state EntryState) (progress bool) 
 
 // isProgress reports whether it restarts the count of failures if the entry gets a state.
 func (e entry) isProgress(state EntryState) bool {
-	return state == EntryDone && (e.kind() != EntrySleep || !bytes.HasSuffix(e.name(), []byte(retrySuffix)))
+	return state == EntryDone && !e.isBackoff()
 }
 
 // finishEntries passes each pending entry to outcome, and ends the entry with the returned state and error text, unless that state is

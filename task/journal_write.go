@@ -93,7 +93,7 @@ func (c *change) findOld(j journal) {
 		c.position = c.old.position()
 	}
 	if c.Interrupt && c.old.state() == EntryFailed {
-		if _, sleep := j.named(EntrySleep, c.Name+retrySuffix); sleep != nil {
+		if sleep := j.backoffOf(c.Name); sleep != nil {
 			c.alsoForget(sleep, c.old)
 		} else if c.old.has(entryReopened) {
 			c.alsoForget(c.old)
@@ -151,6 +151,9 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	}
 	if c.Kind == EntryCheckpoint {
 		m.emitCheckpoint(r)
+	}
+	if c.Attempt != 0 || c.Reopen == ReopenByOperator { // the step has failed an attempt of its own
+		m.failCanary(r)
 	}
 	if !c.changes {
 		return e, OK
@@ -230,7 +233,8 @@ func (w *JournalWrite) validRules() bool {
 		(len(w.Detail) == 0 || failure && len(w.Value) > 0 && len(w.Value)+len(w.Detail) <= MaxEntryValue) &&
 		(w.Reopen == ReopenNever || failure) && (w.Mailbox == "" || w.Kind == EntrySignal) && (w.Until == 0 || w.Kind == EntrySleep) &&
 		(!w.Interrupt || w.Kind == EntryStep && !w.Failed) && (!w.Stopped || w.Interrupt) && (!w.Run || failure || w.Interrupt) &&
-		max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName && (w.Attempt == 0 || failure && w.Attempt <= MaxStepAttempt)
+		max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName && (w.Attempt == 0 || failure && w.Attempt <= MaxStepAttempt) &&
+		(!w.PlainSleep || NamesBackoff(w.Kind, w.Name))
 }
 
 // extension returns the extension of the entry that w adds to j.
@@ -242,6 +246,8 @@ func (w *JournalWrite) extension(j journal) []byte {
 		return newEnvelope(0, 0, false, w.Mailbox)
 	case len(w.Detail) > 0:
 		return j.errorStart(w.Value)
+	case w.PlainSleep:
+		return []byte(plainSleep)
 	}
 	return nil
 }

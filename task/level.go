@@ -93,11 +93,16 @@ func LevelOf(c Command) uint32 {
 		return stepLevel(c.isMessage())
 	case *Rewind:
 		return stepLevel(c.Only)
+	case *CompleteStep:
+		return LevelStepRepairs
 	case *Cancel:
 		if c.Grace != 0 {
 			return LevelStepRules
 		}
 	case *Finish:
+		if slices.ContainsFunc(c.Outcomes, Outcome.missesSteps) {
+			return LevelStepRepairs
+		}
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.UsedSteps }) {
 			return LevelKnownSteps
 		}
@@ -141,7 +146,7 @@ func LevelOf(c Command) uint32 {
 		}
 		return LevelFeatures
 	case *StartOperation:
-		return max(LevelFeatures, teamLevel(c.Team))
+		return max(c.Plan.level(), teamLevel(c.Team))
 	case *DeleteSchedule,
 		*StepOperation, *AbortOperation, *CancelWorkflow, *CloseBatch, *CancelBatch, *NoteArchived, *ResumeCluster, *DrainSession, *ResetQuiet, *AdvanceCounters:
 		return LevelFeatures
@@ -171,6 +176,8 @@ func levelOf(tasks []NewTask) uint32 {
 // level returns the lowest feature level that supports all of t's options.
 func (t *NewTask) level() uint32 {
 	switch {
+	case t.usesStepRepairs():
+		return LevelStepRepairs
 	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Attempt != 0 }):
 		return LevelStepAttempts
 	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Run }):

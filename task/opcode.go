@@ -64,6 +64,7 @@ const (
 	opStepRewindTime
 	opNoteDelay
 	opRecordStarts
+	opCompleteStep
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -126,6 +127,7 @@ func (*Rewind) opcode() opcode            { return opRewind }
 func (*AuditGroup) opcode() opcode        { return opAuditGroup }
 func (*NoteDelay) opcode() opcode         { return opNoteDelay }
 func (*RecordStarts) opcode() opcode      { return opRecordStarts }
+func (*CompleteStep) opcode() opcode      { return opCompleteStep }
 
 // newCommand returns an empty command to decode into, or nil for an unknown opcode.
 func newCommand(op opcode) decodable {
@@ -248,6 +250,8 @@ func newCommand(op opcode) decodable {
 		return new(Signal)
 	case opRewind:
 		return new(Rewind)
+	case opCompleteStep:
+		return new(CompleteStep)
 	case opAuditGroup:
 		return new(AuditGroup)
 	}

@@ -2,6 +2,7 @@ package task
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"strings"
 )
@@ -38,8 +39,8 @@ func (o *operation) hashNow(m *Machine) uint64 {
 }
 
 // check returns Invalid for an inconsistent plan.
-func (p *OperationPlan) check() Code {
-	covered := p.Action.Covers()
+func (p *OperationPlan) check(level uint32) Code {
+	covered := p.Action.CoversAt(level)
 	for _, s := range p.States {
 		if !slices.Contains(covered, s) || s.Finished() != p.Finished() {
 			return Invalid
@@ -52,7 +53,7 @@ func (p *OperationPlan) check() Code {
 }
 
 func (m *Machine) startOperation(c *StartOperation) Result {
-	if code := c.Plan.check(); code != OK {
+	if code := c.Plan.check(m.level); code != OK {
 		return Result{Code: code}
 	}
 	if !m.admitsOperation(c.Team) {
@@ -162,7 +163,7 @@ func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 			m.markDependencyFailed(s, r)
 			return DependencyFailed
 		}
-		return m.retry(s, r)
+		return m.retryNow(s, r)
 	case OperationDelete:
 		return m.delete(s, r, t.State)
 	}
@@ -211,21 +212,45 @@ func (m *Machine) setbacks(r *record) uint32 {
 	return uint32(x.failures) + uint32(x.deaths)
 }
 
-// canary counts the canary tasks whose result is known, and how many of them failed again. A task failed again if it is a dead letter, or
-// is still live and has had another failure or worker death. A task that has since left memory counts as a success.
+// canaryFailed replaces the setbacks of a canary task that is known to have failed again.
+const canaryFailed = math.MaxUint32
+
+// failCanary tells the operations that watch a task with a journal that the task or one of its steps has failed an attempt. The task's
+// setbacks cannot show that: they omit the failures of steps, progress resets them, and a handler may complete after a step has failed.
+func (m *Machine) failCanary(r *record) {
+	if m.operations.unfinished == 0 || r.flags&flagJournal == 0 || m.level < LevelStepRepairs {
+		return
+	}
+	for _, o := range m.operations.all { // the order has no effect
+		if i := slices.Index(o.Canary, r.id); i >= 0 {
+			m.touchOperation(o)
+			o.CanarySetbacks[i] = canaryFailed
+		}
+	}
+}
+
+// canary counts the canary tasks whose result is known, and how many of them failed again. A task failed again if failCanary has marked it,
+// if it is a dead letter, or if it is still live and has had another failure or worker death. Any other task counts as a success once it
+// has left memory, or sleeps beyond the canary wait.
 func (m *Machine) canary(o *Operation) (known, failed int) {
 	for i, id := range o.Canary {
 		s := m.index.get(id)
-		if s == 0 {
-			known++
-			continue
-		}
-		if r := m.tasks.at(s); r.state == DeadLetter || m.setbacks(r) > o.CanarySetbacks[i] {
+		switch {
+		case o.CanarySetbacks[i] == canaryFailed,
+			s != 0 && (m.tasks.at(s).state == DeadLetter || m.setbacks(m.tasks.at(s)) > o.CanarySetbacks[i]):
 			known++
 			failed++
+		case s == 0 || m.sleepsBeyond(m.tasks.at(s), o.NextAt):
+			known++
 		}
 	}
 	return known, failed
+}
+
+// sleepsBeyond reports whether a task only sleeps, and until after the given time.
+func (m *Machine) sleepsBeyond(r *record, t Time) bool {
+	x := m.tasks.extra(r)
+	return m.level >= LevelStepRepairs && x.reason == ReasonSleeping && x.at > t
 }
 
 func (m *Machine) abortOperation(c *AbortOperation) Result {
@@ -386,7 +411,7 @@ func readOperation(id ID, b []byte) (*operation, error) {
 	}
 	o.Why = strings.Clone(r.string())
 	o.StartedAt, o.UpdatedAt, o.EndedAt, o.NextAt = r.int(), r.int(), r.int(), r.int()
-	if r.bad || o.check() != OK || o.Stage < stageOne {
+	if r.bad || o.check(SupportedLevel) != OK || o.Stage < stageOne {
 		return nil, errCorrupt
 	}
 	return o, r.done()

@@ -1,5 +1,7 @@
 package task
 
+import "slices"
+
 // OperationAction is the change that a bulk operation applies to matching tasks.
 type OperationAction uint8
 
@@ -25,7 +27,16 @@ func (a OperationAction) String() string {
 	return "invalid"
 }
 
-// Covers returns the task states to which the action applies.
+// CoversAt is Covers with the states that a feature level adds. From LevelStepRepairs, a retry also applies to blocked tasks, because a task
+// that waits for a signal or a child may be retrying a step too.
+func (a OperationAction) CoversAt(level uint32) []State {
+	if a == OperationRetry && level >= LevelStepRepairs {
+		return []State{Scheduled, Blocked, DeadLetter}
+	}
+	return a.Covers()
+}
+
+// Covers returns the task states to which the action applies at every feature level.
 func (a OperationAction) Covers() []State {
 	switch a {
 	case OperationCancel:
@@ -75,7 +86,7 @@ type OperationPlan struct {
 	Action OperationAction
 	Queue  string // empty matches all queues
 	Kind   string // empty matches all kinds
-	// States selects tasks by state. It must be a subset of the action's Covers, and must not mix live and finished states.
+	// States selects tasks by state. It must be a subset of the action's CoversAt, and must not mix live and finished states.
 	States []State
 	Filter string // CEL expression that the proposer evaluates; empty matches all tasks
 	Name   string // who started it, or why
@@ -87,6 +98,18 @@ type OperationPlan struct {
 	CanaryWait Duration
 	// CanaryFailures is the share of canary tasks that may fail again, in thousandths. A larger share stops the operation.
 	CanaryFailures uint16
+}
+
+// RetriesBlocked reports whether the plan is a retry that selects blocked tasks. It should select only those that are retrying a step.
+func (p *OperationPlan) RetriesBlocked() bool {
+	return p.Action == OperationRetry && slices.Contains(p.States, Blocked)
+}
+
+func (p *OperationPlan) level() uint32 {
+	if p.RetriesBlocked() {
+		return LevelStepRepairs
+	}
+	return LevelFeatures
 }
 
 // Finished reports whether the plan selects finished tasks.
@@ -126,7 +149,7 @@ type Operation struct {
 	// Stage is 1 or 2 during the canary, and 3 afterwards.
 	Stage uint8
 	// Canary lists the tasks that the current canary stage has changed. CanarySetbacks has each task's sum of failures and worker deaths at
-	// that time.
+	// that time, or math.MaxUint32 once a task with a journal has failed again.
 	Canary         []ID
 	CanarySetbacks []uint32
 	// CanaryTasks is the size of the last evaluated canary stage, and CanaryFailed is how many of its tasks failed again.

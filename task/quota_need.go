@@ -14,7 +14,7 @@ const (
 	NeedNew NeedKind = iota
 	// NeedTick is for a schedule's tick; see ScheduleTick.OverQuota.
 	NeedTick
-	// NeedSignal is for a signal or message that its task does not wait for yet.
+	// NeedSignal is for a signal or message that its task does not wait for yet, and for the result of CompleteStep.
 	NeedSignal
 	// NeedChild is for the child of a task.
 	NeedChild
@@ -209,6 +209,9 @@ func (w *needWalk) ofChanges(c Command) bool {
 		}
 	case *Rewind:
 		w.change(&Correct{ID: c.ID, Retry: true})
+	case *CompleteStep:
+		w.change(&Correct{ID: c.ID, Retry: true})
+		w.entry(c.ID, QuotaUse{PayloadBytes: uint64(len(c.Result))})
 	case *Correct:
 		w.change(c)
 	case *StepOperation:
@@ -335,11 +338,20 @@ func (w *needWalk) signal(c *Signal) {
 		d := w.newTask(&t)
 		d.Adds.Add(adds)
 		w.yield(d)
-	case m.index.get(id) != 0:
-		queue, _ := m.measureTask(m.tasks.at(m.index.get(id)))
-		if quotas := m.quotasOf(queue); len(quotas) > 0 && !m.AwaitsSignal(c) {
-			w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
-		}
+	case m.index.get(id) != 0 && m.HasQuotas() && !m.AwaitsSignal(c):
+		w.entry(id, adds)
+	}
+}
+
+// entry yields the need of a value that a client adds to the journal of a task.
+func (w *needWalk) entry(id ID, adds QuotaUse) {
+	s := w.m.index.get(id)
+	if s == 0 {
+		return
+	}
+	queue, _ := w.m.measureTask(w.m.tasks.at(s))
+	if quotas := w.m.quotasOf(queue); len(quotas) > 0 {
+		w.yield(QuotaNeed{Kind: NeedSignal, Quotas: quotas, Adds: adds})
 	}
 }
 

@@ -71,10 +71,14 @@ type Task struct {
 	Cancellation    Cancellation
 	WaitingFor      []string // the sorted names of the signals and mailboxes that a suspended task waits for
 	Unreceived      uint32   // accepted signals and messages that the handler has not reached
+	MissedSteps     []string // entries that the handler had not reached when it last suspended or completed
+	StepRetryAt     Time     // when the earliest backoff of a step ends, if the task is suspended on one
 
 	retried retriedStep // see FailingStep
 	journal journal     // of a task that was decoded from a record
 	steps   []byte      // its encoded stepState, likewise
+
+	missing *missingValues // see LacksValues
 }
 
 // AttemptError is the error of one attempt of a task, or of one of its steps.
@@ -334,6 +338,7 @@ func (m *Machine) decodeRecent(number uint32, f *Finished) (Task, bool) {
 	}
 	m.CorrectFinished(&t)
 	t.Payload, t.PayloadOnDisk = slices.Clone(f.Payload), f.PayloadOnDisk
+	t.missing = f.missing
 	return t, true
 }
 

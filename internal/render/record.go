@@ -18,11 +18,11 @@ import (
 )
 
 // NewRecord converts a task for an export file. It is like NewTask, but uses base64 for any payload, result or journal value that would not
-// be read back byte for byte as embedded JSON. It omits interruptions, the failing step and summaries of errors, which an import
-// ignores, and for which earlier versions refuse a file.
+// be read back byte for byte as embedded JSON. It omits what an import ignores or derives, because earlier versions refuse a file
+// with those fields: interruptions, the failing step, missed steps, summaries of errors, and the marks of backoffs.
 func NewRecord(t *rowlockv1.Task) Task {
 	r := NewTask(t)
-	r.Interruptions, r.FailingStep = nil, nil
+	r.Interruptions, r.FailingStep, r.StepRetryAt, r.MissedSteps = nil, nil, nil, nil
 	for _, list := range [][]TaskError{r.Errors, r.StepErrors} {
 		for i := range list {
 			list[i].Summary = ""
@@ -32,6 +32,9 @@ func NewRecord(t *rowlockv1.Task) Task {
 	r.Result, r.ResultBase64 = exact(t.GetResult())
 	for i, e := range t.GetJournal().GetEntries() {
 		r.Journal.Entries[i].Value, r.Journal.Entries[i].ValueBase64 = exact(e.GetValue())
+		if e.GetBackoff() {
+			r.Journal.Entries[i].Backoff = nil
+		}
 	}
 	return r
 }

@@ -54,6 +54,8 @@ type Step struct {
 	Keep          bool     `json:"keep,omitempty"`
 	Run           bool     `json:"run,omitempty"`
 	Attempt       uint32   `json:"attempt,omitempty"`
+	Backoff       *bool    `json:"backoff,omitempty"`
+	Supplied      bool     `json:"supplied,omitempty"`
 }
 
 // NewSteps converts the entries of a journal.
@@ -123,17 +125,30 @@ func Steps(now time.Time) func(*Table, []Step) {
 			if s.StartedAt != nil && s.FinishedAt != nil {
 				took = Span(s.FinishedAt.Sub(*s.StartedAt))
 			}
-			t.Row(s.Number, s.Kind, s.Name, s.state(retrying), age(s.StartedAt, now), took, s.detail(now))
+			t.Row(s.Number, s.kind(), s.Name, s.state(retrying), age(s.StartedAt, now), took, s.detail(now))
 		}
 	}
+}
+
+// delayedStep returns the name of the step whose backoff the entry is, or false if it is not a backoff. Older servers send no mark.
+func (s Step) delayedStep() (name string, ok bool) {
+	name, ok = strings.CutSuffix(s.Name, " (retry)")
+	return name, ok && s.Kind == rowlockv1.JournalEntry_sleep.String() && (s.Backoff == nil || *s.Backoff)
+}
+
+// kind returns the entry's kind for a table, in which a backoff is not a sleep.
+func (s Step) kind() string {
+	if _, ok := s.delayedStep(); ok {
+		return "backoff"
+	}
+	return s.Kind
 }
 
 // retryingSteps returns the names of the steps that wait for an attempt of their own.
 func retryingSteps(entries []Step) map[string]bool {
 	names := map[string]bool{}
 	for _, s := range entries {
-		name, found := strings.CutSuffix(s.Name, " (retry)")
-		if found && s.Kind == rowlockv1.JournalEntry_sleep.String() && s.State == rowlockv1.JournalEntry_pending.String() {
+		if name, ok := s.delayedStep(); ok && s.State == rowlockv1.JournalEntry_pending.String() {
 			names[name] = true
 		}
 	}
@@ -167,6 +182,8 @@ func (s Step) state(retrying map[string]bool) string {
 		return "awaited"
 	case s.Interrupted:
 		return "interrupted"
+	case s.Supplied:
+		return s.State + " (by an operator)"
 	case s.Kind == rowlockv1.JournalEntry_message.String():
 		return "unreceived"
 	case s.State != rowlockv1.JournalEntry_failed.String() && s.State != rowlockv1.JournalEntry_timed_out.String():
@@ -254,7 +271,7 @@ func (j *Journal) pairs(table *Table, id string, now time.Time) {
 	}
 	retrying := retryingSteps(j.Entries)
 	for _, s := range shown {
-		table.Pair(s.Kind, strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", s.Name, s.state(retrying), s.detail(now)), ": "))
+		table.Pair(s.kind(), strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", s.Name, s.state(retrying), s.detail(now)), ": "))
 	}
 	if int(j.Total) > len(shown) {
 		table.Pair("steps", fmt.Sprintf("%d in total: see 'rowlock task steps %s'", j.Total, id))

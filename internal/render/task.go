@@ -69,6 +69,8 @@ type Task struct {
 	CancelDelivered bool              `json:"cancel_delivered,omitempty"`
 	FailingStep     *TaskError        `json:"failing_step,omitempty"`
 	StepErrors      []TaskError       `json:"step_errors,omitempty"`
+	StepRetryAt     *time.Time        `json:"step_retry_at,omitempty"`
+	MissedSteps     []string          `json:"missed_steps,omitempty"`
 	Journal         *Journal          `json:"journal,omitempty"`
 
 	UniqueWindowSeconds float64        `json:"unique_window_seconds,omitempty"`
@@ -247,6 +249,8 @@ func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("state", t.State)
 	table.Pair("reason", t.Reason)
 	table.Pair("failing step", t.FailingStep.stepFailures())
+	table.Pair("step runs again", Clock(t.StepRetryAt, now))
+	table.Pair("missed steps", strings.Join(t.MissedSteps, ", "))
 	table.Pair("waiting for", strings.Join(t.WaitingFor, ", "))
 	if t.Unreceived > 0 {
 		table.Pair("unreceived", Count(t.Unreceived, "message"))

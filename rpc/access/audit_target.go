@@ -140,7 +140,7 @@ func resourceKind(f protoreflect.FieldDescriptor, prefix string) string {
 		return strings.TrimSpace(prefix)
 	case strings.HasSuffix(string(f.Name()), "queue"), strings.HasSuffix(parent, "QueueRequest"):
 		return "queue"
-	case parent == "StartOperationRequest", parent == "RetryFromStepRequest":
+	case parent == "StartOperationRequest", parent == "RetryFromStepRequest", parent == "CompleteStepRequest":
 		return ""
 	}
 	return "other"

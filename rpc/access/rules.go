@@ -117,6 +117,7 @@ var rules = map[string]rule{
 	pb.StepService_SignalTask_FullMethodName:    {Produce, named},
 	pb.StepService_ListSteps_FullMethodName:     {Observe, named},
 	pb.StepService_RetryFromStep_FullMethodName: {Operate, named},
+	pb.StepService_CompleteStep_FullMethodName:  {Operate, named},
 
 	pb.ClusterService_GetStatus_FullMethodName:          {Observe, membership},
 	pb.ClusterService_ListMembers_FullMethodName:        {Observe, somewhere},

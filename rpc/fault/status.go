@@ -88,6 +88,8 @@ var codeStatus = map[task.Code]codeReason{
 	task.JournalChanged:    {codes.FailedPrecondition, "journal_changed"},
 	task.MailboxFull:       {codes.ResourceExhausted, "mailbox_full"},
 	task.NoSuchStep:        {codes.NotFound, "no_such_step"},
+	task.StepNotFailing:    {codes.FailedPrecondition, "step_not_failing"},
+	task.FailureHandled:    {codes.FailedPrecondition, "failure_handled"},
 	task.TaskSuspended:     {codes.FailedPrecondition, "wrong_state"},
 	task.SchedulePaused:    {codes.FailedPrecondition, "schedule_paused"},
 	task.TickRanEarly:      {codes.FailedPrecondition, "tick_ran_early"},

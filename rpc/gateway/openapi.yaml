@@ -37,6 +37,7 @@ openapiOptions:
     - {message: rowlock.v1.SuspendRequest, option: {jsonSchema: {required: [token]}}}
     - {message: rowlock.v1.SignalTaskRequest, option: {jsonSchema: {required: [name]}}}
     - {message: rowlock.v1.RetryFromStepRequest, option: {jsonSchema: {required: [name]}}}
+    - {message: rowlock.v1.CompleteStepRequest, option: {jsonSchema: {required: [name]}}}
     - {message: rowlock.v1.OutputChunk, option: {jsonSchema: {required: [task_id, token, attempt, sequence]}}}
     - {message: rowlock.v1.StartOperationRequest, option: {jsonSchema: {required: [action]}}}
     - {message: rowlock.v1.CountOperationRequest, option: {jsonSchema: {required: [action]}}}

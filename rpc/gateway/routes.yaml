@@ -216,6 +216,9 @@ http:
     - selector: rowlock.v1.StepService.RetryFromStep
       post: /v1/tasks/{task_id}:rewind
       body: "*"
+    - selector: rowlock.v1.StepService.CompleteStep
+      post: /v1/tasks/{task_id}:complete-step
+      body: "*"
 
     # Operations on many tasks
     - selector: rowlock.v1.OperationService.StartOperation

@@ -63,6 +63,10 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
 		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep),
 		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts), Run: ifSet(e.Run), Attempt: ifSet(e.Attempt),
+		Supplied: ifSet(e.Supplied),
+	}
+	if task.NamesBackoff(e.Kind, e.Name) {
+		out.Backoff = new(!e.PlainSleep)
 	}
 	switch {
 	case e.State != task.EntryFailed:
@@ -156,6 +160,7 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	w.ForgetPrefix = in.GetForgetPrefix()
 	w.Mailbox, w.Candidates, w.Keep, w.Interrupt = in.GetMailbox(), in.GetCandidates(), in.GetKeep(), in.GetInterrupt()
 	w.Run, w.Stopped, w.Attempt = in.GetRun(), in.GetStopped(), in.GetAttempt()
+	w.PlainSleep = isPlainSleep(w.Kind, w.Name, in.Backoff)
 	reopen := slices.Index(reopens[:], in.GetReopen())
 	switch w.Reopen = task.Reopen(max(reopen, 0)); {
 	case w.Kind == task.EntryMessage:
@@ -174,6 +179,8 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 		return fault.Invalid("stopped requires interrupt, and run requires interrupt or error")
 	case w.Attempt != 0 && !w.Failed, w.Attempt > task.MaxStepAttempt:
 		return fault.Invalid("attempt applies only to a step with an error, and is at most %d", task.MaxStepAttempt)
+	case in.GetBackoff() && !task.NamesBackoff(w.Kind, w.Name):
+		return fault.Invalid("backoff applies only to a sleep named \"NAME (retry)\", where NAME is the step's name")
 	case w.Mailbox != "" && (w.Kind != task.EntrySignal || CheckEntryName(w.Mailbox) != nil):
 		return fault.Invalid("mailbox applies only to a signal, and has up to %d bytes without control characters", task.MaxEntryName)
 	case in.GetUntil() == nil:
@@ -189,10 +196,16 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	return CheckLength("", "forget_prefix", w.ForgetPrefix, task.MaxEntryName)
 }
 
+// isPlainSleep reports whether the field backoff says that an entry is not the backoff that its name suggests.
+func isPlainSleep(kind task.EntryKind, name string, backoff *bool) bool {
+	return backoff != nil && !*backoff && task.NamesBackoff(kind, name)
+}
+
 // LimitWrite adapts a write to the cluster's feature level, or refuses it if it needs a higher one. Confirmations are not needed below
 // task.LevelStepRules.
 func LimitWrite(w *task.JournalWrite, level uint32) error {
 	w.ConfirmsFailures = w.ConfirmsFailures && level >= task.LevelStepRules
+	w.PlainSleep = w.PlainSleep && level >= task.LevelStepRepairs
 	if level >= task.LevelStepAttempts {
 		adoptAttempt(w)
 	}
@@ -246,6 +259,29 @@ func Suspension(out *task.Outcome, in *pb.Suspension) error {
 	}
 	out.Kind, out.Await, out.First = task.OutcomeSuspend, in.GetEntries(), in.GetFirst()
 	return nil
+}
+
+// MissedSteps returns the names that a task can keep of those that a worker reports. It never fails, because an outcome must not be lost for
+// the sake of a warning.
+func MissedSteps(names []string, level func() uint32) []string {
+	if len(names) == 0 || level() < task.LevelStepRepairs {
+		return nil
+	}
+	first := slices.Clone(names[:min(len(names), task.MaxMissedSteps)])
+	return slices.DeleteFunc(first, func(name string) bool { return len(name) > task.MaxEntryName })
+}
+
+// CompleteStep checks and converts the result that an operator supplies for a step.
+func CompleteStep(req *pb.CompleteStepRequest) (c *task.CompleteStep, err error) {
+	c = &task.CompleteStep{Name: req.GetName()}
+	if c.ID, err = TaskID("task_id", req.GetTaskId()); err != nil {
+		return nil, err
+	}
+	if err := CheckEntryName(c.Name); err != nil {
+		return nil, err
+	}
+	c.Result, err = bytesOrJSON("result", req.GetResult(), req.GetResultJson(), task.MaxEntryValue)
+	return c, err
 }
 
 // SetAddedBy adds to converted tasks the leases under which they are added to closed batches. It ignores a malformed lease,

@@ -97,6 +97,7 @@ func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	if err = CheckEntryName(e.Name); err != nil {
 		return e, err
 	}
+	e.PlainSleep, e.Supplied = isPlainSleep(e.Kind, e.Name, in.Backoff), in.GetSupplied()
 	state := slices.Index(entryStates[:], in.GetState())
 	switch e.State = task.EntryState(max(state, 0)); {
 	case state <= 0:

@@ -175,6 +175,9 @@ func ReplySize(t *task.Task, omitPayload bool) int {
 	for _, name := range t.WaitingFor[:min(len(t.WaitingFor), maxWaitingFor)] {
 		n += len(name) + 4
 	}
+	for _, name := range t.MissedSteps {
+		n += len(name) + 4
+	}
 	for _, l := range t.Labels {
 		n += len(l.Key) + len(l.Value)
 	}
@@ -192,6 +195,7 @@ const maxWaitingFor = 100
 func setSteps(t *task.Task, out *pb.Task) {
 	out.Journal, out.Unreceived, out.KeyPrefix = ViewJournal(&t.Journal), t.Unreceived, ifSet(t.KeyPrefix)
 	out.WaitingFor = t.WaitingFor[:min(len(t.WaitingFor), maxWaitingFor)]
+	out.MissedSteps, out.StepRetryAt = t.MissedSteps, Timestamp(t.StepRetryAt)
 	out.CancelAt, out.CancelDelivered = Timestamp(t.Cancellation.At), ifSet(t.Cancellation.Delivered != 0)
 	if e, ok := t.FailingStep(); ok {
 		out.FailingStep = ViewError(&e)

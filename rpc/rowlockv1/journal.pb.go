@@ -364,7 +364,11 @@ type JournalEntry struct {
 	Run *bool `protobuf:"varint,27,opt,name=run,proto3,oneof" json:"run,omitempty"`
 	// For a step that waits for its retry, the number of the attempt that failed; see JournalWrite.attempt. In a worker's copy of the
 	// entry, error then starts with "attempt N failed: ", from which workers before 0.6.0 read the number.
-	Attempt       *uint32 `protobuf:"varint,28,opt,name=attempt,proto3,oneof" json:"attempt,omitempty"`
+	Attempt *uint32 `protobuf:"varint,28,opt,name=attempt,proto3,oneof" json:"attempt,omitempty"`
+	// Whether the sleep is the backoff of a step; see JournalWrite.backoff. It is set for sleeps whose names end in " (retry)".
+	Backoff *bool `protobuf:"varint,29,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
+	// An operator supplied the step's result with CompleteStep.
+	Supplied      *bool `protobuf:"varint,30,opt,name=supplied,proto3,oneof" json:"supplied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -595,6 +599,20 @@ func (x *JournalEntry) GetAttempt() uint32 {
 	return 0
 }
 
+func (x *JournalEntry) GetBackoff() bool {
+	if x != nil && x.Backoff != nil {
+		return *x.Backoff
+	}
+	return false
+}
+
+func (x *JournalEntry) GetSupplied() bool {
+	if x != nil && x.Supplied != nil {
+		return *x.Supplied
+	}
+	return false
+}
+
 // Suspension ends a lease without counting an attempt. The task becomes pending when the entries are no longer pending, which may
 // already be the case.
 type Suspension struct {
@@ -681,7 +699,8 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"7\n" +
 	"\vNumberRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\xfb\t\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\xd4\n" +
+	"\n" +
 	"\fJournalEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.rowlock.v1.JournalEntry.KindR\x04kind\x12\x12\n" +
@@ -717,7 +736,9 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x0emessage_digest\x18\x19 \x01(\x06H\x03R\rmessageDigest\x88\x01\x01\x12\x1b\n" +
 	"\x06starts\x18\x1a \x01(\bH\x04R\x06starts\x88\x01\x01\x12\x15\n" +
 	"\x03run\x18\x1b \x01(\bH\x05R\x03run\x88\x01\x01\x12\x1d\n" +
-	"\aattempt\x18\x1c \x01(\rH\x06R\aattempt\x88\x01\x01\"o\n" +
+	"\aattempt\x18\x1c \x01(\rH\x06R\aattempt\x88\x01\x01\x12\x1d\n" +
+	"\abackoff\x18\x1d \x01(\bH\aR\abackoff\x88\x01\x01\x12\x1f\n" +
+	"\bsupplied\x18\x1e \x01(\bH\bR\bsupplied\x88\x01\x01\"o\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10kind_unspecified\x10\x00\x12\b\n" +
 	"\x04step\x10\x01\x12\x0e\n" +
@@ -745,7 +766,10 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\a_startsB\x06\n" +
 	"\x04_runB\n" +
 	"\n" +
-	"\b_attempt\"X\n" +
+	"\b_attemptB\n" +
+	"\n" +
+	"\b_backoffB\v\n" +
+	"\t_supplied\"X\n" +
 	"\n" +
 	"Suspension\x12\x18\n" +
 	"\aentries\x18\x01 \x03(\rR\aentries\x12\x14\n" +

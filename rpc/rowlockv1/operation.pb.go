@@ -147,8 +147,8 @@ type Selection struct {
 	Queue string                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Kind  string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Either live states or finished states. Empty means all live states that the action covers. cancel covers scheduled, blocked, pending,
-	// running and dead_letter. retry covers scheduled and dead_letter. delete covers scheduled, blocked, pending and dead_letter, as well as
-	// completed and cancelled.
+	// running and dead_letter. retry covers scheduled and dead_letter and, from feature level 9, blocked tasks that are retrying a step.
+	// delete covers scheduled, blocked, pending and dead_letter, as well as completed and cancelled.
 	States []Task_State `protobuf:"varint,3,rep,packed,name=states,proto3,enum=rowlock.v1.Task_State" json:"states,omitempty"`
 	// A boolean CEL filter of up to 4 KiB.
 	Where         string `protobuf:"bytes,4,opt,name=where,proto3" json:"where,omitempty"`
@@ -440,8 +440,8 @@ func (x *Operation) GetCanaryFailed() uint32 {
 }
 
 // Canary retries one task, then one percent of the expected tasks (at most 1,000), then the rest. After each of the first two stages, the
-// operation waits until every task in the stage has finished or failed again, through a failed attempt, a timeout or a worker death. It
-// stops if too many fail. Canary applies only to retries.
+// operation waits until every task in the stage has finished or failed again, through a failed attempt, a timeout or a worker death. From
+// feature level 9, a failed attempt of a step counts too. It stops if too many fail. Canary applies only to retries.
 type Canary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The maximum time to wait, 1 s to 24 h. The default is 300.

@@ -134,7 +134,10 @@ type JournalWrite struct {
 	// With error: the number of the step's attempt that failed, if the step will be retried. First write the sleep "NAME (retry)". The
 	// failure is added to the task's step_errors and counts as a failed attempt of its queue and worker, but uses no attempt of the task.
 	// It requires feature level 8. Below that level, start the error with "attempt N failed: " instead.
-	Attempt       uint32 `protobuf:"varint,25,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Attempt uint32 `protobuf:"varint,25,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// For a sleep named "NAME (retry)": true if it is the backoff of the step NAME, and false if it is an ordinary sleep. If it is unset,
+	// and below feature level 9, every sleep with such a name is a backoff.
+	Backoff       *bool `protobuf:"varint,26,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -342,6 +345,13 @@ func (x *JournalWrite) GetAttempt() uint32 {
 		return x.Attempt
 	}
 	return 0
+}
+
+func (x *JournalWrite) GetBackoff() bool {
+	if x != nil && x.Backoff != nil {
+		return *x.Backoff
+	}
+	return false
 }
 
 type WriteJournalRequest struct {
@@ -651,10 +661,12 @@ func (x *ReadJournalResponse) GetJournal() *Journal {
 }
 
 type SuspendRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	Suspension    *Suspension            `protobuf:"bytes,3,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	TaskId     string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Token      uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Suspension *Suspension            `protobuf:"bytes,3,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	// See Outcome.missed_steps.
+	MissedSteps   []string `protobuf:"bytes,4,rep,name=missed_steps,json=missedSteps,proto3" json:"missed_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -706,6 +718,13 @@ func (x *SuspendRequest) GetToken() uint64 {
 func (x *SuspendRequest) GetSuspension() *Suspension {
 	if x != nil {
 		return x.Suspension
+	}
+	return nil
+}
+
+func (x *SuspendRequest) GetMissedSteps() []string {
+	if x != nil {
+		return x.MissedSteps
 	}
 	return nil
 }
@@ -1219,12 +1238,146 @@ func (x *RetryFromStepResponse) GetReplayed() bool {
 	return false
 }
 
+type CompleteStepRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The step's name.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// What the step returns to the handler, up to 1 MiB. Set either this or result_json.
+	Result        []byte          `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	ResultJson    *structpb.Value `protobuf:"bytes,4,opt,name=result_json,json=resultJson,proto3" json:"result_json,omitempty"`
+	RequestId     string          `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompleteStepRequest) Reset() {
+	*x = CompleteStepRequest{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompleteStepRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompleteStepRequest) ProtoMessage() {}
+
+func (x *CompleteStepRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompleteStepRequest.ProtoReflect.Descriptor instead.
+func (*CompleteStepRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *CompleteStepRequest) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *CompleteStepRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CompleteStepRequest) GetResult() []byte {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *CompleteStepRequest) GetResultJson() *structpb.Value {
+	if x != nil {
+		return x.ResultJson
+	}
+	return nil
+}
+
+func (x *CompleteStepRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+// A step that has not failed is refused with FAILED_PRECONDITION and the reason step_not_failing. If the handler has continued after the
+// failure, the reason is failure_handled.
+type CompleteStepResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task's new state.
+	State Task_State `protobuf:"varint,1,opt,name=state,proto3,enum=rowlock.v1.Task_State" json:"state,omitempty"`
+	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
+	Replayed      *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompleteStepResponse) Reset() {
+	*x = CompleteStepResponse{}
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompleteStepResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompleteStepResponse) ProtoMessage() {}
+
+func (x *CompleteStepResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_step_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompleteStepResponse.ProtoReflect.Descriptor instead.
+func (*CompleteStepResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_step_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *CompleteStepResponse) GetState() Task_State {
+	if x != nil {
+		return x.State
+	}
+	return Task_unspecified
+}
+
+func (x *CompleteStepResponse) GetReplayed() bool {
+	if x != nil && x.Replayed != nil {
+		return *x.Replayed
+	}
+	return false
+}
+
 var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xd8\x06\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\x83\a\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -1254,11 +1407,14 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\tinterrupt\x18\x16 \x01(\bR\tinterrupt\x12\x10\n" +
 	"\x03run\x18\x17 \x01(\bR\x03run\x12\x18\n" +
 	"\astopped\x18\x18 \x01(\bR\astopped\x12\x18\n" +
-	"\aattempt\x18\x19 \x01(\rR\aattempt\"2\n" +
+	"\aattempt\x18\x19 \x01(\rR\aattempt\x12\x1d\n" +
+	"\abackoff\x18\x1a \x01(\bH\x00R\abackoff\x88\x01\x01\"2\n" +
 	"\x06Reopen\x12\t\n" +
 	"\x05never\x10\x00\x12\f\n" +
 	"\bby_retry\x10\x01\x12\x0f\n" +
-	"\vby_operator\x10\x02\"G\n" +
+	"\vby_operator\x10\x02B\n" +
+	"\n" +
+	"\b_backoff\"G\n" +
 	"\x13WriteJournalRequest\x120\n" +
 	"\x06writes\x18\x01 \x03(\v2\x18.rowlock.v1.JournalWriteR\x06writes\"P\n" +
 	"\x14WriteJournalResponse\x128\n" +
@@ -1279,13 +1435,14 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x05after\x18\x03 \x01(\rR\x05after\x12\x14\n" +
 	"\x05since\x18\x04 \x01(\fR\x05since\"D\n" +
 	"\x13ReadJournalResponse\x12-\n" +
-	"\ajournal\x18\x01 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\"w\n" +
+	"\ajournal\x18\x01 \x01(\v2\x13.rowlock.v1.JournalR\ajournal\"\x9a\x01\n" +
 	"\x0eSuspendRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x126\n" +
 	"\n" +
 	"suspension\x18\x03 \x01(\v2\x16.rowlock.v1.SuspensionR\n" +
-	"suspension\"?\n" +
+	"suspension\x12!\n" +
+	"\fmissed_steps\x18\x04 \x03(\tR\vmissedSteps\"?\n" +
 	"\x0fSuspendResponse\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"\xb3\x02\n" +
 	"\x11SignalTaskRequest\x12\x17\n" +
@@ -1332,7 +1489,19 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\aremoved\x18\x03 \x03(\v2\x18.rowlock.v1.JournalEntryR\aremoved\x12#\n" +
 	"\rremoved_total\x18\x04 \x01(\rR\fremovedTotal\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed2\xe1\x03\n" +
+	"\t_replayed\"\xb2\x01\n" +
+	"\x13CompleteStepRequest\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06result\x18\x03 \x01(\fR\x06result\x127\n" +
+	"\vresult_json\x18\x04 \x01(\v2\x16.google.protobuf.ValueR\n" +
+	"resultJson\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x05 \x01(\tR\trequestId\"r\n" +
+	"\x14CompleteStepResponse\x12,\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\x12\x1f\n" +
+	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
+	"\t_replayed2\xb4\x04\n" +
 	"\vStepService\x12Q\n" +
 	"\fWriteJournal\x12\x1f.rowlock.v1.WriteJournalRequest\x1a .rowlock.v1.WriteJournalResponse\x12N\n" +
 	"\vReadJournal\x12\x1e.rowlock.v1.ReadJournalRequest\x1a\x1f.rowlock.v1.ReadJournalResponse\x12B\n" +
@@ -1340,7 +1509,8 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"SignalTask\x12\x1d.rowlock.v1.SignalTaskRequest\x1a\x1e.rowlock.v1.SignalTaskResponse\x12H\n" +
 	"\tListSteps\x12\x1c.rowlock.v1.ListStepsRequest\x1a\x1d.rowlock.v1.ListStepsResponse\x12T\n" +
-	"\rRetryFromStep\x12 .rowlock.v1.RetryFromStepRequest\x1a!.rowlock.v1.RetryFromStepResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"\rRetryFromStep\x12 .rowlock.v1.RetryFromStepRequest\x1a!.rowlock.v1.RetryFromStepResponse\x12Q\n" +
+	"\fCompleteStep\x12\x1f.rowlock.v1.CompleteStepRequest\x1a .rowlock.v1.CompleteStepResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_step_proto_rawDescOnce sync.Once
@@ -1355,7 +1525,7 @@ func file_rpc_rowlockv1_step_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_step_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_rpc_rowlockv1_step_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_rpc_rowlockv1_step_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_rpc_rowlockv1_step_proto_goTypes = []any{
 	(JournalWrite_Reopen)(0),      // 0: rowlock.v1.JournalWrite.Reopen
 	(*JournalWrite)(nil),          // 1: rowlock.v1.JournalWrite
@@ -1372,51 +1542,57 @@ var file_rpc_rowlockv1_step_proto_goTypes = []any{
 	(*ListStepsResponse)(nil),     // 12: rowlock.v1.ListStepsResponse
 	(*RetryFromStepRequest)(nil),  // 13: rowlock.v1.RetryFromStepRequest
 	(*RetryFromStepResponse)(nil), // 14: rowlock.v1.RetryFromStepResponse
-	(JournalEntry_Kind)(0),        // 15: rowlock.v1.JournalEntry.Kind
-	(*structpb.Value)(nil),        // 16: google.protobuf.Value
-	(*NewTask)(nil),               // 17: rowlock.v1.NewTask
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
-	(*JournalEntry)(nil),          // 19: rowlock.v1.JournalEntry
-	(*Status)(nil),                // 20: rowlock.v1.Status
-	(*Journal)(nil),               // 21: rowlock.v1.Journal
-	(*Suspension)(nil),            // 22: rowlock.v1.Suspension
-	(Task_State)(0),               // 23: rowlock.v1.Task.State
+	(*CompleteStepRequest)(nil),   // 15: rowlock.v1.CompleteStepRequest
+	(*CompleteStepResponse)(nil),  // 16: rowlock.v1.CompleteStepResponse
+	(JournalEntry_Kind)(0),        // 17: rowlock.v1.JournalEntry.Kind
+	(*structpb.Value)(nil),        // 18: google.protobuf.Value
+	(*NewTask)(nil),               // 19: rowlock.v1.NewTask
+	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*JournalEntry)(nil),          // 21: rowlock.v1.JournalEntry
+	(*Status)(nil),                // 22: rowlock.v1.Status
+	(*Journal)(nil),               // 23: rowlock.v1.Journal
+	(*Suspension)(nil),            // 24: rowlock.v1.Suspension
+	(Task_State)(0),               // 25: rowlock.v1.Task.State
 }
 var file_rpc_rowlockv1_step_proto_depIdxs = []int32{
-	15, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
-	16, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
-	17, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
+	17, // 0: rowlock.v1.JournalWrite.kind:type_name -> rowlock.v1.JournalEntry.Kind
+	18, // 1: rowlock.v1.JournalWrite.value_json:type_name -> google.protobuf.Value
+	19, // 2: rowlock.v1.JournalWrite.child:type_name -> rowlock.v1.NewTask
 	0,  // 3: rowlock.v1.JournalWrite.reopen:type_name -> rowlock.v1.JournalWrite.Reopen
-	18, // 4: rowlock.v1.JournalWrite.until:type_name -> google.protobuf.Timestamp
+	20, // 4: rowlock.v1.JournalWrite.until:type_name -> google.protobuf.Timestamp
 	1,  // 5: rowlock.v1.WriteJournalRequest.writes:type_name -> rowlock.v1.JournalWrite
 	4,  // 6: rowlock.v1.WriteJournalResponse.results:type_name -> rowlock.v1.JournalWriteResult
-	19, // 7: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
-	20, // 8: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
-	19, // 9: rowlock.v1.JournalWriteResult.candidates:type_name -> rowlock.v1.JournalEntry
-	21, // 10: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
-	22, // 11: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
-	23, // 12: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
-	16, // 13: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
-	17, // 14: rowlock.v1.SignalTaskRequest.start:type_name -> rowlock.v1.NewTask
-	21, // 15: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
-	19, // 16: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
-	2,  // 17: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
-	5,  // 18: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
-	7,  // 19: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
-	9,  // 20: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
-	11, // 21: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
-	13, // 22: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
-	3,  // 23: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
-	6,  // 24: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
-	8,  // 25: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
-	10, // 26: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
-	12, // 27: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
-	14, // 28: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
-	23, // [23:29] is the sub-list for method output_type
-	17, // [17:23] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	21, // 7: rowlock.v1.JournalWriteResult.entry:type_name -> rowlock.v1.JournalEntry
+	22, // 8: rowlock.v1.JournalWriteResult.error:type_name -> rowlock.v1.Status
+	21, // 9: rowlock.v1.JournalWriteResult.candidates:type_name -> rowlock.v1.JournalEntry
+	23, // 10: rowlock.v1.ReadJournalResponse.journal:type_name -> rowlock.v1.Journal
+	24, // 11: rowlock.v1.SuspendRequest.suspension:type_name -> rowlock.v1.Suspension
+	25, // 12: rowlock.v1.SuspendResponse.state:type_name -> rowlock.v1.Task.State
+	18, // 13: rowlock.v1.SignalTaskRequest.payload_json:type_name -> google.protobuf.Value
+	19, // 14: rowlock.v1.SignalTaskRequest.start:type_name -> rowlock.v1.NewTask
+	23, // 15: rowlock.v1.ListStepsResponse.journal:type_name -> rowlock.v1.Journal
+	21, // 16: rowlock.v1.RetryFromStepResponse.removed:type_name -> rowlock.v1.JournalEntry
+	18, // 17: rowlock.v1.CompleteStepRequest.result_json:type_name -> google.protobuf.Value
+	25, // 18: rowlock.v1.CompleteStepResponse.state:type_name -> rowlock.v1.Task.State
+	2,  // 19: rowlock.v1.StepService.WriteJournal:input_type -> rowlock.v1.WriteJournalRequest
+	5,  // 20: rowlock.v1.StepService.ReadJournal:input_type -> rowlock.v1.ReadJournalRequest
+	7,  // 21: rowlock.v1.StepService.Suspend:input_type -> rowlock.v1.SuspendRequest
+	9,  // 22: rowlock.v1.StepService.SignalTask:input_type -> rowlock.v1.SignalTaskRequest
+	11, // 23: rowlock.v1.StepService.ListSteps:input_type -> rowlock.v1.ListStepsRequest
+	13, // 24: rowlock.v1.StepService.RetryFromStep:input_type -> rowlock.v1.RetryFromStepRequest
+	15, // 25: rowlock.v1.StepService.CompleteStep:input_type -> rowlock.v1.CompleteStepRequest
+	3,  // 26: rowlock.v1.StepService.WriteJournal:output_type -> rowlock.v1.WriteJournalResponse
+	6,  // 27: rowlock.v1.StepService.ReadJournal:output_type -> rowlock.v1.ReadJournalResponse
+	8,  // 28: rowlock.v1.StepService.Suspend:output_type -> rowlock.v1.SuspendResponse
+	10, // 29: rowlock.v1.StepService.SignalTask:output_type -> rowlock.v1.SignalTaskResponse
+	12, // 30: rowlock.v1.StepService.ListSteps:output_type -> rowlock.v1.ListStepsResponse
+	14, // 31: rowlock.v1.StepService.RetryFromStep:output_type -> rowlock.v1.RetryFromStepResponse
+	16, // 32: rowlock.v1.StepService.CompleteStep:output_type -> rowlock.v1.CompleteStepResponse
+	26, // [26:33] is the sub-list for method output_type
+	19, // [19:26] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_step_proto_init() }
@@ -1426,16 +1602,18 @@ func file_rpc_rowlockv1_step_proto_init() {
 	}
 	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
+	file_rpc_rowlockv1_step_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_step_proto_msgTypes[9].OneofWrappers = []any{}
 	file_rpc_rowlockv1_step_proto_msgTypes[11].OneofWrappers = []any{}
 	file_rpc_rowlockv1_step_proto_msgTypes[13].OneofWrappers = []any{}
+	file_rpc_rowlockv1_step_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_step_proto_rawDesc), len(file_rpc_rowlockv1_step_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	StepService_SignalTask_FullMethodName    = "/rowlock.v1.StepService/SignalTask"
 	StepService_ListSteps_FullMethodName     = "/rowlock.v1.StepService/ListSteps"
 	StepService_RetryFromStep_FullMethodName = "/rowlock.v1.StepService/RetryFromStep"
+	StepService_CompleteStep_FullMethodName  = "/rowlock.v1.StepService/CompleteStep"
 )
 
 // StepServiceClient is the client API for StepService service.
@@ -48,6 +49,10 @@ type StepServiceClient interface {
 	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
 	// under a new ID. With only, it removes no other entry.
 	RetryFromStep(ctx context.Context, in *RetryFromStepRequest, opts ...grpc.CallOption) (*RetryFromStepResponse, error)
+	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
+	// running the step. A dead letter is retried, unless another of its steps could be completed too. A running or finished task is
+	// refused. It requires feature level 9.
+	CompleteStep(ctx context.Context, in *CompleteStepRequest, opts ...grpc.CallOption) (*CompleteStepResponse, error)
 }
 
 type stepServiceClient struct {
@@ -118,6 +123,16 @@ func (c *stepServiceClient) RetryFromStep(ctx context.Context, in *RetryFromStep
 	return out, nil
 }
 
+func (c *stepServiceClient) CompleteStep(ctx context.Context, in *CompleteStepRequest, opts ...grpc.CallOption) (*CompleteStepResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CompleteStepResponse)
+	err := c.cc.Invoke(ctx, StepService_CompleteStep_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // StepServiceServer is the server API for StepService service.
 // All implementations must embed UnimplementedStepServiceServer
 // for forward compatibility.
@@ -139,6 +154,10 @@ type StepServiceServer interface {
 	// named one are kept. Removed children are cancelled, even dead letters. A running task is refused. A finished task is enqueued again
 	// under a new ID. With only, it removes no other entry.
 	RetryFromStep(context.Context, *RetryFromStepRequest) (*RetryFromStepResponse, error)
+	// CompleteStep records a result for a step that waits for its retry or whose failure is provisional, and the task continues without
+	// running the step. A dead letter is retried, unless another of its steps could be completed too. A running or finished task is
+	// refused. It requires feature level 9.
+	CompleteStep(context.Context, *CompleteStepRequest) (*CompleteStepResponse, error)
 	mustEmbedUnimplementedStepServiceServer()
 }
 
@@ -166,6 +185,9 @@ func (UnimplementedStepServiceServer) ListSteps(context.Context, *ListStepsReque
 }
 func (UnimplementedStepServiceServer) RetryFromStep(context.Context, *RetryFromStepRequest) (*RetryFromStepResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RetryFromStep not implemented")
+}
+func (UnimplementedStepServiceServer) CompleteStep(context.Context, *CompleteStepRequest) (*CompleteStepResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CompleteStep not implemented")
 }
 func (UnimplementedStepServiceServer) mustEmbedUnimplementedStepServiceServer() {}
 func (UnimplementedStepServiceServer) testEmbeddedByValue()                     {}
@@ -296,6 +318,24 @@ func _StepService_RetryFromStep_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _StepService_CompleteStep_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CompleteStepRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StepServiceServer).CompleteStep(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: StepService_CompleteStep_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StepServiceServer).CompleteStep(ctx, req.(*CompleteStepRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // StepService_ServiceDesc is the grpc.ServiceDesc for StepService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -326,6 +366,10 @@ var StepService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RetryFromStep",
 			Handler:    _StepService_RetryFromStep_Handler,
+		},
+		{
+			MethodName: "CompleteStep",
+			Handler:    _StepService_CompleteStep_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

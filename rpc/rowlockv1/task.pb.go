@@ -423,6 +423,10 @@ type Task struct {
 	FailingStep *TaskError `protobuf:"bytes,66,opt,name=failing_step,json=failingStep,proto3,oneof" json:"failing_step,omitempty"`
 	// The most recent errors after which a step was retried, oldest first. They are kept from feature level 8.
 	StepErrors []*TaskError `protobuf:"bytes,67,rep,name=step_errors,json=stepErrors,proto3" json:"step_errors,omitempty"`
+	// Up to 10 recorded steps that the handler had not reached when it last suspended or completed. They are kept from feature level 9.
+	MissedSteps []string `protobuf:"bytes,70,rep,name=missed_steps,json=missedSteps,proto3" json:"missed_steps,omitempty"`
+	// When the earliest backoff of a step ends, if the task is suspended and waits for one.
+	StepRetryAt *timestamppb.Timestamp `protobuf:"bytes,71,opt,name=step_retry_at,json=stepRetryAt,proto3" json:"step_retry_at,omitempty"`
 	// Set if the caller has only the viewer role on the queue: payload and result are omitted, and error and progress messages read
 	// "[redacted]".
 	Redacted      *bool `protobuf:"varint,60,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
@@ -862,6 +866,20 @@ func (x *Task) GetFailingStep() *TaskError {
 func (x *Task) GetStepErrors() []*TaskError {
 	if x != nil {
 		return x.StepErrors
+	}
+	return nil
+}
+
+func (x *Task) GetMissedSteps() []string {
+	if x != nil {
+		return x.MissedSteps
+	}
+	return nil
+}
+
+func (x *Task) GetStepRetryAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StepRetryAt
 	}
 	return nil
 }
@@ -2713,7 +2731,7 @@ type Reason struct {
 	// cluster_suspended, delayed, retry_backoff, queue_paused, queue_limit, queue_rate, key_limit, key_rate, singleton, reserved, no_worker,
 	// no_worker_for_kind, no_capable_worker, waits_for_turn, blocked, running, finished, dead_letter, group_paused, workers_busy,
 	// workers_paused, memory_full, quota_full, lost_leases,
-	// operation, sleeping, waiting_for_signal, waiting_for_children, step_failing.
+	// operation, sleeping, waiting_for_signal, waiting_for_children, step_failing, missed_steps.
 	Code    string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// When the cause ends, if known. For waits_for_turn, it is an estimate based on the queue's recent throughput.
@@ -4132,7 +4150,7 @@ var File_rpc_rowlockv1_task_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/task.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xe6\x14\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xc9\x15\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -4209,7 +4227,9 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x10cancel_delivered\x18A \x01(\bH\x01R\x0fcancelDelivered\x88\x01\x01\x12=\n" +
 	"\ffailing_step\x18B \x01(\v2\x15.rowlock.v1.TaskErrorH\x02R\vfailingStep\x88\x01\x01\x126\n" +
 	"\vstep_errors\x18C \x03(\v2\x15.rowlock.v1.TaskErrorR\n" +
-	"stepErrors\x12\x1f\n" +
+	"stepErrors\x12!\n" +
+	"\fmissed_steps\x18F \x03(\tR\vmissedSteps\x12>\n" +
+	"\rstep_retry_at\x18G \x01(\v2\x1a.google.protobuf.TimestampR\vstepRetryAt\x12\x1f\n" +
 	"\bredacted\x18< \x01(\bH\x03R\bredacted\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -4660,94 +4680,95 @@ var file_rpc_rowlockv1_task_proto_depIdxs = []int32{
 	55, // 17: rowlock.v1.Task.cancel_at:type_name -> google.protobuf.Timestamp
 	6,  // 18: rowlock.v1.Task.failing_step:type_name -> rowlock.v1.TaskError
 	6,  // 19: rowlock.v1.Task.step_errors:type_name -> rowlock.v1.TaskError
-	55, // 20: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
-	55, // 21: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
-	55, // 22: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
-	55, // 23: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
-	57, // 24: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
-	55, // 25: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
-	1,  // 26: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
-	52, // 27: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
-	9,  // 28: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
-	53, // 29: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
-	12, // 30: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
-	0,  // 31: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	11, // 32: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
-	3,  // 33: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
-	10, // 34: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
-	55, // 35: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
-	17, // 36: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
-	18, // 37: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
-	5,  // 38: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
-	21, // 39: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
-	57, // 40: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
-	57, // 41: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
-	2,  // 42: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
-	5,  // 43: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 44: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 45: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
-	55, // 46: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
-	55, // 47: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
-	5,  // 48: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 49: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 50: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
-	28, // 51: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
-	55, // 52: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
-	18, // 53: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
-	29, // 54: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 55: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	57, // 56: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
-	34, // 57: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 58: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	34, // 59: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 60: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	55, // 61: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
-	29, // 62: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	2,  // 63: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
-	29, // 64: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 65: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	5,  // 66: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
-	4,  // 67: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
-	54, // 68: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
-	49, // 69: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
-	2,  // 70: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
-	18, // 71: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
-	55, // 72: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
-	13, // 73: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
-	15, // 74: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
-	19, // 75: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
-	22, // 76: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
-	24, // 77: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
-	26, // 78: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
-	30, // 79: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
-	32, // 80: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
-	35, // 81: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
-	37, // 82: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
-	39, // 83: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
-	41, // 84: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
-	43, // 85: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
-	45, // 86: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
-	47, // 87: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
-	14, // 88: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
-	16, // 89: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
-	20, // 90: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
-	23, // 91: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
-	25, // 92: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
-	27, // 93: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
-	31, // 94: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
-	33, // 95: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
-	36, // 96: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
-	38, // 97: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
-	40, // 98: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
-	42, // 99: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
-	44, // 100: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
-	46, // 101: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
-	48, // 102: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
-	88, // [88:103] is the sub-list for method output_type
-	73, // [73:88] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	55, // 20: rowlock.v1.Task.step_retry_at:type_name -> google.protobuf.Timestamp
+	55, // 21: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
+	55, // 22: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
+	55, // 23: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
+	55, // 24: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
+	57, // 25: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
+	55, // 26: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
+	1,  // 27: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
+	52, // 28: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
+	9,  // 29: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
+	53, // 30: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
+	12, // 31: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
+	0,  // 32: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
+	11, // 33: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
+	3,  // 34: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
+	10, // 35: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
+	55, // 36: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
+	17, // 37: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
+	18, // 38: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
+	5,  // 39: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
+	21, // 40: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
+	57, // 41: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
+	57, // 42: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
+	2,  // 43: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
+	5,  // 44: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 45: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 46: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
+	55, // 47: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
+	55, // 48: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
+	5,  // 49: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
+	21, // 50: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 51: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
+	28, // 52: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
+	55, // 53: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
+	18, // 54: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
+	29, // 55: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 56: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	57, // 57: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
+	34, // 58: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 59: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	34, // 60: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	29, // 61: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	55, // 62: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
+	29, // 63: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	2,  // 64: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
+	29, // 65: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	29, // 66: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	5,  // 67: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
+	4,  // 68: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
+	54, // 69: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
+	49, // 70: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
+	2,  // 71: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
+	18, // 72: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
+	55, // 73: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
+	13, // 74: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
+	15, // 75: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
+	19, // 76: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
+	22, // 77: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
+	24, // 78: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
+	26, // 79: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
+	30, // 80: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
+	32, // 81: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
+	35, // 82: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
+	37, // 83: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
+	39, // 84: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
+	41, // 85: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
+	43, // 86: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
+	45, // 87: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
+	47, // 88: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
+	14, // 89: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
+	16, // 90: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
+	20, // 91: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
+	23, // 92: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
+	25, // 93: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
+	27, // 94: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
+	31, // 95: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
+	33, // 96: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
+	36, // 97: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
+	38, // 98: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
+	40, // 99: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
+	42, // 100: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
+	44, // 101: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
+	46, // 102: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
+	48, // 103: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
+	89, // [89:104] is the sub-list for method output_type
+	74, // [74:89] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_task_proto_init() }

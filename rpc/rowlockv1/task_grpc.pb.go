@@ -63,8 +63,8 @@ type TaskServiceClient interface {
 	ExplainTask(ctx context.Context, in *ExplainTaskRequest, opts ...grpc.CallOption) (*ExplainTaskResponse, error)
 	// CancelTasks cancels unfinished tasks, and notifies the workers of running ones.
 	CancelTasks(ctx context.Context, in *CancelTasksRequest, opts ...grpc.CallOption) (*CancelTasksResponse, error)
-	// RetryTasks makes dead letters and scheduled tasks pending immediately. For a finished task, it enqueues a new task that refers to the
-	// old one.
+	// RetryTasks makes dead letters and scheduled tasks pending immediately. In a suspended task, it ends the backoffs of steps, and no
+	// other wait. For a finished task, it enqueues a new task that refers to the old one.
 	RetryTasks(ctx context.Context, in *RetryTasksRequest, opts ...grpc.CallOption) (*RetryTasksResponse, error)
 	// CorrectTasks changes the payload, queue, priority or timeout of tasks and retries them. A live task is changed in place: it keeps its
 	// ID, dependencies, workflow, batch, keys and schedule. A blocked task stays blocked, and a running task is refused. A finished task is
@@ -267,8 +267,8 @@ type TaskServiceServer interface {
 	ExplainTask(context.Context, *ExplainTaskRequest) (*ExplainTaskResponse, error)
 	// CancelTasks cancels unfinished tasks, and notifies the workers of running ones.
 	CancelTasks(context.Context, *CancelTasksRequest) (*CancelTasksResponse, error)
-	// RetryTasks makes dead letters and scheduled tasks pending immediately. For a finished task, it enqueues a new task that refers to the
-	// old one.
+	// RetryTasks makes dead letters and scheduled tasks pending immediately. In a suspended task, it ends the backoffs of steps, and no
+	// other wait. For a finished task, it enqueues a new task that refers to the old one.
 	RetryTasks(context.Context, *RetryTasksRequest) (*RetryTasksResponse, error)
 	// CorrectTasks changes the payload, queue, priority or timeout of tasks and retries them. A live task is changed in place: it keeps its
 	// ID, dependencies, workflow, batch, keys and schedule. A blocked task stays blocked, and a running task is refused. A finished task is

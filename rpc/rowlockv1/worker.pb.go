@@ -562,7 +562,10 @@ type Outcome struct {
 	UsedSteps bool `protobuf:"varint,10,opt,name=used_steps,json=usedSteps,proto3" json:"used_steps,omitempty"`
 	// With snoozed_seconds, why the task did not reach its handler, such as "the endpoint responded with 503". The health of a schedule
 	// then counts the run as not started. It is ignored below feature level 8.
-	Unreached     string `protobuf:"bytes,11,opt,name=unreached,proto3" json:"unreached,omitempty"`
+	Unreached string `protobuf:"bytes,11,opt,name=unreached,proto3" json:"unreached,omitempty"`
+	// With completed or suspended, the names of the recorded steps that this run of the handler did not reach. The first 10 replace
+	// Task.missed_steps. It is ignored below feature level 9.
+	MissedSteps   []string `protobuf:"bytes,12,rep,name=missed_steps,json=missedSteps,proto3" json:"missed_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -693,6 +696,13 @@ func (x *Outcome) GetUnreached() string {
 		return x.Unreached
 	}
 	return ""
+}
+
+func (x *Outcome) GetMissedSteps() []string {
+	if x != nil {
+		return x.MissedSteps
+	}
+	return nil
 }
 
 type isOutcome_Result interface {
@@ -2283,7 +2293,9 @@ type CompleteRequest struct {
 	// Any bytes (base64 in JSON). Set this or result_json.
 	Result []byte `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	// The result as a JSON value.
-	ResultJson    *structpb.Value `protobuf:"bytes,4,opt,name=result_json,json=resultJson,proto3" json:"result_json,omitempty"`
+	ResultJson *structpb.Value `protobuf:"bytes,4,opt,name=result_json,json=resultJson,proto3" json:"result_json,omitempty"`
+	// See Outcome.missed_steps.
+	MissedSteps   []string `protobuf:"bytes,5,rep,name=missed_steps,json=missedSteps,proto3" json:"missed_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2342,6 +2354,13 @@ func (x *CompleteRequest) GetResult() []byte {
 func (x *CompleteRequest) GetResultJson() *structpb.Value {
 	if x != nil {
 		return x.ResultJson
+	}
+	return nil
+}
+
+func (x *CompleteRequest) GetMissedSteps() []string {
+	if x != nil {
+		return x.MissedSteps
 	}
 	return nil
 }
@@ -3225,7 +3244,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x18\n" +
 	"\apercent\x18\x03 \x01(\rR\apercent\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xac\x03\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xcf\x03\n" +
 	"\aOutcome\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x1e\n" +
@@ -3239,7 +3258,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\n" +
 	"used_steps\x18\n" +
 	" \x01(\bR\tusedSteps\x12\x1c\n" +
-	"\tunreached\x18\v \x01(\tR\tunreachedB\b\n" +
+	"\tunreached\x18\v \x01(\tR\tunreached\x12!\n" +
+	"\fmissed_steps\x18\f \x03(\tR\vmissedStepsB\b\n" +
 	"\x06result\"q\n" +
 	"\aFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
@@ -3385,13 +3405,14 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\bstopping\x18\x04 \x03(\v2\x17.rowlock.v1.StopRequestR\bstopping\x125\n" +
 	"\n" +
 	"cancelling\x18\x05 \x03(\v2\x15.rowlock.v1.HeldLeaseR\n" +
-	"cancelling\"\x91\x01\n" +
+	"cancelling\"\xb4\x01\n" +
 	"\x0fCompleteRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x127\n" +
 	"\vresult_json\x18\x04 \x01(\v2\x16.google.protobuf.ValueR\n" +
-	"resultJson\"\x12\n" +
+	"resultJson\x12!\n" +
+	"\fmissed_steps\x18\x05 \x03(\tR\vmissedSteps\"\x12\n" +
 	"\x10CompleteResponse\"\x8a\x01\n" +
 	"\vFailRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +

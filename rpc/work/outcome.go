@@ -40,7 +40,7 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 	out.UsedSteps = o.GetUsedSteps() && s.featureLevel() >= task.LevelKnownSteps
 	switch r := o.GetResult().(type) {
 	case *pb.Outcome_Completed, *pb.Outcome_CompletedJson:
-		out.Kind = task.OutcomeComplete
+		out.Kind, out.MissedSteps = task.OutcomeComplete, message.MissedSteps(o.GetMissedSteps(), s.featureLevel)
 		out.Data, err = s.result(o.GetCompleted(), o.GetCompletedJson())
 		return out, err
 	case *pb.Outcome_Crashed:
@@ -56,6 +56,7 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 		out.Delay, err = message.Microseconds("outcomes.", "snoozed_seconds", r.SnoozedSeconds)
 		return out, err
 	case *pb.Outcome_Suspended:
+		out.MissedSteps = message.MissedSteps(o.GetMissedSteps(), s.featureLevel)
 		return out, s.suspension(&out, r.Suspended)
 	case *pb.Outcome_Released:
 		out.Kind = task.OutcomeRelease
@@ -159,7 +160,7 @@ func (s *Service) Complete(ctx context.Context, req *pb.CompleteRequest) (*pb.Co
 	if err != nil {
 		return nil, err
 	}
-	o.Kind = task.OutcomeComplete
+	o.Kind, o.MissedSteps = task.OutcomeComplete, message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
 	if o.Data, err = s.result(req.GetResult(), req.GetResultJson()); err != nil {
 		return nil, err
 	}
@@ -223,6 +224,7 @@ func (s *Service) Suspend(ctx context.Context, req *pb.SuspendRequest) (*pb.Susp
 	if err := s.suspension(&o, req.GetSuspension()); err != nil {
 		return nil, err
 	}
+	o.MissedSteps = message.MissedSteps(req.GetMissedSteps(), s.featureLevel)
 	state, err := s.finish(ctx, o)
 	return &pb.SuspendResponse{State: message.States[state]}, err
 }

@@ -48,13 +48,31 @@ func Between(since, until time.Time) string {
 	return strings.Join(bounds, " && ")
 }
 
-// FailedOnly narrows the filter of a bulk retry to dead letters and tasks that are waiting for a retry, so that delayed tasks do not run
-// early. A retry that names its states is not narrowed. The CLI and the dashboard share this rule.
+// FailedOnly is FailedOnlyAt for a cluster below task.LevelStepRepairs.
 func FailedOnly(where string, namesStates bool) string {
-	if namesStates {
+	return FailedOnlyAt(task.BaseLevel, where, namesStates)
+}
+
+// FailedOnlyAt narrows the filter of a bulk retry to dead letters and tasks that are waiting for a retry, so that delayed and sleeping tasks
+// do not run early. A retry that names its states is not narrowed. The CLI and the dashboard share this rule.
+func FailedOnlyAt(level uint32, where string, namesStates bool) string {
+	const failed = `state == "dead_letter" || retry_count > 0`
+	switch {
+	case namesStates:
 		return where
+	case level < task.LevelStepRepairs:
+		return And(where, failed)
 	}
-	return And(where, `state == "dead_letter" || retry_count > 0`)
+	return And(where, failed+` || failing_step != ""`)
+}
+
+// OfPlan returns the expression that selects the tasks of a bulk operation. A retry leaves blocked tasks alone, unless they are retrying a
+// step.
+func OfPlan(p *task.OperationPlan) string {
+	if p.RetriesBlocked() {
+		return And(p.Filter, `state != "blocked" || failing_step != ""`)
+	}
+	return p.Filter
 }
 
 // failedAt returns the time at which t became a dead letter or, for other tasks, the time of its last failed attempt. It returns 0 if there

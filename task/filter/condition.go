@@ -313,7 +313,7 @@ func constant(e ast.Expr) ref.Val {
 // useField reports whether a condition may read the named field, and records the part of the task that the field needs.
 func (p *compiler) useField(name string) bool {
 	if p.sort {
-		if name == errorField || name == retriesField {
+		if name == errorField || name == retriesField || name == failingStepField {
 			p.unfailed = true
 			return true
 		}

@@ -106,6 +106,7 @@ var fields = map[string]field{
 	"failed_at":      eventTime(failedAt),
 	"failure_times":  {kind: cel.ListType(cel.TimestampType), part: Whole, get: (*subject).failureTimes},
 	"waiting_for":    {kind: cel.ListType(cel.StringType), part: Whole, get: func(s *subject) any { return s.task.WaitingFor }},
+	failingStepField: textOf(Whole, func(s *subject) string { return failingStep(s.task) }),
 	payloadField:     {kind: cel.DynType, part: Payload, get: (*subject).payload},
 	"payload_bytes":  numberOf(func(s *subject) int64 { return int64(s.task.PayloadLen) }),
 }
@@ -118,6 +119,7 @@ const (
 	priorityField    = "priority"
 	retriesField     = "retry_count"
 	errorField       = "error"
+	failingStepField = "failing_step"
 	fingerprintField = "fingerprint"
 	labelsField      = "labels"
 	payloadField     = "payload"
@@ -225,6 +227,12 @@ func LastError(t *task.Task) string {
 		return t.Errors[n-1].Message
 	}
 	return ""
+}
+
+// failingStep returns the name of the step that a task is retrying, or "".
+func failingStep(t *task.Task) string {
+	e, _ := t.FailingStep()
+	return e.Step
 }
 
 // fieldList lists the field names for the error message about an unknown name.

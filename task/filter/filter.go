@@ -59,7 +59,7 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 func Compile(text string) (*Filter, error) { return compile(text, true) }
 
 // Stored compiles an expression that some version of this package has already accepted. Unlike Compile, it allows comparisons with unknown
-// state and reason names, so that a stored filter keeps its meaning.
+// state and reason names, so that a stored filter keeps its meaning, and the extra length that OfPlan adds.
 func Stored(text string) (*Filter, error) { return compile(text, false) }
 
 func compile(text string, strict bool) (*Filter, error) {
@@ -67,7 +67,7 @@ func compile(text string, strict bool) (*Filter, error) {
 	if strings.TrimSpace(text) == "" {
 		return f, nil
 	}
-	if len(text) > MaxText {
+	if strict && len(text) > MaxText {
 		return nil, fmt.Errorf("the filter is %d bytes long: at most %d are allowed", len(text), MaxText)
 	}
 	env, err := environment()

@@ -46,7 +46,7 @@ func (t *taskChange) eligibleStates() []string {
 	case client.CancelAction:
 		return []string{"scheduled", "blocked", "pending", "running", "dead_letter"}
 	case client.RetryAction:
-		return []string{"scheduled", "dead_letter"}
+		return []string{"scheduled", "blocked", "dead_letter"}
 	}
 	return []string{"scheduled", "blocked", "pending", "dead_letter", "completed", "cancelled"}
 }
@@ -94,7 +94,11 @@ func (t *taskChange) change(ctx context.Context, cmd *cobra.Command, c *cli.Conn
 		in += " that match"
 	}
 	if t.Action == client.RetryAction { // Use a filter, because an older server would ignore failed_only.
-		sel.Where = filter.FailedOnly(t.where, len(t.states) > 0)
+		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+		if err != nil {
+			return err
+		}
+		sel.Where = filter.FailedOnlyAt(status.GetFeatureLevel(), t.where, len(t.states) > 0)
 	}
 	return t.Run(ctx, cmd, c, out, sel, in)
 }
@@ -179,6 +183,9 @@ command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
 By default, a selection covers dead letters and tasks waiting for a retry. --state scheduled also covers
 delayed tasks. --canary retries one task, then 1%, then the rest, and stops if too many fail. A finished task
 can be selected only by ID and is enqueued again.
+
+A step that waits for its retry runs now, and a canary counts its failure. The task's sleeps and waits continue.
+To continue without running the step, use 'rowlock task complete-step'.
 
 With IDs, --payload, --priority, --timeout and --queue correct the tasks before the retry. A task that has not
 finished is changed in place: it keeps its ID, dependencies, workflow, batch, keys and schedule. To change a task

@@ -30,6 +30,7 @@ func Command(p *cli.Program) *cobra.Command {
 		getCommand(p), listCommand(p), searchCommand(p), explainCommand(p), cancelCommand(p), retryCommand(p),
 		editCommand(p), rescheduleCommand(p), moveCommand(p), deleteCommand(p),
 		waitCommand(p), logsCommand(p), watchCommand(p), exportCommand(p), stepsCommand(p), signalCommand(p), sendCommand(p),
+		completeStepCommand(p),
 	)
 	addWaitingForFlag(cmd.Commands())
 	addSearchFlags(p, cmd.Commands())

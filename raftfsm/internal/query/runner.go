@@ -183,7 +183,7 @@ func (o *Runner) filterOf(op *task.Operation) (f *filter.Filter, why string) {
 	if f := o.filters[op.ID]; f != nil {
 		return f, ""
 	}
-	f, err := filter.Stored(op.Filter)
+	f, err := filter.Stored(filter.OfPlan(&op.OperationPlan))
 	if err != nil {
 		return nil, err.Error()
 	}

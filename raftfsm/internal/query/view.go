@@ -58,10 +58,36 @@ func (v *View) Index() uint64 { return v.index }
 // Task returns a live or finished task with its payload. It returns false if the task does not exist or has been trimmed from the history,
 // and store.ErrCorrupt if the data on disk is damaged.
 func (v *View) Task(id task.ID) (task.Task, bool, error) {
-	if t, ok := v.Machine.Task(id); ok {
-		err := v.hydrate(&t)
-		return t, err == nil, err
+	t, ok := v.Machine.Task(id)
+	if !ok {
+		return v.storedTask(id)
 	}
+	err := v.fillValues(&t)
+	if err == nil {
+		err = v.hydrate(&t)
+	}
+	return t, err == nil, err
+}
+
+// fillValues loads the values that a task lacks if it has just finished. They are with the journal's other values until a checkpoint moves
+// them to the history, which the machine learns only afterwards.
+func (v *View) fillValues(t *task.Task) error {
+	if !t.LacksValues() {
+		return nil
+	}
+	stored, moved, err := v.storedTask(t.ID)
+	if err != nil {
+		return err
+	}
+	if moved && stored.QueueNumber == t.QueueNumber && stored.HistorySequence == t.HistorySequence {
+		*t = stored
+		return nil
+	}
+	return v.disk.FillValues(t) // storedTask has opened the disk
+}
+
+// storedTask returns a task from the part of the history that is on disk.
+func (v *View) storedTask(id task.ID) (task.Task, bool, error) {
 	disk, err := v.open()
 	if err != nil {
 		return task.Task{}, false, err

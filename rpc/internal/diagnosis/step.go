@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/rowlock/rowlock/rpc/message"
@@ -10,9 +11,6 @@ import (
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
 )
-
-// retrySuffix ends the name of the sleep between the attempts of a step.
-const retrySuffix = " (retry)"
 
 // suspended describes the journal entries that a suspended task waits for.
 func (v explainer) suspended(t *task.Task) *pb.Reason {
@@ -57,7 +55,7 @@ func (v explainer) withFailingStep(t *task.Task, reasons []*pb.Reason) []*pb.Rea
 	if t.Reason != task.ReasonSleeping {
 		return append(reasons, failing)
 	}
-	if awaited, total, _ := v.Awaited(t.ID, 1); total != 1 || awaited[0].Name != e.Step+retrySuffix {
+	if awaited, total, _ := v.Awaited(t.ID, 1); total != 1 || !awaited[0].BackoffOf(e.Step) {
 		return append([]*pb.Reason{failing}, reasons...)
 	}
 	text += "; its next attempt is at " + clock(t.RunAt) + lastError
@@ -185,7 +183,7 @@ func standing(f *task.StandingFailure) string {
 	return fmt.Sprintf("a retry replays %s, because the handler continued with %q", what, f.Next.Name)
 }
 
-// stepNotes returns the reasons that a task's graceful cancellation and mailboxes add in any state.
+// stepNotes returns the reasons that a task's graceful cancellation, mailboxes and missed steps add in any state.
 func stepNotes(t *task.Task) (out []*pb.Reason) {
 	if c := t.Cancellation; c.Reason != task.NoReason && !t.State.Finished() {
 		text := "is being cancelled, and its handler will be told at a step or wait outside a shield or a compensation"
@@ -204,6 +202,15 @@ func stepNotes(t *task.Task) (out []*pb.Reason) {
 	if t.Unreceived > 0 {
 		out = append(out, &pb.Reason{Code: "unreceived", Message: fmt.Sprintf(
 			"has %s that its handler has not received: see 'rowlock task steps %s'", CountOf(t.Unreceived, "message"), t.ID)})
+	}
+	if len(t.MissedSteps) > 0 {
+		names := make([]string, len(t.MissedSteps))
+		for i, name := range t.MissedSteps {
+			names[i] = strconv.Quote(name)
+		}
+		out = append(out, &pb.Reason{Code: "missed_steps", Message: fmt.Sprintf(
+			"has recorded steps that its handler did not reach when it last suspended or completed: %s; "+
+				"if a deploy renamed a step, it runs again under its new name", strings.Join(names, ", "))})
 	}
 	return out
 }

@@ -129,6 +129,9 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 	case *task.Rewind:
 		refs.tasks = append(refs.tasks, c.ID)
 		refs.add(p.repetition(c))
+	case *task.CompleteStep:
+		refs.tasks = append(refs.tasks, c.ID)
+		refs.add(p.input(c.ID))
 
 	default:
 		return p.deny(p.Method, "all queues")

@@ -30,11 +30,16 @@ func (p *Permit) correctionTarget(c *task.Correct) check {
 	}
 }
 
+// input checks a task whose handler receives a value from the caller.
+func (p *Permit) input(id task.ID) check {
+	return func(v *raftfsm.View) error { return p.runsIn(v, id) }
+}
+
 // signal collects the references of a signal or message.
 func (p *Permit) signal(refs *references, c *task.Signal) error {
 	if c.ID != 0 {
 		refs.tasks = append(refs.tasks, c.ID)
-		refs.add(func(v *raftfsm.View) error { return p.runsIn(v, c.ID) })
+		refs.add(p.input(c.ID))
 		return nil
 	}
 	refs.add(func(v *raftfsm.View) error {

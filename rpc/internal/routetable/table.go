@@ -84,6 +84,7 @@ var All = []Route{
 	{"POST", "/v1/tasks/{id}:wait", "rowlock.v1.WatchService", "WaitTask", true},
 	{"GET", "/v1/tasks/{task_id}/steps", "rowlock.v1.StepService", "ListSteps", false},
 	{"POST", "/v1/tasks/{task_id}:complete", "rowlock.v1.WorkerService", "Complete", true},
+	{"POST", "/v1/tasks/{task_id}:complete-step", "rowlock.v1.StepService", "CompleteStep", true},
 	{"POST", "/v1/tasks/{task_id}:fail", "rowlock.v1.WorkerService", "Fail", true},
 	{"POST", "/v1/tasks/{task_id}:release", "rowlock.v1.WorkerService", "Release", true},
 	{"POST", "/v1/tasks/{task_id}:rewind", "rowlock.v1.StepService", "RetryFromStep", true},
