@@ -43,6 +43,7 @@ export const methodRoles = {
   PutSchedule: ["operator", "admin"],
   ResumeSchedule: ["operator", "admin"],
   TriggerSchedule: ["operator", "admin"],
+  CompleteStep: ["operator", "admin"],
   RetryFromStep: ["operator", "admin"],
   SignalTask: ["producer", "operator", "admin"],
   CancelTasks: ["producer", "operator", "admin"],
