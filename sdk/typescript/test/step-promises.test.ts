@@ -37,13 +37,13 @@ function resolvingLimiter(slots: number): <T>(call: () => Promise<T>) => Promise
     });
 }
 
-async function begin(handler: () => Promise<unknown>, timeout: Duration = "1m") {
+async function begin(handler: () => Promise<unknown>, timeout: Duration = "1m", throwSuspended = false) {
   const warnings: string[] = [];
   const client = new TestClient({ logger: { info: () => {}, warn: (message) => void warnings.push(message) } });
   const type = task("job", { backoff: { delays: ["1h"] }, timeout }, handler);
   const { id } = await client.enqueue(type);
   const run = async (scheduled = false) => {
-    await client.run(type, { scheduled });
+    await client.run(type, { scheduled, throwSuspended });
     await turns();
     return client.get(id);
   };
@@ -73,7 +73,41 @@ describe("the promises of steps", { timeout: 60_000 }, () => {
     assert.deepEqual((await run(true)).result, Array(7).fill("rejected"));
   });
 
-  it("free a shared limiter when their attempt ends, even if nothing awaits them", async () => {
+  it("do not delay a suspension when a limiter's promises follow them", async () => {
+    let limit = resolvingLimiter(2);
+    const down = () => assert.fail("down");
+    const call = (name: string) => limit(() => steps.run(name, down));
+    const handlers = {
+      await: async () => void (await call("a")),
+      all: () => Promise.all([call("a"), call("b")]),
+      allSettled: () => Promise.allSettled([call("a"), call("b")]),
+      race: async () =>
+        void (await limit(() => steps.first("race", [steps.candidate("a", down), steps.timer("late", "1h")]))),
+    };
+    for (const [name, handler] of Object.entries(handlers)) {
+      limit = resolvingLimiter(2); // a suspended handler keeps its slots
+      const { run, warnings } = await begin(handler, "6s");
+      assert.equal((await run()).reason, "sleeping", name);
+      assert.doesNotMatch(warnings.join(), /a suspension was delayed/, name);
+    }
+  });
+
+  it("are reported if a receive starts behind one that has lost a race", async () => {
+    const races = {
+      native: () => Promise.race([steps.receive("old", "inbox"), steps.run("work", () => {})]),
+      first: () => steps.first("race", [steps.message("old", "inbox"), steps.candidate("work", () => {})]),
+    };
+    for (const [name, race] of Object.entries(races)) {
+      const { run, warnings } = await begin(() => race().then(() => steps.receive("new", "inbox")));
+      assert.equal((await run()).reason, "waiting_for_signal");
+      const expected = /"new" waits behind "old", which gets the next message in mailbox "inbox"/;
+      assert.equal(warnings.filter((w) => expected.test(w)).length, name === "native" ? 1 : 0, name);
+    }
+  });
+});
+
+describe("the option throwSuspended", { timeout: 60_000 }, () => {
+  it("frees a shared limiter when an attempt ends, even if nothing awaits the steps", async () => {
     const limit = limiter(1);
     const calls: string[] = [];
     const caught: unknown[] = [];
@@ -90,7 +124,7 @@ describe("the promises of steps", { timeout: 60_000 }, () => {
       const [a, b] = [call("a"), call("b")];
       await a;
       await b;
-    }, "6s"); // b, which waits for the limiter, delays the suspension by a third of that
+    }, "6s", true); // b, which waits for the limiter, delays the suspension by a third of that
     assert.equal((await run()).reason, "sleeping");
     assert.match(warnings.join(), /call the limiter inside the step/);
     await until(() => caught.length === 2);
@@ -98,51 +132,20 @@ describe("the promises of steps", { timeout: 60_000 }, () => {
     assert.deepEqual([(await run(true)).state, calls], ["completed", ["a", "a", "b"]]);
   });
 
-  it("do not delay a suspension when a limiter's promises follow them", async () => {
-    const limit = resolvingLimiter(2);
-    const down = () => assert.fail("down");
-    const call = (name: string) => limit(() => steps.run(name, down));
-    const handlers = {
-      await: async () => void (await call("a")),
-      all: () => Promise.all([call("a"), call("b")]),
-      allSettled: () => Promise.allSettled([call("a"), call("b")]),
-      race: async () =>
-        void (await limit(() => steps.first("race", [steps.candidate("a", down), steps.timer("late", "1h")]))),
-    };
-    for (const [name, handler] of Object.entries(handlers)) {
-      const { run, warnings } = await begin(handler, "6s");
-      assert.equal((await run()).reason, "sleeping", name);
-      assert.doesNotMatch(warnings.join(), /a suspension was delayed/, name);
-    }
-  });
-
-  it("free a shared limiter when a race of steps is suspended", async () => {
+  it("frees a shared limiter when a race of steps is suspended", async () => {
     const limit = limiter(1);
     let calls = 0;
     const flaky = () => steps.candidate("flaky", () => assert.ok(++calls > 1));
-    const { run } = await begin(() => limit(async () => (await steps.first("race", [flaky()])).name));
+    const { run } = await begin(() => limit(async () => (await steps.first("race", [flaky()])).name), "1m", true);
     assert.equal((await run(true)).result, "flaky");
   });
 
-  it("do not keep a loop running that ignores their errors", async () => {
+  it("does not keep a loop running that ignores errors", async () => {
     let tries = 0;
     const { run } = await begin(async () => {
       for (;;) await steps.run("busy", () => assert.fail()).catch(() => tries++);
-    });
+    }, "1m", true);
     assert.deepEqual([(await run()).reason, tries], ["sleeping", 1]);
-  });
-
-  it("are reported if a receive starts behind one that has lost a race", async () => {
-    const races = {
-      native: () => Promise.race([steps.receive("old", "inbox"), steps.run("work", () => {})]),
-      first: () => steps.first("race", [steps.message("old", "inbox"), steps.candidate("work", () => {})]),
-    };
-    for (const [name, race] of Object.entries(races)) {
-      const { run, warnings } = await begin(() => race().then(() => steps.receive("new", "inbox")));
-      assert.equal((await run()).reason, "waiting_for_signal");
-      const expected = /"new" waits behind "old", which gets the next message in mailbox "inbox"/;
-      assert.equal(warnings.filter((w) => expected.test(w)).length, name === "native" ? 1 : 0, name);
-    }
   });
 });
 

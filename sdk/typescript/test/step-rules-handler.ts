@@ -11,7 +11,6 @@ import {
   StepFailed,
   type StepHandle,
   StepTimeout,
-  Suspended,
   steps,
   TaskCancelled,
   task,
@@ -147,7 +146,7 @@ async function noted(s: Scope, op: Op): Promise<void> {
   try {
     value = String((await durable(s, op, label)) ?? "-");
   } catch (e) {
-    if (!(e instanceof Suspended)) note(s, "threw", label, codeOf(e));
+    note(s, "threw", label, codeOf(e));
     throw e;
   }
   if (!["timer", "message", "candidate"].includes(op.op)) note(s, "got", label, value.split(".")[0] ?? "");

@@ -140,8 +140,7 @@ export class ChildFailed extends Permanent {
 /**
  * What middleware receives from `next` when the handler waits. The task is suspended, whatever the middleware returns or throws.
  *
- * A `steps.run` that has no result when its attempt has ended, as during a backoff, rejects with it, so that `finally` blocks can release
- * what they hold. The handler can record nothing more, and should rethrow it.
+ * A handler never sees it, except under the deprecated worker option `throwSuspended`.
  */
 export class Suspended {
   readonly suspended = true;

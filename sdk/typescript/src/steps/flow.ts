@@ -5,10 +5,11 @@ import { causesOf, Permanent, waitForKey } from "../worker/outcome.js";
 import type { RunningTask } from "../worker/running.js";
 import { Branches, handled, type StepZone, zone } from "./branches.js";
 import { StepFailures } from "./deprecated.js";
-import { Suspended, TaskCancelled } from "./errors.js";
+import { TaskCancelled } from "./errors.js";
 import { type Interruption, Journal, Postponed } from "./journal.js";
 import { deadlineOf, Order } from "./order.js";
 import type { Entry, JournalStore } from "./store.js";
+import { Unwinding } from "./unwinding.js";
 
 /** The attempt, as its flow sees it. */
 export interface FlowOwner {
@@ -30,8 +31,6 @@ const BLIND_PATIENCE = 250;
 const BLIND_ERROR_PATIENCE = 5_000;
 /** How soon a wait is refreshed again if its deadline has not passed on the server. */
 const REFRESH_INTERVAL = 100;
-/** The most steps that are rejected after an attempt has ended, which is the size of the largest journal. */
-const MAX_RELEASES = 20_000;
 
 /**
  * Schedules the journal operations of one attempt. An operation that has to wait resolves only if its deadline passes first, so no catch
@@ -41,6 +40,8 @@ export class Flow {
   readonly order = new Order(() => this.#checkSoon());
   readonly journal: Journal;
   readonly failures = new StepFailures(this);
+  /** Undefined without the worker option `throwSuspended`. */
+  readonly unwinding: Unwinding | undefined;
   /** The steps in progress that have not been stopped. */
   readonly steps = new Set<{ stop(isDelivered: boolean): void }>();
   /** The calls of `shield` in progress. They delay that cancellation. */
@@ -76,10 +77,6 @@ export class Flow {
   #isAbandoned = false;
   #isSuspended = false;
   #onIdle: (() => void) | undefined;
-  /** The calls of `steps.run` that have not settled, with their names. */
-  readonly #unsettled = new Map<(error: unknown) => void, string>();
-  /** The names of those that were rejected. It is undefined until the attempt has its outcome. */
-  #released: Set<string> | undefined;
 
   constructor(
     readonly owner: FlowOwner,
@@ -87,6 +84,7 @@ export class Flow {
   ) {
     this.journal = new Journal(store, this.order, () => this.signalSteps());
     if (owner.branches) owner.branches.onChange = () => this.#checkSoon();
+    if (owner.branches && store.terms.throwSuspended) this.unwinding = new Unwinding(owner.branches);
   }
 
   /** Whether an operation that only replays an entry may skip `run`. */
@@ -139,37 +137,9 @@ export class Flow {
     return this.owner.branches?.own(result) ?? result;
   }
 
-  /**
-   * Returns a promise that settles like a step's result, or else rejects once the attempt has its outcome. The handler cannot know that a
-   * step will wait for a retry, so it may hold what other tasks need, such as a limiter's slot, until the step settles.
-   */
-  releasing<T>(name: string, result: Promise<T>): Promise<T> {
-    const { branches } = this.owner;
-    if (!branches) return result; // the rejection could end the process
-    const follow = (resolve: (value: T) => void, reject: (error: unknown) => void): void => {
-      this.#unsettled.set(reject, name);
-      void result.then(resolve, reject).then(() => this.#unsettled.delete(reject));
-      if (this.#released) setImmediate(() => this.#release());
-    };
-    return branches.own(handled(zone.run(undefined, () => new Promise(follow))));
-  }
-
-  /** Rejects the unsettled steps. A loop that ignores errors stops when it repeats a name, or has more names than a journal. */
-  #release(): void {
-    this.#released ??= new Set();
-    for (const [reject, name] of this.#unsettled) {
-      if (this.#released.has(name) || this.#released.size >= MAX_RELEASES) continue;
-      this.#released.add(name);
-      this.#isSuspended = false; // the calls that follow are not those of a late branch
-      this.owner.branches?.unwind();
-      reject(new Suspended());
-    }
-    this.#unsettled.clear();
-  }
-
   async #run<T>(operation: () => Promise<T>): Promise<T> {
     if (this.#closed) {
-      if (this.#isSuspended) this.#noteLateBranch();
+      if (this.#isSuspended && !this.unwinding?.hasRejected) this.#noteLateBranch();
       this.owner.abandon();
       return never();
     }
@@ -334,7 +304,7 @@ export class Flow {
    * the handler's own outcome, if anything does.
    */
   close(thrown: { error: unknown } | undefined): Promise<Interruption | "cancelled" | undefined> {
-    return this.#close(thrown).finally(() => setImmediate(() => this.#release()));
+    return this.#close(thrown).finally(() => this.unwinding?.start());
   }
 
   async #close(thrown: { error: unknown } | undefined): Promise<Interruption | "cancelled" | undefined> {

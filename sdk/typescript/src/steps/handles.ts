@@ -166,7 +166,7 @@ export class EntryHandle {
       journal.dependOn(winner.#entry);
       return winner;
     });
-    return steps.length > 0 ? flow.releasing(name, result) : result;
+    return steps.length > 0 && flow.unwinding ? flow.unwinding.follow(name, result) : result;
   }
 
   static #checked(flow: Flow, list: readonly unknown[]): EntryHandle[] {

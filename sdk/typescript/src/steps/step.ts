@@ -41,7 +41,7 @@ export function step(
   const entry = flow.canReplay && flow.journal.claimIf("step", name, isOpen);
   if (entry) return flow.replayed(entry, recordedValue(entry));
   const result = flow.run(() => new StepCall(flow, isRun, name, fn, options ?? {}, lost).result());
-  return isRun ? flow.releasing(name, result) : result;
+  return isRun && flow.unwinding ? flow.unwinding.follow(name, result) : result;
 }
 
 /** One call of a step. Its methods run within the step's operation. */

@@ -31,15 +31,16 @@ export interface SignalOptions<Payload> {
  * The durable steps of the task whose handler is calling. The handler starts from the top at each attempt, and finds recorded work by its
  * name. Each name can be used once per attempt and kind.
  *
- * A call that has to wait may never return: the task is suspended, and the handler starts again when it can continue.
+ * If the task is suspended while a call waits, the call never settles, so no `catch` or `finally` block runs. The handler starts again when
+ * it can continue.
  */
 export interface Steps {
   /**
    * Returns the recorded value of a step, or runs `fn` and resolves when its value is durable. `fn` runs at least once, and never again
    * once it is recorded. It receives the step's idempotency key.
    *
-   * A step that fails is retried. It throws `StepFailed` once its error is `Permanent` or `final`, or it has used up its attempts. If the
-   * attempt ends before the step does, as during a backoff, it throws `Suspended`, which a `catch` block should rethrow.
+   * A step that fails is retried. It throws `StepFailed` once its error is `Permanent` or `final`, or it has used up its attempts. The
+   * handler sees neither the earlier errors nor the backoffs.
    */
   run<T>(name: string, fn: (idempotencyKey: string) => T, options?: RunOptions): Promise<Awaited<T>>;
   /**

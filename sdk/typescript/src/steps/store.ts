@@ -117,16 +117,22 @@ export interface Written extends Requests {
   iteration?: number;
 }
 
+/** The options of a worker that change what steps do. They are not part of the API. */
+export interface StepModes {
+  /** As in `WorkerConfig`. */
+  stepAsRun?: boolean | undefined;
+  /** As in `WorkerConfig`, where it is deprecated. */
+  throwSuspended?: boolean | undefined;
+}
+
 /** The fields of a lease that concern its journal. */
-export interface Terms extends Requests {
+export interface Terms extends Requests, StepModes {
   /** The first page. */
   journal?: Page | null | undefined;
   feature_level?: number | undefined;
   key_prefix?: string | undefined;
   attempt_baseline?: number | undefined;
   backoff?: ApiBackoff | null | undefined;
-  /** As in `WorkerConfig`. It is not part of the API. */
-  stepAsRun?: boolean | undefined;
   /** Called by `noteCancelling`. It is not part of the API. */
   onCancelling?: () => void;
 }

@@ -161,6 +161,8 @@ export type AttemptOptions = Partial<
   children?: readonly AnyHandledTask[];
   /** As in `WorkerConfig`. */
   stepAsRun?: boolean;
+  /** @deprecated As in `WorkerConfig`. */
+  throwSuspended?: boolean;
 };
 
 /**
@@ -174,7 +176,8 @@ export async function runTask<Input, Payload, Result>(
     : [payload: Input, options?: AttemptOptions]
 ): Promise<Attempt<Result>> {
   if (typeof type?.handler !== "function") throw new RowlockError("invalid", "runTask takes a task with a handler");
-  const { stop, signals = {}, messages = {}, children = [], stepAsRun, ...changes } = options;
+  const { stop, signals = {}, messages = {}, children = [], stepAsRun, throwSuspended, ...changes } = options;
+  const modes = { stepAsRun, throwSuspended };
   const done: Attempt<Result> = { outcome: "completed", progress: [], log: [], output: [] };
   const { bytes, hints } = encodePayload(payload, "the payload");
   const memory = new Memory(loggerOf({ logger: null }));
@@ -207,7 +210,7 @@ export async function runTask<Input, Payload, Result>(
     labels: { ...labels, ...(hints && hintLabels(hints, labels)) },
   };
   const run = async (): Promise<Settled> => {
-    const { journal } = memory.start(stored, client.encoding, stepAsRun, stop);
+    const { journal } = memory.start(stored, client.encoding, modes, stop);
     const surroundings: Surroundings = {
       signal: stop ? AbortSignal.abort(new Stopped(stop)) : new AbortController().signal,
       log: (level, message) => void done.log.push({ level, message }),
@@ -222,7 +225,7 @@ export async function runTask<Input, Payload, Result>(
   for (let resumes = 0; o.kind === "suspended"; resumes++) {
     if (resumes >= MAX_RESUMES) throw new Error(`stopped after 10,000 resumes: does ${type.kind} loop endlessly?`);
     memory.settle(stored, o);
-    await memory.run(client.encoding, [...children, type], { scheduled: true, stepAsRun }, stored);
+    await memory.run(client.encoding, [...children, type], { scheduled: true, ...modes }, stored);
     if (stored.state !== "pending") break;
     o = await run();
   }

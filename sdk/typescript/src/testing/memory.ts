@@ -9,7 +9,7 @@ import { hasEnded, type State } from "../info.js";
 import type { Call, Caller } from "../link.js";
 import { JournalCache } from "../steps/cache.js";
 import { LeaseStore } from "../steps/lease-store.js";
-import { type JournalStore, noteCancelling } from "../steps/store.js";
+import { type JournalStore, noteCancelling, type StepModes } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
@@ -69,6 +69,8 @@ export interface RunSettings {
   middleware?: readonly WorkerMiddleware[];
   /** As in `WorkerConfig`. */
   stepAsRun?: boolean | undefined;
+  /** @deprecated As in `WorkerConfig`. */
+  throwSuspended?: boolean | undefined;
 }
 
 type Answer = (match: string[], body: Record<string, unknown>, query: URLSearchParams, call: Call) => unknown;
@@ -765,9 +767,9 @@ export class Memory implements Caller {
   }
 
   /** Starts an attempt that runs without a worker, and so needs its own access to the journal. */
-  start(t: Stored, encoding: Encoding, stepAsRun?: boolean, stopped?: StopCause): Started & { journal: JournalStore } {
+  start(t: Stored, encoding: Encoding, modes: StepModes, stopped?: StopCause): Started & { journal: JournalStore } {
     const started = this.#lease(t);
-    const given = Object.assign(started.given, { stepAsRun });
+    const given = Object.assign(started.given, modes);
     const access = {
       writer: new JournalWriter(this),
       cache: new JournalCache(),
@@ -783,7 +785,7 @@ export class Memory implements Caller {
   async run(
     encoding: Encoding,
     types: readonly AnyHandledTask[],
-    { scheduled: later = false, middleware, stepAsRun }: RunSettings,
+    { scheduled: later = false, middleware, stepAsRun, throwSuspended }: RunSettings,
     until?: Stored,
   ): Promise<string[]> {
     const { codec } = encoding;
@@ -795,7 +797,7 @@ export class Memory implements Caller {
       if (ran.length >= 10_000)
         throw new Error(`stopped after 10,000 attempts: is ${t.kind} enqueued or snoozed endlessly?`);
       ran.push(t.id);
-      const { journal, given, stop } = this.start(t, encoding, stepAsRun);
+      const { journal, given, stop } = this.start(t, encoding, { stepAsRun, throwSuspended });
       const surroundings: Surroundings = {
         signal: stop.signal,
         log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),

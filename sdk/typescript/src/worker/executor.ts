@@ -75,6 +75,7 @@ export class Executor {
   async execute(lease: Lease): Promise<Settled> {
     const { given } = lease;
     given.stepAsRun = this.config.stepAsRun;
+    given.throwSuspended = this.config.throwSuspended;
     const type = this.#types.get(given.kind) ?? this.#types.get("");
     const surroundings = new LeaseSurroundings(this.client, lease, this.listener, this.#journals);
     try {
