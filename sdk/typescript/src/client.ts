@@ -19,7 +19,14 @@ import { Producer } from "./producer.js";
 import { Queues } from "./queues.js";
 import { Schedules } from "./schedules.js";
 import { type StepInfo, stepInfo } from "./steps/info.js";
-import { type Recipient, type SendOptions, type SendReceipt, sendMessage, sendSignal } from "./steps/messages.js";
+import {
+  encodeStepResult,
+  type Recipient,
+  type SendOptions,
+  type SendReceipt,
+  sendMessage,
+  sendSignal,
+} from "./steps/messages.js";
 import type { Entry, Page } from "./steps/store.js";
 import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, task } from "./task.js";
 import {
@@ -501,6 +508,15 @@ export class Client {
     return this.#rewind(idOf(ref), { name, only: true }, options);
   }
 
+  /**
+   * Supplies the result of a step that keeps failing, for example after its work was done by hand. The task continues as if the step
+   * had returned that value. The step must be waiting for its retry, or have a final failure that the handler has not acted on.
+   */
+  async completeStep(ref: TaskRef, name: string, result?: unknown, options: CallOptions = {}): Promise<void> {
+    const body = { name, result: await encodeStepResult(this, name, result) };
+    await this.change("POST", `/tasks/${part(idOf(ref))}:complete-step`, body, options);
+  }
+
   async #rewind(id: string, body: object, options: CallOptions): Promise<Change> {
     const { task_id } = await this.change<{ task_id: string }>("POST", `/tasks/${part(id)}:rewind`, body, options);
     return task_id === id ? { id } : { id, newId: task_id };
@@ -522,7 +538,7 @@ export class Client {
     );
   }
 
-  /** Makes dead letters and scheduled tasks pending immediately. For a finished task, it creates a new one. */
+  /** Makes dead letters and scheduled tasks pending immediately, and ends the backoffs of steps. For a finished task, it creates a new one. */
   retry(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
     return this.#change("retry", { ids: idsOf(ids) }, options);
   }

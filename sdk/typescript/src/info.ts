@@ -77,6 +77,10 @@ export interface TaskInfo<Result = unknown> {
   failingStep?: TaskError;
   /** The newest errors after which a step was retried, oldest first. */
   stepErrors?: TaskError[];
+  /** When a step is retried, if the task is suspended until then. */
+  stepRetryAt?: Date;
+  /** The first 10 recorded steps that the handler did not reach before it last waited or completed. */
+  missedSteps?: string[];
   /**
    * Why it is a dead letter: `failed`, `attempts_exhausted`, `expired`, `poison`, `dependency_failed`. Why it was cancelled: `cancelled`,
    * `replaced`, `superseded`, `dependency_failed`, `not_needed`, `parent_cancelled`. Why it is suspended: `sleeping`,

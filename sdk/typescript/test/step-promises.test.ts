@@ -120,11 +120,15 @@ describe("the option throwSuspended", { timeout: 60_000 }, () => {
         throw new Error("wrapped", { cause: e });
       }
     };
-    const { run, warnings } = await begin(async () => {
-      const [a, b] = [call("a"), call("b")];
-      await a;
-      await b;
-    }, "6s", true); // b, which waits for the limiter, delays the suspension by a third of that
+    const { run, warnings } = await begin(
+      async () => {
+        const [a, b] = [call("a"), call("b")];
+        await a;
+        await b;
+      },
+      "6s",
+      true,
+    ); // b, which waits for the limiter, delays the suspension by a third of that
     assert.equal((await run()).reason, "sleeping");
     assert.match(warnings.join(), /call the limiter inside the step/);
     await until(() => caught.length === 2);
@@ -142,9 +146,13 @@ describe("the option throwSuspended", { timeout: 60_000 }, () => {
 
   it("does not keep a loop running that ignores errors", async () => {
     let tries = 0;
-    const { run } = await begin(async () => {
-      for (;;) await steps.run("busy", () => assert.fail()).catch(() => tries++);
-    }, "1m", true);
+    const { run } = await begin(
+      async () => {
+        for (;;) await steps.run("busy", () => assert.fail()).catch(() => tries++);
+      },
+      "1m",
+      true,
+    );
     assert.deepEqual([(await run()).reason, tries], ["sleeping", 1]);
   });
 });

@@ -62,7 +62,17 @@ async function perform(request: Request): Promise<object> {
   if (id === undefined) return {};
   if (request.do === "status") {
     const t = await run.client.get(id);
-    return { state: t.state, reason: t.reason, error: t.errors.at(-1)?.message, waiting_for: t.waitingFor };
+    return {
+      state: t.state,
+      reason: t.reason,
+      error: t.errors.at(-1)?.message,
+      waiting_for: t.waitingFor,
+      missed_steps: t.missedSteps,
+    };
+  }
+  if (request.do === "checkpoint") {
+    const entries = await run.client.steps(id);
+    return { result: entries.find((e) => e.kind === "checkpoint" && e.name === request.name)?.value ?? "" };
   }
   const receipt = (await change(run.client, id, request)) ?? {};
   if (receipt.error) throw receipt.error;

@@ -24,6 +24,8 @@ interface Op {
   ms?: number;
   size?: number;
   attempts?: number;
+  backoff?: number;
+  key_name?: string;
   run?: boolean;
   final?: boolean;
   limit?: number;
@@ -110,11 +112,16 @@ async function durable(s: Scope, op: Op, label: string): Promise<unknown> {
     case "step": {
       const fn = (key: string) => effect(s, op, label, key);
       const options = { timeout, signal: s.signal, maxAttempts: op.attempts };
-      if (op.run) return steps.run(name, fn, { ...options, final: op.final ? [ProviderError] : [] });
+      const own = { keyName: op.key_name, backoff: op.backoff ? { delays: [op.backoff] } : undefined };
+      if (op.run) return steps.run(name, fn, { ...options, ...own, final: op.final ? [ProviderError] : [] });
       return steps.step(name, fn, { ...options, ...(op.attempts && { backoff }) });
     }
     case "candidate":
-      return keep(await steps.candidate(name, (key) => effect(s, op, label, key)));
+      return keep(await steps.candidate(name, (key) => effect(s, op, label, key), { keyName: op.key_name }));
+    case "patched":
+      return steps.patched(name);
+    case "now":
+      return (await steps.now(name)).getTime();
     case "sleep":
       return steps.sleep(name, ms);
     case "date":
@@ -219,12 +226,16 @@ async function loop(s: Scope, { name = "", times = 0, do: body }: Op): Promise<v
   }
 }
 
+function version(s: Scope, { then }: Op): Promise<void> {
+  return block(s, readFileSync(s.ledger, "utf8").includes("note deploy") ? then?.new : then?.old);
+}
+
 async function block(s: Scope, ops: Op[] = []): Promise<void> {
   for (const op of ops) {
     if (op.op !== "step") s.signal?.throwIfAborted();
     if (op.op === "pause") await pause(s, op, s.signal);
     else if (op.op === "shield") await steps.shield(() => block(s, op.do));
-    else await ({ try: attempt, parallel, loop, any, status }[op.op] ?? noted)(s, op);
+    else await ({ try: attempt, parallel, loop, any, status, version }[op.op] ?? noted)(s, op);
   }
 }
 

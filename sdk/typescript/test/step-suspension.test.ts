@@ -1,5 +1,6 @@
 // A call that waits never settles, and its abandoned handler leaves nothing behind.
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { getEventListeners } from "node:events";
 import { describe, it } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
@@ -14,22 +15,25 @@ import handler, { calls, type } from "./step-suspension-handler.js";
 const { client } = await serverForFile();
 
 const sandbox = sandboxed(type, new URL("./step-suspension-handler.js", import.meta.url));
-type Modes = Pick<WorkerConfig, "throwSuspended"> & object;
+type Modes = Pick<WorkerConfig, "throwSuspended">;
 
 async function onServer(tasks: typeof handler, name: string, modes: Modes): Promise<unknown> {
-  const { id } = await client.enqueue(type, name);
+  const { id } = await client.enqueue(type, { name, run: randomUUID() });
   const worker = client.worker(tasks, { concurrency: 1, stopOn: [], ...modes });
   void worker.run();
+  await until(() => worker.stats.suspended === 1);
+  await (name === "sleep" ? client.reschedule(id, { delay: 0 }) : client.retry(id));
   return client.result(id).finally(() => worker.stop());
 }
 
 const runners: Record<string, (name: string, modes: Modes) => Promise<unknown>> = {
   "a worker": (name, modes) => onServer(handler, name, modes),
   "a sandbox": (name, modes) => onServer(sandbox, name, modes),
-  runTask: async (name, { throwSuspended = false }) => (await runTask(handler, name, { throwSuspended })).result,
+  runTask: async (name, { throwSuspended = false }) =>
+    (await runTask(handler, { name, run: randomUUID() }, { throwSuspended })).result,
   TestClient: async (name, modes) => {
     const double = new TestClient();
-    await double.enqueue(type, name);
+    await double.enqueue(type, { name, run: randomUUID() });
     return (await double.run(handler, { scheduled: true, ...modes }))[0]?.result;
   },
 };

@@ -479,14 +479,18 @@ describe("steps in tests", () => {
     for (let i = 0; i < 4; i++) {
       await client.run(type);
       const [sleep, step] = await client.steps(id);
-      seen.push([sleep?.name, Math.round((Number(sleep?.deadline) - Number(sleep?.startedAt)) / 60_000), step?.error]);
+      seen.push([
+        sleep?.name,
+        Math.round((Number(sleep?.deadline) - Number(sleep?.startedAt)) / 60_000),
+        step?.attempt,
+      ]);
       client.advance("1d");
     }
     assert.deepEqual(seen, [
-      ["a (retry)", 1, "attempt 1 failed: busy"],
-      ["a (retry)", 1440, "attempt 2 failed: busy"],
-      ["a (retry)", 1440, "attempt 2 failed: busy"],
-      ["a (retry)", 60, "attempt 3 failed: busy"],
+      ["a (retry)", 1, 1],
+      ["a (retry)", 1440, 2],
+      ["a (retry)", 1440, 2],
+      ["a (retry)", 60, 3],
     ]);
   });
 

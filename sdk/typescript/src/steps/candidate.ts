@@ -36,7 +36,7 @@ export class Candidate {
     this.#call = call;
     flow.journal.checkName("step", name);
     // A replay reaches the entries even if it never asks for the result.
-    for (const entry of entriesOf(flow.journal, name)) flow.order.reach(entry);
+    for (const entry of entriesOf(flow.journal, name)) flow.replay.reach(entry);
     if (flow.journal.get("step", name)) flow.journal.claim("step", name);
   }
 

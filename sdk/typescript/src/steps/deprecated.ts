@@ -139,9 +139,9 @@ export class StepFailures {
 
   /** Ends the experiment of the last failure before the first unreached entry, because that entry most likely depends on it. */
   giveUp(): void {
-    const { order } = this.flow;
+    const { order, replay } = this.flow;
     const earliest = Math.min(...this.experiments.map((x) => x.failure.number));
-    const missing = order.expected.find((e) => lastNumber(e) > earliest && !order.hasReached(e));
+    const missing = order.expected.find((e) => lastNumber(e) > earliest && !replay.hasReached(e));
     const rank = (x: Experiment): number =>
       x.isAbort ? 2 : Number(order.timeOf(x.failure) > parseTime(missing?.started_at));
     this.experiments.sort((a, b) => rank(a) - rank(b) || b.failure.number - a.failure.number);
@@ -149,8 +149,8 @@ export class StepFailures {
   }
 
   #isIndependent(failure: Entry): boolean {
-    const { order } = this.flow;
-    return !order.expected.findLast((e) => lastNumber(e) > failure.number && !order.hasReached(e));
+    const { order, replay } = this.flow;
+    return !order.expected.findLast((e) => lastNumber(e) > failure.number && !replay.hasReached(e));
   }
 }
 

@@ -4,10 +4,12 @@ import type { Suspension } from "../worker/outcome.js";
 import { causesOf, Permanent, waitForKey } from "../worker/outcome.js";
 import type { RunningTask } from "../worker/running.js";
 import { Branches, handled, type StepZone, zone } from "./branches.js";
+import type { HeldSave } from "./checkpoint.js";
 import { StepFailures } from "./deprecated.js";
 import { TaskCancelled } from "./errors.js";
 import { type Interruption, Journal, Postponed } from "./journal.js";
 import { deadlineOf, Order } from "./order.js";
+import { Replay } from "./replay.js";
 import type { Entry, JournalStore } from "./store.js";
 import { Unwinding } from "./unwinding.js";
 
@@ -37,7 +39,8 @@ const REFRESH_INTERVAL = 100;
  * or finally block can interfere. Once all branches of the handler have finished or are waiting, the attempt is suspended.
  */
 export class Flow {
-  readonly order = new Order(() => this.#checkSoon());
+  readonly replay = new Replay();
+  readonly order = new Order(this.replay, () => this.#checkSoon());
   readonly journal: Journal;
   readonly failures = new StepFailures(this);
   /** Undefined without the worker option `throwSuspended`. */
@@ -50,8 +53,10 @@ export class Flow {
   readonly shieldedWaits = new Set<Suspension>();
   /** Whether the attempt has started anything that is not recorded. */
   hasStarted = false;
-  /** Each function writes the last save of a checkpoint that has only been replayed so far. */
-  readonly heldSaves = new Map<string, () => unknown>();
+  /** By the names of their checkpoints. */
+  readonly heldSaves = new Map<string, HeldSave>();
+  /** The answers of `patched` that are being read or recorded, by name. */
+  readonly patches = new Map<string, Promise<boolean>>();
   #interruption: Interruption | undefined;
   /** With the entries whose ends can end each wait. */
   readonly #waits = new Map<Suspension, Entry[]>();
@@ -82,7 +87,7 @@ export class Flow {
     readonly owner: FlowOwner,
     store: JournalStore,
   ) {
-    this.journal = new Journal(store, this.order, () => this.signalSteps());
+    this.journal = new Journal(store, this.replay, this.order, () => this.signalSteps());
     if (owner.branches) owner.branches.onChange = () => this.#checkSoon();
     if (owner.branches && store.terms.throwSuspended) this.unwinding = new Unwinding(owner.branches);
   }
@@ -215,7 +220,8 @@ export class Flow {
     this.hasStarted = true;
     if (failures.open.size > 0) this.#precede(() => failures.record());
     if (isNew && journal.unconfirmed.size > 0) this.#precede(() => journal.confirm([...journal.unconfirmed]));
-    if (this.heldSaves.size > 0) this.#precede(() => this.#writeSaves());
+    const saves = this.heldSaves.size > 0 ? this.#takeSaves(false) : [];
+    if (saves.length > 0) this.#precede(() => Promise.all(saves.map((save) => save.write())));
     return this.#preparation;
   }
 
@@ -320,7 +326,8 @@ export class Flow {
     const isSuspended = this.#interruption?.kind === "suspended";
     try {
       await failures.close(hasFailed ? thrown : undefined);
-      if (isSuspended || !(this.#interruption || hasFailed || journal.problem)) await this.#writeSaves();
+      const isComplete = !(this.#interruption || hasFailed || journal.problem);
+      if (isSuspended || isComplete) await Promise.all(this.#takeSaves(isComplete).map((save) => save.write()));
     } catch (e) {
       // Other errors are the journal's problem. A task that has completed does not need the record.
       if (e instanceof Postponed && (this.#interruption || hasFailed)) return this.#outcomeOf(e);
@@ -348,10 +355,11 @@ export class Flow {
     this.#preparation = done;
   }
 
-  #writeSaves(): Promise<unknown> {
-    const writes = [...this.heldSaves.values()].map((write) => write());
-    this.heldSaves.clear();
-    return Promise.all(writes);
+  /** Removes and returns the held saves that cannot take a checkpoint back. The last values of a complete handler are always right. */
+  #takeSaves(isComplete: boolean): HeldSave[] {
+    const due = [...this.heldSaves].filter(([, save]) => isComplete || save.hasCaughtUp());
+    for (const [name] of due) this.heldSaves.delete(name);
+    return due.map(([, save]) => save);
   }
 
   #outcomeOf({ message, outcome }: Postponed): Interruption {

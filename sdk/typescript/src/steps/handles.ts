@@ -129,7 +129,7 @@ export class EntryHandle {
       // A race is recorded as a step if the worker has decided it, so the two kinds share their names.
       const recorded = (): Entry | undefined => journal.get("step", name) ?? journal.get("race", name);
       const decidedByServer = journal.get("race", name);
-      if (decidedByServer) flow.order.reach(decidedByServer);
+      if (decidedByServer) flow.replay.reach(decidedByServer);
       if (!journal.claim("step", name) && steps.length > 0)
         await Candidate.race(flow, name, steps, () => handles.map((h) => h.#entry), keep);
       let race = recorded();

@@ -34,6 +34,10 @@ export interface StepInfo {
   provisional?: boolean;
   /** The entry was cancelled to deliver a graceful cancellation. */
   interrupted?: boolean;
+  /** For a sleep whose name ends in " (retry)", whether it is the backoff of a step. */
+  backoff?: boolean;
+  /** An operator has supplied the step's value. */
+  supplied?: boolean;
   /** The task is suspended and waits for this entry. */
   awaited: boolean;
 }

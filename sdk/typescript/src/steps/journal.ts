@@ -2,6 +2,7 @@ import { isOverload, RowlockError } from "../errors.js";
 import { decodeRecorded, encodeRecorded } from "../values/recorded.js";
 import { type Outcome, Permanent, Stopped } from "../worker/outcome.js";
 import { type Order, parseTime } from "./order.js";
+import type { Replay } from "./replay.js";
 import {
   type Entry,
   type JournalStore,
@@ -72,6 +73,7 @@ export class Journal {
 
   constructor(
     readonly store: JournalStore,
+    private readonly replay: Replay,
     private readonly order: Order,
     private readonly onCancelling: () => void,
   ) {
@@ -147,7 +149,7 @@ export class Journal {
       this.abort(new Permanent(`the ${kind} name ${JSON.stringify(name)} is used twice in one attempt: ${advice}`));
     }
     slot.isUsed = true;
-    if (slot.entry) this.order.reach(slot.entry);
+    if (slot.entry) this.replay.reach(slot.entry);
     return slot.entry;
   }
 
@@ -156,15 +158,15 @@ export class Journal {
     const slot = this.#slots.get(kind)?.get(name);
     if (!slot?.entry || slot.isUsed || !test(slot.entry)) return undefined;
     slot.isUsed = true;
-    this.order.reach(slot.entry);
+    this.replay.reach(slot.entry);
     return slot.entry;
   }
 
-  checkName(what: string, name: string): void {
-    if (typeof name === "string" && NAME.test(name) && Buffer.byteLength(name) <= MAX_NAME) return;
+  checkName(what: string, name: string, limit = MAX_NAME): void {
+    if (typeof name === "string" && NAME.test(name) && Buffer.byteLength(name) <= limit) return;
     const shown = typeof name === "string" ? JSON.stringify(name.slice(0, 40)) : `of type ${typeof name}`;
     this.abort(
-      new Permanent(`the ${what} name ${shown} is invalid: use 1 to ${MAX_NAME} bytes without control characters`),
+      new Permanent(`the ${what} name ${shown} is invalid: use 1 to ${limit} bytes without control characters`),
     );
   }
 
@@ -240,7 +242,7 @@ export class Journal {
     const { entry, iteration, candidates = [] } = result;
     if (iteration && prefix !== undefined) this.#iterations.set(prefix, iteration);
     for (const e of entry || !write.interrupt ? forget : []) {
-      this.order.reach(e);
+      this.replay.reach(e);
       if (this.has(e)) this.#slot(e.kind, e.name).entry = undefined;
     }
     for (const e of candidates) {
@@ -325,6 +327,7 @@ export class Journal {
   #fill({ entries = [], iterations = {} }: Page): void {
     for (const e of entries) this.put(e);
     for (const [prefix, n] of Object.entries(iterations)) this.#iterations.set(prefix, n);
+    this.replay.load(entries);
     this.order.load(entries);
     this.isLoaded = true;
   }

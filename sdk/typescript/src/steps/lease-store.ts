@@ -8,6 +8,7 @@ import type { StopCause } from "../worker/outcome.js";
 import { decodeStored, type LeasedTask } from "../worker/running.js";
 import type { JournalCache } from "./cache.js";
 import {
+  DEPLOYS_LEVEL,
   type Entry,
   type JournalStore,
   MAX_DETAIL,
@@ -120,13 +121,14 @@ export class LeaseStore implements JournalStore {
   #message(write: Write, encoded: Uint8Array | undefined): object {
     const { id: task_id, token, feature_level = 0 } = this.lease.given;
     const { kind, name = "", error, seconds, revision, child, forget, cancel, ...rest } = write;
-    const { value: plain, error_detail: _, isProgress: _p, undoesProgress: _u, run, stopped, ...rules } = rest;
+    const { value: plain, error_detail: _, isProgress: _p, undoesProgress: _u, run, stopped, backoff, ...rules } = rest;
     if (encoded && plain) checkSize(encoded, `the value of ${kind} "${name}"`);
     const value = encoded && plain && base64(encoded);
     const message = { task_id, token, kind, name, value, error, seconds, revision, child, forget, cancel };
     if (feature_level < RULES_LEVEL) return message;
     const error_detail = encoded && !plain && encoded.length <= MAX_DETAIL ? base64(encoded) : undefined;
     Object.assign(message, rules, { confirms_failures: true, error_detail });
+    if (feature_level >= DEPLOYS_LEVEL) Object.assign(message, { backoff });
     return feature_level < RUN_LEVEL ? message : Object.assign(message, run && { run }, stopped && { stopped });
   }
 

@@ -1,4 +1,4 @@
-// Sends signals and messages to tasks.
+// Sends signals, messages and the results of steps to tasks.
 import { randomUUID } from "node:crypto";
 import type { ApiClient, TaskRef } from "../api-client.js";
 import type { CallOptions } from "../call.js";
@@ -9,6 +9,7 @@ import { withLease } from "../lease.js";
 import type { NewTask } from "../task.js";
 import { CALL_OPTIONS, callOptions, optionCheck } from "../unknown-options.js";
 import { snapshot } from "../values/policy.js";
+import { encodeRecorded } from "../values/recorded.js";
 import { checkSize } from "../values/size.js";
 
 /** A task, a task's unique key, or a new task with a unique key. The new task is enqueued only if no task has the key. */
@@ -80,10 +81,19 @@ async function starting(client: ApiClient, task: NewTask): Promise<object> {
   throw new RowlockError("invalid", "a task that a message starts needs a key, as in type.of(payload, { unique })");
 }
 
-async function encode({ encoding, codec }: ApiClient, name: string, payload: unknown): Promise<string> {
+/** Encodes a step's result as a worker would record it. */
+export function encodeStepResult(client: ApiClient, name: string, result: unknown): Promise<string> {
+  const what = `the result of step ${JSON.stringify(name)}`;
+  return seal(client, entrySubject("step", name), encodeRecorded(result, what, client.encoding), what);
+}
+
+async function encode(client: ApiClient, name: string, payload: unknown): Promise<string> {
   const what = `the payload of signal ${JSON.stringify(name)}`;
-  let { bytes } = snapshot(encoding, payload, what, "signal");
-  if (bytes.length > 0) bytes = await codec.encode(entrySubject("signal", name), bytes);
+  return seal(client, entrySubject("signal", name), snapshot(client.encoding, payload, what, "signal").bytes, what);
+}
+
+async function seal({ codec }: ApiClient, subject: string, plain: Uint8Array, what: string): Promise<string> {
+  const bytes = plain.length > 0 ? await codec.encode(subject, plain) : plain;
   checkSize(bytes, what);
   return Buffer.from(bytes).toString("base64");
 }

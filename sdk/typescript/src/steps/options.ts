@@ -20,6 +20,8 @@ export interface RunOptions {
   signal?: AbortSignal | undefined;
   /** The classes of errors that are not retried, also as the cause of another error. */
   final?: readonly (abstract new (...args: never[]) => unknown)[] | undefined;
+  /** Gives the step the idempotency key of a step with this name. A renamed step passes its old name. */
+  keyName?: string | undefined;
 }
 
 /** The options of the deprecated `steps.step`. It has attempts of its own only with `maxAttempts`, and the default backoff. */
@@ -42,12 +44,13 @@ export interface StepPolicy {
 
 const checkOptions = optionCheck<RunOptions & StepOptions>(
   "a step",
-  { maxAttempts: true, backoff: true, timeout: true, signal: true, final: true, errors: true },
+  { maxAttempts: true, backoff: true, timeout: true, signal: true, final: true, keyName: true, errors: true },
   { attempts: "use maxAttempts", retries: "use maxAttempts" },
 );
 
 /** Validates the options of a step that is about to run. */
 export function policyOf({ journal, owner }: Flow, name: string, options: RunOptions, isRun: boolean): StepPolicy {
+  if (options.keyName !== undefined) journal.checkName("key", options.keyName);
   try {
     checkOptions(options, console);
     const timeout = options.timeout === undefined ? 0 : milliseconds(options.timeout, "timeout");

@@ -1,4 +1,5 @@
-import { type Entry, RETRY_SUFFIX } from "./store.js";
+import type { Replay } from "./replay.js";
+import { type Entry, isBackoff, isMarker, RETRY_SUFFIX } from "./store.js";
 
 /** A call that waits in a queue, which is sorted by `time` and then by `number`. */
 interface Turn {
@@ -39,30 +40,29 @@ export class Order {
   #lastWrite = 0;
   /** How many calls of `during` are in progress. */
   #reads = 0;
-  /**
-   * `#expected` has the entries from the first failure on, and `#failures` has its failed steps in reverse order. `#reached` has the
-   * numbers of the entries that the handler has reached.
-   */
+  /** `#expected` has the entries from the first failure on, and `#failures` has its failed steps in reverse order. */
   #expected: Entry[] = [];
   #failures: Entry[] = [];
-  readonly #reached = new Set<number>();
   #hasGivenUp = false;
 
   /** `onChange` must arrange a call of `advance`, after the microtasks. */
-  constructor(private readonly onChange: () => void) {}
+  constructor(
+    private readonly replay: Replay,
+    private readonly onChange: () => void,
+  ) {}
 
   /** Takes the entries that the attempt starts with. */
   load(entries: readonly Entry[]): void {
     const sleeps = new Set<string>();
     for (const e of entries) {
-      if (e.kind === "sleep" && e.name.endsWith(RETRY_SUFFIX)) sleeps.add(e.name.slice(0, -RETRY_SUFFIX.length));
+      if (isBackoff(e)) sleeps.add(e.name.slice(0, -RETRY_SUFFIX.length));
       else if (e.kind === "checkpoint") this.lastCheckpoint = e.number;
-      else if (e.finished_at && e.kind !== "race") this.#recorded.push(e);
+      else if (e.finished_at && e.kind !== "race" && !isMarker(e)) this.#recorded.push(e);
     }
     const isFailure = (e: Entry): unknown =>
       e.interrupted || e.state === "timed_out" || (e.state === "failed" && !sleeps.has(e.name));
     const from = Math.max(this.#recorded.find(isFailure)?.number ?? Infinity, this.lastCheckpoint);
-    this.#expected = entries.filter((e) => e.position && Math.max(e.number, e.position) >= from);
+    this.#expected = entries.filter((e) => e.position && Math.max(e.number, e.position) >= from && !isMarker(e));
     this.#failures = this.#expected.filter((e) => e.kind === "step" && isFailure(e) && !e.reopened).reverse();
     // An attempt learns of a signal or child only at the wait's deadline, so a step that was running comes first.
     const begin = (e: Entry): number => (e.kind === "step" ? spanOf(e).start : spanOf(e).end - INSTANT);
@@ -103,14 +103,6 @@ export class Order {
   /** Returns the time at which the handler gets an entry's result. */
   timeOf(entry: Entry): number {
     return (entry.kind !== "step" && this.#times.get(entry.number)) || spanOf(entry).end;
-  }
-
-  reach({ number }: Entry): void {
-    if (this.#expected.length > 0) this.#reached.add(number);
-  }
-
-  hasReached({ number }: Entry): boolean {
-    return this.#reached.has(number);
   }
 
   /** Delivers a recorded result without a turn, and returns true, if it is the next one and began after the previous one had ended. */
@@ -215,7 +207,7 @@ export class Order {
 
   /** Removes the reached entries from the end of a list. */
   #trim(list: Entry[]): Entry[] {
-    while (list.length > 0 && this.hasReached(list.at(-1) as Entry)) list.pop();
+    while (list.length > 0 && this.replay.hasReached(list.at(-1) as Entry)) list.pop();
     return list;
   }
 }

@@ -1,10 +1,10 @@
-// While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep whose name ends in
-// RETRY_SUFFIX. The write that records the value or the final failure removes the sleep. All SDKs use this form. Below
-// ATTEMPTS_LEVEL, the number is not a field, and the error starts with "attempt N failed: " instead.
+// While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep, marked as a backoff,
+// whose name ends in RETRY_SUFFIX. The write that records the value or the final failure removes the sleep. All SDKs use this form.
+// Below ATTEMPTS_LEVEL, the number is not a field, and the error starts with "attempt N failed: " instead.
 import type { ApiBackoff } from "../options.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Journal } from "./journal.js";
-import { ATTEMPTS_LEVEL, type Entry, RETRY_SUFFIX, type Write } from "./store.js";
+import { ATTEMPTS_LEVEL, type Entry, isBackoff, RETRY_SUFFIX, type Write } from "./store.js";
 
 /** In seconds. */
 const SHORTEST_DELAY = 0.001;
@@ -12,7 +12,8 @@ const LONGEST_DELAY = 100 * 365 * 86_400;
 
 /** Returns the sleep of a step that waits for a retry. */
 export function retrySleep(journal: Journal, name: string): Entry | undefined {
-  return journal.get("sleep", name + RETRY_SUFFIX);
+  const sleep = journal.get("sleep", name + RETRY_SUFFIX);
+  return sleep && isBackoff(sleep) ? sleep : undefined;
 }
 
 /** Returns the entries that a step's value or last failure replaces. */
@@ -38,8 +39,11 @@ export async function scheduleRetry(
   const delay = Math.min(Math.max(delayAfter(attempt, backoff), retryAfter / 1000, SHORTEST_DELAY), LONGEST_DELAY);
   const previous = journal.get("step", name);
   // The sleep comes first, because a failure without it is final.
-  const old = retrySleep(journal, name);
-  const sleep = await journal.write({ kind: "sleep", name: name + RETRY_SUFFIX, seconds: delay }, old && [old]);
+  const old = journal.get("sleep", name + RETRY_SUFFIX);
+  const sleep = await journal.write(
+    { kind: "sleep", name: name + RETRY_SUFFIX, seconds: delay, backoff: true },
+    old && [old],
+  );
   const numbered =
     (journal.store.terms.feature_level ?? 0) >= ATTEMPTS_LEVEL
       ? { attempt }

@@ -3,6 +3,8 @@ import { currentTask, type RunningTask, surroundingsOf } from "../worker/running
 import { Branches, retainZones, zone } from "./branches.js";
 import { Suspended } from "./errors.js";
 import { Flow, type FlowOwner } from "./flow.js";
+import { Replay } from "./replay.js";
+import type { Page } from "./store.js";
 
 // A handler may use another copy of this package than its worker.
 const SCOPE = Symbol.for("rowlock.steps");
@@ -28,6 +30,8 @@ export class Scope implements FlowOwner {
   /** The handler and middleware calls that have not returned, the innermost last. */
   readonly #calls: ((value: unknown) => void)[] = [];
   readonly habits: Habits;
+  /** If the handler runs in a sandbox, the steps that it has missed there. */
+  missedInSandbox: string[] | undefined;
 
   constructor(
     readonly task: RunningTask,
@@ -79,11 +83,38 @@ export class Scope implements FlowOwner {
   abandon(): void {
     this.#calls.pop()?.(new Suspended());
   }
+
+  /** Returns the names of the recorded steps that the attempt has not reached, or undefined if none are recorded. It never rejects. */
+  missedSteps(): string[] | Promise<string[]> | undefined {
+    const { flow, missedInSandbox } = this;
+    if (flow?.journal.isLoaded) {
+      const missed = flow.replay.missed();
+      const alsoMissed = missedInSandbox && new Set(missedInSandbox); // middleware may have reached the others
+      return alsoMissed ? missed.filter((name) => alsoMissed.has(name)) : missed;
+    }
+    if (missedInSandbox) return missedInSandbox;
+    const store = surroundingsOf(this.task).journal();
+    const page = store.terms.journal;
+    if (page?.more) return store.load().then(stepsOf, () => []);
+    return page?.entries?.length ? stepsOf(page) : undefined;
+  }
 }
 
-/** Returns the flow of a task, by default of the one whose handler is calling. */
-export function flowOf(task: RunningTask | undefined = currentTask()): Flow {
+/** Returns what a handler misses that uses no steps. */
+function stepsOf({ entries = [] }: Page): string[] {
+  const replay = new Replay();
+  replay.load(entries);
+  return replay.missed();
+}
+
+/** Returns the flow of the task whose handler is calling. */
+export function flowOf(): Flow {
+  return scopeOf(currentTask()).start();
+}
+
+/** Returns the scope of a running task. */
+export function scopeOf(task: RunningTask | undefined): Scope {
   const scope = (task as { [SCOPE]?: Scope } | undefined)?.[SCOPE];
-  if (scope) return scope.start();
+  if (scope) return scope;
   throw new RowlockError("invalid", "steps can only be used in a task's handler: in a test, call it with runTask");
 }

@@ -44,6 +44,12 @@ export function step(
   return isRun && flow.unwinding ? flow.unwinding.follow(name, result) : result;
 }
 
+/** Records a step without a value, and returns the time at which the server recorded it. Sleeps use the same clock. */
+export async function now(flow: Flow, name = "now"): Promise<Date> {
+  await step(flow, true, name, () => {});
+  return new Date(flow.journal.get("step", name)?.finished_at ?? Number.NaN);
+}
+
 /** One call of a step. Its methods run within the step's operation. */
 class StepCall {
   readonly #journal: Journal;
@@ -74,7 +80,7 @@ class StepCall {
     const entry = this.#journal.claim("step", name);
     const sleep = retrySleep(this.#journal, name);
     flow.failures.open.delete(name);
-    if (sleep) flow.order.reach(sleep);
+    if (sleep) flow.replay.reach(sleep);
     const interrupted = entry?.interrupted ? entry : sleep?.interrupted && sleep;
     if (interrupted) return flow.cancel(interrupted);
     if (entry?.state === "done") return flow.deliver(entry, this.#value(entry));
@@ -208,7 +214,7 @@ class StepCall {
       this.#signal ??= AbortSignal.any(signals.flat());
       return this.#signal;
     };
-    const call = flow.call(name, signal, () => this.fn(keyOf(flow, name)));
+    const call = flow.call(name, signal, () => this.fn(keyOf(flow, this.options.keyName ?? name)));
     if (limit > LONGEST_TIMER) return call;
     return new Promise((resolve, reject) => {
       const cancel = afterHandlerTime(limit, () => {

@@ -15,9 +15,10 @@ import type { Flow } from "./flow.js";
 import { type Child, EntryHandle, type Handle, type Handles, type Results, type StepHandle } from "./handles.js";
 import { isOpen, Postponed } from "./journal.js";
 import type { RunOptions, StepOptions } from "./options.js";
+import { patched } from "./patch.js";
 import { flowOf } from "./scope.js";
-import { keyOf, step } from "./step.js";
-import type { Entry, StepKind, Write } from "./store.js";
+import { keyOf, now, step } from "./step.js";
+import { type Entry, RETRY_SUFFIX, type StepKind, type Write } from "./store.js";
 
 /** How to wait for a signal. */
 export interface SignalOptions<Payload> {
@@ -49,6 +50,14 @@ export interface Steps {
    * @deprecated Use `run`, or the worker option `stepAsRun`.
    */
   step<T>(name: string, fn: (idempotencyKey: string) => T, options?: StepOptions): Promise<Awaited<T>>;
+  /**
+   * Reports whether the task takes the new path of a change to its handler: `if (await steps.patched("fraud-check")) …`. It is false if
+   * earlier attempts have recorded anything that this one has not reached yet, so call it before the handler starts concurrent branches.
+   * The answer is recorded, and later calls with the name return it.
+   */
+  patched(name: string): Promise<boolean>;
+  /** Returns the current time by the clock that sleeps use, and records it as a step. Default name: `now`. */
+  now(name?: string): Promise<Date>;
   /** Returns a key for systems that deduplicate requests. It is the same in every attempt of a step, and new in each iteration of a loop. */
   idempotencyKey(name: string): string;
   /** In a step's function, returns a signal that is aborted by the step's `timeout` or `signal`, a cancellation, or the task's signal. */
@@ -148,7 +157,9 @@ async function timer(flow: Flow, name: string, end: Duration | Date): Promise<En
     if (flow.journal.hasRules) return { until: new Date(Math.max(end.getTime(), 1)).toISOString() };
     return { seconds: Math.max(end.getTime() - Date.now(), 0) / 1000 };
   };
-  return new EntryHandle(flow, await reach(flow, "sleep", name, fields), nothing);
+  // Without the mark, this name would make the sleep a step's backoff.
+  const marked = (): Write => (name.endsWith(RETRY_SUFFIX) ? { ...fields(), backoff: false } : fields());
+  return new EntryHandle(flow, await reach(flow, "sleep", name, marked), nothing);
 }
 
 function sleep(flow: Flow, name: string, end: Duration | Date): Promise<unknown> {
@@ -263,6 +274,8 @@ type StepArguments = [name: string, fn: () => unknown, options?: StepOptions];
 export const steps = {
   run: inFlow((flow, ...args: StepArguments) => step(flow, true, ...args)),
   step: inFlow((flow, ...args: StepArguments) => step(flow, flow.journal.store.terms.stepAsRun === true, ...args)),
+  patched: inFlow(patched),
+  now: asyncInFlow(now),
   idempotencyKey: (name: string) => keyOf(flowOf(), name),
   abortSignal: () => flowOf().step?.signal() ?? flowOf().owner.task.signal,
   checkpoint: inFlow(checkpoint),

@@ -6,6 +6,8 @@ import type { StopCause } from "../worker/outcome.js";
 
 /** The end of the name of the sleep that exists while a step waits for its own retry. */
 export const RETRY_SUFFIX = " (retry)";
+/** The end of the name of the step that records the answer of `patched`. */
+export const PATCH_SUFFIX = " (patch)";
 
 export type StepKind = "step" | "checkpoint" | "sleep" | "signal" | "child" | "race" | "message";
 export type StepState = "pending" | "done" | "failed" | "timed_out" | "cancelled";
@@ -33,6 +35,8 @@ export interface Entry {
   run?: boolean;
   /** The number of the attempt that failed, for a step that waits for its retry. */
   attempt?: number;
+  /** For a sleep whose name ends in RETRY_SUFFIX, false if the handler itself sleeps. */
+  backoff?: boolean | null | undefined;
   /** It delivers a graceful cancellation. */
   interrupted?: boolean;
   mailbox?: string;
@@ -48,6 +52,16 @@ export interface Entry {
   constant?: { value: unknown };
   /** Its parsed times. They are not part of the API. */
   span?: { start: number; end: number };
+}
+
+/** Reports whether an entry is the sleep between the attempts of a step. Without a mark, its name decides. */
+export function isBackoff({ kind, name, backoff }: Entry): boolean {
+  return kind === "sleep" && backoff !== false && name.endsWith(RETRY_SUFFIX);
+}
+
+/** Reports whether an entry records the answer of `patched`. */
+export function isMarker({ kind, name, state }: Entry): boolean {
+  return kind === "step" && state === "done" && name.endsWith(PATCH_SUFFIX);
 }
 
 /** A part of a journal, ordered by entry number. */
@@ -66,6 +80,8 @@ export const RULES_LEVEL = 6;
 export const RUN_LEVEL = 7;
 /** The feature level that `attempt` and an outcome's `used_steps` require. */
 export const ATTEMPTS_LEVEL = 8;
+/** The feature level that `backoff` and an outcome's `missed_steps` require. */
+export const DEPLOYS_LEVEL = 9;
 
 /** The server's limit for `error_detail`, and the limit that leaves room for encryption. */
 export const MAX_DETAIL = 16 << 10;
@@ -101,6 +117,7 @@ export interface Write {
   run?: boolean;
   stopped?: boolean;
   attempt?: number;
+  backoff?: boolean | undefined;
 }
 
 /** What the server asks of an attempt, in a lease or a write's result. */

@@ -14,7 +14,7 @@ import { isDropped, stringify } from "../values/json.js";
 import { decodePayload, encodePayload } from "../values/payload.js";
 import { snapshot } from "../values/policy.js";
 import { decodeResult } from "../values/schema.js";
-import { attempt, type Settled } from "../worker/attempt.js";
+import { attempt, type Settled, warnOfMissedSteps } from "../worker/attempt.js";
 import type { HeartbeatListener, SessionHeartbeats } from "../worker/heartbeats.js";
 import type { ThreadData } from "../worker/messages.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
@@ -219,7 +219,9 @@ export async function runTask<Input, Payload, Result>(
       journal: () => journal,
     };
     const task = await runningTask(PLAIN, given, surroundings, (id) => memory.result(id));
-    return attempt(PLAIN, type, Object.assign(task, changes));
+    const outcome = await attempt(PLAIN, type, Object.assign(task, changes));
+    warnOfMissedSteps(task, outcome);
+    return outcome;
   };
   let o = await run();
   for (let resumes = 0; o.kind === "suspended"; resumes++) {

@@ -1,9 +1,10 @@
 import { errorOf, RowlockError } from "../errors.js";
 import { hasEnded } from "../info.js";
 import {
+  DEPLOYS_LEVEL,
+  isBackoff,
   type Page,
   RETRY_SUFFIX,
-  RUN_LEVEL,
   type StepKind,
   type Terms,
   type Write,
@@ -12,7 +13,7 @@ import {
 import type { Outcome, Suspension } from "../worker/outcome.js";
 import type { ApiNewTask, Stored } from "./records.js";
 import { confirmSteps, reopenSteps, rewound, undoFailure, withoutCancellation } from "./repairs.js";
-import { type Item, isBackoff, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
+import { type Item, isUnreceived, type Message, TaskJournal, view } from "./task-journal.js";
 
 /** A JournalWrite message. */
 export interface ApiWrite extends Omit<Write, "value" | "error_detail" | "child"> {
@@ -87,7 +88,7 @@ export class Journals {
     state.isLeasedToCancel = state.cancellation?.isDelivered === false;
     return {
       journal: { entries, iterations: Object.fromEntries(state.journal.iterations) },
-      feature_level: RUN_LEVEL,
+      feature_level: DEPLOYS_LEVEL,
       key_prefix: state.keyPrefix,
       cancel_requested: state.isLeasedToCancel,
       max_attempts: t.max_attempts + state.baseline,
@@ -223,10 +224,15 @@ export class Journals {
     this.#update(parent);
   }
 
-  /** Prepares the retry of a live task. A dead letter gets another chance at its provisional failures. */
+  /** Prepares the retry of a live task. It ends the backoffs of steps, and a dead letter gets another chance at its provisional failures. */
   retry(t: Stored): void {
     const state = this.#states.get(t.id);
-    if (state?.suspension) throw refuse(`task ${t.id} is suspended`, "wrong_state");
+    if (state?.suspension) {
+      const backoffs = state.journal.watched(state.suspension.entries).filter(isBackoff);
+      if (backoffs.length === 0) throw refuse(`task ${t.id} is suspended`, "wrong_state");
+      for (const e of backoffs) state.journal.finish(e, "done");
+      this.#resume(t);
+    }
     if (t.state !== "dead_letter") return;
     const { entry } = this.#parentOf(t);
     if (entry?.provisional) undoFailure(entry);
@@ -343,6 +349,8 @@ export class Journals {
   #fill(t: Stored, entry: Item, w: ApiWrite): void {
     const { journal, cancellation } = this.#state(t);
     const { kind, value = "", error, error_detail = "", seconds = 0, reopen = "never", run = false } = w;
+    if (w.attempt) entry.attempt = w.attempt;
+    if (kind === "sleep" && entry.name.endsWith(RETRY_SUFFIX)) entry.backoff = w.backoff !== false;
     if (w.interrupt && cancellation) {
       journal.finish(entry, "cancelled", { interrupted: true });
       cancellation.isDelivered = true;

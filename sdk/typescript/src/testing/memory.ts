@@ -9,10 +9,11 @@ import { hasEnded, type State } from "../info.js";
 import type { Call, Caller } from "../link.js";
 import { JournalCache } from "../steps/cache.js";
 import { LeaseStore } from "../steps/lease-store.js";
-import { type JournalStore, noteCancelling, type StepModes } from "../steps/store.js";
+import { MAX_MISSED } from "../steps/replay.js";
+import { type Entry, type JournalStore, noteCancelling, type StepModes } from "../steps/store.js";
 import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
-import { attempt, type Settled, type WorkerMiddleware } from "../worker/attempt.js";
+import { attempt, type Settled, type WorkerMiddleware, warnOfMissedSteps } from "../worker/attempt.js";
 import { type StopCause, Stopped } from "../worker/outcome.js";
 import { runningTask, type Surroundings } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
@@ -27,6 +28,8 @@ import { UniqueKeys } from "./unique-keys.js";
 const LEASE_RESULTS = 256 << 10; // of the parents of one task
 const REQUEST_RESULTS = 64 << 10; // of the parents that have completed before one enqueue request
 const FINISHED_VALUE = 256; // of one entry in the journal of a finished task
+const FINISHED_CHECKPOINT = 128 << 10; // of one checkpoint there
+const FINISHED_CHECKPOINTS = 1 << 20; // of all its checkpoints
 
 /** A task's parent, even if it is deleted. */
 interface ParentLink {
@@ -450,7 +453,10 @@ export class Memory implements Caller {
     const { entries = [] } = this.#journals.page(t.id);
     const isFinished = t.state === "completed" || t.state === "cancelled";
     const limit = query.get("omit_values") === "true" ? 0 : isFinished ? FINISHED_VALUE : Number.POSITIVE_INFINITY;
-    const kept = entries.map((e) => (sizeOf(e.value) > limit ? { ...e, value: "", value_omitted: true } : e));
+    const spared = new Set(limit === FINISHED_VALUE ? keptCheckpoints(entries) : []);
+    const kept = entries.map((e) =>
+      sizeOf(e.value) > limit && !spared.has(e) ? { ...e, value: "", value_omitted: true } : e,
+    );
     return { journal: { entries: kept } };
   }
 
@@ -810,6 +816,7 @@ export class Memory implements Caller {
       const cancel = timeout > 0 ? afterHandlerTime(timeout, () => stop.abort(new Stopped("timeout"))) : undefined;
       const outcome = await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware);
       cancel?.();
+      warnOfMissedSteps(task, outcome);
       this.settle(t, outcome);
     }
     return ran;
@@ -820,6 +827,7 @@ export class Memory implements Caller {
     this.#running.delete(t);
     if (t.state === "running" && o.kind !== "completed" && o.kind !== "suspended") this.#journals.attempted(t, o);
     if (hasEnded(t.state)) return; // it was cancelled
+    if (o.kind === "completed" || o.kind === "suspended") t.missed_steps = o.missed?.slice(0, MAX_MISSED) ?? [];
     const later = (ms: number): void =>
       void Object.assign(t, { run_at: new Date(this.now + ms).toISOString(), state: ms > 0 ? "scheduled" : "pending" });
     if (o.kind === "completed") this.#complete(t, o.bytes);
@@ -866,6 +874,18 @@ function shown(t: Stored, query: URLSearchParams): object {
 
 function withoutValues(t: Stored): object {
   return { ...t, payload: "", payload_bytes: sizeOf(t.payload), result: "" };
+}
+
+/** Returns the checkpoints whose large values a finished task keeps. The smaller ones come first. */
+function keptCheckpoints(entries: Entry[]): Entry[] {
+  const large = entries.filter((e) => e.kind === "checkpoint" && sizeOf(e.value) > FINISHED_VALUE);
+  let total = 0;
+  return large
+    .sort((a, b) => sizeOf(a.value) - sizeOf(b.value))
+    .filter((e) => {
+      total += sizeOf(e.value);
+      return sizeOf(e.value) <= FINISHED_CHECKPOINT && total <= FINISHED_CHECKPOINTS;
+    });
 }
 
 function sizeOf(base64 = ""): number {

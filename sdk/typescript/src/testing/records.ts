@@ -40,6 +40,7 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   spawned_by?: string;
   waiting_for?: string[];
   unreceived?: number;
+  missed_steps?: string[];
   cancel_at?: string;
   expires_at?: string | undefined;
   state: State;

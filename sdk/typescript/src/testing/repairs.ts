@@ -1,5 +1,5 @@
 // What retries and an operator's repairs do to a journal of the test client.
-import { RETRY_SUFFIX } from "../steps/store.js";
+import { isBackoff, RETRY_SUFFIX } from "../steps/store.js";
 import { type Item, isUnreceived, type TaskJournal } from "./task-journal.js";
 
 /** Reopens the provisional failures of steps. One that no entry follows is removed, unless it may compensate another. */
@@ -24,7 +24,7 @@ export function undoFailure(child: Item): void {
 /** Returns the entries that remain when a named one is repeated. Unless `only` is set, later ones and their races' losers go too. */
 export function rewound(journal: TaskJournal, name: string, only: boolean): Item[] {
   const isNamed = (e: Item): boolean =>
-    (e.name === name && e.kind !== "message") || (e.kind === "sleep" && e.name === name + RETRY_SUFFIX);
+    (e.name === name && e.kind !== "message") || (isBackoff(e) && e.name === name + RETRY_SUFFIX);
   const named = journal.items.filter(isNamed);
   const from = only ? Number.POSITIVE_INFINITY : Math.min(...named.map((e) => e.position || Number.POSITIVE_INFINITY));
   const kept: Item[] = [];

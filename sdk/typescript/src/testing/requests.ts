@@ -25,7 +25,7 @@ const NESTED: Record<string, string> = {
     retention_seconds retention_bytes retention_tasks sticky_wait_seconds`,
   dependencies: "task_id ref when",
   writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
-    confirms_failures forget forget_prefix interrupt run stopped`,
+    confirms_failures forget forget_prefix interrupt run stopped attempt backoff`,
 };
 
 /** Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from `revision` on. */
@@ -34,7 +34,10 @@ export const SCHEDULE = `spec task workflow batch overlap paused dry_run misfire
   live_workflow_ids live_batch_ids description health effective_deadline_seconds`;
 
 export function unsupported(what: string): RowlockError {
-  return new RowlockError("invalid", `the test client does not support ${what}: test against 'rowlock dev'`);
+  return new RowlockError(
+    "invalid",
+    `the test client does not support ${what}: test against 'rowlock dev', which useServer starts`,
+  );
 }
 
 /** Throws if a message sets a field other than those in `accepted`, which are separated by white space. */

@@ -72,7 +72,7 @@ export class Sessions {
     for (const outcome of outcomes) {
       const t = session.leases.get(outcome.token);
       session.leases.delete(outcome.token);
-      if (t) this.host.settle(t, settledOf(outcome));
+      if (t) this.host.settle(t, { ...settledOf(outcome), missed: outcome.missed_steps });
       else refused.push({ token: outcome.token, status: STALE });
     }
     while (wait_seconds && !signal?.aborted && !this.#next(session)) await sleep(POLL_INTERVAL, signal);

@@ -1,5 +1,5 @@
 import { errorOf } from "../errors.js";
-import { type Entry, RETRY_SUFFIX, type StepKind, type StepState } from "../steps/store.js";
+import { type Entry, isBackoff, RETRY_SUFFIX, type StepKind, type StepState } from "../steps/store.js";
 
 /** A signal or message that a task has accepted. */
 export interface Message {
@@ -41,8 +41,6 @@ const MAX_MESSAGES = 1_000;
 export const isUnreceived = (e: Entry): boolean =>
   e.kind === "message" || (e.kind === "signal" && e.state === "done" && !e.position);
 
-export const isBackoff = (e: Entry): boolean => e.kind === "sleep" && e.name.endsWith(RETRY_SUFFIX);
-
 /** The entries of one task in the test client, with its mailboxes and races. */
 export class TaskJournal {
   /** In the order of their numbers. */
@@ -73,12 +71,18 @@ export class TaskJournal {
     return this.items.some((e) => {
       if ((e.state !== "failed" && e.state !== "timed_out") || e.run || ignored.includes(e.number)) return false;
       if (e.kind !== "step") return !isRun && (e.order ?? 0) > begun;
-      return e.number > reached && !this.find("sleep", e.name + RETRY_SUFFIX);
+      return e.number > reached && !this.backoffOf(e.name);
     });
   }
 
   find(kind: StepKind, name: string): Item | undefined {
     return this.items.find((e) => e.kind === kind && e.name === name);
+  }
+
+  /** Returns the sleep of a step that waits for its retry. */
+  backoffOf(step: string): Item | undefined {
+    const sleep = this.find("sleep", step + RETRY_SUFFIX);
+    return sleep && isBackoff(sleep) ? sleep : undefined;
   }
 
   numbered(numbers: readonly number[] = []): Item[] {

@@ -1,5 +1,6 @@
 import { type Codec, resultSubject } from "../codec.js";
 import { messageOf } from "../errors.js";
+import { MAX_MISSED } from "../steps/replay.js";
 import { Scope } from "../steps/scope.js";
 import type { AnyHandledTask } from "../task.js";
 import { inTrace } from "../trace.js";
@@ -7,14 +8,14 @@ import { bytesOf, DROPPED, isDropped } from "../values/json.js";
 import { decodePayload } from "../values/payload.js";
 import { validate, validateDecoded } from "../values/schema.js";
 import { checkSize } from "../values/size.js";
-import { failed, type Outcome, Permanent, returned, type StopCause } from "./outcome.js";
+import { failed, type Missed, type Outcome, Permanent, returned, type StopCause } from "./outcome.js";
 import { asCurrent, hintsOf, type RunningTask, stoppedBy } from "./running.js";
 
 const EMPTY = new Uint8Array();
 
 /** An outcome whose result is encoded. */
-export type Settled =
-  Exclude<Outcome, { kind: "completed" }> | { kind: "completed"; result: unknown; bytes: Uint8Array };
+export type Settled = Missed &
+  (Exclude<Outcome, { kind: "completed" }> | { kind: "completed"; result: unknown; bytes: Uint8Array });
 
 /**
  * Wraps every handler of a worker. `next` runs the remaining middleware and the handler, and returns the result or throws the error.
@@ -54,17 +55,32 @@ export async function attempt(
     }
     scope.branches?.close();
     const override = scope.flow && (await scope.flow.close(thrown));
-    if (override === "cancelled") return { kind: "completed", result: undefined, bytes: EMPTY };
-    if (override) return override;
+    if (override === "cancelled") return withMissed(scope, { kind: "completed", result: undefined, bytes: EMPTY });
+    if (override) return withMissed(scope, override);
     if (thrown) throw thrown.error;
     const outcome = returned(value);
     if (outcome.kind !== "completed") return outcome;
     const { result } = outcome;
-    if (result === undefined && !type.result) return { kind: "completed", result, bytes: EMPTY };
-    return await completed(codec, type, task, result);
+    if (result === undefined && !type.result) return withMissed(scope, { kind: "completed", result, bytes: EMPTY });
+    return withMissed(scope, await completed(codec, type, task, result));
   } catch (error) {
     return outcomeOf(error, stoppedBy(task.signal), task.timeout);
   }
+}
+
+/** Adds the missed steps to an outcome that reports them. */
+function withMissed(scope: Scope, outcome: Settled): Settled | Promise<Settled> {
+  const missed = outcome.kind === "completed" || outcome.kind === "suspended" ? scope.missedSteps() : undefined;
+  if (missed === undefined) return outcome;
+  return Promise.resolve(missed).then((names) => ({ ...outcome, missed: names }));
+}
+
+/** Logs the steps that an attempt has missed, if there are any. */
+export function warnOfMissedSteps(task: RunningTask, { missed }: Settled): void {
+  if (!missed?.length) return;
+  const names = missed.slice(0, MAX_MISSED).map((name) => JSON.stringify(name));
+  const warning = "recorded steps were not reached; if a deploy renamed them, their work can be repeated";
+  task.log.warn("%s: %s (%d in total)", warning, names.join(", "), missed.length);
 }
 
 /**

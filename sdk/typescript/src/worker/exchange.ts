@@ -7,7 +7,7 @@ import type { Caller } from "../link.js";
 import type { Suspension } from "./outcome.js";
 import type { LeasedTask } from "./running.js";
 
-/** The outcome of an attempt in the API's form. It has exactly one of the optional fields, besides `used_steps`. */
+/** The outcome of an attempt in the API's form. It has exactly one of the optional fields, besides the last two. */
 export interface ApiOutcome {
   task_id: string;
   token: string;
@@ -18,6 +18,7 @@ export interface ApiOutcome {
   crashed?: string;
   suspended?: Suspension;
   used_steps?: boolean;
+  missed_steps?: string[];
 }
 
 export interface ExchangeRequest {
@@ -152,9 +153,9 @@ function endsSession(e: RowlockError): boolean {
 }
 
 function separateRequest(o: ApiOutcome): [verb: string, body: object] {
-  if (o.completed !== undefined) return ["complete", { result: o.completed }];
+  if (o.completed !== undefined) return ["complete", { result: o.completed, missed_steps: o.missed_steps }];
   if (o.snoozed_seconds !== undefined) return ["snooze", { delay_seconds: o.snoozed_seconds }];
-  if (o.suspended) return ["suspend", { suspension: o.suspended }];
+  if (o.suspended) return ["suspend", { suspension: o.suspended, missed_steps: o.missed_steps }];
   if (o.released) return ["release", {}];
   return ["fail", { failure: o.failed ?? { message: o.crashed } }];
 }

@@ -11,7 +11,7 @@ import type { AnyHandledTask } from "../task.js";
 import { contentOf } from "../values/json.js";
 import { encodePayload } from "../values/payload.js";
 import { truncate } from "../values/text.js";
-import { attempt, type Settled } from "./attempt.js";
+import { attempt, type Settled, warnOfMissedSteps } from "./attempt.js";
 import type { WorkerConfig } from "./config.js";
 import type { Lease } from "./lease.js";
 import { type Failure, failed, traceOf, waitForKey } from "./outcome.js";
@@ -88,6 +88,7 @@ export class Executor {
     if (this.#pools.has(type.kind)) lease.cleanupTime = CLEANUP_TIME;
     this.listener.active(lease.task);
     const outcome = await attempt(this.client.codec, type, lease.task, this.config.middleware);
+    warnOfMissedSteps(lease.task, outcome);
     const hasEnded =
       outcome.kind === "failed" ? outcome.permanent || lease.isLastAttempt : outcome.kind === "completed";
     if (given.journal && (hasEnded || lease.stopped === "cancelled")) this.#journals.cache.drop(given.id);

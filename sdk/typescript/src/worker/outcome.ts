@@ -195,6 +195,12 @@ export function waitForKey(enqueuedAt: Date): { kind: "snoozed"; delay: number }
   return { kind: "snoozed", delay: Math.min(Math.max(Date.now() - enqueuedAt.getTime(), MIN_KEY_WAIT), MAX_KEY_WAIT) };
 }
 
+/** Accompanies the outcomes `completed` and `suspended`. */
+export interface Missed {
+  /** The names of the recorded steps that the attempt has not reached. */
+  missed?: string[] | undefined;
+}
+
 /** The entries that a task waits for: the first of them, or all. */
 export interface Suspension {
   entries: number[];

@@ -1,7 +1,7 @@
 // Messages between a worker and a sandbox process. They are sent by structured clone.
 
 import type { Hints } from "../values/hints.js";
-import type { StopCause, Suspension } from "./outcome.js";
+import type { Missed, StopCause, Suspension } from "./outcome.js";
 import type { TaskData, TaskLog } from "./running.js";
 import type { JournalData, JournalRequest, JournalResponse } from "./sandbox-journal.js";
 
@@ -15,12 +15,14 @@ export type ToSandbox =
 /** An error's essentials, outermost first. Structured clone would drop the name of a custom error. */
 export type ErrorChain = { name: string; message: string; stack: string }[];
 
-export type SandboxOutcome =
-  | { kind: "completed"; bytes: Uint8Array; raw: boolean }
-  | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number }
-  | ({ kind: "suspended" } & Suspension)
-  | { kind: "released" }
-  | { kind: "snoozed"; delay: number };
+export type SandboxOutcome = Missed &
+  (
+    | { kind: "completed"; bytes: Uint8Array; raw: boolean }
+    | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number }
+    | ({ kind: "suspended" } & Suspension)
+    | { kind: "released" }
+    | { kind: "snoozed"; delay: number }
+  );
 
 export type FromSandbox =
   | { loaded: true }

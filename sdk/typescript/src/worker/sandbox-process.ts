@@ -63,7 +63,8 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
   // The worker knows whether the handler was told to stop, so it gets the error as it was thrown.
   const o = await attempt(PLAIN, type, task, [], (error) => failed(error));
   let outcome: SandboxOutcome;
-  if (o.kind === "completed") outcome = { kind: "completed", bytes: o.bytes, raw: types.isUint8Array(o.result) };
+  if (o.kind === "completed")
+    outcome = { kind: "completed", bytes: o.bytes, raw: types.isUint8Array(o.result), missed: o.missed };
   else if (o.kind !== "failed") outcome = o;
   else {
     const { error, permanent, retryAfter } = o;

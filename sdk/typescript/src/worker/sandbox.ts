@@ -5,7 +5,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { clearTimeout, setImmediate, setTimeout } from "../clock.js";
 import { isError, RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
-import { flowOf } from "../steps/scope.js";
+import { scopeOf } from "../steps/scope.js";
 import type { JournalStore } from "../steps/store.js";
 import type { AnyHandledTask, HandledTask, TaskType } from "../task.js";
 import { optionCheck } from "../unknown-options.js";
@@ -138,8 +138,11 @@ export class SandboxPool {
     const sandbox = [...this.#idle.keys()].at(-1) ?? this.#spawn();
     this.#take(sandbox);
     try {
+      const scope = scopeOf(task);
+      scope.missedInSandbox = [];
       const outcome = await sandbox.run(task);
-      if (outcome.kind === "suspended" || outcome.kind === "released") return flowOf(task).interrupt(outcome);
+      scope.missedInSandbox = outcome.missed ?? [];
+      if (outcome.kind === "suspended" || outcome.kind === "released") return scope.start().interrupt(outcome);
       return resultOf(outcome);
     } finally {
       if (sandbox.reusable) this.#putBack(sandbox);

@@ -3,7 +3,9 @@ import { url as inspectorUrl } from "node:inspector";
 import type { Client } from "../client.js";
 import { performance, setImmediate, wallClock } from "../clock.js";
 import { messageOf, RowlockError } from "../errors.js";
-import { ATTEMPTS_LEVEL, noteCancelling } from "../steps/store.js";
+import { MAX_NAME } from "../steps/journal.js";
+import { MAX_MISSED } from "../steps/replay.js";
+import { ATTEMPTS_LEVEL, DEPLOYS_LEVEL, noteCancelling } from "../steps/store.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
 import type { Settled } from "./attempt.js";
 import type { Settings } from "./config.js";
@@ -304,8 +306,9 @@ export class Session {
 
 /** Estimates an outcome's size in a request. */
 function sizeOf(outcome: Settled): number {
-  if (outcome.kind === "completed") return (outcome.bytes.length * 4) / 3;
-  if (outcome.kind === "suspended") return outcome.entries.length * 6;
+  const missed = Math.min(outcome.missed?.length ?? 0, MAX_MISSED) * MAX_NAME;
+  if (outcome.kind === "completed") return missed + (outcome.bytes.length * 4) / 3;
+  if (outcome.kind === "suspended") return missed + outcome.entries.length * 6;
   return outcome.kind === "failed" ? MAX_MESSAGE : 0;
 }
 
@@ -313,6 +316,9 @@ function apiOutcome(lease: Lease): ApiOutcome {
   const outcome = apiResult(lease);
   const isReported = lease.outcome?.kind !== "completed" && (lease.given.feature_level ?? 0) >= ATTEMPTS_LEVEL;
   if (lease.hasStartedStep && isReported) outcome.used_steps = true;
+  const missed = lease.outcome?.missed;
+  if (missed?.length && (lease.given.feature_level ?? 0) >= DEPLOYS_LEVEL)
+    outcome.missed_steps = missed.slice(0, MAX_MISSED);
   return outcome;
 }
 
