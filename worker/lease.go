@@ -55,6 +55,7 @@ func (l *lease) end(o Outcome) {
 	l.state = leaseEnded
 	l.outcome.TaskId, l.outcome.Token = l.given.GetId(), l.given.GetToken()
 	l.outcome.UsedSteps = o.Kind != Completed && l.journal.StartedStep()
+	l.outcome.MissedSteps = l.journal.Missed()
 	switch o.Kind {
 	case Completed: // the result has already been copied
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}

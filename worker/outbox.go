@@ -59,6 +59,9 @@ func (lt *leaseTable) fillOutcomes(m *rowlockv1.WorkRequest) {
 		l := lt.out.outcomes[n]
 		m.Outcomes = append(m.Outcomes, &l.outcome)
 		bytes += len(l.outcome.GetCompleted()) + len(l.outcome.GetFailed().GetMessage()) + 5*len(l.outcome.GetSuspended().GetEntries())
+		for _, name := range l.outcome.GetMissedSteps() {
+			bytes += len(name)
+		}
 	}
 	lt.out.outcomes = lt.rest(lt.out.outcomes, n)
 }

@@ -47,3 +47,8 @@ func (l *lease) WarnOfOlderReceive(mailbox, older, newer string) {
 	l.task.Logger().Warn("a receive waits behind an older one, which gets the next message; race a receive with steps.First, "+
 		"which withdraws it if it loses", "mailbox", mailbox, "older", older, "receive", newer)
 }
+
+// WarnOfMissedSteps implements journal.Warner.
+func (l *lease) WarnOfMissedSteps(names []string, total int) {
+	l.task.Logger().Warn("recorded steps were not reached; if a deploy renamed them, their work can be repeated", "steps", names, "total", total)
+}

@@ -20,6 +20,9 @@ import (
 	"github.com/rowlock/rowlock/worker/steps"
 )
 
+// timeLayout is RFC 3339 with a fixed width, so that a script can compare two times as strings.
+const timeLayout = "2006-01-02T15:04:05.000Z07:00"
+
 // script performs the 'rowlock step' commands of one attempt. It keeps what a Go handler would keep in variables.
 type script struct {
 	mu      sync.Mutex // guards what follows
@@ -73,12 +76,21 @@ func (s *script) perform(ctx context.Context, req stepsocket.Request, run runCom
 		return s.all(ctx, req.Handles)
 	case stepsocket.First:
 		return s.first(ctx, req)
+	case stepsocket.Patched:
+		patched, err := steps.Patched(ctx, req.Name)
+		return fmt.Appendln(nil, patched), err
+	case stepsocket.Now:
+		now, err := steps.Now(ctx, req.Name)
+		return fmt.Appendln(nil, now.Format(timeLayout)), err
 	}
 	return nil, fmt.Errorf("the worker does not support 'rowlock step %s': upgrade it", req.Op)
 }
 
 func runStep(ctx context.Context, req stepsocket.Request, run runCommand) ([]byte, error) {
 	name, r, options := req.Name, req.Retries, []steps.StepOption{steps.Timeout(req.Duration)}
+	if req.KeyName != "" {
+		options = append(options, steps.KeyName(req.KeyName))
+	}
 	if r != nil && r.MaxAttempts > 0 {
 		options = append(options, steps.MaxAttempts(r.MaxAttempts))
 	}

@@ -22,6 +22,7 @@ type stepOptions struct {
 	retries
 	limited, delayed bool // MaxAttempts and Backoff were passed
 	timeout          time.Duration
+	keyName          *string
 }
 
 type retries struct {
@@ -33,6 +34,10 @@ type retries struct {
 // Timeout limits each run of a step's function. After d, its context is done, and the step fails with ErrStepTimeout. A function that
 // ignores its context is left running. 0 is unlimited.
 func Timeout(d time.Duration) StepOption { return func(o *stepOptions) { o.timeout = d } }
+
+// KeyName gives a renamed step the idempotency key of its old name, because a worker may have died after the old step had its effect. Call
+// IdempotencyKey with the new name, inside the step's function: the option has no effect before the step starts.
+func KeyName(old string) StepOption { return func(o *stepOptions) { o.keyName = &old } }
 
 // MaxAttempts gives a step n attempts, instead of as many as its task has. They do not count towards the task's.
 func MaxAttempts(n int) StepOption {
@@ -84,7 +89,7 @@ func optionsOf(ctx context.Context, run bool, options []StepOption) (out journal
 	if out.Run {
 		o.inherit(j.Task())
 	}
-	if out.Timeout = o.timeout; out.Run || o.limited || o.delayed {
+	if out.Timeout, out.KeyName = o.timeout, o.keyName; out.Run || o.limited || o.delayed {
 		out.Policy = o.decide
 	}
 	switch b := o.backoff; {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/longlock"
@@ -92,6 +93,17 @@ func do(ctx context.Context, name string, fn func(context.Context) error, o jour
 	_, err := journal.Step(ctx, name, o, func(ctx context.Context) ([]byte, error) { return nil, fn(ctx) })
 	return err
 }
+
+// Patched reports whether the task takes the new path of a change to its handler. It returns false if the task has already passed this
+// place: its journal has entries that the handler created, and that this attempt has not reached yet. The answer is recorded, so every later
+// call with the name returns it. The name has at most 248 bytes.
+//
+// The entries of a concurrent branch count too, so call Patched before the branches start. Open checkpoints before the call.
+func Patched(ctx context.Context, name string) (bool, error) { return journal.Patched(ctx, name) }
+
+// Now is a step that returns the time of its first run, in UTC and in whole milliseconds. It reads the clock that sleeps use: that of the
+// servers, or the simulated one of package workertest.
+func Now(ctx context.Context, name string) (time.Time, error) { return journal.Now(ctx, name) }
 
 // RegisterSentinels is needed only by Step, for sentinels that an error matches through its own Is method instead of wrapping them.
 // It makes errors.Is give the same result for a replay. The sentinels of packages context, io/fs and client are registered.

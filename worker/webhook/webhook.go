@@ -20,6 +20,7 @@ import (
 
 	"github.com/rowlock/rowlock/internal/base/outbound"
 	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/internal/journal"
 )
 
 const (
@@ -136,6 +137,9 @@ func (e *endpoint) setClient() error {
 
 // call runs one attempt.
 func (e *endpoint) call(ctx context.Context, t *worker.RawTask) error {
+	if j := journal.From(ctx); j != nil {
+		j.Delegated.Store(true)
+	}
 	began := time.Now()
 	seen, err := e.post(ctx, t)
 	if e.breaker != nil && e.breaker.observe(t, t.ID, seen, began, time.Now()) {

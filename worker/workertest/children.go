@@ -80,7 +80,11 @@ func (j *Journal) start(s *spawn) {
 	if at := s.task.GetRunAt(); at != nil {
 		s.wake = max(s.wake, at.AsTime().Sub(j.machine.start))
 	}
+	if s.journal.machine == nil {
+		s.journal.machine = newMachine(j.machine.start.Add(s.wake))
+	}
 	s.offset = s.wake - s.journal.Elapsed()
+	s.journal.machine.start = j.machine.start.Add(s.offset) // the child reads the same time as its parent
 }
 
 // cancel stops an abandoned child, or lets it compensate if its stand-in has a grace period. The caller holds the parent's mu.

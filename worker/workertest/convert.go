@@ -41,6 +41,7 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		ForgetPrefix: in.GetForgetPrefix(), Mailbox: in.GetMailbox(), Candidates: in.GetCandidates(), Keep: in.GetKeep(),
 		Interrupt: in.GetInterrupt(), Run: in.GetRun(), Stopped: in.GetStopped(), Attempt: in.GetAttempt(),
 	}
+	w.PlainSleep = in.Backoff != nil && !in.GetBackoff() && task.NamesBackoff(w.Kind, w.Name)
 	if in.GetError() != "" {
 		w.Failed, w.Value = true, []byte(in.GetError())
 	}
@@ -91,6 +92,12 @@ func (j *Journal) view(e *task.JournalEntry) *pb.JournalEntry {
 	}
 	if e.Run {
 		out.Run = new(true)
+	}
+	if task.NamesBackoff(e.Kind, e.Name) {
+		out.Backoff = new(!e.PlainSleep)
+	}
+	if e.Supplied {
+		out.Supplied = new(true)
 	}
 	if e.Attempt != 0 {
 		out.Attempt = new(e.Attempt)

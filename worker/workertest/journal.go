@@ -44,7 +44,7 @@ type event struct {
 func (j *Journal) lock() *machine {
 	j.mu.Lock()
 	if j.machine == nil {
-		j.machine = newMachine()
+		j.machine = newMachine(time.Now())
 	}
 	return j.machine
 }
@@ -61,7 +61,7 @@ func (j *Journal) Send(mailbox string, payload any, messageID string) (duplicate
 }
 
 func (j *Journal) sendNow(s task.Signal, payload any) (duplicate bool, err error) {
-	if s.Payload, err = encodeSignal(payload); err != nil {
+	if s.Payload, err = encodeValue(payload); err != nil {
 		return false, err
 	}
 	j.lock()
@@ -84,7 +84,7 @@ func (j *Journal) send(s task.Signal) (duplicate bool, err error) {
 	}
 }
 
-func encodeSignal(payload any) ([]byte, error) {
+func encodeValue(payload any) ([]byte, error) {
 	switch raw := payload.(type) {
 	case nil:
 		return nil, nil
@@ -144,6 +144,16 @@ func (j *Journal) result(outcome worker.Outcome) (steps []client.Step, cancelled
 		}
 	}
 	return steps, cancelled
+}
+
+// missed returns the steps that the latest attempt did not reach.
+func (j *Journal) missed() []string {
+	j.lock()
+	defer j.mu.Unlock()
+	if j.attempt == nil {
+		return nil
+	}
+	return j.attempt.Missed()
 }
 
 // Elapsed returns how much time has been skipped.

@@ -35,8 +35,8 @@ type machine struct {
 	last          task.JournalPage        // the journal before the latest command that could cancel the task
 }
 
-func newMachine() *machine {
-	m := &machine{Machine: task.NewMachine(), start: time.Now(), childLeases: map[task.ID]task.Leased{}}
+func newMachine(start time.Time) *machine {
+	m := &machine{Machine: task.NewMachine(), start: start, childLeases: map[task.ID]task.Leased{}}
 	m.apply(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
 	session := func(queue string) uint64 {
 		return uint64(m.apply(&task.OpenSession{Worker: "workertest", Queues: []task.QueueWeight{{Queue: queue, Weight: 1}}}).Items[0].ID)

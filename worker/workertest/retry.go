@@ -8,7 +8,7 @@ import (
 )
 
 // Retry changes the journal as client.Client.Retry does for a dead letter. The next run tries a timed-out wait, a failed step or a failed
-// child again, unless later work depends on that failure.
+// child again, unless later work depends on that failure. It also ends the backoffs of steps.
 func (j *Journal) Retry() {
 	m := j.lock()
 	defer j.mu.Unlock()
@@ -26,7 +26,23 @@ func (j *Journal) RetryOnlyStep(name string) error { return j.rewind(name, true)
 func (j *Journal) rewind(name string, only bool) error {
 	m := j.lock()
 	defer j.mu.Unlock()
-	switch code := j.repair(yield, &task.Rewind{ID: m.id, Name: name, Only: only}); code {
+	return refusalOf(j.repair(yield, &task.Rewind{ID: m.id, Name: name, Only: only}), name)
+}
+
+// CompleteStep supplies the result of a step that keeps failing, as client.Client.CompleteStep does.
+func (j *Journal) CompleteStep(name string, result any) error {
+	value, err := encodeValue(result)
+	if err != nil {
+		return fmt.Errorf("%w: result of step %q: %w", client.ErrInvalid, name, err)
+	}
+	m := j.lock()
+	defer j.mu.Unlock()
+	return refusalOf(j.repair(yield, &task.CompleteStep{ID: m.id, Name: name, Result: value}), name)
+}
+
+// refusalOf returns the client's error for the result of a repair of the named step.
+func refusalOf(code task.Code, name string) error {
+	switch code {
 	case task.OK:
 		return nil
 	case task.NoSuchStep:

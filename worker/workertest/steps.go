@@ -94,7 +94,7 @@ func (a *attempt) prepare(tb TB) {
 		apply()
 	}
 	for _, s := range a.signals {
-		value, err := encodeSignal(s.payload)
+		value, err := encodeValue(s.payload)
 		if err != nil {
 			tb.Fatalf("workertest: payload of signal %q: %v", s.name, err)
 		}

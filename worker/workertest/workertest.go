@@ -31,6 +31,8 @@ type Result struct {
 	Attempt int
 	// Cancelled reports that the task ended as cancelled. Kind is then worker.Completed if the handler returned within the grace period.
 	Cancelled bool
+	// MissedSteps names up to 10 recorded steps that the last attempt suspended or completed without reaching.
+	MissedSteps []string
 }
 
 // Progress is one call to Task.Progress.
@@ -113,7 +115,7 @@ func RunRaw(tb TB, handler worker.HandlerFunc, kind string, payload []byte, opti
 	steps, cancelled := a.journal.result(outcome)
 	return Result{
 		Outcome: outcome, Progress: record.taken(), Steps: steps, Cancelled: cancelled, Elapsed: a.journal.Elapsed(),
-		Attempt: a.task.Attempt,
+		Attempt: a.task.Attempt, MissedSteps: a.journal.missed(),
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 	"unicode/utf8"
@@ -40,8 +41,8 @@ func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ..
 	if path == "" {
 		return cli.Usagef("'rowlock step' works only in a script that 'rowlock worker --exec' runs: %s is not set", stepsocket.EnvSocket)
 	}
-	if !utf8.ValidString(req.Name + req.Mailbox) { // JSON would change it
-		return cli.Usagef("the name %q is not valid UTF-8", req.Name+req.Mailbox)
+	if names := req.Name + req.Mailbox + req.KeyName; !utf8.ValidString(names) { // JSON would change it
+		return cli.Usagef("the name %q is not valid UTF-8", names)
 	}
 	req.Inside = p.Getenv(stepsocket.EnvStep)
 	req.Shield, _ = cmd.Flags().GetBool(shieldFlag) // all step commands have it
@@ -75,7 +76,7 @@ func call(cmd *cobra.Command, p *cli.Program, req stepsocket.Request, command ..
 		key, ended := resp.Key, make(chan struct{})
 		go func() {
 			defer close(ended)
-			_ = out.Encode(run(running, p, command, req.Name, key)) // if it fails, so does receive
+			_ = out.Encode(run(running, p, command, req, key)) // if it fails, so does receive
 		}()
 		resp, err = receive()
 		kill()
@@ -100,7 +101,11 @@ func conclude(p *cli.Program, resp stepsocket.Response, err error) error {
 }
 
 // run runs a step's command with the script's standard input and error.
-func run(ctx context.Context, p *cli.Program, command []string, name, key string) stepsocket.Outcome {
+func run(ctx context.Context, p *cli.Program, command []string, req stepsocket.Request, key string) stepsocket.Outcome {
+	name, program := req.Name, filepath.Base(command[0])
+	if req.KeyName != "" && !strings.HasSuffix(key, "/"+req.KeyName) { // an older worker ignores the field
+		return stepsocket.Outcome{Program: program, Code: stepsocket.ExitError, Cause: "the worker does not support --key-name: upgrade it"}
+	}
 	var output limitedBuffer
 	var stderr tail
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
@@ -110,7 +115,7 @@ func run(ctx context.Context, p *cli.Program, command []string, name, key string
 	if err == nil {
 		return stepsocket.Outcome{Output: output}
 	}
-	outcome := stepsocket.Outcome{Program: filepath.Base(command[0]), Code: exitCannotRun, Cause: stderr.lastLine()}
+	outcome := stepsocket.Outcome{Program: program, Code: exitCannotRun, Cause: stderr.lastLine()}
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		outcome.Code = exit.ExitCode()
 		if status, ok := exit.Sys().(syscall.WaitStatus); ok && status.Signaled() {

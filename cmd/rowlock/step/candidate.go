@@ -74,7 +74,7 @@ func serveCandidate(ctx context.Context, p *cli.Program, conn net.Conn, command 
 		return err
 	}
 	for in.Decode(&resp) == nil {
-		_ = out.Encode(run(context.WithoutCancel(ctx), p, command, req.Name, resp.Key)) // if it fails, so does Decode
+		_ = out.Encode(run(context.WithoutCancel(ctx), p, command, req, resp.Key)) // if it fails, so does Decode
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ Exit codes:
 		spawnCommand(p),
 		timeCommand(p, stepsocket.Timer, "Start a timer for 'step first' or 'step all', without waiting"),
 		signalCommand(p, stepsocket.Signal, "Expect a signal for 'step first' or 'step all', without waiting"),
-		candidateCommand(p), allCommand(p), firstCommand(p),
+		candidateCommand(p), allCommand(p), firstCommand(p), patchedCommand(p), nowCommand(p),
 	)
 	return cmd
 }
@@ -99,6 +99,7 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 	cmd := &cobra.Command{Use: string(op) + " NAME -- COMMAND [ARG…]"}
 	attempts := cmd.Flags().Uint32("max-attempts", 0, "attempts before the step's failure is final (default: "+defaultAttempts+")")
 	timeout := cmd.Flags().Duration("timeout", 0, "kill the command after this time, and fail with exit code 124 (default: no limit)")
+	keyName := cmd.Flags().String("key-name", "", "use the idempotency key of a step with this name, such as the step's name before a rename")
 	var backoff cli.BackoffFlags
 	backoff.Add(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -109,7 +110,7 @@ func stepCommand(p *cli.Program, op stepsocket.Op, defaultAttempts string) *cobr
 		if err != nil {
 			return err
 		}
-		req := stepsocket.Request{Op: op, Name: args[0], Retries: retries, Duration: *timeout}
+		req := stepsocket.Request{Op: op, Name: args[0], KeyName: *keyName, Retries: retries, Duration: *timeout}
 		req.Final, _ = cmd.Flags().GetIntSlice(finalFlag) // 'step run' has none
 		if slices.ContainsFunc(req.Final, func(code int) bool { return code < 1 || code > 255 }) {
 			return cli.Usagef("--final takes exit codes from 1 to 255")
@@ -237,4 +238,36 @@ The winner is recorded as NAME, and the other candidates are cancelled. Print it
 		return call(cmd, p, stepsocket.Request{Op: stepsocket.First, Name: args[0], Handles: args[1:], Keep: *keep})
 	}
 	return cmd
+}
+
+func patchedCommand(p *cli.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "patched NAME",
+		Short: "Print whether the task takes the new path of a change to the script",
+		Long: `Print whether the task takes the new path of a change to the script.
+
+It prints false if the task had passed this place before the change was deployed, and otherwise true. The
+answer is recorded. Run it before the script starts background jobs that use steps.`,
+		Example: `  patched=$(rowlock step patched fraud-check)
+  if [ "$patched" = true ]; then rowlock step exec fraud-check -- ./check "$order"; fi`,
+		Args: cli.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return call(cmd, p, stepsocket.Request{Op: stepsocket.Patched, Name: args[0]})
+		},
+	}
+}
+
+func nowCommand(p *cli.Program) *cobra.Command {
+	return &cobra.Command{
+		Use:   "now NAME",
+		Short: "Record the time as a step, and print it",
+		Long: `Record the time as a step, and print it.
+
+The time is that of the servers, which sleeps use too. It is printed in UTC, as in 2030-01-31T08:00:00.000Z.`,
+		Example: "  started=$(rowlock step now started)",
+		Args:    cli.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return call(cmd, p, stepsocket.Request{Op: stepsocket.Now, Name: args[0]})
+		},
+	}
 }

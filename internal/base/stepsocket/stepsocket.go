@@ -44,12 +44,15 @@ const (
 	Spawn      Op = "spawn"
 	All        Op = "all"
 	First      Op = "first"
+	Patched    Op = "patched"
+	Now        Op = "now"
 )
 
 // Request is one command.
 type Request struct {
 	Op       Op            `json:"op"`
 	Name     string        `json:"name,omitempty"`
+	KeyName  string        `json:"key_name,omitempty"` // replaces Name in a step's idempotency key
 	Inside   string        `json:"inside,omitempty"`   // the step whose command sent the request
 	Duration time.Duration `json:"duration,omitempty"` // of a sleep, or the timeout of a wait or step
 	Until    time.Time     `json:"until,omitzero"`

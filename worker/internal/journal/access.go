@@ -81,6 +81,15 @@ func (j *Journal) write(w *pb.JournalWrite, removed ...*slot) (*pb.JournalWriteR
 	return result, nil
 }
 
+// writeAndKeep is write for a value that the attempt reads from its entry. The result omits the value, so this saves reading it back.
+func (j *Journal) writeAndKeep(w *pb.JournalWrite, removed ...*slot) error {
+	result, err := j.write(w, removed...)
+	if e := result.GetEntry(); e.GetValueOmitted() {
+		e.Value, e.ValueOmitted = w.GetValue(), false
+	}
+	return err
+}
+
 func (j *Journal) sendOne(w *pb.JournalWrite) (*pb.JournalWriteResult, error) {
 	results, err := j.send([]*pb.JournalWrite{w})
 	if err != nil {

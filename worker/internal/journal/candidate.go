@@ -70,7 +70,7 @@ func (h Handle) AwaitEnd(ctx context.Context) {
 }
 
 // backoff returns the sleep before the next attempt, or nil. The caller holds mu.
-func (c *candidate) backoff() *slot { return c.journal.slots[retryKey(c.slot.name)] }
+func (c *candidate) backoff() *slot { return c.journal.backoffOf(c.slot.name) }
 
 // hasEnded reports whether the journal has the step's value, final failure or interruption. The caller holds mu.
 func (c *candidate) hasEnded() bool {

@@ -14,53 +14,11 @@ import (
 
 // Checkpoint is an entry that can be overwritten.
 type Checkpoint struct {
-	key    key
-	saving sync.Mutex // orders the revisions, and guards what follows
-	value  []byte     // the last written value, decoded
-	// replays is the number of saves that may still repeat those of earlier attempts. held is the last of them, if holds is set.
-	replays uint64
-	held    []byte
-	holds   bool
-}
-
-// NoteRead is called when the handler reads the value. If that is the recorded one, its saves continue from there instead of repeating.
-func (c *Checkpoint) NoteRead() {
-	c.saving.Lock()
-	defer c.saving.Unlock()
-	if !c.holds {
-		c.replays = 0
-	}
-}
-
-// hold keeps a save in memory if it may repeat an earlier one, and reports whether it did. Writing it would move the value back, and count
-// as progress. The caller holds saving.
-func (c *Checkpoint) hold(j *Journal, value []byte) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if c.replays == 0 || j.working {
-		return false
-	}
-	if !c.holds {
-		j.held = append(j.held, c)
-	}
-	c.replays, c.held, c.holds = c.replays-1, value, true
-	return true
-}
-
-// saveHeld ends the replay of saves, and writes the held values that differ from the recorded ones.
-func (j *Journal) saveHeld() (err error) {
-	j.mu.Lock()
-	held := j.held
-	j.held, j.working = nil, true
-	j.mu.Unlock()
-	for _, c := range held {
-		c.saving.Lock()
-		if c.holds && err == nil && !bytes.Equal(c.held, c.value) {
-			err = c.write(j, c.held, nil)
-		}
-		c.saving.Unlock()
-	}
-	return err
+	journal *Journal
+	key     key
+	saving  sync.Mutex     // orders the revisions, and guards what follows
+	value   []byte         // the last written value, decoded
+	replay  *replayedSaves // nil unless the handler may be repeating the saves of earlier attempts
 }
 
 // OpenCheckpoint returns a checkpoint, its value, and whether it was ever saved.
@@ -70,13 +28,14 @@ func OpenCheckpoint(ctx context.Context, name string) (c *Checkpoint, value []by
 		return nil, nil, false, err
 	}
 	defer s.leave()
-	c = &Checkpoint{key: key{pb.JournalEntry_checkpoint, name}}
-	slot, err := s.journal.claim(c.key)
+	j := s.journal
+	c = &Checkpoint{journal: j, key: key{pb.JournalEntry_checkpoint, name}}
+	slot, err := j.claim(c.key)
 	if slot.entry() == nil {
 		return c, nil, false, err
 	}
-	c.replays = slot.entry().GetRevision()
-	c.value, err = s.journal.value(slot.entry())
+	c.replay = &replayedSaves{slot: slot, next: j.entryAfter(slot.entry().GetNumber())}
+	c.value, err = j.value(slot.entry())
 	return c, c.value, true, err
 }
 
@@ -90,25 +49,33 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	j := s.journal
 	defer s.leave()
 	c.saving.Lock()
-	held := len(prefixes) == 0 && ctx.Err() == nil && c.hold(j, value)
-	c.holds = held
+	held := len(prefixes) == 0 && c.hold(value, ctx.Err() != nil)
+	if !held {
+		c.replay = nil
+	}
 	c.saving.Unlock()
-	if held {
-		return nil
+	if !held {
+		err = c.writeNew(value, prefixes)
 	}
-	if err := j.beforeRecord(true); err != nil {
-		return err
-	}
-	c.saving.Lock()
-	defer c.saving.Unlock()
-	if err := c.write(j, value, prefixes); err != nil || ctx.Err() == nil {
+	if err != nil || ctx.Err() == nil {
 		return err
 	}
 	return j.interrupted(interruption(ctx))
 }
 
+// writeNew writes a value that does not repeat an earlier save.
+func (c *Checkpoint) writeNew(value []byte, prefixes []string) error {
+	if err := c.journal.beforeRecord(true); err != nil {
+		return err
+	}
+	c.saving.Lock()
+	defer c.saving.Unlock()
+	return c.write(value, prefixes)
+}
+
 // write writes a value. The caller holds saving.
-func (c *Checkpoint) write(j *Journal, value []byte, prefixes []string) error {
+func (c *Checkpoint) write(value []byte, prefixes []string) error {
+	j := c.journal
 	w, err := j.valueWrite(c.key, value)
 	if err != nil {
 		return err
@@ -180,6 +147,9 @@ func (j *Journal) IdempotencyKey(name string) string {
 	j.loading.Do(j.load)
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if s := j.slots[key{pb.JournalEntry_step, name}]; s != nil {
+		name = cmp.Or(s.keyName, name)
+	}
 	var iteration uint32
 	for prefix, n := range j.iterations {
 		if strings.HasPrefix(name, prefix) {

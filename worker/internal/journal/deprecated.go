@@ -89,7 +89,9 @@ func (j *Journal) writePossibleCompensations() error {
 
 // writeFailure writes an open failure, in place of any earlier one of the step. The caller holds settling.
 func (j *Journal) writeFailure(f *failure, stands bool) error {
-	backoff, old := j.lookup(retryKey(f.slot.name)), f.slot.entry()
+	j.mu.Lock()
+	backoff, old := j.backoffOf(f.slot.name), f.slot.entry()
+	j.mu.Unlock()
 	reopen := pb.JournalWrite_by_retry
 	if stands || old != nil && backoff == nil && !old.GetProvisional() {
 		reopen = pb.JournalWrite_never

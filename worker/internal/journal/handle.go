@@ -3,6 +3,7 @@ package journal
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -29,6 +30,9 @@ func (h Handle) Entry() *pb.JournalEntry { return h.slot.entry() }
 // Timer returns the handle of a sleep that ends after d or, if it is not zero, at until.
 func Timer(ctx context.Context, name string, d time.Duration, until time.Time) (Handle, error) {
 	return start(ctx, key{pb.JournalEntry_sleep, name}, func(j *Journal, w *pb.JournalWrite) error {
+		if strings.HasSuffix(name, RetrySuffix) {
+			w.Backoff = new(false)
+		}
 		if !until.IsZero() {
 			d = time.Until(until)
 		}

@@ -41,6 +41,8 @@ type Postponer interface {
 type Warner interface {
 	// WarnOfOlderReceive is called when a receive starts while an older one, which gets the next message, waits on the same mailbox.
 	WarnOfOlderReceive(mailbox, older, newer string)
+	// WarnOfMissedSteps is called when an attempt suspends or completes without reaching total recorded steps. It gets the first names.
+	WarnOfMissedSteps(names []string, total int)
 }
 
 // Attempt is what a Journal needs from the attempt that it belongs to.
@@ -70,6 +72,8 @@ type Attempt struct {
 type Journal struct {
 	// OutlivesSession is set by a handler whose task is not leased again after a worker death. The end of the session does not cancel it.
 	OutlivesSession atomic.Bool
+	// Delegated is set by a handler that lets another program use the journal. The attempt cannot see which steps that program reaches.
+	Delegated atomic.Bool
 
 	attempt  Attempt
 	ctx      context.Context
@@ -80,6 +84,8 @@ type Journal struct {
 	restarted, progressed, startedStep atomic.Bool
 	// settling is held while failures are written or confirmed, so that no operation starts before they are durable.
 	settling longlock.Mutex
+	// patching is held while a patch is decided, so that concurrent calls get one answer.
+	patching longlock.Mutex
 
 	mu         sync.Mutex // guards what follows, and all scopes and slots
 	slots      map[key]*slot
@@ -92,6 +98,8 @@ type Journal struct {
 	expected   map[key]bool       // see expectWait
 	held       []*Checkpoint      // those with a value that is not written yet
 	working    bool               // the attempt has started something new
+	horizon    uint32             // the highest number of a stored checkpoint that the handler has read
+	missed     []string           // see Missed
 	open       []*failure         // the delivered failures that do not stand yet
 	standing   []*failure
 
@@ -180,36 +188,40 @@ func (j *Journal) patience(d time.Duration) time.Duration {
 	return d
 }
 
-// enter starts an operation, which the caller must end with leave. The operation may depend on earlier failures, so enter records them,
-// except for that of the step that is being called again.
-func enter(ctx context.Context, retried key) (*scope, error) {
+// startOperation starts an operation, which the caller must end with leave. unsettled reports whether there are open failures.
+func startOperation(ctx context.Context) (_ *scope, unsettled bool, _ error) {
 	s, ok := ctx.Value(scopeKey{}).(*scope)
 	if !ok {
-		return nil, errNoTask
+		return nil, false, errNoTask
 	}
 	j := s.journal
 	if s.step != "" {
-		return nil, j.fail(permanentf("steps cannot be nested: move this call out of the function of step %q", s.step))
+		return nil, false, j.fail(permanentf("steps cannot be nested: move this call out of the function of step %q", s.step))
 	}
 	j.loading.Do(j.load)
 	j.mu.Lock()
-	err, unsettled := s.refusal(), len(j.open) > 0
-	if err == nil {
-		j.active, s.active, s.started = j.active+1, s.active+1, s.started+1
+	defer j.mu.Unlock()
+	if err := s.refusal(); err != nil {
+		return nil, false, err
 	}
-	j.mu.Unlock()
-	if err != nil {
+	j.active, s.active, s.started = j.active+1, s.active+1, s.started+1
+	return s, len(j.open) > 0, nil
+}
+
+// enter is startOperation for an operation that may depend on earlier failures. It records them, except for that of the step that is being called
+// again.
+func enter(ctx context.Context, retried key) (*scope, error) {
+	s, unsettled, err := startOperation(ctx)
+	if !unsettled {
+		return s, err
+	}
+	var owner *scope
+	if patienceOf(ctx) != nil || s.isOwner(ctx) {
+		owner = s
+	}
+	if err := s.journal.settle(owner, retried); err != nil {
+		s.leave()
 		return nil, err
-	}
-	if unsettled {
-		var owner *scope
-		if patienceOf(ctx) != nil || s.isOwner(ctx) {
-			owner = s
-		}
-		if err := j.settle(owner, retried); err != nil {
-			s.leave()
-			return nil, err
-		}
 	}
 	return s, nil
 }

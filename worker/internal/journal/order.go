@@ -40,7 +40,7 @@ type turn struct {
 func orderResults(loaded []slot) {
 	var results []*slot
 	for i := range loaded {
-		if s := &loaded[i]; s.kind != pb.JournalEntry_checkpoint && !pending(s.entry()) {
+		if s := &loaded[i]; s.kind != pb.JournalEntry_checkpoint && !s.isMarker() && !pending(s.entry()) {
 			s.ended, results = s.entry().GetFinishedAt().AsTime(), append(results, s)
 		}
 	}

@@ -144,11 +144,7 @@ func (j *Journal) recordWinner(k key, won *pb.JournalEntry, cancel []uint32, rem
 		return err
 	}
 	w.Cancel = cancel
-	result, err := j.write(w, removed...)
-	if e := result.GetEntry(); e.GetValueOmitted() { // saves reading it back
-		e.Value, e.ValueOmitted = w.GetValue(), false
-	}
-	return err
+	return j.writeAndKeep(w, removed...)
 }
 
 func (j *Journal) recordedWinner(e *pb.JournalEntry, handles []Handle) (_ int, err error) {

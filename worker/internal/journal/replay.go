@@ -41,7 +41,7 @@ func (j *Journal) firstFailure() (first *slot) {
 		case s.kind == pb.JournalEntry_checkpoint && first != nil:
 			first = s
 		case first != nil, !failed && !e.GetInterrupted():
-		case s.kind == pb.JournalEntry_step && j.slots[retryKey(s.name)] == nil, s.kind != pb.JournalEntry_step && !e.GetProvisional():
+		case s.kind == pb.JournalEntry_step && j.backoffOf(s.name) == nil, s.kind != pb.JournalEntry_step && !e.GetProvisional():
 			first = s
 		}
 	}
@@ -55,7 +55,7 @@ func (j *Journal) unreached(failure *pb.JournalEntry) (later []*slot, saved bool
 	defer j.mu.Unlock()
 	for i := range j.loaded {
 		s := &j.loaded[i]
-		if e := s.entry(); e.GetPosition() != 0 && (e.GetNumber() >= failure.GetNumber() || e.GetPosition() > failure.GetNumber()) {
+		if e := s.entry(); !s.isMarker() && e.GetPosition() != 0 && (e.GetNumber() >= failure.GetNumber() || e.GetPosition() > failure.GetNumber()) {
 			if saved = saved || s.kind == pb.JournalEntry_checkpoint; !s.reached {
 				later = append(later, s)
 			}

@@ -15,8 +15,9 @@ import (
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
-// While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep whose name ends in
-// RetrySuffix. The write that records the value or the final failure removes the sleep. All SDKs use this form.
+// While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep that is marked as a
+// backoff, and whose name ends in RetrySuffix. Older workers and servers know only the name. The write that records the value or the
+// final failure removes the sleep. All SDKs use this form.
 const (
 	// attemptPrefix starts the error below feature level 8, where an entry has no field for the number.
 	attemptPrefix = "attempt %d failed: "
@@ -38,16 +39,26 @@ type Policy func(attempt int, err error) (retry bool, delay time.Duration)
 
 func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + RetrySuffix} }
 
-// backoff returns the sleep before the step's next attempt, or nil.
+// backoffOf returns the sleep before a step's next attempt, or nil. A sleep without a mark is a backoff if its name says so. The caller
+// holds mu.
+func (j *Journal) backoffOf(step string) *slot {
+	s := j.slots[retryKey(step)]
+	if e := s.entry(); e == nil || e.Backoff != nil && !e.GetBackoff() {
+		return nil
+	}
+	return s
+}
+
+// backoff is backoffOf for a step that the handler has reached.
 func (c *stepCall) backoff() *slot {
 	if c.Policy == nil {
 		return nil
 	}
 	j := c.journal
-	s := j.lookup(retryKey(c.slot.name))
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	s := j.backoffOf(c.slot.name)
 	if s != nil {
-		j.mu.Lock()
-		defer j.mu.Unlock()
 		j.reach(s)
 	}
 	return s
@@ -97,9 +108,9 @@ func (c *stepCall) failAttempt(cause error, run *failedRun, late bool) error {
 	}
 	defer j.expectWait(retryKey(k.name))()
 	// The sleep comes first, because a failure without it is final.
-	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: retryKey(k.name).name}
+	sleep := &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: retryKey(k.name).name, Backoff: new(true)}
 	sleep.Seconds = min(max(delay, time.Millisecond), maxDuration).Seconds()
-	if _, err := j.write(sleep, c.backoff()); err != nil {
+	if _, err := j.write(sleep, j.lookup(retryKey(k.name))); err != nil {
 		return err
 	}
 	w := &pb.JournalWrite{Kind: k.kind, Name: k.name, Error: run.message, Seconds: run.took.Seconds(), Run: c.Run && j.level7()}

@@ -29,8 +29,9 @@ type slot struct {
 
 	used     bool // another call with this name would be a mistake
 	reached  bool
-	given    bool // the handler has received the signal
-	failures int  // how many calls of the step have failed in this attempt, including replays
+	given    bool   // the handler has received the signal
+	failures int    // how many calls of the step have failed in this attempt, including replays
+	keyName  string // replaces the step's name in its idempotency key, unless it is empty
 
 	stop  context.CancelCauseFunc // see startRunning
 	after *slot                   // the recorded result that arrived just before this one

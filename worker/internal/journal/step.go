@@ -12,9 +12,10 @@ import (
 
 // Options configure a step.
 type Options struct {
-	Run     bool          // the handler sees only the final failure, as plain data; it requires Policy
+	Run     bool          // the handler sees only the final failure, as plain data; a function that can fail needs Policy
 	Policy  Policy        // nil for a step without its own attempts
 	Timeout time.Duration // for one run of the function; 0 is unlimited
+	KeyName *string       // replaces the step's name in its idempotency key
 	Invalid error         // what is wrong with the options; it matters only if the step has to run
 }
 
@@ -39,6 +40,11 @@ func Step(ctx context.Context, name string, o Options, fn Func) ([]byte, error) 
 	slot, err := j.claim(k)
 	if err != nil {
 		return nil, err
+	}
+	if o.KeyName != nil {
+		j.mu.Lock()
+		slot.keyName = *o.KeyName
+		j.mu.Unlock()
 	}
 	if e := slot.entry(); e.GetState() == pb.JournalEntry_done {
 		s.takeTurn(ctx, slot)
@@ -104,6 +110,8 @@ func (c *stepCall) admit(inner context.Context) error {
 	switch limit := maxNameBytes - len(RetrySuffix); {
 	case c.Invalid != nil:
 		return j.fail(permanentf("%s: %w", k, c.Invalid))
+	case c.KeyName != nil && !validName(*c.KeyName):
+		return j.fail(invalidName("key", *c.KeyName))
 	case c.Policy != nil && len(k.name) > limit:
 		return j.fail(permanentf("%s has retries, so its name is limited to %d bytes", k, limit))
 	}
@@ -216,6 +224,23 @@ func (c *stepCall) deliver(f *failure, final bool) error {
 		j.standing = append(j.standing, f)
 	}
 	return f.err
+}
+
+// Now records a step without a value, and returns when it finished on the servers' clock. All SDKs round that down to a millisecond.
+func Now(ctx context.Context, name string) (time.Time, error) {
+	j := From(ctx)
+	if j == nil {
+		return time.Time{}, errNoTask
+	}
+	j.loading.Do(j.load)
+	j.mu.Lock()
+	slot := j.slotOf(key{pb.JournalEntry_step, name}) // it keeps its entry even if another branch forgets the name
+	j.mu.Unlock()
+	_, err := Step(ctx, name, Options{Run: true}, func(context.Context) ([]byte, error) { return nil, nil })
+	if err != nil {
+		return time.Time{}, err
+	}
+	return slot.entry().GetFinishedAt().AsTime().Truncate(time.Millisecond), nil
 }
 
 // Took returns for how long the recorded run of a step lasted, or 0. j may be nil.

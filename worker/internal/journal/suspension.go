@@ -103,7 +103,7 @@ func (j *Journal) refresh(w *wait) (ready bool) {
 	j.mu.Lock()
 	for _, s := range w.slots {
 		if e := s.entry(); !w.due.IsZero() && j.slots[s.key] == s && pending(e) {
-			writes = append(writes, &pb.JournalWrite{Kind: s.kind, Name: s.name, Candidates: e.GetCandidates()})
+			writes = append(writes, &pb.JournalWrite{Kind: s.kind, Name: s.name, Candidates: e.GetCandidates(), Backoff: e.Backoff})
 		}
 	}
 	j.mu.Unlock()

@@ -109,7 +109,7 @@ func (j *Journal) explainStanding(err error) error {
 		if s.kind == pb.JournalEntry_step && e.GetProvisional() {
 			return err
 		}
-		if e.GetPosition() > f.slot.entry().GetNumber() && (next == nil || e.GetPosition() > next.GetPosition()) {
+		if !s.isMarker() && e.GetPosition() > f.slot.entry().GetNumber() && (next == nil || e.GetPosition() > next.GetPosition()) {
 			next = e
 		}
 	}
@@ -187,6 +187,9 @@ func (j *Journal) Finish(err error) {
 	v := j.Verdict(err)
 	switch used := j.stop(); {
 	case !used:
+		if v.Err == nil {
+			j.reportUnused()
+		}
 		return
 	case v.Ending == Suspended:
 		j.Drain()
@@ -195,21 +198,24 @@ func (j *Journal) Finish(err error) {
 	}
 	switch v = j.Verdict(err); {
 	case v.Ending == Suspended, v.Ending == Cancelled, v.Ending == Returned && v.Err == nil:
-		_ = j.saveHeld() // an error becomes the verdict
-		j.writeLast(func() error { return j.settle(nil, key{}) })
+		err := j.saveHeld(v.Ending != Suspended) // an error becomes the verdict
+		j.keepOutcome(func() { _ = j.settle(nil, key{}) })
+		if err == nil {
+			j.reportMissed()
+		}
 	case v.Ending == Returned && j.ctx.Err() == nil && !newRun(v.Err, time.Now()).snoozed:
-		j.writeLast(j.writePossibleCompensations)
+		j.keepOutcome(func() { _ = j.writePossibleCompensations() })
 	}
 }
 
-// writeLast writes failures that no operation has followed. Nothing depends on them, so the outcome holds even if it fails.
-func (j *Journal) writeLast(write func() error) {
+// keepOutcome makes a last request on which nothing depends, such as the write of failures that no operation has followed. The outcome
+// holds even if the request fails.
+func (j *Journal) keepOutcome(request func()) {
 	j.mu.Lock()
 	broken := j.broken
 	j.mu.Unlock()
-	if write() != nil {
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		j.broken = broken
-	}
+	request()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.broken = broken
 }
