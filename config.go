@@ -40,5 +40,5 @@ type Config struct {
 	// Logger receives the server's log. By default, warnings and errors go to standard error.
 	Logger *slog.Logger
 
-	noSocket bool
+	forTest bool // see OpenTest
 }

@@ -105,14 +105,14 @@ func (c Config) member(ctx context.Context) (m server.Config, err error) {
 	}
 	m = server.Config{
 		Node: raftfsm.Config{
-			DataDir: c.Dir, NodeID: cmp.Or(id.NodeID, firstNodeID), RaftAddr: inprocess.Addr, Events: events,
+			DataDir: c.Dir, NodeID: cmp.Or(id.NodeID, firstNodeID), RaftAddr: inprocess.Addr, Events: events, TaskIDsFromOne: c.forTest,
 			Memory: raftfsm.MemoryConfig{Limit: uint64(limit)},
 		},
 		API: rpc.Config{
 			APIAddr: cmp.Or(c.APIAddr, inprocess.Addr), HTTPAddr: cmp.Or(c.HTTPAddr, inprocess.Addr), MemoryLimit: limit,
 			Surroundings: c.securityReport,
 		},
-		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version, Socket: !c.noSocket,
+		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version, Socket: !c.forTest,
 		Logger: cmp.Or(c.Logger, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))),
 	}
 	if err := c.secure(&m); err != nil || c.BackupTo == nil {

@@ -87,10 +87,10 @@ type TB interface {
 	Fatal(args ...any)
 }
 
-// OpenTest starts a server in a temporary directory, and closes it when the test ends. The server has no socket.
+// OpenTest starts a server in a temporary directory, and closes it when the test ends. The server has no socket, and numbers its tasks from 1.
 func OpenTest(t TB) *Server {
 	t.Helper()
-	s, err := Open(context.Background(), Config{Dir: t.TempDir(), noSocket: true})
+	s, err := Open(context.Background(), Config{Dir: t.TempDir(), forTest: true})
 	if err != nil {
 		t.Fatal(err)
 	}

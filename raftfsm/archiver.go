@@ -287,7 +287,7 @@ func (a *archiver) heldOff(ctx context.Context) bool {
 
 // Unused reports whether a cluster has never had a task, has no schedules and has not been restored.
 func Unused(m *task.Machine) bool {
-	return m.Counters().NextID <= 1 && m.ScheduleCount() == 0 && m.Timeline().ID == 0
+	return !m.HasAssignedIDs() && m.ScheduleCount() == 0 && m.Timeline().ID == 0
 }
 
 // currentTimeline returns the name of the state's timeline.

@@ -218,7 +218,7 @@ func checkEvents(t *testing.T, g *testCluster) {
 	var since task.Position
 	for _, m := range g.running() {
 		var own task.Position
-		m.Machine(func(x *task.Machine) { own = task.EndOf(x.EventsSince()) })
+		m.Machine(func(x *task.Machine) { own = x.OldestEvents() })
 		if since.Before(own) {
 			since = own
 		}

@@ -100,18 +100,12 @@ func TestAcknowledgedWritesSurviveKill(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	acked := map[task.ID]bool{} // true if the task was completed
-	for round := range 6 {
+	for range 6 {
 		killRound(t, dir, time.Duration(50+rand.IntN(400))*time.Millisecond, acked)
 		c := testConfig(t, dir)
 		m := startReady(t, c)
-		first := hashOf(m.Node)
 		verifyAcked(t, m.Node, acked)
-		m.close(t)
-		m = startReady(t, c)
-		if again := hashOf(m.Node); again != first {
-			t.Fatalf("round %d: state hash %x at the next start, %x before", round, again, first)
-		}
-		m.close(t)
+		m.restartWithSameState(t, c).close(t)
 	}
 	if len(acked) == 0 {
 		t.Fatal("nothing was acknowledged")

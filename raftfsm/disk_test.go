@@ -293,12 +293,7 @@ func TestRecoversFromFullDisk(t *testing.T) {
 		eventually(t, "the waiting commands are applied", func() bool { return executed.Load() == sent.Load() })
 		eventually(t, "the node recovers", func() bool { return m.Status().Degraded == "" })
 		complete(100)
-		hash := hashOf(m.Node)
-		m.close(t)
-		m = startReady(t, c)
-		if again := hashOf(m.Node); again != hash {
-			t.Errorf("state hash %x after the restart, %x before", again, hash)
-		}
+		m.restartWithSameState(t, c)
 	})
 }
 

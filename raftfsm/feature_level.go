@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -33,6 +34,7 @@ type leveler struct {
 	servers     func() []raft.Server
 	peerMonitor *peerMonitor
 	submit      func(cs []task.Command, urgent bool, done func([]task.Result, error))
+	rose        func(from, to uint32) // called after raise has succeeded
 	logger      *slog.Logger
 
 	// deciding is held while a level is proposed and while a member is added, so that the two never interleave.
@@ -67,13 +69,51 @@ func (l *leveler) raise() {
 	if to <= l.highest() {
 		return
 	}
+	from := l.level()
 	l.proposed.Store(to)
 	l.submit([]task.Command{&task.RaiseFeatureLevel{Level: to}}, true, func(rs []task.Result, err error) {
 		l.proposed.Store(0)
 		if err == nil && rs[0].Code == task.OK {
-			l.logger.Info("feature level raised: each member must run a version that supports it", "feature_level", to)
+			l.logRaised(to)
+			l.rose(from, to)
 		}
 	})
+}
+
+// raiseWith is like raise, for a leader that does not serve yet. propose must return when the command has been applied.
+func (l *leveler) raiseWith(propose func(task.Command) error) error {
+	if !l.deciding.TryLock() { // a restore of an earlier term has not ended yet
+		return nil
+	}
+	defer l.deciding.Unlock()
+	to := l.common()
+	if to <= l.level() {
+		return nil
+	}
+	err := propose(&task.RaiseFeatureLevel{Level: to})
+	if errors.Is(err, errRewinding) { // only a serving leader completes the rewind
+		return nil
+	}
+	if err == nil {
+		l.logRaised(to)
+	}
+	return err
+}
+
+func (l *leveler) logRaised(to uint32) {
+	l.logger.Info("feature level raised: each member must run a version that supports it", "feature_level", to)
+}
+
+// awaitReports polls the members until all have reported their levels, for at most the given time.
+func (l *leveler) awaitReports(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		l.peerMonitor.refresh(ctx, l.servers())
+		if l.common() > 0 || !sleep(ctx, readyPoll) {
+			return
+		}
+	}
 }
 
 // common returns the highest level that all members support, or 0 if any member has not responded recently.

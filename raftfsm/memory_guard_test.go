@@ -97,11 +97,12 @@ func TestSessionOpenedWithFullMemoryHasDeadline(t *testing.T) {
 
 func TestJournalsCannotGrowFarBeyondTheBudget(t *testing.T) {
 	g := newCluster(t, 1, smallMemory)
+	first := g.mustApply(enqueue("q", 100)).Items[0].ID
 	g.fillMemory()
 	for i := range 1000 {
 		signals := make([]task.Command, 100)
 		for k := range signals {
-			signals[k] = &task.Signal{ID: task.ID(1 + k), Name: fmt.Sprint(i), Payload: make([]byte, 256)}
+			signals[k] = &task.Signal{ID: first + task.ID(k), Name: fmt.Sprint(i), Payload: make([]byte, 256)}
 		}
 		done := make(chan error, 1)
 		g.leader().Submit(signals, false, func(_ []task.Result, err error) { done <- err })

@@ -113,6 +113,18 @@ func startReady(t testing.TB, c Config, prepare ...func(*Node)) *member {
 	return m
 }
 
+// restartWithSameState restarts the only member, and checks the state that it loads, before its first entry as the leader changes it.
+func (m *member) restartWithSameState(t testing.TB, c Config) *member {
+	t.Helper()
+	m.close(t)
+	want := hashOf(m.Node)
+	return startReady(t, c, func(n *Node) {
+		if got := hashOf(n); got != want {
+			t.Errorf("state hash after the restart: got %x, want %x", got, want)
+		}
+	})
+}
+
 // testTimeout is how long a test waits for an expected event. It allows for a busy machine, and exceeds every backoff.
 const testTimeout = 90 * time.Second
 
@@ -227,15 +239,9 @@ func TestProposeReadRestart(t *testing.T) {
 		}
 	}
 	check(m.Node)
-	before := hashOf(m.Node)
-	m.close(t)
 	for range 2 {
-		m = startReady(t, c)
+		m = m.restartWithSameState(t, c)
 		check(m.Node)
-		if after := hashOf(m.Node); after != before {
-			t.Fatalf("state hash %x after the restart, %x before", after, before)
-		}
-		m.close(t)
 	}
 }
 

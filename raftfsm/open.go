@@ -167,6 +167,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		replica: n.replica, proposer: n.proposer, clock: clk, ticker: clock.NewTicker(clk, ownWork, nil), sessions: sessions,
 		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run, announce: n.leaderWatch.announce,
 		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers, clocks: n.clockMonitor,
+		taskIDsFromOne: c.TaskIDsFromOne,
 	}
 	dueTicks := n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands)
 	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.quotas.delayTicks(dueTicks))
@@ -212,7 +213,7 @@ func (n *Node) assembleLeaderDuties(clk *clock.Clock, log *compactor) {
 	c := n.config
 	n.leadership.leveler = &leveler{
 		self: identity.ServerID(n.identity), supported: c.allowedLevel(), level: n.replica.level, servers: n.servers, peerMonitor: n.peerMonitor,
-		submit: n.proposer.submit, logger: c.Logger,
+		submit: n.proposer.submit, rose: n.leadership.levelRose, logger: c.Logger,
 	}
 	n.leadership.operations = query.NewRunner(n.view, n.quotas.admitting(n.checkpoints.throttled(n.proposer.submit)), clk, c.Logger)
 	n.leadership.consistencyChecker = &consistencyChecker{

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -52,6 +53,7 @@ type proposal struct {
 	done    func([]task.Result, error)
 	basedOn proposalTimeline
 	memory  int64 // bytes reserved with the memoryGuard
+	early   bool  // it is accepted before the proposer opens
 }
 
 // batch is a group of proposals that becomes one entry.
@@ -133,6 +135,21 @@ func (p *proposer) submitSeen(cs []task.Command, s proposalTimeline, urgent bool
 	}
 }
 
+// proposeEarly proposes a command of a leader that does not serve yet, and waits until it is applied.
+func (p *proposer) proposeEarly(ctx context.Context, c task.Command) error {
+	cs, done := []task.Command{c}, make(chan error, 1)
+	err := p.add(cs, proposal{n: 1, encoded: encode(cs), done: func(_ []task.Result, err error) { done <- err }, early: true}, true)
+	if err != nil {
+		return err
+	}
+	select {
+	case err = <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // refuse queues a rejection, for which the flusher calls done. It returns false if the flusher has exited.
 func (p *proposer) refuse(done func([]task.Result, error), err error) bool {
 	p.mu.Lock()
@@ -202,7 +219,7 @@ func (p *proposer) add(cs []task.Command, pr proposal, urgent bool) error {
 	if pr.basedOn.set && pr.basedOn.timeline != p.timeline {
 		return ErrRestored
 	}
-	if !p.leads {
+	if !p.leads && (!pr.early || p.ended) {
 		return p.closed()
 	}
 	maxBytes, maxCommands := p.config.PendingBytes, p.config.PendingCommands

@@ -113,7 +113,7 @@ type search struct {
 	visited uint64
 	failed  uint64 // tasks for which the filter could not be evaluated
 	began   bool
-	from    uint64 // the applied index at the first step
+	from    task.Position // of the first step
 	stale   bool
 }
 
@@ -131,7 +131,7 @@ func (s *search) step(ctx context.Context, next func(read raftfsm.Reader) error)
 		return s.node.Read(ctx, s.stale || s.began, func(v *raftfsm.View) error {
 			s.scan.Now = max(s.scan.Now, v.Now())
 			if !s.began {
-				s.began, s.from = true, v.Index()
+				s.began, s.from = true, v.Position()
 			}
 			return fn(v)
 		})

@@ -79,12 +79,12 @@ func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (
 		if err := read(ctx, s.node, req.GetStale()); err != nil {
 			return nil, err
 		}
-		out.Tasks, out.NextCursor, out.Position, out.Visited = p.tasks, p.next, task.EndOf(p.from).String(), uint64(p.seen+p.skipped)
+		out.Tasks, out.NextCursor, out.Position, out.Visited = p.tasks, p.next, p.from.String(), uint64(p.seen+p.skipped)
 		return out, nil
 	}
 	err = s.node.Read(ctx, req.GetStale(), func(v *raftfsm.View) error {
 		p := &page{listing: l}
-		out.Position = task.EndOf(v.Index()).String()
+		out.Position = v.Position().String()
 		if l.finished {
 			err = p.readFinished(v)
 		} else {
@@ -193,7 +193,7 @@ type page struct {
 	scanned   int                               // bytes of the finished tasks that readHistory has read
 	held      int                               // bytes of the finished tasks that readNewest has read ahead
 	skipped   int                               // finished tasks that were skipped without being decoded
-	from      uint64                            // the log index at which a filtered page began; its tasks may be newer
+	from      task.Position                     // where a filtered page began; its tasks may be newer
 	prefilter func(record, payload []byte) bool // rejects finished tasks before they are decoded; may be nil
 	until     time.Time                         // the deadline of a page that is read in pieces, or zero
 	pacer     cpuquota.Pacer                    // of readNewest

@@ -32,10 +32,10 @@
 //	bulk operations             operation.go
 //	API records and audit log   document.go, audit.go
 //	purges and cancellations    sweep.go
-//	events and metrics          event.go, activity.go, tally.go
+//	events and metrics          event.go, position.go, activity.go, tally.go
 //	quotas                      quota.go, quota_meter.go (use), quota_need.go (admission), quota_error.go; quota_delay.go, schedule_delay.go
 //	limits and memory use       evict.go, footprint.go
-//	import, restore             import.go, import_validate.go; restore.go
+//	import, restore             import.go, import_validate.go; restore.go, counters.go
 //	setting the time back       time_rewind*.go, time_shift.go; time_rewind_level6.go serves only old logs and mixed clusters
 //
 // Larger subjects have their read API in a *_view.go file and their persistent form in a *_record.go file, or in record.go for tasks,

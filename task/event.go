@@ -2,63 +2,10 @@ package task
 
 import (
 	"errors"
-	"math"
 	"math/bits"
 	"slices"
 	"sort"
-	"strconv"
-	"strings"
 )
-
-// Position is a point in the event stream, just after the event that it identifies. Index is the log entry, and Ordinal is the event's
-// number within that entry, starting at 0. All members apply the same entries, so positions are the same on all of them.
-type Position struct {
-	Index   uint64
-	Ordinal uint32
-}
-
-// entryEnd is the ordinal that follows all events of an entry.
-const entryEnd = math.MaxUint32
-
-// EndOf returns the position after all events of a log entry, which need not have any.
-func EndOf(index uint64) Position { return Position{index, entryEnd} }
-
-// IsEnd reports whether the position is after all events of its entry.
-func (p Position) IsEnd() bool { return p.Ordinal == entryEnd }
-
-// Before reports whether p comes before o.
-func (p Position) Before(o Position) bool {
-	return p.Index < o.Index || p.Index == o.Index && p.Ordinal < o.Ordinal
-}
-
-// String returns the text that ParsePosition reads: "17" is the end of entry 17, and "17.3" is after its fourth event.
-func (p Position) String() string {
-	text := strconv.FormatUint(p.Index, 10)
-	if p.Ordinal == entryEnd {
-		return text
-	}
-	return text + "." + strconv.FormatUint(uint64(p.Ordinal), 10)
-}
-
-// ErrBadPosition is returned by ParsePosition for anything that isn't a position.
-var ErrBadPosition = errors.New("not a position: use a position from a response or an event, such as 17 or 17.3")
-
-// ParsePosition parses the output of Position.String.
-func ParsePosition(s string) (Position, error) {
-	index, ordinal, some := strings.Cut(s, ".")
-	i, err := strconv.ParseUint(index, 10, 64)
-	if err != nil {
-		return Position{}, ErrBadPosition
-	}
-	if !some {
-		return EndOf(i), nil
-	}
-	o, err := strconv.ParseUint(ordinal, 10, 32)
-	if err != nil || o == entryEnd {
-		return Position{}, ErrBadPosition
-	}
-	return Position{i, uint32(o)}, nil
-}
 
 // EventKind is the type of an event.
 type EventKind uint8
@@ -113,7 +60,7 @@ type eventRecord struct {
 	detail    uint8 // the reason, or the percentage
 }
 
-func (e *eventRecord) position() Position { return Position{e.index, e.ordinal} }
+func (e *eventRecord) position() Position { return Position{Index: e.index, Ordinal: e.ordinal} }
 
 // eventLog is a ring buffer of the newest events. It is not part of the replicated state: each member chooses the buffer's size, and after
 // a restart the buffer starts with the events of the replayed entries. An event at a given position is the same on every member.
@@ -123,6 +70,7 @@ type eventLog struct {
 	since         uint64            // this machine has seen all events after this entry
 	index         uint64            // current or last applied entry
 	ordinal       uint32            // of the entry's next event
+	firstMark     Position          // the first value of Machine.lastMark on this machine; zero if there has been none
 	deletedQueues map[uint32]string // names of recently deleted queues
 	// pruneAt is the size of deletedQueues at which the names that no event refers to are removed.
 	pruneAt int
@@ -134,7 +82,7 @@ type eventLog struct {
 // KeepEvents allocates a buffer for the newest events. Its capacity is number, rounded up to a power of two. If number is 0, no events are
 // kept. since is the index of the last entry that the state includes. Call KeepEvents once, before Apply.
 func (m *Machine) KeepEvents(number int, since uint64) {
-	m.events = eventLog{since: since, index: since, tally: &tallier{Tally: Tally{Since: since, SinceTime: m.now}}}
+	m.events = eventLog{since: since, index: since, firstMark: m.lastMark, tally: &tallier{Tally: Tally{Since: since, SinceTime: m.now}}}
 	if number > 0 {
 		m.events.ring = make([]eventRecord, 1<<bits.Len(uint(number-1)))
 	}
@@ -192,10 +140,13 @@ func (m *Machine) emitCheckpoint(r *record) {
 // nextEvent allocates the next event and fills in the task's fields. It returns nil if no events are kept.
 func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
 	l := &m.events
+	m.markNextEvent()
+	ordinal := l.ordinal
+	l.ordinal++
 	if len(l.ring) == 0 {
 		return nil
 	}
-	e := &l.ring[l.total&uint64(len(l.ring)-1)]
+	e := l.at(l.total)
 	if e.taskKind != 0 {
 		m.kinds.release(e.taskKind)
 	}
@@ -203,11 +154,10 @@ func (m *Machine) nextEvent(r *record, x *extra) *eventRecord {
 	if shape.kind != 0 {
 		m.kinds.hold(shape.kind)
 	}
-	e.index, e.ordinal, e.id = l.index, l.ordinal, r.id
+	e.index, e.ordinal, e.id = l.index, ordinal, r.id
 	e.queue, e.taskKind, e.fromQueue = shape.queue, shape.kind, 0
 	e.attempt, e.failures = x.attempt, x.failures
 	l.total++
-	l.ordinal++
 	return e
 }
 
@@ -216,8 +166,31 @@ func (l *eventLog) oldestPosition() Position {
 	if n := uint64(len(l.ring)); n > 0 && l.total > n {
 		return l.ring[l.total&(n-1)].position() // events before the oldest one were overwritten
 	}
+	// The entries between the last event and a restart, such as those of earlier restarts, have no events to miss.
+	if p := l.firstMark; p.Index != 0 && p.Index <= l.since {
+		return Position{Index: p.Index, Ordinal: p.Ordinal}
+	}
 	return EndOf(l.since)
 }
+
+// firstAfter returns the number of the first retained event after p, or l.total if there is none.
+func (l *eventLog) firstAfter(p Position) uint64 {
+	oldest := l.total - l.retained()
+	return oldest + uint64(sort.Search(int(l.retained()), func(i int) bool { return p.Before(l.at(oldest + uint64(i)).position()) }))
+}
+
+// lastUpTo returns the last retained event that is not after p, or nil.
+func (l *eventLog) lastUpTo(p Position) *eventRecord {
+	if n := l.firstAfter(p); n > l.total-l.retained() {
+		return l.at(n - 1)
+	}
+	return nil
+}
+
+func (l *eventLog) retained() uint64 { return min(l.total, uint64(len(l.ring))) }
+
+// at returns the place in the ring of the event with the given number.
+func (l *eventLog) at(number uint64) *eventRecord { return &l.ring[number&uint64(len(l.ring)-1)] }
 
 // EventFilter selects events. Zero fields select all.
 type EventFilter struct {
@@ -274,14 +247,9 @@ func (m *Machine) ScanEvents(after Position, accept func(*Event) bool) (Position
 	if !after.Before(end) {
 		return after, nil
 	}
-	n := min(l.total, uint64(len(l.ring)))
-	mask := uint64(len(l.ring) - 1)
-	first := l.total - n + uint64(sort.Search(int(n), func(i int) bool {
-		return after.Before(l.ring[(l.total-n+uint64(i))&mask].position())
-	}))
 	var e Event
-	for i := first; i < l.total; i++ {
-		if e = m.event(&l.ring[i&mask]); !accept(&e) {
+	for i := l.firstAfter(after); i < l.total; i++ {
+		if e = m.event(l.at(i)); !accept(&e) {
 			return after, nil
 		}
 		after = e.Position

@@ -7,22 +7,6 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-func TestPositionText(t *testing.T) {
-	for text, want := range map[string]task.Position{
-		"17": task.EndOf(17), "17.0": {Index: 17}, "18446744073709551615.7": {Index: 1<<64 - 1, Ordinal: 7},
-	} {
-		got, err := task.ParsePosition(text)
-		if err != nil || got != want || got.String() != text {
-			t.Errorf("%s: %v, %v, printed %s", text, got, err, got)
-		}
-	}
-	for _, text := range []string{"", ".", "1.", ".1", "x", "1.4294967295", "-1", "1.2.3", "18446744073709551616"} {
-		if got, err := task.ParsePosition(text); !errors.Is(err, task.ErrBadPosition) {
-			t.Errorf("%q is %v, %v", text, got, err)
-		}
-	}
-}
-
 // TestEventRingIsBounded checks that the ring keeps the newest events, and reports older positions as lost, as does a member that keeps
 // none. Kind names must be kept exactly as long as an event refers to them.
 func TestEventRingIsBounded(t *testing.T) {

@@ -142,6 +142,7 @@ func sampleCommands() []task.Command {
 		&task.NoteArchived{Index: 7},
 		&task.ResumeCluster{},
 		&task.AdvanceCounters{Spare: 1 << 20, Now: 1 << 50},
+		&task.AdvanceCounters{Least: task.Counters{NextID: 1 << 50, LastToken: 1, LastSession: 2, LastProducer: 3}},
 		&task.Audited{Note: task.AuditNote{Who: "w", From: "f", Action: "a", Target: "t", Reason: "r", Outcome: "o"}},
 		&task.Request{ID: "y", Command: &task.Audited{Command: &task.Cancel{IDs: []task.ID{9}}}},
 		&task.AuditGroup{Note: task.AuditNote{Who: "w", Action: "a"}, Commands: 2},

@@ -6,7 +6,7 @@ import (
 )
 
 // ID identifies a task. The machine assigns IDs in increasing order and never reuses one. The upper 12 bits are reserved for a partition
-// number and are currently zero. The other bits suffice for the IDs that follow a restore (see idsPerSecond) until 2106.
+// number and are currently zero. The other bits suffice for IDs that follow the clock (see maxClockID).
 type ID uint64
 
 // idAlphabet is Crockford's base32: no I, L, O or U.

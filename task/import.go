@@ -309,8 +309,8 @@ func (i *imports) hash(m *Machine) uint64 {
 }
 
 // Different clusters assign the same IDs, so an imported task's ID may be taken. The task is then imported under an alternative ID, or
-// place. Places are derived from the original ID, so that a repeated import finds the task again. They are above the IDs of any cluster
-// that was never restored, and below the IDs assigned after any restore (see idsPerSecond).
+// place. Places are derived from the original ID, so that a repeated import finds the task again. They are above the IDs that count
+// from 1, and below those that follow the clock (see idsPerSecond).
 const (
 	placesBegin ID = 1 << 49
 	placesEnd   ID = 1 << 50
@@ -370,6 +370,8 @@ func (m *Machine) Reserve(tasks []ImportedTask) *AdvanceCounters {
 	switch {
 	case highest < m.nextID:
 		return nil
+	case m.level >= LevelClockIDs: // the other forms also move the fencing tokens
+		return &AdvanceCounters{Least: Counters{NextID: highest + 1}}
 	case highest-m.nextID < maxSpare:
 		return &AdvanceCounters{Spare: uint64(highest-m.nextID) + 1}
 	}

@@ -148,8 +148,10 @@ func LevelOf(c Command) uint32 {
 	case *StartOperation:
 		return max(c.Plan.level(), teamLevel(c.Team))
 	case *DeleteSchedule,
-		*StepOperation, *AbortOperation, *CancelWorkflow, *CloseBatch, *CancelBatch, *NoteArchived, *ResumeCluster, *DrainSession, *ResetQuiet, *AdvanceCounters:
+		*StepOperation, *AbortOperation, *CancelWorkflow, *CloseBatch, *CancelBatch, *NoteArchived, *ResumeCluster, *DrainSession, *ResetQuiet:
 		return LevelFeatures
+	case *AdvanceCounters:
+		return c.level()
 	case *Enqueue:
 		return max(levelOf(c.Tasks), ownerLevel(c.Owner))
 	case *SetQueue:
@@ -223,6 +225,9 @@ func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
 	}
 	if was < LevelQuotas && m.level >= LevelQuotas {
 		m.resumeQuotas()
+	}
+	if was < levelMarks {
+		m.markNextEvent()
 	}
 	return Result{}
 }

@@ -39,20 +39,23 @@ func (m *model) installImage(c *task.InstallImage) task.Result {
 }
 
 func (m *model) advanceCounters(c *task.AdvanceCounters) task.Result {
-	if c.Spare > 1<<32 {
+	if c.Spare > 1<<32 || c.Least != (task.Counters{}) && m.level < task.LevelClockIDs {
 		return task.Result{Code: task.Invalid}
 	}
 	first := uint64(c.Now/second) * idsPerSecond
 	from := m.lastID
-	m.lastID = max(m.lastID+task.ID(c.Spare), task.ID(first)-min(task.ID(first), 1))
+	m.lastID = max(m.lastID+task.ID(c.Spare), task.ID(first)-min(task.ID(first), 1), c.Least.NextID-min(c.Least.NextID, 1))
 	m.jumps = append(m.jumps, [2]task.ID{from, m.lastID})
-	m.lastToken = max(m.lastToken+c.Spare, first)
-	m.lastSession = max(m.lastSession+c.Spare, first)
-	m.lastProducer = max(m.lastProducer+c.Spare, first)
+	m.lastToken = max(m.lastToken+c.Spare, first, c.Least.LastToken)
+	m.lastSession = max(m.lastSession+c.Spare, first, c.Least.LastSession)
+	m.lastProducer = max(m.lastProducer+c.Spare, first, c.Least.LastProducer)
 	return task.Result{}
 }
 
 func (r random) advanceCounters() task.Command {
+	if some(r, "has least", false, true) {
+		return &task.AdvanceCounters{Least: task.Counters{NextID: r.m.lastID + 3, LastSession: r.m.lastSession + 2, LastProducer: 1}}
+	}
 	return &task.AdvanceCounters{Spare: some(r, "spare", uint64(0), 1, 3, 1<<32+1)}
 }
 

@@ -19,30 +19,6 @@ type Timeline struct {
 	Time  Time
 }
 
-// Counters holds the counters that must never decrease, so that IDs and tokens are never issued twice.
-type Counters struct {
-	NextID       ID
-	LastToken    uint64
-	LastSession  uint64
-	LastProducer uint64
-}
-
-// SpareIDs is the margin by which the counters of a restored state exceed the known values. It covers the values issued after the backup,
-// or until the restore takes effect.
-const SpareIDs = 1 << 24
-
-// Ahead returns c advanced by SpareIDs. These are the minimum counters for a state that replaces a state with the counters c.
-func (c Counters) Ahead() Counters {
-	return Counters{
-		NextID: c.NextID + SpareIDs, LastToken: c.LastToken + SpareIDs, LastSession: c.LastSession + SpareIDs, LastProducer: c.LastProducer + SpareIDs,
-	}
-}
-
-// Counters returns the machine's current counters.
-func (m *Machine) Counters() Counters {
-	return Counters{m.nextID, m.lastToken, m.lastSession, m.lastProducer}
-}
-
 // Timeline returns the current timeline.
 func (m *Machine) Timeline() Timeline { return m.timeline }
 
@@ -59,10 +35,6 @@ type Restoration struct {
 	Counters Counters
 	Why      string // reason for the suspension; at most 1 KiB
 }
-
-// idsPerSecond converts the Unix time of a restore to the minimum value of the restored state's counters. It exceeds the number of IDs and
-// tokens that a cluster can issue per second, so values issued after the backup are never reissued.
-const idsPerSecond = 1 << 20
 
 // timelineImports is the shift that gives each timeline its own range of import counts, so that an import prepared in another timeline is
 // stale.
@@ -98,6 +70,7 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 	}
 	m.forgetArchived()
 	m.suspend(m.now, r.Why)
+	m.markRestore()
 	m.endAnnounced()
 	m.effects = Effects{}
 	return nil
@@ -172,6 +145,8 @@ const (
 	tagTimeRewind
 	tagJump
 	tagRewindFloor
+	tagFirstID
+	tagLastMark
 )
 
 // appendMetaTags encodes the optional fields.
@@ -191,6 +166,12 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 	}
 	if floor := m.timeRewind.floor; floor != 0 {
 		b = appendInt(append(b, tagRewindFloor), floor)
+	}
+	if m.firstID != 0 {
+		b = appendUint(append(b, tagFirstID), uint64(m.firstID))
+	}
+	if p := m.lastMark; p.Mark != 0 {
+		b = appendInt(appendUint(appendUint(append(b, tagLastMark), p.Index), uint64(p.Ordinal)), p.Mark)
 	}
 	if m.RewindingTime() {
 		b = m.timeRewind.append(append(b, tagTimeRewind))
@@ -215,6 +196,10 @@ func (m *Machine) readMetaTags(r *reader) {
 			m.jump = r.int()
 		case tagRewindFloor:
 			m.timeRewind.floor = r.int()
+		case tagFirstID:
+			m.firstID = ID(r.uint())
+		case tagLastMark:
+			m.lastMark = Position{Index: r.uint(), Ordinal: uint32(r.uintMax(entryEnd)), Mark: r.int()}
 		case tagTimeRewind:
 			m.timeRewind.read(r)
 		case tagAbandoned:
@@ -257,41 +242,6 @@ func (m *Machine) checkTimeline(h Header) error {
 	return fmt.Errorf("%w: the entry belongs to timeline %d, the state to timeline %d", ErrMissedRestore, h.Timeline, m.timeline.ID)
 }
 
-// maxSpare bounds AdvanceCounters.Spare.
-const maxSpare = 1 << 32
-
-// AdvanceCounters skips task, session and producer IDs and tokens. It is used when a state lacks its cluster's last entries: the values
-// that those entries issued are then never reissued, and their leases are refused. The code is Invalid if Spare is too large.
-type AdvanceCounters struct {
-	Spare uint64 // minimum number of values to skip; at most 2^32
-	// Now is the wall clock time. The counters advance at least as far as a restore at that time would move them.
-	Now Time
-}
-
-func (m *Machine) advanceCounters(c *AdvanceCounters) Result {
-	if c.Spare > maxSpare {
-		return Result{Code: Invalid}
-	}
-	own := m.Counters()
-	m.raiseCounters(Counters{
-		NextID: own.NextID + ID(c.Spare), LastToken: own.LastToken + c.Spare,
-		LastSession: own.LastSession + c.Spare, LastProducer: own.LastProducer + c.Spare,
-	}, c.Now)
-	return Result{}
-}
-
-// raiseCounters raises each counter to its value in least, and past every value that a cluster can have issued by now.
-func (m *Machine) raiseCounters(least Counters, now Time) {
-	floor := uint64(max(now, 0)/second) * idsPerSecond
-	m.nextID = max(m.nextID, least.NextID, ID(floor))
-	m.lastToken = max(m.lastToken, least.LastToken, floor)
-	m.lastSession = max(m.lastSession, least.LastSession, floor)
-	m.lastProducer = max(m.lastProducer, least.LastProducer, floor)
-}
-
-func (c *AdvanceCounters) encode(b []byte) []byte { return appendInt(appendUint(b, c.Spare), c.Now) }
-func (c *AdvanceCounters) decode(r *reader)       { c.Spare, c.Now = r.uint(), r.int() }
-
 // levelAdoption is the feature level from which a new cluster adopts the tokens and the audit log of a backup that is restored into it.
 const levelAdoption = level5
 
@@ -306,7 +256,7 @@ type Adoption struct {
 // Any other cluster keeps its own tokens, which are more recent than the backup's.
 func (m *Machine) Adopts(backup *Machine) Adoption {
 	last := Adoption{Sequence: backup.audit.end() - 1, Hash: backup.audit.last}
-	inUse := m.TokenRecords() > 0 && m.nextID > 1
+	inUse := m.TokenRecords() > 0 && m.HasAssignedIDs()
 	if m.level < levelAdoption || last.Sequence == 0 || m.timeline.ID != 0 || m.audit.first > 1 || inUse {
 		return Adoption{}
 	}

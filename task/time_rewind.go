@@ -122,6 +122,9 @@ func (m *Machine) TimeRewind(limit int) (to Time, schedules []DueSchedule) {
 
 // allowedWhileRewinding reports whether a command may be applied during a rewind.
 func allowedWhileRewinding(c Command) bool {
+	if c, ok := c.(*AdvanceCounters); ok { // a new leader's first command
+		return c.level() >= LevelClockIDs
+	}
 	return c.opcode() == opStepRewindTime || c.opcode() == opChecksum
 }
 

@@ -123,6 +123,10 @@ func (r *Recovery) entries(alone raft.Configuration, level uint32) []*raft.Log {
 		Index: r.LastIndex + 1, Term: r.LastTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(alone), AppendedAt: now,
 	}}
 	c := &task.AdvanceCounters{Spare: task.SpareIDs, Now: now.UnixMicro()}
+	if level >= task.LevelClockIDs {
+		// The leader raises the IDs. This entry has no time, so IDs that it raised would seem to have been ahead since the last entry.
+		c.Now, c.Least.LastToken = 0, task.Counters{}.After(c.Now, c.Now).LastToken
+	}
 	if level < task.LevelOf(c) {
 		return list
 	}

@@ -112,9 +112,10 @@ func (r *Restore) prepare(first *store.Claim, configuration []byte, done *Summar
 	done.Restored, err = store.PrepareRestore(f.Name(), store.RestoreOptions{
 		Logger: r.Logger, Now: r.Now, Hash: r.Hash,
 		Restoration: func(m *task.Machine, p store.Position) (task.Restoration, error) {
+			now := r.Now().UnixMicro()
 			return task.Restoration{
-				Now: r.Now().UnixMicro(), Index: p.Index, Timeline: m.Timeline().ID + 1, Why: r.Why,
-				Counters: m.Counters().Ahead(), // advance the counters even if the local clock is behind the clock of an earlier restore
+				Now: now, Index: p.Index, Timeline: m.Timeline().ID + 1, Why: r.Why,
+				Counters: m.Counters().Ahead().After(m.Now(), now), // Ahead, in case the local clock is behind
 			}, nil
 		},
 		Place: func(p store.Position) store.Position { return foundingPosition(p.Index, configuration) },

@@ -52,7 +52,7 @@ func (s *serveFlags) config(
 			DataDir: s.dataDir, NodeID: member.nodeID, RaftAddr: s.raftAddr, AdvertiseHost: member.advertiseHost,
 			MaxVoters: member.maxVoters, Raft: raft, SessionTTL: s.sessionTTL, MinFree: uint64(s.minFree),
 			Events: s.eventBuffer(), Output: s.output.config(), Vacuum: s.vacuum.config(), LogKind: store.LogKind(s.logStore), HoldTimers: s.holdTimers,
-			BackupRate: s.backupRate.Config(), Archive: archive, MaxFeatureLevel: member.maxFeatureLevel,
+			BackupRate: s.backupRate.Config(), Archive: archive, MaxFeatureLevel: member.maxFeatureLevel, TaskIDsFromOne: member.taskIDsFromOne,
 		},
 		API: rpc.Config{
 			APIAddr: s.apiAddr, HTTPAddr: s.httpAddr, Pprof: s.pprof, MetricQueues: s.metrics, AllowedHosts: s.httpHosts,

@@ -27,7 +27,9 @@ func DevCommand(p *cli.Program) *cobra.Command {
 
 It provides the same guarantees as 'rowlock server'. Without --data-dir, it uses a temporary directory that is
 deleted on exit. It can also open the data directory of a single server or a restored backup, and keeps that
-node ID. With --exec or --http, it runs an embedded worker for --queues.`,
+node ID. With --exec or --http, it runs an embedded worker for --queues.
+
+In an empty directory it numbers tasks from 1, so their IDs repeat those of earlier runs.`,
 		Example: `  rowlock dev
   rowlock dev --data-dir ./rowlock-data --exec 'cat; echo' --queues hello`,
 		Args: cli.Args(0, 0),
@@ -59,7 +61,7 @@ node ID. With --exec or --http, it runs an embedded worker for --queues.`,
 		if err != nil {
 			return cli.DataDirError(serve.dataDir, err)
 		}
-		return runMember(ctx, p, serve, memberFlags{nodeID: name, bootstrapExpect: 1, maxVoters: 1}, embedded)
+		return runMember(ctx, p, serve, memberFlags{nodeID: name, bootstrapExpect: 1, maxVoters: 1, taskIDsFromOne: true}, embedded)
 	}
 	return cmd
 }

@@ -80,6 +80,7 @@ type memberFlags struct {
 	bootstrapExpect int
 	maxVoters       int
 	maxFeatureLevel uint32
+	taskIDsFromOne  bool
 	leaveOnStop     bool
 	statefulSet     string
 	replicas        *statefulset.Set // resolved from statefulSet; nil if that is empty

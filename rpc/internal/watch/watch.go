@@ -210,7 +210,7 @@ func (w *watch) hidden(e task.Event) bool {
 
 // begin determines the stream's starting position and sends it.
 func (w *watch) begin(ctx context.Context) error {
-	n := w.service.node
+	n, resumed := w.service.node, w.at
 	switch {
 	case w.oldest:
 		n.Machine(func(m *task.Machine) { w.at = m.OldestEvents() })
@@ -223,9 +223,13 @@ func (w *watch) begin(ctx context.Context) error {
 		return fault.New(codes.OutOfRange, "position_lost", "after %s: this member has not reached that position: "+
 			"if it is from another cluster or predates a restore, list the tasks and watch from the position in the response", w.at)
 	}
-	n.Machine(func(m *task.Machine) { w.since = m.EventsSince() })
+	n.Machine(func(m *task.Machine) { w.since, w.at = m.EventsSince(), m.Marked(w.at) })
 	if _, _, err := w.readEvents(); err != nil {
 		return err
+	}
+	if resumed != (task.Position{}) && resumed != w.at {
+		return fault.New(codes.OutOfRange, "position_lost", "after %s: that position is from another cluster, or from before a restore or "+
+			"rollback: list the tasks, and watch from the position in the response", resumed)
 	}
 	return w.sender.Send(ctx, &pb.WatchResponse{Position: w.at.String()})
 }
@@ -265,14 +269,19 @@ func (w *watch) readEvents() (events []task.Event, next task.Position, err error
 	n.Machine(func(m *task.Machine) {
 		since = m.EventsSince()
 		events, next, err = m.Events(&w.filter, w.at, watchBatch, watchScan)
+		if next.IsEnd() && next.Before(applied) {
+			next = applied
+		}
+		next = m.Marked(next)
+		for i := range events {
+			events[i].Position = m.Marked(events[i].Position)
+		}
 	})
 	switch {
 	case since != w.since:
 		return nil, next, errReplaced
 	case err != nil:
 		return nil, next, errPositionLost(w.at)
-	case next.IsEnd() && next.Before(applied):
-		next = applied
 	}
 	return slices.DeleteFunc(events, w.hidden), next, nil
 }

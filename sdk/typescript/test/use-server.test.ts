@@ -88,7 +88,7 @@ it("restores the application and stops its handlers", { timeout }, async (t) => 
 it("keeps the producer session of one server from the next", { timeout }, async () => {
   const client = new Client({ logger: null });
   const { enter, leave } = hooksOf({ client });
-  // The ninth request opens a session, whose ID is the same on every new server.
+  // The ninth request opens a session, which the next server does not know.
   const times = (n: number, producer: Client): Client[] => Array(n).fill(producer);
   for (const producers of [() => times(9, client), () => [...times(10, new Client()), client]]) {
     await enter();

@@ -1,6 +1,6 @@
 // A real server for each test, with the application's own client and worker.
 import { Client } from "../client.js";
-import { type Call, type Caller, Link } from "../link.js";
+import { type Caller, Link } from "../link.js";
 import { optionCheck } from "../unknown-options.js";
 import type { Worker } from "../worker/worker.js";
 import { startDevServer } from "./dev-server.js";
@@ -131,9 +131,7 @@ function connect(client: Client, url: string): Undo {
   );
   Object.assign(link, {
     connection: other.connection,
-    // Open no producer session: the client would reuse it on the next server, where its ID may belong to another client. Request IDs
-    // work without a session.
-    call: <T>(request: Call) => (request.path === "/producers" ? Promise.resolve({} as T) : other.call<T>(request)),
+    call: other.call.bind(other),
     stream: other.stream.bind(other),
     next: other.next.bind(other),
     close: other.close.bind(other),
