@@ -164,6 +164,7 @@ race-test: race-note ## Run the same tests with the race detector also in the co
 
 .PHONY: compile-tests
 compile-tests:
+	@cd test/outbox && go list -test -export ./... >/dev/null
 	@.ci/test $(RACE_CORE) -compile
 
 .PHONY: release-check
@@ -186,7 +187,7 @@ test-packages: ## Install the Debian packages that the tests of .ci/run need (as
 # What .ci/run downloads: from the Go module proxy, and from Debian, conda-forge and npm.
 .PHONY: setup-go setup-other
 setup-go: build $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
-	go mod download && cd test/web && go mod download
+	for module in . test/outbox test/web; do go mod download -C $$module; done
 	@go mod tidy -diff >/dev/null || true # fetches what `make verify` needs, which reports the difference
 setup-other: test-packages web/node_modules $(TOOLS)/buf $(TOOLS)/helm-docs
 	@.ci/sdk-setup $(TOOLS)
@@ -195,7 +196,7 @@ setup-other: test-packages web/node_modules $(TOOLS)/buf $(TOOLS)/helm-docs
 race-note:
 	@$(if $(CC_FOUND),true,echo 'no C compiler found: testing without the race detector (Debian: apt-get install gcc)' >&2)
 
-# The other nested modules have large dependencies, so the targets that test them also lint them.
+# The other nested modules have large dependencies, so the targets of `make release-check` lint them.
 .PHONY: lint
 lint: $(addprefix $(TOOLS)/,golangci-lint buf apidiff) ## Run golangci-lint and buf lint, and check compatibility with the last release
 	$(LINT)
@@ -284,12 +285,16 @@ web-test: web-lint ## Test the dashboard and the load balancer guide (as root, i
 	cd web && npm test --silent
 	cd test/web && $(GO_TEST) ./...
 
+.PHONY: outbox-test
+outbox-test: build ## Test the outbox and the import from PostgreSQL (as root on Debian, installs PostgreSQL if missing)
+	@.ci/packages postgresql
+	@export ROWLOCK_BINARY=$(CURDIR)/bin/rowlock; \
+	  { $(GO_TEST) -json -run 'Outbox|ImportPostgres' ./test/e2e && cd test/outbox && $(GO_TEST) -json ./...; } | $(REPORT)
+
 .PHONY: moving-test
-moving-test: peers $(TOOLS)/golangci-lint ## Test migration from asynq and River, the outbox and the peer benchmarks (as root on Debian, installs the peers if missing)
+moving-test: peers $(TOOLS)/golangci-lint ## Test migration from asynq and River, and the peer benchmarks (as root on Debian, installs the peers if missing)
 	@.ci/packages $(PEER_PACKAGES)
-	go test -count=1 -run 'Outbox|ImportPostgres' ./test/e2e
 	cd test/outbox && $(LINT)
-	cd test/outbox && go test -count=1 ./...
 	cd bench/peers && $(LINT)
 	cd bench/peers && go test -count=1 ./...
 	go run ./bench/run steady -for 1500ms -sample 500ms -peak-time 200ms -sustain-time 500ms >/dev/null

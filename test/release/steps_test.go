@@ -17,6 +17,7 @@ func TestSteps(t *testing.T) {
 		{"alongside step true; step echo", true, `wall +CPU.*\n( +\d+ +\d+ +\d+  ok +(true|echo)\n){2}.* ok +all 2 steps\n$`},
 		{"step fails; step true", false, `(?s)== true\n== first failure of fails\n--- FAIL: TestX\n.*FAILED  fails\n.*FAILED  all 2 steps\n$`},
 		{"alongside step complains; step true", false, `(?s)== first failure of complains\n.*FAILED  complains\n`},
+		{"both() { once step ls -d .ci/; once step true; }; alongside both; both", true, ` ok +all 2 steps\n$`},
 		{"true", false, `all 0 steps`},
 	} {
 		command := exec.CommandContext(t.Context(), "bash", "-uo", "pipefail", "-c", functions+c.steps+"; finish")
