@@ -151,6 +151,7 @@ func (m *Machine) snooze(s slot, r *record, d Duration) {
 func (m *Machine) timedOut(s slot, r *record) {
 	wait := m.quotaSnooze(r)
 	m.revoke(r, RevokedTimeout)
+	m.endUnreached(s, r)
 	if m.cancelIfStopping(s, r) || m.cancelIfUncompensated(s, r, wait == 0 && m.isLastAttempt(r)) {
 		return
 	}

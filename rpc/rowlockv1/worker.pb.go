@@ -1098,9 +1098,12 @@ type LeasedTask struct {
 	// The attempts before the task's last progress, which max_attempts includes. Set from feature level 7, unless it is 0.
 	AttemptBaseline *uint32 `protobuf:"varint,23,opt,name=attempt_baseline,json=attemptBaseline,proto3,oneof" json:"attempt_baseline,omitempty"`
 	// The backoff of the task or its queue. Set from feature level 7, unless it is the default.
-	Backoff       *Backoff `protobuf:"bytes,24,opt,name=backoff,proto3" json:"backoff,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Backoff *Backoff `protobuf:"bytes,24,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	// How long the task has been snoozed with Outcome.unreached, from the first such snooze. Any other outcome, or a timeout, restarts the
+	// count. Set from feature level 9, unless it is 0.
+	UnreachedSeconds *float64 `protobuf:"fixed64,25,opt,name=unreached_seconds,json=unreachedSeconds,proto3,oneof" json:"unreached_seconds,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *LeasedTask) Reset() {
@@ -1299,6 +1302,13 @@ func (x *LeasedTask) GetBackoff() *Backoff {
 		return x.Backoff
 	}
 	return nil
+}
+
+func (x *LeasedTask) GetUnreachedSeconds() float64 {
+	if x != nil && x.UnreachedSeconds != nil {
+		return *x.UnreachedSeconds
+	}
+	return 0
 }
 
 // Related describes the schedule, parents and batch of a task.
@@ -3286,7 +3296,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x02 \x01(\x01R\n" +
 	"ttlSeconds\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x17\n" +
-	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xd4\a\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\x9c\b\n" +
 	"\n" +
 	"LeasedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3315,11 +3325,13 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x10cancel_requested\x18\x15 \x01(\bR\x0fcancelRequested\x12#\n" +
 	"\rpause_seconds\x18\x16 \x01(\x01R\fpauseSeconds\x12.\n" +
 	"\x10attempt_baseline\x18\x17 \x01(\rH\x00R\x0fattemptBaseline\x88\x01\x01\x12-\n" +
-	"\abackoff\x18\x18 \x01(\v2\x13.rowlock.v1.BackoffR\abackoff\x1a9\n" +
+	"\abackoff\x18\x18 \x01(\v2\x13.rowlock.v1.BackoffR\abackoff\x120\n" +
+	"\x11unreached_seconds\x18\x19 \x01(\x01H\x01R\x10unreachedSeconds\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x13\n" +
-	"\x11_attempt_baseline\"\xed\x01\n" +
+	"\x11_attempt_baselineB\x14\n" +
+	"\x12_unreached_seconds\"\xed\x01\n" +
 	"\aRelated\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x129\n" +
 	"\n" +
