@@ -11,16 +11,19 @@ from contextvars import ContextVar
 from datetime import datetime
 from typing import Protocol
 
-from rowlock import _fork
+from rowlock import _fork, _text
 from rowlock._http import Message
 from rowlock._steps.branches import Branches
 from rowlock._steps.stacks import members
 from rowlock._steps.store import Store
 from rowlock._steps.timeouts import Limit
-from rowlock.errors import RetryAfter
+from rowlock.errors import RetryAfter, Snooze
 
 step_limit: ContextVar[Limit | None] = ContextVar("rowlock_step_limit", default=None)
 """That of the step whose function is running."""
+
+ARGUMENT_WAIT = 3600.0
+"""For how many seconds in a row a task with an unknown argument is postponed before an attempt fails."""
 
 _wait_lock = _fork.Lock()
 
@@ -52,6 +55,8 @@ class Control:
         self.branches: Branches | None = None
         self.restarted = False  # progress has restarted the count of attempts
         self.retry_test: Callable[[BaseException], bool] | None = None  # from `retry_on`, once the handler has started
+        self.expects_deploys = False  # a worker with newer code may take the task, which never happens in a test
+        self.unreached = ""  # why the task is postponed without reaching its function
         self._changed: threading.Condition | None = None  # created by `wait`, because most handlers never need it
 
     def retries(self, error: BaseException) -> bool:
@@ -126,3 +131,17 @@ def wait_for_worker(task: Controlled, requirement: str) -> float:
     if note := control(task).note:
         note(0, f"waits for a worker {requirement}")
     return min(max(time.time() - task.enqueued_at.timestamp() if task.enqueued_at else 0.0, 10.0), 300.0)
+
+
+def postpone_for_argument(task: Controlled, problem: str) -> None:
+    """Raise `Snooze`, so that a worker with the missing parameter can run the task. Return if the attempt must fail instead.
+
+    The servers measure the wait from the first of these snoozes, so the age of the task and the worker's clock do not matter.
+    """
+    state = control(task)
+    waited = state.lease.get("unreached_seconds", 0.0)
+    if state.expects_deploys and state.lease.get("feature_level", 0) >= 9 and waited < ARGUMENT_WAIT:
+        state.unreached = _text.truncate(problem, 500)
+        if state.note:
+            state.note(0, f"waits for a worker with newer code: {state.unreached}")
+        raise Snooze(min(max(waited, 1.0), 60.0, ARGUMENT_WAIT - waited))

@@ -49,6 +49,7 @@ class Application:
     refuse_plain: bool
     send_output: bool
     step_as_run: bool
+    expects_deploys: bool
 
 
 @dataclass
@@ -63,6 +64,8 @@ class Hosting:
     """Where its modules are listed, unless the program has listed the tasks themselves."""
     serve: Callable[[Application], None] | None = None
     """Replaces the body of `run` in a supervised process."""
+    in_test: bool = False
+    """No worker with newer code will follow."""
 
 
 class Hosted(Protocol):
@@ -162,7 +165,7 @@ class Runner:
         running, token = read_task(message), str(message["token"])
         self._attempts[token] = attempt = Attempt(running, store=self._store, middleware=self._app.middleware)
         state = attempt.connect(message, message.get("timeout_at", math.inf))
-        state.note = partial(self._progress, token)
+        state.note, state.expects_deploys = partial(self._progress, token), self._app.expects_deploys
         if self._output is not None:
             state.out = partial(self._output.write, running)
         self._new.append(attempt)
@@ -262,6 +265,9 @@ class Runner:
                 if end.exception is not None:
                     running.write("".join(traceback.format_exception(end.exception)))
                 log_failure(running, end.exception or RuntimeError(end.error), end.state == "permanent", end.no_retry)
+            elif "unreached" in result:
+                text = "task %s (%s) is postponed without using an attempt, for a worker with newer code: %s"
+                log.warning(text, running.id, running.kind, state.unreached, extra=context_of(running))
         except Exception:  # a broken log filter must not lose the outcome
             traceback.print_exc()
         if end.state != "completed" and (journal := journal_of(running)):
@@ -286,5 +292,6 @@ class Runner:
             raise ValueError(f"the delay must be finite, not {end.delay}")
         delay = max(end.delay, 0.0)
         if end.state == "snoozed":
-            return {"snoozed_seconds": delay}
+            unreached = control(running).unreached
+            return {"snoozed_seconds": delay} | ({"unreached": unreached} if unreached else {})
         return {"failed": {"message": end.error, "permanent": end.state == "permanent", "retry_after_seconds": delay}}

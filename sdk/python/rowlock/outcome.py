@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Any, Literal, TypeVar
 
 from rowlock import _fork, _text, _trace
-from rowlock._control import control
+from rowlock._control import control, postpone_for_argument
 from rowlock._hooks import Middleware as Middleware
 from rowlock._interrupt import Interrupted
 from rowlock._kinds import declared
@@ -26,6 +26,7 @@ from rowlock._steps.journal import journal_of
 from rowlock._steps.stacks import members
 from rowlock._threads import AsyncThread
 from rowlock._values import advise
+from rowlock._values.signature import UnknownArgument
 from rowlock._values.stored import MAX_VALUE
 from rowlock.errors import ChildFailed, Permanent, RetryAfter, SignalTimeout, Snooze, Stopped, Suspended
 from rowlock.running import RunningTask, current
@@ -144,7 +145,11 @@ async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware:
 
 def _bind(task: Task[..., Any, Any], running: RunningTask) -> inspect.BoundArguments:
     """Decode the arguments. `retry_on` applies only to the errors that follow."""
-    bound = task.arguments(running.payload)
+    try:
+        bound = task.arguments(running.payload)
+    except UnknownArgument as e:
+        postpone_for_argument(running, str(e))
+        raise TypeError(*e.args) from None  # the class is part of the error's text and fingerprint
     control(running).retry_test = declared(task).retry_test
     return bound
 

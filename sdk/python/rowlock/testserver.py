@@ -17,6 +17,7 @@ from contextlib import ExitStack
 from typing import Any
 
 from rowlock import _app, _dev_server, _kinds
+from rowlock._runner import hosting
 from rowlock.client import Client, default_client, use_client
 from rowlock.tasks import Task, defined
 from rowlock.worker import Worker
@@ -139,6 +140,7 @@ def _copy(worker: Worker, **changes: Any) -> Worker:
     settings = {name: getattr(worker, name) for name in inspect.signature(Worker).parameters if name != "tasks"}
     new = copy.copy(worker)
     Worker.__init__(new, worker.handlers.values(), **settings | changes)
+    hosting(new).in_test = True
     return new
 
 

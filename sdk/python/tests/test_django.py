@@ -192,6 +192,21 @@ class Backend(unittest.TestCase):
         self.assertEqual((result.return_value, result.attempts), ([1, "eve", True], 1))
         self.assertEqual(self.signals(result), ["RUNNING", "RUNNING", "SUCCESSFUL"])
 
+    def test_an_argument_of_a_newer_version_postpones_the_task(self):
+        for kind in ("echo", "customer_of", "decorated"):
+            for args, kwargs in (([1], {"language": "de"}), ([1, "de"], {})):
+                with self.subTest(kind, args=args):
+                    ident = self.client.enqueue(f"shop.jobs.{kind}", {"args": args, "kwargs": kwargs}, max_attempts=1).id
+                    t = eventually(
+                        "it has run", lambda i=ident: (t := self.client.get(i)).state not in ("pending", "running") and t
+                    )
+                    self.client.cancel(ident)
+                    self.assertEqual((t.state, t.attempt), ("scheduled", 0))
+                    self.assertIn(f"has no argument {'language' if kwargs else 'at position 2'}", t.progress.message)
+
+    def test_a_type_error_of_the_function_is_a_failure(self):
+        self.assertIs(self.finish(self.jobs.decorated.enqueue(1)).errors[0].exception_class, TypeError)
+
     def test_a_hidden_journal_error_is_reported_as_a_failure(self):
         result = self.finish(self.jobs.hides_a_journal_error.enqueue())
         self.assertEqual((result.status, self.signals(result)), ("FAILED", ["RUNNING", "FAILED", "Permanent"]))

@@ -9,15 +9,19 @@ import typing
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
-from rowlock._values import compare, fallback, hints, orm
+from rowlock._values import compare, fallback, hints, layout, orm
 from rowlock._values.compare import Difference, Effect
-from rowlock._values.encode import DROPPED, ENCODERS, dumps
+from rowlock._values.encode import DROPPED, dumps
 from rowlock._values.policy import Policy
 from rowlock._values.typed import Differences, Type, best_encoding, encode_value, is_record
 from rowlock.errors import InvalidError, Permanent
 
 MEMBERS = "$types"
 """A payload key that is present only if a union would otherwise be misread. It maps argument names to the class names to prefer."""
+
+
+class UnknownArgument(TypeError):
+    """A payload has an argument that the function lacks. It is not permanent, because a newer worker may have the parameter."""
 
 
 class _Resolved:
@@ -161,7 +165,7 @@ class Signature:
         return data
 
     def decode(self, payload: bytes) -> inspect.BoundArguments:
-        """Return the arguments in a payload. Raise Permanent if it is invalid, and TypeError if it has an unknown argument."""
+        """Return the arguments in a payload. Raise Permanent if it is invalid, or else `UnknownArgument`."""
         try:
             value = json.loads(payload) if payload else {}
         except (ValueError, RecursionError) as e:
@@ -185,35 +189,37 @@ class Signature:
         members = value.pop(MEMBERS) if _is_members(value.get(MEMBERS)) else {}
         if not name or not resolved.types[name].has_record or not (value or self._required):
             return self._read_named(value, resolved, members)
-        named = value.keys() == {name} if resolved.whole else name in value or name not in self._required
-        if not named:
-            return self._read_named({name: value}, resolved, members)
         if resolved.whole:
-            return self._read_record(name, value, resolved, members) or self._read_named(value, resolved, members)
+            return self._read_only_parameter(name, value, resolved, members)
+        if name not in value and name in self._required:
+            return self._read_named({name: value}, resolved, members)
         try:
             return self._read_named(value, resolved, members)
         except (TypeError, ValueError):
-            if arguments := self._read_record(name, value, resolved, members):
-                return arguments
-            raise
+            model = resolved.types[name]
+            if layout.is_by_name(name, value, model) or not (record := layout.read_whole(value, model, members.get(name, ()))):
+                raise
+            return {name: record[0]}
 
-    def _read_record(self, name: str, value: dict[str, Any], resolved: _Resolved, members: Any) -> dict[str, Any] | None:
-        """Read the entire payload as one argument, provided that its type has a field for every key."""
+    def _read_only_parameter(self, name: str, value: dict[str, Any], resolved: _Resolved, members: Any) -> dict[str, Any]:
+        """Read the payload of a function whose only parameter is a model. A function with more parameters may have written it."""
+        model = resolved.types[name]
+        if layout.is_by_name(name, value, model):
+            return self._read_named(value, resolved, members)
+        if value.keys() == {name}:
+            record = layout.read_whole(value, model, members.get(name, ()))
+            return {name: record[0]} if record else self._read_named(value, resolved, members)
         try:
-            record = resolved.types[name].read(value, members.get(name, ()))
-            if isinstance(record, dict):  # a TypedDict keeps unknown keys
-                keys = {k for m in hints.members(resolved.types[name].hint) if hints.is_typeddict(m) for k in hints.fields(m)}
-            else:
-                keys = {k for encoder in ENCODERS for k in json.loads(encoder.dumps(record))}
-        except (TypeError, ValueError):
-            return None
-        return {name: record} if value.keys() <= keys else None
+            return self._read_named({name: value}, resolved, members)
+        except ValueError:
+            if not (name in value and layout.accepts(model, value[name])):
+                raise
+        return self._read_named(value, resolved, members)  # a field has the name of a parameter
 
     def _read_named(self, value: dict[str, Any], resolved: _Resolved, members: Any) -> dict[str, Any]:
         types, arguments = resolved.types, {}
         if resolved.extra is None and not value.keys() <= types.keys():
-            # Not a permanent error: a newer worker may have the parameter.
-            raise TypeError(f"{self._kind} has no argument {', '.join(sorted(value.keys() - types.keys()))}")
+            raise UnknownArgument(f"{self._kind} has no argument {', '.join(sorted(value.keys() - types.keys()))}")
         for name, item in value.items():
             try:
                 arguments[name] = typing.cast("Type", types.get(name) or resolved.extra).read(item, members.get(name, ()))

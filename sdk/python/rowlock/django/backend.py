@@ -13,7 +13,8 @@ import re
 import socket
 import sys
 import traceback
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from types import ModuleType
 from typing import Any, cast
@@ -30,11 +31,11 @@ from django.utils.json import normalize_json
 
 import rowlock
 from rowlock import outcome, records
-from rowlock._control import control, is_last_attempt
+from rowlock._control import control, is_last_attempt, postpone_for_argument
 from rowlock._kinds import retry_test
 from rowlock._steps.journal import journal_of
 from rowlock._trace import MAX_LABELS
-from rowlock.django import _json, autodiscover
+from rowlock.django import _arguments, _json, autodiscover
 from rowlock.options import merge
 
 MAX_KIND_BYTES = 128
@@ -225,6 +226,23 @@ class _Attempt:
         backend = self.result.task.get_backend()
         self.signal = {"sender": type(backend), "task_result": self.result}
         control(self._running).retry_test = getattr(backend, "_retry_test", None)
+        self._function, self._kwargs = task.func, kwargs
+        self._postpone_if_unknown(task.func)
+
+    def _postpone_if_unknown(self, function: Any) -> None:
+        if unknown := _arguments.unknown(function, self.args, self._kwargs):
+            postpone_for_argument(self._running, f"{self._running.kind} has no argument {unknown}")
+
+    @contextmanager
+    def calling(self) -> Iterator[None]:
+        """Surround the call. A decorator may take arguments of its own, so only the call shows what the function refuses."""
+        try:
+            yield
+        except TypeError as e:
+            inner = inspect.unwrap(self._function)
+            if _arguments.is_refusal(e, inner):
+                self._postpone_if_unknown(inner)
+            raise
 
     def _suspended(self) -> bool:
         """Report whether the task waits, even if its function caught the suspension."""
@@ -270,7 +288,9 @@ def _handler(task: Task) -> rowlock.Task[..., Any, Any]:
         attempt = _Attempt(task, args, kwargs, using)
         signals.task_started.send_robust(**attempt.signal)
         try:
-            return attempt.succeed(task.func(*attempt.args, **kwargs))
+            with attempt.calling():
+                value = task.func(*attempt.args, **kwargs)
+            return attempt.succeed(value)
         except BaseException as e:
             attempt.fail(e)
             raise
@@ -282,7 +302,9 @@ def _handler(task: Task) -> rowlock.Task[..., Any, Any]:
         attempt = _Attempt(task, args, kwargs, using)
         await signals.task_started.asend_robust(**attempt.signal)
         try:
-            return attempt.succeed(await task.func(*attempt.args, **kwargs))
+            with attempt.calling():
+                value = await task.func(*attempt.args, **kwargs)
+            return attempt.succeed(value)
         except BaseException as e:
             attempt.fail(e)
             raise

@@ -4,6 +4,7 @@ import os
 import sys
 from contextlib import suppress
 
+from django.db import transaction
 from django.dispatch import receiver
 from django.tasks import signals, task
 
@@ -38,6 +39,12 @@ def reserve():
 @task
 async def reserve_async():
     raise OutOfStock("no coffee")
+
+
+@task
+@transaction.atomic
+def decorated(value):
+    return len(value)
 
 
 @task
