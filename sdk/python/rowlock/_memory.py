@@ -24,6 +24,7 @@ from rowlock._http import Line, Query
 from rowlock._memory_requests import SCHEDULE, check_fields, check_id, check_states, unsupported, validate, validate_schedule, zones
 from rowlock._memory_steps import Journals
 from rowlock._plan import T
+from rowlock._steps.journal import journal_of
 from rowlock._steps.store import Store
 from rowlock.client import Client
 from rowlock.outcome import Middleware, Outcome
@@ -39,6 +40,7 @@ _MAX_SKIPS = 10_000  # of the clock in one call, because a handler may sleep in 
 _LEASE_RESULTS = 256 << 10  # of the parents of one task
 _REQUEST_RESULTS = 64 << 10  # of the parents that have completed before one enqueue request
 _FINISHED_VALUE = 256  # of one entry in the journal of a finished task
+_FINISHED_CHECKPOINT, _FINISHED_CHECKPOINTS = 128 << 10, 1 << 20  # of one checkpoint there, and of all, smallest first
 
 
 def handler_of(kind: str) -> Task[..., Any, Any]:
@@ -225,6 +227,8 @@ class Cluster:
         )
         attempt.connect(self._journals.lease(t.id) | retries, now() + (running.timeout_seconds or math.inf))
         end = self._execute(attempt, handler)
+        if end.state in ("completed", "suspended"):
+            t.more["missed_steps"] = journal.missed if (journal := journal_of(running)) else []
         if end.suspension is not None and t.state == "running":
             self._suspend(t.id, {"suspension": end.suspension})
         return end
@@ -536,6 +540,8 @@ class Cluster:
                 continue
             elif verb == "retry" and t.reason not in SUSPENDED:
                 self._retry(t)
+            elif verb == "retry" and self._journals.end_backoffs(t.id):
+                self._resume(t)
             elif verb == "delete":
                 if t.state not in ENDED:
                     self._end(t, "cancelled", "cancelled")  # its key and its dependents no longer wait for it
@@ -615,11 +621,14 @@ class Cluster:
     def _steps(self, ident: str, query: Query) -> Any:
         entries = self._journals.page(self._find(ident).id)
         finished = self._find(ident).state in ("completed", "cancelled")
-        for e in entries:
+        room = _FINISHED_CHECKPOINTS
+        for e in sorted(entries, key=lambda e: len(e.get("value", ""))):
             if e["state"] == "pending" and e["kind"] != "child" and finished:
                 e |= {"state": "cancelled", "awaited": False}
             e["value_bytes"] = len(b64decode(e.get("value", "")))
-            if (query.get("omit_values") and e["value_bytes"]) or (finished and e["value_bytes"] > _FINISHED_VALUE):
+            kept = min(_FINISHED_CHECKPOINT, room) if e["kind"] == "checkpoint" else _FINISHED_VALUE
+            room -= e["value_bytes"] if e["kind"] == "checkpoint" else 0
+            if (query.get("omit_values") and e["value_bytes"]) or (finished and e["value_bytes"] > kept):
                 e |= {"value": "", "value_omitted": True}
         return {"journal": {"entries": entries}}
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 
 from rowlock._http import Message
-from rowlock._steps.retries import SUFFIX
+from rowlock._steps.retries import SUFFIX, backoff_of, is_backoff
 
 MAX_MESSAGES = 1000
 
@@ -34,9 +34,13 @@ class Clock:
         """Return a timestamp of the API."""
         return (self.start + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
+    def elapsed(self) -> float:
+        """Return the seconds since the start that a timestamp shows now."""
+        return self.now + time.monotonic() - self.began
+
     def stamp(self, seconds: float = 0.0) -> str:
         """Return the timestamp of an entry, for a time relative to now."""
-        return self.text(self.now + time.monotonic() - self.began + seconds)
+        return self.text(self.elapsed() + seconds)
 
 
 def is_unreceived(e: Message) -> bool:
@@ -47,10 +51,6 @@ def is_unreceived(e: Message) -> bool:
 def mailbox_of(e: Message) -> str:
     """Return the mailbox of a signal or message."""
     return str(e.get("mailbox") or e["name"])
-
-
-def _is_backoff(entry: Message) -> bool:
-    return bool(entry["kind"] == "sleep" and entry["name"].endswith(SUFFIX))
 
 
 def _key(e: Message) -> tuple[str, str]:
@@ -115,7 +115,7 @@ class MemoryJournal:
         provisional = state in ("failed", "timed_out") and entry["kind"] != "step"
         entry |= {"state": state, "ended": (at, event), "finished_at": min(self._clock.stamp(), entry.get("deadline", "~"))}
         entry |= {"provisional": provisional, **fields}
-        if state == "done" and entry.get("position") and entry["kind"] != "checkpoint" and not entry["name"].endswith(SUFFIX):
+        if state == "done" and entry.get("position") and entry["kind"] != "checkpoint" and not is_backoff(entry):
             self.progressed |= not self.repeats or entry["kind"] == "signal"
 
     def abandon(self, entries: Iterable[Message], gracefully: bool = False) -> None:
@@ -207,12 +207,12 @@ class MemoryJournal:
     def may_be_compensating(self, run: bool, ignored: Iterable[int] = ()) -> bool:
         """Report whether no checkpoint, and no sleep or signal that ended well, has followed a failure that protects a step."""
         entries, ignored = self.entries.values(), set(ignored)
-        done = [e for e in entries if e["state"] == "done" and e.get("position") and not _is_backoff(e)]
+        done = [e for e in entries if e["state"] == "done" and e.get("position") and not is_backoff(e)]
         passed = [e for e in done if e["kind"] in ("checkpoint", "sleep", "signal")]
         reached = max((max(e["number"], e["position"]) for e in passed), default=0)
         begun = max((e["begun"] for e in passed), default=-1)
         return any(
-            e["number"] > reached and ("sleep", e["name"] + SUFFIX) not in self.entries
+            e["number"] > reached and not backoff_of(e["name"], self.entries)
             if e["kind"] == "step"
             else e["ended"][1] > begun and not run
             for e in entries
@@ -225,7 +225,7 @@ class MemoryJournal:
         return [e for e in self.watched() if not ((step := self._retried(e)) and protected[step.get("run", False)])]
 
     def _retried(self, entry: Message) -> Message | None:
-        return self.entries.get(("step", entry["name"].removesuffix(SUFFIX))) if _is_backoff(entry) else None
+        return self.entries.get(("step", entry["name"].removesuffix(SUFFIX))) if is_backoff(entry) else None
 
     def interrupt(self, entries: list[Message]) -> None:
         """Deliver the graceful cancellation to entries. A step that waits for its retry takes the place of its sleep."""

@@ -28,7 +28,7 @@ _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *_CALLBACKS), _NEW_T
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",
     "dependencies": "task_id ref when",
     "writes": """task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep
-        cancel confirm confirms_failures forget forget_prefix interrupt run stopped""",
+        backoff cancel confirm confirms_failures forget forget_prefix interrupt run stopped""",
 }
 
 # Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from revision on.
@@ -78,7 +78,9 @@ _CRON_FIELDS: tuple[tuple[int, int, Sequence[str], str], ...] = (
 
 def unsupported(what: str) -> NotImplementedError:
     """Return the error for something that only a server does."""
-    return NotImplementedError(f"{what} is not supported in memory: test it with a server ('rowlock dev')")
+    return NotImplementedError(
+        f"{what} is not supported in memory: test it with a server ('rowlock dev'), or rowlock_server in pytest"
+    )
 
 
 def check_fields(message: Mapping[str, Any], accepted: str, route: str) -> None:
@@ -89,7 +91,7 @@ def check_fields(message: Mapping[str, Any], accepted: str, route: str) -> None:
             continue
         if name not in names:
             raise unsupported(f"the field {name} of {route}")
-        if name in _NESTED:
+        if name in _NESTED and value is not True:  # in a journal write, backoff is a flag
             for one in value if isinstance(value, list) else [value]:
                 check_fields(one, _NESTED[name], route)
 

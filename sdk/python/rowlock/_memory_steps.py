@@ -11,7 +11,7 @@ from datetime import datetime
 from rowlock import errors
 from rowlock._http import Message
 from rowlock._memory_journal import MAX_MESSAGES, Clock, MemoryJournal, is_unreceived, mailbox_of
-from rowlock._steps.retries import SUFFIX
+from rowlock._steps.retries import backoff_of, is_backoff
 
 MAX_ENTRIES, MAX_CHILDREN = 20_000, 10_000
 
@@ -44,7 +44,7 @@ class Journals:
         """Begin an attempt, and return the fields of its lease."""
         entries, j = [e for e in self.page(task_id) if e["kind"] != "message"], self._journals[task_id]
         j.awaited = []
-        journal = {"entries": entries, "iterations": j.iterations}
+        journal = {"entries": entries, "iterations": j.iterations} if entries or j.iterations else None
         return {"journal": journal, "feature_level": 7, "key_prefix": j.key_prefix, "cancel_requested": j.cancel_requested}
 
     # Writes
@@ -110,7 +110,7 @@ class Journals:
 
     def _fill(self, j: MemoryJournal, entry: Message, w: Message) -> None:
         kind, now = entry["kind"], self.clock.now
-        entry |= {field: w[field] for field in ("mailbox", "candidates", "keep") if field in w}
+        entry |= {field: w[field] for field in ("mailbox", "candidates", "keep", "backoff") if field in w}
         if kind == "step":
             entry["started_at"] = self.clock.stamp(-w.get("seconds", 0.0))
         if w.get("interrupt"):
@@ -131,12 +131,12 @@ class Journals:
             j.end(entry, "failed" if "error" in w else "done", provisional=w.get("reopen", "never") != "never", **fields)
             if kind == "checkpoint":
                 j.progressed, j.repeats = True, False
+        elif "until" in w:  # it is compared with a timestamp, as `steps.now` returns one
+            until = (datetime.fromisoformat(w["until"]) - self.clock.start).total_seconds()
+            left = max(until - self.clock.elapsed(), 0.0)
+            entry |= {"due": now + left, "deadline": self.clock.text(until) if left else self.clock.stamp()}
         elif kind == "sleep" or w.get("seconds"):
-            due = (datetime.fromisoformat(w["until"]) - self.clock.start).total_seconds() if "until" in w else now + w["seconds"]
-            entry |= {
-                "due": max(due, now),
-                "deadline": self.clock.text(max(due, now)) if "until" in w else self.clock.stamp(w["seconds"]),
-            }
+            entry |= {"due": now + w["seconds"], "deadline": self.clock.stamp(w["seconds"])}
 
     def _refusal(self, j: MemoryJournal, w: Message) -> Message | None:
         child = w.get("child", {})
@@ -205,6 +205,13 @@ class Journals:
         kinds = [e["kind"] for e in j.watched()]
         return "waiting_for_signal" if "signal" in kinds else "waiting_for_children" if "child" in kinds else "sleeping"
 
+    def end_backoffs(self, task_id: str) -> bool:
+        """End the sleeps before the retries of steps that a task waits for, and report whether there were any."""
+        j = self.of(task_id)
+        for entry in (backoffs := list(filter(is_backoff, j.watched()))):
+            j.end(entry, "done")
+        return bool(backoffs)
+
     def deadline(self, task_id: str) -> float:
         """Return when the next sleep or wait of a suspended task ends, or its grace period."""
         j = self._journals[task_id]
@@ -215,6 +222,7 @@ class Journals:
         j = self._journals[task_id]
         return {
             "waiting_for": sorted({mailbox_of(e) for e in j.watched() if e["kind"] == "signal"}),
+            "step_retry_at": min((e["deadline"] for e in j.watched() if is_backoff(e)), default=None),
             "unreceived": sum(map(is_unreceived, j.entries.values())),
             "cancel_at": self.clock.text(j.cancel_at) if j.cancel_at < math.inf else None,
         }
@@ -254,7 +262,7 @@ class Journals:
         start, kept = math.inf if only else min(e.get("position") or math.inf for e in named), {}
         races = {e["position"] for e in j.entries.values() if e["kind"] == "race" and (e in named or e["position"] >= start)}
         for key, e in j.entries.items():
-            if (e in named and e not in children) or key == ("sleep", name + SUFFIX) or e.get("lost_at") in races:
+            if (e in named and e not in children) or e is backoff_of(name, j.entries) or e.get("lost_at") in races:
                 continue
             if (e["number"] if e["kind"] == "checkpoint" else e.get("position", 0)) < start:
                 kept[key] = e

@@ -270,8 +270,8 @@ class Runner:
                 log.warning(text, running.id, running.kind, state.unreached, extra=context_of(running))
         except Exception:  # a broken log filter must not lose the outcome
             traceback.print_exc()
-        if end.state != "completed" and (journal := journal_of(running)):
-            result |= journal.report()
+        if journal := journal_of(running):
+            result |= journal.report(end.state)
         if state.journal is not None and (end.state in ("completed", "permanent") or running.stopped == "cancelled"):
             self._store.cache.drop(running.id)
         state.disconnect()

@@ -66,9 +66,10 @@ class Lease:
 
 
 def _size(outcome: Message) -> int:
+    size = 100 + len(outcome.get("unreached", "")) + sum(map(len, outcome.get("missed_steps", ())))
     if "suspended" in outcome:
-        return 100 + 8 * len(outcome["suspended"]["entries"])
-    return 100 + (len(outcome["failed"]["message"]) if "failed" in outcome else len(outcome.get("completed", "")))
+        return size + 8 * len(outcome["suspended"]["entries"])
+    return size + (len(outcome["failed"]["message"]) if "failed" in outcome else len(outcome.get("completed", "")))
 
 
 class Listener(Protocol):

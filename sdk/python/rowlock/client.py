@@ -477,7 +477,7 @@ class Client:
         return self._change("cancel", ids, **({} if grace is None else {"grace_seconds": errors.seconds(grace)}))
 
     def retry(self, *ids: str) -> Sequence[TaskChange]:
-        """Make dead letters and scheduled tasks pending at once. A finished task is enqueued again as `new_id`."""
+        """Make dead letters, scheduled tasks and the retries of steps due now. A finished task is enqueued again as `new_id`."""
         return self._change("retry", ids)
 
     def delete(self, *ids: str) -> Sequence[TaskChange]:
@@ -566,13 +566,17 @@ class Client:
     def _signal(self, task_id: str | None, name: str, payload: Any, queue: str, unique: str, request_id: str | None) -> Any:
         if bool(task_id) == bool(unique):
             raise errors.InvalidError("a signal needs either a task ID or a unique key")
-        try:
-            data = b"" if payload is None else bytes(payload) if isinstance(payload, (bytes, bytearray)) else _values.dumps(payload)
-        except (TypeError, ValueError) as e:
-            raise errors.InvalidError(f"cannot send the signal {name!r}: {_values.advise(payload, e)}") from None
+        text = self._seal(f"signal:{name}", payload, f"send the signal {name!r}")
         target = {"task_id": task_id} if task_id else {"queue": queue or "default", "unique_key": unique}
-        text = b64encode(data and self.codec.encode(f"signal:{name}", data)).decode()
         return {**target, "name": name, "payload": text, "request_id": request_id or uuid.uuid4().hex}
+
+    def _seal(self, subject: str, value: Any, action: str) -> str:
+        """Return a value for a task's journal, in the format of the API."""
+        try:
+            data = b"" if value is None else bytes(value) if isinstance(value, (bytes, bytearray)) else _values.dumps(value)
+        except (TypeError, ValueError) as e:
+            raise errors.InvalidError(f"cannot {action}: {_values.advise(value, e)}") from None
+        return b64encode(data and self.codec.encode(subject, data)).decode()
 
     def steps(self, task_id: str, *, omit_values: bool = False) -> Sequence[StepInfo]:
         """Return the journal of a live or finished task: its steps, checkpoints, sleeps, signals and children."""
@@ -602,6 +606,16 @@ class Client:
     def retry_only_step(self, task_id: str, name: str, *, request_id: str | None = None) -> TaskChange:
         """Like `retry_from_step`, but keep all other entries, so that only this one runs again."""
         return self._rewind(task_id, {"name": name, "only": True}, request_id)
+
+    def complete_step(self, task_id: str, name: str, result: Any = None, *, request_id: str | None = None) -> None:
+        """Record the result of a step that keeps failing, for example after doing its work by hand. The task continues after it.
+
+        The result is what the step's function would return: a value to encode as JSON, or raw bytes. Raises `StateError` if the
+        task is running, the step has succeeded, or the handler has already continued after the failure.
+        """
+        sealed = self._seal(f"step:{name}", result, f"complete the step {name!r}")
+        body = {"name": name, "result": sealed, "request_id": request_id or uuid.uuid4().hex}
+        self.call("POST", f"/v1/tasks/{_part(task_id)}:complete-step", body)
 
     def _rewind(self, task_id: str, fields: dict[str, Any], request_id: str | None) -> TaskChange:
         body = fields | {"request_id": request_id or uuid.uuid4().hex}

@@ -22,7 +22,7 @@ from rowlock._interrupt import Interrupted
 from rowlock._kinds import declared
 from rowlock._steps import branches, drivers
 from rowlock._steps.failures import FinalFailure, JournalChanged
-from rowlock._steps.journal import journal_of
+from rowlock._steps.journal import journal_of, journal_to_finish
 from rowlock._steps.stacks import members
 from rowlock._threads import AsyncThread
 from rowlock._values import advise
@@ -102,7 +102,7 @@ def run(
                 if not (journal and ((suspension := drivers.run(journal.finish(e))) or journal.is_cancellation(e))):
                     raise
             else:
-                suspension = drivers.run(journal.finish(None)) if (journal := journal_of(running)) else None
+                suspension = drivers.run(journal.finish(None)) if (journal := journal_to_finish(running)) else None
             # Middleware sees a suspension as a return, so it commits the work of recorded steps and reports no error.
             end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:  # sys.exit in a handler ends its attempt, not the worker
@@ -132,7 +132,7 @@ async def run_async(task: Task[..., Any, Any], running: RunningTask, middleware:
                 if not (journal and ((suspension := await drivers.arun(journal.finish(e))) or journal.is_cancellation(e))):
                     raise
             else:
-                suspension = await drivers.arun(journal.finish(None)) if (journal := journal_of(running)) else None
+                suspension = await drivers.arun(journal.finish(None)) if (journal := journal_to_finish(running)) else None
             end = Outcome("suspended", suspension=suspension) if suspension else completed(task, value)
     except BaseException as e:
         end = failed(running, e)

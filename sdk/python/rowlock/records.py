@@ -125,6 +125,10 @@ class TaskInfo:
     """The last failed attempt of a step that is still being retried."""
     step_errors: list[TaskError] = field(default_factory=list)
     """The most recent errors after which a step was retried, oldest first."""
+    step_retry_at: datetime | None = None
+    """When the failing step runs again, while the task waits for that."""
+    missed_steps: list[str] = field(default_factory=list)
+    """The first 10 recorded steps that the handler had not reached when it last completed or was suspended."""
 
     @property
     def ended(self) -> bool:
@@ -180,6 +184,10 @@ class StepInfo:
     """The mailbox of a signal, if that is not its name."""
     attempt: int = 0
     """The number of the attempt that failed, for a step that waits for its retry."""
+    backoff: bool = False
+    """It is the sleep before a step's retry."""
+    supplied: bool = False
+    """An operator has supplied the step's result."""
 
     def decode(self, into: Any = Any) -> Any:
         """Read the value as JSON, into a type if one is given. Raise `ValueError` if it was omitted."""

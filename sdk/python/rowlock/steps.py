@@ -27,7 +27,8 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, overlo
 from rowlock import _django, _hooks, errors, records, tasks
 from rowlock._control import control
 from rowlock._http import Message
-from rowlock._steps import candidates, execution, races
+from rowlock._steps import candidates, execution, patches, races
+from rowlock._steps.checkpoints import CatchUp, HeldSave
 from rowlock._steps.drivers import Operation
 from rowlock._steps.drivers import arun as _arun
 from rowlock._steps.drivers import run as _run
@@ -46,9 +47,10 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Child", "ChildFailed", "Cursor", "Handle", "SignalTimeout", "StepFailed", "StepTimeout", "Suspended", "TaskCancelled",
-    "aall", "acandidate", "acheckpoint", "afirst", "all", "areceive", "arun", "asignal", "asleep", "asleep_until", "aspawn",
-    "aspawn_many", "astep", "atimer", "atimer_until", "await_signal", "candidate", "checkpoint", "first", "idempotency_key",
-    "receive", "run", "shield", "signal", "sleep", "sleep_until", "spawn", "spawn_many", "step", "timer", "timer_until", "wait",
+    "aall", "acandidate", "acheckpoint", "afirst", "all", "anow", "apatched", "areceive", "arun", "asignal", "asleep",
+    "asleep_until", "aspawn", "aspawn_many", "astep", "atimer", "atimer_until", "await_signal", "candidate", "checkpoint", "first",
+    "idempotency_key", "now", "patched", "receive", "run", "shield", "signal", "sleep", "sleep_until", "spawn", "spawn_many",
+    "step", "timer", "timer_until", "wait",
 ]  # fmt: skip
 
 P = ParamSpec("P")
@@ -166,10 +168,44 @@ def shield() -> Iterator[None]:
 def idempotency_key(name: str) -> str:
     """Return a key that is the same in every run of a step, so that another system can ignore a repeated request.
 
-    A name that a checkpoint has forgotten gets a new key.
+    A name that a checkpoint has forgotten gets a new key. To keep the key of a renamed step, pass its old name.
     """
     state = control(running := current_task())
     return f"{running.id}/{name}" if state.store is None and state.journal is None else current_journal().key(name)
+
+
+def patched(name: str) -> bool:
+    """Report whether the task takes the new path of a changed handler: `if steps.patched("fraud-check"): ...`.
+
+    It is False if an earlier attempt has passed this point, which shows in entries that this replay has not reached yet. The answer
+    is recorded. Call it before concurrent branches start, because the entries of another branch make it False too.
+    """
+    return _run(patches.patched(_blocking(), name))
+
+
+async def apatched(name: str) -> bool:
+    """Like `patched`, for asyncio."""
+    return await _arun(patches.patched(current_journal(), name))
+
+
+def now(name: str = "now") -> datetime:
+    """Return the time at which the task first got here, in UTC and whole milliseconds, on the clock that sleeps use.
+
+    It is a step, so in a loop, include the loop variable in the name.
+    """
+    run(name, lambda: None)
+    return _time_of(name)
+
+
+async def anow(name: str = "now") -> datetime:
+    """Like `now`, for asyncio."""
+    await arun(name, lambda: None)
+    return _time_of(name)
+
+
+def _time_of(step: str) -> datetime:
+    at = records.read_time(current_journal().entries["step", step]["finished_at"])
+    return at.replace(microsecond=at.microsecond // 1000 * 1000)
 
 
 # Checkpoints
@@ -183,14 +219,15 @@ class Cursor(Generic[T]):
         self._journal, self._hint, self._value = journal, hint, value
         self._sent = self._saved = revision
         self._data = data  # of the revision that was sent last
-        self._repeats = revision  # the saves that may repeat those of earlier attempts, unless the recorded value is read
-        self._held: bytes | None = None
+        self._catch_up: CatchUp | None = None  # while saves may repeat those of earlier attempts
+        if data is not None and (entry := journal.entries.get(("checkpoint", name))):
+            self._catch_up = CatchUp(journal.replay, entry, data)
 
     @property
     def value(self) -> T:
         """The last saved value, or the initial one."""
-        if self._held is None:
-            self._repeats = 0
+        if self._catch_up and self._catch_up.resume():
+            self._catch_up = None
         return self._value
 
     @value.setter
@@ -203,8 +240,8 @@ class Cursor(Generic[T]):
         `forget` removes, in the same write, the entries whose names start with that prefix, so that the names can be used again.
         It keeps this checkpoint, and loses no signal or message that the handler has not read.
 
-        A handler that does not read the recorded value repeats its saves in a replay. They are not written again: only the last
-        one is, if it differs, when the handler starts something new, suspends or completes.
+        A handler that does not read the recorded value repeats its saves in a replay. They stay in memory until the replay has
+        caught up with the recorded value, or the handler completes, so that a replay does not take the checkpoint back.
         """
         journal = _blocking(self._journal)
         if _django.open_transactions():
@@ -223,30 +260,38 @@ class Cursor(Generic[T]):
         with journal.operation():
             data = journal.encode("checkpoint", self.name, value, self._hint)
             yield from journal.prepare(f"checkpoint {self.name!r}")
-            if forget is None and not journal.began and (self._repeats or data == self._held):
-                self._repeats -= data != self._held
-                self._held, self._value = data, stored.decode(data, self._hint)
-                with journal.lock:
-                    journal.held.pop(self.name, None)
-                    if data != self._data:
-                        journal.held[self.name] = partial(self._write, data, None)
-            else:
+            if not self._hold(data, forget):
                 yield from journal.begin()
                 yield from self._write(data, forget)
         journal.check()
+
+    def _hold(self, data: bytes, forget: str | None) -> bool:
+        """Keep a save in memory if it may repeat an earlier one, and report whether it does."""
+        journal, catch_up = self._journal, self._catch_up
+        with journal.lock:
+            journal.held.pop(self.name, None)
+            if catch_up is None or forget is not None or ("checkpoint", self.name) not in journal.entries:
+                return False
+            catch_up.save(data)
+            if catch_up.is_done() and (catch_up.is_ahead or journal.began):
+                return False
+            if data != self._data:
+                journal.held[self.name] = HeldSave(catch_up, partial(self._write, data, None))
+        self._value = stored.decode(data, self._hint)
+        return True
 
     def _write(self, data: bytes, forget: str | None) -> Operation[None]:
         journal = self._journal
         # An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
         revision = self._sent = self._sent + (data != self._data)
-        self._data = data
+        self._data, self._catch_up = data, None
         yield from journal.failures.settle(new=True)
         value = yield from journal.seal("checkpoint", self.name, data)
         write = {"kind": "checkpoint", "name": self.name, "value": value, "revision": revision}
         if forget is not None:
             write |= journal.forgetting(forget, keep=("checkpoint", self.name))
         yield from journal.write([write])
-        if revision > self._saved:
+        if revision >= self._saved:  # an unchanged value may replace a held one
             self._saved, self._value = revision, stored.decode(data, self._hint)
 
 

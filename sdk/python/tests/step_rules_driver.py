@@ -36,7 +36,15 @@ class Run:
         if action["do"] == "status":
             t = client.get(ident)
             error = t.errors[-1].message if t.errors else ""
-            return {"state": t.state, "reason": t.reason, "error": error, "waiting_for": t.waiting_for}
+            return {
+                "state": t.state,
+                "reason": t.reason,
+                "error": error,
+                "waiting_for": t.waiting_for,
+                "missed_steps": t.missed_steps,
+            }
+        if action["do"] == "checkpoint":
+            return {"result": next((s.decode() for s in client.steps(ident) if (s.kind, s.name) == ("checkpoint", name)), "")}
         actions: dict[str, Callable[[], Any]] = {
             "enqueue": lambda: client.enqueue(self.task),
             "run": self.memory.run,

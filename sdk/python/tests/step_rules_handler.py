@@ -75,7 +75,7 @@ class Attempt:
     def call(self, op: Op) -> tuple[int, str, Op]:
         """Start an effect. Return the number of the call, its outcome and how long it takes."""
         n = self.count(f"call {self.label(op)}") + 1
-        self.note("call", self.label(op), steps.idempotency_key(op["name"]))
+        self.note("call", self.label(op), steps.idempotency_key(op.get("key_name") or op["name"]))
         outcome = dict(enumerate(op.get("calls", ()), 1)).get(n, "ok")
         return n, outcome, {"ms": 60_000} if outcome == "hang" else op
 
@@ -100,9 +100,15 @@ class Attempt:
         if op["op"] in ("timer", "message", "spawn", "candidate"):
             self.handles[op["name"]], value = value, None
         value = value.name if op["op"] == "race" else ",".join(value) if op["op"] == "await" else value
+        if op["op"] in ("patched", "now"):
+            value = str(value).lower() if op["op"] == "patched" else str(round(value.timestamp() * 1000))
         if op["op"] not in ("timer", "message", "candidate"):
             self.note("got", self.label(op), (value or "-").rstrip("."))
         return list(op.get("then", {}).get(value, ()))
+
+    def deployed(self, op: Op) -> list[Op]:
+        """Return the ops of the version that is deployed."""
+        return list(op.get("then", {}).get("new" if "note deploy" in Path(self.ledger).read_text() else "old", ()))
 
     def arguments(self, op: Op) -> tuple[str, tuple[Any, ...], dict[str, Any]]:
         """Return the sync function of `steps` for an op other than a step, and its arguments."""
@@ -117,6 +123,8 @@ class Attempt:
             "timer": ("timer", (name, seconds), {}),
             "message": ("signal", (name, timeout), {"mailbox": op.get("mailbox", "")}),
             "spawn": ("spawn", (name, NewTask("job", child, {"backoff": DELAYS})), {}),
+            "patched": ("patched", (name,), {}),
+            "now": ("now", (name,), {}),
             "await": ("all", (handles,), {}),
             "race": ("first", (name, handles), {"keep": op.get("keep", False)}),
         }
@@ -129,7 +137,8 @@ def timeout_of(op: Op) -> float | None:
 
 def step_options(op: Op) -> dict[str, Any]:
     if op.get("run"):
-        return {"timeout": timeout_of(op), "max_attempts": op.get("attempts"), "final": ProviderError if op.get("final") else ()}
+        options = {"max_attempts": op.get("attempts"), "backoff": [op["backoff"] / 1000] if "backoff" in op else None}
+        return {"timeout": timeout_of(op), "final": ProviderError if op.get("final") else (), **options}
     return {"timeout": timeout_of(op)} | ({"max_attempts": op["attempts"], "backoff": DELAYS} if "attempts" in op else {})
 
 
@@ -188,6 +197,9 @@ class Sync(Attempt):
         self.block(self.got(op, futures[first]["name"]))
         for future in [f for f, branch in futures.items() if branch["op"] == "step"]:
             future.result()
+
+    def run_version(self, op: Op) -> None:
+        self.block(self.deployed(op))
 
     def run_status(self, op: Op) -> None:
         if op["name"] not in self.statuses:
@@ -268,6 +280,9 @@ class Async(Attempt):
         await self.block(self.got(op, tasks[first]["name"]))
         for task in [t for t, branch in tasks.items() if branch["op"] == "step"]:
             await task
+
+    async def run_version(self, op: Op) -> None:
+        await self.block(self.deployed(op))
 
     async def run_status(self, op: Op) -> None:
         if op["name"] not in self.statuses:

@@ -30,6 +30,7 @@ from rowlock.keyring import Keyring
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.server import BINARY
+from tests.step_changes import Changes
 from tests.step_rules import ApiError, Rules, throw
 from tests.step_scenarios import NOON, Scenarios, double, fail, make_invoice, waits_forever
 
@@ -95,10 +96,20 @@ def refusal(http, code, status, reason, message="refused"):
     return http, json.dumps({"code": code, "status": status, "reason": reason, "message": message}).encode()
 
 
+class Reversing:
+    """A codec that depends on the subject, as encryption does."""
+
+    def encode(self, subject, data):
+        return subject.encode() + data[::-1]
+
+    def decode(self, subject, data):
+        return data.removeprefix(subject.encode())[::-1] if data.startswith(subject.encode()) else data
+
+
 NO_SUCH_PATH = refusal(404, 5, "NOT_FOUND", "no_such_path")
 
 
-class Steps(Scenarios, Rules, CommandTest):
+class Steps(Scenarios, Rules, Changes, CommandTest):
     def setUp(self):
         super().setUp()
         self.serving = False
@@ -128,6 +139,22 @@ class Steps(Scenarios, Rules, CommandTest):
         client = Client(self.proxy(intercept))
         self.addCleanup(client.close)
         return client
+
+    def test_an_operator_supplies_the_result_of_a_failing_step(self):
+        def pay() -> datetime:
+            raise ConnectionError
+
+        @task
+        def paying(attempts: int):
+            return steps.run("pay", pay, max_attempts=attempts, backoff=["1h"]) == NOON and steps.patched("encrypted")
+
+        self.client.codec = Reversing()
+        for attempts, reason in ((2, "sleeping"), (1, "failed")):
+            self.until(ident := self.begin(paying, attempts), reason)
+            self.client.complete_step(ident, "pay", NOON)
+            self.assertIs(self.result(ident), True)
+            self.assertEqual([s.name for s in self.client.steps(ident) if s.supplied], ["pay"])
+            self.assertRaises(StateError, self.client.complete_step, ident, "pay", NOON)
 
     def test_writes_share_requests_and_long_journals_are_paged(self):
         paths = []

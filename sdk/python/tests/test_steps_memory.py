@@ -16,6 +16,7 @@ import rowlock.testing
 from rowlock import Permanent, RetryAfter, SignalTimeout, StepFailed, steps, task
 from rowlock._steps import cache, details, failures
 from rowlock._values import stored
+from tests.step_changes import Changes
 from tests.step_rules import Effects, Rules
 from tests.step_scenarios import NOON, DeclinedError, Invoice, Scenarios, double, waits_forever
 
@@ -29,7 +30,7 @@ def review() -> str:
         return "expired"
 
 
-class InMemory(Scenarios, Rules, unittest.TestCase):
+class InMemory(Scenarios, Rules, Changes, unittest.TestCase):
     queue = "steps"
 
     def setUp(self):
@@ -55,6 +56,33 @@ class InMemory(Scenarios, Rules, unittest.TestCase):
             self.tasks.run()
             self.assertEqual(self.client.get(receipt.id).reason, reason)
         self.assertEqual(receipt.result(), "expired")
+
+    def test_now_follows_the_skipped_sleeps(self):
+        @task
+        def trial():
+            end, day = steps.now("start") + timedelta(days=3), 0
+            while day < 50 and steps.now(f"now/{day}") < end:
+                steps.sleep(f"night/{day}", "1d")
+                day += 1
+            return day
+
+        self.assertEqual((trial.enqueue().result(), rowlock.testing.run(trial.new()).result), (3, b"3"))
+
+    def test_advancing_the_clock_ends_a_sleep_until_now_plus_that_time(self):
+        @task
+        def reminder():
+            steps.sleep_until("trial", end := steps.now() + timedelta(days=3))
+            return steps.now("end") >= end
+
+        receipt = reminder.enqueue()
+        for duration, state in (("0", "scheduled"), ("71h", "scheduled"), ("1h", "completed")):
+            self.tasks.advance(duration)
+            self.tasks.run()
+            self.assertEqual(self.client.get(receipt.id).state, state)
+        self.assertIs(receipt.result(), True)
+
+    def test_supplying_a_result_needs_a_server(self):
+        self.assertRaisesRegex(NotImplementedError, "rowlock_server", self.client.complete_step, review.enqueue().id, "step", 1)
 
     def test_a_timer_beats_a_delayed_child(self):
         @task

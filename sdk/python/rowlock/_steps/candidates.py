@@ -44,7 +44,7 @@ class Candidate:
     @property
     def backoff(self) -> Message | None:
         """The sleep before the next attempt."""
-        return self._journal.entries.get(("sleep", self.name + retries.SUFFIX))
+        return retries.backoff_of(self.name, self._journal.entries)
 
     @property
     def ending(self) -> Message | None:

@@ -101,7 +101,7 @@ class Step:
         journal.running.check()
         yield from journal.prepare(f"step {name!r}", retried=name)
         entry = journal.claim("step", name) if self._wait is None else journal.entries.get(("step", name))
-        backoff, self._wait = entry and journal.entries.get(("sleep", name + retries.SUFFIX)), None
+        backoff, self._wait = entry and retries.backoff_of(name, journal.entries), None
         try:
             if entry and (entry.get("interrupted") or (backoff and backoff.get("interrupted"))):
                 yield from journal.interruption(entry)
@@ -315,6 +315,7 @@ class Step:
         journal.waits.expect()
         # The sleep comes first, because a failure without it is final.
         sleep = {"kind": "sleep", "name": name + retries.SUFFIX, "seconds": delay}
+        sleep |= journal.backoff_mark("sleep", name + retries.SUFFIX, True)
         [backoff] = yield from journal.write([sleep | {"forget": self._number_of("sleep", name + retries.SUFFIX)}])
         fields: Message = {"error": failures.summary(error), "attempt": number}
         if journal.level < retries.LEVEL:

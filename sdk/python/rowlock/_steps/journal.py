@@ -18,6 +18,7 @@ from rowlock._control import control, wait_for_worker
 from rowlock._http import Message
 from rowlock._steps import deprecated, drivers, retries, stacks
 from rowlock._steps.branches import in_step
+from rowlock._steps.checkpoints import HeldSave
 from rowlock._steps.drivers import Operation
 from rowlock._steps.failures import Failures, JournalChanged
 from rowlock._steps.replay import Order, Replay
@@ -34,6 +35,7 @@ log = logging.getLogger("rowlock.worker")
 T = TypeVar("T")
 
 MAX_NAME = 256
+MAX_MISSED = 10  # names in a warning or an outcome
 UPGRADE_SNOOZE = 10.0  # seconds after which a call that needs newer servers is tried again
 
 RESULTS = (errors.SignalTimeout, errors.ChildFailed, errors.TaskCancelled)  # errors that every replay raises too
@@ -62,6 +64,12 @@ def journal_of(running: RunningTask) -> Journal | None:
     return cast("Journal | None", control(running).journal)
 
 
+def journal_to_finish(running: RunningTask) -> Journal | None:
+    """Return the journal of a handler that has returned. One that has called no step may have missed recorded ones."""
+    state = control(running)
+    return current_journal() if state.store is not None and state.lease.get("journal") else journal_of(running)
+
+
 class Journal(JournalState):
     """Safe for use by many threads and event loops."""
 
@@ -84,8 +92,12 @@ class Journal(JournalState):
         """The attempt has started something new."""
         self.started_step = False
         """The attempt has called the function of a step."""
-        self.held: dict[str, Callable[[], Operation[None]]] = {}
-        """The writes of checkpoints whose saves may repeat those of an earlier attempt."""
+        self.held: dict[str, HeldSave] = {}
+        """The saves of checkpoints that may repeat those of an earlier attempt."""
+        self.unrecorded_patches: dict[str, bool] = {}
+        """The answers that are being written, which a concurrent call must get too."""
+        self.missed: list[str] = []
+        """The first recorded steps that the handler has not reached, once it has completed or is suspended."""
         self._withdrawn: set[Key] = set()  # the receives that the handler has cancelled, until that is written
         self._warned = False
         self._lease = lease
@@ -151,17 +163,17 @@ class Journal(JournalState):
         yield from self._flush()
         yield from self.failures.settle(new=True)
 
-    def _flush(self) -> Operation[None]:
+    def _flush(self, completed: bool = False) -> Operation[None]:
         with self.lock:
-            held, self.held = self.held, {}
+            held = [self.held.pop(name) for name, save in list(self.held.items()) if completed or save.catch_up.is_done()]
             known = {key: self.entries[key] for key in self._withdrawn if key in self.entries}
             self._withdrawn.difference_update(known)
             live = {key: e | {"state": "cancelled"} for key, e in known.items() if e["state"] in ("pending", "done")}
             self.entries |= live
         if live:
             yield from self.write([{"cancel": sorted(e["number"] for e in live.values())}])
-        for write in held.values():
-            yield from write()
+        for save in held:
+            yield from save.write()
 
     def withdraw(self, receive: str) -> None:
         """Note that the handler has cancelled a receive. Before anything new starts, its message returns to the mailbox."""
@@ -206,8 +218,8 @@ class Journal(JournalState):
         with self.lock:
             if (kind, name) in self._claimed:
                 raise errors.Permanent(f"the {kind} name {name!r} is used twice: in a loop, include the loop variable in the name")
-            if kind == "step":
-                self.replay.unreached.pop(("sleep", name + retries.SUFFIX), None)
+            if kind == "step" and retries.backoff_of(name, self.replay.unreached):
+                del self.replay.unreached["sleep", name + retries.SUFFIX]
             self._reach((kind, name))
             return self.entries.get((kind, name))
 
@@ -228,7 +240,9 @@ class Journal(JournalState):
                     entries[name] = self.claim(kind, name)
                 # A signal that arrived early is written too, which records where the handler reached it.
                 if missing := [n for n, e in entries.items() if e is None or (kind == "signal" and not e.get("position"))]:
-                    writes = yield from self.with_codec(lambda: [{"kind": kind, "name": n, **fields(n)} for n in missing])
+                    writes = yield from self.with_codec(
+                        lambda: [{"kind": kind, "name": n, **fields(n), **self.backoff_mark(kind, n, False)} for n in missing]
+                    )
                     if kind == "child":
                         yield from self.replay.pass_barrier()
                     yield from self.begin()
@@ -277,10 +291,6 @@ class Journal(JournalState):
             self.cancel_requested = requested and not self.cancelled
             if self.cancel_requested:
                 self.limits.cancel()
-
-    def report(self) -> Message:
-        """Return the fields of an outcome from which the servers decide whether a graceful cancellation runs the handler again."""
-        return {"used_steps": True} if self.started_step and self.level >= 8 else {}
 
     def interruption(self, entry: Message) -> Operation[NoReturn]:
         """Raise the cancellation in the turn of the entry at which it is delivered."""
@@ -369,7 +379,8 @@ class Journal(JournalState):
             self.suspension = None  # the handler was only waiting for its threads before raising this
         broken = self.broken
         if ends_well := self.suspension is not None or (broken is None and (error is None or self.is_cancellation(error))):
-            yield from self._flush()
+            yield from self._flush(completed=self.suspension is None)
+            yield from self._note_missed()
         with suppress(Exception):  # nothing depends on these failures yet, so the next attempt may run their steps
             if ends_well:
                 yield from self.failures.settle()
@@ -382,6 +393,27 @@ class Journal(JournalState):
         if self.broken is not None and self.broken is not error and not cancelled:
             raise self.broken
         return self.suspension
+
+    def _note_missed(self) -> Operation[None]:
+        with suppress(Exception):  # the outcome matters more than the report
+            yield from self.load()
+        with self.lock:
+            missed = self.replay.missed_steps()
+        self.missed = missed[:MAX_MISSED]
+        if missed:
+            log.warning(
+                "recorded steps were not reached; if a deploy renamed them, their work can be repeated: %s (%d in all) of task %s",
+                ", ".join(map(repr, self.missed)), len(missed), self.running.id,
+            )  # fmt: skip
+
+    def report(self, state: str) -> Message:
+        """Return the journal's fields of an outcome. With `used_steps`, a graceful cancellation runs the handler again."""
+        fields: Message = {}
+        if state != "completed" and self.started_step and self.level >= 8:
+            fields["used_steps"] = True
+        if state in ("completed", "suspended") and self.missed and self.level >= 9:
+            fields["missed_steps"] = self.missed
+        return fields
 
     def is_cancellation(self, error: BaseException) -> bool:
         """Report whether an error is only the graceful cancellation of the task."""
@@ -481,6 +513,8 @@ class Journal(JournalState):
         for key in [key for key, entry in self.entries.items() if entry["number"] in numbers]:
             del self.entries[key]
             self.replay.unreached.pop(key, None)
+            if key[0] == "checkpoint":
+                self.held.pop(key[1], None)
             if write.get("kind") == "checkpoint":
                 self._claimed.discard(key)
                 self.failures.drop(key)

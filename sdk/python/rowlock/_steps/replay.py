@@ -30,6 +30,7 @@ SHORTEST_HOLD, LONGEST_HOLD = 1.0, 30.0  # seconds without progress of the repla
 POLL = 0.01  # seconds between looks at the branches
 POLLS = 100  # how often in one attempt a recorded result checks for running threads, and waits for them
 LOOP_TURNS = 32  # of an event loop, for which a result waits for a handler that keeps it busy
+PATCH = " (patch)"  # ends the name of the step that records an answer of `patched`
 
 
 def stamp(entry: Message, field: str = "finished_at") -> str:
@@ -42,9 +43,15 @@ def gap(earlier: str, later: str) -> float:
     return (records.read_time(later) - records.read_time(earlier)).total_seconds() if "" < earlier < later else 0.0
 
 
+def is_patch(entry: Message) -> bool:
+    """Report whether an entry records an answer of `patched`. Such an entry is not work, and has no place among the results."""
+    return bool(entry["kind"] == "step" and entry["name"].endswith(PATCH))
+
+
 def after(failure: Message, entries: Iterable[Message]) -> list[Message]:
     """Return the entries that may depend on a failure, last first."""
-    return [e for e in entries if e.get("position") and max(e["position"], e["number"]) > failure["number"]][::-1]
+    later = [e for e in entries if e.get("position") and max(e["position"], e["number"]) > failure["number"]]
+    return [e for e in reversed(later) if not is_patch(e)]
 
 
 class Replay:
@@ -53,6 +60,9 @@ class Replay:
     def __init__(self, journal: JournalState, order: Order, entries: dict[Key, Message]) -> None:
         self._journal, self._order = journal, order
         self.unreached = dict(entries)
+        self.horizon = 0
+        """The highest number of a checkpoint from which the handler has resumed. It may skip the entries before that."""
+        self._loaded = list(entries.values())
         self.experiments = 0
         """The calls that `deprecated` is holding."""
         self._barrier: tuple[Message, list[Message]] | None = None
@@ -67,8 +77,31 @@ class Replay:
         if e.get("interrupted"):
             return True
         if e["kind"] == "step":
-            return ("sleep", e["name"] + retries.SUFFIX) not in self.unreached and not (e.get("run") and e.get("reopened"))
+            return not retries.backoff_of(e["name"], self.unreached) and not (e.get("run") and e.get("reopened"))
         return e["state"] in ("failed", "timed_out") and not e.get("provisional")
+
+    def is_behind(self) -> bool:
+        """Report whether an entry that the handler has created is not reached yet. Messages and early signals have no position."""
+        return any(e.get("position") and e["kind"] != "message" for e in self.unreached.values())
+
+    def has_passed(self, entry: Message) -> bool:
+        """Report whether the handler has reached, forgotten or skipped an entry."""
+        return (entry["kind"], entry["name"]) not in self.unreached or entry.get("position", 0) < self.horizon
+
+    def missed_steps(self) -> list[str]:
+        """Return the names of the recorded steps that the handler has not passed, in their order."""
+        missed = (e for e in self.unreached.values() if e["kind"] == "step" and not (is_patch(e) or self.has_passed(e)))
+        return [e["name"] for e in sorted(missed, key=lambda e: e.get("position", 0))]
+
+    @cached_property
+    def _work(self) -> list[Message]:
+        work = (e for e in self._loaded if e.get("position") and e["kind"] not in ("checkpoint", "message") and not is_patch(e))
+        return sorted(work, key=itemgetter("position"))
+
+    def work_after(self, checkpoint: Message) -> Message | None:
+        """Return the first entry that the handler created after it had saved a checkpoint's recorded value."""
+        index = bisect.bisect_right(self._work, checkpoint["number"], key=itemgetter("position"))
+        return self._work[index] if index < len(self._work) else None
 
     def pass_barrier(self) -> Operation[None]:
         """Wait until the handler has reacted to the recorded failures as it did before, which may cancel the caller."""
@@ -145,7 +178,7 @@ class Order:
 
     @cached_property
     def _places(self) -> list[Place]:
-        results = (e for e in self._recorded if e["state"] != "pending" and e["kind"] != "checkpoint")
+        results = (e for e in self._recorded if e["state"] != "pending" and e["kind"] != "checkpoint" and not is_patch(e))
         return [("", 0), *sorted(map(self._place, results))]
 
     def _place(self, entry: Message, deadline: str = NEVER) -> Place:

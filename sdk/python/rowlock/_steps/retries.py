@@ -1,7 +1,8 @@
 """The retry policy of a step.
 
 While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep whose name ends in
-`SUFFIX`. The write that records the value or the final failure removes the sleep. All SDKs use this form.
+`SUFFIX`. The write that records the value or the final failure removes the sleep. All SDKs use this form. A handler's own sleep
+can have such a name too, so its write says that it is no backoff. Released workers write no such mark.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import math
 import random
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from rowlock import errors
@@ -24,6 +25,17 @@ SUFFIX = " (retry)"
 LEVEL = 8
 """The feature level from which the number is a field. Below it, the error starts with `prefix`."""
 SHORTEST_DELAY, LONGEST_DELAY = 0.001, 100 * 365 * 86400.0
+
+
+def is_backoff(entry: Message) -> bool:
+    """Report whether an entry is the sleep before a step's retry."""
+    return bool(entry["kind"] == "sleep" and entry["name"].endswith(SUFFIX) and entry.get("backoff") is not False)
+
+
+def backoff_of(step: str, entries: Mapping[tuple[str, str], Message]) -> Message | None:
+    """Return the sleep before a step's retry."""
+    entry = entries.get(("sleep", step + SUFFIX))
+    return entry if entry and is_backoff(entry) else None
 
 
 def prefix(attempt: int) -> str:

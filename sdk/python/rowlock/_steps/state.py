@@ -119,9 +119,14 @@ class JournalState(ABC):
 
     def step_write(self, name: str, run: bool, **fields: Any) -> Message:
         """Return a write for a step, which replaces its recorded failure and the sleep before its retry."""
-        entries = self.entries.get(("step", name)), self.entries.get(("sleep", name + retries.SUFFIX))
+        entries = self.entries.get(("step", name)), retries.backoff_of(name, self.entries)
         forget = [e["number"] for e in entries if e is not None and (e["kind"] == "sleep" or e["state"] == "failed")]
         return {"kind": "step", "name": name, "forget": forget, **fields} | ({"run": True} if run and self.level >= 7 else {})
+
+    def backoff_mark(self, kind: str, name: str, backoff: bool) -> Message:
+        """Return the field of a write that tells a backoff from a sleep with the same name. Older servers refuse it."""
+        understood = self.level >= 9 or self.store.simulated
+        return {"backoff": backoff} if kind == "sleep" and name.endswith(retries.SUFFIX) and understood else {}
 
     def holds(self, entry: Message) -> bool:
         """Report whether an entry has not been forgotten."""
