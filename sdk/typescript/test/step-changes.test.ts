@@ -155,7 +155,7 @@ describe("now", { timeout: 60_000 }, () => {
     assert.deepEqual([(await runTask(trial)).result, mails], [1, 3]);
   });
 
-  it("is the server's time, and the same in every replay", async (t) => {
+  it("is the server's time, and the same after a finished task is retried", async (t) => {
     const seen: Date[] = [];
     const job = task("job", { queue: "now" }, async () => {
       const fake = t.mock.method(Date, "now", () => 0);
@@ -164,8 +164,10 @@ describe("now", { timeout: 60_000 }, () => {
     });
     const { id } = await client.enqueue(job);
     await workUntil(client, job, id, "waiting_for_signal");
-    await client.signal(id, "go");
-    await workUntil(client, job, id, "completed");
+    await client.cancel(id);
+    const newId = (await client.retry(id))[0]?.newId ?? "";
+    await client.signal(newId, "go");
+    await workUntil(client, job, newId, "completed");
     assert.deepEqual(seen, Array(2).fill((await client.steps(id))[0]?.finishedAt));
   });
 });
