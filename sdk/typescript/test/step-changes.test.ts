@@ -4,8 +4,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, it, type TestContext } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
 import {
   type Client,
+  type Codec,
   handle,
   keyringOf,
   Permanent,
@@ -16,6 +18,7 @@ import {
   type WorkerConfig,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
+import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
 import { buildRelease } from "./release-build.js";
 import { serverForFile } from "./server.js";
@@ -27,9 +30,9 @@ const nothing = (): void => {};
 const down = (): never => assert.fail("down");
 
 /** Enqueues a task in a test client. `deploy` runs it with a handler until it waits or ends. */
-async function begin() {
+async function begin(codec?: Codec) {
   const warnings: string[] = [];
-  const double = new TestClient({ logger: { info: nothing, warn: (line) => void warnings.push(line) } });
+  const double = new TestClient({ codec, logger: { info: nothing, warn: (line) => void warnings.push(line) } });
   const job = task("job", { backoff: { delays: ["1h"] } });
   const { id } = await double.enqueue(job);
   const deploy = async (handler: () => Promise<unknown>) => {
@@ -96,15 +99,16 @@ describe("patched", { timeout: 60_000 }, () => {
     assert.deepEqual(answers, [false, true]);
   });
 
-  it("does not change the winner of a recorded race", async () => {
-    const { deploy } = await begin();
+  it("does not change the winner of a recorded race, even if its marker is slow", async () => {
+    const delay = (subject: string, data: Uint8Array) => (subject.endsWith("(patch)") ? pause(30, data) : data);
+    const { deploy } = await begin({ encode: delay, decode: delay });
     const winners: string[] = [];
     const race = (isNew: boolean) => async () => {
       const fast = async () => {
         if (isNew) await steps.patched("new");
         return steps.run("fast", () => "fast");
       };
-      const slow = () => new Promise<string>((resolve) => setTimeout(resolve, 20, "slow"));
+      const slow = () => until(() => winners.length > 0).then(() => "slow");
       const both = [steps.run("slow", slow), fast()];
       winners.push(await Promise.race(both));
       await Promise.all(both);
