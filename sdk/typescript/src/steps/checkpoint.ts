@@ -19,13 +19,6 @@ export interface Checkpoint<T> {
   save(value: T, options?: { forget?: string | undefined }): Promise<void>;
 }
 
-/** The last save of a checkpoint, which has not been written because it may repeat that of an earlier attempt. */
-export interface HeldSave {
-  /** Reports whether the replay has passed the stored save, so that this one is not older. */
-  hasCaughtUp(): boolean;
-  write(): Promise<void>;
-}
-
 const checkSave = optionCheck("save", { forget: true });
 
 /** Loads a checkpoint. */

@@ -4,12 +4,11 @@ import type { Suspension } from "../worker/outcome.js";
 import { causesOf, Permanent, waitForKey } from "../worker/outcome.js";
 import type { RunningTask } from "../worker/running.js";
 import { Branches, handled, type StepZone, zone } from "./branches.js";
-import type { HeldSave } from "./checkpoint.js";
 import { StepFailures } from "./deprecated.js";
 import { TaskCancelled } from "./errors.js";
 import { type Interruption, Journal, Postponed } from "./journal.js";
 import { deadlineOf, Order } from "./order.js";
-import { Replay } from "./replay.js";
+import { type HeldSave, Replay } from "./replay.js";
 import type { Entry, JournalStore } from "./store.js";
 import { Unwinding } from "./unwinding.js";
 

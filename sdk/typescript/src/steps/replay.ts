@@ -3,6 +3,13 @@ import { type Entry, isMarker } from "./store.js";
 /** How many names of missed steps a warning or an outcome has. */
 export const MAX_MISSED = 10;
 
+/** The last save of a checkpoint, which has not been written because it may repeat that of an earlier attempt. */
+export interface HeldSave {
+  /** Reports whether the replay has passed the stored save, so that this one is not older. */
+  hasCaughtUp(): boolean;
+  write(): Promise<void>;
+}
+
 /** Tracks which of the entries that the handler created in earlier attempts this attempt has reached. */
 export class Replay {
   #entries: readonly Entry[] = [];
