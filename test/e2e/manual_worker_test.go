@@ -16,11 +16,16 @@ const manualHandler = `    if payload == "crash":
         time.sleep(3)  # three times the server's session TTL
     if payload == "large":
         return "x" * 2_000_000
+    if payload == "exit":
+        raise SystemExit(2)
+    if payload == "stop":
+        signal.raise_signal(signal.SIGTERM)
     if payload == "error":
         raise ValueError("no such address")
 `
 
-// TestWorkerFromTheManual runs the program in docs/api/worker.md with a crashing task, a long one and two that fail.
+// TestWorkerFromTheManual runs the program in docs/api/worker.md with a crashing task, a long one, three that fail, and one that a
+// signal interrupts.
 func TestWorkerFromTheManual(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/api/worker.md")
@@ -60,9 +65,18 @@ func TestWorkerFromTheManual(t *testing.T) {
 	start("5")
 	want(crash, client.DeadLetter, "poison")
 
-	long, large, failing := enqueue("long"), enqueue("large"), enqueue("error")
-	start("300")
+	long, large, exiting, failing := enqueue("long"), enqueue("large"), enqueue("exit"), enqueue("error")
+	worker := start("300")
 	want(long, client.Completed, "")
 	want(large, client.DeadLetter, "failed")
+	want(exiting, client.DeadLetter, "attempts_exhausted")
 	want(failing, client.DeadLetter, "attempts_exhausted")
+
+	stopped := enqueue("stop")
+	if code, err := worker.Wait(limited(t)); code != 0 || err != nil {
+		t.Errorf("got the exit code %d and %v after a signal, want 0", code, err)
+	}
+	if task, err := c.Get(limited(t), stopped); err != nil || task.State != client.Pending || task.Attempt != 0 {
+		t.Errorf("got %+v and %v, want a pending task that has used no attempt", task, err)
+	}
 }
