@@ -16,21 +16,23 @@ func (c *checker) leases() {
 			c.report("sessions", 0, "session %d isn't found, or wasn't opened yet", id)
 			continue
 		}
-		running, suspects, digest := int64(0), int64(0), uint64(0)
+		running, byRisk, digest := int64(0), [riskCount]int64{}, uint64(0)
 		runs := map[uint32]uint32{}
 		previous := slot(0)
 		for i := s.head; i != 0 && running <= int64(s.running); previous, i = i, m.tasks.at(i).next {
 			r := m.tasks.at(i)
 			running++
 			runs[m.tasks.shape(r).queue]++
-			suspects += int64(b2i(m.tasks.isSuspect(r)))
+			byRisk[m.tasks.riskOf(r)]++
 			digest ^= LeaseDigest(m.tasks.extra(r).token)
 			if r.state != Running || r.owner != place || r.prev != previous || previous != 0 && m.tasks.extra(m.tasks.at(previous)).token >= m.tasks.extra(r).token {
 				c.report("sessions", r.id, "it is misplaced among the leases of session %d", id)
 			}
 		}
 		c.expect("sessions", 0, "the number of leases of a session", int64(s.running), running)
-		c.expect("sessions", 0, "the number of its leases of tasks that have seen a worker die", int64(s.suspects), suspects)
+		for k, n := range byRisk {
+			c.expect("sessions", 0, "the number of its leases of tasks with one risk", int64(s.byRisk[k]), n)
+		}
 		if s.digest != digest || s.tail != previous {
 			c.report("sessions", 0, "session %d has a wrong lease digest or list tail", id)
 		}

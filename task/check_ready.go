@@ -1,12 +1,14 @@
 package task
 
+import "cmp"
+
 // lanes checks the tree of pending tasks. Each task must be in the correct lane and in order, and each node's position and count must match
 // its children.
 func (c *checker) lanes() {
 	m := c.m
 	nodes, pending := 1, int64(0)
 	for q := range m.allQueues() {
-		ready := map[uint32]*[2]uint64{}
+		ready := map[uint32]*[riskCount]uint64{}
 		open := map[uint32]int{}
 		for i, class := range q.classes {
 			n := m.tree.at(class)
@@ -19,11 +21,11 @@ func (c *checker) lanes() {
 			pending += tasks
 			nodes += below
 			if ready[n.key] == nil {
-				ready[n.key] = &[2]uint64{}
+				ready[n.key] = &[riskCount]uint64{}
 			}
 			if n.place != 0 {
 				open[n.key]++
-				ready[n.key][b2i(n.suspect)] += uint64(n.count)
+				ready[n.key][n.risk] += uint64(n.count)
 			}
 		}
 		for _, s := range q.stages {
@@ -39,18 +41,18 @@ func (c *checker) lanes() {
 }
 
 // stage checks the heaps of a stage.
-func (c *checker) stage(q *queue, s *stage, ready *[2]uint64, open int) {
+func (c *checker) stage(q *queue, s *stage, ready *[riskCount]uint64, open int) {
 	if ready == nil {
-		ready = &[2]uint64{}
+		ready = &[riskCount]uint64{}
 	}
 	part := "queue " + q.name
 	inHeaps := 0
-	for suspect := range s.heaps {
-		c.expect(part, 0, "the number of tasks that may be leased", int64(s.ready[suspect]), int64(ready[suspect]))
-		for priority, h := range s.heaps[suspect] {
+	for k := range s.heaps {
+		c.expect(part, 0, "the number of tasks that may be leased", int64(s.ready[k]), int64(ready[k]))
+		for priority, h := range cmp.Or(s.heaps[k], new([priorities]nodes)) {
 			inHeaps += len(h)
 			c.heap(part, h)
-			if (s.nonEmpty[suspect]&(1<<priority) != 0) != (len(h) > 0) {
+			if (s.nonEmpty[k]&(1<<priority) != 0) != (len(h) > 0) {
 				c.report(part, 0, "priority %d has a wrong pending flag", priority)
 			}
 		}
@@ -88,7 +90,7 @@ func (t *tree) children(i uint32) []uint32 {
 func (c *checker) class(q *queue, class uint32) (tasks int64, nodes int) {
 	m := c.m
 	n := m.tree.at(class)
-	key := classKey{queue: q.number, kind: n.index, stage: n.key, suspect: n.suspect, priority: n.priority}
+	key := classKey{queue: q.number, kind: n.index, stage: n.key, risk: n.risk, priority: n.priority}
 	if m.tree.classes[key] != class {
 		c.report("lanes", 0, "a class of queue %s isn't found by its key", q.name)
 	}
@@ -185,7 +187,7 @@ func (c *checker) belongs(q *queue, class, share, lane uint32, r *record) bool {
 		single = g.at.key
 	}
 	return r.state == Pending && r.owner == lane && s.queue == q.number && s.kind == n.index && s.priority == n.priority &&
-		n.suspect == (m.tasks.isSuspect(r)) && t.at == queueKey{q.number, f.fairKey} && single == f.singleton && m.tree.at(lane).key == g.laneKey(r) &&
+		n.risk == m.tasks.riskOf(r) && t.at == queueKey{q.number, f.fairKey} && single == f.singleton && m.tree.at(lane).key == g.laneKey(r) &&
 		m.stages.all[n.key].key.requirement == f.requirement
 }
 

@@ -359,8 +359,8 @@ func (m *Machine) setCold(r *record, c cold) {
 	if r.flags &^= flagErrors; len(c.errors) > 0 {
 		r.flags |= flagErrors
 	}
-	if r.flags &^= flagLostLeases; c.lostLeases >= suspectAfterLost {
-		r.flags |= flagLostLeases
+	if lost := uint8(min(c.lostLeases, isolateAfterLost)); lost != m.tasks.extra(r).lost {
+		m.tasks.extend(r).lost = lost
 	}
 	before := m.tasks.cold.total
 	m.setColdBytes(r, c.append(nil))

@@ -142,17 +142,18 @@ func (m *Machine) entryLane(s *session, i int) (lane uint32) {
 }
 
 // bestLane returns the lane of q that serves the session next. It considers only tasks with a kind and required labels that suit the
-// session, and orders them by priority (adjusted for waiting time if aging is enabled), then fair key turn, then ready order. A session
-// that is running a suspect task receives no second one.
+// session, and orders them by priority (adjusted for waiting time if aging is enabled), then fair key turn, then ready order. It passes
+// over tasks that may not share a worker with those that the session holds; see isolation.go.
 func (m *Machine) bestLane(s *session, q *queue) (uint32, bool) {
 	if q.freeSlots() == 0 {
 		return 0, false
 	}
 	best, bestAge := uint32(0), Duration(0)
-	for mask := m.openTo(s, q); mask != 0; {
+	admitted := m.admitted(s)
+	for mask := m.openTo(s, q, admitted); mask != 0; {
 		p := uint8(bits.Len16(mask) - 1)
 		mask &^= 1 << p
-		c := m.bestClass(s, q, p)
+		c := m.bestClass(s, q, admitted, p)
 		if c == 0 {
 			continue
 		}
@@ -174,21 +175,22 @@ func (m *Machine) age(q *queue, r *record) Duration {
 }
 
 // openTo returns a bit mask of the priorities that may have tasks for the session.
-func (m *Machine) openTo(s *session, q *queue) (mask uint16) {
+func (m *Machine) openTo(s *session, q *queue, admitted risks) (mask uint16) {
 	for _, st := range q.stages {
 		if !m.mayTake(s, st) {
 			continue
 		}
-		mask |= st.nonEmpty[0]
-		if s.suspects == 0 {
-			mask |= st.nonEmpty[1]
+		for k := range riskCount {
+			if admitted.has(k) {
+				mask |= st.nonEmpty[k]
+			}
 		}
 	}
 	return mask
 }
 
 // bestClass returns the class of priority p that serves the session next, or 0.
-func (m *Machine) bestClass(s *session, q *queue, p uint8) (best uint32) {
+func (m *Machine) bestClass(s *session, q *queue, admitted risks, p uint8) (best uint32) {
 	consider := func(c uint32) {
 		if best == 0 || m.tree.less(c, best) {
 			best = c
@@ -198,14 +200,12 @@ func (m *Machine) bestClass(s *session, q *queue, p uint8) (best uint32) {
 		if !m.mayTake(s, st) {
 			continue
 		}
-		for suspect := range 2 {
-			if suspect == 1 && s.suspects > 0 {
-				break
+		for k := range riskCount {
+			if st.nonEmpty[k]&(1<<p) == 0 || !admitted.has(k) {
+				continue
 			}
 			if len(s.kinds) == 0 {
-				if h := st.heaps[suspect][p]; len(h) > 0 {
-					consider(h[0])
-				}
+				consider(st.heaps[k][p][0])
 				continue
 			}
 			for _, name := range s.kinds {
@@ -213,7 +213,7 @@ func (m *Machine) bestClass(s *session, q *queue, p uint8) (best uint32) {
 				if !ok {
 					continue
 				}
-				key := classKey{queue: q.number, kind: kind, stage: st.number, suspect: suspect == 1, priority: p}
+				key := classKey{queue: q.number, kind: kind, stage: st.number, risk: k, priority: p}
 				if c := m.tree.classes[key]; c != 0 && m.tree.at(c).place != 0 {
 					consider(c)
 				}
@@ -234,13 +234,13 @@ func (q *queue) freeSlots() uint64 {
 	return math.MaxUint64
 }
 
-// pendingFor counts the tasks that are eligible for the session now. All suspect tasks together count as at most one, because a session
+// pendingFor counts the tasks that are eligible for the session now. All isolated tasks together count as at most one, because a session
 // runs only one at a time. Once the count reaches the value enough, the remaining queues of a pattern are skipped.
 func (m *Machine) pendingFor(s *session, enough uint64) (n uint64) {
 	if m.suspended() || s.draining {
 		return 0
 	}
-	suspect := false
+	admitted, isolated := m.admitted(s), false
 	for i := range s.queues {
 		m.eachPending(s, i, func(q *queue) bool {
 			free, ready := min(q.freeSlots(), s.freeSlotsIn(&s.queues[i], q)), uint64(0)
@@ -248,27 +248,33 @@ func (m *Machine) pendingFor(s *session, enough uint64) (n uint64) {
 				if free == 0 || !m.mayTake(s, st) {
 					continue
 				}
-				ready += m.countReady(s, st, 0)
-				suspect = suspect || m.countReady(s, st, 1) > 0
+				for k := range riskCount {
+					switch {
+					case st.nonEmpty[k] == 0 || !admitted.has(k):
+					case m.conflicts(k).has(k):
+						isolated = isolated || m.countReady(s, st, k) > 0
+					default:
+						ready += m.countReady(s, st, k)
+					}
+				}
 			}
 			n += min(ready, free)
 			return n < enough
 		})
 	}
-	if suspect && s.suspects == 0 {
+	if isolated {
 		n++
 	}
 	return n
 }
 
-// countReady counts the eligible tasks of a stage whose kinds the session accepts. suspects is 1 to count suspect tasks and 0 to count the
-// others.
-func (m *Machine) countReady(s *session, st *stage, suspects int) (n uint64) {
+// countReady counts the eligible tasks of a stage that have risk k, and whose kinds the session accepts.
+func (m *Machine) countReady(s *session, st *stage, k risk) (n uint64) {
 	if len(s.kinds) == 0 {
-		return st.ready[suspects]
+		return st.ready[k]
 	}
-	for mask := st.nonEmpty[suspects]; mask != 0; mask &= mask - 1 {
-		for _, c := range st.heaps[suspects][bits.TrailingZeros16(mask)] {
+	for mask := st.nonEmpty[k]; mask != 0; mask &= mask - 1 {
+		for _, c := range st.heaps[k][bits.TrailingZeros16(mask)] {
 			if class := m.tree.at(c); s.takes(*m.kinds.at(class.index)) {
 				n += uint64(class.count)
 			}

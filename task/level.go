@@ -229,6 +229,9 @@ func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
 	if was < levelMarks {
 		m.markNextEvent()
 	}
+	if was < levelIsolation && m.level >= levelIsolation {
+		m.announceUnisolated()
+	}
 	return Result{}
 }
 

@@ -9,13 +9,12 @@ import "strconv"
 // LevelLostLeases is the feature level from which lost leases are counted. It introduces OutcomeLost.
 const LevelLostLeases = level8
 
-// suspectAfterLost is the count from which a task is a suspect. A session holds only one suspect, so tasks that were leased beside one that
-// crashes its worker are separated from it before they reach their limit.
-const suspectAfterLost = 2
+// isolateAfterLost is the count from which a task is isolated; see isolation.go.
+const isolateAfterLost = 2
 
 // MaxLostLeases returns the count of lost leases at which a task with the given limit on worker deaths is quarantined.
 func MaxLostLeases(maxWorkerDeaths uint8) uint16 {
-	return suspectAfterLost + max(uint16(maxWorkerDeaths), 3)
+	return isolateAfterLost + max(uint16(maxWorkerDeaths), 3)
 }
 
 // loseLease ends a lease as lost. It requeues the task or quarantines it.
@@ -41,8 +40,7 @@ func (m *Machine) loseLease(s slot, r *record) {
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: CauseWorkerLost, Message: text, Worker: worker})
 	m.detailOf(r).trim(&c)
 	m.setCold(r, c)
-	x.at, x.reason = m.now, ReasonPoison
-	m.transit(s, r, DeadLetter)
+	m.quarantine(s, r, worker)
 }
 
 // clearLostLeases restarts the count. The task must not be in a list; see leave.

@@ -181,12 +181,12 @@ func (m *model) drainSession(c *task.DrainSession) task.Result {
 func (m *model) workerDied(t *modelTask, text string) {
 	t.WorkerDeaths++
 	m.addError(t, task.CauseWorkerLost, text)
-	m.endLease(t)
 	if t.WorkerDeaths >= t.MaxWorkerDeaths {
-		m.toDeadLetter(t, task.ReasonPoison)
-	} else {
-		m.toPending(t, true)
+		m.quarantine(t)
+		return
 	}
+	m.endLease(t)
+	m.toPending(t, true)
 }
 
 func (m *model) loseLease(t *modelTask) {
@@ -198,11 +198,34 @@ func (m *model) loseLease(t *modelTask) {
 		return
 	}
 	m.addError(t, task.CauseWorkerLost, strconv.Itoa(int(t.LostLeases))+" leases ended without an outcome")
+	m.quarantine(t)
+}
+
+// isolationLevel is the feature level from which one death does not always isolate a task.
+const isolationLevel = 9
+
+func (m *model) quarantine(t *modelTask) {
+	if m.level >= isolationLevel {
+		m.effects.Quarantined = append(m.effects.Quarantined, task.Quarantine{
+			ID: t.ID, Queue: t.Queue, Worker: m.session(t.Session).Worker, WorkerDeaths: t.WorkerDeaths, LostLeases: t.LostLeases,
+		})
+	}
 	m.endLease(t)
 	m.toDeadLetter(t, task.ReasonPoison)
 }
 
-func (t *modelTask) isSuspect() bool { return t.WorkerDeaths > 0 || t.LostLeases >= 2 }
+func (t *modelTask) nearLimit() bool {
+	return t.WorkerDeaths >= 2 || t.WorkerDeaths == 1 && t.MaxWorkerDeaths <= 2 || t.LostLeases >= 2
+}
+
+// apart reports whether two tasks may not share a session.
+func (m *model) apart(a, b *modelTask) bool {
+	if m.level < isolationLevel {
+		return (a.WorkerDeaths > 0 || a.LostLeases >= 2) && (b.WorkerDeaths > 0 || b.LostLeases >= 2)
+	}
+	involved := func(t *modelTask) bool { return t.WorkerDeaths > 0 || t.LostLeases > 0 }
+	return a.nearLimit() && involved(b) || b.nearLimit() && involved(a)
+}
 
 func (m *model) lease(c *task.Lease) task.Result {
 	s := m.session(c.Session)
@@ -293,7 +316,7 @@ func (m *model) before(a, b *modelTask) bool {
 	return a.Priority > b.Priority
 }
 
-// eligible returns the pending tasks of a queue that the session may lease now. A session that runs a suspect task receives no second one.
+// eligible returns the pending tasks of a queue that the session may lease now.
 func (m *model) eligible(s *modelSession, queue string) []*modelTask {
 	q := m.queue(queue)
 	if q == nil || m.freeSlots(q) == 0 || s.Draining {
@@ -302,11 +325,11 @@ func (m *model) eligible(s *modelSession, queue string) []*modelTask {
 	if most := s.Queues[m.entry(s, queue)].MaxRunning; most > 0 && m.running(s, queue) >= int(most) {
 		return nil
 	}
-	suspect := slices.ContainsFunc(m.leases(s.ID), func(t *modelTask) bool { return t.isSuspect() })
+	held := m.leases(s.ID)
 	return m.liveWhere(func(t *modelTask) bool {
 		return t.State == task.Pending && t.Queue == queue &&
 			(len(s.Kinds) == 0 || slices.Contains(s.Kinds, t.Kind)) &&
-			(!suspect || !t.isSuspect()) &&
+			!slices.ContainsFunc(held, func(other *modelTask) bool { return m.apart(t, other) }) &&
 			satisfies(s, t.keys.require) && m.allowed(t) &&
 			(t.reserved == 0 || t.reserved == s.ID || !m.waitsForSession(t.reserved))
 	})

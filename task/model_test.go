@@ -329,6 +329,16 @@ func (m *model) raiseFeatureLevel(c *task.RaiseFeatureLevel) task.Result {
 	if c.Level < m.level {
 		return task.Result{Code: task.Invalid}
 	}
+	if m.level < isolationLevel && c.Level >= isolationLevel {
+		for _, q := range m.allQueues() {
+			freed := m.liveWhere(func(t *modelTask) bool {
+				return t.State == task.Pending && t.Queue == q.Name && t.WorkerDeaths > 0 && !t.nearLimit()
+			})
+			if len(freed) > 0 {
+				m.announce(q.Name)
+			}
+		}
+	}
 	below := m.level < dispatchLevel
 	if m.level = c.Level; below && m.level >= dispatchLevel {
 		m.enableFairKeys()

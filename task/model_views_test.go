@@ -242,7 +242,16 @@ func (m *model) queueView(q *modelQueue) task.Queue {
 
 // lane returns a key that is equal for tasks in the same dispatch lane.
 func (t *modelTask) lane() string {
-	return fmt.Sprint(t.Queue, t.Kind, t.Priority, t.isSuspect(), t.keys.fairKey, t.keys.singleton, t.keys.require, t.reserved, t.holds)
+	risk := ""
+	switch {
+	case t.nearLimit():
+		risk = "near its limit"
+	case t.WorkerDeaths > 0:
+		risk = "one death"
+	case t.LostLeases > 0:
+		risk = "one lost lease"
+	}
+	return fmt.Sprint(t.Queue, t.Kind, t.Priority, []string{risk}, t.keys.fairKey, t.keys.singleton, t.keys.require, t.reserved, t.holds)
 }
 
 func compareSessions(t reporter, r *replica, m *model) {
@@ -281,7 +290,7 @@ func compareSessions(t reporter, r *replica, m *model) {
 
 // pendingFor counts the tasks in the lanes that are eligible for a session.
 func (m *model) pendingFor(s *modelSession) uint64 {
-	n, suspects := uint64(0), uint64(0)
+	n, isolated := uint64(0), uint64(0)
 	if m.suspended() {
 		return 0
 	}
@@ -296,8 +305,8 @@ func (m *model) pendingFor(s *modelSession) uint64 {
 		}
 		ready := 0
 		for _, t := range m.liveWhere(func(t *modelTask) bool { return t.State == task.Pending && open[t.lane()] }) {
-			if t.isSuspect() {
-				suspects = 1 // a session receives at most one
+			if m.apart(t, t) {
+				isolated = 1 // a session receives at most one
 			} else {
 				ready++
 			}
@@ -309,7 +318,7 @@ func (m *model) pendingFor(s *modelSession) uint64 {
 			n += uint64(min(ready, m.freeSlots(q)))
 		}
 	}
-	return n + suspects
+	return n + isolated
 }
 
 // compareTimer checks that NextTimer is no later than the model's next deadline. Housekeeping may make it earlier, but it must not be in

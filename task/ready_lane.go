@@ -93,10 +93,10 @@ func (m *Machine) laneFor(q *queue, t *fairKey, g *singleton, session uint64, r 
 	}
 	st := m.stageFor(q, stageKey{f.requirement, session}, f.require)
 	shape := m.tasks.shape(r)
-	key := classKey{queue: q.number, kind: shape.kind, stage: st.number, suspect: m.tasks.isSuspect(r), priority: shape.priority}
+	key := classKey{queue: q.number, kind: shape.kind, stage: st.number, risk: m.tasks.riskOf(r), priority: shape.priority}
 	class, ok := m.tree.classes[key]
 	if !ok {
-		class = m.tree.addParent(node{head: q.number, key: key.stage, index: key.kind, suspect: key.suspect, priority: key.priority})
+		class = m.tree.addParent(node{head: q.number, key: key.stage, index: key.kind, risk: key.risk, priority: key.priority})
 		m.tree.classes[key] = class
 		st.classes++
 		m.tree.at(class).tail = slot(len(q.classes))
@@ -133,7 +133,7 @@ func (m *Machine) isLaneFor(lane uint32, q *queue, t *fairKey, session uint64, r
 		return false
 	}
 	n, shape := m.tree.at(share.parent), m.tasks.shape(r)
-	return n.head == q.number && n.index == shape.kind && n.priority == shape.priority && n.suspect == m.tasks.isSuspect(r) && share.key == t.number &&
+	return n.head == q.number && n.index == shape.kind && n.priority == shape.priority && n.risk == m.tasks.riskOf(r) && share.key == t.number &&
 		m.stages.all[n.key].key == stageKey{m.dispatchKeys.at(shape.keys).requirement, session}
 }
 
@@ -158,7 +158,7 @@ func (m *Machine) dropLane(q *queue, lane uint32) {
 		return
 	}
 	n := *tr.at(class)
-	delete(tr.classes, classKey{queue: q.number, kind: n.index, stage: n.key, suspect: n.suspect, priority: n.priority})
+	delete(tr.classes, classKey{queue: q.number, kind: n.index, stage: n.key, risk: n.risk, priority: n.priority})
 	last := len(q.classes) - 1
 	q.classes[n.tail] = q.classes[last]
 	tr.at(q.classes[n.tail]).tail = n.tail
@@ -179,7 +179,7 @@ func (m *Machine) updateNode(i uint32, was uint32) {
 		if n.parent == 0 {
 			s := m.stages.all[n.key]
 			s.arrange(tr, i, open)
-			s.ready[b2i(n.suspect)] += uint64(tr.contribution(i)) - uint64(was)
+			s.ready[n.risk] += uint64(tr.contribution(i)) - uint64(was)
 			return
 		}
 		tr.arrange(&tr.at(n.parent).children.heap, i, open)

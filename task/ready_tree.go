@@ -3,7 +3,7 @@ package task
 import "slices"
 
 // node is a node in the tree of a queue's pending tasks. The tree has three levels below the queue's stages:
-//   - A class holds the tasks of one stage with the same kind, priority and suspect flag. Classes are in the heaps of their stage.
+//   - A class holds the tasks of one stage with the same kind, priority and risk. Classes are in the heaps of their stage.
 //   - A share holds the tasks of one class with the same fair key.
 //   - A lane is a list of the tasks of one share with the same singleton key, in ready order.
 //
@@ -24,7 +24,7 @@ type node struct {
 	head, tail uint32 // a lane's first and last slot; a class's queue and index in queue.classes
 	children   *nodeChildren
 
-	suspect  bool
+	risk     risk
 	priority uint8
 }
 
@@ -48,7 +48,7 @@ type classKey struct {
 	queue    uint32
 	kind     uint32
 	stage    uint32
-	suspect  bool // a worker died while running them
+	risk     risk
 	priority uint8
 }
 
@@ -173,7 +173,7 @@ func (t *tree) countAppended(i uint32, stages []*stage) {
 		case n.place == 0:
 			return
 		case n.parent == 0:
-			stages[n.key].ready[b2i(n.suspect)]++
+			stages[n.key].ready[n.risk]++
 			return
 		}
 		i = n.parent
@@ -201,10 +201,10 @@ type stage struct {
 	number   uint32
 	key      stageKey
 	require  []Label
-	heaps    [2][priorities]nodes // indexed by suspect (0 or 1) and priority
-	nonEmpty [2]uint16            // bit mask of the priorities that have an open class
-	ready    [2]uint64            // number of eligible tasks, indexed by suspect
-	classes  int                  // number of classes, open or not
+	heaps    [riskCount]*[priorities]nodes // by risk and priority; nil until a task has that risk
+	nonEmpty [riskCount]uint16             // bit mask of the priorities that have an open class
+	ready    [riskCount]uint64             // number of eligible tasks
+	classes  int                           // number of classes, open or not
 }
 
 // stageKey holds the attributes that the tasks of a stage share.
@@ -268,12 +268,15 @@ func (m *Machine) leaveStage(q *queue, s *stage) {
 // arrange inserts, moves or removes a class in the stage's heaps.
 func (s *stage) arrange(t *tree, class uint32, open bool) {
 	n := t.at(class)
-	h := &s.heaps[b2i(n.suspect)][n.priority]
+	if s.heaps[n.risk] == nil {
+		s.heaps[n.risk] = new([priorities]nodes)
+	}
+	h := &s.heaps[n.risk][n.priority]
 	t.arrange(h, class, open)
 	if len(*h) > 0 {
-		s.nonEmpty[b2i(n.suspect)] |= 1 << n.priority
+		s.nonEmpty[n.risk] |= 1 << n.priority
 	} else {
-		s.nonEmpty[b2i(n.suspect)] &^= 1 << n.priority
+		s.nonEmpty[n.risk] &^= 1 << n.priority
 	}
 }
 

@@ -121,9 +121,7 @@ func readTask(b []byte) (storedTask, error) {
 	if len(c.errors) > 0 {
 		t.flags |= flagErrors
 	}
-	if c.lostLeases >= suspectAfterLost {
-		t.flags |= flagLostLeases
-	}
+	t.lost = uint8(min(c.lostLeases, isolateAfterLost))
 	if c.spawner != 0 {
 		t.flags |= flagChild
 	}

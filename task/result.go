@@ -114,6 +114,8 @@ type Effects struct {
 	Closed []uint64
 	// Drained lists the sessions that started draining.
 	Drained []uint64
+	// Quarantined lists the tasks that reached their limit on worker deaths or lost leases.
+	Quarantined []Quarantine
 	// RefusedCallbacks counts the refused attempts to enqueue batch callbacks.
 	RefusedCallbacks int
 	// ExpiredBatches counts the batches that were closed by their idle timeout.

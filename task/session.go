@@ -25,7 +25,7 @@ type session struct {
 
 	head, tail  slot
 	running     uint32
-	suspects    uint32 // leases of suspect tasks; at most one
+	byRisk      [riskCount]uint32 // leases by the risk of their tasks
 	digest      uint64
 	runs        map[uint32]uint32 // leases by queue; nil if no queue has maxRunning
 	stickyUses  []stickyUse       // its uses of sticky keys, oldest first; some may be superseded
@@ -109,7 +109,7 @@ func (t *sessionTable) link(tasks *slab, i slot, r *record) {
 	if s.runs != nil {
 		s.runs[tasks.shape(r).queue]++
 	}
-	s.suspects += uint32(b2i(tasks.isSuspect(r)))
+	s.byRisk[tasks.riskOf(r)]++
 	s.digest ^= LeaseDigest(tasks.extra(r).token)
 }
 
@@ -132,7 +132,7 @@ func (t *sessionTable) unlink(tasks *slab, r *record) {
 			delete(s.runs, queue)
 		}
 	}
-	s.suspects -= uint32(b2i(tasks.isSuspect(r)))
+	s.byRisk[tasks.riskOf(r)]--
 	s.digest ^= LeaseDigest(tasks.extra(r).token)
 	r.owner, r.next, r.prev = 0, 0, 0
 }
@@ -277,8 +277,7 @@ func (m *Machine) workerDied(s slot, r *record, worker, text string) {
 	m.setCold(r, c)
 	x.deaths = increment(x.deaths, m.level)
 	if x.deaths >= m.tasks.shape(r).maxDeaths {
-		x.at, x.reason = m.now, ReasonPoison
-		m.transit(s, r, DeadLetter)
+		m.quarantine(s, r, worker)
 		return
 	}
 	m.placeFirst(r)

@@ -45,6 +45,7 @@ type extra struct {
 	attempt  uint16
 	failures uint16
 	deaths   uint8
+	lost     uint8 // cold.lostLeases up to isolateAfterLost, copied so that dispatch decodes nothing
 	reason   Reason
 	basis    runBasis // of the run time
 }
@@ -111,9 +112,6 @@ func (s *slab) setExtra(r *record, x extra) {
 	}
 }
 
-// isSuspect reports whether a worker died while running the task, or the task keeps losing its leases.
-func (s *slab) isSuspect(r *record) bool { return s.extra(r).deaths > 0 || r.flags&flagLostLeases != 0 }
-
 // release frees a task's record and extra, and releases its shape.
 func (s *slab) release(i slot) {
 	r := s.at(i)
@@ -166,6 +164,4 @@ const (
 	flagJournal
 	// flagChild means that another task spawned the task.
 	flagChild
-	// flagLostLeases means that the task has lost at least suspectAfterLost leases.
-	flagLostLeases
 )

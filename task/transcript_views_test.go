@@ -351,6 +351,9 @@ func (s *stage) printEffects(e task.Effects) {
 	for _, r := range e.Revoked {
 		s.printf("* revoked: task %d, token %d, of session %d: %s", r.ID, r.Token, r.Session, r.Why)
 	}
+	for _, q := range e.Quarantined {
+		s.printf("* quarantined: task %d in %s on %s, worker deaths %d, lost leases %d", q.ID, q.Queue, q.Worker, q.WorkerDeaths, q.LostLeases)
+	}
 	for _, id := range e.Closed {
 		s.printf("* closed: session %d", id)
 	}

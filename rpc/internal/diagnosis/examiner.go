@@ -104,6 +104,9 @@ func (e *Examiner) why(t *task.Task) *pb.Reason {
 	if paused := e.pausedWorkers(t); paused != nil {
 		return paused
 	}
+	if apart, _ := e.isolation(t); apart != nil {
+		return apart
+	}
 	return &pb.Reason{Code: workersBusy, Message: "is waiting because the workers of queue " + t.Queue + " are at capacity"}
 }
 

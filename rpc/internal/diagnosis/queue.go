@@ -44,7 +44,7 @@ func (e *Examiner) queueVerdict(q *task.Queue, why *pb.Reason, long bool) string
 		if long && (idle || backoff) || backoff && why.GetUntil().AsTime().UnixMicro()-e.now >= usualWait {
 			return verdictStuck
 		}
-	case workersBusy:
+	case workersBusy, isolated:
 		switch {
 		case !long:
 			return verdictOK

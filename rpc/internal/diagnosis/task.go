@@ -254,6 +254,14 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 	if paused := v.pausedWorkers(t); paused != nil {
 		return append(held, paused)
 	}
+	apart, others := v.isolation(t)
+	if apart != nil {
+		held = append(held, apart)
+	}
+	if apart != nil && others > 0 && len(held) == 1 {
+		return append(held, &pb.Reason{Code: workersBusy, Message: fmt.Sprintf(
+			"is waiting because the other workers of queue %s (%d) are at capacity", t.Queue, others)})
+	}
 	place, ok := v.Position(t.ID, maxPosition)
 	turn := ok && (place.Ahead > 0 || place.Keys > 1 && len(held) == 0)
 	out := held
@@ -384,6 +392,11 @@ func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *p
 	return fitting, nil
 }
 
+// canLease reports whether a session accepts tasks like t.
+func canLease(s *task.Session, t *task.Task) bool {
+	return !s.Draining && s.Serves(t.Queue) && work.TakesKind(s.Kinds, t.Kind) && s.Satisfies(t.Require)
+}
+
 // pausedWorkers returns a reason if a task has workers, and all of them have paused leasing.
 func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
 	if !v.keeper.AnyPaused() {
@@ -392,7 +405,7 @@ func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
 	var text string
 	count := 0
 	for _, s := range v.Sessions() {
-		if s.Draining || !s.Serves(t.Queue) || !work.TakesKind(s.Kinds, t.Kind) || !s.Satisfies(t.Require) {
+		if !canLease(&s, t) {
 			continue
 		}
 		pause := v.keeper.Pause(s.ID)

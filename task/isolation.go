@@ -1,0 +1,108 @@
+package task
+
+// When a worker crashes, the crash counts against every task that it held, because the cluster cannot tell which one caused it. Tasks that
+// were involved in crashes are therefore separated before they reach their limits: a session never holds an isolated task beside another
+// task that has had a worker death or has lost a lease. All other tasks run side by side, so one killed worker slows nothing down.
+
+// levelIsolation is the feature level from which a task's first death isolates it only if the next one would quarantine it. Below it,
+// every death isolates a task, and a single lost lease has no effect. It also introduces Effects.Quarantined.
+const levelIsolation = level9
+
+// risk classifies a task by its worker deaths and lost leases. Pending tasks are grouped by risk, so dispatch passes over any number of
+// them at no cost. A task's risk does not depend on the feature level, so nothing is regrouped when the level rises.
+type risk uint8
+
+const (
+	riskNone     risk = iota
+	riskLostOnce      // one lost lease, and no death
+	riskDiedOnce      // one death, with at least two left, and at most one lost lease
+	riskHigh          // two deaths, one with only one left, or isolateAfterLost lost leases
+
+	riskCount
+)
+
+// risks is a set of risks.
+type risks uint8
+
+const allRisks risks = 1<<riskCount - 1
+
+func (set risks) has(k risk) bool { return set&(1<<k) != 0 }
+
+// riskOf returns a task's risk, which must not change while the task is in a list; see leave.
+func (s *slab) riskOf(r *record) risk {
+	x := s.extra(r)
+	switch {
+	case x.deaths >= 2, x.deaths == 1 && s.shape(r).maxDeaths <= 2, x.lost >= isolateAfterLost:
+		return riskHigh
+	case x.deaths == 1:
+		return riskDiedOnce
+	case x.lost == 1:
+		return riskLostOnce
+	}
+	return riskNone
+}
+
+// conflicts returns the risks of the tasks that may not share a session with a task of risk k. The relation is symmetric.
+func (m *Machine) conflicts(k risk) risks {
+	switch {
+	case k == riskNone:
+		return 0
+	case m.level < levelIsolation && k == riskLostOnce:
+		return 0
+	case m.level < levelIsolation:
+		return 1<<riskDiedOnce | 1<<riskHigh
+	case k == riskHigh:
+		return 1<<riskLostOnce | 1<<riskDiedOnce | 1<<riskHigh
+	}
+	return 1 << riskHigh
+}
+
+// admitted returns the risks of the tasks that a session may receive beside those that it holds.
+func (m *Machine) admitted(s *session) risks {
+	set := allRisks
+	for k := riskLostOnce; k < riskCount; k++ {
+		if s.byRisk[k] > 0 {
+			set &^= m.conflicts(k)
+		}
+	}
+	return set
+}
+
+// announceUnisolated announces the queues with pending tasks that levelIsolation lets run side by side.
+func (m *Machine) announceUnisolated() {
+	for q := range m.allQueues() {
+		for _, class := range q.classes {
+			if m.tree.at(class).risk == riskDiedOnce {
+				m.announce(q)
+			}
+		}
+	}
+}
+
+// KeptApart reports whether a session holds a task that the given pending task may not share a worker with.
+func (m *Machine) KeptApart(id ID, session uint64) bool {
+	i := m.index.get(id)
+	s, ok := m.sessions.get(session)
+	return i != 0 && ok && !m.admitted(s).has(m.tasks.riskOf(m.tasks.at(i)))
+}
+
+// Quarantine describes a task that became a dead letter because it reached its limit on worker deaths or lost leases.
+type Quarantine struct {
+	ID           ID
+	Queue        string // where it ran
+	Worker       string // that held its last lease
+	WorkerDeaths uint8
+	LostLeases   uint16
+}
+
+// quarantine makes a task a dead letter with the reason ReasonPoison. The task must not be in a list; see leave.
+func (m *Machine) quarantine(s slot, r *record, worker string) {
+	x := m.tasks.extend(r)
+	x.at, x.reason = m.now, ReasonPoison
+	if m.level >= levelIsolation {
+		m.effects.Quarantined = append(m.effects.Quarantined, Quarantine{
+			ID: r.id, Queue: m.queueOf(r).name, Worker: worker, WorkerDeaths: x.deaths, LostLeases: m.coldOf(r).lostLeases,
+		})
+	}
+	m.transit(s, r, DeadLetter)
+}
