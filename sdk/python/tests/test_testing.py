@@ -384,6 +384,7 @@ class Fields(unittest.TestCase):
             "GET /v1/tasks/x": "omit_payload",
             "GET /v1/tasks/x:wait": "leaves_state omit_payload checkpoint after",
             "GET /v1/tasks/x/steps": "after",
+            "POST /v1/tasks/x:suspend": "missed_steps",
             "POST /v1/tasks:delete": "only_state",
             "POST /v1/tasks:signal": "payload_json",
             "NewTask": "depends_on payload_json",
