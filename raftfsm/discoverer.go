@@ -11,6 +11,8 @@ import (
 // Description is the status that a member reports to other members.
 type Description struct {
 	NodeID, ServerID, ClusterID string
+	// ProcessID is random, and changes at each start. It is empty if the member runs an older version.
+	ProcessID string
 	// Address is the Raft address, and API is the address for clients.
 	Address, API string
 	Version      string
@@ -49,7 +51,7 @@ type Discoverer interface {
 }
 
 // SetDiscoverer sets the client for requests to other members. Until then, no other member is considered healthy. It must be called only
-// once.
+// once, and before Run if the node is to check at its start that it is not a copy of a running member.
 func (n *Node) SetDiscoverer(d Discoverer) { n.peerMonitor.discoverer.Store(&d) }
 
 // Describe returns this member's status. The caller must fill in API and Version, which the node does not know.
@@ -58,7 +60,7 @@ func (n *Node) Describe() Description {
 		NodeID: n.identity.NodeID, ServerID: string(identity.ServerID(n.identity)), ClusterID: n.identity.ClusterID,
 		Address: n.network.Addr().String(), LastIndex: n.raft.LastIndex(), LastTerm: n.lastTerm(),
 		AppliedIndex: n.replica.applied.index.Load(), Held: n.heldStandby.Load(), Checksums: n.Checksums(),
-		FeatureLevel: max(n.config.allowedLevel(), n.replica.level()), Reaches: n.voterPolls.reaches(),
+		FeatureLevel: max(n.config.allowedLevel(), n.replica.level()), Reaches: n.voterPolls.reaches(), ProcessID: n.transport.receiver.processID,
 	}
 	for _, s := range n.servers() { // read after the end of the log, so that the configuration is at least as recent
 		d.Members = append(d.Members, string(s.ID))

@@ -83,7 +83,7 @@ func (n *Node) member(id string) (c raft.Configuration, s raft.Server, err error
 // Join adds a server to the cluster as a standby, or updates the address of an existing member. It is idempotent.
 //
 // It returns ErrTooOld if the cluster's feature level is above supportedLevel, ErrMemberExists if another live member has the same node ID
-// or address, and a *NotLeaderError if this member is not the leader.
+// or address or if another process responds as this server at its old address, and a *NotLeaderError if this member is not the leader.
 func (n *Node) Join(ctx context.Context, id, address string, supportedLevel uint32) error {
 	return n.leadership.leveler.admit(id, supportedLevel, func() error { return n.addStandby(ctx, id, address) })
 }
@@ -95,11 +95,16 @@ func (n *Node) addStandby(ctx context.Context, id, address string) error {
 	if err != nil {
 		return err
 	}
-	for _, s := range c.Servers {
-		switch {
-		case string(s.ID) == id && string(s.Address) == address:
+	if i := slices.IndexFunc(c.Servers, func(s raft.Server) bool { return string(s.ID) == id }); i >= 0 {
+		if string(c.Servers[i].Address) == address {
 			return nil
-		case string(s.ID) == id || (identity.NodeOf(s.ID) != identity.NodeOf(raft.ServerID(id)) && string(s.Address) != address):
+		}
+		if err := n.checkMove(ctx, c, c.Servers[i], address); err != nil {
+			return err
+		}
+	}
+	for _, s := range c.Servers {
+		if string(s.ID) == id || (identity.NodeOf(s.ID) != identity.NodeOf(raft.ServerID(id)) && string(s.Address) != address) {
 			continue
 		}
 		if err := n.replace(ctx, s); err != nil {
@@ -132,7 +137,12 @@ func (n *Node) replace(ctx context.Context, s raft.Server) error {
 // and the caller must repeat the call on the new leader.
 func (n *Node) Remove(ctx context.Context, id string) error {
 	return n.shrink(ctx, id, "removed", func(s raft.Server) raft.IndexFuture {
-		return n.raft.RemoveServer(s.ID, 0, changeTimeout)
+		responds := n.peerMonitor.status(s.ID).err == nil
+		f := n.raft.RemoveServer(s.ID, 0, changeTimeout)
+		if responds && f.Error() == nil {
+			n.transport.notifyRemoved(s, f.Index())
+		}
+		return f
 	})
 }
 

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"math"
@@ -184,7 +185,8 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	}
 	n.transport = newTransport(n.network, &receiver{
 		self: identity.ServerID(n.identity), founder: n.founder, raft: r, replica: n.replica, log: n.log, snapshots: snaps,
-		votes: newVotes(n.log, n.network.Addr().String(), c.Raft.ElectionTimeout),
+		votes:      newVotes(n.log, n.network.Addr().String(), c.Raft.ElectionTimeout),
+		voterPolls: &n.voterPolls, processID: rand.Text(), addressChecked: make(chan struct{}),
 	}, n.metrics.appendSeconds, c.Logger)
 	compactor.restoring = n.transport.restoringFrom
 	n.transport.inFlight.Store(int64(c.Proposals.InFlight))

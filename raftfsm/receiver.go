@@ -27,6 +27,12 @@ type receiver struct {
 
 	snapshots *snapshots
 
+	voterPolls     *voterPolls
+	processID      string        // see Description.ProcessID
+	addressChecked chan struct{} // see Node.AddressChecked
+	addressSettled atomic.Bool   // watchOwnAddress has ruled out that this server is a copy
+	notifiedOf     atomic.Uint64 // index of this member's removal if the leader has notified it, and otherwise 0; see notifyRemoved
+
 	failover atomic.Pointer[failover] // nil until raft has started
 }
 
@@ -160,6 +166,9 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 	}
 	switch q := request.(type) {
 	case *raft.AppendEntriesRequest:
+		if string(q.Addr) == removalNotice {
+			r.notifiedOf.Store(q.PrevLogEntry)
+		}
 		// Wait until the entries that this member appended as leader are on disk. Otherwise raft could acknowledge entries that are only in
 		// memory, and the sender would count them as durable. If this member is still the leader, it may append more entries after the
 		// wait. The request was built before those entries existed and cannot refer to them, so they need not be on disk.
@@ -168,6 +177,9 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 		}
 		r.clampAppend(q)
 	case *raft.RequestPreVoteRequest:
+		if err := r.checkCandidate(q.RPCHeader); err != nil {
+			return nil, err
+		}
 		if f := r.failover.Load(); f != nil {
 			if r.votes.writing.Load() { // an election is under way, and a second candidate would split the vote
 				return &raft.RequestPreVoteResponse{RPCHeader: f.header(), Term: q.Term}, nil
@@ -177,6 +189,9 @@ func (r *receiver) intercept(request any) (reply any, err error) {
 			}
 		}
 	case *raft.RequestVoteRequest:
+		if err := r.checkCandidate(q.RPCHeader); err != nil {
+			return nil, err
+		}
 		if _, ok := decodeTarget(*targetField(q)); !ok && !r.mayVoteUnaddressed(q.Term) {
 			return nil, fmt.Errorf("%w, and may have been meant for a previous incarnation", errNoTarget)
 		}

@@ -178,6 +178,9 @@ func (t *transport) outgoing(id raft.ServerID, args *raft.AppendEntriesRequest) 
 	if l := t.receiver.log; l != nil && l.speed.hangs() {
 		return nil, errDiskStalled
 	}
+	if err := t.receiver.checkOwnAddress(); err != nil { // a copy of the only voter needs no votes to lead
+		return nil, err
+	}
 	request := *args
 	*targetField(&request) = encodeTarget(id)
 	request.LeaderCommitIndex = t.commitIndex(args)
@@ -246,8 +249,11 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 // RequestPreVote implements raft.WithPreVote. The request has no field for its target. That is safe because a pre-vote changes no state on
 // the server that receives it.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := t.receiver.checkOwnAddress(); err != nil {
+		return err
+	}
 	var response raft.RequestPreVoteResponse
-	err := t.NetworkTransport.RequestPreVote(id, target, args, &response)
+	err := t.NetworkTransport.RequestPreVote(id, target, t.receiver.withProcessID(args), &response)
 	if err == nil {
 		err = checkResponder(id, response.RPCHeader)
 	}

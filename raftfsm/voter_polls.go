@@ -26,6 +26,8 @@ type voterPoll struct {
 	// members is the configuration in the voter's last response, and log is the end of its log. Older versions report no members.
 	members []string
 	log     rank
+	// address and processID identify the process that sent that response.
+	address, processID string
 }
 
 // record stores the result of a request. response is nil if the request failed. led reports whether this member knows a leader.
@@ -37,6 +39,7 @@ func (p *voterPolls) record(id raft.ServerID, response *Description, led bool) {
 	switch {
 	case response != nil:
 		v = voterPoll{members: response.Members, log: rank{term: response.LastTerm, index: response.LastIndex}}
+		v.address, v.processID = response.Address, response.ProcessID
 	case known && !v.ok && led:
 		v.silent += min(now.Sub(v.at), peerTimeout+clockPollInterval)
 	}

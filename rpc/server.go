@@ -110,6 +110,7 @@ func New(cfg Config) (*Server, error) {
 	if err := s.metrics.register(cfg.Registerer); err != nil {
 		return nil, errors.Join(fmt.Errorf("api: register metrics: %w", err), s.close())
 	}
+	cfg.Node.SetDiscoverer(s.peers) // before the node runs, because it begins by checking that it is not a copy
 	return s, nil
 }
 
@@ -213,7 +214,6 @@ func (s *Server) Run(ctx context.Context) error {
 	group.Go(func() { s.forward.Run(inner) })
 	group.Go(func() { s.guard.Run(inner) })
 	s.cfg.Node.SetDispatcher(s.workers.Dispatcher())
-	s.cfg.Node.SetDiscoverer(s.peers)
 	serve("members", func() error { return s.members.Serve(s.cfg.Node.PeerListener()) })
 	serve("gRPC", func() error { return s.grpc.Serve(s.apiListener) })
 	serve("the gateway", func() error { return s.grpc.Serve(s.inner) })

@@ -166,7 +166,7 @@ func Status(err error) *status.Status {
 	case errors.Is(err, nodeerror.ErrNoMember):
 		return withInfo(codes.NotFound, "no_such_member", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrMemberExists):
-		return withInfo(codes.AlreadyExists, "member_exists", err.Error(), nil)
+		return withInfo(codes.AlreadyExists, "member_exists", err.Error(), runningMember(err))
 	case errors.Is(err, nodeerror.ErrTooOld), errors.Is(err, task.ErrNewerLevel):
 		return withInfo(codes.FailedPrecondition, "too_old", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrLevel): // retryable, because the feature level may rise soon

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/rowlock/rowlock/cert"
+	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/rpc/members"
 	"github.com/rowlock/rowlock/rpc/node"
@@ -24,6 +25,21 @@ type Member interface {
 	members.Dialer
 }
 
+// copyGuard is the part of raftfsm.Node that keeps a copy of a member's data directory out of the cluster.
+type copyGuard interface {
+	AddressChecked() <-chan struct{}
+	StopAsCopy(address string)
+}
+
+var _ copyGuard = (*raftfsm.Node)(nil)
+
+// stopIfCopy stops the node if err refuses it as a copy of a running member.
+func stopIfCopy(n Member, err error) {
+	if guard, ok := n.(copyGuard); ok && err != nil && fault.RunningAt(err) != "" {
+		guard.StopAsCopy(fault.RunningAt(err))
+	}
+}
+
 // Announce calls [Former.Announce] with these settings.
 //
 // Deprecated: Use [Former.Announce].
@@ -32,8 +48,16 @@ func Announce(ctx context.Context, n Member, security *cert.Security, join []str
 }
 
 // Announce registers this member and its address with the cluster, and retries until it succeeds or ctx is done. A new member joins as a
-// standby. Announce contacts the members that the node knows, and then the API addresses in f.Join.
+// standby. Announce contacts the members that the node knows, and then the API addresses in f.Join. It stops a node that the
+// leader refuses as a copy of a running member.
 func (f *Former) Announce(ctx context.Context, n Member) {
+	if guard, ok := n.(copyGuard); ok { // a leader of an older version would register a copy
+		select {
+		case <-guard.AddressChecked():
+		case <-ctx.Done():
+			return
+		}
+	}
 	tick := time.NewTicker(probeInterval)
 	defer tick.Stop()
 	p := members.NewPeers(n, members.LongLane)
@@ -59,7 +83,9 @@ func (f *Former) Announce(ctx context.Context, n Member) {
 func (f *Former) announce(ctx context.Context, n Member, p *members.Peers) error {
 	st := n.Status()
 	if n.Serving() { // the leader is already a member, but its address may have changed
-		return n.Join(ctx, st.ServerID, st.Address, st.SupportedLevel)
+		err := n.Join(ctx, st.ServerID, st.Address, st.SupportedLevel)
+		stopIfCopy(n, err)
+		return err
 	}
 	req := &pb.JoinClusterRequest{
 		Member: &pb.Member{Id: st.NodeID, ServerId: st.ServerID, Address: st.Address}, ClusterId: st.ClusterID, FeatureLevel: st.SupportedLevel,
@@ -68,6 +94,7 @@ func (f *Former) announce(ctx context.Context, n Member, p *members.Peers) error
 		ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout)
 		defer cancel()
 		_, err := pb.NewClusterServiceClient(c).JoinCluster(ctx, req)
+		stopIfCopy(n, err)
 		return err
 	}
 	errs := []string{"no server was contacted"}

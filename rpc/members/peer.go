@@ -122,7 +122,7 @@ func (p *Peers) Describe(ctx context.Context, address string) (raftfsm.Descripti
 		LastIndex: d.GetLastIndex(), LastTerm: d.GetLastTerm(), AppliedIndex: d.GetAppliedIndex(),
 		LastContact: time.Duration(d.GetLastContactSeconds() * float64(time.Second)), Held: d.GetHeld(),
 		Checksums: sums, Condition: readCondition(d.GetCondition()), WallTime: p.wallTime(ctx, c, d),
-		Reaches: d.GetReaches(), Members: d.GetMembers(),
+		Reaches: d.GetReaches(), Members: d.GetMembers(), ProcessID: d.GetProcessId(),
 	}, nil
 }
 
@@ -246,6 +246,7 @@ func (s *Service) Describe(context.Context, *pb.DescribeRequest) (*pb.DescribeRe
 		Self: selfOf(d), ClusterId: d.ClusterID, Version: s.version, FeatureLevel: d.FeatureLevel, ApiAddress: s.api,
 		LastIndex: d.LastIndex, LastTerm: d.LastTerm, AppliedIndex: d.AppliedIndex, LastContactSeconds: d.LastContact.Seconds(), Held: d.Held,
 		Checksums: sums, Condition: ViewCondition(d.Condition), WallTime: timestamppb.New(d.WallTime), Reaches: d.Reaches, Members: d.Members,
+		ProcessId: d.ProcessID,
 	}, nil
 }
 

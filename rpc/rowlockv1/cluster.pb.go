@@ -2087,6 +2087,8 @@ type DescribeResponse struct {
 	Reaches map[string]bool `protobuf:"bytes,13,rep,name=reaches,proto3" json:"reaches,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The server IDs in this member's latest configuration. Empty before version 0.6.0.
 	Members []string `protobuf:"bytes,14,rep,name=members,proto3" json:"members,omitempty"`
+	// A random ID that changes at each start, and so distinguishes a member from a copy of it. Empty before version 0.7.0.
+	ProcessId string `protobuf:"bytes,15,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
 	// The member's own clock.
 	WallTime      *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2219,6 +2221,13 @@ func (x *DescribeResponse) GetMembers() []string {
 		return x.Members
 	}
 	return nil
+}
+
+func (x *DescribeResponse) GetProcessId() string {
+	if x != nil {
+		return x.ProcessId
+	}
+	return ""
 }
 
 func (x *DescribeResponse) GetWallTime() *timestamppb.Timestamp {
@@ -2883,7 +2892,7 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"live_tasks\x18\x04 \x01(\x04R\tliveTasks\x12\x1c\n" +
 	"\tschedules\x18\x05 \x01(\x04R\tschedules\"\x11\n" +
-	"\x0fDescribeRequest\"\x9d\x05\n" +
+	"\x0fDescribeRequest\"\xbc\x05\n" +
 	"\x10DescribeResponse\x12&\n" +
 	"\x04self\x18\x01 \x01(\v2\x12.rowlock.v1.MemberR\x04self\x12\x1d\n" +
 	"\n" +
@@ -2902,7 +2911,9 @@ const file_rpc_rowlockv1_cluster_proto_rawDesc = "" +
 	"\tchecksums\x18\v \x03(\v2\x14.rowlock.v1.ChecksumR\tchecksums\x123\n" +
 	"\tcondition\x18\f \x01(\v2\x15.rowlock.v1.ConditionR\tcondition\x12C\n" +
 	"\areaches\x18\r \x03(\v2).rowlock.v1.DescribeResponse.ReachesEntryR\areaches\x12\x18\n" +
-	"\amembers\x18\x0e \x03(\tR\amembers\x127\n" +
+	"\amembers\x18\x0e \x03(\tR\amembers\x12\x1d\n" +
+	"\n" +
+	"process_id\x18\x0f \x01(\tR\tprocessId\x127\n" +
 	"\twall_time\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\bwallTime\x1a:\n" +
 	"\fReachesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -45,3 +45,18 @@ func (e *NotLeaderError) Error() string {
 	}
 	return fmt.Sprintf("this member is not the leader; the leader is %s at %s", e.LeaderID, e.Leader)
 }
+
+// CopyError refuses a server because another process runs as the same member. It matches ErrMemberExists.
+type CopyError struct {
+	// NodeID names the member, and Address is the Raft address at which it runs.
+	NodeID, Address string
+}
+
+// Error names the running member and the remedies.
+func (e *CopyError) Error() string {
+	return fmt.Sprintf("member %s is already running at %s: to move it, stop it and then move its data directory; "+
+		"to run a copy as a separate cluster, use 'rowlock cluster recover' on the copy", e.NodeID, e.Address)
+}
+
+// Unwrap returns ErrMemberExists.
+func (e *CopyError) Unwrap() error { return ErrMemberExists }

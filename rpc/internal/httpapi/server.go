@@ -118,7 +118,7 @@ func (s *Server) newHTTP() *http.Server {
 	mux.Handle("GET /v1/events", s.authenticated(http.HandlerFunc(s.serveEvents)))
 	mux.HandleFunc("POST /v1/live", s.serveLive)
 	s.serveSignIn(mux)
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
+	mux.HandleFunc("GET /healthz", s.alive)
 	mux.HandleFunc("GET /readyz", s.ready)
 	mux.HandleFunc("GET /openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -155,6 +155,16 @@ func (s *Server) newHTTP() *http.Server {
 func serveProfiles(w http.ResponseWriter, r *http.Request) {
 	handler, _ := http.DefaultServeMux.Handler(&http.Request{Method: http.MethodGet, URL: r.URL})
 	handler.ServeHTTP(w, r)
+}
+
+// alive serves the liveness probe. A removed member rejoins when it is restarted. That repairs a member that was removed because it did not
+// respond, but it would undo the removal of a working one.
+func (s *Server) alive(w http.ResponseWriter, _ *http.Request) {
+	if n, ok := s.cfg.Node.(interface{ RemovedWhileUnresponsive() bool }); ok && n.RemovedWhileUnresponsive() {
+		writeText(w, http.StatusServiceUnavailable, "this member was removed from the cluster while it did not respond: restart it to rejoin")
+		return
+	}
+	writeText(w, http.StatusOK, "ok")
 }
 
 // ready serves the readiness probe. A member is ready if it knows a leader and is not lagging behind it. A lack of disk space or memory
