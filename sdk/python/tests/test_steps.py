@@ -156,6 +156,28 @@ class Steps(Scenarios, Rules, Changes, CommandTest):
             self.assertEqual([s.name for s in self.client.steps(ident) if s.supplied], ["pay"])
             self.assertRaises(StateError, self.client.complete_step, ident, "pay", NOON)
 
+    def test_recording_a_patch_does_not_change_the_winner_of_a_recorded_race(self):
+        winners = []
+
+        async def slow():
+            await asyncio.to_thread(eventually, "the race is decided", lambda: winners)
+            return "slow"
+
+        async def fast():
+            if winners:  # the deploy
+                await steps.apatched("new")
+            return await steps.arun("fast", str, "fast")
+
+        @task
+        async def racing():
+            both = [asyncio.create_task(steps.arun("slow", slow)), asyncio.create_task(fast())]
+            winners.append(await next(asyncio.as_completed(both)))
+            await asyncio.gather(*both)
+            await steps.asleep("replay", 0.2)
+
+        self.result(self.begin(racing))
+        self.assertEqual(winners, ["fast", "fast"])
+
     def test_writes_share_requests_and_long_journals_are_paged(self):
         paths = []
 

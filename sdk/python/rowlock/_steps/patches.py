@@ -23,6 +23,7 @@ def patched(journal: Journal, name: str) -> Operation[bool]:
             entry = journal.claim("step", step)
             answer = entry is None and journal.unrecorded_patches.setdefault(name, not journal.replay.is_behind())
         if entry is None:
+            journal.order.hold_back()  # or the time of this write could change the winner of a recorded race
             value = yield from journal.seal("step", step, b"true" if answer else b"false")
             [entry] = yield from journal.write([{"kind": "step", "name": step, "value": value}])
             journal.unrecorded_patches.pop(name, None)

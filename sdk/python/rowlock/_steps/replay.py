@@ -195,8 +195,14 @@ class Order:
         with self._journal.lock:
             self._writers.setdefault(writer, next(self._sequence))
 
+    def hold_back(self) -> None:
+        """Deliver no result until the caller has called `release`, because it may be on its way to an earlier one."""
+        with self._journal.lock:
+            self._writers[caller()] = -1
+            self._writers.move_to_end(caller(), last=False)
+
     def release(self) -> None:
-        """Undo `expect` for the caller."""
+        """Undo `expect` or `hold_back` for the caller."""
         with self._journal.lock:
             if self._writers and self._writers.pop(caller(), None) is not None:
                 self.wake()
