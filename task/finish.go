@@ -98,7 +98,7 @@ func (m *Machine) isLastAttempt(r *record) bool {
 func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[r.owner].worker
 	m.countFailure(r)
-	m.failCanary(r)
+	m.failCanary(r, canaryAttemptFailed)
 	m.leave(s, r)
 	m.clearLostLeases(r)
 	c, x := m.coldOf(r), m.tasks.extend(r)

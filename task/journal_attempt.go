@@ -61,6 +61,7 @@ func (m *Machine) recordStepAttempt(s slot, r *record, w *JournalWrite) {
 	m.setCold(r, c)
 	m.updateSummary(s, r, r.state)
 	m.countFailure(r)
+	m.failCanary(r, canaryAttemptFailed)
 	m.countInQueue(r)
 	m.touchQueue(m.queueOf(r))
 }

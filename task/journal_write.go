@@ -152,8 +152,8 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	if c.Kind == EntryCheckpoint {
 		m.emitCheckpoint(r)
 	}
-	if c.Attempt != 0 || c.Reopen == ReopenByOperator { // the step has failed an attempt of its own
-		m.failCanary(r)
+	if c.Reopen == ReopenByOperator { // the step has used its own attempts
+		m.failCanary(r, canaryStepFailed)
 	}
 	if !c.changes {
 		return e, OK

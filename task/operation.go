@@ -212,32 +212,36 @@ func (m *Machine) setbacks(r *record) uint32 {
 	return uint32(x.failures) + uint32(x.deaths)
 }
 
-// canaryFailed replaces the setbacks of a canary task that is known to have failed again.
-const canaryFailed = math.MaxUint32
+// These values replace the setbacks of a canary task with a journal. Its own setbacks cannot show that it has failed again: they omit the
+// failures of steps, and progress resets them.
+const (
+	// canaryAttemptFailed: the task or one of its steps has failed an attempt. Like any task, it still passes if it completes.
+	canaryAttemptFailed = math.MaxUint32 - 1
+	// canaryStepFailed: a step has failed its last attempt. The task has failed even if its handler compensates and completes.
+	canaryStepFailed = math.MaxUint32
+)
 
-// failCanary tells the operations that watch a task with a journal that the task or one of its steps has failed an attempt. The task's
-// setbacks cannot show that: they omit the failures of steps, progress resets them, and a handler may complete after a step has failed.
-func (m *Machine) failCanary(r *record) {
+// failCanary records a failure of a task with a journal in the operations whose canary it is.
+func (m *Machine) failCanary(r *record, how uint32) {
 	if m.operations.unfinished == 0 || r.flags&flagJournal == 0 || m.level < LevelStepRepairs {
 		return
 	}
 	for _, o := range m.operations.all { // the order has no effect
-		if i := slices.Index(o.Canary, r.id); i >= 0 {
+		if i := slices.Index(o.Canary, r.id); i >= 0 && o.CanarySetbacks[i] < how {
 			m.touchOperation(o)
-			o.CanarySetbacks[i] = canaryFailed
+			o.CanarySetbacks[i] = how
 		}
 	}
 }
 
-// canary counts the canary tasks whose result is known, and how many of them failed again. A task failed again if failCanary has marked it,
-// if it is a dead letter, or if it is still live and has had another failure or worker death. Any other task counts as a success once it
-// has left memory, or sleeps beyond the canary wait.
+// canary counts the canary tasks whose result is known, and how many of them failed again. A task failed again if it is a dead letter, is
+// still live and has had another failure or worker death, or has a step that has failed for good. Any other task counts as a success once
+// it has left memory, or sleeps beyond the canary wait.
 func (m *Machine) canary(o *Operation) (known, failed int) {
 	for i, id := range o.Canary {
-		s := m.index.get(id)
+		s, before := m.index.get(id), o.CanarySetbacks[i]
 		switch {
-		case o.CanarySetbacks[i] == canaryFailed,
-			s != 0 && (m.tasks.at(s).state == DeadLetter || m.setbacks(m.tasks.at(s)) > o.CanarySetbacks[i]):
+		case before == canaryStepFailed || s != 0 && m.failedAgain(m.tasks.at(s), before):
 			known++
 			failed++
 		case s == 0 || m.sleepsBeyond(m.tasks.at(s), o.NextAt):
@@ -245,6 +249,10 @@ func (m *Machine) canary(o *Operation) (known, failed int) {
 		}
 	}
 	return known, failed
+}
+
+func (m *Machine) failedAgain(r *record, setbacks uint32) bool {
+	return r.state == DeadLetter || setbacks == canaryAttemptFailed || m.setbacks(r) > setbacks
 }
 
 // sleepsBeyond reports whether a task only sleeps, and until after the given time.

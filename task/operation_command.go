@@ -149,7 +149,7 @@ type Operation struct {
 	// Stage is 1 or 2 during the canary, and 3 afterwards.
 	Stage uint8
 	// Canary lists the tasks that the current canary stage has changed. CanarySetbacks has each task's sum of failures and worker deaths at
-	// that time, or math.MaxUint32 once a task with a journal has failed again.
+	// that time, or a higher mark once a task with a journal has failed again.
 	Canary         []ID
 	CanarySetbacks []uint32
 	// CanaryTasks is the size of the last evaluated canary stage, and CanaryFailed is how many of its tasks failed again.
