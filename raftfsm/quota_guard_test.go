@@ -54,6 +54,7 @@ func TestRetriesAndImportsCountTowardTheRate(t *testing.T) {
 	for _, c := range []task.Command{
 		&task.Retry{IDs: []task.ID{1}},
 		&task.Rewind{ID: 1},
+		&task.CompleteStep{ID: 1},
 		&task.Correct{ID: 1, Retry: true},
 		&task.StepOperation{ID: operation[0].Items[0].ID, Tasks: []task.OperationTask{{ID: 1, State: task.DeadLetter}}},
 		&task.ImportTasks{Tasks: []task.ImportedTask{{NewTask: task.NewTask{Queue: "q2"}}}},

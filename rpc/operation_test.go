@@ -196,7 +196,7 @@ func TestInvalidOperationsAreRejected(t *testing.T) {
 			"action is required":    {},
 			"selection.queue \"/\"": {Action: pb.Operation_retry, Selection: &pb.Selection{Queue: "/"}},
 			"selection.where: invalid filter at column 1: unknown name 'x'": {Action: pb.Operation_retry, Selection: &pb.Selection{Where: "x == 1"}},
-			"selection.states[1] is running, which retry doesn't cover: it covers scheduled, dead_letter": {
+			"selection.states[1] is running, which retry doesn't cover: it covers scheduled, blocked, dead_letter": {
 				Action: pb.Operation_retry, Selection: &pb.Selection{States: []pb.Task_State{pb.Task_dead_letter, pb.Task_running}},
 			},
 			"mixes finished states": {

@@ -295,11 +295,18 @@ func (c *checker) stepRules(r *record, cold *cold, alarms map[ID]Time) {
 	if st.undone && r.state != Running {
 		c.report("journals", r.id, "it has an undone failure, but no lease")
 	}
+	if missed, _ := st.missed.decode(); len(missed) > MaxMissedSteps || len(missed) > 0 && j == nil {
+		c.report("journals", r.id, "it has %d missed steps, which its journal cannot explain", len(missed))
+	}
 	if j == nil {
 		return
 	}
 	held, origins := map[string]bool{}, map[uint32]bool{}
 	for _, e := range j.all() {
+		plain := e.kind() == EntrySleep && e.has(entryExtended)
+		if plain && !NamesBackoff(e.kind(), string(e.name())) || e.mark() == markSupplied && (e.kind() != EntryStep || e.state() != EntryDone) {
+			c.report("journals", r.id, "entry %d has a mark that does not apply to it", e.number())
+		}
 		if e.kind() == EntryMessage {
 			held[string(e.name())] = true
 		}

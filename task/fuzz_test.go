@@ -69,6 +69,8 @@ func sampleCommands() []task.Command {
 		}}},
 		&task.Signal{ID: 2, Queue: "q", UniqueKey: "k", Name: "s", Payload: []byte("p")},
 		&task.Rewind{ID: 2, Name: "s"},
+		&task.CompleteStep{ID: 2, Name: "s", Result: []byte("r")},
+		&task.Finish{Outcomes: []task.Outcome{{ID: 3, Token: 3, Kind: task.OutcomeSuspend, MissedSteps: []string{"s"}}}},
 		&task.WriteJournal{Writes: []task.JournalWrite{{
 			ID: 3, Token: 3, Kind: task.EntryRace, Name: "r", Detail: []byte("d"), Reopen: task.ReopenByOperator, Confirm: []uint32{1},
 			ConfirmsFailures: true, ForgetPrefix: "p", Mailbox: "m", Candidates: []uint32{1, 2}, Keep: true, Until: start, Interrupt: true,

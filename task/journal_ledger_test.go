@@ -120,6 +120,10 @@ func (m *ruleModel) checkMessages(id task.ID) {
 
 func (m *ruleModel) oneIn(n int) bool { return m.random.IntN(n) == 0 }
 
+func (m *ruleModel) repairs() bool {
+	return m.group.replicas[0].machine.FeatureLevel() >= task.LevelStepRepairs
+}
+
 func (m *ruleModel) liveTask() task.ID {
 	ids := append(slices.Sorted(maps.Keys(m.journals)), 1<<40)
 	return ids[m.random.IntN(len(ids))]
@@ -164,6 +168,7 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 		}
 	case task.EntrySleep:
 		w.Duration, w.Name = task.Duration(m.random.IntN(4))*second, w.Name+strings.Repeat(" (retry)", m.random.IntN(2))
+		w.PlainSleep = m.repairs() && task.NamesBackoff(w.Kind, w.Name) && m.oneIn(4)
 	case task.EntrySignal:
 		w.Duration, w.Mailbox = task.Duration(m.random.IntN(4))*second, m.name()
 	case task.EntryChild:
@@ -208,6 +213,9 @@ func (m *ruleModel) finish() {
 	}
 	o := task.Outcome{ID: l.ID, Token: l.Token, Kind: kinds[m.random.IntN(len(kinds))], Data: []byte("."), Await: m.someEntries(l.ID, 2)}
 	o.UsedSteps = m.group.replicas[0].machine.FeatureLevel() >= task.LevelKnownSteps && m.oneIn(2)
+	if m.repairs() && m.oneIn(2) {
+		o.MissedSteps = []string{m.name(), m.name()}
+	}
 	m.step(&task.Finish{Outcomes: []task.Outcome{o}}, m.interrupting)
 }
 
@@ -244,6 +252,35 @@ func (m *ruleModel) repair() {
 	}
 }
 
+// completeStep supplies a result for some failed step. That may replace a confirmed failure only while the step has a backoff.
+func (m *ruleModel) completeStep() {
+	if !m.repairs() {
+		return
+	}
+	c := &task.CompleteStep{ID: m.liveTask(), Name: m.name(), Result: m.value()}
+	for _, id := range slices.Sorted(maps.Keys(m.journals)) {
+		for _, e := range m.journals[id] {
+			if e.Kind == task.EntryStep && e.State == task.EntryFailed && m.oneIn(2) {
+				c.ID, c.Name = id, e.Name
+			}
+		}
+	}
+	if m.oneIn(2) { // most tasks with failures are running
+		m.step(&task.Reset{IDs: []task.ID{c.ID}}, nil)
+	}
+	retrying := slices.ContainsFunc(m.journals[c.ID], func(e task.JournalEntry) bool { return e.BackoffOf(c.Name) })
+	code := m.step(c, func(id task.ID, e *task.JournalEntry) bool {
+		return e.Provisional || id == c.ID && e.Name == c.Name && e.State == task.EntryFailed && retrying
+	}).Items[0].Code
+	m.observed["complete: "+code.Error()]++
+	supplied := func(e task.JournalEntry) bool {
+		return e.Supplied && e.Name == c.Name && bytes.Equal(e.Value, c.Result)
+	}
+	if code == task.OK && !slices.ContainsFunc(m.journals[c.ID], supplied) {
+		m.t.Fatalf("task %v: got %+v, want the result of %q", c.ID, m.journals[c.ID], c.Name)
+	}
+}
+
 func (m *ruleModel) settle() {
 	m.group.clock += task.Duration(m.random.IntN(3)) * second
 	for due := true; due; {
@@ -272,10 +309,10 @@ func TestStepRulesModel(t *testing.T) {
 					r.tighten()
 				}
 			}
-			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules + uint32(seed/2%3)})
+			m.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRules + uint32(seed/2%4)})
 			m.worker = uint64(m.apply(&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q"}}}).Items[0].ID)
 			m.lease()
-			actions := []func(){m.lease, m.lease, m.finish, m.send, m.send, m.settle, m.repair}
+			actions := []func(){m.lease, m.lease, m.finish, m.send, m.send, m.settle, m.repair, m.completeStep}
 			actions = append(actions, slices.Repeat([]func(){m.write}, 10)...)
 			for range 400 {
 				actions[m.random.IntN(len(actions))]()
@@ -284,7 +321,8 @@ func TestStepRulesModel(t *testing.T) {
 	}
 	for _, want := range []string{
 		"provisional", "reopened", "interrupted", "race", "write: " + task.JournalChanged.Error(), "write: " + task.JournalFull.Error(),
-		"send: existing", "send: " + task.MailboxFull.Error(), "send: " + task.SignalTooLate.Error(),
+		"send: existing", "send: " + task.MailboxFull.Error(), "send: " + task.SignalTooLate.Error(), "complete: ok",
+		"complete: " + task.FailureHandled.Error(),
 	} {
 		if observed[want] == 0 {
 			t.Errorf("no history reached %q", want)
@@ -337,6 +375,33 @@ func TestStepRuleCommandsRoundTrip(t *testing.T) {
 		for i, c := range commands {
 			same(t, "command", decoded[i], c)
 			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepRules+uint32(btoi(i >= level7)))
+		}
+	}
+}
+
+// TestStepRepairCommandsRoundTrip encodes random commands with the fields of LevelStepRepairs, and decodes them again.
+func TestStepRepairCommandsRoundTrip(t *testing.T) {
+	t.Parallel()
+	m := &ruleModel{journalModel: &journalModel{random: rand.New(rand.NewPCG(9, 2))}}
+	for range 500 {
+		commands := []task.Command{
+			&task.CompleteStep{ID: task.ID(m.random.Uint64()), Name: m.name(), Result: m.value()},
+			&task.WriteJournal{Writes: []task.JournalWrite{{}, {PlainSleep: true, Attempt: m.random.Uint32N(3)}}},
+			&task.Finish{Outcomes: []task.Outcome{
+				{Kind: task.OutcomeComplete, Data: m.value()},
+				{Kind: task.OutcomeSuspend, First: m.oneIn(2), MissedSteps: []string{m.name(), string(m.value())}},
+			}},
+			&task.Enqueue{Tasks: []task.NewTask{{Queue: m.name(), Steps: []task.JournalEntry{
+				{Name: m.name(), PlainSleep: m.oneIn(2), Run: m.oneIn(2)}, {Name: m.name(), Supplied: true},
+			}}}},
+			&task.StartOperation{Plan: task.OperationPlan{Action: task.OperationRetry, States: []task.State{task.Blocked}}},
+		}
+		_, entry := (&group{}).encode(commands)
+		_, decoded, err := task.ReadEntry(entry)
+		same(t, "decode", err, nil)
+		for i, c := range commands {
+			same(t, "command", decoded[i], c)
+			same(t, "level of "+show([]task.Command{c}), task.LevelOf(c), task.LevelStepRepairs)
 		}
 	}
 }

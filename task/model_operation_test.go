@@ -19,7 +19,8 @@ const (
 func (m *model) startOperation(c *task.StartOperation) task.Result {
 	p := c.Plan
 	for _, s := range p.States {
-		if !slices.Contains(p.Action.Covers(), s) || s.Finished() != p.States[0].Finished() {
+		blocked := s == task.Blocked && p.Action == task.OperationRetry && m.level >= 9
+		if !slices.Contains(p.Action.Covers(), s) && !blocked || s.Finished() != p.States[0].Finished() {
 			return task.Result{Code: task.Invalid}
 		}
 	}
@@ -142,6 +143,11 @@ func (m *model) operate(o *task.Operation, t task.OperationTask) {
 	}
 	if code == task.NotLive {
 		o.Skipped++
+		return
+	}
+	if code != task.OK { // a retry of a task that waits for its parents
+		o.Matched--
+		m.operationFailed(o, task.OperationError{ID: t.ID, Code: code, State: t.State})
 		return
 	}
 	o.Changed++

@@ -439,6 +439,9 @@ func (r random) startOperation() task.Command {
 		}
 	}
 	if p.Action == task.OperationRetry {
+		if r.number("with blocked", 0, 5) == 5 {
+			p.States = append(p.States, task.Blocked)
+		}
 		p.CanaryWait = some(r, "canary wait", 0, second, hour)
 		p.CanaryFailures = some(r, "canary failures", uint16(0), 500, 1000)
 	}

@@ -226,6 +226,13 @@ func (d *disk) commit(cp *task.Checkpoint) error {
 	if err := checkOrder(cp); err != nil {
 		return err
 	}
+	for _, c := range cp.History { // it copies values that the records delete
+		for _, f := range c.Tasks {
+			if err := d.append(c.Queue, f); err != nil {
+				return err
+			}
+		}
+	}
 	for _, r := range cp.Records {
 		if d.records[r.Kind] == nil {
 			d.records[r.Kind] = map[string][]byte{}
@@ -234,13 +241,6 @@ func (d *disk) commit(cp *task.Checkpoint) error {
 			delete(d.records[r.Kind], string(r.Key))
 		} else {
 			d.records[r.Kind][string(r.Key)] = bytes.Clone(r.Value)
-		}
-	}
-	for _, c := range cp.History {
-		for _, f := range c.Tasks {
-			if err := d.append(c.Queue, f); err != nil {
-				return err
-			}
 		}
 	}
 	for _, t := range cp.Tasks {
@@ -296,9 +296,11 @@ func (d *disk) append(queue uint32, f task.Finished) error {
 	if _, ok := d.history[queue][f.Sequence]; ok {
 		return fmt.Errorf("queue %d: sequence %d is written twice", queue, f.Sequence)
 	}
-	d.history[queue][f.Sequence] = diskTask{f.ID, bytes.Clone(f.Record), payload}
+	d.history[queue][f.Sequence] = diskTask{f.ID, bytes.Clone(f.StoredRecord(d.journalValue)), payload}
 	return nil
 }
+
+func (d *disk) journalValue(key []byte) []byte { return d.records[task.KindJournalValue][string(key)] }
 
 func (d *disk) put(c task.TaskChange) error {
 	if c.Record == nil {

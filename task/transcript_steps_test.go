@@ -60,7 +60,7 @@ func (s *stepStage) execute(a *arguments) {
 		l := s.leases[s.id(a)]
 		s.change(a, &task.Finish{Outcomes: []task.Outcome{{
 			ID: l.ID, Token: l.Token, Kind: kind, Data: []byte(a.value("text")), Delay: a.duration("for"), Await: s.numbers(l.ID, a.list("on")),
-			Shielded: a.value("shielded") == "yes", UsedSteps: a.flag("steps"),
+			Shielded: a.value("shielded") == "yes", UsedSteps: a.flag("steps"), MissedSteps: a.list("missed"),
 		}}})
 	case a.verb == "enqueue":
 		s.add(task.NewTask{
@@ -97,6 +97,8 @@ func (s *stepStage) repairLine(a *arguments) {
 	switch a.verb {
 	case "retry":
 		s.change(a, &task.Retry{IDs: []task.ID{id}})
+	case "supply":
+		s.change(a, &task.CompleteStep{ID: id, Result: stepValue(a.value("value")), Name: a.word()})
 	case "cancel":
 		s.change(a, &task.Cancel{IDs: []task.ID{id}, Grace: a.duration("grace")})
 	case "reset":
@@ -179,7 +181,7 @@ func (s *stepStage) writeLine(a *arguments) {
 	w := task.JournalWrite{
 		ID: l.ID, Token: l.Token, Kind: task.EntryKind(slices.Index(entryKindNames, a.verb)), ConfirmsFailures: !a.flag("old"),
 		Keep: a.flag("keep"), Interrupt: a.flag("interrupt"), Failed: a.has("error"), Duration: a.duration("for"), Until: a.time("until"),
-		Run: a.flag("run"), Stopped: a.flag("stopped"), Attempt: uint32(a.number("attempt")),
+		Run: a.flag("run"), Stopped: a.flag("stopped"), Attempt: uint32(a.number("attempt")), PlainSleep: a.flag("plain"),
 		Mailbox: a.value("mailbox"), ForgetPrefix: a.value("prefix"), Detail: stepValue(a.value("detail")),
 		Reopen: task.Reopen(slices.Index([]string{"", "retry", "operator"}, a.value("reopen"))),
 		Forget: s.numbers(l.ID, a.list("forget")), Cancel: s.numbers(l.ID, a.list("cancel")), Confirm: s.numbers(l.ID, a.list("confirm")),
@@ -256,6 +258,9 @@ func (s *stepStage) showTask(id task.ID) {
 	if t.Unreceived > 0 {
 		text += fmt.Sprintf(", %d unreceived", t.Unreceived)
 	}
+	if len(t.MissedSteps) > 0 {
+		text += fmt.Sprint(", missed ", t.MissedSteps)
+	}
 	s.printf("%s", text)
 	for i := range entries {
 		s.printf("  %s", describeEntry(&entries[i]))
@@ -278,7 +283,7 @@ func describeEntry(e *task.JournalEntry) string {
 	}{
 		{text > 0, short(e.Value[:text])}, {text < len(e.Value), "detail=" + short(e.Value[text:])}, {e.Omitted, "omitted"},
 		{e.OnDisk, "on-disk"}, {e.Provisional, "provisional"}, {e.Reopened, "reopened"}, {e.Confirmed, "confirmed"},
-		{e.Interrupted, "interrupted"}, {e.Run, "run"},
+		{e.Interrupted, "interrupted"}, {e.Run, "run"}, {e.PlainSleep, "plain"}, {e.Supplied, "supplied"},
 	} {
 		if part.set {
 			words = append(words, part.word)

@@ -56,7 +56,8 @@ func TestNoFieldIsLostInAnExport(t *testing.T) {
 		p, _ = NewRecord(p).Proto()
 		return p
 	}, apifields.Omitted{
-		"the export omits them": "Journal.version Journal.unchanged Dependency.ref Task.interruptions Task.failing_step TaskError.summary",
+		"the export omits them": `Journal.version Journal.unchanged Dependency.ref Task.interruptions Task.failing_step Task.step_retry_at
+			Task.missed_steps TaskError.summary`,
 		"an import ignores them": `Task.payload_bytes Task.heartbeat_at Task.nominal_at Task.progress Task.redacted Task.token Task.fingerprint
 			Task.ref Task.callback_of Task.callback`,
 	})

@@ -73,6 +73,7 @@ var required = map[string]string{
 	"OutputChunk.attempt": "1", "OutputChunk.sequence": "2", "OutputChunk.data": "x", "WatchRequest.after": "oldest",
 	"pattern": "billing.*",
 	"writes":  "", "JournalWrite.kind": "1", "JournalWrite.name": "n", "SignalTaskRequest.name": "n", "RetryFromStepRequest.name": "s",
+	"CompleteStepRequest.name": "f",
 }
 
 // valid fills a message so that it refers to the caller's own resources.
@@ -87,6 +88,8 @@ func (g *generator) valid(m protoreflect.Message) {
 		case !ok, f.FullName() == "rowlock.v1.SignalTaskRequest.queue":
 		case f.FullName() == "rowlock.v1.RetryFromStepRequest.task_id":
 			g.set(m, f, g.own["failed"][0])
+		case f.FullName() == "rowlock.v1.CompleteStepRequest.task_id":
+			g.set(m, f, g.own["retrying"][0])
 		case f.Name() == "token":
 			g.set(m, f, g.own["token"][0])
 		case f.Name() == "id" && (f.Parent().Name() == "Correction" || f.Parent().Name() == "RescheduleTaskRequest"):

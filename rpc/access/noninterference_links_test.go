@@ -84,6 +84,7 @@ func (x *interference) sharedDeadLetters(mail string, all map[string]protoreflec
 	}
 	x.expect(codes.PermissionDenied, x.billing, "SignalTask", `{"task_id":%q, "name":"n", "message_id":"m"}`, id)
 	x.expect(codes.PermissionDenied, x.billing, "RetryFromStep", `{"task_id":%q, "name":"s", "only":true}`, id)
+	x.expect(codes.PermissionDenied, x.billing, "CompleteStep", `{"task_id":%q, "name":"s"}`, id)
 	x.expect(codes.OK, x.billing, "RetryTasks", `{"ids":[%q]}`, id)
 
 	id = x.deadLetter(mail, "mail.linked", `, "unique_key":"k", "unique_window_seconds":3600`)

@@ -119,6 +119,11 @@ func (c *cluster) plant(token, queue, label, content string) resources {
 	c.do(token, "Fail", `{%s, "failure":{"message":%q, "retry_after_seconds":86400}}`, lease(), content)
 	add("failed", r["task"][0])
 	held := lease()
+	c.do(token, "WriteJournal", `{"writes":[{%s, "kind":"sleep", "name":"f (retry)", "seconds":86400}, {%[1]s, "kind":"step", "name":"f", "error":%q}]}`,
+		held, content)
+	c.do(token, "Suspend", `{%s}`, held)
+	add("retrying", r["task"][0])
+	held = lease()
 	running := r["task"][0]
 	c.do(token, "Heartbeat", `{"session_id":%s, "held":[{%s}], "progress":[{%[2]s, "message":%q}]}`, session, held, content)
 	c.do(token, "WriteOutput", `{"chunks":[{%s, "queue":%q, "attempt":1, "sequence":1, "data":%s}]}`,
