@@ -82,7 +82,7 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
   const now = useNow();
   const step = t.failing_step;
   const last = step ?? t.errors.at(-1);
-  const summary = `${step ? `Step “${step.step}”: ` : ""}${last?.summary ?? last?.message ?? ""}`;
+  const summary = `${step ? `Step “${step.step}”, attempt ${step.step_attempt}: ` : ""}${last?.summary ?? last?.message ?? ""}`;
   // The error of a task that has run again since must not look like the outcome of that run.
   const earlier = t.state === "completed" || t.state === "running";
   const after = (text: ComponentChildren) => (
@@ -99,6 +99,12 @@ function Status({ task: t, held }: { task: Task; held?: string }) {
       )}
     </>
   );
+  if (t.step_retry_at)
+    return after(
+      <>
+        Next attempt <When at={t.step_retry_at} future />
+      </>,
+    );
   if (isSuspended(t)) {
     const signals = t.waiting_for?.length > 0 && (
       <>

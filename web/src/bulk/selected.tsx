@@ -16,7 +16,10 @@ interface Action {
   plan: (tasks: Task[]) => Promise<Step[]> | Step[];
 }
 
-const retryable: TaskState[] = ["scheduled", "dead_letter", "completed", "cancelled"];
+const retryable: TaskState[] = ["scheduled", "blocked", "dead_letter", "completed", "cancelled"];
+
+/** A blocked task is retried only if it is retrying a step besides its wait. */
+const canRetry = (t: Task) => t.state !== "blocked" || Boolean(t.failing_step);
 
 export const actions = {
   retry: {
@@ -60,7 +63,7 @@ function Change({ name, ...dialog }: DialogProps & { name: ActionName }) {
   const loaded = useTarget(dialog.target, states);
   // A dead letter that was retried and has completed since it was selected is no longer the task that the user chose.
   const selected = "tasks" in dialog.target ? dialog.target.tasks : [];
-  const data = loaded.data && name === "retry" ? unchanged(selected, loaded.data) : loaded.data;
+  const data = loaded.data && name === "retry" ? unchanged(selected, loaded.data).filter(canRetry) : loaded.data;
   return (
     <TargetForm
       {...dialog}

@@ -1,12 +1,18 @@
 // What the entries of a task's journal mean, and what a retry does to them.
 
-import { decode, plural } from "../format";
+import { decode, plural, word } from "../format";
 import type { JournalEntry, Task } from "../schema";
 import { unix } from "../time";
 
 /** Whether a task waits for a sleep, a signal or its children. */
 export const isSuspended = (t: Pick<Task, "state" | "reason">) =>
   (t.state === "scheduled" || t.state === "blocked") && ["sleeping", "waiting_for_signal", "waiting_for_children"].includes(t.reason);
+
+/** What a suspended task waits for. The backoff of a step is a retry, although the API reports a sleep. */
+export const suspension = (t: Pick<Task, "reason" | "step_retry_at">) => (t.step_retry_at ? "Retrying a step" : word(t.reason));
+
+/** Whether an entry is the wait between two attempts of a step. Older servers send no mark. */
+export const isBackoff = (e: JournalEntry) => e.kind === "sleep" && e.name.endsWith(" (retry)") && e.backoff !== false;
 
 /** Whether a signal arrived before the task waited for it. */
 export const arrivedEarly = (e: JournalEntry) => e.kind === "signal" && e.state === "done" && e.started_at === e.finished_at;
@@ -51,6 +57,7 @@ export function remarks(e: JournalEntry, entries: JournalEntry[]): string[] {
     candidates.length > 0 && `between ${listNames(candidates)}`,
     e.kind === "race" && winnerOf(e) && `won by “${winnerOf(e)}”`,
     e.interrupted && "by the task's cancellation",
+    e.supplied && "an operator supplied the result",
     failureRemark(e),
   ].filter((text): text is string => Boolean(text));
 }
@@ -67,7 +74,7 @@ function failureRemark(e: JournalEntry): string {
 export function planRewind(journal: JournalEntry[], name: string, only = false) {
   const entries = journal.filter((e) => e.kind !== "message");
   const from = Math.min(...entries.filter((e) => e.name === name).map((e) => e.position || Number.POSITIVE_INFINITY));
-  const named = (e: JournalEntry) => e.name === name || (e.kind === "sleep" && e.name === `${name} (retry)`);
+  const named = (e: JournalEntry) => e.name === name || (isBackoff(e) && e.name === `${name} (retry)`);
   const later = entries.filter((e) => named(e) || (!only && (!e.position || (e.kind === "checkpoint" ? e.number : e.position) >= from)));
   const survives = (e: JournalEntry) => e.kind === "signal" && e.state === "done" && e.name !== name;
   const removed = withRaces(

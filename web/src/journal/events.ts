@@ -3,7 +3,7 @@
 import { count, duration, plural } from "../format";
 import type { JournalEntry, TaskError } from "../schema";
 import { unix } from "../time";
-import { arrivedEarly, elapsed, signalOf, winnerOf } from "./entries";
+import { arrivedEarly, elapsed, isBackoff, signalOf, winnerOf } from "./entries";
 
 export interface JournalEvent {
   at?: string;
@@ -20,6 +20,7 @@ const maxEvents = 30;
 export function journalEvents(entries: JournalEntry[]): JournalEvent[] {
   const groups: [JournalEntry, ...JournalEntry[]][] = [];
   for (const e of entries) {
+    if (isBackoff(e)) continue; // the step's error is the event
     const group = groups.at(-1);
     if (e.kind === "child" && group?.[0].kind === "child") group.push(e);
     else groups.push([e]);

@@ -18,6 +18,14 @@ const titles = (task: object, entries: JournalEntry[], more: Partial<Sources> = 
     .map((e) => e.title);
 const errors = [{ at: at(5), attempt: 1, message: "boom", cause: "failed", worker_id: "" }];
 
+test("a step's backoff is a retry, and a sleep with such a name is a sleep", () => {
+  const task = { state: "scheduled", reason: "sleeping", started_at: at(10) };
+  const backoff = entry("sleep", "charge (retry)", "pending", 11);
+  expect(titles({ ...task, step_retry_at: at(2000) }, [backoff])).toEqual(["Attempt 1 started", "Retrying a step"]);
+  const sleep = { ...backoff, backoff: false };
+  expect(titles(task, [sleep])).toEqual(["Attempt 1 started", "Sleep “charge (retry)” started", "Sleeping"]);
+});
+
 test("a suspension after a failure is neither a manual retry nor a backoff", () => {
   const task = { state: "scheduled", reason: "sleeping", attempt: 1, started_at: at(10), errors };
   expect(titles(task, [entry("sleep", "nap", "pending", 11)])).toEqual([

@@ -13,7 +13,7 @@ import { unix, useNow } from "../time";
 import { Button, Panel, Pending, Problem, State, When } from "../ui/basics";
 import { Tabs } from "../ui/tabs";
 import { Stored } from "../viewer/stored";
-import { elapsed, remarks, signalOf } from "./entries";
+import { elapsed, isBackoff, remarks, signalOf } from "./entries";
 import type { LoadedJournal } from "./load";
 import { retryFromStep } from "./rewind";
 import { SignalButton } from "./signal";
@@ -96,7 +96,7 @@ function Entry({ task, entry: e, journal }: { task: Task; entry: JournalEntry; j
         <div class="grow">
           <strong>{e.child_id ? <a href={href(["tasks", e.child_id])}>{e.name}</a> : e.name}</strong>
           <div class="faint">
-            {e.kind}
+            {isBackoff(e) ? "backoff" : e.kind}
             {seconds !== undefined && ` · ${duration(seconds)}`}
             {notes.map((text) => ` · ${text}`)}
             {e.awaited && " · the task waits for it"}

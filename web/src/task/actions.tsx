@@ -24,11 +24,12 @@ async function change(action: "retry" | "reset" | "delete", id: string, request_
 
 export function TaskActions({ task }: { task: Task }) {
   const { id, state, queue } = task;
+  const suspended = isSuspended(task); // the server refuses to run it before its wait ends, unless it is retrying a step
+  const retriesStep = suspended && Boolean(task.failing_step);
   const [retry, retried] = finished(state)
     ? ["Run again", "Enqueued a new task"]
-    : [state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
+    : [retriesStep ? "Retry the step now" : state === "scheduled" ? "Run now" : "Retry", "The task is pending"];
   const notStarted = state === "scheduled" || state === "blocked" || state === "pending";
-  const suspended = isSuspended(task); // the server refuses to run it before its wait ends
   const target = { tasks: [task] };
   const requeue = () =>
     ask({
@@ -49,7 +50,7 @@ export function TaskActions({ task }: { task: Task }) {
     });
   return (
     <>
-      {((state === "scheduled" && !suspended) || state === "dead_letter" || finished(state)) && (
+      {((state === "scheduled" && !suspended) || retriesStep || state === "dead_letter" || finished(state)) && (
         <ActionButton
           key={retry}
           needs="RetryTasks"

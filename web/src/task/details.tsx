@@ -40,6 +40,7 @@ export function TaskDetails({ task: t }: { task: Task }) {
       </Fact>
       <Fact name="Awaited signals">{t.waiting_for?.length > 0 && <AwaitedSignals names={t.waiting_for} most={10} />}</Fact>
       <Fact name="Unread signals">{t.unreceived > 0 && count(t.unreceived)}</Fact>
+      <Fact name="Missed steps">{t.missed_steps?.length > 0 && t.missed_steps.join(", ")}</Fact>
       <Fact name="Priority">{t.priority}</Fact>
       <Fact name="Worker">{t.worker_id && <a href={href(["workers", t.worker_id])}>{t.worker_id}</a>}</Fact>
       <Fact name="Enqueued">

@@ -2,7 +2,7 @@
 
 import { namedTasks } from "../audit-target";
 import { count, died, duration, plural, word } from "../format";
-import { isSuspended, isWait } from "../journal/entries";
+import { isSuspended, isWait, suspension } from "../journal/entries";
 import { journalEvents, stepErrorEvents } from "../journal/events";
 import type { AuditRecord, Interruption, JournalEntry, Task, TaskError } from "../schema";
 import { unix, upcoming } from "../time";
@@ -143,6 +143,7 @@ const actions: Record<string, string> = {
   "move tasks": "Moved",
   "reschedule task": "Rescheduled",
   "retry from step": "Retried from a step",
+  "complete step": "A step's result was supplied",
   "reset tasks": "Requeued",
   "cancel tasks": "Cancellation requested",
 };
@@ -202,6 +203,7 @@ function present(t: Task, now: number): TaskEvent {
       : undefined;
   const end = { at: t.finished_at, tone: t.state, remark: ran };
   const current = { tone: t.state, current: true };
+  if (t.step_retry_at) return { ...current, title: suspension(t), remark: `next attempt ${upcoming(t.step_retry_at, now)}` };
   if (isSuspended(t))
     return {
       ...current,
