@@ -49,6 +49,7 @@ func TestJournalSurvivesExport(t *testing.T) {
 				Name: "é<", Value: []byte(values[random.IntN(len(values))]), ValueBytes: random.Uint32(), ValueOmitted: random.IntN(2) == 0,
 				Error: "e", StartedAt: at(), FinishedAt: at(), Deadline: at(),
 				ChildId: "c", Revision: random.Uint64(), Awaited: random.IntN(2) == 0,
+				Backoff: []*bool{nil, new(false)}[random.IntN(2)], Supplied: []*bool{nil, new(true)}[random.IntN(2)],
 			})
 		}
 		var line bytes.Buffer

@@ -27,8 +27,8 @@ func TestListsOmitForeignItems(t *testing.T) {
 			want                int
 		}{
 			{"ListQueues", "queues", "", 2}, {"ListSchedules", "schedules", "", 6}, {"ListBatches", "batches", "", 4},
-			{"ListWorkflows", "workflows", "", 2}, {"ListOperations", "operations", "", 2}, {"ListTasks", "tasks", "", 10},
-			{"ListTasks", "tasks", `,"newest_first":true`, 10}, {"ListTasks", "tasks", `,"where":"payload.p != ''"`, 10},
+			{"ListWorkflows", "workflows", "", 2}, {"ListOperations", "operations", "", 2}, {"ListTasks", "tasks", "", 12},
+			{"ListTasks", "tasks", `,"newest_first":true`, 12}, {"ListTasks", "tasks", `,"where":"payload.p != ''"`, 12},
 			{"ListTasks", "tasks", `,"states":["running"]`, 2}, {"ListTasks", "tasks", `,"states":["completed"]`, 2},
 			{"ListTasks", "tasks", `,"states":["completed"], "newest_first":true`, 2},
 			{"SearchTasks", "tasks", `,"states":["running","completed"]`, 4},
