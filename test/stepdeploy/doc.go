@@ -1,0 +1,3 @@
+// Package stepdeploy deploys the changes of docs/guides/changing-steps.md to Go and shell workers. It stops an order at each of its points,
+// kills the workers, and continues the order with the other version of its handler.
+package stepdeploy
