@@ -28,11 +28,12 @@ func (a action) kills() bool { return a.Do == "kill" }
 
 // reply is a target's response to an action.
 type reply struct {
-	Result     string   `json:"result"` // empty, duplicate, queued, started or refused
+	Result     string   `json:"result"` // empty, duplicate, queued, started, refused, or the value of a checkpoint
 	State      string   `json:"state"`
 	Reason     string   `json:"reason"`
 	Error      string   `json:"error"` // the task's last one, or why the action was refused
 	WaitingFor []string `json:"waiting_for"`
+	Missed     []string `json:"missed_steps"`
 }
 
 func (r reply) hasEnded() bool {

@@ -75,6 +75,10 @@ func (w *inWorkertest) do(_ context.Context, a action) (r reply, err error) {
 	case "retry":
 		w.journal.Retry()
 		w.last = reply{}
+	case "complete_step":
+		w.last, err = reply{}, w.journal.CompleteStep(a.Name, a.Payload)
+	case "checkpoint":
+		r = checkpointOf(w.journal.Steps(), a.Name)
 	case "only_step":
 		w.last, err = reply{}, w.journal.RetryOnlyStep(a.Name)
 	case "from_step":
@@ -108,7 +112,7 @@ func (w *inWorkertest) run() {
 	w.skips = false
 	for failures := 0; !w.last.hasEnded(); failures++ {
 		result := workertest.RunRaw(w.t, interpret, jobKind, payload, options...)
-		switch w.last = (reply{Error: fmt.Sprint(result.Err)}); {
+		switch w.last = (reply{Error: fmt.Sprint(result.Err), Missed: result.MissedSteps}); {
 		case result.Cancelled:
 			w.last.State = string(client.Cancelled)
 		case result.Kind == worker.Completed:

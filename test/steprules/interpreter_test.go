@@ -112,6 +112,11 @@ func (in interpreter) run(ctx context.Context, o op) error {
 		return in.any(ctx, o)
 	case "status":
 		return in.status(ctx, o)
+	case "version":
+		if ledger(in.Ledger).count("note deploy") > 0 {
+			return in.block(ctx, o.Then["new"])
+		}
+		return in.block(ctx, o.Then["old"])
 	}
 	label := cmp.Or(o.Name, strings.Join(o.Of, ",")) + in.Suffix
 	value, err := in.durable(ctx, o, label)
@@ -141,7 +146,13 @@ func (in interpreter) durable(ctx context.Context, o op, label string) (string, 
 	case "step":
 		return in.step(ctx, o, label)
 	case "candidate":
-		return keep(steps.Candidate(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }))
+		return keep(steps.Candidate(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, optionsOf(o)...))
+	case "patched":
+		patched, err := steps.Patched(ctx, o.Name)
+		return strconv.FormatBool(patched), err
+	case "now":
+		now, err := steps.Now(ctx, o.Name)
+		return strconv.FormatInt(now.UnixMilli(), 10), err
 	case "sleep":
 		due := time.UnixMilli(in.Started + int64(o.MS))
 		switch o.Until {
@@ -168,21 +179,29 @@ func (in interpreter) durable(ctx context.Context, o op, label string) (string, 
 	return "", worker.Permanent(fmt.Errorf("unknown op %q", o.Op))
 }
 
-func (in interpreter) step(ctx context.Context, o op, label string) (string, error) {
-	call, options := steps.Run[string], []steps.StepOption{steps.Timeout(ms(o.Timeout))}
+func optionsOf(o op) []steps.StepOption {
+	options := []steps.StepOption{steps.Timeout(ms(o.Timeout))}
 	if o.Attempts > 0 {
 		options = append(options, steps.MaxAttempts(o.Attempts))
 	}
 	if o.Final {
 		options = append(options, steps.FinalIf(isScripted))
 	}
+	if !o.Run && o.Attempts > 0 || o.Backoff > 0 {
+		options = append(options, steps.Backoff(client.BackoffPolicy{Delays: []time.Duration{cmp.Or(ms(o.Backoff), retryDelay)}}))
+	}
+	if o.KeyName != "" {
+		options = append(options, steps.KeyName(o.KeyName))
+	}
+	return options
+}
+
+func (in interpreter) step(ctx context.Context, o op, label string) (string, error) {
+	call := steps.Run[string]
 	if !o.Run {
 		call = steps.Step[string]
 	}
-	if !o.Run && o.Attempts > 0 {
-		options = append(options, steps.Backoff(quickRetries))
-	}
-	return call(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, options...)
+	return call(ctx, o.Name, func(ctx context.Context) (string, error) { return in.effect(ctx, o, label) }, optionsOf(o)...)
 }
 
 // any races goroutines through a channel.

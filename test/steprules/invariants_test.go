@@ -110,14 +110,15 @@ func (c *checker) call(line int, e event) {
 	c.called = append(c.called, e.label)
 	c.calls[e.label]++
 	delete(c.failures, e.label)
+	own := cmp.Or(p.KeyName, p.Name) + strings.TrimPrefix(e.label, p.Name) // a renamed step has the key of its old name
 	for label, key := range c.keys {
-		if label == e.label && key != e.value {
+		if label == own && key != e.value {
 			c.report(line, keyChanged, "%s had %s, and has %s", label, key, e.value)
-		} else if label != e.label && key == e.value {
+		} else if label != own && key == e.value {
 			c.report(line, keyShared, "%s and %s have %s", label, e.label, key)
 		}
 	}
-	c.keys[e.label] = e.value
+	c.keys[own] = e.value
 }
 
 // ok notes that a step's function has returned. Its value must be recorded, unless the step or its attempt was stopped meanwhile.

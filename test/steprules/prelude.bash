@@ -35,6 +35,7 @@ start() {
 durable() {
   start "$@" || return
   [[ $2 != spawn ]] || value=
+  [[ $2 != now ]] || value=$(date -d "$value" +%s%3N)
   value=${value%% *} value=${value//\"/} value=${value//$'\n'/,}
   note got "$1" "${value:--}"
 }

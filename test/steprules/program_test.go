@@ -16,6 +16,8 @@ type op struct {
 	MS       int             `json:"ms,omitempty"`
 	Size     int             `json:"size,omitempty"`
 	Attempts int             `json:"attempts,omitempty"`
+	Backoff  int             `json:"backoff,omitempty"`
+	KeyName  string          `json:"key_name,omitempty"`
 	Run      bool            `json:"run,omitempty"`
 	Final    bool            `json:"final,omitempty"`
 	Limit    int             `json:"limit,omitempty"`

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -25,6 +26,8 @@ type scenario struct {
 	Error    string            `json:"error"`
 	Effects  []string          `json:"effects"` // the labels in one string may have any order
 	Got      map[string]string `json:"got"`
+	Missed   []string          `json:"missed"` // the task's missed steps, unless it is nil
+	Apart    map[string]int    `json:"apart"`  // the least milliseconds between the values of two ops now, by their labels
 }
 
 func loadScenarios(t *testing.T) (scenarios []scenario) {
@@ -73,6 +76,9 @@ func (s scenario) compare(last reply, events []event) error {
 	if !strings.Contains(last.Error, s.Error) {
 		return fmt.Errorf("got the error %q, want one with %q", last.Error, s.Error)
 	}
+	if s.Missed != nil && !slices.Equal(last.Missed, s.Missed) {
+		return fmt.Errorf("got the missed steps %q, want %q", last.Missed, s.Missed)
+	}
 	var calls, want []string
 	got := map[string]string{}
 	for _, e := range events {
@@ -95,6 +101,13 @@ func (s scenario) compare(last reply, events []event) error {
 	for label, value := range s.Got {
 		if got[label] != value {
 			return fmt.Errorf("%s returned %q, want %q", label, got[label], value)
+		}
+	}
+	for labels, least := range s.Apart {
+		first, second, _ := strings.Cut(labels, " ")
+		from, _ := strconv.Atoi(got[first])
+		if to, _ := strconv.Atoi(got[second]); from == 0 || to-from < least {
+			return fmt.Errorf("%s returned %q and %s returned %q, want times at least %d ms apart", first, got[first], second, got[second], least)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
@@ -73,6 +74,11 @@ func (s *onServer) act(ctx context.Context, id string, a action) (reply, error) 
 		rewind := map[string]func(context.Context, string, string) (string, error){"only_step": s.RetryOnlyStep, "from_step": s.RetryFromStep}
 		newID, err := rewind[a.Do](ctx, id, a.Name)
 		return s.changed(a)([]client.Change{{NewID: newID}}, err)
+	case "complete_step":
+		return reply{}, s.CompleteStep(ctx, id, a.Name, a.Payload)
+	case "checkpoint":
+		entries, err := s.Steps(ctx, id)
+		return checkpointOf(entries, a.Name), err
 	case "pause":
 		return reply{}, s.Queues().Pause(ctx, s.queue)
 	case "resume":
@@ -88,11 +94,21 @@ func (s *onServer) status(ctx context.Context, id string) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	r := reply{State: string(t.State), Reason: t.Reason, WaitingFor: t.WaitingFor}
+	r := reply{State: string(t.State), Reason: t.Reason, WaitingFor: t.WaitingFor, Missed: t.MissedSteps}
 	if len(t.Errors) > 0 {
 		r.Error = t.Errors[len(t.Errors)-1].Message
 	}
 	return r, nil
+}
+
+// checkpointOf returns the value of a checkpoint, which only a script stores without quotes.
+func checkpointOf(entries []client.Step, name string) (r reply) {
+	for _, e := range entries {
+		if e.Kind == "checkpoint" && e.Name == name {
+			r.Result = strings.Trim(string(e.Value), `"`)
+		}
+	}
+	return r
 }
 
 // changed returns a function that follows the task to its rerun.

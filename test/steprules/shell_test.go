@@ -63,6 +63,12 @@ func (s *script) block(ops []op) {
 			s.line("SHIELD=false")
 		case "status":
 			s.line("rowlock step checkpoint %s --save %s || exit", o.Name, o.Value)
+		case "version":
+			s.line(`if [[ $(<"$LEDGER") == *" note deploy "* ]]; then`)
+			s.block(o.Then["new"])
+			s.line("else")
+			s.block(o.Then["old"])
+			s.line("fi")
 		case "loop":
 			s.line("n=$(rowlock step checkpoint %s --initial 0) || exit\nwhile ((n < %d)); do\nSUFFIX='#'$n", o.Name, o.Times)
 			s.block(o.Do)
@@ -108,8 +114,11 @@ func (s *script) arguments(o op) string {
 	} else if !o.Run {
 		command = "run"
 	}
-	if !o.Run && o.Attempts > 0 {
-		flags += fmt.Sprintf(" --retry-delays %v", retryDelay)
+	if !o.Run && o.Attempts > 0 || o.Backoff > 0 {
+		flags += fmt.Sprintf(" --retry-delays %v", cmp.Or(ms(o.Backoff), retryDelay))
+	}
+	if o.KeyName != "" {
+		flags += " --key-name " + o.KeyName
 	}
 	switch due := s.Started + int64(o.MS); {
 	case o.Op == "step", o.Op == "candidate":
@@ -121,6 +130,8 @@ func (s *script) arguments(o op) string {
 		return fmt.Sprintf("sleep %s $((%d - ${EPOCHREALTIME/[.,]/} / 1000))ms", o.Name, due)
 	case o.Op == "sleep", o.Op == "timer":
 		return fmt.Sprintf("%s %s %dms", o.Op, o.Name, o.MS)
+	case o.Op == "patched", o.Op == "now":
+		return o.Op + " " + o.Name
 	case o.Op == "receive":
 		return fmt.Sprintf("receive %s %s%s", o.Name, mailbox, flags)
 	case o.Op == "message":
