@@ -361,7 +361,8 @@ func TestWebhookUsesRoutes(t *testing.T) {
 			fmt.Fprint(w, "rested")
 			return
 		}
-		write := fmt.Sprintf(`{"writes":[{"task_id":%q,"token":%q,"kind":"sleep","name":"nap","seconds":0.05}]}`, id, token)
+		write := fmt.Sprintf(`{"writes":[{"task_id":%q,"token":%q,"kind":"sleep","name":"nap","seconds":0.05},
+			{"task_id":%[1]q,"token":%[2]q,"kind":"step","name":"yawn"}]}`, id, token)
 		fmt.Fprint(w, call("POST", "/v1/journals:write", write))
 		fmt.Fprint(w, call("POST", "/v1/tasks/"+id+":suspend", fmt.Sprintf(`{"token":%q}`, token)))
 	}))
@@ -373,7 +374,7 @@ func TestWebhookUsesRoutes(t *testing.T) {
 	handler, err := webhook.Handler(webhook.Config{URL: endpoint.URL})
 	r.check(err)
 	r.work(1, handler)
-	if task := r.until(r.add("job"), "completed"); string(task.Result) != "rested" {
-		t.Errorf("result %s", task.Result)
+	if task := r.until(r.add("job"), "completed"); string(task.Result) != "rested" || len(task.MissedSteps) > 0 {
+		t.Errorf("got the result %s and the missed steps %q, want rested and none", task.Result, task.MissedSteps)
 	}
 }
