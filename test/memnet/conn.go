@@ -23,6 +23,7 @@ type segment struct {
 	arrives time.Time
 	data    []byte
 	end     error // what a read returns at the end of the stream
+	held    bool  // it was written while its host was frozen
 }
 
 // conn is one end of a connection.
@@ -91,6 +92,9 @@ func (c *conn) arrival(i int) time.Time {
 	if i < 0 || i >= len(c.in) || c.peer.out.cut || c.accepted && c.peer.out.filtered {
 		return time.Time{}
 	}
+	if c.host.frozen || c.in[i].held && c.peer.host.frozen {
+		return time.Time{}
+	}
 	return c.in[i].arrives
 }
 
@@ -155,6 +159,7 @@ func (c *conn) Write(b []byte) (n int, err error) {
 
 func (c *conn) send(s segment) {
 	c.sending, s.arrives = c.out.transmit(len(s.data))
+	s.held = c.host.frozen
 	p := c.peer
 	if len(p.in) > 0 && s.arrives.Before(p.in[len(p.in)-1].arrives) {
 		s.arrives = p.in[len(p.in)-1].arrives

@@ -23,6 +23,7 @@ type Host struct {
 	network *Network
 	ip      netip.Addr
 	killed  bool
+	frozen  bool
 }
 
 // Host adds a host. Its address is in the loopback range, so a connection that bypasses this network cannot leave the machine.
@@ -43,6 +44,7 @@ func (h *Host) Kill() *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h.killed = true
+	h.thaw()
 	for _, l := range n.listeners {
 		if l.host == h {
 			delete(n.listeners, l.addr)
@@ -54,6 +56,30 @@ func (h *Host) Kill() *Host {
 		}
 	}
 	return &Host{network: n, ip: h.ip}
+}
+
+// Freeze makes the host look like a stopped process until thaw is called. It reads nothing, and its writes and dials wait. Unlike a cut,
+// it delivers what the host wrote earlier, and others can still connect to its listeners.
+func (h *Host) Freeze() (thaw func()) {
+	n := h.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	h.frozen = true
+	return func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		h.thaw()
+	}
+}
+
+func (h *Host) thaw() {
+	h.frozen = false
+	for c := range h.network.conns {
+		if c.host == h {
+			c.wake()
+			c.peer.wake()
+		}
+	}
 }
 
 // Listen listens on a port of this host. It ignores the host part of addr.
@@ -109,7 +135,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		if h.killed {
 			return nil, opError("dial", to, syscall.ENETDOWN)
 		}
-		if !out.cut && !out.filtered && !in.cut {
+		if !out.cut && !out.filtered && !in.cut && !h.frozen {
 			break
 		}
 	}

@@ -122,3 +122,27 @@ func TestWriterBlocksWithoutAReader(t *testing.T) {
 		}
 	})
 }
+
+func TestFrozenHostDeliversOnlyEarlierWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := connect(t), time.Now()
+		p.server.Write([]byte("1"))
+		time.AfterFunc(time.Minute, p.b.Freeze())
+		p.server.Write([]byte("2"))
+		p.client.Write([]byte("3"))
+		if _, err := p.a.Dial(t.Context(), p.b.Addr(80)); err != nil {
+			t.Errorf("got %v, want a connection to the frozen host", err)
+		}
+		arrives := func(c net.Conn, want time.Duration) {
+			b := make([]byte, 1)
+			_, err := c.Read(b)
+			if got := time.Since(began).Round(time.Second); err != nil || got != want {
+				t.Errorf("got %q and %v after %s, want it after %s", b, err, got, want)
+			}
+		}
+		go arrives(p.server, time.Minute)
+		arrives(p.client, 0)
+		arrives(p.client, time.Minute)
+		synctest.Wait()
+	})
+}

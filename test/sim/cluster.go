@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/longlock"
@@ -170,13 +171,34 @@ func (c *Cluster) AwaitVoters(n int) {
 	})
 }
 
+// CopyDisks copies the data directories of all members at one instant, as a snapshot of their volumes does. The function that it returns
+// kills all members, and gives them the copies for their next start. It can be called once.
+func (c *Cluster) CopyDisks() (rollBack func()) {
+	c.settling.Lock()
+	defer c.settling.Unlock()
+	synctest.Wait()
+	c.Logf("copy all disks")
+	copies := map[*Member]string{}
+	for _, m := range c.Members {
+		copies[m] = m.copyDisk()
+	}
+	return func() {
+		c.Logf("kill all members, and replace their disks with the copies")
+		for m, dir := range copies {
+			m.replaceDisk(dir)
+		}
+	}
+}
+
 // Close ends all members, and returns an error if one had exited by itself. Run calls it.
 func (c *Cluster) Close() (err error) {
 	for _, m := range c.Members {
 		m.abandon()
 	}
 	for _, m := range c.Members {
+		done := m.limitShutdown()
 		m.processes.Wait()
+		done()
 		if exit := m.Exit(); exit != nil {
 			err = errors.Join(err, fmt.Errorf("member %s exited: %w", m.Name, exit))
 		}

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,8 @@ const (
 	diskJitter = time.Millisecond
 	// events is the size of a member's event buffer. Allocating the default size at each start would dominate short runs.
 	events = 1 << 14
+	// shutdownTimeout is far longer than the timeouts of a server's shutdown.
+	shutdownTimeout = 10 * time.Minute
 )
 
 // Member is a machine with a disk and a clock, on which a server can run.
@@ -51,6 +54,7 @@ type process struct {
 	server atomic.Pointer[server.Server]
 	ready  chan struct{}
 	exited chan struct{}
+	freezer
 }
 
 func (m *Member) String() string     { return m.Name }
@@ -137,6 +141,7 @@ func (m *Member) awaitDisk(p *process) {
 	delay += time.Duration(m.cluster.random.Int64N(int64(diskJitter)))
 	m.cluster.mu.Unlock()
 	sleep(p.alive, delay)
+	p.AwaitThaw(p.alive)
 }
 
 // AwaitReady waits until the running server is ready. It returns an error if the server exits first.
@@ -165,14 +170,24 @@ func (m *Member) Kill() {
 	defer c.settling.Unlock()
 	synctest.Wait() // no goroutine runs from now on, because fake time does not advance until this one blocks
 	c.Logf("kill %s", m)
-	copied := c.newDir()
-	if err := os.CopyFS(copied, os.DirFS(m.dir)); err != nil {
+	m.replaceDisk(m.copyDisk())
+}
+
+// copyDisk returns a copy of the data directory. No other goroutine may run meanwhile.
+func (m *Member) copyDisk() (dir string) {
+	dir = m.cluster.newDir()
+	if err := os.CopyFS(dir, os.DirFS(m.dir)); err != nil {
 		panic(err)
 	}
+	return dir
+}
+
+// replaceDisk kills the server, and gives the next one another data directory.
+func (m *Member) replaceDisk(dir string) {
 	m.abandon()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	m.dir = copied
+	m.cluster.mu.Lock()
+	defer m.cluster.mu.Unlock()
+	m.dir = dir
 }
 
 // abandon kills the server without keeping its files.
@@ -190,10 +205,18 @@ func (m *Member) abandon() {
 func (m *Member) Stop() error {
 	m.cluster.Logf("stop %s", m)
 	if p := m.process(); p != nil {
+		defer m.limitShutdown()()
 		p.stop()
 		<-p.exited
 	}
 	return m.Exit()
+}
+
+// limitShutdown panics unless done is called in time. A server that never stops would keep fake time running for ever.
+func (m *Member) limitShutdown() (done func() bool) {
+	return time.AfterFunc(shutdownTimeout, func() {
+		panic(fmt.Sprintf("%s has not shut down within %s\n%s", m, shutdownTimeout, m.cluster.timeline.report()))
+	}).Stop
 }
 
 // Exit returns why the server exited by itself or failed to stop, or nil if it did neither since the last call. Run reports such an error
@@ -208,11 +231,7 @@ func (m *Member) Exit() (err error) {
 // Wipe kills the server and replaces its disk with an empty one.
 func (m *Member) Wipe() {
 	m.cluster.Logf("wipe %s", m)
-	m.abandon()
-	empty := m.cluster.newDir()
-	m.cluster.mu.Lock()
-	defer m.cluster.mu.Unlock()
-	m.dir = empty
+	m.replaceDisk(m.cluster.newDir())
 }
 
 // Reject acts as a firewall in front of the running server. It resets the connections that the server has accepted, and refuses new ones

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/memnet"
@@ -28,6 +27,7 @@ type Program struct {
 	alive   context.Context
 	kill    context.CancelFunc
 	running sync.WaitGroup
+	freezer
 }
 
 // Program starts a program. Run ends it.
@@ -76,21 +76,36 @@ func (p *Program) Serve(handler http.HandlerFunc) (url string) {
 	return "http://" + listener.Addr().String()
 }
 
-// Work runs a worker with one handler until the program ends, and waits until the worker has registered.
-func (p *Program) Work(config worker.Config, kind string, handler worker.HandlerFunc) {
+// StartWorker runs a worker with one handler. It runs until the program ends, or until stop shuts it down as SIGTERM does.
+func (p *Program) StartWorker(config worker.Config, kind string, handler worker.HandlerFunc) (w *worker.Worker, stop func()) {
 	t := p.cluster.t
 	t.Helper()
-	config.Name, config.Logger, config.Clock = cmp.Or(config.Name, p.name), p.Logger, time.Now
+	config.Name, config.Logger, config.Clock = cmp.Or(config.Name, p.name), p.Logger, p.Now
 	w, err := worker.New(p.Client, config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.HandleFunc(kind, handler)
+	ctx, cancel := context.WithCancel(p.alive)
+	stopped := make(chan struct{})
 	p.running.Go(func() {
-		if err := w.Run(p.alive); p.alive.Err() == nil {
+		defer close(stopped)
+		err := w.Run(ctx)
+		if ctx.Err() == nil {
 			t.Errorf("the worker of %s stopped: %v", p, err)
 		}
 	})
+	return w, func() {
+		p.cluster.Logf("stop %s", p)
+		cancel()
+		<-stopped
+	}
+}
+
+// Work runs a worker with one handler until the program ends, and waits until the worker has registered.
+func (p *Program) Work(config worker.Config, kind string, handler worker.HandlerFunc) {
+	p.cluster.t.Helper()
+	w, _ := p.StartWorker(config, kind, handler)
 	p.cluster.Await("the worker of "+p.name, func() bool {
 		select {
 		case <-w.Ready():
