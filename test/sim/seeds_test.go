@@ -12,21 +12,28 @@ import (
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/test/chaos"
 	"github.com/rowlock/rowlock/test/sim"
+	"github.com/rowlock/rowlock/test/sim/swarm"
 )
 
 var (
 	span      = flag.Duration("for", 0, "run seeds until this much fake time has passed in all (default: the short run, or only -seed)")
-	firstSeed = flag.Uint64("seed", 0, "the first seed; later runs increment it (default with -for: the time)")
-	reportTo  = flag.String("report", "", "write the seed's report to this file; -for uses it")
+	budget    = flag.Duration("budget", 0, "run seeds until they have used this much CPU time")
+	firstSeed = flag.Uint64("seed", 0, "the first seed; later runs increment it (default with -for or -budget: the time)")
+	reportTo  = flag.String("report", "", "write the seed's report to this file; -for and -budget use it")
 )
 
-// runLength is the time for which a run at full pace injects faults.
+// Most seeds are runs of package swarm. Each multiple of chaosEvery runs all loads and faults of test/chaos instead, which costs about as
+// much as the seeds in between.
+const chaosEvery = 32
+
+// runLength is the time for which a run of test/chaos at full pace injects faults.
 const runLength = 10 * time.Second
 
-// shortSeeds are the seeds that run by default. They omit the slowest pace, whose runs are long.
-var shortSeeds = []uint64{1, 2}
+// shortSeeds are the seeds that run by default. They were chosen to differ: one, three and five members, replaced clusters, a held
+// feature level, and faults of links, members and workers. The last one runs test/chaos at its medium pace.
+var shortSeeds = []uint64{1, 3, 5, 7, 17, 20, 2 * chaosEvery}
 
-// settings are what a seed chooses besides the faults.
+// settings are what a seed of test/chaos chooses besides the faults.
 type settings struct {
 	pace         int
 	heldLevel    uint32 // n0 holds the feature level here until it restarts in the second half of the run; 0 is none
@@ -37,7 +44,7 @@ type settings struct {
 func settingsOf(seed uint64) settings {
 	random := rand.New(rand.NewPCG(seed, 0))
 	s := settings{
-		pace:         []int{100, 1, 10, 100}[seed%4],
+		pace:         []int{100, 1, 10, 100}[seed/chaosEvery%4],
 		trailingLogs: []uint64{64, 2048}[random.IntN(2)],
 		logKind:      []store.LogKind{store.LogBolt, store.DefaultLogKind, store.DefaultLogKind}[random.IntN(3)],
 	}
@@ -47,12 +54,12 @@ func settingsOf(seed uint64) settings {
 	return s
 }
 
-// TestSeeds runs the loads, faults and checks of test/chaos.
+// TestSeeds runs the loads, faults and checks that seeds choose.
 func TestSeeds(t *testing.T) {
 	t.Parallel()
 	seeds := shortSeeds
 	switch {
-	case *span > 0:
+	case *span > 0 || *budget > 0:
 		playForLong(t)
 		return
 	case *firstSeed != 0:
@@ -64,6 +71,24 @@ func TestSeeds(t *testing.T) {
 }
 
 func playSeed(t *testing.T, seed uint64) {
+	var report chaos.Report
+	defer func() {
+		if t.Failed() {
+			t.Log(again(seed))
+		}
+	}()
+	if seed%chaosEvery == 0 {
+		report = playChaos(t, seed)
+	} else {
+		played := swarm.Run(t, seed)
+		report = chaos.Report{Seconds: played.Seconds, Counts: played.Counts}
+	}
+	if *reportTo != "" {
+		saveReport(t, report)
+	}
+}
+
+func playChaos(t *testing.T, seed uint64) (report chaos.Report) {
 	s := settingsOf(seed)
 	run := chaos.Simulation{Seed: seed, Pace: s.pace, Length: time.Duration(s.pace) * runLength, LevelHeld: s.heldLevel > 0}
 	var began time.Time
@@ -76,18 +101,17 @@ func playSeed(t *testing.T, seed uint64) {
 	sim.Run(t, sim.Config{Seed: seed, Backups: true, Configure: configure}, func(t *testing.T, c *sim.Cluster) {
 		c.Logf("settings: %+v", s)
 		began, run.Archives, run.Log, run.Logf = time.Now(), c.Destination, c.Log, c.Logf
-		report, err := run.Run(t.Context(), disrupted{c, c.Program("load")})
+		var err error
+		report, err = run.Run(t.Context(), disrupted{c, c.Program("load")})
 		if err == nil {
 			err = c.VerifyBackups(t.Context())
 		}
 		if err != nil {
-			t.Errorf("%v\n%s", err, again(seed))
+			t.Error(err)
 		}
 		t.Logf("%+v: %.0f s, %d operations", s, report.Seconds, report.Operations)
-		if *reportTo != "" {
-			saveReport(t, report)
-		}
 	})
+	return report
 }
 
 func again(seed uint64) string {

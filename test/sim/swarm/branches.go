@@ -1,0 +1,56 @@
+package swarm
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// The rare events that clients and workers observe.
+const (
+	refusedEnqueue      = "an enqueue is refused"
+	unknownOutcome      = "an enqueue has an unknown outcome"
+	expiredSession      = "a worker finds its session expired"
+	refusedOutcome      = "an outcome is refused"
+	foreignOutcome      = "an outcome for a replaced cluster is refused"
+	overlappingHandlers = "a task is leased while a handler with a lost lease runs it"
+)
+
+// loggedBranches returns the beginnings of the messages that the members and the SDK log in their rare branches.
+func loggedBranches() []string {
+	return []string{
+		"a member is not responding",
+		"a quorum has lost the leader",
+		"a write to the raft log stalled",
+		"dropping the outcome of a task whose lease was lost",
+		"expiring worker sessions",
+		"heartbeats could not be received for a while",
+		"installed the leader's state",
+		"leadership transfer failed",
+		"no heartbeat was acknowledged within the session TTL",
+		"removing a member that restarted with a new identity",
+		"stepping down: a quorum acknowledges heartbeats",
+		"the grace period has expired",
+		"the session expired, and its leases were lost",
+		"this member was removed from the cluster",
+		"transferred leadership",
+	}
+}
+
+// Branches returns the faults and rare events that a long series of seeds must reach. A check proves nothing if its case never arises.
+func Branches() []string {
+	all := []string{refusedEnqueue, unknownOutcome, expiredSession, refusedOutcome, foreignOutcome, overlappingHandlers}
+	for _, f := range allFaults() {
+		all = append(all, f.name)
+	}
+	return slices.Concat(all, loggedBranches())
+}
+
+func (l *ledger) branches(log string) map[string]int {
+	defer l.lock()()
+	counts := maps.Clone(l.counts)
+	for _, message := range loggedBranches() {
+		counts[message] = strings.Count(log, ` msg="`+message)
+	}
+	return counts
+}

@@ -1,0 +1,18 @@
+// Package swarm plays short, seeded runs on a simulated cluster. Each seed chooses a few of the faults, so that they recur often and no
+// other fault hides their effect (Groce et al., "Swarm Testing", 2012). It also chooses the cluster's size, each member's timeouts and
+// the number of workers. The load is light, and is dense only around faults.
+//
+// Computation takes no fake time, so the checks compare exact times. A run ends at the first violation of these rules:
+//
+//   - Identifiers (ledger.go). No task, session or producer ID is issued twice, even by a cluster that replaces another.
+//   - Leases (ledger_leases.go). A session and its leases last as long as its heartbeats were promised, and the SDK cancels a handler
+//     by then. Two handlers of a task therefore overlap only after a lost lease.
+//   - Tasks (audit.go). An acknowledged enqueue or outcome is recorded once, for its own task, and a refused one is not recorded.
+//     Attempts, failures and worker deaths match what the workers reported. One partition quarantines no task.
+//   - Quorums (links.go, clients.go). A read sees all earlier changes. A member that cannot reach a quorum serves no read or write, and
+//     renews sessions only until its leader lease ends.
+//   - Members (members.go). A term has one leader, no member exits or diverges, and the feature level waits for every member.
+//   - Leaders (faults_leader.go). One follower cannot depose a leader, a stalled leader steps down, and requests do not wait for a
+//     replaced one.
+//   - Progress (run.go). After the last fault, all members recover, a silent session expires, and all tasks finish.
+package swarm
