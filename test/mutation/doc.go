@@ -4,8 +4,13 @@
 //	go run ./test/mutation                      run all mutants
 //	go run ./test/mutation lease disk           run those with "lease" or "disk" in their name
 //	go run ./test/mutation -test ./test/sim     see which mutants another test catches
+//	go run ./test/mutation -simulate 10m        measure which consensus and lease mutants the simulator's seeds catch
 //	go run ./test/mutation -build               only report mutants that no longer compile
 //	go run ./test/mutation -relocate            update patches whose lines or tests have moved to another file
+//
+// -simulate runs the seeds from -seed on, until one fails or the CPU time is used: first without a mutant, which must pass, and then with
+// each mutant that simulate.go lists. It prints the CPU time and the violation of each, and fails if fewer than 28 of the 37 are caught.
+// With names, it measures those mutants instead.
 //
 // A mutant is a patch in test/mutation/patches, named NNN-what-it-breaks.patch, with this header:
 //

@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // result is the outcome of a command.
 type result struct {
 	passed bool
 	output string
+	cpu    time.Duration // including that of its subprocesses
 }
 
 // empty reports whether a test command found no test.
@@ -87,7 +89,11 @@ func execute(ctx context.Context, dir string, env []string, program string, args
 	command := exec.CommandContext(ctx, program, args...)
 	command.Dir, command.Env = dir, append(os.Environ(), env...)
 	out, err := command.CombinedOutput()
-	return result{passed: err == nil, output: strings.TrimSpace(string(out))}
+	r := result{passed: err == nil, output: strings.TrimSpace(string(out))}
+	if state := command.ProcessState; state != nil {
+		r.cpu = state.UserTime() + state.SystemTime()
+	}
+	return r
 }
 
 // memo computes each key's result once, also for concurrent callers.

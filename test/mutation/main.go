@@ -9,12 +9,15 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 )
 
 type options struct {
 	names           []string // substrings of the names to select; empty selects all
 	test            string   // replaces the test of each mutant, unless it is empty
 	jobs            int
+	simulate        time.Duration // the CPU time of seeded runs for each mutant; 0 runs tests instead
+	seed            uint64
 	relocate, build bool
 }
 
@@ -24,6 +27,8 @@ func main() {
 	flag.BoolVar(&o.build, "build", false, "report the mutants that don't build, without running their tests")
 	flag.IntVar(&o.jobs, "jobs", 2*runtime.NumCPU(), "number of mutants to test concurrently")
 	flag.StringVar(&o.test, "test", "", "run go test with these arguments instead of each mutant's own test")
+	flag.DurationVar(&o.simulate, "simulate", 0, "give the simulator's seeds this much CPU time to catch each consensus and lease mutant")
+	flag.Uint64Var(&o.seed, "seed", 1, "the first seed of -simulate")
 	flag.Parse()
 	o.names = flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -40,6 +45,10 @@ func (o options) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	least := 0 // a selection only reports
+	if o.simulate > 0 && len(o.names) == 0 {
+		o.names, least = simulatedMutants(), leastSimulated
+	}
 	mutants = slices.DeleteFunc(mutants, func(m mutant) bool {
 		return len(o.names) > 0 && !slices.ContainsFunc(o.names, func(part string) bool { return strings.Contains(m.name, part) })
 	})
@@ -50,6 +59,9 @@ func (o options) run(ctx context.Context) error {
 		if o.test != "" {
 			mutants[i].test, mutants[i].survey = strings.Fields(o.test), true
 		}
+	}
+	if o.simulate > 0 {
+		return simulateAll(ctx, os.Stdout, ".", mutants, seededRuns(o.seed, o.simulate), least)
 	}
 	if o.relocate {
 		return relocateAll(ctx, ".", mutants)

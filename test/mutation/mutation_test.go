@@ -65,6 +65,29 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
+func TestMeasurementNeedsEnoughCatches(t *testing.T) {
+	module := filepath.Join("testdata", "module")
+	mutants, err := readMutants(filepath.Join(module, "patches"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for least, wantErr := range map[int]bool{1: false, 2: true} {
+		var out strings.Builder
+		err := simulateAll(t.Context(), &out, module, mutants[:2], mutants[0].test, least)
+		if (err != nil) != wantErr || !strings.Contains(out.String(), "1 of 2 mutants caught") {
+			t.Errorf("with at least %d, got %v and this output, want one catch:\n%s", least, err, &out)
+		}
+	}
+}
+
+func TestSimulatedMutantsExist(t *testing.T) {
+	for _, name := range simulatedMutants() {
+		if found, _ := filepath.Glob(filepath.Join("patches", name+"*")); len(found) != 1 {
+			t.Errorf("got the patches %q for %s, want one", found, name)
+		}
+	}
+}
+
 // TestPatchedFileIsRestored checks that a file is restored exactly, even if reversing the patch could put its deleted line in two places.
 func TestPatchedFileIsRestored(t *testing.T) {
 	tree := t.TempDir()
