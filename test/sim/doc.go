@@ -13,7 +13,7 @@
 //	})
 //
 // TestSeeds instead lets a seed choose the cluster, the load and the faults. Most seeds are short runs of package swarm, which lists its
-// faults and checks. Every 32nd seed runs the heavier loads of test/chaos on three members, with steps, workflows, backups and wrong clocks.
+// faults and checks. Every 16th seed runs the heavier loads of test/chaos on three members, with steps, workflows, backups and wrong clocks.
 //
 //	make sim SIM_FLAGS='-for 24h'       # 24 hours of fake time, one seed per core
 //	make sim SIM_FLAGS='-budget 10m'    # ten minutes of CPU time

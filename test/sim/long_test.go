@@ -54,7 +54,7 @@ func playForLong(t *testing.T) {
 func playInProcess(t *testing.T, seed uint64) (report chaos.Report, cpu time.Duration, err error) {
 	file := filepath.Join(t.TempDir(), "report.json")
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestSeeds$", "-seed="+strconv.FormatUint(seed, 10), "-report="+file)
-	child.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400") // a bubble rarely keeps more than one core busy, and its heap is small
+	child.Env = append(os.Environ(), "GOMAXPROCS=1") // a bubble rarely keeps more than one core busy
 	if output, err := child.CombinedOutput(); err != nil {
 		return report, 0, fmt.Errorf("%w\n%s", err, output)
 	}

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"testing"
 	"time"
 
@@ -22,16 +23,16 @@ var (
 	reportTo  = flag.String("report", "", "write the seed's report to this file; -for and -budget use it")
 )
 
-// Most seeds are runs of package swarm. Each multiple of chaosEvery runs all loads and faults of test/chaos instead, which costs about as
-// much as the seeds in between.
-const chaosEvery = 32
+// Most seeds are runs of package swarm. Each multiple of chaosEvery runs all loads and faults of test/chaos instead, which costs several
+// times as much.
+const chaosEvery = 16
 
 // runLength is the time for which a run of test/chaos at full pace injects faults.
-const runLength = 10 * time.Second
+const runLength = 5 * time.Second
 
 // shortSeeds are the seeds that run by default. They were chosen to differ: one, three and five members, replaced clusters, a held
-// feature level, and faults of links, members and workers. The last one runs test/chaos at its medium pace.
-var shortSeeds = []uint64{1, 3, 5, 7, 17, 20, 2 * chaosEvery}
+// feature level, and faults of links, members and workers. The last one runs test/chaos at full pace.
+var shortSeeds = []uint64{1, 3, 5, 7, 17, 20, chaosEvery}
 
 // settings are what a seed of test/chaos chooses besides the faults.
 type settings struct {
@@ -52,6 +53,11 @@ func settingsOf(seed uint64) settings {
 		s.heldLevel = task.LevelFeatures + random.Uint32N(task.SupportedLevel-task.LevelFeatures)
 	}
 	return s
+}
+
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // simulations allocate quickly, but their heaps are small
+	m.Run()
 }
 
 // TestSeeds runs the loads, faults and checks that seeds choose.
