@@ -44,7 +44,7 @@ func found(t *testing.T, size int, change func(*Config)) *testCluster {
 func (g *testCluster) restartFrom(dirs []string, changes ...func(*Config)) {
 	g.t.Helper()
 	g.stopAll()
-	time.Sleep(time.Millisecond)
+	pass(time.Millisecond)
 	for i, dir := range dirs {
 		g.restart(g.members[i], append(changes, func(c *Config) { c.DataDir = dir })...)
 	}

@@ -158,7 +158,7 @@ func TestAuditCountsBulkChanges(t *testing.T) {
 			m.correctPayload("once", ids[1:]...)
 		}
 		m.correctPayload("", ids...)
-		m.correctPayload("", ids[0], "00000000000ZZ")
+		m.correctPayload("", ids[0], "00Z00000000ZZ")
 		expect("correct", "300", "300", task.WrongState.Err().Error())
 
 		large := &pb.EditTasksRequest{}

@@ -29,7 +29,7 @@ func TestHTTPWritesOnEveryMember(t *testing.T) {
 			{"/v1/tasks", mine, "Authorization", "Bearer wrong", 401},
 			{"/v1/tasks", mine, "Grpc-Timeout", "soon", 400},
 			{"/v1/tasks", `{"tasks":[{"queue":"theirs"}]}`, "", "", 403},
-			{"/v1/tasks", `{"tasks":[{"queue":"mine","depends_on":["0000000000ZZZ"]}]}`, "", "", 403},
+			{"/v1/tasks", `{"tasks":[{"queue":"mine","depends_on":["00Z0000000ZZZ"]}]}`, "", "", 403},
 			{"/v1/tasks", `{"queue":"mine"}`, "", "", 400},
 			{"/v1/tasks", "", "", "", 400},
 			{"/v1/tasks", tooLarge, "", "", 413},

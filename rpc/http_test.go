@@ -116,7 +116,7 @@ func TestTaskLifecycleOverHTTP(t *testing.T) {
 		if got := m.json("GET", "/v1/workers", ""); len(got["workers"].([]any)) != 0 {
 			t.Errorf("workers %v", got)
 		}
-		if got := m.json("POST", "/v1/producers", `{"name": "x"}`); got["producer_id"] != "1" {
+		if got := m.json("POST", "/v1/producers", `{"name": "x"}`); got["producer_id"] != fmt.Sprint(m.producer()-1) {
 			t.Errorf("producer %v", got)
 		}
 	})

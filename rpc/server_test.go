@@ -71,6 +71,9 @@ func withSlowLog(n *raftfsm.Config, _ *Config) {
 	n.BeforeWrite = func() { time.Sleep(time.Millisecond) } // fixed wait: a simulated disk
 }
 
+// idsFromOne numbers tasks as a development server does, so that two clusters assign the same IDs.
+func idsFromOne(n *raftfsm.Config, _ *Config) { n.TaskIDsFromOne = true }
+
 // overTCP puts the member of a benchmark on the kernel's network.
 func overTCP(n *raftfsm.Config, c *Config) { n.Network, c.Network = nil, nil }
 

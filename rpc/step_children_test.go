@@ -121,7 +121,7 @@ func TestListStepsReadsAFinishedTaskOnce(t *testing.T) {
 
 // exportFamily returns a suspended parent and its two pending children, exported from a separate cluster.
 func exportFamily(t *testing.T) []*pb.Task {
-	from := start(t)
+	from := start(t, idsFromOne)
 	from.enqueue(&pb.NewTask{Queue: "q"})
 	l := from.leaseNext(from.session("q"))
 	from.record(l, childIn("good", "good"), childIn("bad", "bad"))
@@ -140,7 +140,8 @@ func TestImportOfChildrenInAnyOrder(t *testing.T) {
 		{"", "pPxgGbB"}, {"", "gGbBp"}, {"p", "pPgbBG"}, {"p", "gbpPGB"}, {"p", "gGbBp"}, {"gb", "pPbBgG"}, {"pgb", "gGpPbB"},
 	} {
 		t.Run(test.taken+"/"+test.events, func(t *testing.T) {
-			simulateMember(t, func(t *testing.T, m *member) {
+			simulate(t, func(t *testing.T) {
+				m := start(t, idsFromOne)
 				time.Sleep(time.Second) // an import recognizes a task by its ID and the time of its creation
 				if test.taken != "" {
 					for i, id := range m.enqueue(&pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}, &pb.NewTask{Queue: "other"}) {

@@ -203,7 +203,7 @@ func TestRetryFinishesACompensation(t *testing.T) {
 // TestExportAndImportKeepTheStepRules imports a task with every new kind of data, through the export format, where its ID is taken.
 func TestExportAndImportKeepTheStepRules(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		from, to := start(t), start(t)
+		from, to := start(t, idsFromOne), start(t, idsFromOne)
 		id := from.enqueue(&pb.NewTask{Queue: "q"})[0]
 		to.enqueue(&pb.NewTask{Queue: "other"})
 		l := from.leaseNext(from.session("q"))

@@ -259,7 +259,7 @@ func TestInvalidImportsAreRejected(t *testing.T) {
 // ID.
 func TestImportFromAnotherCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		from, to := start(t), start(t)
+		from, to := start(t, idsFromOne), start(t, idsFromOne)
 		later := func(kind string, more ...string) *pb.NewTask {
 			return &pb.NewTask{Queue: "q", Kind: kind, DelaySeconds: 3600, DependsOn: more}
 		}

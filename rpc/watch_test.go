@@ -362,7 +362,7 @@ func TestWatchAcrossLeaders(t *testing.T) {
 					t.Error(err)
 				}
 				for _, e := range events {
-					want = append(want, e.Position.String()+" "+e.ID.String())
+					want = append(want, x.Marked(e.Position).String()+" "+e.ID.String())
 				}
 			})
 			// The member may have started from a snapshot.

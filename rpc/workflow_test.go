@@ -242,7 +242,8 @@ func TestGraphRuns(t *testing.T) {
 
 // A retried request is applied once, a blocked task's explanation names its parents, and a cancelled workflow ends.
 func TestWorkflowCancel(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, idsFromOne)
 		req := &pb.EnqueueGraphRequest{RequestId: "once", Tasks: []*pb.NewTask{step("a"), step("b"), step("c", "a", "!b")}}
 		var ids []string
 		for range 2 {

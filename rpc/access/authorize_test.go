@@ -151,7 +151,7 @@ func TestUnresolvableReferences(t *testing.T) {
 			c.expect(codes.NotFound, c.root, method, `{"id":%q}`, next)
 		}
 		c.expect(codes.PermissionDenied, billing, "Enqueue", `{"tasks":[{"queue":"billing.in", "depends_on":[%q]}]}`, next)
-		c.expect(codes.PermissionDenied, billing, "CloseSession", `{"session_id":1}`)
+		c.expect(codes.PermissionDenied, billing, "CloseSession", `{"session_id":%d}`, 1<<52)
 		c.expect(codes.PermissionDenied, billing, "StartOperation", `{"action":"delete"}`)
 		c.expect(codes.PermissionDenied, billing, "StartOperation", `{"action":"delete", "selection":{}}`)
 		if audit := c.do(c.root, "ListAudit", `{}`); strings.Contains(string(audit), "start operation") {

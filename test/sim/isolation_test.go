@@ -25,7 +25,7 @@ func (u unary) die(started []*pb.LeasedTask) {
 	if _, err := u.Exchange(u.t.Context(), req); err != nil {
 		u.t.Fatal(err)
 	}
-	time.Sleep(31 * time.Second)
+	time.Sleep(31 * time.Second) // fixed wait: the caller runs in fake time
 }
 
 // TestOneKillIsolatesNoTask kills a worker twice. Only the second kill makes its tasks run one at a time.
