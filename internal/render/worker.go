@@ -2,6 +2,7 @@ package render
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -61,7 +62,8 @@ func Workers(now time.Time) func(*Table, []Worker) {
 		t.Head("session", "worker", "state", "pool", "queues", "kinds", "running", "connected", "last heartbeat", "failed", "labels")
 		for i := range page {
 			w := &page[i]
-			t.Row(w.SessionID, w.WorkerID, w.State, orDash(w.Pool), w.queues(), orDash(strings.Join(w.Kinds, ",")), w.Running,
+			session := strconv.FormatUint(w.SessionID, 10) // a number would be aligned right, and indent the header
+			t.Row(session, w.WorkerID, w.State, orDash(w.Pool), w.queues(), orDash(strings.Join(w.Kinds, ",")), w.Running,
 				age(w.OpenedAt, now), age(w.HeartbeatAt, now), w.Outcomes.failures(), orDash(labels(w.Labels)))
 		}
 	}
