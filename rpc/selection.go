@@ -131,7 +131,7 @@ func (s *search) step(ctx context.Context, next func(read raftfsm.Reader) error)
 		return s.node.Read(ctx, s.stale || s.began, func(v *raftfsm.View) error {
 			s.scan.Now = max(s.scan.Now, v.Now())
 			if !s.began {
-				s.began, s.from = true, v.Position()
+				s.began, s.from = true, v.WatchPosition()
 			}
 			return fn(v)
 		})

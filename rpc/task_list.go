@@ -84,7 +84,7 @@ func (s *taskService) listTasks(ctx context.Context, req *pb.ListTasksRequest) (
 	}
 	err = s.node.Read(ctx, req.GetStale(), func(v *raftfsm.View) error {
 		p := &page{listing: l}
-		out.Position = v.Position().String()
+		out.Position = v.WatchPosition().String()
 		if l.finished {
 			err = p.readFinished(v)
 		} else {

@@ -117,7 +117,7 @@ func (p *page) readNewest(ctx context.Context, n node.Reader, stale bool) error 
 	begin := time.Now()
 	var all []*historyCursor
 	if err := n.Read(ctx, stale, func(v *raftfsm.View) error {
-		p.from, p.now = v.Position(), max(p.now, v.Now())
+		p.from, p.now = v.WatchPosition(), max(p.now, v.Now())
 		for _, q := range v.Queues("", math.MaxInt) {
 			if q.History.Next > q.History.First && p.selectsQueue(q.Name) {
 				all = append(all, &historyCursor{queue: q.Number, first: q.History.First, before: q.History.Next})

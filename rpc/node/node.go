@@ -201,7 +201,7 @@ func ReadTask(ctx context.Context, n Reader, id task.ID, stale bool) (t task.Tas
 		if err := permit.From(ctx).Task(v, id); err != nil {
 			return err
 		}
-		at = v.Position()
+		at = v.WatchPosition()
 		var ok bool
 		if t, ok, err = v.Task(id); err != nil {
 			return err

@@ -55,8 +55,8 @@ func (v *View) takeDisk() (*store.View, error) {
 // Index returns the index of the last log entry that the view includes.
 func (v *View) Index() uint64 { return v.index }
 
-// Position returns the position from which a watch receives the changes after the view.
-func (v *View) Position() task.Position { return v.Marked(task.EndOf(v.index)) }
+// WatchPosition returns the position from which a watch receives the changes after the view.
+func (v *View) WatchPosition() task.Position { return v.Marked(task.EndOf(v.index)) }
 
 // Task returns a live or finished task with its payload. It returns false if the task does not exist or has been trimmed from the history,
 // and store.ErrCorrupt if the data on disk is damaged.

@@ -262,7 +262,7 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 		return append(held, &pb.Reason{Code: workersBusy, Message: fmt.Sprintf(
 			"is waiting because the other workers of queue %s (%d) are at capacity", t.Queue, others)})
 	}
-	place, ok := v.Machine.Position(t.ID, maxPosition)
+	place, ok := v.Position(t.ID, maxPosition)
 	turn := ok && (place.Ahead > 0 || place.Keys > 1 && len(held) == 0)
 	out := held
 	if turn {
