@@ -25,6 +25,9 @@ func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksReques
 	if err != nil {
 		return nil, err
 	}
+	if err := s.advanceTimeFor(ctx, call); err != nil {
+		return nil, err
+	}
 	for part, rest := 0, call.order; len(rest) > 0; part++ {
 		n := call.nextPart(rest)
 		if err := s.importPart(ctx, call, part, rest[:n]); err != nil {
@@ -33,6 +36,21 @@ func (s *taskService) ImportTasks(ctx context.Context, req *pb.ImportTasksReques
 		rest = rest[n:]
 	}
 	return &pb.ImportTasksResponse{Results: call.results}, nil
+}
+
+// advanceTimeFor commits an empty command if an imported ID seems to be ahead of the clock. The state time of an idle cluster is that of
+// its last entry.
+func (s *taskService) advanceTimeFor(ctx context.Context, c *importCall) error {
+	ahead := false
+	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		ahead = slices.ContainsFunc(c.order, func(i int) bool { return v.IsAhead(c.tasks[i].ID) })
+		return nil
+	})
+	if err != nil || !ahead {
+		return err
+	}
+	_, err = node.Submit(node.Noted(ctx), s.node, []task.Command{&task.AdvanceCounters{}}, false)
+	return err
 }
 
 // importCall is a validated ImportTasks request.

@@ -5,8 +5,9 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// assignID sets the ID that an imported task has, or will get, in this cluster. That is its original ID, unless an unrelated task has it.
-// It sets t.Found to the state of the existing task with that ID, if any. It returns false if unrelated tasks have all the candidate IDs.
+// assignID sets the ID that an imported task has, or will get, in this cluster. That is its original ID, unless an unrelated task has it
+// or it is ahead of the clock. It sets t.Found to the state of the existing task with that ID, if any. It returns false if unrelated tasks
+// have all the candidate IDs.
 func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 	own, free := t.ID, task.ID(0)
 	for n := 0; n <= task.Places; n++ {
@@ -23,7 +24,7 @@ func assignID(v *raftfsm.View, t *task.ImportedTask) (bool, error) {
 			return true, nil
 		case ok && n == 0:
 			t.Found = there.State
-		case !ok && free == 0:
+		case !ok && free == 0 && (n > 0 || !v.IsAhead(id)):
 			free = id
 		}
 	}

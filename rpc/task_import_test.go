@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/raftfsm"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
@@ -249,6 +252,33 @@ func TestInvalidImportsAreRejected(t *testing.T) {
 			_, err := m.tasks.ImportTasks(m.ctx(), req)
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
 				t.Errorf("want %q, got %v", want, err)
+			}
+		}
+	})
+}
+
+// TestImportOfIDsThatFollowTheClock imports into a cluster that has been idle for a day. One task is from a cluster that elected a leader
+// just now, and the other from a cluster whose clock was once years ahead.
+func TestImportOfIDsThatFollowTheClock(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var offset atomic.Int64
+		offset.Store(int64(20 * 365 * 24 * time.Hour)) // IDs of the year 2000 would be in the range of alternative IDs
+		clock := func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
+		m := start(t, func(n *raftfsm.Config, c *Config) { n.Now, c.Now = clock, clock })
+		idAt := func(at time.Time) string { return task.ID(at.Unix() << 20).String() }
+		offset.Add(int64(24 * time.Hour))
+		now := clock()
+		var tasks []*pb.Task
+		for _, at := range []time.Time{now, now.AddDate(9, 0, 0)} {
+			tasks = append(tasks, &pb.Task{Id: idAt(at), Queue: "q", State: pb.Task_pending, EnqueuedAt: timestamppb.New(now.Add(-time.Minute))})
+		}
+		for _, c := range []struct {
+			dry  bool
+			want string
+		}{{true, " "}, {false, " "}, {false, "task_exists task_exists"}} {
+			got := m.importTasks(&pb.ImportTasksRequest{Tasks: tasks, DryRun: c.dry})
+			if strings.Join(importReasons(got), " ") != c.want || got[0].GetNewId() != "" || got[1].GetNewId() == "" {
+				t.Errorf("got %v, want the reasons %q, and a new ID only for the second task", got, c.want)
 			}
 		}
 	})

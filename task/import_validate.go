@@ -53,6 +53,10 @@ func (m *Machine) admitID(id ID) Code {
 	return OK
 }
 
+// IsAhead reports whether an ID is too high to import only because of the time. Either the cluster that assigned it had a clock that was
+// ahead, or this one has applied no entry for a while.
+func (m *Machine) IsAhead(id ID) bool { return id != 0 && id < 1<<52 && m.admitID(id) != OK }
+
 // admitImport validates the task's own fields and checks that its queues can accept it.
 func (m *Machine) admitImport(t *ImportedTask, admit queueAdmission) Code {
 	if len(t.Payload) > maxPayload || !t.validSteps(&m.bounds) || !importable(t.State) || t.State == DeadLetter && t.Reason == NoReason {
