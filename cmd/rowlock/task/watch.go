@@ -21,7 +21,7 @@ func watchCommand(p *cli.Program) *cobra.Command {
 The command prints one event per line until you press Ctrl-C or it reaches --count. It reconnects if a member
 stops. With -o json, each event includes a position that you can pass to --after. '--after oldest' starts at
 the oldest event that the member has retained.`,
-		Example: "  rowlock task watch --queue mail\n  rowlock task watch --state dead_letter -o json\n  rowlock task watch 000000000001A --after 1234",
+		Example: "  rowlock task watch --queue mail\n  rowlock task watch --state dead_letter -o json\n  rowlock task watch 000000000001A --after oldest",
 		Args:    cli.Args(0, -1),
 	}
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
