@@ -9,15 +9,16 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// foundersTimeout is how long the leader of a new cluster waits for all members to report their feature levels. It then serves at the
-// lowest level, because a cluster must be available while a minority is down.
-const foundersTimeout = 5 * time.Second
+// reportsTimeout is how long the first leader after a start waits for all members to report their feature levels. It then serves at the
+// current level, because a cluster must be available while a minority is down.
+const reportsTimeout = 5 * time.Second
 
 // prepare commits the entries that must precede the requests of a term. It raises the feature level if it can, and then moves the counters
 // past the values that a predecessor of this cluster may have issued; see task.LevelClockIDs. It returns false if the term ends first.
 func (l *leadership) prepare(ctx context.Context, term uint64) bool {
-	if l.replica.level() == task.BaseLevel && l.isNew() {
-		l.leveler.awaitReports(ctx, foundersTimeout)
+	// A successor in a failover does not wait, because the previous leader is probably down.
+	if l.replica.level() < task.LevelClockIDs && l.leveler.supported >= task.LevelClockIDs && l.leaders() <= 1 {
+		l.leveler.awaitReports(ctx, reportsTimeout)
 	}
 	for l.raft.State() == raft.Leader && l.raft.CurrentTerm() == term {
 		err := l.leveler.raiseWith(func(c task.Command) error { return l.proposer.proposeEarly(ctx, c) })

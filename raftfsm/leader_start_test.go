@@ -133,8 +133,6 @@ func TestCopiedDirectoriesReuseNoID(t *testing.T) {
 			earlier := copied
 			for _, dirs := range [][]string{g.copyDirs(), g.copyDirs(), g.copyDirs()} {
 				g.restartFrom(dirs, supporting(task.SupportedLevel))
-				eventually(t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
-				pass(time.Millisecond)
 				got := g.issue()
 				requireLaterIDs(t, got, earlier)
 				if got.LastToken != copied.LastToken+1 {
@@ -144,6 +142,26 @@ func TestCopiedDirectoriesReuseNoID(t *testing.T) {
 			}
 		}))
 	}
+}
+
+func TestRollingUpgradeRaisesIDsButNotTokens(t *testing.T) {
+	simulateCluster(t, 3, supporting(task.LevelClockIDs-1), func(t *testing.T, g *testCluster) {
+		before := g.issue()
+		for _, m := range g.running() {
+			began := time.Now()
+			m.close(t)
+			g.issue()
+			if took := time.Since(began); took >= reportsTimeout {
+				t.Errorf("the failover took %s, want less than the wait for a member that is down", took)
+			}
+			wait(t, g.restart(m, supporting(task.SupportedLevel)).Ready())
+		}
+		eventually(t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
+		pass(time.Millisecond)
+		if got := g.issue(); got.NextID < before.NextID+task.SpareIDs || got.LastToken != before.LastToken+4 {
+			t.Errorf("got %+v after %+v, want IDs that follow the clock, and consecutive tokens", got, before)
+		}
+	})
 }
 
 func TestRestoresWithinOneSecondReuseNoID(t *testing.T) {

@@ -24,6 +24,7 @@ type leaderWatch struct {
 
 	contact func() contact
 	silent  atomic.Bool
+	leaders atomic.Int64 // how often this process has learned of a leader, including itself
 	lost    chan contact // receives the last contact once per silence that reaches lostAfter
 
 	mu      sync.Mutex // guards changed
@@ -57,11 +58,17 @@ func (w *leaderWatch) observe(r *raft.Raft) {
 		return contact{}
 	}
 	r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
-		if _, ok := o.Data.(raft.LeaderObservation); ok {
+		if seen, ok := o.Data.(raft.LeaderObservation); ok {
+			if seen.LeaderID != "" {
+				w.leaders.Add(1)
+			}
 			w.announce()
 		}
 		return false
 	}))
+	if w.contact().leader != "" { // raft was running before the observer
+		w.leaders.Add(1)
+	}
 }
 
 // next returns a channel that the next announcement closes.

@@ -168,7 +168,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 		replica: n.replica, proposer: n.proposer, clock: clk, ticker: clock.NewTicker(clk, ownWork, nil), sessions: sessions,
 		lease: lease, fatal: n.fatal, logger: c.Logger, stepDown: n.stepDown, pilot: pilot{n}.run, announce: n.leaderWatch.announce,
 		notify: make(chan bool, notifyBuffer), first: make(chan struct{}), holdTimers: c.HoldTimers, clocks: n.clockMonitor,
-		taskIDsFromOne: c.TaskIDsFromOne,
+		taskIDsFromOne: c.TaskIDsFromOne, leaders: n.leaderWatch.leaders.Load,
 	}
 	dueTicks := n.memory.limitTicks(calendar.New(clk.Now, n.replica.read, c.Logger).Commands)
 	n.leadership.scheduleTicker = clock.NewTicker(clk, ownWork, n.quotas.delayTicks(dueTicks))
