@@ -41,6 +41,8 @@ type Step struct {
 	Backoff *bool `json:"backoff,omitempty"`
 	// Supplied reports that the step's result came from CompleteStep.
 	Supplied bool `json:"supplied,omitempty"`
+	// SaveNumber is the number of the checkpoint's stored save within the run that made it, or 0 if the worker did not report it.
+	SaveNumber uint64 `json:"save_number,omitempty"`
 	// ErrorDetail holds the type, fields and causes of a step's error, from which a replay rebuilds it.
 	ErrorDetail []byte `json:"error_detail,omitempty"`
 	// Provisional reports that no work is known to depend on the entry's failure or timeout, so a retry may undo it. Reopened reports that a

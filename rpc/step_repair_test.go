@@ -153,6 +153,31 @@ func TestMarksOfEntriesSurviveAnImport(t *testing.T) {
 	})
 }
 
+func TestSaveNumberSurvivesAnImportAndARetry(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		session := m.session("q")
+		l := m.leaseNew(session)
+		id := l.GetId()
+		expect := func(when string, entries []*pb.JournalEntry) {
+			if len(entries) == 0 || entries[0].GetSaveNumber() != 7 || len(entries[0].GetValue()) != 400 {
+				t.Fatalf("after %s: got %v, want a checkpoint with its value and the save number 7", when, entries)
+			}
+		}
+		m.expectWrite(l, `"kind":"step","name":"a","save_number":1`, "save_number applies only to a checkpoint")
+		save := &pb.JournalWrite{Kind: pb.JournalEntry_checkpoint, Name: "status", Value: make([]byte, 400), SaveNumber: 7}
+		m.record(l, save, stepOf("mail", nil))
+		m.backOff(l, 1)
+		exported := m.get(id)
+		m.delete(id)
+		m.importTasks(&pb.ImportTasksRequest{Tasks: []*pb.Task{exported}})
+		l = m.leaseNext(session)
+		expect("an import", l.GetJournal().GetEntries())
+		m.completeWith(l, nil)
+		m.must(m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: l.GetId(), Name: "mail"}))
+		expect("a retry of the finished task", m.leaseNext(session).GetJournal().GetEntries())
+	})
+}
+
 func TestCompleteStepOverHTTP(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		session := m.session("q")
@@ -251,7 +276,10 @@ func TestStepRepairsBelowTheirLevel(t *testing.T) {
 			t.Errorf("a bulk retry matched %d tasks, want none", matched)
 		}
 		l = m.leaseNew(session)
-		m.record(l, stepOf("a", nil))
+		got := m.record(l, stepOf("a", nil), &pb.JournalWrite{Kind: pb.JournalEntry_checkpoint, Name: "status", SaveNumber: 2})
+		if got[1].SaveNumber != nil {
+			t.Errorf("got %v, want a checkpoint without a save number", got[1])
+		}
 		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: l.GetId(), Token: l.GetToken(), MissedSteps: []string{"a"}}))
 	})
 }

@@ -168,7 +168,8 @@ const (
 	// entryReopened: a retry wants this failed step to run again. For a child, see Machine.undoChildFailure.
 	entryReopened
 	// entryExtended: a uint32 length and an extension follow the name. It is the envelope of a signal or message, the candidates of a race,
-	// plainSleep, or the beginning of a step's error text, which the history keeps even if the error's detail is large.
+	// plainSleep, a checkpoint's save number, or the beginning of a step's error text, which the history keeps even if the error's detail
+	// is large.
 	entryExtended
 
 	// The remaining bits hold an entryMark.
@@ -241,6 +242,15 @@ func (e entry) extended(extension []byte) entry {
 	}
 	out[entryFlags] |= entryExtended
 	return append(binary.LittleEndian.AppendUint32(out, uint32(len(extension))), extension...)
+}
+
+// encodeSaveNumber returns the extension of a checkpoint that has a save number.
+func encodeSaveNumber(n uint64) []byte { return binary.AppendUvarint(nil, n) }
+
+// saveNumber returns the save number of a checkpoint, or 0 if it has none.
+func (e entry) saveNumber() uint64 {
+	n, _ := binary.Uvarint(e.extension())
+	return n
 }
 
 // extensionSize returns how much an extension of n bytes adds to an entry.

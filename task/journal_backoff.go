@@ -9,7 +9,7 @@ import (
 // records the step's result or its final failure removes both. A sleep with such a name is a backoff unless its worker said otherwise.
 
 // LevelStepRepairs is the feature level from which a retry ends the backoffs of steps, and a canary counts their failures. It introduces
-// CompleteStep, JournalWrite.PlainSleep and Outcome.MissedSteps.
+// CompleteStep, JournalWrite.PlainSleep, JournalWrite.SaveNumber and Outcome.MissedSteps.
 const LevelStepRepairs = level9
 
 // retrySuffix ends the name of a backoff.

@@ -50,6 +50,9 @@ type JournalWrite struct {
 	Attempt uint32
 	// PlainSleep means that a sleep is not a step's backoff, although NamesBackoff accepts it. It requires LevelStepRepairs.
 	PlainSleep bool
+	// SaveNumber is the number of a checkpoint's save within the handler's run, or 0. Only workers interpret it. It requires
+	// LevelStepRepairs.
+	SaveNumber uint64
 }
 
 // MaxErrorDetail is the size of the detail of a step's error.
@@ -65,14 +68,14 @@ type WriteNotes struct {
 // UsesStepRules reports whether the write requires LevelStepRules.
 func (w *JournalWrite) UsesStepRules() bool {
 	return w.ConfirmsFailures || w.Kind > EntryChild || w.Reopen != ReopenNever || w.Keep || w.Until != 0 || w.Interrupt ||
-		w.Run || w.Stopped || w.Attempt != 0 || w.PlainSleep ||
+		w.Run || w.Stopped || w.Attempt != 0 || w.PlainSleep || w.SaveNumber != 0 ||
 		len(w.Detail)+len(w.Confirm)+len(w.ForgetPrefix)+len(w.Mailbox)+len(w.Candidates) > 0
 }
 
 // Level returns the lowest feature level that has the write's fields, apart from those of its child.
 func (w *JournalWrite) Level() uint32 {
 	switch {
-	case w.PlainSleep:
+	case w.PlainSleep || w.SaveNumber != 0:
 		return LevelStepRepairs
 	case w.Attempt != 0:
 		return LevelStepAttempts
@@ -187,8 +190,12 @@ func (c *WriteJournal) encode(b []byte) []byte {
 		w := &c.Writes[i]
 		b = appendNumbers(appendNumbers(append(appendBytes(b, w.Detail), byte(w.Reopen)), w.Confirm), w.Candidates)
 		b = appendInt(appendBytes(appendBytes(b, w.ForgetPrefix), w.Mailbox), w.Until)
-		if b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped, w.Attempt != 0, w.PlainSleep); w.Attempt != 0 {
+		b = appendFlags(b, w.ConfirmsFailures, w.Keep, w.Interrupt, w.Run, w.Stopped, w.Attempt != 0, w.PlainSleep, w.SaveNumber != 0)
+		if w.Attempt != 0 {
 			b = appendUint(b, uint64(w.Attempt))
+		}
+		if w.SaveNumber != 0 {
+			b = appendUint(b, w.SaveNumber)
 		}
 	}
 	return b
@@ -233,9 +240,13 @@ func (c *WriteJournal) decode(r *reader) {
 		w := &c.Writes[i]
 		w.Detail, w.Reopen, w.Confirm, w.Candidates = r.bytes(), Reopen(r.byteMax(byte(ReopenByOperator))), r.numbers(), r.numbers()
 		w.ForgetPrefix, w.Mailbox, w.Until = r.string(), r.string(), r.int()
-		var hasAttempt bool
-		if r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped, &hasAttempt, &w.PlainSleep); hasAttempt {
+		var hasAttempt, hasSaveNumber bool
+		r.flags(&w.ConfirmsFailures, &w.Keep, &w.Interrupt, &w.Run, &w.Stopped, &hasAttempt, &w.PlainSleep, &hasSaveNumber)
+		if hasAttempt {
 			w.Attempt = r.number()
+		}
+		if hasSaveNumber {
+			w.SaveNumber = r.uint()
 		}
 	}
 }
@@ -364,19 +375,22 @@ func (t *NewTask) readStepRules(r *reader) {
 
 // usesStepRepairs reports whether a new task requires LevelStepRepairs.
 func (t *NewTask) usesStepRepairs() bool {
-	return slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.PlainSleep || e.Supplied })
+	return slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.PlainSleep || e.Supplied || e.SaveNumber != 0 })
 }
 
 // appendStepRepairs encodes the fields of a new task's entries that LevelStepRepairs adds.
 func (t *NewTask) appendStepRepairs(b []byte) []byte {
 	for i := range t.Steps {
-		b = appendFlags(b, t.Steps[i].PlainSleep, t.Steps[i].Supplied)
+		e := &t.Steps[i]
+		b = appendUint(appendFlags(b, e.PlainSleep, e.Supplied), e.SaveNumber)
 	}
 	return b
 }
 
 func (t *NewTask) readStepRepairs(r *reader) {
 	for i := range t.Steps {
-		r.flags(&t.Steps[i].PlainSleep, &t.Steps[i].Supplied)
+		e := &t.Steps[i]
+		r.flags(&e.PlainSleep, &e.Supplied)
+		e.SaveNumber = r.uint()
 	}
 }

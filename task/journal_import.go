@@ -47,7 +47,7 @@ func (e *JournalEntry) validRules() bool {
 	return (len(e.Candidates) > 0) == (e.Kind == EntryRace) && (e.Kind != EntryMessage || e.State == EntryDone) &&
 		(e.Mailbox == "" || e.Kind == EntrySignal && len(e.Mailbox) <= MaxEntryName) &&
 		e.Attempt <= MaxStepAttempt && (!e.PlainSleep || NamesBackoff(e.Kind, e.Name)) &&
-		(!e.Supplied || e.Kind == EntryStep && e.State == EntryDone) &&
+		(!e.Supplied || e.Kind == EntryStep && e.State == EntryDone) && (e.SaveNumber == 0 || e.Kind == EntryCheckpoint) &&
 		(e.DetailLen == 0 && !e.Run && e.Attempt == 0 || e.Kind == EntryStep && e.State == EntryFailed && int(e.DetailLen) < max(len(e.Value), 1))
 }
 
@@ -62,6 +62,8 @@ func (e *JournalEntry) extension(j journal) []byte {
 		return j.errorStart(e.Value[:len(e.Value)-int(e.DetailLen)])
 	case e.PlainSleep:
 		return []byte(plainSleep)
+	case e.SaveNumber != 0:
+		return encodeSaveNumber(e.SaveNumber)
 	}
 	return nil
 }
@@ -140,7 +142,7 @@ func (t *NewTask) LimitTo(level uint32) {
 	t.Steps = slices.Clone(t.Steps)
 	for i := range t.Steps {
 		e := &t.Steps[i]
-		if e.PlainSleep, e.Supplied = false, false; level >= LevelStepAttempts {
+		if e.PlainSleep, e.Supplied, e.SaveNumber = false, false, 0; level >= LevelStepAttempts {
 			continue
 		}
 		if e.Attempt != 0 && !e.Omitted {

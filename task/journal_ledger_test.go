@@ -166,6 +166,10 @@ func (m *ruleModel) randomWrite() task.JournalWrite {
 		if w.Failed && m.group.replicas[0].machine.FeatureLevel() >= task.LevelStepAttempts {
 			w.Attempt = m.random.Uint32N(3)
 		}
+	case task.EntryCheckpoint:
+		if m.repairs() {
+			w.SaveNumber = m.random.Uint64N(3)
+		}
 	case task.EntrySleep:
 		w.Duration, w.Name = task.Duration(m.random.IntN(4))*second, w.Name+strings.Repeat(" (retry)", m.random.IntN(2))
 		w.PlainSleep = m.repairs() && task.NamesBackoff(w.Kind, w.Name) && m.oneIn(4)
@@ -387,6 +391,8 @@ func TestStepRepairCommandsRoundTrip(t *testing.T) {
 		commands := []task.Command{
 			&task.CompleteStep{ID: task.ID(m.random.Uint64()), Name: m.name(), Result: m.value()},
 			&task.WriteJournal{Writes: []task.JournalWrite{{}, {PlainSleep: true, Attempt: m.random.Uint32N(3)}}},
+			&task.WriteJournal{Writes: []task.JournalWrite{{SaveNumber: m.random.Uint64() | 1, Attempt: m.random.Uint32N(3)}, {}}},
+			&task.Enqueue{Tasks: []task.NewTask{{Queue: m.name(), Steps: []task.JournalEntry{{Name: m.name(), SaveNumber: m.random.Uint64() | 1}}}}},
 			&task.Finish{Outcomes: []task.Outcome{
 				{Kind: task.OutcomeComplete, Data: m.value()},
 				{Kind: task.OutcomeSuspend, First: m.oneIn(2), MissedSteps: []string{m.name(), string(m.value())}},

@@ -166,6 +166,22 @@ func TestCheckpointKeepsLoopsWithinTheLimit(t *testing.T) {
 	same(t, "too many entries", []any{code, s.machine().LiveTasks()}, []any{task.JournalFull, 1})
 }
 
+// TestSaveNumberBelongsToTheStoredValue also restarts the replica after each write.
+func TestSaveNumberBelongsToTheStoredValue(t *testing.T) {
+	s := newStepping(t)
+	l := s.begin(task.NewTask{})
+	save := task.JournalWrite{Kind: task.EntryCheckpoint, Name: "status", Value: []byte("a"), Revision: 1, SaveNumber: 1}
+	s.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRepairs - 1})
+	_, code := s.try(l, save)
+	same(t, "code below the level", code, task.Invalid)
+	s.apply(&task.RaiseFeatureLevel{Level: task.LevelStepRepairs})
+	for _, c := range []struct{ revision, number, want uint64 }{{1, 300, 300}, {1, 2, 300}, {2, 1, 1}, {3, 0, 0}} {
+		save.Revision, save.SaveNumber = c.revision, c.number
+		s.try(l, save)
+		same(t, fmt.Sprint("save number after ", c), s.replicas[0].journal(t, l.ID)[0].SaveNumber, c.want)
+	}
+}
+
 func TestSignals(t *testing.T) {
 	s := newStepping(t)
 	id := s.add(task.NewTask{Queue: "q", UniqueKey: "order"})

@@ -47,6 +47,7 @@ type JournalEntry struct {
 	Attempt     uint32 // as in JournalWrite; requires LevelStepAttempts
 	PlainSleep  bool   // as in JournalWrite; requires LevelStepRepairs
 	Supplied    bool   // the result came from CompleteStep; likewise
+	SaveNumber  uint64 // as in JournalWrite; likewise
 
 	sum    uint32 // checksum of the value, if OnDisk is set
 	origin uint32 // the number in the value's key, if that is not Number
@@ -142,7 +143,7 @@ func (j journal) view(e entry) JournalEntry {
 		out.FinishedAt = 0
 	}
 	if e.kind() == EntryCheckpoint {
-		out.Revision = e.ref()
+		out.Revision, out.SaveNumber = e.ref(), e.saveNumber()
 	}
 	if e.failed() {
 		out.DetailLen, out.Provisional, out.Run, out.Attempt = uint32(e.detailLen()), j.provisional(e), e.failedInRun(), e.attempt()

@@ -234,7 +234,7 @@ func (w *JournalWrite) validRules() bool {
 		(w.Reopen == ReopenNever || failure) && (w.Mailbox == "" || w.Kind == EntrySignal) && (w.Until == 0 || w.Kind == EntrySleep) &&
 		(!w.Interrupt || w.Kind == EntryStep && !w.Failed) && (!w.Stopped || w.Interrupt) && (!w.Run || failure || w.Interrupt) &&
 		max(len(w.Mailbox), len(w.ForgetPrefix)) <= MaxEntryName && (w.Attempt == 0 || failure && w.Attempt <= MaxStepAttempt) &&
-		(!w.PlainSleep || NamesBackoff(w.Kind, w.Name))
+		(!w.PlainSleep || NamesBackoff(w.Kind, w.Name)) && (w.SaveNumber == 0 || w.Kind == EntryCheckpoint)
 }
 
 // extension returns the extension of the entry that w adds to j.
@@ -248,6 +248,8 @@ func (w *JournalWrite) extension(j journal) []byte {
 		return j.errorStart(w.Value)
 	case w.PlainSleep:
 		return []byte(plainSleep)
+	case w.SaveNumber != 0:
+		return encodeSaveNumber(w.SaveNumber)
 	}
 	return nil
 }

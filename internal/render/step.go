@@ -56,6 +56,7 @@ type Step struct {
 	Attempt       uint32   `json:"attempt,omitempty"`
 	Backoff       *bool    `json:"backoff,omitempty"`
 	Supplied      bool     `json:"supplied,omitempty"`
+	SaveNumber    uint64   `json:"save_number,omitempty"`
 }
 
 // NewSteps converts the entries of a journal.

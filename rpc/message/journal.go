@@ -63,7 +63,7 @@ func ViewEntry(e *task.JournalEntry) *pb.JournalEntry {
 		Provisional: e.Provisional, Reopened: e.Reopened, Interrupted: e.Interrupted, Mailbox: e.Mailbox, Candidates: e.Candidates,
 		Confirmed: ifSet(e.Confirmed), ByOperator: ifSet(e.ByOperator), Keep: ifSet(e.Keep),
 		MessageDigest: ifSet(e.Digest), Starts: ifSet(e.Starts), Run: ifSet(e.Run), Attempt: ifSet(e.Attempt),
-		Supplied: ifSet(e.Supplied),
+		Supplied: ifSet(e.Supplied), SaveNumber: ifSet(e.SaveNumber),
 	}
 	if task.NamesBackoff(e.Kind, e.Name) {
 		out.Backoff = new(!e.PlainSleep)
@@ -160,7 +160,7 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 	w.ForgetPrefix = in.GetForgetPrefix()
 	w.Mailbox, w.Candidates, w.Keep, w.Interrupt = in.GetMailbox(), in.GetCandidates(), in.GetKeep(), in.GetInterrupt()
 	w.Run, w.Stopped, w.Attempt = in.GetRun(), in.GetStopped(), in.GetAttempt()
-	w.PlainSleep = isPlainSleep(w.Kind, w.Name, in.Backoff)
+	w.PlainSleep, w.SaveNumber = isPlainSleep(w.Kind, w.Name, in.Backoff), in.GetSaveNumber()
 	reopen := slices.Index(reopens[:], in.GetReopen())
 	switch w.Reopen = task.Reopen(max(reopen, 0)); {
 	case w.Kind == task.EntryMessage:
@@ -181,6 +181,8 @@ func stepRules(w *task.JournalWrite, in *pb.JournalWrite) (err error) {
 		return fault.Invalid("attempt applies only to a step with an error, and is at most %d", task.MaxStepAttempt)
 	case in.GetBackoff() && !task.NamesBackoff(w.Kind, w.Name):
 		return fault.Invalid("backoff applies only to a sleep named \"NAME (retry)\", where NAME is the step's name")
+	case w.SaveNumber != 0 && w.Kind != task.EntryCheckpoint:
+		return fault.Invalid("save_number applies only to a checkpoint")
 	case w.Mailbox != "" && (w.Kind != task.EntrySignal || CheckEntryName(w.Mailbox) != nil):
 		return fault.Invalid("mailbox applies only to a signal, and has up to %d bytes without control characters", task.MaxEntryName)
 	case in.GetUntil() == nil:
@@ -205,7 +207,9 @@ func isPlainSleep(kind task.EntryKind, name string, backoff *bool) bool {
 // task.LevelStepRules.
 func LimitWrite(w *task.JournalWrite, level uint32) error {
 	w.ConfirmsFailures = w.ConfirmsFailures && level >= task.LevelStepRules
-	w.PlainSleep = w.PlainSleep && level >= task.LevelStepRepairs
+	if level < task.LevelStepRepairs {
+		w.PlainSleep, w.SaveNumber = false, 0
+	}
 	if level >= task.LevelStepAttempts {
 		adoptAttempt(w)
 	}

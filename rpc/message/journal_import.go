@@ -90,7 +90,7 @@ func importedEntry(in *pb.JournalEntry) (e task.JournalEntry, err error) {
 	e.Provisional, e.ByOperator, e.Reopened, e.Confirmed = in.GetProvisional(), in.GetByOperator(), in.GetReopened(), in.GetConfirmed()
 	e.Mailbox, e.Digest, e.Starts = in.GetMailbox(), in.GetMessageDigest(), in.GetStarts()
 	e.Candidates, e.Keep, e.Interrupted, e.Run = in.GetCandidates(), in.GetKeep(), in.GetInterrupted(), in.GetRun()
-	e.Attempt = in.GetAttempt()
+	e.Attempt, e.SaveNumber = in.GetAttempt(), in.GetSaveNumber()
 	if e.Kind, err = parseEntryKind(in.GetKind()); err != nil {
 		return e, err
 	}

@@ -368,7 +368,9 @@ type JournalEntry struct {
 	// Whether the sleep is the backoff of a step; see JournalWrite.backoff. It is set for sleeps whose names end in " (retry)".
 	Backoff *bool `protobuf:"varint,29,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
 	// An operator supplied the step's result with CompleteStep.
-	Supplied      *bool `protobuf:"varint,30,opt,name=supplied,proto3,oneof" json:"supplied,omitempty"`
+	Supplied *bool `protobuf:"varint,30,opt,name=supplied,proto3,oneof" json:"supplied,omitempty"`
+	// The JournalWrite.save_number of the checkpoint's value. If it is unset, a replay uses revision instead.
+	SaveNumber    *uint64 `protobuf:"varint,31,opt,name=save_number,json=saveNumber,proto3,oneof" json:"save_number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -613,6 +615,13 @@ func (x *JournalEntry) GetSupplied() bool {
 	return false
 }
 
+func (x *JournalEntry) GetSaveNumber() uint64 {
+	if x != nil && x.SaveNumber != nil {
+		return *x.SaveNumber
+	}
+	return 0
+}
+
 // Suspension ends a lease without counting an attempt. The task becomes pending when the entries are no longer pending, which may
 // already be the case.
 type Suspension struct {
@@ -699,8 +708,7 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"7\n" +
 	"\vNumberRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\xd4\n" +
-	"\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\x8a\v\n" +
 	"\fJournalEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.rowlock.v1.JournalEntry.KindR\x04kind\x12\x12\n" +
@@ -738,7 +746,9 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\x03run\x18\x1b \x01(\bH\x05R\x03run\x88\x01\x01\x12\x1d\n" +
 	"\aattempt\x18\x1c \x01(\rH\x06R\aattempt\x88\x01\x01\x12\x1d\n" +
 	"\abackoff\x18\x1d \x01(\bH\aR\abackoff\x88\x01\x01\x12\x1f\n" +
-	"\bsupplied\x18\x1e \x01(\bH\bR\bsupplied\x88\x01\x01\"o\n" +
+	"\bsupplied\x18\x1e \x01(\bH\bR\bsupplied\x88\x01\x01\x12$\n" +
+	"\vsave_number\x18\x1f \x01(\x04H\tR\n" +
+	"saveNumber\x88\x01\x01\"o\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10kind_unspecified\x10\x00\x12\b\n" +
 	"\x04step\x10\x01\x12\x0e\n" +
@@ -769,7 +779,8 @@ const file_rpc_rowlockv1_journal_proto_rawDesc = "" +
 	"\b_attemptB\n" +
 	"\n" +
 	"\b_backoffB\v\n" +
-	"\t_supplied\"X\n" +
+	"\t_suppliedB\x0e\n" +
+	"\f_save_number\"X\n" +
 	"\n" +
 	"Suspension\x12\x18\n" +
 	"\aentries\x18\x01 \x03(\rR\aentries\x12\x14\n" +

@@ -137,7 +137,10 @@ type JournalWrite struct {
 	Attempt uint32 `protobuf:"varint,25,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// For a sleep named "NAME (retry)": true if it is the backoff of the step NAME, and false if it is an ordinary sleep. If it is unset,
 	// and below feature level 9, every sleep with such a name is a backoff.
-	Backoff       *bool `protobuf:"varint,26,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
+	Backoff *bool `protobuf:"varint,26,opt,name=backoff,proto3,oneof" json:"backoff,omitempty"`
+	// For a checkpoint, the number of this save among those that the handler has made since it last started from the top. A replay compares
+	// its own count with it. A write that is ignored because of its revision does not change it. It is ignored below feature level 9.
+	SaveNumber    uint64 `protobuf:"varint,27,opt,name=save_number,json=saveNumber,proto3" json:"save_number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -352,6 +355,13 @@ func (x *JournalWrite) GetBackoff() bool {
 		return *x.Backoff
 	}
 	return false
+}
+
+func (x *JournalWrite) GetSaveNumber() uint64 {
+	if x != nil {
+		return x.SaveNumber
+	}
+	return 0
 }
 
 type WriteJournalRequest struct {
@@ -1377,7 +1387,7 @@ var File_rpc_rowlockv1_step_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/step.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\x83\a\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\x1a\x18rpc/rowlockv1/task.proto\"\xa4\a\n" +
 	"\fJournalWrite\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x121\n" +
@@ -1408,7 +1418,9 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x03run\x18\x17 \x01(\bR\x03run\x12\x18\n" +
 	"\astopped\x18\x18 \x01(\bR\astopped\x12\x18\n" +
 	"\aattempt\x18\x19 \x01(\rR\aattempt\x12\x1d\n" +
-	"\abackoff\x18\x1a \x01(\bH\x00R\abackoff\x88\x01\x01\"2\n" +
+	"\abackoff\x18\x1a \x01(\bH\x00R\abackoff\x88\x01\x01\x12\x1f\n" +
+	"\vsave_number\x18\x1b \x01(\x04R\n" +
+	"saveNumber\"2\n" +
 	"\x06Reopen\x12\t\n" +
 	"\x05never\x10\x00\x12\f\n" +
 	"\bby_retry\x10\x01\x12\x0f\n" +

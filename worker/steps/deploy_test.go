@@ -104,10 +104,44 @@ func TestReplayNeverTakesACheckpointBack(t *testing.T) {
 		{"loop with a cursor", "# =1 p1 #+ =2 p2 #+ . | # =3 p3 .", "1 2 3"},
 		{"only value", "=a one . | =b two .", "a b"},
 		{"read first", "=a =b ?go | < =c .", "a b c"},
+		{"first save of each run", "=a one . | =b two . | =c three . | =d four .", "a b c d"},
+		{"read first, then a replay", "=a =b ?go | < =b =c ?go ?end | =a label =b more =c ?go ?end =d", "a b c"},
+		{"stored value under another number", "=a =b ?go | =x =y =b ?go . | =x =y label =b ?go =c ?end", "a b c"},
 		{"completion", "=a =b =c ?go | =x", "a b c x"},
 	} {
 		if k, _ := deploy(t, c.handlers); strings.Join(k.shown, " ") != c.want {
 			t.Errorf("%s: got the values %q, want %s", c.name, k.shown, c.want)
+		}
+	}
+}
+
+func TestEachAttemptShowsItsStatus(t *testing.T) {
+	for _, saves := range [][]string{{"working"}, {"starting", "working"}} {
+		var journal workertest.Journal
+		for attempt := 1; attempt <= 6; attempt++ {
+			var got string
+			run(t, func(ctx context.Context) error {
+				status, err := steps.Checkpoint(ctx, "status", "")
+				for _, s := range saves {
+					err = errors.Join(err, status.Save(ctx, fmt.Sprint(s, " ", attempt)))
+				}
+				if err != nil {
+					return err
+				}
+				return steps.Exec(ctx, "work", func(context.Context) error {
+					entries := journal.Steps()
+					for i := range entries {
+						if entries[i].Name == "status" {
+							got = string(entries[i].Value)
+						}
+					}
+					return errDeclined
+				}, steps.Backoff(hourly))
+			}, workertest.UseJournal(&journal), workertest.StopAtSuspension())
+			journal.Retry()
+			if want := fmt.Sprintf(`"working %d"`, attempt); got != want {
+				t.Errorf("with the saves %q: got the status %s during the step, want %s", saves, got, want)
+			}
 		}
 	}
 }

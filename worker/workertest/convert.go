@@ -39,7 +39,7 @@ func writeOf(in *pb.JournalWrite, lease task.Leased) task.JournalWrite {
 		Duration: task.Duration(math.Round(in.GetSeconds() * 1e6)), Revision: in.GetRevision(), Forget: in.GetForget(), Cancel: in.GetCancel(),
 		Detail: in.GetErrorDetail(), Reopen: reopens[in.GetReopen()], Confirm: in.GetConfirm(), ConfirmsFailures: in.GetConfirmsFailures(),
 		ForgetPrefix: in.GetForgetPrefix(), Mailbox: in.GetMailbox(), Candidates: in.GetCandidates(), Keep: in.GetKeep(),
-		Interrupt: in.GetInterrupt(), Run: in.GetRun(), Stopped: in.GetStopped(), Attempt: in.GetAttempt(),
+		Interrupt: in.GetInterrupt(), Run: in.GetRun(), Stopped: in.GetStopped(), Attempt: in.GetAttempt(), SaveNumber: in.GetSaveNumber(),
 	}
 	w.PlainSleep = in.Backoff != nil && !in.GetBackoff() && task.NamesBackoff(w.Kind, w.Name)
 	if in.GetError() != "" {
@@ -98,6 +98,9 @@ func (j *Journal) view(e *task.JournalEntry) *pb.JournalEntry {
 	}
 	if e.Supplied {
 		out.Supplied = new(true)
+	}
+	if e.SaveNumber != 0 {
+		out.SaveNumber = new(e.SaveNumber)
 	}
 	if e.Attempt != 0 {
 		out.Attempt = new(e.Attempt)

@@ -28,7 +28,7 @@ _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *_CALLBACKS), _NEW_T
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",
     "dependencies": "task_id ref when",
     "writes": """task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep
-        backoff cancel confirm confirms_failures forget forget_prefix interrupt run stopped""",
+        backoff cancel confirm confirms_failures forget forget_prefix interrupt run stopped save_number""",
 }
 
 # Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from revision on.

@@ -110,7 +110,7 @@ class Journals:
 
     def _fill(self, j: MemoryJournal, entry: Message, w: Message) -> None:
         kind, now = entry["kind"], self.clock.now
-        entry |= {field: w[field] for field in ("mailbox", "candidates", "keep", "backoff") if field in w}
+        entry |= {field: w[field] for field in ("mailbox", "candidates", "keep", "backoff", "save_number") if field in w}
         if kind == "step":
             entry["started_at"] = self.clock.stamp(-w.get("seconds", 0.0))
         if w.get("interrupt"):

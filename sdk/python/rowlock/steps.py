@@ -28,7 +28,7 @@ from rowlock import _django, _hooks, errors, records, tasks
 from rowlock._control import control
 from rowlock._http import Message
 from rowlock._steps import candidates, execution, patches, races
-from rowlock._steps.checkpoints import CatchUp, HeldSave
+from rowlock._steps.checkpoints import CatchUp, HeldSave, Saves
 from rowlock._steps.drivers import Operation
 from rowlock._steps.drivers import arun as _arun
 from rowlock._steps.drivers import run as _run
@@ -219,9 +219,10 @@ class Cursor(Generic[T]):
         self._journal, self._hint, self._value = journal, hint, value
         self._sent = self._saved = revision
         self._data = data  # of the revision that was sent last
+        self._saves = Saves()
         self._catch_up: CatchUp | None = None  # while saves may repeat those of earlier attempts
         if data is not None and (entry := journal.entries.get(("checkpoint", name))):
-            self._catch_up = CatchUp(journal.replay, entry, data)
+            self._catch_up = CatchUp(journal.replay, entry, data, self._saves)
 
     @property
     def value(self) -> T:
@@ -260,12 +261,14 @@ class Cursor(Generic[T]):
         with journal.operation():
             data = journal.encode("checkpoint", self.name, value, self._hint)
             yield from journal.prepare(f"checkpoint {self.name!r}")
-            if not self._hold(data, forget):
+            with journal.lock:
+                number = self._saves.add(data)
+            if not self._hold(data, number, forget):
                 yield from journal.begin()
-                yield from self._write(data, forget)
+                yield from self._write(data, number, forget)
         journal.check()
 
-    def _hold(self, data: bytes, forget: str | None) -> bool:
+    def _hold(self, data: bytes, number: int, forget: str | None) -> bool:
         """Keep a save in memory if it may repeat an earlier one, and report whether it does."""
         journal, catch_up = self._journal, self._catch_up
         with journal.lock:
@@ -276,11 +279,11 @@ class Cursor(Generic[T]):
             if catch_up.is_done() and (catch_up.is_ahead or journal.began):
                 return False
             if data != self._data:
-                journal.held[self.name] = HeldSave(catch_up, partial(self._write, data, None))
+                journal.held[self.name] = HeldSave(catch_up, partial(self._write, data, number, None))
         self._value = stored.decode(data, self._hint)
         return True
 
-    def _write(self, data: bytes, forget: str | None) -> Operation[None]:
+    def _write(self, data: bytes, number: int, forget: str | None) -> Operation[None]:
         journal = self._journal
         # An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
         revision = self._sent = self._sent + (data != self._data)
@@ -288,6 +291,8 @@ class Cursor(Generic[T]):
         yield from journal.failures.settle(new=True)
         value = yield from journal.seal("checkpoint", self.name, data)
         write = {"kind": "checkpoint", "name": self.name, "value": value, "revision": revision}
+        if journal.has_level9:
+            write["save_number"] = number
         if forget is not None:
             write |= journal.forgetting(forget, keep=("checkpoint", self.name))
         yield from journal.write([write])

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 from datetime import timedelta, timezone
 
-from rowlock import Permanent, StateError, TaskFailedError, steps, task
+from rowlock import Permanent, StateError, TaskFailedError, current_task, steps, task
 from tests.step_rules import throw
 
 MISSED = "recorded steps were not reached"
@@ -156,6 +156,48 @@ class Changes:
         self.client.signal(ident, "printed")
         self.result(ident)
         self.assertEqual(self.saved(ident), "delivered")
+
+    def statuses_of_attempts(self, *saves):
+        """Return the stored status during each attempt of a step that fails five times."""
+        shown = []
+
+        def work():
+            shown.append(self.saved(current_task().id))
+            if len(shown) <= 5:
+                raise ConnectionError
+
+        @task
+        def reports():
+            status = steps.checkpoint("status", "")
+            for value in saves:
+                status.save(f"{value} {len(shown) + 1}")
+            steps.run("work", work)
+
+        self.result(self.begin(reports, max_attempts=6, backoff=[0.01]))
+        return shown
+
+    def test_each_attempt_shows_its_only_status(self):
+        self.assertEqual(self.statuses_of_attempts("working"), [f"working {n}" for n in range(1, 7)])
+
+    def test_each_attempt_shows_its_second_status(self):
+        self.assertEqual(self.statuses_of_attempts("starting", "working"), [f"working {n}" for n in range(1, 7)])
+
+    def test_a_run_that_reads_a_checkpoint_continues_its_save_numbers(self):
+        @task
+        def resumes():
+            status = steps.checkpoint("status", "new")
+            status.save("packing" if deployed or status.value == "new" else "shipping")
+            steps.wait("added" if deployed else status.value)
+
+        deployed = False
+        ident = self.begin(resumes)
+        self.until(ident, "waiting_for_signal")
+        self.client.signal(ident, "packing")
+        self.until(ident, "waiting_for_signal", lambda: self.client.get(ident).waiting_for == ["shipping"])
+        deployed = True
+        self.client.signal(ident, "shipping")
+        self.until(ident, "waiting_for_signal", lambda: self.client.get(ident).waiting_for == ["added"])
+        self.assertEqual(self.saved(ident), "shipping")
 
     def test_the_last_save_is_stored_even_if_the_replay_never_catches_up(self):
         self.result(ident := self.deploy(self.shipment, lambda: steps.checkpoint("status", "new").save("obsolete")))

@@ -265,6 +265,47 @@ describe("a replayed checkpoint", { timeout: 60_000 }, () => {
     assert.deepEqual(seen, [...Array(4).fill("shipping"), "delivered"]);
   });
 
+  for (const saves of [["working"], ["starting", "working"]]) {
+    it(`shows the status of each attempt that saves ${saves.join(" and ")}`, async () => {
+      for (const own of [client, new TestClient()]) {
+        const shown: unknown[] = [];
+        const job = task("job", { queue: "statuses", maxAttempts: 6, backoff: { delays: ["1h"] } }, async () => {
+          const status = await steps.checkpoint("status", "");
+          for (const value of saves) await status.save(`${value} ${shown.length + 1}`);
+          await steps.run("work", async () => {
+            shown.push((await own.steps(id)).find((e) => e.name === "status")?.value);
+            if (shown.length <= 5) down();
+          });
+        });
+        const { id } = await own.enqueue(job);
+        for (let attempt = 1; attempt <= 6; attempt++) {
+          if (attempt > 1) await own.retry([id]);
+          await own.work(job, { maxTasks: 1, stopOn: [] });
+        }
+        assert.deepEqual(
+          shown,
+          [1, 2, 3, 4, 5, 6].map((n) => `working ${n}`),
+        );
+      }
+    });
+  }
+
+  it("does not go back after a run that has read it first", async () => {
+    const { deploy, stored } = await begin();
+    const resumes = async () => {
+      const status = await steps.checkpoint("status", "new");
+      await status.save(status.value === "new" ? "packing" : "shipping");
+      await steps.sleep(status.value, "1h");
+    };
+    await deploy(resumes);
+    await deploy(resumes);
+    await deploy(async () => {
+      await (await steps.checkpoint("status", "new")).save("packing");
+      await steps.sleep("added", "1h");
+    });
+    assert.equal(await stored("status"), "shipping");
+  });
+
   it("ends with the handler's last value, even if the replay never catches up", async () => {
     const { deploy, stored } = await begin();
     await deploy(shipping(async () => {}));

@@ -19,6 +19,9 @@ type Checkpoint struct {
 	saving  sync.Mutex     // orders the revisions, and guards what follows
 	value   []byte         // the last written value, decoded
 	replay  *replayedSaves // nil unless the handler may be repeating the saves of earlier attempts
+
+	latest     []byte // the value of the latest save, even if it is held
+	saveNumber uint64 // of that save; it counts the saves that differed from the one before
 }
 
 // OpenCheckpoint returns a checkpoint, its value, and whether it was ever saved.
@@ -49,13 +52,19 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 	j := s.journal
 	defer s.leave()
 	c.saving.Lock()
-	held := len(prefixes) == 0 && c.hold(value, ctx.Err() != nil)
+	first := c.saveNumber == 0
+	if first || !bytes.Equal(value, c.latest) {
+		c.saveNumber++
+	}
+	c.latest = value
+	number := c.saveNumber
+	held := len(prefixes) == 0 && c.hold(first, ctx.Err() != nil)
 	if !held {
 		c.replay = nil
 	}
 	c.saving.Unlock()
 	if !held {
-		err = c.writeNew(value, prefixes)
+		err = c.writeNew(value, number, prefixes)
 	}
 	if err != nil || ctx.Err() == nil {
 		return err
@@ -64,22 +73,23 @@ func (c *Checkpoint) Save(ctx context.Context, value []byte, prefixes []string) 
 }
 
 // writeNew writes a value that does not repeat an earlier save.
-func (c *Checkpoint) writeNew(value []byte, prefixes []string) error {
+func (c *Checkpoint) writeNew(value []byte, number uint64, prefixes []string) error {
 	if err := c.journal.beforeRecord(true); err != nil {
 		return err
 	}
 	c.saving.Lock()
 	defer c.saving.Unlock()
-	return c.write(value, prefixes)
+	return c.write(value, number, prefixes)
 }
 
-// write writes a value. The caller holds saving.
-func (c *Checkpoint) write(value []byte, prefixes []string) error {
+// write writes a value with its save number. The caller holds saving.
+func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error {
 	j := c.journal
 	w, err := j.valueWrite(c.key, value)
 	if err != nil {
 		return err
 	}
+	w.SaveNumber = number
 	recorded, old := j.lookup(c.key).entry(), j.prepareForget(w, prefixes)
 	// An unchanged value keeps its revision, so that the servers do not count it as progress. They cannot compare encrypted values.
 	changed := recorded == nil || !bytes.Equal(value, c.value)

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -10,14 +11,18 @@ import (
 // A replay repeats the saves of earlier attempts. Writing them would take the checkpoint back and count as progress, so they stay in memory
 // until the replay has caught up with the stored value. All SDKs use this rule; docs/adr/0024 gives its reasons.
 
-// replayedSaves is what an attempt has saved in a stored checkpoint without writing it.
+// replayedSaves follows the saves that an attempt has made in a stored checkpoint without writing them.
 type replayedSaves struct {
 	slot *slot // of the checkpoint
 	next *slot // the entry that followed the stored save, or nil
 
-	held      []byte // the latest value
-	changes   uint64 // the saves that differed from the one before
-	sawStored bool   // one of them was the stored value
+	sawStored bool // one of the saves had the stored value
+}
+
+// storedNumber returns the number of the stored save within the run that made it. Without one, the revision has to do, although it also
+// counts the saves of earlier runs.
+func (r *replayedSaves) storedNumber() uint64 {
+	return cmp.Or(r.slot.entry().GetSaveNumber(), r.slot.entry().GetRevision())
 }
 
 // entryAfter returns the first loaded entry that the handler reached after the entry with a number was written, or nil. Checkpoints and
@@ -34,47 +39,46 @@ func (j *Journal) entryAfter(number uint32) (first *slot) {
 }
 
 // caughtUp reports whether the replay has passed the stored save. There are three signs of that. A deploy can remove or fake any one of
-// them, so two decide. A checkpoint with one revision has no earlier value to return to. The caller holds mu.
-func (j *Journal) caughtUp(r *replayedSaves) bool {
-	revision := r.slot.entry().GetRevision()
-	counted := r.changes >= revision || j.horizon > 0 // a handler that resumes from a cursor skips saves
+// them, so two decide. No save precedes the first of a run, so a replay cannot repeat one. The caller holds saving and mu.
+func (c *Checkpoint) caughtUp() bool {
+	r, j := c.replay, c.journal
+	stored := r.storedNumber()
+	counted := c.saveNumber >= stored || j.horizon > 0 // a handler that resumes from a cursor skips saves
 	passed := r.next == nil || r.next.reached || j.skips(r.next)
-	return revision <= 1 || r.sawStored && (counted || passed) || counted && passed
+	return stored <= 1 || r.sawStored && (counted || passed) || counted && passed
 }
 
 // skips reports whether an entry precedes a checkpoint from which the handler has resumed. The caller holds mu.
 func (j *Journal) skips(s *slot) bool { return s.entry().GetPosition() < j.horizon }
 
 // NoteRead is called when the handler reads the value. If that is the stored one, the handler continues from there instead of repeating
-// its saves.
+// its saves, and so do the save numbers.
 func (c *Checkpoint) NoteRead() {
 	c.saving.Lock()
 	defer c.saving.Unlock()
-	if r, j := c.replay, c.journal; r != nil && r.changes == 0 {
+	if r, j := c.replay, c.journal; r != nil && c.saveNumber == 0 {
 		j.mu.Lock()
 		defer j.mu.Unlock()
+		c.latest, c.saveNumber = c.value, r.storedNumber()
 		c.replay, j.horizon = nil, max(j.horizon, r.slot.entry().GetNumber())
 	}
 }
 
-// hold keeps a save in memory if it may repeat an earlier one, and reports whether it did. stopping means that no later write may come.
-// The caller holds saving.
-func (c *Checkpoint) hold(value []byte, stopping bool) bool {
+// hold keeps the latest save in memory if it may repeat an earlier one, and reports whether it did. first means that it is the attempt's
+// first, and stopping that no later write may come. The caller holds saving.
+func (c *Checkpoint) hold(first, stopping bool) bool {
 	r, j := c.replay, c.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if r == nil || j.slots[c.key] != r.slot {
 		return false
 	}
-	if r.changes == 0 {
+	if first {
 		j.held = append(j.held, c)
 	}
-	if r.changes == 0 || !bytes.Equal(value, r.held) {
-		r.changes++
-	}
-	r.held, r.sawStored = value, r.sawStored || bytes.Equal(value, c.value)
-	isNew := r.changes > r.slot.entry().GetRevision() || j.working || stopping
-	return !isNew || !j.caughtUp(r)
+	r.sawStored = r.sawStored || bytes.Equal(c.latest, c.value)
+	isNew := c.saveNumber > r.storedNumber() || j.working || stopping
+	return !isNew || !c.caughtUp()
 }
 
 // saveHeld writes the held values of the checkpoints with which the replay has caught up. If the handler has completed, it writes all.
@@ -97,13 +101,13 @@ func (c *Checkpoint) saveHeld(completed bool) error {
 	r, j := c.replay, c.journal
 	j.mu.Lock()
 	holds := r != nil && j.slots[c.key] == r.slot // another checkpoint may have forgotten this one
-	behind := holds && !completed && !j.caughtUp(r)
+	behind := holds && !completed && !c.caughtUp()
 	if !behind {
 		c.replay, j.held = nil, slices.DeleteFunc(j.held, func(other *Checkpoint) bool { return other == c })
 	}
 	j.mu.Unlock()
-	if behind || !holds || bytes.Equal(r.held, c.value) {
+	if behind || !holds || bytes.Equal(c.latest, c.value) {
 		return nil
 	}
-	return c.write(r.held, nil)
+	return c.write(c.latest, c.saveNumber, nil)
 }

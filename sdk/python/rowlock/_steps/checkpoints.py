@@ -10,39 +10,52 @@ from rowlock._steps.drivers import Operation
 from rowlock._steps.replay import Replay
 
 
+class Saves:
+    """Numbers the saves of a checkpoint within one run. A save with the value of the one before keeps its number."""
+
+    def __init__(self) -> None:
+        self.number = 0
+        self.latest: bytes | None = None
+
+    def add(self, data: bytes) -> int:
+        """Note a save, and return its number."""
+        self.number += data != self.latest
+        self.latest = data
+        return self.number
+
+
 class CatchUp:
     """Follows one attempt's saves of a recorded checkpoint."""
 
-    def __init__(self, replay: Replay, entry: Message, data: bytes) -> None:
-        self._replay, self._entry, self._recorded = replay, entry, data
-        self._revision = int(entry["revision"])
-        self._previous: bytes | None = None
-        self._changes = 0
+    def __init__(self, replay: Replay, entry: Message, data: bytes, saves: Saves) -> None:
+        self._replay, self._entry, self._recorded, self._saves = replay, entry, data, saves
+        # The revision is only a substitute, because it also counts the saves of earlier runs.
+        self._number = int(entry.get("save_number") or entry["revision"])
         self._saved_recorded = False
 
     def resume(self) -> bool:
-        """Note that the handler reads the value. Report whether it resumes from there, because it has saved nothing yet."""
-        if self._previous is None:
-            self._replay.horizon = max(self._replay.horizon, self._entry["number"])
-        return self._previous is None
+        """Note that the handler reads the value. If it has saved nothing yet, it resumes from there: report whether it does."""
+        if self._saves.number:
+            return False
+        self._replay.horizon = max(self._replay.horizon, self._entry["number"])
+        self._saves.number, self._saves.latest = self._number, self._recorded
+        return True
 
     def save(self, data: bytes) -> None:
         """Note a save."""
-        self._changes += data != self._previous
-        self._previous = data
         self._saved_recorded |= data == self._recorded
 
     @property
     def is_ahead(self) -> bool:
-        """Whether this attempt has changed the value more often than the earlier ones did."""
-        return self._changes > self._revision
+        """Whether this attempt has changed the value more often than the run that saved the recorded one."""
+        return self._saves.number > self._number
 
     def is_done(self) -> bool:
         """Report whether two of three signs show that the replay has caught up. A deploy can falsify any one of them."""
-        if self._revision <= 1:  # there is no earlier value to repeat
+        if self._number <= 1:  # there is no earlier save to repeat
             return True
         replay, following = self._replay, self._replay.work_after(self._entry)
-        as_often = self._changes >= self._revision or replay.horizon > 0
+        as_often = self._saves.number >= self._number or replay.horizon > 0
         return self._saved_recorded + as_often + (following is None or replay.has_passed(following)) >= 2
 
 

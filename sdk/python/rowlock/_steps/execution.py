@@ -166,7 +166,7 @@ class Step:
         yield from journal.replay.pass_barrier()
         if self._policy and journal.recorded and journal.time_left() < journal.running.timeout_seconds / 2:
             return journal.recorded  # the next attempt has the whole timeout
-        yield from journal.begin() if new else journal.order.admit()
+        yield from journal.begin() if new else journal.begin_retry()
         yield from journal.failures.settle()
         if journal.cancel_requested and not journal.shields:
             stoppable = self._is_run and journal.limits.may_cancel()

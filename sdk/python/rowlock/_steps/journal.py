@@ -158,10 +158,14 @@ class Journal(JournalState):
 
     def begin(self) -> Operation[None]:
         """Prepare for something new: deliver the results that are due, and make what the handler has seen and saved durable."""
+        yield from self.begin_retry()
+        yield from self.failures.settle(new=True)
+
+    def begin_retry(self) -> Operation[None]:
+        """Like `begin`, for another attempt of a step, which does not depend on the failures that the handler has seen."""
         yield from self.order.admit()
         self.began = True
         yield from self._flush()
-        yield from self.failures.settle(new=True)
 
     def _flush(self, completed: bool = False) -> Operation[None]:
         with self.lock:

@@ -123,10 +123,14 @@ class JournalState(ABC):
         forget = [e["number"] for e in entries if e is not None and (e["kind"] == "sleep" or e["state"] == "failed")]
         return {"kind": "step", "name": name, "forget": forget, **fields} | ({"run": True} if run and self.level >= 7 else {})
 
+    @property
+    def has_level9(self) -> bool:
+        """Whether writes may have the fields of feature level 9, which older servers refuse."""
+        return self.level >= 9 or self.store.simulated
+
     def backoff_mark(self, kind: str, name: str, backoff: bool) -> Message:
-        """Return the field of a write that tells a backoff from a sleep with the same name. Older servers refuse it."""
-        understood = self.level >= 9 or self.store.simulated
-        return {"backoff": backoff} if kind == "sleep" and name.endswith(retries.SUFFIX) and understood else {}
+        """Return the field of a write that tells a backoff from a sleep with the same name."""
+        return {"backoff": backoff} if kind == "sleep" and name.endswith(retries.SUFFIX) and self.has_level9 else {}
 
     def holds(self, entry: Message) -> bool:
         """Report whether an entry has not been forgotten."""

@@ -30,19 +30,20 @@ export function checkpoint(flow: Flow, name: string, initial: unknown): Promise<
     let saved = revision;
     let sent: Uint8Array | undefined = entry && new Uint8Array(await flow.order.during(journal.open(entry)));
     let current = decodeRecorded(sent ?? journal.encode("checkpoint", name, initial));
+    const saves: Saves = { number: 0, latest: undefined };
     /** Undefined once every save is known to be new. */
-    let replayed = entry && sent && new ReplayedSaves(flow.replay, entry, sent);
-    const write = async (value: Uint8Array, forget?: string): Promise<void> => {
+    let replayed = entry && sent && new ReplayedSaves(flow.replay, entry, sent, saves);
+    const write = async (value: Uint8Array, number: number, forget?: string): Promise<void> => {
       // An unchanged value keeps its revision, so that it is not progress. The server cannot compare encrypted values.
       const own = isSame(sent, value) ? revision : ++revision;
       [sent, replayed] = [value, undefined];
-      await journal.save(name, value, own, forget);
+      await journal.save(name, value, own, number, forget);
       if (own >= saved) [saved, current] = [own, decodeRecorded(value)];
     };
-    const hold = (value: Uint8Array, saves: ReplayedSaves): void => {
+    const hold = (value: Uint8Array, number: number, held: ReplayedSaves): void => {
       current = decodeRecorded(value);
       if (!isSame(sent, value))
-        heldSaves.set(name, { hasCaughtUp: () => saves.hasCaughtUp, write: () => write(value) });
+        heldSaves.set(name, { hasCaughtUp: () => held.hasCaughtUp, write: () => write(value, number) });
     };
     const save: Checkpoint<unknown>["save"] = async (next, options = {}) => {
       checkSave(options, console);
@@ -51,12 +52,14 @@ export function checkpoint(flow: Flow, name: string, initial: unknown): Promise<
       await flow.run(async () => {
         heldSaves.delete(name);
         if (entry && !journal.has(entry)) replayed = undefined; // another checkpoint has forgotten it
+        const number = isSame(saves.latest, value) ? saves.number : ++saves.number;
+        saves.latest = value;
         replayed?.add(value);
-        if (replayed && forget === undefined && !replayed.isNew(flow.hasStarted)) hold(value, replayed);
+        if (replayed && forget === undefined && !replayed.isNew(flow.hasStarted)) hold(value, number, replayed);
         else {
           replayed = undefined;
           await flow.prepare();
-          await write(value, forget);
+          await write(value, number, forget);
         }
         if (forget !== undefined) {
           flow.failures.forget(forget);
@@ -67,7 +70,8 @@ export function checkpoint(flow: Flow, name: string, initial: unknown): Promise<
     };
     return {
       get value() {
-        if (entry && replayed?.changes === 0) {
+        if (entry && replayed && saves.number === 0) {
+          [saves.number, saves.latest] = [replayed.storedNumber, sent];
           flow.replay.resumeFrom(entry);
           replayed = undefined;
         }
@@ -78,36 +82,40 @@ export function checkpoint(flow: Flow, name: string, initial: unknown): Promise<
   });
 }
 
+/** The latest save of a run. Its number counts the saves that differed from the one before, from the stored one if that was read first. */
+interface Saves {
+  number: number;
+  latest: Uint8Array | undefined;
+}
+
 /** Tells the saves of a stored checkpoint that repeat those of earlier attempts from new ones. All SDKs use this rule. */
 class ReplayedSaves {
-  /** How many saves of this attempt have differed from the one before. */
-  changes = 0;
-  #last: Uint8Array | undefined;
+  /** The number of the stored save within the run that made it. */
+  readonly storedNumber: number;
   #hasSavedStored = false;
-  readonly #revision: number;
   readonly #next: Entry | undefined;
 
   constructor(
     private readonly replay: Replay,
     entry: Entry,
     private readonly stored: Uint8Array,
+    private readonly saves: Saves,
   ) {
-    this.#revision = Number(entry.revision ?? 0);
+    // The revision is only a substitute, because it also counts the saves of earlier runs.
+    this.storedNumber = Number(entry.save_number ?? entry.revision ?? 0);
     this.#next = replay.after(entry);
   }
 
   add(value: Uint8Array): void {
-    if (!isSame(this.#last, value)) this.changes++;
-    this.#last = value;
     this.#hasSavedStored ||= isSame(this.stored, value);
   }
 
   /** Whether the replay has passed the stored save. A deploy can falsify any one of the three signs, so two decide. */
   get hasCaughtUp(): boolean {
-    if (this.#revision <= 1) return true; // there is no older value
+    if (this.storedNumber <= 1) return true; // there is no earlier save to repeat
     const signs = [
       this.#hasSavedStored,
-      this.changes >= this.#revision || this.replay.isResumed,
+      this.saves.number >= this.storedNumber || this.replay.isResumed,
       !this.#next || this.replay.hasPassed(this.#next),
     ];
     return signs.filter(Boolean).length >= 2;
@@ -115,7 +123,7 @@ class ReplayedSaves {
 
   /** Reports whether the last save is known to be new. */
   isNew(hasStartedWork: boolean): boolean {
-    return this.hasCaughtUp && (hasStartedWork || this.changes > this.#revision);
+    return this.hasCaughtUp && (hasStartedWork || this.saves.number > this.storedNumber);
   }
 }
 

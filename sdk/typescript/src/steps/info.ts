@@ -44,7 +44,7 @@ export interface StepInfo {
 
 /** Converts the API's entry. A value that the codec cannot decode is returned as bytes. */
 export async function stepInfo(codec: Codec, given: Entry): Promise<StepInfo> {
-  const { value, deadline, revision, error_detail: _, ...entry } = given;
+  const { value, deadline, revision, error_detail: _, save_number: _n, ...entry } = given;
   const { kind } = entry;
   const info = { valueBytes: 0, valueOmitted: false, awaited: false, ...fromApi(entry) } as StepInfo;
   if (deadline) info.deadline = new Date(deadline);

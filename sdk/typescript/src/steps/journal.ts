@@ -257,9 +257,10 @@ export class Journal {
   }
 
   /** Saves a checkpoint and forgets the entries with a prefix, except signals that this attempt has not waited for. */
-  async save(name: string, value: Uint8Array, revision: number, prefix: string | undefined): Promise<void> {
+  async save(name: string, value: Uint8Array, revision: number, number: number, prefix?: string): Promise<void> {
     const changed = revision > Number(this.get("checkpoint", name)?.revision ?? 0);
-    const write: Write = { kind: "checkpoint", name, value, revision, isProgress: changed && this.hasRules };
+    const isProgress = changed && this.hasRules;
+    const write: Write = { kind: "checkpoint", name, value, revision, save_number: number, isProgress };
     if (prefix === undefined) return void (await this.write(write));
     const forget: Entry[] = [];
     const names: [StepKind, string][] = [];

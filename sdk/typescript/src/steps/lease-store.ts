@@ -120,7 +120,7 @@ export class LeaseStore implements JournalStore {
   /** Converts a write to the API's form, without the fields that the cluster's feature level lacks. */
   #message(write: Write, encoded: Uint8Array | undefined): object {
     const { id: task_id, token, feature_level = 0 } = this.lease.given;
-    const { kind, name = "", error, seconds, revision, child, forget, cancel, ...rest } = write;
+    const { kind, name = "", error, seconds, revision, save_number, child, forget, cancel, ...rest } = write;
     const { value: plain, error_detail: _, isProgress: _p, undoesProgress: _u, run, stopped, backoff, ...rules } = rest;
     if (encoded && plain) checkSize(encoded, `the value of ${kind} "${name}"`);
     const value = encoded && plain && base64(encoded);
@@ -128,7 +128,7 @@ export class LeaseStore implements JournalStore {
     if (feature_level < RULES_LEVEL) return message;
     const error_detail = encoded && !plain && encoded.length <= MAX_DETAIL ? base64(encoded) : undefined;
     Object.assign(message, rules, { confirms_failures: true, error_detail });
-    if (feature_level >= DEPLOYS_LEVEL) Object.assign(message, { backoff });
+    if (feature_level >= DEPLOYS_LEVEL) Object.assign(message, { backoff, save_number });
     return feature_level < RUN_LEVEL ? message : Object.assign(message, run && { run }, stopped && { stopped });
   }
 

@@ -46,6 +46,8 @@ export interface Entry {
   deadline?: string | null;
   child_id?: string;
   revision?: string;
+  /** The number of a checkpoint's stored save within the run that made it. */
+  save_number?: string | null | undefined;
   /** The value after the codec, once it has been opened. It is not part of the API. */
   plain?: Uint8Array;
   /** The decoded value of a step, if it is immutable. It is not part of the API. */
@@ -80,7 +82,7 @@ export const RULES_LEVEL = 6;
 export const RUN_LEVEL = 7;
 /** The feature level that `attempt` and an outcome's `used_steps` require. */
 export const ATTEMPTS_LEVEL = 8;
-/** The feature level that `backoff` and an outcome's `missed_steps` require. */
+/** The feature level that `backoff`, `save_number` and an outcome's `missed_steps` require. */
 export const DEPLOYS_LEVEL = 9;
 
 /** The server's limit for `error_detail`, and the limit that leaves room for encryption. */
@@ -118,6 +120,7 @@ export interface Write {
   stopped?: boolean;
   attempt?: number;
   backoff?: boolean | undefined;
+  save_number?: number;
 }
 
 /** What the server asks of an attempt, in a lease or a write's result. */

@@ -350,6 +350,7 @@ export class Journals {
     const { journal, cancellation } = this.#state(t);
     const { kind, value = "", error, error_detail = "", seconds = 0, reopen = "never", run = false } = w;
     if (w.attempt) entry.attempt = w.attempt;
+    if (w.save_number) entry.save_number = String(w.save_number);
     if (kind === "sleep" && entry.name.endsWith(RETRY_SUFFIX)) entry.backoff = w.backoff !== false;
     if (w.interrupt && cancellation) {
       journal.finish(entry, "cancelled", { interrupted: true });

@@ -25,7 +25,7 @@ const NESTED: Record<string, string> = {
     retention_seconds retention_bytes retention_tasks sticky_wait_seconds`,
   dependencies: "task_id ref when",
   writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
-    confirms_failures forget forget_prefix interrupt run stopped attempt backoff`,
+    confirms_failures forget forget_prefix interrupt run stopped attempt backoff save_number`,
 };
 
 /** Schedules fire only when they are triggered, so most of these are only stored. The servers ignore those from `revision` on. */
