@@ -333,3 +333,20 @@ func checkTable(t *rapid.T, lt *leaseTable, running []*lease) {
 		sent[l] = true
 	}
 }
+
+// TestReissuedTokenAfterLostLease checks the leases that arrive while the handler of a lost lease with the same token still runs.
+func TestReissuedTokenAfterLostLease(t *testing.T) {
+	lt := newTestTable(4)
+	lt.receive(leased(1, 2), time.Now())
+	lt.take(func(error) {})
+	lt.take(func(error) {})
+	lt.reattach(true)
+	lt.receive(append(leased(1), &rowlockv1.LeasedTask{Id: "other", Token: 2}), time.Now())
+	lt.revoke([]*rowlockv1.Revocation{{TaskId: "2", Token: 2}})
+	if got := &lt.leases[1].outcome; !got.GetReleased() {
+		t.Errorf("the same task: got outcome %v, want released", got)
+	}
+	if l := lt.leases[2]; l == nil || l.state != leaseQueued {
+		t.Error("another task: it was revoked or released, want it queued")
+	}
+}

@@ -31,7 +31,7 @@ type lease struct {
 	cause    error                   // the reason that the lease is gone
 	started  bool                    // the start has been reported to the servers
 	stopping bool                    // the handler was asked to stop
-	replaced bool                    // the servers rejected the outcome as invalid, so it was replaced by a failure
+	replaced bool                    // the outcome is not replaced by a failure (again) if the servers reject it as invalid
 
 	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler need not wait. take sets it once.
 	confirmed   chan struct{}

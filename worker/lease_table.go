@@ -113,15 +113,19 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
 	for i, p := range tasks {
-		if _, ok := lt.leases[p.GetToken()]; ok {
-			continue // a duplicate delivery
-		}
+		reissued := lt.reclaim(p)
 		l := &fresh[i]
 		l.given, l.table, l.received = p, lt, now
 		l.task.fill(p)
 		l.task.sink = l
 		lt.leases[p.GetToken()] = l
 		lt.digest ^= leaseDigest(p.GetToken())
+		if reissued {
+			l.replaced = true // a refusal names only the token, so it may be meant for the earlier outcome
+			lt.settle(l, Outcome{Kind: Released})
+			lt.wakeSender()
+			continue
+		}
 		if lt.drained || lt.queue.len() >= maxHeld {
 			lt.settle(l, Outcome{Kind: Released})
 			continue
@@ -134,6 +138,25 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 	if lt.drained {
 		lt.wakeSender()
 	}
+}
+
+// reclaim reports whether a new lease could be confused with an earlier one that has the same token, and treats the earlier one as lost.
+// A cluster that starts from copied directories issues tokens again. The caller holds mu, and must release the new lease, so that its task
+// returns with another token.
+func (lt *leaseTable) reclaim(p *rowlockv1.LeasedTask) bool {
+	earlier := lt.leases[p.GetToken()]
+	switch {
+	case earlier == nil && lt.counts.stray+lt.stats.Stuck == 0:
+		return false
+	case earlier == nil: // the servers would accept the writes of a stray handler of the same task
+		stray := lt.running[p.GetId()]
+		return stray != nil && stray.given.GetToken() == p.GetToken()
+	case earlier.state == leaseEnded:
+		lt.drop(earlier)
+	default:
+		lt.lose(earlier, ErrLeaseLost)
+	}
+	return true
 }
 
 // take waits for a task to run. It returns nil if the table is closed. cancel must cancel the context that the handler will use.
@@ -337,6 +360,9 @@ func (lt *leaseTable) revoke(revocations []*rowlockv1.Revocation) {
 		l, ok := lt.leases[r.GetToken()]
 		if !ok || l.state == leaseEnded {
 			continue
+		}
+		if id := r.GetTaskId(); id != "" && id != l.given.GetId() {
+			continue // meant for an earlier lease with this token
 		}
 		lt.logLater(func() {
 			lt.logger.Info("a lease ended", "task", l.given.GetId(), "token", l.given.GetToken(), "reason", r.GetReason())

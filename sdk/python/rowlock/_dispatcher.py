@@ -67,6 +67,9 @@ class Executor(Protocol):
     def room(self) -> int:
         """Return how many more tasks can start now."""
 
+    def holder(self, token: str) -> Lease | None:
+        """Return the lease whose handler runs under a token. No other lease with that token may start."""
+
     def start(self, lease: Lease) -> bool:
         """Start the task at the next `flush`, or return False if it cannot start now."""
 
@@ -245,7 +248,10 @@ class Dispatcher:
         if lease.finished:
             return False
         earlier = self._running.get(lease.task_id)
-        if self._stopping or lease.requested_at < self._stalled_at:
+        # A cluster that starts from copied directories issues tokens again. A released task returns with another one.
+        if (holder := self._executor.holder(lease.token)) is not None:
+            self.on_revoked(holder, "lease_lost")
+        if holder or lease.reissued or self._stopping or lease.requested_at < self._stalled_at:
             self._finish(lease, released=True)
         elif earlier is None and self._executor.start(lease):
             self._running[lease.task_id] = lease

@@ -73,6 +73,8 @@ def of_proxy(member: Member, status: int, body: bytes = b"", retry_after: float 
     """Classify a response that is not from the API, by its status."""
     excerpt = " ".join(re.sub(r"<[^>]*>", " ", body[:1000].decode("utf-8", "replace")).split())[:200]
     text = f"{member} returned HTTP {status}, which is not a Rowlock response" + (f": {excerpt}" if excerpt else "")
+    if status == 503 and excerpt == "this server waits for its cluster":  # a member answers in plain text until it has an API
+        text = f"the server at {member} is starting, and waits for its cluster"
     if status == 400 and re.search("to an HTTPS server|sent to HTTPS port", excerpt):
         text = f"the server at {member} requires TLS: name its authority in tls_ca or ROWLOCK_TLS_CA"
         return Failure(errors.DeniedError(text), setup=True)

@@ -36,6 +36,9 @@ class InProcessExecutor:
     def room(self) -> int:
         return self._settings.concurrency - len(self._leases) + len(self.stuck)
 
+    def holder(self, token: str) -> Lease | None:
+        return self._leases.get(token)
+
     def start(self, lease: Lease) -> bool:
         if self.room() <= 0:
             return False

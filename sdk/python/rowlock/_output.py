@@ -46,7 +46,7 @@ class Output:
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._attempts: dict[int, _Attempt] = {}
+        self._attempts: dict[int, _Attempt] = {}  # by the `id` of the task object, because a token can repeat while output waits
         self._waiting = 0
         self._process = os.getpid()
         self._lock = threading.Lock()
@@ -63,9 +63,9 @@ class Output:
             return
         data = text.encode("utf-8", "replace")
         with self._lock:
-            a = self._attempts.get(task.token)
+            a = self._attempts.get(id(task))
             if a is None:
-                a = self._attempts[task.token] = _Attempt(task)
+                a = self._attempts[id(task)] = _Attempt(task)
             if not a.waiting:
                 a.since = datetime.now(timezone.utc)
             allowed = BURST + (time.monotonic() - a.begun) * STEADY - a.written
@@ -96,27 +96,27 @@ class Output:
         """Remove the next batch of chunks from the buffers."""
         chunks, size = [], 0
         with self._lock:
-            for token, a in list(self._attempts.items()):
+            for key, a in list(self._attempts.items()):
                 while (a.waiting or a.dropped) and size < self._max_batch:
                     end = _text.character_boundary(a.waiting, min(CHUNK, self._max_batch))
                     data, a.waiting = bytes(a.waiting[:end]), a.waiting[end:]
                     a.sequence += 1
                     chunks.append((a, {
-                        "task_id": a.task.id, "queue": a.task.queue, "token": str(token), "attempt": a.task.attempt,
+                        "task_id": a.task.id, "queue": a.task.queue, "token": str(a.task.token), "attempt": a.task.attempt,
                         "sequence": a.sequence, "at": a.since.isoformat(), "dropped_bytes": a.dropped, "data": data,
                     }))  # fmt: skip
                     a.dropped = 0
                     size += len(data) + OVERHEAD
                     self._waiting -= len(data)
                 if a.ended and not a.waiting and not a.dropped:
-                    del self._attempts[token]
+                    del self._attempts[key]
         return chunks
 
     def _put_back(self, batch: list[tuple[_Attempt, dict[str, Any]]]) -> None:
         """Undo the last `_take`."""
         with self._lock:
             for a, chunk in reversed(batch):
-                self._attempts[a.task.token] = a
+                self._attempts[id(a.task)] = a
                 a.waiting[:0] = chunk["data"]
                 a.since = datetime.fromisoformat(chunk["at"])
                 a.dropped += chunk["dropped_bytes"]
@@ -147,11 +147,11 @@ class Output:
     def end(self, task: RunningTask) -> None:
         """Forget a finished attempt once its output is sent."""
         with self._lock:
-            a = self._attempts.get(task.token)
+            a = self._attempts.get(id(task))
             if a is not None:
                 a.ended = True
                 if not a.waiting and not a.dropped:
-                    del self._attempts[task.token]
+                    del self._attempts[id(task)]
 
 
 _capturing = threading.Lock()  # taken once and never released

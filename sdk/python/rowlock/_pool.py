@@ -200,6 +200,10 @@ class ProcessPool:
     def _shared(self) -> list[_Child]:
         return [c for c in self._children if c.state == "ready" and not c.isolated]
 
+    def holder(self, token: str) -> Lease | None:
+        child = self._owners.get(token)
+        return None if child is None else child.leases[token]
+
     def start(self, lease: Lease) -> bool:
         if self._active >= self._size * self._concurrency:
             return False

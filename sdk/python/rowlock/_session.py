@@ -46,6 +46,8 @@ class Lease:
     deadline: float
     isolate: bool
     """It may have crashed a process, so it runs in one of its own."""
+    reissued: bool = False
+    """The session held another lease with this token when it arrived."""
     started: bool = False
     cause: str = ""
     """Why the handler was asked to stop."""
@@ -169,7 +171,7 @@ class Session:
     def set_progress(self, lease: Lease, percent: int, message: str) -> None:
         """Send progress with the next heartbeat."""
         with self._changed:
-            if lease.token in self._held:
+            if self._held.get(lease.token) is lease:
                 self._progress[lease.token] = (percent, message)
         self._heartbeat_due.set()
 
@@ -204,17 +206,21 @@ class Session:
         self._heartbeat_due.set()
         self._exchange.close()
 
-    def _drop(self, token: str) -> None:
-        self._held.pop(token, None)
-        self._progress.pop(token, None)
-        if self._helper is not None:
-            self._helper.drop(token)
+    def _drop(self, lease: Lease) -> None:
+        if self._held.get(token := lease.token) is lease:  # a later lease may have the same token
+            del self._held[token]
+            self._progress.pop(token, None)
+            if self._helper is not None:
+                self._helper.drop(token)
+
+    def _revoke(self, lease: Lease, cause: str) -> None:
+        self._drop(lease)
+        self._loop.post(self._listener.on_revoked, lease, cause)
 
     def _revoke_all(self) -> None:
         with self._changed:
             for lease in list(self._held.values()):
-                self._drop(lease.token)
-                self._loop.post(self._listener.on_revoked, lease, "lease_lost")
+                self._revoke(lease, "lease_lost")
 
     def _expired(self) -> None:
         if not self.closed:
@@ -310,17 +316,17 @@ class Session:
                         self._outbox.append((lease, lease.outcome(failed=failure)))
                         continue
                 if lease.token not in self._crashed:
-                    self._drop(lease.token)
+                    self._drop(lease)
             for message in reply.tasks:
                 token, timeout = str(message["token"]), message.get("timeout_seconds") or math.inf
-                if token not in self._held:
-                    isolate = bool(message.get("worker_deaths"))
-                    message["timeout_at"] = received_at + timeout  # for the handler's process
-                    lease = Lease(
-                        self, message, message["id"], token, requested_at, received_at, timeout, received_at + timeout, isolate
-                    )
-                    self._held[token] = lease
-                    leases.append(lease)
+                isolate = bool(message.get("worker_deaths"))
+                message["timeout_at"] = deadline = received_at + timeout  # for the handler's process
+                lease = Lease(self, message, message["id"], token, requested_at, received_at, timeout, deadline, isolate)
+                if (earlier := self._held.get(token)) is not None:
+                    lease.reissued = True
+                    self._revoke(earlier, "lease_lost")
+                self._held[token] = lease
+                leases.append(lease)
         return leases
 
     def _confirm_start(self, leases: list[Lease]) -> None:
@@ -386,12 +392,11 @@ class Session:
         response = self._exchange.call(f"/v1/sessions/{self._id}:heartbeat", body, retry_for=self._ttl / 6)
         self._renewed_at = sent_at
         for revoked in response.get("revoked", ()):
-            lease = self._held.get(str(revoked["token"]))
-            if lease is not None and not lease.finished:
+            lease = held.get(str(revoked["token"]))
+            if lease is not None and not lease.finished and self._held.get(lease.token) is lease:
                 cause = _CAUSES.get(revoked.get("reason", "")) or self._look_up_cause(lease)
                 with self._changed:
-                    self._drop(lease.token)
-                self._loop.post(self._listener.on_revoked, lease, cause)
+                    self._revoke(lease, cause)
         for stopping in response.get("stopping", ()):
             if lease := held.get(str(stopping["token"])):
                 self._loop.post(self._listener.on_revoked, lease, "superseded")

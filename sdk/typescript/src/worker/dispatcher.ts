@@ -38,8 +38,8 @@ export class Dispatcher {
   /** How many more tasks the worker may start. */
   remaining: number;
   readonly #pace: Pace;
-  /** The IDs of running and stuck tasks. */
-  readonly #active = new Set<string>();
+  /** The tokens of running and stuck tasks, by task ID. */
+  readonly #active = new Map<string, string>();
   /** Leases that wait for an earlier attempt of the same task to return, by task ID. */
   readonly #parked = new Map<string, Lease>();
   /** Prefetched leases, oldest first. Those with an outcome are skipped. */
@@ -74,7 +74,9 @@ export class Dispatcher {
   accept(leases: Lease[]): void {
     for (const lease of leases) {
       if (lease.outcome) continue;
-      if (this.#closed || lease.stopped) lease.session.finish(lease, RELEASED);
+      // The server would accept the writes of an earlier attempt that still runs under this token.
+      const isReissued = this.#active.get(lease.given.id) === lease.given.token;
+      if (this.#closed || lease.stopped || isReissued) lease.session.finish(lease, RELEASED);
       else this.#queue.push(lease);
     }
     this.#dispatch();
@@ -159,7 +161,7 @@ export class Dispatcher {
     const { given, session, timeout } = lease;
     const left = Math.max(lease.receivedAt + timeout - now, 0);
     this.remaining--;
-    this.#active.add(given.id);
+    this.#active.set(given.id, given.token);
     this.running.set(
       lease,
       timeout > 0 && left < LONGEST_TIMER ? setTimeout(() => this.#timeOut(lease), left) : undefined,

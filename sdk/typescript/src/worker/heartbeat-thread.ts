@@ -76,7 +76,8 @@ async function beat(): Promise<void> {
   clearTimeout(timer);
   [beating, again, due, lastBeat] = [true, false, Number.POSITIVE_INFINITY, Date.now()];
   const waiting = confirmations.splice(0);
-  const held = [...leases.values()]
+  const listed = new Map(leases);
+  const held = [...listed.values()]
     .filter((l) => !l.revoked)
     .map((l) => ({ task_id: l.taskId, token: l.token, started: board.is(l.ticket, STARTED) }));
   const body = { held, progress: [...progress.values()] };
@@ -87,8 +88,12 @@ async function beat(): Promise<void> {
     const response = await link.call<HeartbeatResponse>({ method: "POST", path, body, once: true });
     expiry = lastBeat + ttl;
     gone = response.revoked.map((r) => r.token);
-    const revoked = response.revoked.filter((r) => leases.has(r.token));
-    for (const r of revoked) (leases.get(r.token) as Entry).revoked = true;
+    const revoked = response.revoked.flatMap(({ token, reason }) => {
+      const lease = listed.get(token); // by now, a later lease may have the token
+      if (!lease) return [];
+      lease.revoked = true;
+      return { token, reason, ticket: lease.ticket };
+    });
     if (revoked.length > 0) tell({ revoked });
     if (response.stopping.length > 0) tell({ stopping: response.stopping.map((s) => s.token) });
     if (response.cancelling?.length) tell({ cancelling: response.cancelling.map((c) => c.token) });
@@ -130,7 +135,7 @@ function returnWaitingLeases(): void {
   const waiting = [...leases.values()].filter((l) => board.claim(l.ticket, RETURNED));
   if (waiting.length === 0) return;
   for (const lease of waiting) lease.revoked = true;
-  tell({ revoked: waiting.map(({ token }) => ({ token, reason: "returned" })) });
+  tell({ revoked: waiting.map(({ token, ticket }) => ({ token, reason: "returned", ticket })) });
   for (let i = 0; i < waiting.length; i += 1000) {
     const outcomes = waiting.slice(i, i + 1000).map((l) => ({ task_id: l.taskId, token: l.token, released: true }));
     exchange.send({ outcomes }).catch(() => {}); // the server also releases leases that heartbeats omit

@@ -1,11 +1,11 @@
 import { Worker as Thread } from "node:worker_threads";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "../clock.js";
-import type { FromThread, ThreadData, ToThread } from "./messages.js";
+import type { FromThread, Revocation, ThreadData, ToThread } from "./messages.js";
 import { heartbeatProgram } from "./programs.js";
 
 /** Receives the news from heartbeats. See `FromThread`. */
 export interface HeartbeatListener {
-  revoked(leases: { token: string; reason: string }[]): void;
+  revoked(leases: Revocation[]): void;
   stopping(tokens: string[]): void;
   cancelling(tokens: string[]): void;
   draining(): void;

@@ -63,7 +63,7 @@ export class Lease {
 
   /** Stops the handler, because the server has refused the token. */
   async revoke(): Promise<void> {
-    if (!this.stopped) await this.session.revoke(this.given.token, "unknown");
+    if (!this.stopped) await this.session.revoke(this, "unknown");
   }
 
   /** Tells the handler to stop. Only the first cause counts. */

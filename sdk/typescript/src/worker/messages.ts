@@ -39,7 +39,7 @@ export type ToThread =
 export type FromThread =
   | { ready: true }
   /** The server revoked these leases. */
-  | { revoked: { token: string; reason: string }[] }
+  | { revoked: Revocation[] }
   /** The server asks these attempts to stop. */
   | { stopping: string[] }
   /** These attempts have a graceful cancellation to deliver. */
@@ -51,3 +51,11 @@ export type FromThread =
   | { expired: true }
   /** The listed leases that are gone; undefined if the heartbeat failed. */
   | { confirmed: number; gone: string[] | undefined };
+
+/** A lease that the worker has lost. */
+export interface Revocation {
+  token: string;
+  reason: string;
+  /** Distinguishes it from a later lease with the same token. */
+  ticket?: number;
+}

@@ -95,7 +95,10 @@ export class Session {
     };
     session.heartbeats = await client.startHeartbeats(data, {
       revoked: (leases) => {
-        for (const { token, reason } of leases) void session.revoke(token, reason);
+        for (const { token, reason, ticket } of leases) {
+          const lease = session.leases.get(token);
+          if (lease && lease.ticket === (ticket ?? lease.ticket)) void session.revoke(lease, reason);
+        }
       },
       stopping: (tokens) => {
         for (const lease of tokens.flatMap((token) => session.leases.get(token) ?? [])) owner.stop(lease, "superseded");
@@ -136,7 +139,7 @@ export class Session {
     if (this.isOpen && !(outcome.kind === "released" && lease.stopped === "lease_lost")) {
       this.#outcomes.push(lease);
     } else {
-      this.heartbeats.post({ drop: [lease.given.token] });
+      if (this.#holds(lease)) this.heartbeats.post({ drop: [lease.given.token] });
       this.#forget(lease, false);
     }
     this.flushSoon();
@@ -226,13 +229,17 @@ export class Session {
   }
 
   #hold(tasks: LeasedTask[]): Lease[] {
-    const leases = tasks
-      .filter((t) => !this.leases.has(t.token))
-      .map((t) => new Lease(t, this, this.owner.board.add()));
+    const leases = tasks.map((t) => new Lease(t, this, this.owner.board.add()));
     if (leases.length === 0) return leases;
     const now = wallClock();
     const hold = leases.map((lease) => {
       const { given, ticket, timeout } = lease;
+      const earlier = this.leases.get(given.token);
+      if (earlier) {
+        // A cluster that starts from copied directories issues tokens again. The new lease is released, and returns with another token.
+        this.owner.stop(earlier, "lease_lost");
+        lease.stop("superseded");
+      }
       this.leases.set(given.token, lease);
       return { taskId: given.id, token: given.token, ticket, deadline: now + (timeout || Number.POSITIVE_INFINITY) };
     });
@@ -256,22 +263,26 @@ export class Session {
         continue;
       }
       if (error && lease.ran && !lease.stopped) this.#warn(`the outcome of ${lease} was refused: ${error.message}`);
-      drop.push(lease.given.token);
+      if (this.#holds(lease)) drop.push(lease.given.token);
       this.#forget(lease, refused !== undefined && !error);
     }
     if (drop.length > 0) this.heartbeats.post({ drop });
   }
 
+  /** Reports whether a lease still owns its token, which a later lease may have taken over. */
+  #holds(lease: Lease): boolean {
+    return this.leases.get(lease.given.token) === lease;
+  }
+
   #forget(lease: Lease, recorded: boolean): void {
-    this.leases.delete(lease.given.token);
+    if (this.#holds(lease)) this.leases.delete(lease.given.token);
     this.owner.board.remove(lease.ticket);
     this.owner.settled(lease, recorded);
   }
 
   /** Stops the handler of a revoked lease. If the server gave no reason, it is read from the task. */
-  async revoke(token: string, reason: string): Promise<void> {
-    const lease = this.leases.get(token);
-    if (!lease || lease.outcome) return;
+  async revoke(lease: Lease, reason: string): Promise<void> {
+    if (lease.outcome) return;
     let why = reason;
     if (reason === "unknown" && lease.ran) {
       const t = await this.client.get(lease.given.id, { omitPayload: true }).catch(() => undefined);
