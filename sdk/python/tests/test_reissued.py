@@ -1,12 +1,15 @@
 """A server that starts from a copy of its directory issues the token of a handler that is still running."""
 
 import asyncio
+import json
 import os
 import shutil
 import time
 from pathlib import Path
 
 from rowlock import Client, UnavailableError, current_task, task
+from rowlock._output import Output
+from rowlock._runner import read_task
 from tests.command import CommandTest
 from tests.conformance import LONGEST, eventually
 from tests.supervised import record
@@ -95,6 +98,16 @@ class Reissued(CommandTest):
 
     def test_asyncio_in_a_new_session(self) -> None:
         self.check(processes=False, same_session=False, is_async=True)
+
+    def test_unsent_output_stays_with_its_task(self) -> None:
+        bodies: list[bytes] = []
+        with Client(self.proxy(lambda _, body: bodies.append(body))) as client:
+            output = Output(client)
+            for task_id in ("1", "2"):
+                output.write(read_task({"id": task_id, "token": "7"}), "text")
+            output.close()
+            eventually("it is sent", lambda: sum(len(json.loads(body)["chunks"]) for body in bodies) >= 2)
+        self.assertEqual([c["task_id"] for body in bodies for c in json.loads(body)["chunks"]], ["1", "2"])
 
     def test_a_member_that_waits_for_its_cluster(self) -> None:
         url = self.proxy(lambda *_: (503, b"this server waits for its cluster\n"))
