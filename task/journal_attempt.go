@@ -59,6 +59,7 @@ func (m *Machine) recordStepAttempt(s slot, r *record, w *JournalWrite) {
 	})
 	m.detailOf(r).trim(&c)
 	m.setCold(r, c)
+	m.noteReached(r, w.Name)
 	m.updateSummary(s, r, r.state)
 	m.countFailure(r)
 	m.failCanary(r, canaryAttemptFailed)

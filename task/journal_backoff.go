@@ -2,6 +2,7 @@ package task
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 )
 
@@ -82,6 +83,25 @@ func (j journal) retries() (retries []stepRetry) {
 	return retries
 }
 
+// activeRetries returns the retries of the steps that the handler has not missed. A missed step keeps its entries, because a later deploy
+// may reach it again, but nothing is retrying it.
+func (c *cold) activeRetries() []stepRetry {
+	retries := c.journal.retries()
+	if len(retries) == 0 {
+		return nil
+	}
+	missed, _ := c.stepState().missed.decode()
+	return slices.DeleteFunc(retries, func(r stepRetry) bool { return slices.Contains(missed, string(r.step.name())) })
+}
+
+func (m *Machine) activeRetries(r *record) []stepRetry {
+	if r.flags&flagJournal == 0 {
+		return nil
+	}
+	c := m.coldOf(r)
+	return c.activeRetries()
+}
+
 // nextRetry returns when the earliest backoff that a suspended task waits for ends, or 0.
 func nextRetry(retries []stepRetry) (at Time) {
 	for _, r := range retries {
@@ -114,5 +134,5 @@ func (m *Machine) retryNow(s slot, r *record) Code {
 
 // retriesStep reports whether a task has a step that retryNow would run.
 func (m *Machine) retriesStep(r *record) bool {
-	return m.level >= LevelStepRepairs && len(m.journalOf(r).retries()) > 0
+	return m.level >= LevelStepRepairs && len(m.activeRetries(r)) > 0
 }

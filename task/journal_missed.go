@@ -67,6 +67,17 @@ func (m *Machine) noteMissedSteps(s slot, r *record, o *Outcome) {
 	}
 }
 
+// noteReached removes a step from a task's missed steps, so that its new failure counts before the handler next suspends. The caller must
+// have called touch.
+func (m *Machine) noteReached(r *record, step string) {
+	st := m.stepStateOf(r)
+	names, _ := st.missed.decode()
+	if i := slices.Index(names, step); i >= 0 {
+		st.missed = newNameList(slices.Delete(names, i, i+1))
+		m.setStepState(r, &st)
+	}
+}
+
 // recorded returns the names that an entry has.
 func (j journal) recorded(names []string) (found []string) {
 	for _, name := range names {

@@ -255,7 +255,7 @@ func (t *Task) describeSteps(c *cold) {
 	t.KeyPrefix, t.AttemptBaseline, t.Cancellation, t.WaitingFor = strings.Clone(st.keyPrefix), st.baseline, st.cancel, nil
 	t.MissedSteps, _ = st.missed.decode()
 	if t.retried, t.StepRetryAt = (retriedStep{}), 0; len(c.errors) > 0 {
-		retries := c.journal.retries()
+		retries := c.activeRetries()
 		t.retried, t.StepRetryAt = lastRetried(retries), nextRetry(retries)
 	}
 	if t.Journal.Total == 0 { // no reader will add a page

@@ -285,7 +285,7 @@ func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
 			out.Nominal, out.Created = m.coldOf(r).tick.nominal, r.enqueued
 		}
 		out.note(r, m.tasks.extra(r))
-		if out.Retrying == 0 && r.state != DeadLetter && r.flags&flagJournal != 0 && lastRetried(m.journalOf(r).retries()).attempt != 0 {
+		if out.Retrying == 0 && r.state != DeadLetter && lastRetried(m.activeRetries(r)).attempt != 0 {
 			out.Retrying = r.id
 		}
 		if out.Deferred == 0 && m.tasks.extra(r).token != 0 && (r.state == Scheduled || r.state == Pending) {

@@ -191,6 +191,8 @@ func (s Step) state(retrying map[string]bool) string {
 		return s.State
 	case s.Kind == rowlockv1.JournalEntry_step.String() && retrying[s.Name]:
 		return s.State + " (retrying)"
+	case s.Attempt != 0: // its backoff has ended, so the step runs when the handler reaches it
+		return s.State + " (has attempts left)"
 	case s.Reopened:
 		return s.State + " (reopened)"
 	case s.Provisional:

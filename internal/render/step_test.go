@@ -36,6 +36,14 @@ func TestRaceThatAStepWonIsDone(t *testing.T) {
 	}
 }
 
+func TestStepWhoseBackoffHasEndedHasAttemptsLeft(t *testing.T) {
+	step := Step{Kind: "step", Name: "payment", State: "failed", Confirmed: true, Attempt: 1}
+	retrying := retryingSteps([]Step{{Kind: "sleep", Name: "payment (retry)", State: "done"}, step})
+	if got, want := step.state(retrying), "failed (has attempts left)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestJournalSurvivesExport(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	values := []string{"", "null", `{"a":"<b>"}`, "{ }", "7\n", "\xff\x00", "text", `"\u2028"`, "1e999"}

@@ -106,6 +106,7 @@ var fields = map[string]field{
 	"failed_at":      eventTime(failedAt),
 	"failure_times":  {kind: cel.ListType(cel.TimestampType), part: Whole, get: (*subject).failureTimes},
 	"waiting_for":    {kind: cel.ListType(cel.StringType), part: Whole, get: func(s *subject) any { return s.task.WaitingFor }},
+	"missed_steps":   {kind: cel.ListType(cel.StringType), part: Whole, get: func(s *subject) any { return s.task.MissedSteps }},
 	failingStepField: textOf(Whole, func(s *subject) string { return failingStep(s.task) }),
 	payloadField:     {kind: cel.DynType, part: Payload, get: (*subject).payload},
 	"payload_bytes":  numberOf(func(s *subject) int64 { return int64(s.task.PayloadLen) }),
