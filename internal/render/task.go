@@ -128,6 +128,9 @@ func (e *TaskError) stepFailures() string {
 	return strings.TrimSuffix(fmt.Sprintf("%s, %s: %s", e.Step, Count(e.StepAttempt, "failed attempt"), filter.ErrorSummary(e.Message)), ": ")
 }
 
+// RetryingStep describes a task by the last failed attempt of the step that it is retrying.
+func RetryingStep(e *TaskError) string { return "retrying step " + e.stepFailures() }
+
 // Progress is the latest progress that a worker reported for a task.
 type Progress struct {
 	Percent uint32     `json:"percent"`
@@ -214,7 +217,7 @@ func (t Task) activity(now time.Time) string {
 	case t.State == rowlockv1.Task_running.String():
 		return fmt.Sprintf("on %s for %s", t.WorkerID, age(t.StartedAt, now))
 	case t.FailingStep != nil:
-		return "retrying step " + t.FailingStep.stepFailures()
+		return RetryingStep(t.FailingStep)
 	case t.Reason == "sleeping" && t.RunAt != nil:
 		return "sleeping until " + Clock(t.RunAt, now)
 	case len(t.WaitingFor) > 0:

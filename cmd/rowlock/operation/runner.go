@@ -148,13 +148,20 @@ func (o *Runner) printCount(out *cli.Output, n *client.OperationCount, where str
 	return out.Print(n, func(t *render.Table) {
 		t.Head("id", "queue", "kind", "state", "error")
 		for _, x := range n.Examples {
-			text := x.Reason
-			if len(x.Errors) > 0 {
-				text = filter.ErrorSummary(x.Errors[len(x.Errors)-1].Message)
-			}
-			t.Row(x.ID, x.Queue, x.Kind, string(x.State), text)
+			t.Row(x.ID, x.Queue, x.Kind, string(x.State), problem(x))
 		}
 	})
+}
+
+// problem describes a task's failing step or last error. Without either, it returns the reason for the task's state.
+func problem(t *client.TaskInfo) string {
+	switch e := t.FailingStep; {
+	case e != nil:
+		return render.RetryingStep(&render.TaskError{Step: e.Step, StepAttempt: uint32(e.StepAttempt), Message: e.Message})
+	case len(t.Errors) > 0:
+		return filter.ErrorSummary(t.Errors[len(t.Errors)-1].Message)
+	}
+	return t.Reason
 }
 
 // follow waits for an operation to finish and shows a progress bar. If the wait is interrupted, it prints how to follow or abort the
