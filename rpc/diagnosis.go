@@ -41,7 +41,7 @@ func (s *taskService) ExplainTask(ctx context.Context, req *pb.ExplainTaskReques
 		}
 		out.Task = message.ViewTask(&t, true)
 		if !permit.From(ctx).Reads(t.Queue) {
-			found.Errors = nil // explanations would quote the last error
+			found.Errors, found.Unreached = nil, task.Unreached{} // explanations would quote them
 		}
 		out.Reasons = diagnosis.Task(v, s.node.Sessions(), &found)
 		ahead = diagnosis.OperationsAhead(v, &t)

@@ -244,6 +244,52 @@ func TestExplanationNamesMissedSteps(t *testing.T) {
 	})
 }
 
+func TestMissedStepIsNotFailing(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		session := m.session("q")
+		l := m.leaseNew(session)
+		id := l.GetId()
+		expect := func(when, where string, want ...string) {
+			t.Helper()
+			if got := m.all(&pb.ListTasksRequest{Where: where}); !slices.Equal(got, want) {
+				t.Errorf("%s, %s selects %v, want %v", when, where, got, want)
+			}
+		}
+		m.backOff(l, 1)
+		expect("before the rollback", `missed_steps != []`)
+
+		m.retryOne(id)
+		l = m.leaseNext(session)
+		m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_sleep, Name: "nap", Seconds: 5})
+		m.must(m.steps().Suspend(m.ctx(), &pb.SuspendRequest{TaskId: id, Token: l.GetToken(), MissedSteps: []string{"charge"}}))
+		expect("after the rollback", `failing_step != ""`)
+		expect("after the rollback", `missed_steps != []`, id)
+		m.expectCall("GET", "/v1/tasks/"+id+":explain", "", "Task "+id+" is waiting for sleep")
+
+		time.Sleep(5 * time.Second)
+		l = m.leaseNext(session)
+		m.must(m.workers.Complete(m.ctx(), &pb.CompleteRequest{TaskId: id, Token: l.GetToken(), MissedSteps: []string{"charge"}}))
+		got := m.all(&pb.ListTasksRequest{States: []pb.Task_State{pb.Task_completed}, Where: `"charge" in missed_steps`})
+		if !slices.Equal(got, []string{id}) {
+			t.Errorf("completed tasks that missed the step: got %v, want %s", got, id)
+		}
+	})
+}
+
+func TestExplanationSaysWhyAWorkerPostponedATask(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		session := m.session("q")
+		l := m.leaseNew(session)
+		path := "/v1/tasks/" + l.GetId()
+		m.expectCall("POST", path+":snooze", fmt.Sprintf(`{"token":"%d","delay_seconds":1,"unreached":"mail has no argument to"}`, l.GetToken()))
+		m.expectCall("GET", path+":explain", "", `"code":"delayed"`, "without using an attempt, because mail has no argument to.")
+
+		time.Sleep(time.Second)
+		m.expectCall("POST", path+":snooze", fmt.Sprintf(`{"token":"%d","delay_seconds":1}`, m.leaseNext(session).GetToken()))
+		m.expectCall("GET", path+":explain", "", ` UTC."`)
+	})
+}
+
 func TestFinishedTaskServesItsLastCheckpoint(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		l := m.leaseNew(m.session("q"))

@@ -199,7 +199,7 @@ func (t *Task) setCold(c *cold) {
 	t.Errors, t.Interruptions, t.Progress = c.errors, c.interruptions, c.progress
 	t.SingletonKey, t.Ordered, t.StickyKey, t.Require = c.singleton, c.ordered, c.sticky, c.require
 	t.Schedule, t.NominalTime = c.tick.schedule, c.tick.nominal
-	t.OriginQueue, t.LostLeases = c.origin, c.lostLeases
+	t.OriginQueue, t.LostLeases, t.Unreached = c.origin, c.lostLeases, c.unreached
 	t.Parents, t.OnParentFailure, t.Workflow, t.Ref = c.parents, c.onFailure, c.workflow, c.ref
 	t.Batch, t.CallbackOf, t.Callback = c.batch, c.callbackOf, c.callback
 	t.SpawnedBy, t.Journal = c.spawner, c.journal.summary()

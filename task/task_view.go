@@ -53,6 +53,7 @@ type Task struct {
 	Errors          []AttemptError // of the task and its steps, oldest first
 	Interruptions   []Interruption // the most recent, oldest first
 	LostLeases      uint16         // consecutive leases that ended without an outcome; see MaxLostLeases
+	Unreached       Unreached
 	Result          []byte
 	Progress        ProgressNote
 	Batch           ID // batch that it was added to, or 0

@@ -3,7 +3,8 @@ package task
 // LevelUnreached is the feature level from which a snooze can say that the task did not reach its handler.
 const LevelUnreached = level8
 
-// levelUnreachedTime is the feature level from which every task records since when it has not reached its handler, and a lease reports that.
+// levelUnreachedTime is the feature level from which every task records an Unreached, not only those of schedules, and a lease reports
+// its duration.
 const levelUnreachedTime = level9
 
 // maxUnreachedText is how much of the reason is kept, in bytes.
@@ -14,7 +15,7 @@ const maxUnreachedText = 128
 // schedule depends on them, and a worker uses their duration to stop postponing a task.
 type Unreached struct {
 	Since  Time   // when the first of the leases ended; 0 if there is none
-	Reason string // of the last lease; only the tasks of schedules keep it, because only their health shows it
+	Reason string // of the last lease
 }
 
 // noteUnreached extends or ends the series with the outcome of a lease. The Data of a snooze is the reason.
@@ -29,9 +30,7 @@ func (m *Machine) noteUnreached(s slot, r *record, o *Outcome) {
 		if m.level >= levelUnreachedTime {
 			next.Since = min(next.Since, m.now) // the clock may have been set back
 		}
-		if scheduled {
-			next.Reason = cut(string(o.Data), maxUnreachedText)
-		}
+		next.Reason = cut(string(o.Data), maxUnreachedText)
 	}
 	if next != c.unreached {
 		c.unreached = next

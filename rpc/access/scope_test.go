@@ -179,3 +179,19 @@ func TestViewerCannotSeeCheckpointsOrStepErrors(t *testing.T) {
 		}
 	})
 }
+
+func TestViewerCannotSeeWhyAWorkerPostponedATask(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		id := c.do(c.root, "Enqueue", `{"tasks":[{"queue":"mail"}]}`).at("results", 0, "task_id")
+		session := c.do(c.root, "OpenSession", `{"worker":{"worker_id":"w", "queues":[{"queue":"mail"}]}}`).at("session_id")
+		token := c.do(c.root, "Lease", `{"session_id":%s, "wait_seconds":30}`, session).at("tasks", 0, "token")
+		c.do(c.root, "Snooze", `{"task_id":%q, "token":%s, "delay_seconds":60, "unreached":%q}`, id, token, contentMarker)
+		for role, want := range map[string]bool{"reader": true, "viewer": false} {
+			out := string(c.do(c.grant(role, role+":mail"), "ExplainTask", `{"id":%q}`, id))
+			if got := reveals(out, contentMarker); got != want {
+				t.Errorf("a %s sees the reason: got %t, want %t: %s", role, got, want, out)
+			}
+		}
+	})
+}

@@ -100,6 +100,9 @@ func explainScheduled(t *task.Task) *pb.Reason {
 			r.Message += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
 		}
 	}
+	if t.Unreached.Reason != "" {
+		r.Message += "; a worker postponed it without using an attempt, because " + t.Unreached.Reason
+	}
 	return r
 }
 
