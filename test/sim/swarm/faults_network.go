@@ -78,6 +78,7 @@ func (r *run) delay(random *rand.Rand, from, to []sim.Host, most time.Duration) 
 	r.sleep(r.lasting(random))
 	r.Logf("end the delay of %s -> %s", from, to)
 	r.eachLink(from, to, func(l link) { r.setDelay(l, 0) })
+	r.sleep(2 * extra) // data that is still in flight must not arrive after the next fault has replaced the cluster
 }
 
 func (r *run) firewall(random *rand.Rand) {
