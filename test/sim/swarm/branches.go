@@ -31,7 +31,6 @@ func loggedBranches() []string {
 		"stepping down: a quorum acknowledges heartbeats",
 		"the session expired, and its leases were lost",
 		"this member was removed from the cluster",
-		"transferred leadership",
 	}
 }
 
