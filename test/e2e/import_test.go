@@ -102,7 +102,7 @@ func TestImportKilled(t *testing.T) {
 // One child task is imported in a later request than its parent.
 func TestImportMerges(t *testing.T) {
 	t.Parallel()
-	from, to := serve(t, t.TempDir(), nil), serve(t, t.TempDir(), nil)
+	from, to := startNode(t, nil, "dev", "--data-dir", t.TempDir()), startNode(t, nil, "dev", "--data-dir", t.TempDir())
 	const number = 1200
 	many := func(n *process.Node, queue string) {
 		tasks := make([]client.NewTask, number)

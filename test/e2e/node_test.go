@@ -25,7 +25,12 @@ func limited(t *testing.T) context.Context {
 // serve starts a single-member cluster on dir, and kills it when the test ends. If before is not nil, its addresses are reused.
 func serve(t *testing.T, dir string, before *process.Node, flags ...string) *process.Node {
 	t.Helper()
-	args := append([]string{"server", "--data-dir", dir, "--bootstrap-expect", "1"}, flags...)
+	return startNode(t, before, append([]string{"server", "--data-dir", dir, "--bootstrap-expect", "1"}, flags...)...)
+}
+
+// startNode is like serve, for any command that runs a server.
+func startNode(t *testing.T, before *process.Node, args ...string) *process.Node {
+	t.Helper()
 	n, err := process.StartNode(limited(t), binary, before, args...)
 	if err != nil {
 		t.Fatal(err)

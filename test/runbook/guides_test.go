@@ -133,7 +133,10 @@ func runGuide(t *testing.T, name string, replace ...string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	defer cancel()
 	args := []string{"server", "--data-dir", filepath.Join(dir, "data"), "--node-id", "rowlock-1", "--bootstrap-expect", "1"}
-	if name == "restore" || name == "backup" {
+	switch name {
+	case "getting-started": // its task IDs count from 1
+		args = []string{"dev", "--data-dir", filepath.Join(dir, "data")}
+	case "restore", "backup":
 		args = append(args, "--archive-to", filepath.Join(dir, "backups"), "--archive-every", "1s")
 	}
 	node, err := process.StartNode(ctx, binary, nil, args...)
