@@ -204,6 +204,19 @@ func TestHeartbeat(t *testing.T) {
 	})
 }
 
+// After a rollback to copied directories, a worker can list a lease whose token the cluster has since issued for another task.
+func TestStartOfAForeignLeaseCountsForNoOtherTask(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		s, ids := m.session("q"), m.enqueue(some(2, "q")...)
+		foreign := &pb.HeldLease{TaskId: ids[1], Token: m.leaseNext(s).GetToken(), Started: true}
+		m.must(m.workers.Heartbeat(m.ctx(), &pb.HeartbeatRequest{SessionId: s, Held: []*pb.HeldLease{foreign}}))
+		time.Sleep(time.Minute)
+		if got := m.get(ids[0]); got.GetState() != pb.Task_pending || got.GetWorkerDeaths() != 0 {
+			t.Errorf("got a %v task with %d deaths, want a pending one with none", got.GetState(), got.GetWorkerDeaths())
+		}
+	})
+}
+
 func TestListWorkers(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		info := &pb.WorkerInfo{

@@ -133,11 +133,16 @@ func (u *unlisted) resend(tasks []task.Leased) (kept []task.Leased) {
 	return kept
 }
 
-// markStarted tells the session keeper which tasks have started. A worker death counts only against started tasks.
-func (s *Service) markStarted(session uint64, held []lease) {
+// markStarted tells the session keeper which tasks have started. A worker death counts only against started tasks. It ignores the
+// foreign leases, because a cluster that started from copied directories issues their tokens for other tasks.
+func (s *Service) markStarted(session uint64, held, foreign []lease) {
+	ignored := make(map[uint64]bool, len(foreign))
+	for _, f := range foreign {
+		ignored[f.token] = true
+	}
 	var tokens []uint64
 	for _, h := range held {
-		if h.started {
+		if h.started && !ignored[h.token] {
 			tokens = append(tokens, h.token)
 		}
 	}
@@ -159,9 +164,9 @@ func (s *Service) reconcile(session uint64, held []lease, u *unlisted) (foreign 
 		return nil, task.UnknownSession
 	}
 	missing, foreign := compare(ours, held)
+	s.markStarted(session, held, foreign)
 	foreign = append(foreign, u.overdue(ours, held)...)
 	s.lose(session, u.expire(missing, s.now()))
-	s.markStarted(session, held)
 	return foreign, nil
 }
 

@@ -18,6 +18,7 @@ type session struct {
 	// been silent. The log may then still mark it as silent, and a new leader grants it only a third of the TTL (ADR 5).
 	promised time.Time
 	silent   bool
+	starts   map[uint64]bool // the tokens whose starts the worker has reported
 }
 
 // lease is what a worker knows about one of its leases.
@@ -52,7 +53,7 @@ func result(name []byte, token uint64) string { return fmt.Sprintf("%s under %d"
 // opened records a session that was opened by a request sent at the given time.
 func (l *ledger) opened(id uint64, sent time.Time) *session {
 	l.issue("session", id)
-	s := &session{id: id, era: l.currentEra(), renewed: sent}
+	s := &session{id: id, era: l.currentEra(), renewed: sent, starts: map[uint64]bool{}}
 	l.renewed(s, sent, false)
 	return s
 }
@@ -112,6 +113,8 @@ func (l *ledger) leased(s *session, given *pb.LeasedTask) *lease {
 	defer l.lock()()
 	t := l.identify(given.GetId(), string(given.GetPayload()))
 	current := &lease{LeasedTask: given, task: t, session: s, received: l.now()}
+	// A copy issues tokens again, and a stream reports a start by its token alone.
+	current.started = s.starts[given.GetToken()]
 	if t.sent.era != l.era {
 		return current
 	}
@@ -143,7 +146,7 @@ func (l *ledger) running(ctx context.Context, held *lease) {
 
 func (l *ledger) reportingStart(held *lease) {
 	defer l.lock()()
-	held.started = true
+	held.started, held.session.starts[held.GetToken()] = true, true
 }
 
 func (l *ledger) reporting(held *lease, o outcome) {
