@@ -41,7 +41,7 @@ func (n *Node) watchRemoval(ctx context.Context) {
 		if removal := n.transport.receiver.notifiedOf.Load(); listed && last > removal { // it has rejoined
 			n.transport.receiver.notifiedOf.CompareAndSwap(removal, 0)
 		}
-		wasMember = wasMember || listed
+		wasMember = wasMember || listed || n.transport.receiver.notifiedOf.Load() != 0 // it may have been listed only between two rounds
 		_, leader := n.raft.LeaderWithID()
 		removed := wasMember && leader == "" && !n.listedInNewest(listed)
 		if was := n.removed.Swap(removed); removed && !was {
