@@ -1,7 +1,9 @@
 """Which failures are retried, and the callbacks that they start."""
 
+from unittest import mock
+
 import rowlock
-from rowlock import Graph, InvalidError, NewBatch, NewTask, current_task, task
+from rowlock import Graph, InvalidError, NewBatch, NewTask, _control, current_task, task
 from tests.application import Case, labels, throw
 
 
@@ -10,6 +12,7 @@ async def athrow(name: str) -> None:
 
 
 class Outcomes(Case):
+    @mock.patch.object(_control, "ARGUMENT_WAIT", 0)
     def test_retry_on(self):
         listed = self.task(throw, retry_on=(ConnectionError, EOFError))
         decided = self.task(athrow, retry_on=lambda e: "key" in e.args)
