@@ -235,7 +235,7 @@ func (m *Machine) failCanary(r *record, how uint32) {
 }
 
 // canary counts the canary tasks whose result is known, and how many of them failed again. A task failed again if it is a dead letter, is
-// still live and has had another failure or worker death, or has a step that has failed for good. Any other task counts as a success once
+// still live and has had another failure or worker death, or has a step whose failure is final. Any other task counts as a success once
 // it has left memory, or sleeps beyond the canary wait.
 func (m *Machine) canary(o *Operation) (known, failed int) {
 	for i, id := range o.Canary {

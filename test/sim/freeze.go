@@ -32,7 +32,7 @@ func (f *freezer) freeze(w *world, who Host, network *memnet.Host) (thaw func())
 	}
 }
 
-// Now returns the last time that the process has seen. It stands still during a freeze, and then jumps.
+// Now returns the last time that the process has seen. It does not advance during a freeze, and then jumps.
 func (f *freezer) Now() time.Time {
 	if current := f.frozen.Load(); current != nil {
 		return current.began
