@@ -15,7 +15,9 @@ type Queue struct {
 	Deleted      uint64
 	DeadLettered uint64
 	Failures     uint64 // failed attempts
-	OldestAt     Time   // earliest enqueue time among the first pending tasks of each lane, or 0
+	OldestAt     Time   // earliest enqueue time among the first pending tasks of each lane that is not held, or 0
+	Held         uint64 // pending tasks that are held
+	Holds        int    // holds on the queue, its kinds and its fair keys
 	History      HistoryRange
 	Bytes        uint64 // payload bytes of the live tasks, excluding dead letters
 }

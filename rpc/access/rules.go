@@ -71,6 +71,11 @@ var rules = map[string]rule{
 	pb.QueueService_PurgeQueue_FullMethodName:  {Operate, named},
 	pb.QueueService_DeleteQueue_FullMethodName: {Operate, named},
 
+	pb.QueueService_HoldTasks_FullMethodName:    {Operate, named},
+	pb.QueueService_LiftHold_FullMethodName:     {Operate, named},
+	pb.QueueService_SetKeyLimits_FullMethodName: {Operate, named},
+	pb.QueueService_ListKeys_FullMethodName:     {Observe, named},
+
 	pb.QuotaService_SetQuota_FullMethodName:    {Administer, everywhere},
 	pb.QuotaService_GetQuota_FullMethodName:    {Observe, listed},
 	pb.QuotaService_ListQuotas_FullMethodName:  {Observe, listed},

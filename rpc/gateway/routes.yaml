@@ -97,6 +97,17 @@ http:
       additional_bindings:
         - post: /v1/queues/{name}:delete
           body: "*"
+    - selector: rowlock.v1.QueueService.HoldTasks
+      post: /v1/queues/{name}:hold
+      body: "*"
+    - selector: rowlock.v1.QueueService.LiftHold
+      post: /v1/queues/{name}:lift
+      body: "*"
+    - selector: rowlock.v1.QueueService.SetKeyLimits
+      post: /v1/queues/{name}:limit
+      body: "*"
+    - selector: rowlock.v1.QueueService.ListKeys
+      get: /v1/queues/{name}/keys
 
     # Schedules
     - selector: rowlock.v1.ScheduleService.ListSchedules

@@ -303,7 +303,7 @@ type Queue struct {
 	CancelledTotal      uint64 `protobuf:"varint,10,opt,name=cancelled_total,json=cancelledTotal,proto3" json:"cancelled_total,omitempty"`
 	FailedAttemptsTotal uint64 `protobuf:"varint,11,opt,name=failed_attempts_total,json=failedAttemptsTotal,proto3" json:"failed_attempts_total,omitempty"`
 	EnqueuedTotal       uint64 `protobuf:"varint,12,opt,name=enqueued_total,json=enqueuedTotal,proto3" json:"enqueued_total,omitempty"`
-	// Enqueue time of the oldest pending task.
+	// Enqueue time of the oldest pending task that is not held.
 	OldestPendingAt *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=oldest_pending_at,json=oldestPendingAt,proto3" json:"oldest_pending_at,omitempty"`
 	Settings        *QueueSettings         `protobuf:"bytes,14,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The number and size of retained finished tasks.
@@ -314,7 +314,9 @@ type Queue struct {
 	// The payload size of live tasks, excluding dead letters.
 	LiveBytes uint64 `protobuf:"varint,18,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
 	// The size of their journals, which does not count toward max_bytes. GetQueue sets it if the queue has that limit and journals.
-	JournalBytes  *uint64      `protobuf:"varint,19,opt,name=journal_bytes,json=journalBytes,proto3,oneof" json:"journal_bytes,omitempty"`
+	JournalBytes *uint64 `protobuf:"varint,19,opt,name=journal_bytes,json=journalBytes,proto3,oneof" json:"journal_bytes,omitempty"`
+	// The number of pending tasks that are held. Unset if the queue has no holds.
+	Held          *uint64      `protobuf:"varint,20,opt,name=held,proto3,oneof" json:"held,omitempty"`
 	Health        *QueueHealth `protobuf:"bytes,30,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -479,6 +481,13 @@ func (x *Queue) GetLiveBytes() uint64 {
 func (x *Queue) GetJournalBytes() uint64 {
 	if x != nil && x.JournalBytes != nil {
 		return *x.JournalBytes
+	}
+	return 0
+}
+
+func (x *Queue) GetHeld() uint64 {
+	if x != nil && x.Held != nil {
+		return *x.Held
 	}
 	return 0
 }
@@ -1334,6 +1343,875 @@ func (x *DeleteQueueResponse) GetReplayed() bool {
 	return false
 }
 
+// HoldTarget selects the tasks of a queue that a hold covers, including those that are enqueued later.
+type HoldTarget struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Target:
+	//
+	//	*HoldTarget_FairKey
+	//	*HoldTarget_Kind
+	//	*HoldTarget_WholeQueue
+	Target        isHoldTarget_Target `protobuf_oneof:"target"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldTarget) Reset() {
+	*x = HoldTarget{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldTarget) ProtoMessage() {}
+
+func (x *HoldTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldTarget.ProtoReflect.Descriptor instead.
+func (*HoldTarget) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *HoldTarget) GetTarget() isHoldTarget_Target {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *HoldTarget) GetFairKey() string {
+	if x != nil {
+		if x, ok := x.Target.(*HoldTarget_FairKey); ok {
+			return x.FairKey
+		}
+	}
+	return ""
+}
+
+func (x *HoldTarget) GetKind() string {
+	if x != nil {
+		if x, ok := x.Target.(*HoldTarget_Kind); ok {
+			return x.Kind
+		}
+	}
+	return ""
+}
+
+func (x *HoldTarget) GetWholeQueue() bool {
+	if x != nil {
+		if x, ok := x.Target.(*HoldTarget_WholeQueue); ok {
+			return x.WholeQueue
+		}
+	}
+	return false
+}
+
+type isHoldTarget_Target interface {
+	isHoldTarget_Target()
+}
+
+type HoldTarget_FairKey struct {
+	// The empty string selects the tasks without a key.
+	FairKey string `protobuf:"bytes,1,opt,name=fair_key,json=fairKey,proto3,oneof"`
+}
+
+type HoldTarget_Kind struct {
+	// The empty string selects the tasks without a kind.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3,oneof"`
+}
+
+type HoldTarget_WholeQueue struct {
+	// Must be true if it is present.
+	WholeQueue bool `protobuf:"varint,3,opt,name=whole_queue,json=wholeQueue,proto3,oneof"`
+}
+
+func (*HoldTarget_FairKey) isHoldTarget_Target() {}
+
+func (*HoldTarget_Kind) isHoldTarget_Target() {}
+
+func (*HoldTarget_WholeQueue) isHoldTarget_Target() {}
+
+// Hold keeps tasks from starting.
+type Hold struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Target *HoldTarget            `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	// Unset if the hold lasts until it is lifted.
+	Until  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
+	Reason string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The caller that set the hold, as in the audit log, or the worker whose handler did.
+	SetBy string                 `protobuf:"bytes,4,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
+	SetAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=set_at,json=setAt,proto3" json:"set_at,omitempty"`
+	// The task whose handler set the hold, if any.
+	TaskId        string `protobuf:"bytes,6,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hold) Reset() {
+	*x = Hold{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hold) ProtoMessage() {}
+
+func (x *Hold) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hold.ProtoReflect.Descriptor instead.
+func (*Hold) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Hold) GetTarget() *HoldTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *Hold) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *Hold) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Hold) GetSetBy() string {
+	if x != nil {
+		return x.SetBy
+	}
+	return ""
+}
+
+func (x *Hold) GetSetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SetAt
+	}
+	return nil
+}
+
+func (x *Hold) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+type HoldTasksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue. It is created if it does not exist.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Required.
+	Target *HoldTarget `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	// How long the hold lasts, above 0. If it is absent, the hold lasts until it is lifted.
+	ForSeconds *float64 `protobuf:"fixed64,3,opt,name=for_seconds,json=forSeconds,proto3,oneof" json:"for_seconds,omitempty"`
+	// Up to 256 bytes. Everyone who may observe the queue can read it.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	RequestId     string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldTasksRequest) Reset() {
+	*x = HoldTasksRequest{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldTasksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldTasksRequest) ProtoMessage() {}
+
+func (x *HoldTasksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldTasksRequest.ProtoReflect.Descriptor instead.
+func (*HoldTasksRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *HoldTasksRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HoldTasksRequest) GetTarget() *HoldTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *HoldTasksRequest) GetForSeconds() float64 {
+	if x != nil && x.ForSeconds != nil {
+		return *x.ForSeconds
+	}
+	return 0
+}
+
+func (x *HoldTasksRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *HoldTasksRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type HoldTasksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hold that is now in force, which is an earlier one if that ends later. Unset if it has already ended.
+	Hold *Hold `protobuf:"bytes,1,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Present if this response was recorded for an earlier request with the same ID, and not applied again.
+	Replayed      *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldTasksResponse) Reset() {
+	*x = HoldTasksResponse{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldTasksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldTasksResponse) ProtoMessage() {}
+
+func (x *HoldTasksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldTasksResponse.ProtoReflect.Descriptor instead.
+func (*HoldTasksResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *HoldTasksResponse) GetHold() *Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+func (x *HoldTasksResponse) GetReplayed() bool {
+	if x != nil && x.Replayed != nil {
+		return *x.Replayed
+	}
+	return false
+}
+
+type LiftHoldRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Required. Holds on other targets remain, even if they cover the same tasks.
+	Target        *HoldTarget `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	RequestId     string      `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiftHoldRequest) Reset() {
+	*x = LiftHoldRequest{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiftHoldRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiftHoldRequest) ProtoMessage() {}
+
+func (x *LiftHoldRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiftHoldRequest.ProtoReflect.Descriptor instead.
+func (*LiftHoldRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *LiftHoldRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LiftHoldRequest) GetTarget() *HoldTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *LiftHoldRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type LiftHoldResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the target had a hold.
+	Lifted bool `protobuf:"varint,1,opt,name=lifted,proto3" json:"lifted,omitempty"`
+	// Present if this response was recorded for an earlier request with the same ID, and not applied again.
+	Replayed      *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiftHoldResponse) Reset() {
+	*x = LiftHoldResponse{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiftHoldResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiftHoldResponse) ProtoMessage() {}
+
+func (x *LiftHoldResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiftHoldResponse.ProtoReflect.Descriptor instead.
+func (*LiftHoldResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *LiftHoldResponse) GetLifted() bool {
+	if x != nil {
+		return x.Lifted
+	}
+	return false
+}
+
+func (x *LiftHoldResponse) GetReplayed() bool {
+	if x != nil && x.Replayed != nil {
+		return *x.Replayed
+	}
+	return false
+}
+
+// KeyLimits changes the limits of one fair key. An absent limit is left unchanged.
+type KeyLimits struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Required: tasks without a key cannot be limited.
+	FairKey string `protobuf:"bytes,1,opt,name=fair_key,json=fairKey,proto3" json:"fair_key,omitempty"`
+	// The maximum number of the key's running tasks. 0 returns to the queue's key_max_running.
+	MaxRunning *uint32 `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3,oneof" json:"max_running,omitempty"`
+	// The maximum rate at which the key's tasks start. An empty rate returns to the queue's key_rate.
+	Rate          *Rate `protobuf:"bytes,3,opt,name=rate,proto3" json:"rate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyLimits) Reset() {
+	*x = KeyLimits{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyLimits) ProtoMessage() {}
+
+func (x *KeyLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyLimits.ProtoReflect.Descriptor instead.
+func (*KeyLimits) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *KeyLimits) GetFairKey() string {
+	if x != nil {
+		return x.FairKey
+	}
+	return ""
+}
+
+func (x *KeyLimits) GetMaxRunning() uint32 {
+	if x != nil && x.MaxRunning != nil {
+		return *x.MaxRunning
+	}
+	return 0
+}
+
+func (x *KeyLimits) GetRate() *Rate {
+	if x != nil {
+		return x.Rate
+	}
+	return nil
+}
+
+type SetKeyLimitsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue. It is created if it does not exist.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// 1 to 1,000 different keys. Either all of them are changed or none.
+	Keys          []*KeyLimits `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	RequestId     string       `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetKeyLimitsRequest) Reset() {
+	*x = SetKeyLimitsRequest{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetKeyLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetKeyLimitsRequest) ProtoMessage() {}
+
+func (x *SetKeyLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetKeyLimitsRequest.ProtoReflect.Descriptor instead.
+func (*SetKeyLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SetKeyLimitsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetKeyLimitsRequest) GetKeys() []*KeyLimits {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *SetKeyLimitsRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+type SetKeyLimitsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Present if this response was recorded for an earlier request with the same ID, and not applied again.
+	Replayed      *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetKeyLimitsResponse) Reset() {
+	*x = SetKeyLimitsResponse{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetKeyLimitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetKeyLimitsResponse) ProtoMessage() {}
+
+func (x *SetKeyLimitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetKeyLimitsResponse.ProtoReflect.Descriptor instead.
+func (*SetKeyLimitsResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *SetKeyLimitsResponse) GetReplayed() bool {
+	if x != nil && x.Replayed != nil {
+		return *x.Replayed
+	}
+	return false
+}
+
+// FairKey is a fair key of a queue.
+type FairKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty for the tasks without a key.
+	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The number of its pending tasks, held or not. Scheduled and blocked tasks are not counted.
+	Pending uint64 `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
+	Running uint64 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
+	// Its own limits. If one is unset, the queue's key_max_running or key_rate applies.
+	MaxRunning uint32 `protobuf:"varint,4,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`
+	Rate       *Rate  `protobuf:"bytes,5,opt,name=rate,proto3" json:"rate,omitempty"`
+	// The hold on the key, if any.
+	Hold          *Hold `protobuf:"bytes,6,opt,name=hold,proto3" json:"hold,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FairKey) Reset() {
+	*x = FairKey{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FairKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FairKey) ProtoMessage() {}
+
+func (x *FairKey) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FairKey.ProtoReflect.Descriptor instead.
+func (*FairKey) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *FairKey) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *FairKey) GetPending() uint64 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
+func (x *FairKey) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *FairKey) GetMaxRunning() uint32 {
+	if x != nil {
+		return x.MaxRunning
+	}
+	return 0
+}
+
+func (x *FairKey) GetRate() *Rate {
+	if x != nil {
+		return x.Rate
+	}
+	return nil
+}
+
+func (x *FairKey) GetHold() *Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return nil
+}
+
+type ListKeysRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The queue.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// 1 to 1,000. The default is 100.
+	Limit  uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	Cursor string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Stale  bool   `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
+	// By default, the keys that have tasks pending or running, a hold or their own limits are listed, those with the most pending tasks
+	// first. With held or limited, only the keys with a hold or with their own limits are listed, by name.
+	Only string `protobuf:"bytes,5,opt,name=only,proto3" json:"only,omitempty"`
+	// Returns exactly this key, even if it is not in use.
+	FairKey       *string `protobuf:"bytes,6,opt,name=fair_key,json=fairKey,proto3,oneof" json:"fair_key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeysRequest) Reset() {
+	*x = ListKeysRequest{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeysRequest) ProtoMessage() {}
+
+func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
+func (*ListKeysRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ListKeysRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ListKeysRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListKeysRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ListKeysRequest) GetStale() bool {
+	if x != nil {
+		return x.Stale
+	}
+	return false
+}
+
+func (x *ListKeysRequest) GetOnly() string {
+	if x != nil {
+		return x.Only
+	}
+	return ""
+}
+
+func (x *ListKeysRequest) GetFairKey() string {
+	if x != nil && x.FairKey != nil {
+		return *x.FairKey
+	}
+	return ""
+}
+
+type ListKeysResponse struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Keys       []*FairKey             `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	NextCursor string                 `protobuf:"bytes,2,opt,name=next_cursor,json=nextCursor,proto3" json:"next_cursor,omitempty"`
+	// Set for a stale read.
+	Lag *Lag `protobuf:"bytes,3,opt,name=lag,proto3" json:"lag,omitempty"`
+	// On the first page, the hold on the whole queue, and then the holds on kinds by name.
+	Holds []*Hold `protobuf:"bytes,4,rep,name=holds,proto3" json:"holds,omitempty"`
+	// Too many keys have similar numbers of pending tasks to compare them all. A key that was passed over has less than twice as many as
+	// the last one listed. It is never set with only or fair_key.
+	Approximate   bool `protobuf:"varint,5,opt,name=approximate,proto3" json:"approximate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeysResponse) Reset() {
+	*x = ListKeysResponse{}
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeysResponse) ProtoMessage() {}
+
+func (x *ListKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_queue_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeysResponse.ProtoReflect.Descriptor instead.
+func (*ListKeysResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_queue_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ListKeysResponse) GetKeys() []*FairKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *ListKeysResponse) GetNextCursor() string {
+	if x != nil {
+		return x.NextCursor
+	}
+	return ""
+}
+
+func (x *ListKeysResponse) GetLag() *Lag {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
+func (x *ListKeysResponse) GetHolds() []*Hold {
+	if x != nil {
+		return x.Holds
+	}
+	return nil
+}
+
+func (x *ListKeysResponse) GetApproximate() bool {
+	if x != nil {
+		return x.Approximate
+	}
+	return false
+}
+
 var File_rpc_rowlockv1_queue_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
@@ -1369,7 +2247,7 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x05tasks\x18\x01 \x01(\rR\x05tasks\x12\x1f\n" +
 	"\vper_seconds\x18\x02 \x01(\x01R\n" +
 	"perSeconds\x12\x14\n" +
-	"\x05burst\x18\x03 \x01(\rR\x05burst\"\xf8\x05\n" +
+	"\x05burst\x18\x03 \x01(\rR\x05burst\"\x9a\x06\n" +
 	"\x05Queue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1a\n" +
@@ -1392,9 +2270,11 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\aworkers\x18\x11 \x01(\rR\aworkers\x12\x1d\n" +
 	"\n" +
 	"live_bytes\x18\x12 \x01(\x04R\tliveBytes\x12(\n" +
-	"\rjournal_bytes\x18\x13 \x01(\x04H\x00R\fjournalBytes\x88\x01\x01\x12/\n" +
+	"\rjournal_bytes\x18\x13 \x01(\x04H\x00R\fjournalBytes\x88\x01\x01\x12\x17\n" +
+	"\x04held\x18\x14 \x01(\x04H\x01R\x04held\x88\x01\x01\x12/\n" +
 	"\x06health\x18\x1e \x01(\v2\x17.rowlock.v1.QueueHealthR\x06healthB\x10\n" +
-	"\x0e_journal_bytes\"W\n" +
+	"\x0e_journal_bytesB\a\n" +
+	"\x05_held\"W\n" +
 	"\x11ListQueuesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
@@ -1455,7 +2335,80 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"request_id\x18\x02 \x01(\tR\trequestId\"C\n" +
 	"\x13DeleteQueueResponse\x12\x1f\n" +
 	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed2\xf0\x04\n" +
+	"\t_replayed\"l\n" +
+	"\n" +
+	"HoldTarget\x12\x1b\n" +
+	"\bfair_key\x18\x01 \x01(\tH\x00R\afairKey\x12\x14\n" +
+	"\x04kind\x18\x02 \x01(\tH\x00R\x04kind\x12!\n" +
+	"\vwhole_queue\x18\x03 \x01(\bH\x00R\n" +
+	"wholeQueueB\b\n" +
+	"\x06target\"\xe3\x01\n" +
+	"\x04Hold\x12.\n" +
+	"\x06target\x18\x01 \x01(\v2\x16.rowlock.v1.HoldTargetR\x06target\x120\n" +
+	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x15\n" +
+	"\x06set_by\x18\x04 \x01(\tR\x05setBy\x121\n" +
+	"\x06set_at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05setAt\x12\x17\n" +
+	"\atask_id\x18\x06 \x01(\tR\x06taskId\"\xc3\x01\n" +
+	"\x10HoldTasksRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
+	"\x06target\x18\x02 \x01(\v2\x16.rowlock.v1.HoldTargetR\x06target\x12$\n" +
+	"\vfor_seconds\x18\x03 \x01(\x01H\x00R\n" +
+	"forSeconds\x88\x01\x01\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x05 \x01(\tR\trequestIdB\x0e\n" +
+	"\f_for_seconds\"g\n" +
+	"\x11HoldTasksResponse\x12$\n" +
+	"\x04hold\x18\x01 \x01(\v2\x10.rowlock.v1.HoldR\x04hold\x12\x1f\n" +
+	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
+	"\t_replayed\"t\n" +
+	"\x0fLiftHoldRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
+	"\x06target\x18\x02 \x01(\v2\x16.rowlock.v1.HoldTargetR\x06target\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"X\n" +
+	"\x10LiftHoldResponse\x12\x16\n" +
+	"\x06lifted\x18\x01 \x01(\bR\x06lifted\x12\x1f\n" +
+	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
+	"\t_replayed\"\x82\x01\n" +
+	"\tKeyLimits\x12\x19\n" +
+	"\bfair_key\x18\x01 \x01(\tR\afairKey\x12$\n" +
+	"\vmax_running\x18\x02 \x01(\rH\x00R\n" +
+	"maxRunning\x88\x01\x01\x12$\n" +
+	"\x04rate\x18\x03 \x01(\v2\x10.rowlock.v1.RateR\x04rateB\x0e\n" +
+	"\f_max_running\"s\n" +
+	"\x13SetKeyLimitsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
+	"\x04keys\x18\x02 \x03(\v2\x15.rowlock.v1.KeyLimitsR\x04keys\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\"D\n" +
+	"\x14SetKeyLimitsResponse\x12\x1f\n" +
+	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
+	"\t_replayed\"\xbc\x01\n" +
+	"\aFairKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
+	"\apending\x18\x02 \x01(\x04R\apending\x12\x18\n" +
+	"\arunning\x18\x03 \x01(\x04R\arunning\x12\x1f\n" +
+	"\vmax_running\x18\x04 \x01(\rR\n" +
+	"maxRunning\x12$\n" +
+	"\x04rate\x18\x05 \x01(\v2\x10.rowlock.v1.RateR\x04rate\x12$\n" +
+	"\x04hold\x18\x06 \x01(\v2\x10.rowlock.v1.HoldR\x04hold\"\xaa\x01\n" +
+	"\x0fListKeysRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x16\n" +
+	"\x06cursor\x18\x03 \x01(\tR\x06cursor\x12\x14\n" +
+	"\x05stale\x18\x04 \x01(\bR\x05stale\x12\x12\n" +
+	"\x04only\x18\x05 \x01(\tR\x04only\x12\x1e\n" +
+	"\bfair_key\x18\x06 \x01(\tH\x00R\afairKey\x88\x01\x01B\v\n" +
+	"\t_fair_key\"\xc9\x01\n" +
+	"\x10ListKeysResponse\x12'\n" +
+	"\x04keys\x18\x01 \x03(\v2\x13.rowlock.v1.FairKeyR\x04keys\x12\x1f\n" +
+	"\vnext_cursor\x18\x02 \x01(\tR\n" +
+	"nextCursor\x12!\n" +
+	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\x12&\n" +
+	"\x05holds\x18\x04 \x03(\v2\x10.rowlock.v1.HoldR\x05holds\x12 \n" +
+	"\vapproximate\x18\x05 \x01(\bR\vapproximate2\x9b\a\n" +
 	"\fQueueService\x12K\n" +
 	"\n" +
 	"ListQueues\x12\x1d.rowlock.v1.ListQueuesRequest\x1a\x1e.rowlock.v1.ListQueuesResponse\x12E\n" +
@@ -1468,7 +2421,11 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"DrainQueue\x12\x1d.rowlock.v1.DrainQueueRequest\x1a\x1e.rowlock.v1.DrainQueueResponse\x12K\n" +
 	"\n" +
 	"PurgeQueue\x12\x1d.rowlock.v1.PurgeQueueRequest\x1a\x1e.rowlock.v1.PurgeQueueResponse\x12N\n" +
-	"\vDeleteQueue\x12\x1e.rowlock.v1.DeleteQueueRequest\x1a\x1f.rowlock.v1.DeleteQueueResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
+	"\vDeleteQueue\x12\x1e.rowlock.v1.DeleteQueueRequest\x1a\x1f.rowlock.v1.DeleteQueueResponse\x12H\n" +
+	"\tHoldTasks\x12\x1c.rowlock.v1.HoldTasksRequest\x1a\x1d.rowlock.v1.HoldTasksResponse\x12E\n" +
+	"\bLiftHold\x12\x1b.rowlock.v1.LiftHoldRequest\x1a\x1c.rowlock.v1.LiftHoldResponse\x12Q\n" +
+	"\fSetKeyLimits\x12\x1f.rowlock.v1.SetKeyLimitsRequest\x1a .rowlock.v1.SetKeyLimitsResponse\x12E\n" +
+	"\bListKeys\x12\x1b.rowlock.v1.ListKeysRequest\x1a\x1c.rowlock.v1.ListKeysResponseB*Z(github.com/rowlock/rowlock/rpc/rowlockv1b\x06proto3"
 
 var (
 	file_rpc_rowlockv1_queue_proto_rawDescOnce sync.Once
@@ -1482,7 +2439,7 @@ func file_rpc_rowlockv1_queue_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_queue_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_rpc_rowlockv1_queue_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_rpc_rowlockv1_queue_proto_goTypes = []any{
 	(*QueueSettings)(nil),         // 0: rowlock.v1.QueueSettings
 	(*Rate)(nil),                  // 1: rowlock.v1.Rate
@@ -1503,47 +2460,80 @@ var file_rpc_rowlockv1_queue_proto_goTypes = []any{
 	(*PurgeQueueResponse)(nil),    // 16: rowlock.v1.PurgeQueueResponse
 	(*DeleteQueueRequest)(nil),    // 17: rowlock.v1.DeleteQueueRequest
 	(*DeleteQueueResponse)(nil),   // 18: rowlock.v1.DeleteQueueResponse
-	nil,                           // 19: rowlock.v1.QueueSettings.FairWeightsEntry
-	(*Backoff)(nil),               // 20: rowlock.v1.Backoff
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
-	(*QueueHealth)(nil),           // 22: rowlock.v1.QueueHealth
-	(*Lag)(nil),                   // 23: rowlock.v1.Lag
+	(*HoldTarget)(nil),            // 19: rowlock.v1.HoldTarget
+	(*Hold)(nil),                  // 20: rowlock.v1.Hold
+	(*HoldTasksRequest)(nil),      // 21: rowlock.v1.HoldTasksRequest
+	(*HoldTasksResponse)(nil),     // 22: rowlock.v1.HoldTasksResponse
+	(*LiftHoldRequest)(nil),       // 23: rowlock.v1.LiftHoldRequest
+	(*LiftHoldResponse)(nil),      // 24: rowlock.v1.LiftHoldResponse
+	(*KeyLimits)(nil),             // 25: rowlock.v1.KeyLimits
+	(*SetKeyLimitsRequest)(nil),   // 26: rowlock.v1.SetKeyLimitsRequest
+	(*SetKeyLimitsResponse)(nil),  // 27: rowlock.v1.SetKeyLimitsResponse
+	(*FairKey)(nil),               // 28: rowlock.v1.FairKey
+	(*ListKeysRequest)(nil),       // 29: rowlock.v1.ListKeysRequest
+	(*ListKeysResponse)(nil),      // 30: rowlock.v1.ListKeysResponse
+	nil,                           // 31: rowlock.v1.QueueSettings.FairWeightsEntry
+	(*Backoff)(nil),               // 32: rowlock.v1.Backoff
+	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
+	(*QueueHealth)(nil),           // 34: rowlock.v1.QueueHealth
+	(*Lag)(nil),                   // 35: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_queue_proto_depIdxs = []int32{
-	20, // 0: rowlock.v1.QueueSettings.backoff:type_name -> rowlock.v1.Backoff
+	32, // 0: rowlock.v1.QueueSettings.backoff:type_name -> rowlock.v1.Backoff
 	1,  // 1: rowlock.v1.QueueSettings.rate:type_name -> rowlock.v1.Rate
 	1,  // 2: rowlock.v1.QueueSettings.key_rate:type_name -> rowlock.v1.Rate
-	19, // 3: rowlock.v1.QueueSettings.fair_weights:type_name -> rowlock.v1.QueueSettings.FairWeightsEntry
-	21, // 4: rowlock.v1.Queue.oldest_pending_at:type_name -> google.protobuf.Timestamp
+	31, // 3: rowlock.v1.QueueSettings.fair_weights:type_name -> rowlock.v1.QueueSettings.FairWeightsEntry
+	33, // 4: rowlock.v1.Queue.oldest_pending_at:type_name -> google.protobuf.Timestamp
 	0,  // 5: rowlock.v1.Queue.settings:type_name -> rowlock.v1.QueueSettings
-	22, // 6: rowlock.v1.Queue.health:type_name -> rowlock.v1.QueueHealth
+	34, // 6: rowlock.v1.Queue.health:type_name -> rowlock.v1.QueueHealth
 	2,  // 7: rowlock.v1.ListQueuesResponse.queues:type_name -> rowlock.v1.Queue
-	23, // 8: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
+	35, // 8: rowlock.v1.ListQueuesResponse.lag:type_name -> rowlock.v1.Lag
 	2,  // 9: rowlock.v1.GetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	23, // 10: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
+	35, // 10: rowlock.v1.GetQueueResponse.lag:type_name -> rowlock.v1.Lag
 	0,  // 11: rowlock.v1.SetQueueRequest.settings:type_name -> rowlock.v1.QueueSettings
 	2,  // 12: rowlock.v1.SetQueueResponse.queue:type_name -> rowlock.v1.Queue
-	3,  // 13: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
-	5,  // 14: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
-	7,  // 15: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
-	9,  // 16: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
-	11, // 17: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
-	13, // 18: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
-	15, // 19: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
-	17, // 20: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
-	4,  // 21: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
-	6,  // 22: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
-	8,  // 23: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
-	10, // 24: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
-	12, // 25: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
-	14, // 26: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
-	16, // 27: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
-	18, // 28: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
-	21, // [21:29] is the sub-list for method output_type
-	13, // [13:21] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	19, // 13: rowlock.v1.Hold.target:type_name -> rowlock.v1.HoldTarget
+	33, // 14: rowlock.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	33, // 15: rowlock.v1.Hold.set_at:type_name -> google.protobuf.Timestamp
+	19, // 16: rowlock.v1.HoldTasksRequest.target:type_name -> rowlock.v1.HoldTarget
+	20, // 17: rowlock.v1.HoldTasksResponse.hold:type_name -> rowlock.v1.Hold
+	19, // 18: rowlock.v1.LiftHoldRequest.target:type_name -> rowlock.v1.HoldTarget
+	1,  // 19: rowlock.v1.KeyLimits.rate:type_name -> rowlock.v1.Rate
+	25, // 20: rowlock.v1.SetKeyLimitsRequest.keys:type_name -> rowlock.v1.KeyLimits
+	1,  // 21: rowlock.v1.FairKey.rate:type_name -> rowlock.v1.Rate
+	20, // 22: rowlock.v1.FairKey.hold:type_name -> rowlock.v1.Hold
+	28, // 23: rowlock.v1.ListKeysResponse.keys:type_name -> rowlock.v1.FairKey
+	35, // 24: rowlock.v1.ListKeysResponse.lag:type_name -> rowlock.v1.Lag
+	20, // 25: rowlock.v1.ListKeysResponse.holds:type_name -> rowlock.v1.Hold
+	3,  // 26: rowlock.v1.QueueService.ListQueues:input_type -> rowlock.v1.ListQueuesRequest
+	5,  // 27: rowlock.v1.QueueService.GetQueue:input_type -> rowlock.v1.GetQueueRequest
+	7,  // 28: rowlock.v1.QueueService.SetQueue:input_type -> rowlock.v1.SetQueueRequest
+	9,  // 29: rowlock.v1.QueueService.PauseQueue:input_type -> rowlock.v1.PauseQueueRequest
+	11, // 30: rowlock.v1.QueueService.ResumeQueue:input_type -> rowlock.v1.ResumeQueueRequest
+	13, // 31: rowlock.v1.QueueService.DrainQueue:input_type -> rowlock.v1.DrainQueueRequest
+	15, // 32: rowlock.v1.QueueService.PurgeQueue:input_type -> rowlock.v1.PurgeQueueRequest
+	17, // 33: rowlock.v1.QueueService.DeleteQueue:input_type -> rowlock.v1.DeleteQueueRequest
+	21, // 34: rowlock.v1.QueueService.HoldTasks:input_type -> rowlock.v1.HoldTasksRequest
+	23, // 35: rowlock.v1.QueueService.LiftHold:input_type -> rowlock.v1.LiftHoldRequest
+	26, // 36: rowlock.v1.QueueService.SetKeyLimits:input_type -> rowlock.v1.SetKeyLimitsRequest
+	29, // 37: rowlock.v1.QueueService.ListKeys:input_type -> rowlock.v1.ListKeysRequest
+	4,  // 38: rowlock.v1.QueueService.ListQueues:output_type -> rowlock.v1.ListQueuesResponse
+	6,  // 39: rowlock.v1.QueueService.GetQueue:output_type -> rowlock.v1.GetQueueResponse
+	8,  // 40: rowlock.v1.QueueService.SetQueue:output_type -> rowlock.v1.SetQueueResponse
+	10, // 41: rowlock.v1.QueueService.PauseQueue:output_type -> rowlock.v1.PauseQueueResponse
+	12, // 42: rowlock.v1.QueueService.ResumeQueue:output_type -> rowlock.v1.ResumeQueueResponse
+	14, // 43: rowlock.v1.QueueService.DrainQueue:output_type -> rowlock.v1.DrainQueueResponse
+	16, // 44: rowlock.v1.QueueService.PurgeQueue:output_type -> rowlock.v1.PurgeQueueResponse
+	18, // 45: rowlock.v1.QueueService.DeleteQueue:output_type -> rowlock.v1.DeleteQueueResponse
+	22, // 46: rowlock.v1.QueueService.HoldTasks:output_type -> rowlock.v1.HoldTasksResponse
+	24, // 47: rowlock.v1.QueueService.LiftHold:output_type -> rowlock.v1.LiftHoldResponse
+	27, // 48: rowlock.v1.QueueService.SetKeyLimits:output_type -> rowlock.v1.SetKeyLimitsResponse
+	30, // 49: rowlock.v1.QueueService.ListKeys:output_type -> rowlock.v1.ListKeysResponse
+	38, // [38:50] is the sub-list for method output_type
+	26, // [26:38] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_queue_proto_init() }
@@ -1560,13 +2550,24 @@ func file_rpc_rowlockv1_queue_proto_init() {
 	file_rpc_rowlockv1_queue_proto_msgTypes[14].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[16].OneofWrappers = []any{}
 	file_rpc_rowlockv1_queue_proto_msgTypes[18].OneofWrappers = []any{}
+	file_rpc_rowlockv1_queue_proto_msgTypes[19].OneofWrappers = []any{
+		(*HoldTarget_FairKey)(nil),
+		(*HoldTarget_Kind)(nil),
+		(*HoldTarget_WholeQueue)(nil),
+	}
+	file_rpc_rowlockv1_queue_proto_msgTypes[21].OneofWrappers = []any{}
+	file_rpc_rowlockv1_queue_proto_msgTypes[22].OneofWrappers = []any{}
+	file_rpc_rowlockv1_queue_proto_msgTypes[24].OneofWrappers = []any{}
+	file_rpc_rowlockv1_queue_proto_msgTypes[25].OneofWrappers = []any{}
+	file_rpc_rowlockv1_queue_proto_msgTypes[27].OneofWrappers = []any{}
+	file_rpc_rowlockv1_queue_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_queue_proto_rawDesc), len(file_rpc_rowlockv1_queue_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,14 +19,18 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	QueueService_ListQueues_FullMethodName  = "/rowlock.v1.QueueService/ListQueues"
-	QueueService_GetQueue_FullMethodName    = "/rowlock.v1.QueueService/GetQueue"
-	QueueService_SetQueue_FullMethodName    = "/rowlock.v1.QueueService/SetQueue"
-	QueueService_PauseQueue_FullMethodName  = "/rowlock.v1.QueueService/PauseQueue"
-	QueueService_ResumeQueue_FullMethodName = "/rowlock.v1.QueueService/ResumeQueue"
-	QueueService_DrainQueue_FullMethodName  = "/rowlock.v1.QueueService/DrainQueue"
-	QueueService_PurgeQueue_FullMethodName  = "/rowlock.v1.QueueService/PurgeQueue"
-	QueueService_DeleteQueue_FullMethodName = "/rowlock.v1.QueueService/DeleteQueue"
+	QueueService_ListQueues_FullMethodName   = "/rowlock.v1.QueueService/ListQueues"
+	QueueService_GetQueue_FullMethodName     = "/rowlock.v1.QueueService/GetQueue"
+	QueueService_SetQueue_FullMethodName     = "/rowlock.v1.QueueService/SetQueue"
+	QueueService_PauseQueue_FullMethodName   = "/rowlock.v1.QueueService/PauseQueue"
+	QueueService_ResumeQueue_FullMethodName  = "/rowlock.v1.QueueService/ResumeQueue"
+	QueueService_DrainQueue_FullMethodName   = "/rowlock.v1.QueueService/DrainQueue"
+	QueueService_PurgeQueue_FullMethodName   = "/rowlock.v1.QueueService/PurgeQueue"
+	QueueService_DeleteQueue_FullMethodName  = "/rowlock.v1.QueueService/DeleteQueue"
+	QueueService_HoldTasks_FullMethodName    = "/rowlock.v1.QueueService/HoldTasks"
+	QueueService_LiftHold_FullMethodName     = "/rowlock.v1.QueueService/LiftHold"
+	QueueService_SetKeyLimits_FullMethodName = "/rowlock.v1.QueueService/SetKeyLimits"
+	QueueService_ListKeys_FullMethodName     = "/rowlock.v1.QueueService/ListKeys"
 )
 
 // QueueServiceClient is the client API for QueueService service.
@@ -49,6 +53,16 @@ type QueueServiceClient interface {
 	// DeleteQueue deletes a queue with its settings and finished tasks. It is refused if the queue has live tasks, including dead letters, or
 	// is another queue's dead-letter queue. Enqueueing to the same name creates the queue again.
 	DeleteQueue(ctx context.Context, in *DeleteQueueRequest, opts ...grpc.CallOption) (*DeleteQueueResponse, error)
+	// HoldTasks keeps the tasks of a fair key, a kind or the whole queue from starting. They are still accepted, keep their order and use
+	// no attempt. Running tasks continue. A hold never shortens an earlier one on the same target. It requires feature level 9.
+	HoldTasks(ctx context.Context, in *HoldTasksRequest, opts ...grpc.CallOption) (*HoldTasksResponse, error)
+	// LiftHold ends the hold on one target, whoever set it. ResumeQueue does not end holds. It requires feature level 9.
+	LiftHold(ctx context.Context, in *LiftHoldRequest, opts ...grpc.CallOption) (*LiftHoldResponse, error)
+	// SetKeyLimits gives fair keys their own limits, instead of the queue's key_max_running and key_rate. It leaves other keys unchanged.
+	// It requires feature level 9.
+	SetKeyLimits(ctx context.Context, in *SetKeyLimitsRequest, opts ...grpc.CallOption) (*SetKeyLimitsResponse, error)
+	// ListKeys lists a queue's fair keys with their limits and holds, and the holds on its kinds and on the whole queue.
+	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysResponse, error)
 }
 
 type queueServiceClient struct {
@@ -139,6 +153,46 @@ func (c *queueServiceClient) DeleteQueue(ctx context.Context, in *DeleteQueueReq
 	return out, nil
 }
 
+func (c *queueServiceClient) HoldTasks(ctx context.Context, in *HoldTasksRequest, opts ...grpc.CallOption) (*HoldTasksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HoldTasksResponse)
+	err := c.cc.Invoke(ctx, QueueService_HoldTasks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) LiftHold(ctx context.Context, in *LiftHoldRequest, opts ...grpc.CallOption) (*LiftHoldResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LiftHoldResponse)
+	err := c.cc.Invoke(ctx, QueueService_LiftHold_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) SetKeyLimits(ctx context.Context, in *SetKeyLimitsRequest, opts ...grpc.CallOption) (*SetKeyLimitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetKeyLimitsResponse)
+	err := c.cc.Invoke(ctx, QueueService_SetKeyLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queueServiceClient) ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListKeysResponse)
+	err := c.cc.Invoke(ctx, QueueService_ListKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueueServiceServer is the server API for QueueService service.
 // All implementations must embed UnimplementedQueueServiceServer
 // for forward compatibility.
@@ -159,6 +213,16 @@ type QueueServiceServer interface {
 	// DeleteQueue deletes a queue with its settings and finished tasks. It is refused if the queue has live tasks, including dead letters, or
 	// is another queue's dead-letter queue. Enqueueing to the same name creates the queue again.
 	DeleteQueue(context.Context, *DeleteQueueRequest) (*DeleteQueueResponse, error)
+	// HoldTasks keeps the tasks of a fair key, a kind or the whole queue from starting. They are still accepted, keep their order and use
+	// no attempt. Running tasks continue. A hold never shortens an earlier one on the same target. It requires feature level 9.
+	HoldTasks(context.Context, *HoldTasksRequest) (*HoldTasksResponse, error)
+	// LiftHold ends the hold on one target, whoever set it. ResumeQueue does not end holds. It requires feature level 9.
+	LiftHold(context.Context, *LiftHoldRequest) (*LiftHoldResponse, error)
+	// SetKeyLimits gives fair keys their own limits, instead of the queue's key_max_running and key_rate. It leaves other keys unchanged.
+	// It requires feature level 9.
+	SetKeyLimits(context.Context, *SetKeyLimitsRequest) (*SetKeyLimitsResponse, error)
+	// ListKeys lists a queue's fair keys with their limits and holds, and the holds on its kinds and on the whole queue.
+	ListKeys(context.Context, *ListKeysRequest) (*ListKeysResponse, error)
 	mustEmbedUnimplementedQueueServiceServer()
 }
 
@@ -192,6 +256,18 @@ func (UnimplementedQueueServiceServer) PurgeQueue(context.Context, *PurgeQueueRe
 }
 func (UnimplementedQueueServiceServer) DeleteQueue(context.Context, *DeleteQueueRequest) (*DeleteQueueResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteQueue not implemented")
+}
+func (UnimplementedQueueServiceServer) HoldTasks(context.Context, *HoldTasksRequest) (*HoldTasksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HoldTasks not implemented")
+}
+func (UnimplementedQueueServiceServer) LiftHold(context.Context, *LiftHoldRequest) (*LiftHoldResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method LiftHold not implemented")
+}
+func (UnimplementedQueueServiceServer) SetKeyLimits(context.Context, *SetKeyLimitsRequest) (*SetKeyLimitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetKeyLimits not implemented")
+}
+func (UnimplementedQueueServiceServer) ListKeys(context.Context, *ListKeysRequest) (*ListKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListKeys not implemented")
 }
 func (UnimplementedQueueServiceServer) mustEmbedUnimplementedQueueServiceServer() {}
 func (UnimplementedQueueServiceServer) testEmbeddedByValue()                      {}
@@ -358,6 +434,78 @@ func _QueueService_DeleteQueue_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QueueService_HoldTasks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HoldTasksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).HoldTasks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_HoldTasks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).HoldTasks(ctx, req.(*HoldTasksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_LiftHold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LiftHoldRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).LiftHold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_LiftHold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).LiftHold(ctx, req.(*LiftHoldRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_SetKeyLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetKeyLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).SetKeyLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_SetKeyLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).SetKeyLimits(ctx, req.(*SetKeyLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QueueService_ListKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueueServiceServer).ListKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QueueService_ListKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueueServiceServer).ListKeys(ctx, req.(*ListKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // QueueService_ServiceDesc is the grpc.ServiceDesc for QueueService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -396,6 +544,22 @@ var QueueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteQueue",
 			Handler:    _QueueService_DeleteQueue_Handler,
+		},
+		{
+			MethodName: "HoldTasks",
+			Handler:    _QueueService_HoldTasks_Handler,
+		},
+		{
+			MethodName: "LiftHold",
+			Handler:    _QueueService_LiftHold_Handler,
+		},
+		{
+			MethodName: "SetKeyLimits",
+			Handler:    _QueueService_SetKeyLimits_Handler,
+		},
+		{
+			MethodName: "ListKeys",
+			Handler:    _QueueService_ListKeys_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

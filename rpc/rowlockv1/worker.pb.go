@@ -565,7 +565,11 @@ type Outcome struct {
 	Unreached string `protobuf:"bytes,11,opt,name=unreached,proto3" json:"unreached,omitempty"`
 	// With completed or suspended, the names of the recorded steps that this run of the handler did not reach. The first 10 replace
 	// Task.missed_steps. It is ignored below feature level 9.
-	MissedSteps   []string `protobuf:"bytes,12,rep,name=missed_steps,json=missedSteps,proto3" json:"missed_steps,omitempty"`
+	MissedSteps []string `protobuf:"bytes,12,rep,name=missed_steps,json=missedSteps,proto3" json:"missed_steps,omitempty"`
+	// With snoozed_seconds above 0, also holds the task's fair key for that long. For a task without a key, it holds the queue's tasks
+	// without a key. The task stays pending, ahead of the key's other tasks. Send it only if LeasedTask.feature_level is at least 9, and it
+	// then takes effect with the snooze. Below that level it is ignored, or refused by an older HTTP server.
+	HoldKey       *KeyHold `protobuf:"bytes,13,opt,name=hold_key,json=holdKey,proto3" json:"hold_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -705,6 +709,13 @@ func (x *Outcome) GetMissedSteps() []string {
 	return nil
 }
 
+func (x *Outcome) GetHoldKey() *KeyHold {
+	if x != nil {
+		return x.HoldKey
+	}
+	return nil
+}
+
 type isOutcome_Result interface {
 	isOutcome_Result()
 }
@@ -758,6 +769,52 @@ func (*Outcome_Crashed) isOutcome_Result() {}
 
 func (*Outcome_Suspended) isOutcome_Result() {}
 
+// KeyHold is a handler's hold on the fair key of its task. It never shortens an earlier hold.
+type KeyHold struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Truncated to 256 bytes. Everyone who may observe the queue can read it.
+	Reason        string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyHold) Reset() {
+	*x = KeyHold{}
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyHold) ProtoMessage() {}
+
+func (x *KeyHold) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyHold.ProtoReflect.Descriptor instead.
+func (*KeyHold) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *KeyHold) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // Failure says why an attempt failed.
 type Failure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -773,7 +830,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +842,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +855,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Failure) GetMessage() string {
@@ -845,7 +902,7 @@ type WorkResponse struct {
 
 func (x *WorkResponse) Reset() {
 	*x = WorkResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +914,7 @@ func (x *WorkResponse) String() string {
 func (*WorkResponse) ProtoMessage() {}
 
 func (x *WorkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +927,7 @@ func (x *WorkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkResponse.ProtoReflect.Descriptor instead.
 func (*WorkResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WorkResponse) GetWelcome() *Welcome {
@@ -948,7 +1005,7 @@ type StopRequest struct {
 
 func (x *StopRequest) Reset() {
 	*x = StopRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1017,7 @@ func (x *StopRequest) String() string {
 func (*StopRequest) ProtoMessage() {}
 
 func (x *StopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1030,7 @@ func (x *StopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopRequest.ProtoReflect.Descriptor instead.
 func (*StopRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StopRequest) GetTaskId() string {
@@ -1004,7 +1061,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1073,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1086,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Welcome) GetSessionId() uint64 {
@@ -1108,7 +1165,7 @@ type LeasedTask struct {
 
 func (x *LeasedTask) Reset() {
 	*x = LeasedTask{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1177,7 @@ func (x *LeasedTask) String() string {
 func (*LeasedTask) ProtoMessage() {}
 
 func (x *LeasedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1190,7 @@ func (x *LeasedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeasedTask.ProtoReflect.Descriptor instead.
 func (*LeasedTask) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LeasedTask) GetId() string {
@@ -1330,7 +1387,7 @@ type Related struct {
 
 func (x *Related) Reset() {
 	*x = Related{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1399,7 @@ func (x *Related) String() string {
 func (*Related) ProtoMessage() {}
 
 func (x *Related) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1412,7 @@ func (x *Related) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Related.ProtoReflect.Descriptor instead.
 func (*Related) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Related) GetSchedule() string {
@@ -1419,7 +1476,7 @@ type ParentOutcome struct {
 
 func (x *ParentOutcome) Reset() {
 	*x = ParentOutcome{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1488,7 @@ func (x *ParentOutcome) String() string {
 func (*ParentOutcome) ProtoMessage() {}
 
 func (x *ParentOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1501,7 @@ func (x *ParentOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentOutcome.ProtoReflect.Descriptor instead.
 func (*ParentOutcome) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ParentOutcome) GetTaskId() string {
@@ -1500,7 +1557,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1512,7 +1569,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1525,7 +1582,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Refusal) GetToken() uint64 {
@@ -1555,7 +1612,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1624,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1637,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Revocation) GetTaskId() string {
@@ -1616,7 +1673,7 @@ type BeatAck struct {
 
 func (x *BeatAck) Reset() {
 	*x = BeatAck{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1628,7 +1685,7 @@ func (x *BeatAck) String() string {
 func (*BeatAck) ProtoMessage() {}
 
 func (x *BeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1641,7 +1698,7 @@ func (x *BeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatAck.ProtoReflect.Descriptor instead.
 func (*BeatAck) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BeatAck) GetSequence() uint64 {
@@ -1671,7 +1728,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1740,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1753,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OpenSessionRequest) GetWorker() *WorkerInfo {
@@ -1732,7 +1789,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1801,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1814,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OpenSessionResponse) GetSessionId() uint64 {
@@ -1790,7 +1847,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1802,7 +1859,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1815,7 +1872,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CloseSessionRequest) GetSessionId() uint64 {
@@ -1833,7 +1890,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1902,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1915,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 type ExchangeRequest struct {
@@ -1881,7 +1938,7 @@ type ExchangeRequest struct {
 
 func (x *ExchangeRequest) Reset() {
 	*x = ExchangeRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +1950,7 @@ func (x *ExchangeRequest) String() string {
 func (*ExchangeRequest) ProtoMessage() {}
 
 func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +1963,7 @@ func (x *ExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExchangeRequest) GetSessionId() uint64 {
@@ -1968,7 +2025,7 @@ type ExchangeResponse struct {
 
 func (x *ExchangeResponse) Reset() {
 	*x = ExchangeResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2037,7 @@ func (x *ExchangeResponse) String() string {
 func (*ExchangeResponse) ProtoMessage() {}
 
 func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2050,7 @@ func (x *ExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeResponse.ProtoReflect.Descriptor instead.
 func (*ExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExchangeResponse) GetAcked() []uint64 {
@@ -2046,7 +2103,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2115,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2128,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LeaseRequest) GetSessionId() uint64 {
@@ -2113,7 +2170,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2125,7 +2182,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2138,7 +2195,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LeaseResponse) GetTasks() []*LeasedTask {
@@ -2167,7 +2224,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2236,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2249,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HeartbeatRequest) GetSessionId() uint64 {
@@ -2233,7 +2290,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2245,7 +2302,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2258,7 +2315,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HeartbeatResponse) GetTtlSeconds() float64 {
@@ -2312,7 +2369,7 @@ type CompleteRequest struct {
 
 func (x *CompleteRequest) Reset() {
 	*x = CompleteRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2324,7 +2381,7 @@ func (x *CompleteRequest) String() string {
 func (*CompleteRequest) ProtoMessage() {}
 
 func (x *CompleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2337,7 +2394,7 @@ func (x *CompleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteRequest.ProtoReflect.Descriptor instead.
 func (*CompleteRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CompleteRequest) GetTaskId() string {
@@ -2383,7 +2440,7 @@ type CompleteResponse struct {
 
 func (x *CompleteResponse) Reset() {
 	*x = CompleteResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2452,7 @@ func (x *CompleteResponse) String() string {
 func (*CompleteResponse) ProtoMessage() {}
 
 func (x *CompleteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2465,7 @@ func (x *CompleteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompleteResponse.ProtoReflect.Descriptor instead.
 func (*CompleteResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 type FailRequest struct {
@@ -2424,7 +2481,7 @@ type FailRequest struct {
 
 func (x *FailRequest) Reset() {
 	*x = FailRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2493,7 @@ func (x *FailRequest) String() string {
 func (*FailRequest) ProtoMessage() {}
 
 func (x *FailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2506,7 @@ func (x *FailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailRequest.ProtoReflect.Descriptor instead.
 func (*FailRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FailRequest) GetTaskId() string {
@@ -2490,7 +2547,7 @@ type FailResponse struct {
 
 func (x *FailResponse) Reset() {
 	*x = FailResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2559,7 @@ func (x *FailResponse) String() string {
 func (*FailResponse) ProtoMessage() {}
 
 func (x *FailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2572,7 @@ func (x *FailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailResponse.ProtoReflect.Descriptor instead.
 func (*FailResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FailResponse) GetState() Task_State {
@@ -2531,14 +2588,16 @@ type SnoozeRequest struct {
 	Token        uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	DelaySeconds float64                `protobuf:"fixed64,3,opt,name=delay_seconds,json=delaySeconds,proto3" json:"delay_seconds,omitempty"`
 	// See Outcome.unreached.
-	Unreached     string `protobuf:"bytes,4,opt,name=unreached,proto3" json:"unreached,omitempty"`
+	Unreached string `protobuf:"bytes,4,opt,name=unreached,proto3" json:"unreached,omitempty"`
+	// See Outcome.hold_key.
+	HoldKey       *KeyHold `protobuf:"bytes,5,opt,name=hold_key,json=holdKey,proto3" json:"hold_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnoozeRequest) Reset() {
 	*x = SnoozeRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2550,7 +2609,7 @@ func (x *SnoozeRequest) String() string {
 func (*SnoozeRequest) ProtoMessage() {}
 
 func (x *SnoozeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2563,7 +2622,7 @@ func (x *SnoozeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnoozeRequest.ProtoReflect.Descriptor instead.
 func (*SnoozeRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SnoozeRequest) GetTaskId() string {
@@ -2594,6 +2653,13 @@ func (x *SnoozeRequest) GetUnreached() string {
 	return ""
 }
 
+func (x *SnoozeRequest) GetHoldKey() *KeyHold {
+	if x != nil {
+		return x.HoldKey
+	}
+	return nil
+}
+
 type SnoozeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2602,7 +2668,7 @@ type SnoozeResponse struct {
 
 func (x *SnoozeResponse) Reset() {
 	*x = SnoozeResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2680,7 @@ func (x *SnoozeResponse) String() string {
 func (*SnoozeResponse) ProtoMessage() {}
 
 func (x *SnoozeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2693,7 @@ func (x *SnoozeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnoozeResponse.ProtoReflect.Descriptor instead.
 func (*SnoozeResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{34}
 }
 
 type ReleaseRequest struct {
@@ -2640,7 +2706,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2652,7 +2718,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2665,7 +2731,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReleaseRequest) GetTaskId() string {
@@ -2690,7 +2756,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2768,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2781,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{36}
 }
 
 type ListWorkersRequest struct {
@@ -2726,7 +2792,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2804,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2817,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{37}
 }
 
 type ListWorkersResponse struct {
@@ -2763,7 +2829,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2841,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2854,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -2820,7 +2886,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +2898,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +2911,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Worker) GetSessionId() uint64 {
@@ -2928,7 +2994,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2940,7 +3006,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2953,7 +3019,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GetWorkerRequest) GetWorker() string {
@@ -2976,7 +3042,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3054,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3067,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -3035,7 +3101,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3047,7 +3113,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3060,7 +3126,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{41}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DrainWorkerRequest) GetWorker() string {
@@ -3079,7 +3145,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3157,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3170,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{42}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DrainWorkerResponse) GetWorker() *Worker {
@@ -3124,7 +3190,7 @@ type EvictWorkerRequest struct {
 
 func (x *EvictWorkerRequest) Reset() {
 	*x = EvictWorkerRequest{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3136,7 +3202,7 @@ func (x *EvictWorkerRequest) String() string {
 func (*EvictWorkerRequest) ProtoMessage() {}
 
 func (x *EvictWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3149,7 +3215,7 @@ func (x *EvictWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictWorkerRequest.ProtoReflect.Descriptor instead.
 func (*EvictWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{43}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *EvictWorkerRequest) GetWorker() string {
@@ -3169,7 +3235,7 @@ type EvictWorkerResponse struct {
 
 func (x *EvictWorkerResponse) Reset() {
 	*x = EvictWorkerResponse{}
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[44]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3247,7 @@ func (x *EvictWorkerResponse) String() string {
 func (*EvictWorkerResponse) ProtoMessage() {}
 
 func (x *EvictWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[44]
+	mi := &file_rpc_rowlockv1_worker_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3260,7 @@ func (x *EvictWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictWorkerResponse.ProtoReflect.Descriptor instead.
 func (*EvictWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{44}
+	return file_rpc_rowlockv1_worker_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *EvictWorkerResponse) GetWorker() *Worker {
@@ -3254,7 +3320,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x18\n" +
 	"\apercent\x18\x03 \x01(\rR\apercent\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xcf\x03\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\xff\x03\n" +
 	"\aOutcome\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x1e\n" +
@@ -3269,8 +3335,11 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"used_steps\x18\n" +
 	" \x01(\bR\tusedSteps\x12\x1c\n" +
 	"\tunreached\x18\v \x01(\tR\tunreached\x12!\n" +
-	"\fmissed_steps\x18\f \x03(\tR\vmissedStepsB\b\n" +
-	"\x06result\"q\n" +
+	"\fmissed_steps\x18\f \x03(\tR\vmissedSteps\x12.\n" +
+	"\bhold_key\x18\r \x01(\v2\x13.rowlock.v1.KeyHoldR\aholdKeyB\b\n" +
+	"\x06result\"!\n" +
+	"\aKeyHold\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"q\n" +
 	"\aFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
 	"\tpermanent\x18\x02 \x01(\bR\tpermanent\x12.\n" +
@@ -3433,12 +3502,13 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\n" +
 	"used_steps\x18\x04 \x01(\bR\tusedSteps\"<\n" +
 	"\fFailResponse\x12,\n" +
-	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"\x81\x01\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.rowlock.v1.Task.StateR\x05state\"\xb1\x01\n" +
 	"\rSnoozeRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12#\n" +
 	"\rdelay_seconds\x18\x03 \x01(\x01R\fdelaySeconds\x12\x1c\n" +
-	"\tunreached\x18\x04 \x01(\tR\tunreached\"\x10\n" +
+	"\tunreached\x18\x04 \x01(\tR\tunreached\x12.\n" +
+	"\bhold_key\x18\x05 \x01(\v2\x13.rowlock.v1.KeyHoldR\aholdKey\"\x10\n" +
 	"\x0eSnoozeResponse\"?\n" +
 	"\x0eReleaseRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
@@ -3503,7 +3573,7 @@ func file_rpc_rowlockv1_worker_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_worker_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_rpc_rowlockv1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_rpc_rowlockv1_worker_proto_goTypes = []any{
 	(*QueueWeight)(nil),           // 0: rowlock.v1.QueueWeight
 	(*WorkerInfo)(nil),            // 1: rowlock.v1.WorkerInfo
@@ -3513,58 +3583,59 @@ var file_rpc_rowlockv1_worker_proto_goTypes = []any{
 	(*Beat)(nil),                  // 5: rowlock.v1.Beat
 	(*LeaseProgress)(nil),         // 6: rowlock.v1.LeaseProgress
 	(*Outcome)(nil),               // 7: rowlock.v1.Outcome
-	(*Failure)(nil),               // 8: rowlock.v1.Failure
-	(*WorkResponse)(nil),          // 9: rowlock.v1.WorkResponse
-	(*StopRequest)(nil),           // 10: rowlock.v1.StopRequest
-	(*Welcome)(nil),               // 11: rowlock.v1.Welcome
-	(*LeasedTask)(nil),            // 12: rowlock.v1.LeasedTask
-	(*Related)(nil),               // 13: rowlock.v1.Related
-	(*ParentOutcome)(nil),         // 14: rowlock.v1.ParentOutcome
-	(*Refusal)(nil),               // 15: rowlock.v1.Refusal
-	(*Revocation)(nil),            // 16: rowlock.v1.Revocation
-	(*BeatAck)(nil),               // 17: rowlock.v1.BeatAck
-	(*OpenSessionRequest)(nil),    // 18: rowlock.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),   // 19: rowlock.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),   // 20: rowlock.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),  // 21: rowlock.v1.CloseSessionResponse
-	(*ExchangeRequest)(nil),       // 22: rowlock.v1.ExchangeRequest
-	(*ExchangeResponse)(nil),      // 23: rowlock.v1.ExchangeResponse
-	(*LeaseRequest)(nil),          // 24: rowlock.v1.LeaseRequest
-	(*LeaseResponse)(nil),         // 25: rowlock.v1.LeaseResponse
-	(*HeartbeatRequest)(nil),      // 26: rowlock.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),     // 27: rowlock.v1.HeartbeatResponse
-	(*CompleteRequest)(nil),       // 28: rowlock.v1.CompleteRequest
-	(*CompleteResponse)(nil),      // 29: rowlock.v1.CompleteResponse
-	(*FailRequest)(nil),           // 30: rowlock.v1.FailRequest
-	(*FailResponse)(nil),          // 31: rowlock.v1.FailResponse
-	(*SnoozeRequest)(nil),         // 32: rowlock.v1.SnoozeRequest
-	(*SnoozeResponse)(nil),        // 33: rowlock.v1.SnoozeResponse
-	(*ReleaseRequest)(nil),        // 34: rowlock.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),       // 35: rowlock.v1.ReleaseResponse
-	(*ListWorkersRequest)(nil),    // 36: rowlock.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),   // 37: rowlock.v1.ListWorkersResponse
-	(*Worker)(nil),                // 38: rowlock.v1.Worker
-	(*GetWorkerRequest)(nil),      // 39: rowlock.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),     // 40: rowlock.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),    // 41: rowlock.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),   // 42: rowlock.v1.DrainWorkerResponse
-	(*EvictWorkerRequest)(nil),    // 43: rowlock.v1.EvictWorkerRequest
-	(*EvictWorkerResponse)(nil),   // 44: rowlock.v1.EvictWorkerResponse
-	nil,                           // 45: rowlock.v1.WorkerInfo.LabelsEntry
-	nil,                           // 46: rowlock.v1.LeasedTask.LabelsEntry
-	(*structpb.Value)(nil),        // 47: google.protobuf.Value
-	(*Suspension)(nil),            // 48: rowlock.v1.Suspension
-	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
-	(*Journal)(nil),               // 50: rowlock.v1.Journal
-	(*Backoff)(nil),               // 51: rowlock.v1.Backoff
-	(Task_State)(0),               // 52: rowlock.v1.Task.State
-	(*Status)(nil),                // 53: rowlock.v1.Status
-	(*WorkerOutcomes)(nil),        // 54: rowlock.v1.WorkerOutcomes
-	(*Task)(nil),                  // 55: rowlock.v1.Task
+	(*KeyHold)(nil),               // 8: rowlock.v1.KeyHold
+	(*Failure)(nil),               // 9: rowlock.v1.Failure
+	(*WorkResponse)(nil),          // 10: rowlock.v1.WorkResponse
+	(*StopRequest)(nil),           // 11: rowlock.v1.StopRequest
+	(*Welcome)(nil),               // 12: rowlock.v1.Welcome
+	(*LeasedTask)(nil),            // 13: rowlock.v1.LeasedTask
+	(*Related)(nil),               // 14: rowlock.v1.Related
+	(*ParentOutcome)(nil),         // 15: rowlock.v1.ParentOutcome
+	(*Refusal)(nil),               // 16: rowlock.v1.Refusal
+	(*Revocation)(nil),            // 17: rowlock.v1.Revocation
+	(*BeatAck)(nil),               // 18: rowlock.v1.BeatAck
+	(*OpenSessionRequest)(nil),    // 19: rowlock.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),   // 20: rowlock.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),   // 21: rowlock.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),  // 22: rowlock.v1.CloseSessionResponse
+	(*ExchangeRequest)(nil),       // 23: rowlock.v1.ExchangeRequest
+	(*ExchangeResponse)(nil),      // 24: rowlock.v1.ExchangeResponse
+	(*LeaseRequest)(nil),          // 25: rowlock.v1.LeaseRequest
+	(*LeaseResponse)(nil),         // 26: rowlock.v1.LeaseResponse
+	(*HeartbeatRequest)(nil),      // 27: rowlock.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),     // 28: rowlock.v1.HeartbeatResponse
+	(*CompleteRequest)(nil),       // 29: rowlock.v1.CompleteRequest
+	(*CompleteResponse)(nil),      // 30: rowlock.v1.CompleteResponse
+	(*FailRequest)(nil),           // 31: rowlock.v1.FailRequest
+	(*FailResponse)(nil),          // 32: rowlock.v1.FailResponse
+	(*SnoozeRequest)(nil),         // 33: rowlock.v1.SnoozeRequest
+	(*SnoozeResponse)(nil),        // 34: rowlock.v1.SnoozeResponse
+	(*ReleaseRequest)(nil),        // 35: rowlock.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),       // 36: rowlock.v1.ReleaseResponse
+	(*ListWorkersRequest)(nil),    // 37: rowlock.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),   // 38: rowlock.v1.ListWorkersResponse
+	(*Worker)(nil),                // 39: rowlock.v1.Worker
+	(*GetWorkerRequest)(nil),      // 40: rowlock.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),     // 41: rowlock.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),    // 42: rowlock.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),   // 43: rowlock.v1.DrainWorkerResponse
+	(*EvictWorkerRequest)(nil),    // 44: rowlock.v1.EvictWorkerRequest
+	(*EvictWorkerResponse)(nil),   // 45: rowlock.v1.EvictWorkerResponse
+	nil,                           // 46: rowlock.v1.WorkerInfo.LabelsEntry
+	nil,                           // 47: rowlock.v1.LeasedTask.LabelsEntry
+	(*structpb.Value)(nil),        // 48: google.protobuf.Value
+	(*Suspension)(nil),            // 49: rowlock.v1.Suspension
+	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
+	(*Journal)(nil),               // 51: rowlock.v1.Journal
+	(*Backoff)(nil),               // 52: rowlock.v1.Backoff
+	(Task_State)(0),               // 53: rowlock.v1.Task.State
+	(*Status)(nil),                // 54: rowlock.v1.Status
+	(*WorkerOutcomes)(nil),        // 55: rowlock.v1.WorkerOutcomes
+	(*Task)(nil),                  // 56: rowlock.v1.Task
 }
 var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	0,  // 0: rowlock.v1.WorkerInfo.queues:type_name -> rowlock.v1.QueueWeight
-	45, // 1: rowlock.v1.WorkerInfo.labels:type_name -> rowlock.v1.WorkerInfo.LabelsEntry
+	46, // 1: rowlock.v1.WorkerInfo.labels:type_name -> rowlock.v1.WorkerInfo.LabelsEntry
 	3,  // 2: rowlock.v1.WorkRequest.hello:type_name -> rowlock.v1.Hello
 	7,  // 3: rowlock.v1.WorkRequest.outcomes:type_name -> rowlock.v1.Outcome
 	5,  // 4: rowlock.v1.WorkRequest.beat:type_name -> rowlock.v1.Beat
@@ -3572,84 +3643,86 @@ var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	1,  // 6: rowlock.v1.Hello.worker:type_name -> rowlock.v1.WorkerInfo
 	4,  // 7: rowlock.v1.Hello.held:type_name -> rowlock.v1.HeldLease
 	4,  // 8: rowlock.v1.Beat.held:type_name -> rowlock.v1.HeldLease
-	8,  // 9: rowlock.v1.Outcome.failed:type_name -> rowlock.v1.Failure
-	47, // 10: rowlock.v1.Outcome.completed_json:type_name -> google.protobuf.Value
-	48, // 11: rowlock.v1.Outcome.suspended:type_name -> rowlock.v1.Suspension
-	11, // 12: rowlock.v1.WorkResponse.welcome:type_name -> rowlock.v1.Welcome
-	12, // 13: rowlock.v1.WorkResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	15, // 14: rowlock.v1.WorkResponse.refused:type_name -> rowlock.v1.Refusal
-	16, // 15: rowlock.v1.WorkResponse.revoked:type_name -> rowlock.v1.Revocation
-	17, // 16: rowlock.v1.WorkResponse.beat:type_name -> rowlock.v1.BeatAck
-	10, // 17: rowlock.v1.WorkResponse.stopping:type_name -> rowlock.v1.StopRequest
-	4,  // 18: rowlock.v1.WorkResponse.cancelling:type_name -> rowlock.v1.HeldLease
-	49, // 19: rowlock.v1.LeasedTask.enqueued_at:type_name -> google.protobuf.Timestamp
-	46, // 20: rowlock.v1.LeasedTask.labels:type_name -> rowlock.v1.LeasedTask.LabelsEntry
-	13, // 21: rowlock.v1.LeasedTask.related:type_name -> rowlock.v1.Related
-	47, // 22: rowlock.v1.LeasedTask.payload_json:type_name -> google.protobuf.Value
-	50, // 23: rowlock.v1.LeasedTask.journal:type_name -> rowlock.v1.Journal
-	51, // 24: rowlock.v1.LeasedTask.backoff:type_name -> rowlock.v1.Backoff
-	49, // 25: rowlock.v1.Related.nominal_at:type_name -> google.protobuf.Timestamp
-	14, // 26: rowlock.v1.Related.parents:type_name -> rowlock.v1.ParentOutcome
-	52, // 27: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
-	47, // 28: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
-	53, // 29: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
-	1,  // 30: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
-	7,  // 31: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
-	15, // 32: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
-	12, // 33: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	12, // 34: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	4,  // 35: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
-	6,  // 36: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
-	16, // 37: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
-	10, // 38: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
-	4,  // 39: rowlock.v1.HeartbeatResponse.cancelling:type_name -> rowlock.v1.HeldLease
-	47, // 40: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
-	8,  // 41: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
-	52, // 42: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
-	38, // 43: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
-	1,  // 44: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
-	49, // 45: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
-	49, // 46: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
-	49, // 47: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
-	54, // 48: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
-	49, // 49: rowlock.v1.Worker.paused_since:type_name -> google.protobuf.Timestamp
-	38, // 50: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	55, // 51: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
-	38, // 52: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	38, // 53: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	2,  // 54: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
-	18, // 55: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
-	20, // 56: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
-	22, // 57: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
-	24, // 58: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
-	26, // 59: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
-	28, // 60: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
-	30, // 61: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
-	32, // 62: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
-	34, // 63: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
-	36, // 64: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
-	39, // 65: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
-	41, // 66: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
-	43, // 67: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
-	9,  // 68: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
-	19, // 69: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
-	21, // 70: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
-	23, // 71: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
-	25, // 72: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
-	27, // 73: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
-	29, // 74: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
-	31, // 75: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
-	33, // 76: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
-	35, // 77: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
-	37, // 78: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
-	40, // 79: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
-	42, // 80: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
-	44, // 81: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
-	68, // [68:82] is the sub-list for method output_type
-	54, // [54:68] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	9,  // 9: rowlock.v1.Outcome.failed:type_name -> rowlock.v1.Failure
+	48, // 10: rowlock.v1.Outcome.completed_json:type_name -> google.protobuf.Value
+	49, // 11: rowlock.v1.Outcome.suspended:type_name -> rowlock.v1.Suspension
+	8,  // 12: rowlock.v1.Outcome.hold_key:type_name -> rowlock.v1.KeyHold
+	12, // 13: rowlock.v1.WorkResponse.welcome:type_name -> rowlock.v1.Welcome
+	13, // 14: rowlock.v1.WorkResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	16, // 15: rowlock.v1.WorkResponse.refused:type_name -> rowlock.v1.Refusal
+	17, // 16: rowlock.v1.WorkResponse.revoked:type_name -> rowlock.v1.Revocation
+	18, // 17: rowlock.v1.WorkResponse.beat:type_name -> rowlock.v1.BeatAck
+	11, // 18: rowlock.v1.WorkResponse.stopping:type_name -> rowlock.v1.StopRequest
+	4,  // 19: rowlock.v1.WorkResponse.cancelling:type_name -> rowlock.v1.HeldLease
+	50, // 20: rowlock.v1.LeasedTask.enqueued_at:type_name -> google.protobuf.Timestamp
+	47, // 21: rowlock.v1.LeasedTask.labels:type_name -> rowlock.v1.LeasedTask.LabelsEntry
+	14, // 22: rowlock.v1.LeasedTask.related:type_name -> rowlock.v1.Related
+	48, // 23: rowlock.v1.LeasedTask.payload_json:type_name -> google.protobuf.Value
+	51, // 24: rowlock.v1.LeasedTask.journal:type_name -> rowlock.v1.Journal
+	52, // 25: rowlock.v1.LeasedTask.backoff:type_name -> rowlock.v1.Backoff
+	50, // 26: rowlock.v1.Related.nominal_at:type_name -> google.protobuf.Timestamp
+	15, // 27: rowlock.v1.Related.parents:type_name -> rowlock.v1.ParentOutcome
+	53, // 28: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
+	48, // 29: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
+	54, // 30: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
+	1,  // 31: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
+	7,  // 32: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
+	16, // 33: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
+	13, // 34: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	13, // 35: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	4,  // 36: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
+	6,  // 37: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
+	17, // 38: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
+	11, // 39: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
+	4,  // 40: rowlock.v1.HeartbeatResponse.cancelling:type_name -> rowlock.v1.HeldLease
+	48, // 41: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
+	9,  // 42: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
+	53, // 43: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
+	8,  // 44: rowlock.v1.SnoozeRequest.hold_key:type_name -> rowlock.v1.KeyHold
+	39, // 45: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
+	1,  // 46: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
+	50, // 47: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
+	50, // 48: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
+	50, // 49: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
+	55, // 50: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
+	50, // 51: rowlock.v1.Worker.paused_since:type_name -> google.protobuf.Timestamp
+	39, // 52: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	56, // 53: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
+	39, // 54: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	39, // 55: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	2,  // 56: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
+	19, // 57: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
+	21, // 58: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
+	23, // 59: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
+	25, // 60: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
+	27, // 61: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
+	29, // 62: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
+	31, // 63: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
+	33, // 64: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
+	35, // 65: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
+	37, // 66: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
+	40, // 67: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
+	42, // 68: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
+	44, // 69: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
+	10, // 70: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
+	20, // 71: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
+	22, // 72: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
+	24, // 73: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
+	26, // 74: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
+	28, // 75: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
+	30, // 76: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
+	32, // 77: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
+	34, // 78: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
+	36, // 79: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
+	38, // 80: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
+	41, // 81: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
+	43, // 82: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
+	45, // 83: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
+	70, // [70:84] is the sub-list for method output_type
+	56, // [56:70] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_worker_proto_init() }
@@ -3670,18 +3743,18 @@ func file_rpc_rowlockv1_worker_proto_init() {
 		(*Outcome_Crashed)(nil),
 		(*Outcome_Suspended)(nil),
 	}
-	file_rpc_rowlockv1_worker_proto_msgTypes[12].OneofWrappers = []any{}
-	file_rpc_rowlockv1_worker_proto_msgTypes[19].OneofWrappers = []any{}
-	file_rpc_rowlockv1_worker_proto_msgTypes[23].OneofWrappers = []any{}
-	file_rpc_rowlockv1_worker_proto_msgTypes[25].OneofWrappers = []any{}
-	file_rpc_rowlockv1_worker_proto_msgTypes[40].OneofWrappers = []any{}
+	file_rpc_rowlockv1_worker_proto_msgTypes[13].OneofWrappers = []any{}
+	file_rpc_rowlockv1_worker_proto_msgTypes[20].OneofWrappers = []any{}
+	file_rpc_rowlockv1_worker_proto_msgTypes[24].OneofWrappers = []any{}
+	file_rpc_rowlockv1_worker_proto_msgTypes[26].OneofWrappers = []any{}
+	file_rpc_rowlockv1_worker_proto_msgTypes[41].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_worker_proto_rawDesc), len(file_rpc_rowlockv1_worker_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
