@@ -25,7 +25,7 @@ type QueueInfo struct {
 	CancelledTotal      uint64 `json:"cancelled_total"`
 	FailedAttemptsTotal uint64 `json:"failed_attempts_total"`
 	EnqueuedTotal       uint64 `json:"enqueued_total"`
-	// OldestPendingAt is the enqueue time of the oldest pending task.
+	// OldestPendingAt is the enqueue time of the oldest pending task that is not held.
 	OldestPendingAt time.Time     `json:"oldest_pending_at,omitzero"`
 	Settings        QueueSettings `json:"settings"`
 	// HistoryTasks and HistoryBytes are the number and size of retained finished tasks.
@@ -38,6 +38,8 @@ type QueueInfo struct {
 	// JournalBytes is the size of their journals. Get sets it if the queue has MaxBytes.
 	JournalBytes uint64      `json:"journal_bytes,omitempty"`
 	Health       QueueHealth `json:"health,omitzero"`
+	// Held is the number of pending tasks that are held. It is nil if the queue has no holds.
+	Held *uint64 `json:"held,omitempty"`
 }
 
 func (q *QueueInfo) complete(*rowlockv1.Queue) {
@@ -76,7 +78,8 @@ type QueueSettings struct {
 	DeadLetterQueue string
 }
 
-// RateLimit is a token bucket. It allows an average of Tasks per Per, and up to Burst at once after an idle period.
+// RateLimit is a token bucket. It allows an average of Tasks per Per, and up to Burst at once after an idle period. One period
+// can therefore have up to Tasks+Burst-1 starts. To stay within Tasks in every period, set Burst to 1.
 type RateLimit struct {
 	Tasks int           // 1 to 1,000,000; 0 is unlimited
 	Per   time.Duration // 1 ms to 24 h; the default is 1 s

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,6 +17,7 @@ type Queue struct {
 	Paused              bool          `json:"paused"`
 	Draining            bool          `json:"draining"`
 	Pending             uint64        `json:"pending"`
+	Held                *uint64       `json:"held,omitempty"` // nil if the queue has no holds
 	Scheduled           uint64        `json:"scheduled"`
 	Blocked             uint64        `json:"blocked"`
 	Running             uint64        `json:"running"`
@@ -76,6 +78,18 @@ func (r *Rate) text() string {
 		text += fmt.Sprintf(", burst %d", r.Burst)
 	}
 	return text
+}
+
+// BurstNote states how many tasks a rate can start in one period, or returns "" if that is no more than its number. flag sets the burst.
+// A full bucket starts its burst at once, and then a task after each interval of the period but the last.
+func BurstNote(r *rowlockv1.Rate, flag string) string {
+	burst := cmp.Or(r.GetBurst(), r.GetTasks())
+	if burst <= 1 {
+		return ""
+	}
+	period := seconds(cmp.Or(r.GetPerSeconds(), 1))
+	return fmt.Sprintf("A rate of %d in %s with a burst of %d can start up to %d tasks in the first %[2]s, and after an idle period. "+
+		"To stay within %[1]d, set %[5]s 1.", r.GetTasks(), period, burst, uint64(r.GetTasks())+uint64(burst)-1, flag)
 }
 
 // NewQueue converts a queue from the API.

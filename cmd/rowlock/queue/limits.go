@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -34,7 +36,7 @@ func (l *limitFlags) add(flags *pflag.FlagSet) {
 	flags.Uint32Var(&l.burst, "rate-burst", 0, "burst size for --rate (default: the number in --rate)")
 	flags.StringVar(&l.keyMaxRunning, "key-max-running", "", "maximum concurrent tasks per fair key, or none")
 	flags.StringVar(&l.keyRate, "key-rate", "", "maximum start rate per fair key, or none")
-	flags.Uint32Var(&l.keyBurst, "key-rate-burst", 0, "burst size for --key-rate")
+	flags.Uint32Var(&l.keyBurst, "key-rate-burst", 0, "burst size for --key-rate (default: the number in --key-rate)")
 	flags.StringSliceVar(&l.weights, "fair-weight", nil, "tasks per turn, as key=n,…; replaces all weights; none resets them to 1")
 	flags.DurationVar(&l.aging, "priority-aging", 0, "waiting time equivalent to one priority level; 0s means strict priority")
 	flags.DurationVar(&l.sticky, "sticky-wait", 0, "how long a task waits for its preferred worker (default 5s)")
@@ -114,6 +116,13 @@ func rate(flag, text string, burst uint32) (*rowlockv1.Rate, error) {
 		return nil, cli.Usagef("--%s %q: want a rate such as 100/s, 5/min or 3/10s, or none for no limit", flag, text)
 	}
 	return &rowlockv1.Rate{Tasks: n, PerSeconds: per.Seconds(), Burst: burst}, nil
+}
+
+// noteBurst tells the user who has set a rate how far its burst can exceed it. r may be nil.
+func noteBurst(p *cli.Program, r *rowlockv1.Rate, flag string) {
+	if note := render.BurstNote(r, flag); note != "" {
+		fmt.Fprintln(p.Stderr, note)
+	}
 }
 
 func fairWeights(list []string) (map[string]uint32, error) {

@@ -21,7 +21,10 @@ func setCommand(p *cli.Program) *cobra.Command {
 		Long: `Change a queue's task defaults, limits, fairness and retention.
 
 Only the specified settings change. A value of 0 restores the built-in default. The queue is created if it
-does not exist.`,
+does not exist.
+
+A rate allows a burst on top of its average, so --rate 30/m can start 59 tasks in its first minute. To stay
+within 30 in every minute, add --rate-burst 1.`,
 		Example: "  rowlock queue set mail --max-attempts 5 --backoff-initial 2s --timeout 1m\n  rowlock queue set mail --retry-delays 1s,10s,1m --retention 168h\n  rowlock queue set mail --max-running 50 --rate 100/s --key-max-running 5 --fair-weight acme=3\n  rowlock queue set mail --max-tasks 100000 --max-bytes 1GiB --dead-letter-queue mail-dead",
 		Args:    cli.Args(1, 1),
 	}
@@ -43,6 +46,8 @@ does not exist.`,
 				return err
 			}
 			warnCreated(p, created, args[0])
+			noteBurst(p, request.GetSettings().GetRate(), "--rate-burst")
+			noteBurst(p, request.GetSettings().GetKeyRate(), "--key-rate-burst")
 			return printQueue(p, out, resp.GetQueue())
 		})
 	}
