@@ -241,9 +241,9 @@ func (j *fatedJob) do(script string) {
 		case "disconnect":
 			j.must(j.workers.CloseSession(j.ctx(), &pb.CloseSessionRequest{SessionId: j.session}))
 		case "down":
-			j.node.Sessions().SetPause(j.session, "the endpoint is failing")
+			j.node.Sessions().SetPause(j.session, "the endpoint is failing", false)
 		case "up":
-			j.node.Sessions().SetPause(j.session, "")
+			j.node.Sessions().SetPause(j.session, "", false)
 		case "trigger":
 			j.trigger(j.name)
 		case "start":

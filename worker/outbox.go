@@ -21,7 +21,7 @@ type outbox struct {
 	progressed   []*lease
 	sentCapacity int // the capacity last sent on this stream, or -1
 
-	sentPause string // the reason for a pause last sent on this stream
+	sentPause pauseCause // the cause last sent on this stream
 }
 
 // fill moves pending items into m, and reports whether there are any. It reuses m's slices, so the previous message must have been sent.
@@ -45,9 +45,10 @@ func (lt *leaseTable) fill(m *rowlockv1.WorkRequest) bool {
 		lt.out.sentCapacity = c
 		m.Capacity = proto.Uint32(uint32(c))
 	}
-	m.PausedReason = nil
-	if reason := lt.pause.reason; reason != lt.out.sentPause {
-		lt.out.sentPause, m.PausedReason = reason, proto.String(reason)
+	m.PausedReason, m.PausedByLimit = nil, false
+	if cause := lt.pause.pauseCause; cause != lt.out.sentPause {
+		lt.out.sentPause = cause
+		m.PausedReason, m.PausedByLimit = proto.String(cause.reason), cause.byLimit
 	}
 	return m.Capacity != nil || m.PausedReason != nil || len(m.Outcomes)+len(m.Started)+len(m.Progress) > 0
 }
@@ -135,7 +136,7 @@ func (lt *leaseTable) reattach(fresh bool) {
 	lt.mu.Lock()
 	defer lt.unlock()
 	lt.out.outcomes, lt.out.begun, lt.out.sentCapacity = emptied(lt.out.outcomes), emptied(lt.out.begun), -1
-	lt.out.sentPause = ""
+	lt.out.sentPause = pauseCause{}
 	lt.confirm.unsent, lt.confirm.pending = nil, nil
 	lost := 0
 	for _, l := range lt.sorted() {

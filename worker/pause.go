@@ -18,12 +18,23 @@ const (
 //
 // It has no effect on a task that is not run by a Worker.
 func (t *RawTask) PauseWorker(reason string, d time.Duration) {
+	t.pauseWorker(pauseCause{reason: reason}, d)
+}
+
+// ThrottleWorker is like PauseWorker, for a limit that all tasks share, such as an endpoint that responds with 429. Nothing is failing, so
+// a schedule whose run waits for the worker stays healthy until its deadline.
+func (t *RawTask) ThrottleWorker(reason string, d time.Duration) {
+	t.pauseWorker(pauseCause{reason: reason, byLimit: true}, d)
+}
+
+func (t *RawTask) pauseWorker(cause pauseCause, d time.Duration) {
 	if l, ok := t.sink.(*lease); ok {
-		l.table.pauseLeasing(clip(cmp.Or(reason, "a handler paused it"), maxProgressBytes), d)
+		cause.reason = clip(cmp.Or(cause.reason, "a handler paused it"), maxProgressBytes)
+		l.table.pauseLeasing(cause, d)
 	}
 }
 
-// ResumeWorker ends the pause that PauseWorker began, if any.
+// ResumeWorker ends the pause that PauseWorker or ThrottleWorker began, if any.
 func (t *RawTask) ResumeWorker() {
 	if l, ok := t.sink.(*lease); ok {
 		l.table.resumeLeasing()
@@ -57,9 +68,15 @@ func (t *RawTask) Unreached(reason string) {
 	}
 }
 
+// pauseCause is what the servers are told about a pause. It is zero if the worker is not paused.
+type pauseCause struct {
+	reason  string
+	byLimit bool
+}
+
 // pause is the state of PauseWorker. It is guarded by leaseTable.mu.
 type pause struct {
-	reason   string // empty if the worker is not paused
+	pauseCause
 	since    time.Time
 	interval time.Duration
 	probeAt  time.Time   // when the next task may start
@@ -79,14 +96,14 @@ func (p *pause) limit(capacity, running int) int {
 	return min(capacity, running+1)
 }
 
-func (lt *leaseTable) pauseLeasing(reason string, d time.Duration) {
+func (lt *leaseTable) pauseLeasing(cause pauseCause, d time.Duration) {
 	lt.mu.Lock()
 	defer lt.unlock()
 	if lt.pause.reason == "" {
 		lt.pause.since = time.Now()
-		lt.logLater(func() { lt.logger.Warn("leasing is paused", "why", reason) })
+		lt.logLater(func() { lt.logger.Warn("leasing is paused", "why", cause.reason) })
 	}
-	lt.pause.reason, lt.pause.interval = reason, d
+	lt.pause.pauseCause, lt.pause.interval = cause, d
 	lt.probeAfter(d)
 	lt.releaseQueued()
 }
@@ -97,7 +114,7 @@ func (lt *leaseTable) resumeLeasing() {
 	if lt.pause.reason == "" {
 		return
 	}
-	lt.pause.reason = ""
+	lt.pause.pauseCause = pauseCause{}
 	lt.pause.timer.Stop()
 	lasted := time.Since(lt.pause.since).Round(time.Millisecond)
 	lt.logLater(func() { lt.logger.Info("leasing has resumed", "after", lasted) })

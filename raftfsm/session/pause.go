@@ -5,11 +5,12 @@ import "time"
 // Pause is a worker's report that it has stopped leasing. It is not replicated: the worker repeats it to each new leader.
 type Pause struct {
 	Reason string // empty if the worker is not paused
+	Limit  bool   // the worker waits for a limit, and nothing is failing
 	Since  time.Time
 }
 
 // SetPause records why a session's worker has stopped leasing. An empty reason ends the pause.
-func (s *Keeper) SetPause(id uint64, reason string) {
+func (s *Keeper) SetPause(id uint64, reason string, limit bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x := s.all[id]
@@ -19,7 +20,7 @@ func (s *Keeper) SetPause(id uint64, reason string) {
 	if x.pause.Reason == "" {
 		x.pause.Since = time.Now()
 	}
-	x.pause.Reason = reason
+	x.pause.Reason, x.pause.Limit = reason, limit
 }
 
 // AnyPaused reports whether any session is paused.

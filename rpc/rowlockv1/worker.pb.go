@@ -182,7 +182,10 @@ type WorkRequest struct {
 	Goodbye bool `protobuf:"varint,7,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
 	// Why the worker has paused leasing, such as a failing endpoint, in up to 1 KiB. It is shown to operators until it is changed or the
 	// stream is replaced. Empty means that the worker is not paused. Only capacity affects delivery.
-	PausedReason  *string `protobuf:"bytes,30,opt,name=paused_reason,json=pausedReason,proto3,oneof" json:"paused_reason,omitempty"`
+	PausedReason *string `protobuf:"bytes,30,opt,name=paused_reason,json=pausedReason,proto3,oneof" json:"paused_reason,omitempty"`
+	// With paused_reason, the worker waits for a limit, such as an endpoint that responds with 429, and nothing is failing. The pause then
+	// makes no schedule or queue unhealthy.
+	PausedByLimit bool `protobuf:"varint,31,opt,name=paused_by_limit,json=pausedByLimit,proto3" json:"paused_by_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +274,13 @@ func (x *WorkRequest) GetPausedReason() string {
 		return *x.PausedReason
 	}
 	return ""
+}
+
+func (x *WorkRequest) GetPausedByLimit() bool {
+	if x != nil {
+		return x.PausedByLimit
+	}
+	return false
 }
 
 // Hello opens a stream.
@@ -3290,7 +3300,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x06labels\x18\x05 \x03(\v2\".rowlock.v1.WorkerInfo.LabelsEntryR\x06labels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe2\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x03\n" +
 	"\vWorkRequest\x12'\n" +
 	"\x05hello\x18\x01 \x01(\v2\x11.rowlock.v1.HelloR\x05hello\x12\x1f\n" +
 	"\bcapacity\x18\x02 \x01(\rH\x00R\bcapacity\x88\x01\x01\x12/\n" +
@@ -3299,7 +3309,8 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x04beat\x18\x05 \x01(\v2\x10.rowlock.v1.BeatR\x04beat\x125\n" +
 	"\bprogress\x18\x06 \x03(\v2\x19.rowlock.v1.LeaseProgressR\bprogress\x12\x18\n" +
 	"\agoodbye\x18\a \x01(\bR\agoodbye\x12(\n" +
-	"\rpaused_reason\x18\x1e \x01(\tH\x01R\fpausedReason\x88\x01\x01B\v\n" +
+	"\rpaused_reason\x18\x1e \x01(\tH\x01R\fpausedReason\x88\x01\x01\x12&\n" +
+	"\x0fpaused_by_limit\x18\x1f \x01(\bR\rpausedByLimitB\v\n" +
 	"\t_capacityB\x10\n" +
 	"\x0e_paused_reason\"\x81\x01\n" +
 	"\x05Hello\x12.\n" +

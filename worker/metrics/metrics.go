@@ -60,7 +60,7 @@ func newStats(w *worker.Worker) *stats {
 		lost: desc("rowlock_worker_lost_leases_total", "Leases that were revoked, "+
 			"or that the worker abandoned because no server responded."),
 		stuck:   desc("rowlock_worker_stuck_handlers", "Handlers that are still running 5 s after their timeout."),
-		paused:  desc("rowlock_worker_paused", "1 while the worker has paused leasing because its endpoint is failing."),
+		paused:  desc("rowlock_worker_paused", "1 while the worker has paused leasing because its endpoint is failing or responds with 429."),
 		streams: desc("rowlock_worker_connects_total", "Connections established to a server."),
 	}
 }

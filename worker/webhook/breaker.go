@@ -21,6 +21,7 @@ const (
 // pauser pauses and resumes a worker. *worker.RawTask implements it.
 type pauser interface {
 	PauseWorker(reason string, d time.Duration)
+	ThrottleWorker(reason string, d time.Duration)
 	ResumeWorker()
 }
 
@@ -70,6 +71,10 @@ func (b *breaker) observe(w pauser, id string, seen observation, began, now time
 
 func (b *breaker) pause(w pauser, seen observation, d time.Duration) {
 	b.paused = true
+	if seen.kind == limited {
+		w.ThrottleWorker(fmt.Sprintf("the endpoint %s is limiting requests: %s", b.name, seen.text), d)
+		return
+	}
 	w.PauseWorker(fmt.Sprintf("the endpoint %s is failing: %s", b.name, seen.text), d)
 }
 

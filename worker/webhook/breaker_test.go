@@ -14,8 +14,9 @@ type simulation struct {
 	completed, dead int
 }
 
-func (s *simulation) PauseWorker(_ string, d time.Duration) { s.paused, s.probeAt = true, s.now+d }
-func (s *simulation) ResumeWorker()                         { s.paused = false }
+func (s *simulation) PauseWorker(_ string, d time.Duration)    { s.paused, s.probeAt = true, s.now+d }
+func (s *simulation) ThrottleWorker(_ string, d time.Duration) { s.PauseWorker("", d) }
+func (s *simulation) ResumeWorker()                            { s.paused = false }
 
 // simulate runs tasks that have one attempt each.
 func simulate(tasks int, maxOutage time.Duration, respond func(task int, now time.Duration) observationKind) *simulation {
@@ -57,6 +58,7 @@ func TestOnlyUnsentRequestsAreRepeated(t *testing.T) {
 		respond               responder
 	}{
 		{"502 for 5 s", 500, 9, 500, 11 * second, 0, outage(failing, 5*second)},
+		{"429 for 5 s", 500, 9, 500, 11 * second, 0, outage(limited, 5*second)},
 		{"502 with one task", 1, 1, 1, second, 0, outage(failing, forever)},
 		{"502 beyond MaxOutage", 500, 500, 500, 21 * second, 15 * second, outage(failing, forever)},
 		{"refused for 5 h", 1, 0, 2000, 301 * minute, 0, outage(unreachable, 300*minute)},

@@ -25,11 +25,14 @@ const (
 	working                             // the application responded, even if with an error
 	unreachable                         // the application did not receive the request
 	failing                             // the endpoint may be down, but the application may also have handled the request
+	limited                             // the endpoint works, but asks for fewer requests
 )
 
 // observeStatus classifies a response.
 func (c Config) observeStatus(code int) observation {
 	switch {
+	case code == http.StatusTooManyRequests:
+		return observation{limited, "429 Too Many Requests"}
 	case c.isBusy(code),
 		code == http.StatusNotFound, code == http.StatusBadGateway, // an ingress without a route or a backend
 		code == http.StatusUnauthorized, code == http.StatusForbidden: // a secret that only one side has rotated

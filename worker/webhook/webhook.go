@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
@@ -26,6 +27,7 @@ import (
 const (
 	defaultTimeout     = 5 * time.Minute
 	defaultSnooze      = 30 * time.Second
+	minRetryAfter      = time.Second
 	maxSnooze          = 24 * time.Hour
 	defaultBusyTimeout = 24 * time.Hour
 	// errorBody is the number of bytes of a response body that are included in the error.
@@ -288,15 +290,16 @@ func (c Config) isBusy(code int) bool {
 	return code == http.StatusTooManyRequests || code == http.StatusServiceUnavailable || slices.Contains(c.BusyStatus, code)
 }
 
-// retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3).
+// retryAfter parses a Retry-After header, which holds seconds or a date (RFC 9110, 10.2.3). The minimum keeps an endpoint that responds
+// with 0, or with a date from a slow clock, from receiving the same task in a tight loop.
 func (c Config) retryAfter(value string) time.Duration {
-	d := c.Snooze
-	if s, err := strconv.ParseInt(value, 10, 32); err == nil {
-		d = time.Duration(s) * time.Second
-	} else if at, err := http.ParseTime(value); err == nil {
-		d = at.Sub(c.Now())
+	if s, err := strconv.ParseFloat(value, 64); (err == nil || errors.Is(err, strconv.ErrRange)) && !math.IsNaN(s) {
+		return time.Duration(min(max(s, minRetryAfter.Seconds()), maxSnooze.Seconds()) * float64(time.Second))
 	}
-	return min(max(d, 0), maxSnooze)
+	if at, err := http.ParseTime(value); err == nil {
+		return min(max(at.Sub(c.Now()), minRetryAfter), maxSnooze)
+	}
+	return min(c.Snooze, maxSnooze)
 }
 
 // setRelated sets the headers that identify the task's schedule and batch.

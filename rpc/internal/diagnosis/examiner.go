@@ -124,7 +124,7 @@ func (e *Examiner) cause(id task.ID) string {
 
 // causeOf turns the explanation of a task into a sentence that leads with the cause.
 func causeOf(why *pb.Reason) string {
-	if _, cause, ok := strings.Cut(why.GetMessage(), ", because "); ok && why.GetCode() == workersPaused {
+	if _, cause, ok := strings.Cut(why.GetMessage(), ", because "); ok && (why.GetCode() == workersPaused || why.GetCode() == workersLimited) {
 		return "The workers are paused because " + cause
 	}
 	if cause, ok := strings.CutPrefix(why.GetMessage(), "is waiting because "); ok {

@@ -25,6 +25,9 @@ const workersBusy = "workers_busy"
 // workersPaused is the reason code for a task whose workers have all paused leasing.
 const workersPaused = "workers_paused"
 
+// workersLimited replaces workersPaused if one of the workers only waits for a limit.
+const workersLimited = "workers_limited"
+
 // explainer determines why a task is not running.
 type explainer struct {
 	*raftfsm.View
@@ -406,7 +409,7 @@ func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
 		return nil
 	}
 	var text string
-	count := 0
+	count, code := 0, workersPaused
 	for _, s := range v.Sessions() {
 		if !canLease(&s, t) {
 			continue
@@ -416,12 +419,17 @@ func (v explainer) pausedWorkers(t *task.Task) *pb.Reason {
 			return nil
 		}
 		count++
+		if pause.Limit {
+			code = workersLimited
+		} else if code == workersLimited { // the text must agree with the code
+			continue
+		}
 		text = fmt.Sprintf("worker %s since %s, because %s", s.Worker, clock(pause.Since.UnixMicro()), pause.Reason)
 	}
 	if count == 0 {
 		return nil
 	}
-	return &pb.Reason{Code: workersPaused, Message: fmt.Sprintf("is waiting because its workers (%d) are paused: %s", count, text)}
+	return &pb.Reason{Code: code, Message: fmt.Sprintf("is waiting because its workers (%d) are paused: %s", count, text)}
 }
 
 // turn describes the tasks ahead of t, and estimates when t will start.

@@ -31,7 +31,7 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 	}
 	_, suspended := e.Suspended()
 	for _, id := range run.Pending {
-		if suspended || e.Hold(id).Paused || e.pausedWorkers(e.liveTask(id)) != nil {
+		if suspended || e.Hold(id).Paused || e.pausedWorkers(e.liveTask(id)).GetCode() == workersPaused {
 			return &obstacle{verdictOverdue, id, e.cause(id)}
 		}
 	}
@@ -40,7 +40,7 @@ func (e *Examiner) obstacle(run *task.RunTasks) *obstacle {
 	}
 	// Below task.LevelUnreached, and for workers of 0.5.0, only the pause shows why a task that was leased has been postponed.
 	if t := e.liveTask(run.Waiting); t.State == task.Scheduled && !t.Reason.Suspended() && t.StartedAt != 0 {
-		if why := e.pausedWorkers(t); why != nil {
+		if why := e.pausedWorkers(t); why.GetCode() == workersPaused {
 			return &obstacle{verdictOverdue, t.ID, causeOf(why)}
 		}
 	}
