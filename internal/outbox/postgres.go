@@ -5,19 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
 
-// outboxSweep is the longest interval between searches for rows that another relay left behind.
-const outboxSweep = time.Minute
-
 // postgres claims rows by locking them in a transaction, which lasts until their results are recorded.
 type postgres struct {
 	*Relay
-	swept       time.Time // when a sweep last found no rows from an interrupted send
-	retryCutoff string    // SQL expression; rejected rows are retried if retry_at is at or before it
-	retryTurn   bool      // the last call of markSome selected rejected rows rather than new rows
+	retryCutoff string // SQL expression; rejected rows are retried if retry_at is at or before it
 }
 
 func (o *postgres) check(ctx context.Context) error {
@@ -32,36 +29,44 @@ func (o *postgres) stopRetries(ctx context.Context) error {
 	return err
 }
 
-func (o *postgres) abandon() { o.swept = time.Time{} }
+func (o *postgres) expressions() expressions {
+	return expressions{id: "id::text", task: "task::text", due: "retry_at <= " + o.retryCutoff, hash: "hashint8extended(position, 0) >> 28"}
+}
 
-// claim begins a transaction and locks a batch of rows in it. If there are no rows to send, no transaction is left open.
-func (o *postgres) claim(ctx context.Context) ([]outboxRow, error) {
-	for {
-		which := "error IS NULL AND sent_at IS NOT NULL"
-		sweep := time.Since(o.swept) > min(outboxSweep, o.Timeout)
-		var fresh map[string]bool
-		if !sweep {
-			var marked []string
-			var err error
-			if marked, fresh, err = o.mark(ctx); err != nil || len(marked) == 0 {
-				return nil, err
-			}
-			which = hasID(marked)
-		}
-		if err := o.begin(ctx); err != nil {
-			return nil, err
-		}
-		outboxRows, err := o.lockRows(ctx, which, fresh)
-		if err != nil || len(outboxRows) > 0 {
-			return outboxRows, err
-		}
-		if err := o.withTimeout(ctx, o.DB.Commit); err != nil {
-			return nil, err
-		}
-		if sweep {
-			o.swept = time.Now()
-		} // Outside a sweep, an empty result means that another relay has locked the marked rows.
+// claim commits sent_at, and then begins a transaction and locks the rows in it. If it returns no rows, no transaction is left open.
+func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxRow, error) {
+	marked, err := o.query(ctx, "UPDATE "+o.Table.Quoted()+" SET sent_at = coalesce(sent_at, now()) WHERE id = ANY (ARRAY(SELECT id FROM "+
+		o.unlocked(ids)+")) RETURNING id::text, CASE WHEN sent_at = now() THEN extract(epoch FROM sent_at)::text END")
+	if err != nil || len(marked) == 0 {
+		return nil, err
 	}
+	ownMark := map[string]string{}
+	for _, row := range marked {
+		ownMark[row[0]] = row[1]
+	}
+	if err := o.begin(ctx); err != nil {
+		return nil, err
+	}
+	rows, err := o.query(ctx, "SELECT id::text, task::text, extract(epoch FROM sent_at)::text, (sent_at < now() - "+
+		interval(outboxResendWindow)+")::text FROM "+o.unlocked(slices.Collect(maps.Keys(ownMark))))
+	if err != nil {
+		return nil, err
+	}
+	claimed := map[string]*outboxRow{}
+	for _, row := range rows {
+		if row[2] != "" { // otherwise another relay has cleared sent_at in the meantime
+			claimed[row[0]] = claimedRow(row[0], row[1], row[2], row[2] == ownMark[row[0]], row[3] == "true")
+		}
+	}
+	if len(claimed) == 0 {
+		return nil, o.withTimeout(ctx, o.DB.Commit)
+	}
+	return claimed, nil
+}
+
+// unlocked returns the end of a SELECT that locks those of the given rows that may be sent and that no other relay has locked.
+func (o *postgres) unlocked(ids []string) string {
+	return o.Table.Quoted() + " WHERE " + hasID(ids) + " AND " + o.expressions().sendable() + " ORDER BY position FOR UPDATE SKIP LOCKED"
 }
 
 // hasID returns an SQL condition for the rows with the given UUIDs.
@@ -77,53 +82,6 @@ func (o *postgres) begin(ctx context.Context) error {
 	}
 	return o.exec(ctx, fmt.Sprintf("SELECT set_config('idle_in_transaction_session_timeout', '%[1]d', true), "+
 		"set_config('tcp_user_timeout', '%[1]d', true)", o.Timeout.Milliseconds()))
-}
-
-// mark sets sent_at on the next batch of rows and returns their IDs. fresh is true for the rows that have never been sent under their
-// current ID.
-func (o *postgres) mark(ctx context.Context) (ids []string, fresh map[string]bool, err error) {
-	for range 2 {
-		o.retryTurn = !o.retryTurn
-		which := "error IS NULL AND sent_at IS NULL"
-		if o.retryTurn {
-			which = "retry_at <= " + o.retryCutoff
-		}
-		if ids, fresh, err = o.markSome(ctx, which); err != nil || len(ids) > 0 {
-			break
-		}
-	}
-	return ids, fresh, err
-}
-
-func (o *postgres) markSome(ctx context.Context, which string) (ids []string, fresh map[string]bool, err error) {
-	rows, err := o.query(ctx, "UPDATE "+o.Table.Quoted()+" SET sent_at = coalesce(sent_at, now()) WHERE id = ANY (ARRAY(SELECT id FROM "+
-		o.nextUnlocked(which)+")) RETURNING id::text, (sent_at = now())::text")
-	fresh = map[string]bool{}
-	for _, row := range rows {
-		ids = append(ids, row[0])
-		fresh[row[0]] = row[1] == "true"
-	}
-	return ids, fresh, o.explainError(err)
-}
-
-// lockRows locks and returns a batch of rows that match the SQL condition which. It must run in a transaction.
-func (o *postgres) lockRows(ctx context.Context, which string, fresh map[string]bool) (outboxRows []outboxRow, err error) {
-	rows, err := o.query(ctx, "SELECT id::text, task::text, extract(epoch FROM sent_at)::bigint::text, (sent_at < now() - "+
-		interval(outboxResendWindow)+")::text FROM "+o.nextUnlocked(which))
-	for _, row := range rows {
-		l := outboxRow{id: row[0], task: row[1]}
-		if !fresh[l.id] {
-			l.sentAt(row[2], row[3] == "true")
-		}
-		outboxRows = append(outboxRows, l)
-	}
-	return outboxRows, o.explainError(err)
-}
-
-// nextUnlocked returns the end of a SELECT that locks the next batch of rows that match the condition which, and skips rows that another
-// relay has locked.
-func (o *postgres) nextUnlocked(which string) string {
-	return o.Table.Quoted() + " WHERE " + which + " ORDER BY position LIMIT " + fmt.Sprint(outboxBatch) + " FOR UPDATE SKIP LOCKED"
 }
 
 // hold renews the lease while work runs. If a renewal fails, it cancels work.
@@ -149,9 +107,9 @@ func (o *postgres) hold(ctx context.Context, work func(context.Context)) error {
 	}
 }
 
-func (o *postgres) finish(ctx context.Context, enqueued []string, refused []refusal) error {
-	if len(refused) > 0 {
-		if err := o.reject(ctx, refused); err != nil {
+func (o *postgres) finish(ctx context.Context, enqueued []string, updates []update) error {
+	if len(updates) > 0 {
+		if err := o.update(ctx, updates); err != nil {
 			return err
 		}
 	}
@@ -163,25 +121,27 @@ func (o *postgres) finish(ctx context.Context, enqueued []string, refused []refu
 	return o.withTimeout(ctx, o.DB.Commit)
 }
 
-func (o *postgres) reject(ctx context.Context, refused []refusal) error {
+func (o *postgres) update(ctx context.Context, updates []update) error {
 	encoding, err := o.query(ctx, "SELECT current_setting('server_encoding')")
 	if err != nil {
 		return err
 	}
 	if encoding[0][0] != "UTF8" { // it may be unable to store other characters
-		for i := range refused {
-			refused[i].Error = strings.Map(asciiOnly, refused[i].Error)
+		for i := range updates {
+			updates[i].Error = strings.Map(asciiOnly, updates[i].Error)
 		}
 	}
-	list, err := json.Marshal(refused)
+	list, err := json.Marshal(updates)
 	if err != nil {
 		return err
 	}
-	return o.exec(ctx, "UPDATE "+o.Table.Quoted()+` AS t SET error = r.error, tries = t.tries + 1,
-		retry_at = CASE WHEN r.again THEN now() + least(`+interval(outboxFirstRetry)+` * 2 ^ least(t.tries, 20), `+interval(outboxLastRetry)+`) END,
-		id = CASE WHEN r.known THEN gen_random_uuid() ELSE t.id END,
-		sent_at = CASE WHEN r.known THEN NULL ELSE t.sent_at END
-		FROM json_to_recordset($1::text::json) AS r(id uuid, error text, again boolean, known boolean) WHERE t.id = r.id`, string(list))
+	// now() is the start of the transaction, which precedes the requests.
+	return o.exec(ctx, fmt.Sprintf(`UPDATE %s AS t SET error = coalesce(r.error, t.error), tries = t.tries + (r.error IS NOT NULL)::int,
+		retry_at = CASE WHEN r.error IS NULL THEN t.retry_at
+			WHEN r.again THEN now() + least(%s * 2 ^ least(t.tries, 20), CASE WHEN r.clear THEN %s ELSE %s END) END,
+		sent_at = CASE WHEN r.clear THEN NULL WHEN r.renew THEN now() ELSE t.sent_at END
+		FROM json_to_recordset($1::text::json) AS r(id uuid, error text, again boolean, clear boolean, renew boolean) WHERE t.id = r.id`,
+		o.Table.Quoted(), interval(outboxFirstRetry), interval(outboxLastRetry), interval(outboxLastResend)), string(list))
 }
 
 func asciiOnly(r rune) rune {

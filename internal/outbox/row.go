@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,41 +17,62 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// outboxRow is an outbox row and the result of sending it.
+// holdsNothing ends the error of a row with a key that is retried although its rejection is lasting. The table has no column for that.
+const holdsNothing = "; later rows with its key do not wait for it"
+
+// outboxRow is a claimed row and the result of sending it.
 type outboxRow struct {
-	id, task    string
-	claim       string    // in SQLite, the row's number of claims, including this one
-	sentBefore  time.Time // time of an earlier request for this row, which may have been applied; zero if there was none
-	enqueued    bool
-	refusal     string // why the row was not enqueued
-	retry       bool   // the row should be retried automatically
-	notEnqueued bool   // no request for this row has created a task, so the row can get a new ID
+	id, task string
+	claim    string    // in SQLite, the row's number of claims, including this one
+	sentAt   time.Time // no request for this row was applied before this time
+	inDoubt  bool      // a request for this row may have been applied, or may still be on its way
+
+	enqueued   bool
+	refusal    string // why the row was not enqueued
+	retry      bool   // the row should be retried automatically
+	holdsKeys  bool   // the rejection is temporary, so later rows with the same key must wait
+	notApplied bool   // no request for this row had been applied when it was claimed
 }
 
-// sentAt records the Unix time at which the row may first have been sent. forgotten means that the time is older than outboxResendWindow,
-// so that the outcome is unknown.
-func (l *outboxRow) sentAt(unix string, forgotten bool) {
-	sent, err := strconv.ParseInt(unix, 10, 64)
-	if l.sentBefore = time.Unix(sent, 0); forgotten || err != nil {
+// claimedRow returns a row with the given sent_at, in Unix seconds. own means that this claim has set it, and forgotten that it is older
+// than outboxResendWindow.
+func claimedRow(id, task, sentAt string, own, forgotten bool) *outboxRow {
+	unix, err := strconv.ParseFloat(sentAt, 64)
+	l := &outboxRow{id: id, task: task, sentAt: time.UnixMicro(int64(unix * 1e6)), inDoubt: !own}
+	if forgotten || err != nil {
 		l.markUnknown()
 	}
+	return l
 }
 
-// markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an earlier request for it. The row gets a
-// new ID, so that it is sent as a new request if the operator clears its error.
+// markUnknown leaves the row for an operator to resolve, because the servers may have forgotten an earlier request for it. An operator who
+// clears the error has resolved the doubt.
 func (l *outboxRow) markUnknown() {
-	l.retry, l.notEnqueued = false, true
+	l.retry, l.inDoubt = false, false
 	l.refusal = fmt.Sprintf("the outcome of the enqueue at %s is unknown: check whether the task exists, then delete this row, "+
-		"or set its error to NULL to enqueue it", l.sentBefore.UTC().Format(time.RFC3339))
+		"or set its error to NULL to enqueue it", l.sentAt.UTC().Format(time.RFC3339))
 }
 
-// refusal is the JSON record from which a rejected row is updated.
-type refusal struct {
+// waitFor records that the row is not sent because of an earlier row. If that row has no task, no relay has sent this one since that row's
+// sent_at, although a relay may have claimed both and then died.
+func (l *outboxRow) waitFor(holder *outboxRow) {
+	l.notApplied = holder.notApplied && !l.sentAt.Before(holder.sentAt)
+}
+
+// update is the JSON record from which a row that was not enqueued is updated.
+type update struct {
 	ID    string `json:"id"`
-	Error string `json:"error"`
+	Error string `json:"error,omitempty"` // empty if the row was not rejected
 	Again bool   `json:"again"`
-	Known bool   `json:"known"`
+	Clear bool   `json:"clear"` // clear sent_at
+	Renew bool   `json:"renew"` // otherwise, move sent_at to the time of the claim
 	Claim string `json:"claim,omitempty"`
+}
+
+// update returns the row's update, without the NUL characters that databases cannot store.
+func (l *outboxRow) update() update {
+	why := strings.ReplaceAll(l.refusal, "\x00", "")
+	return update{ID: l.id, Error: why, Again: l.retry, Clear: !l.inDoubt, Renew: l.notApplied, Claim: l.claim}
 }
 
 // send enqueues the row's task. It returns an error only if the failure affects all rows. A failure that is specific to this row is
@@ -58,44 +80,50 @@ type refusal struct {
 func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient) error {
 	t, err := taskfile.Parse([]byte(l.task))
 	if err != nil {
-		l.refuse(codes.InvalidArgument, err.Error())
+		l.refuse(nil, &client.Error{Code: codes.InvalidArgument, Message: err.Error()})
 		return nil
 	}
 	req := &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{t}, RequestId: "outbox/" + l.id}
-	if !l.sentBefore.IsZero() {
-		req.FirstSentAt = timestamppb.New(l.sentBefore)
+	if l.inDoubt {
+		req.FirstSentAt = timestamppb.New(l.sentAt)
 	}
 	resp, err := tasks.Enqueue(ctx, req)
-	var e *client.Error
-	switch {
-	case err == nil:
-		if s := resp.GetResults()[0].GetError(); s.GetCode() != 0 {
-			l.refuse(codes.Code(s.GetCode()), s.GetMessage())
-			l.notEnqueued = true // The servers give this result to every request with this ID.
-			return nil
+	if err == nil {
+		s := resp.GetResults()[0].GetError()
+		if l.enqueued = s.GetCode() == 0; !l.enqueued {
+			l.refuse(t, &client.Error{Code: codes.Code(s.GetCode()), Reason: s.GetReason(), Message: s.GetMessage()})
+			l.notApplied = true // If an earlier request had succeeded, the servers would have replayed its response.
 		}
-		l.enqueued = true
 		return nil
-	case !errors.As(err, &e) || affectsAllRows(e):
+	}
+	e, answered := errors.AsType[*client.Error](err)
+	l.inDoubt = l.inDoubt || !answered || errors.Is(err, client.ErrUnknownOutcome)
+	if answered && (e.Reason == "no_memory" || e.Reason == "quota_exceeded") {
+		l.notApplied = true // The servers exempt the retry of an applied request from these limits.
+	}
+	switch {
+	case !answered || affectsAllRows(e):
 		return err
 	case e.Reason == "request_forgotten":
 		l.markUnknown()
-		return nil
+	default:
+		l.refuse(t, e)
 	}
-	l.refuse(e.Code, e.Message)
-	l.notEnqueued = l.notEnqueued && !errors.Is(err, client.ErrUnknownOutcome)
 	return nil
 }
 
-// refuse records why the row was not enqueued. A unique key conflict is not retried automatically, because the key is meant to prevent a
-// second task.
-func (l *outboxRow) refuse(code codes.Code, why string) {
-	l.refusal, l.retry = why, code != codes.AlreadyExists
-	switch code {
+// refuse records why the task t was not enqueued. A unique key conflict is not retried automatically, because the key is meant to prevent
+// a second task.
+func (l *outboxRow) refuse(t *rowlockv1.NewTask, e *client.Error) {
+	l.refusal, l.retry = cmp.Or(e.Message, e.Code.String()), e.Code != codes.AlreadyExists
+	switch e.Code {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.OutOfRange, codes.FailedPrecondition:
-		l.notEnqueued = true // If an earlier request had succeeded, the servers would have replayed its response.
+		l.notApplied, l.holdsKeys = true, e.Reason == "draining" // An earlier request would have failed too, or been replayed.
 	default:
-		l.notEnqueued = l.sentBefore.IsZero()
+		l.holdsKeys = true
+	}
+	if l.retry && !l.holdsKeys && t.GetSingletonKey()+t.GetUniqueKey() != "" {
+		l.refusal += holdsNothing
 	}
 }
 
@@ -110,11 +138,6 @@ func affectsAllRows(e *client.Error) bool {
 		return e.RetryAfter > 0
 	}
 	return false
-}
-
-// refusalRecord returns the row's refusal, without the NUL characters that databases cannot store.
-func (l *outboxRow) refusalRecord() refusal {
-	return refusal{ID: l.id, Error: strings.ReplaceAll(l.refusal, "\x00", ""), Again: l.retry, Known: l.notEnqueued, Claim: l.claim}
 }
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }

@@ -109,6 +109,7 @@ func TestOutboxStalls(t *testing.T) {
 	}
 
 	db.Run(`CREATE TABLE slow (LIKE rowlock_outbox INCLUDING ALL);
+		INSERT INTO slow (task) VALUES ('{"queue": "mail"}');
 		CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NULL; END';
 		CREATE TRIGGER hang BEFORE UPDATE ON slow EXECUTE FUNCTION hang()`)
 	for _, args := range [][]string{

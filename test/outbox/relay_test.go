@@ -41,7 +41,9 @@ func must[T any](value T, err error) T {
 
 type database struct{ driver, source string }
 
-func sqlite(t *testing.T) database {
+func postgreSQL(t testing.TB) database { return database{"pgx", postgres.Start(t).DSN()} }
+
+func sqlite(t testing.TB) database {
 	return database{"sqlite", filepath.Join(t.TempDir(), "app.db") + "?_pragma=journal_mode(WAL)&_pragma=busy_timeout(30000)&_txlock=immediate"}
 }
 
@@ -53,7 +55,7 @@ func (d database) table() outbox.AnyTable {
 }
 
 // open returns a pool with a single connection, which the relay must share with the program.
-func (d database) open(t *testing.T) *sql.DB {
+func (d database) open(t testing.TB) *sql.DB {
 	db := must(sql.Open(d.driver, d.source))
 	t.Cleanup(func() { db.Close() })
 	db.SetMaxOpenConns(1)
@@ -72,7 +74,7 @@ func eachDatabase(t *testing.T, test func(*testing.T, database, *sql.DB)) {
 		test(t, d, d.open(t))
 	})
 	t.Run("PostgreSQL", func(t *testing.T) {
-		d := database{"pgx", postgres.Start(t).DSN()}
+		d := postgreSQL(t)
 		test(t, d, d.open(t))
 	})
 }
