@@ -151,11 +151,18 @@ type Schedule struct {
 
 // Reschedule changes when a waiting task runs.
 func (c *Client) Reschedule(ctx context.Context, id string, s Schedule) error {
+	req := s.request(ctx)
+	req.Id = id
+	_, err := c.tasks.RescheduleTask(ctx, req)
+	return err
+}
+
+// request returns a request that does not name its task yet.
+func (s Schedule) request(ctx context.Context) *rowlockv1.RescheduleTaskRequest {
 	if s.Delay < 0 {
 		s.Delay = time.Nanosecond // zero could keep the run time
 	}
 	req := convert[rowlockv1.RescheduleTaskRequest](&s)
-	req.Id, req.RequestId = id, requestID(ctx)
-	_, err := c.tasks.RescheduleTask(ctx, req)
-	return err
+	req.RequestId = requestID(ctx)
+	return req
 }

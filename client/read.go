@@ -26,7 +26,10 @@ func (c *Client) Get(ctx context.Context, id string, options ...ReadOption) (*Ta
 
 // GetAt is like Get, but also returns a position. A Watch from that position receives every later event.
 func (c *Client) GetAt(ctx context.Context, id string, options ...ReadOption) (*TaskInfo, string, error) {
-	req := &rowlockv1.GetTaskRequest{Id: id}
+	return c.get(ctx, &rowlockv1.GetTaskRequest{Id: id}, options)
+}
+
+func (c *Client) get(ctx context.Context, req *rowlockv1.GetTaskRequest, options []ReadOption) (*TaskInfo, string, error) {
 	for _, o := range options {
 		o(req)
 	}

@@ -70,7 +70,8 @@ func TestRequestsHaveEveryField(t *testing.T) {
 	apifields.Check(t, roundTrip[Correction, pb.Correction], omitted{"it is for HTTP clients": "Correction.payload_json"})
 	apifields.Check(t, roundTrip[WatchQuery, pb.WatchRequest], omitted{"the servers' default serves": "WatchRequest.heartbeat_seconds"})
 	apifields.Check(t, roundTrip[Schedule, pb.RescheduleTaskRequest], omitted{
-		"Reschedule sets them": "RescheduleTaskRequest.id RescheduleTaskRequest.request_id",
+		"Reschedule sets them":      "RescheduleTaskRequest.id RescheduleTaskRequest.request_id",
+		"RescheduleByKey sets them": "RescheduleTaskRequest.queue RescheduleTaskRequest.unique_key",
 	})
 }
 

@@ -43,8 +43,7 @@ func (s *stepService) SignalTask(ctx context.Context, req *pb.SignalTaskRequest)
 	case c.Start != nil && item.ID == 0 && item.Code.Err() != nil:
 		return nil, startRefusal(c, item.Code)
 	case item.ID == 0:
-		return nil, fault.NotFound("no task in queue %q holds the unique key %q: it was not enqueued yet, has finished or is a dead letter",
-			c.Queue, message.Clip(c.UniqueKey))
+		return nil, message.NoHolder(c.Queue, c.UniqueKey)
 	case item.Code == task.NotLive:
 		t, err := s.finishedTask(ctx, item.ID)
 		if err != nil {

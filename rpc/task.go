@@ -30,12 +30,16 @@ func (s *taskService) OpenProducer(ctx context.Context, req *pb.OpenProducerRequ
 }
 
 func (s *taskService) GetTask(ctx context.Context, req *pb.GetTaskRequest) (*pb.GetTaskResponse, error) {
-	id, err := message.TaskID("id", req.GetId())
+	ref, err := message.ParseTaskRef("id", req.GetId(), req)
 	if err != nil {
 		return nil, err
 	}
 	lag := node.Lag(s.node, req)
-	t, at, err := node.ReadTask(ctx, s.node, id, req.GetStale())
+	id, err := node.FindTask(ctx, s.node, ref, req.GetStale())
+	if err != nil {
+		return nil, err
+	}
+	t, at, err := node.ReadTask(ctx, s.node, id, req.GetStale() || ref.ByKey()) // a lookup has already confirmed that the state is current
 	if err != nil {
 		return nil, err
 	}

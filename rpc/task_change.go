@@ -66,19 +66,27 @@ func (c *change) propose(ctx context.Context, n node.State, cmd task.Command) er
 		switch {
 		case item.ID != c.ids[i]:
 			return fault.ErrMixedUp
-		case item.Code == task.NotLive:
-			c.notLive = append(c.notLive, i)
 		case item.Code == task.UniqueTaken: // the item identifies the refused task, not the holder
 			queue := ""
 			if move, ok := cmd.(*task.Move); ok {
 				queue = move.Queue
 			}
 			c.refuse(i, keyTakenIn(n, item.ID, queue))
-		case item.Code.Err() != nil:
-			c.refuse(i, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
+		default:
+			c.record(i, item)
 		}
 	}
 	return nil
+}
+
+// record records the result of a command for the task with index i.
+func (c *change) record(i int, item task.Item) {
+	switch {
+	case item.Code == task.NotLive:
+		c.notLive = append(c.notLive, i)
+	case item.Code.Err() != nil:
+		c.refuse(i, &fault.Task{ID: item.ID, Code: item.Code, State: item.State})
+	}
 }
 
 // auditLive returns the context for the first command of a request that handles finished tasks with a second command. If all tasks have
@@ -135,6 +143,9 @@ func (c *change) refuseFinished(ctx context.Context, n node.Reader, wanted task.
 }
 
 func (s *taskService) CancelTasks(ctx context.Context, req *pb.CancelTasksRequest) (*pb.CancelTasksResponse, error) {
+	if message.NamesKey(req) {
+		return s.cancelByKey(ctx, req)
+	}
 	c, err := newChange(req.GetIds(), req.GetRequestId())
 	if err != nil {
 		return nil, err
@@ -146,6 +157,35 @@ func (s *taskService) CancelTasks(ctx context.Context, req *pb.CancelTasksReques
 	if err := c.propose(ctx, s.node, &task.Cancel{IDs: c.ids, Grace: grace}); err != nil {
 		return nil, err
 	}
+	if err := c.refuseFinished(ctx, s.node, task.Cancelled); err != nil {
+		return nil, err
+	}
+	return &pb.CancelTasksResponse{Results: c.results}, nil
+}
+
+func (s *taskService) cancelByKey(ctx context.Context, req *pb.CancelTasksRequest) (*pb.CancelTasksResponse, error) {
+	if len(req.GetIds()) > 0 {
+		return nil, fault.Invalid("either ids, or queue and unique_key, are required")
+	}
+	ref, err := message.ParseTaskRef("ids", "", req)
+	if err != nil {
+		return nil, err
+	}
+	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
+		return nil, err
+	}
+	grace, err := message.Microseconds("", "grace_seconds", req.GetGraceSeconds())
+	if err != nil {
+		return nil, err
+	}
+	item, err := node.ChangeTask(ctx, s.node, ref, req.GetRequestId(), func(id task.ID) task.Command {
+		return &task.Cancel{IDs: []task.ID{id}, Grace: grace}
+	})
+	if err != nil {
+		return nil, err
+	}
+	c := &change{ids: []task.ID{item.ID}, results: []*pb.TaskResult{{Id: item.ID.String()}}}
+	c.record(0, item)
 	if err := c.refuseFinished(ctx, s.node, task.Cancelled); err != nil {
 		return nil, err
 	}
@@ -198,11 +238,14 @@ func featureLevel(n node.Inspector) (level uint32) {
 }
 
 func (s *taskService) RescheduleTask(ctx context.Context, req *pb.RescheduleTaskRequest) (*pb.RescheduleTaskResponse, error) {
-	c, err := newChange([]string{req.GetId()}, req.GetRequestId())
+	ref, err := message.ParseTaskRef("id", req.GetId(), req)
 	if err != nil {
 		return nil, err
 	}
-	cmd := &task.Reschedule{ID: c.ids[0], Priority: task.KeepPriority}
+	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
+		return nil, err
+	}
+	cmd := task.Reschedule{Priority: task.KeepPriority}
 	if req.Priority != nil {
 		if err := message.CheckPriority("", req.GetPriority()); err != nil {
 			return nil, err
@@ -220,14 +263,18 @@ func (s *taskService) RescheduleTask(ctx context.Context, req *pb.RescheduleTask
 	}
 	// A request with only a priority keeps the run time. A request with no changes runs the task now.
 	cmd.KeepTime = req.Priority != nil && req.GetDelaySeconds() == 0 && req.GetRunAt() == nil
-	res, err := node.Propose(ctx, s.node, node.Once(c.request, cmd), false)
+	item, err := node.ChangeTask(ctx, s.node, ref, req.GetRequestId(), func(id task.ID) task.Command {
+		cmd.ID = id
+		return new(cmd)
+	})
 	if err != nil {
 		return nil, err
 	}
-	if len(res.Items) != 1 || res.Items[0].ID != cmd.ID {
-		return nil, fault.ErrMixedUp
+	out := &pb.RescheduleTaskResponse{}
+	if ref.ByKey() {
+		out.TaskId = new(item.ID.String())
 	}
-	return &pb.RescheduleTaskResponse{}, s.itemError(ctx, res.Items[0])
+	return out, s.itemError(ctx, item)
 }
 
 // itemError returns the error, if any, for the result of a command on a single task.

@@ -23,8 +23,8 @@ import (
 var accepted = map[protoreflect.Name]string{
 	"OpenProducerRequest": "name",
 	"EnqueueRequest":      "tasks producer_id sequence acked_below request_id first_sent_at",
-	"GetTaskRequest":      "id stale omit_payload",
-	"CancelTasksRequest":  "ids request_id grace_seconds",
+	"GetTaskRequest":      "id queue unique_key stale omit_payload",
+	"CancelTasksRequest":  "ids queue unique_key request_id grace_seconds",
 	"EnqueueGraphRequest": "name tasks request_id",
 	"CreateBatchRequest":  "name on_success on_death on_complete request_id idle_timeout_seconds added_by",
 	"GetBatchRequest":     "id stale",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -141,15 +144,33 @@ func (t taskService) Enqueue(_ context.Context, req *rowlockv1.EnqueueRequest) (
 func (t taskService) GetTask(_ context.Context, req *rowlockv1.GetTaskRequest) (*rowlockv1.GetTaskResponse, error) {
 	t.store.lock()
 	defer t.store.mu.Unlock()
-	k := t.store.find(req.GetId())
-	if k == nil {
-		return nil, notFound("task", req.GetId())
+	k, err := t.store.named(req.GetId(), req)
+	if err != nil {
+		return nil, err
 	}
 	task := proto.CloneOf(k.task)
 	if req.GetOmitPayload() {
 		task.Payload = nil
 	}
 	return &rowlockv1.GetTaskResponse{Task: task}, nil
+}
+
+// named returns the task that a request names by its ID or its unique key. The caller holds mu.
+func (s *store) named(id string, req message.KeyedRequest) (*storedTask, error) {
+	if !message.NamesKey(req) {
+		if k := s.find(id); k != nil {
+			return k, nil
+		}
+		return nil, notFound("task", id)
+	}
+	ref, err := message.ParseTaskRef("id", id, req)
+	if err != nil {
+		return nil, fault.Status(err).Err()
+	}
+	if k := s.holder(&rowlockv1.NewTask{Queue: ref.Queue, UniqueKey: ref.UniqueKey}); k != nil {
+		return k, nil
+	}
+	return nil, fault.Status(message.NoHolder(ref.Queue, ref.UniqueKey)).Err()
 }
 
 func notFound(what, id string) error {
@@ -171,6 +192,16 @@ func withReason(code codes.Code, reason, message, holder string) error {
 
 func (t taskService) CancelTasks(_ context.Context, req *rowlockv1.CancelTasksRequest) (*rowlockv1.CancelTasksResponse, error) {
 	return once(t.store, req.GetRequestId(), func() (*rowlockv1.CancelTasksResponse, error) {
+		if message.NamesKey(req) {
+			k, err := t.store.named(strings.Join(req.GetIds(), ","), req)
+			if err != nil {
+				return nil, err
+			}
+			if k.task.GetState() != rowlockv1.Task_cancelled {
+				t.store.end(k, rowlockv1.Task_cancelled, "cancelled")
+			}
+			return &rowlockv1.CancelTasksResponse{Results: []*rowlockv1.TaskResult{{Id: k.task.GetId()}}}, nil
+		}
 		out := &rowlockv1.CancelTasksResponse{}
 		for _, id := range req.GetIds() {
 			r := &rowlockv1.TaskResult{Id: id}

@@ -20,6 +20,7 @@ const (
 	// maxNameBytes limits the names of other resources, so that the packed IDs of a request always fit in the target.
 	maxNameBytes = 3 << 10
 	taskPrefix   = "task "
+	keyPrefix    = "unique key "
 )
 
 // target describes the resources of a request for the audit log. It plays no part in authorization, and never includes filters or
@@ -136,6 +137,8 @@ func (t *targets) add(f protoreflect.FieldDescriptor, v protoreflect.Value) {
 // resourceKind returns the kind of resource that a field with a target prefix names, or "" if the name is only a comment.
 func resourceKind(f protoreflect.FieldDescriptor, prefix string) string {
 	switch parent := string(f.Parent().Name()); {
+	case prefix == keyPrefix: // the request also names the key's queue
+		return ""
 	case prefix != "":
 		return strings.TrimSpace(prefix)
 	case strings.HasSuffix(string(f.Name()), "queue"), strings.HasSuffix(parent, "QueueRequest"):
@@ -154,6 +157,8 @@ func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
 		return "", true
 	case "ids", "task_id":
 		return taskPrefix, true
+	case "unique_key":
+		return keyPrefix, parent == "CancelTasksRequest"
 	case "pattern":
 		return "quota ", true
 	case "worker":

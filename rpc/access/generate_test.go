@@ -85,7 +85,7 @@ func (g *generator) valid(m protoreflect.Message) {
 			text, ok = required[string(f.Name())]
 		}
 		switch {
-		case !ok, f.FullName() == "rowlock.v1.SignalTaskRequest.queue":
+		case !ok, f.Name() == "queue" && f.Parent().Name() != "NewTask" && f.Parent().Name() != "Task" && m.Descriptor().Fields().ByName("unique_key") != nil:
 		case f.FullName() == "rowlock.v1.RetryFromStepRequest.task_id":
 			g.set(m, f, g.own["failed"][0])
 		case f.FullName() == "rowlock.v1.CompleteStepRequest.task_id":

@@ -99,6 +99,8 @@ func (x *interference) movedTasks() {
 		{"SignalTask", `{` + key + `, "name":"n"}`},
 		{"SignalTask", `{` + key + `, "name":"n", "message_id":"m"}`},
 		{"SignalTask", `{` + key + `, "name":"n", "start":{}}`},
+		{"CancelTasks", `{` + key + `}`},
+		{"RescheduleTask", `{` + key + `, "delay_seconds":60}`},
 		{"Enqueue", `{"tasks":[{` + key + `, "unique_mode":"replace", "payload_json":2}]}`},
 		{"Enqueue", `{"tasks":[{` + key + `, "unique_mode":"debounce", "delay_seconds":60, "payload_json":2}]}`},
 	} {
@@ -110,6 +112,11 @@ func (x *interference) movedTasks() {
 		if after, _ := x.inputOf(id); before == "" || after != before {
 			x.t.Errorf("%s (error %v) changed a task that was moved to the other team\nfrom %s\nto   %s", request, err, before, after)
 		}
+	}
+	for _, method := range []string{"GetTask", "WaitTask", "CancelTasks", "RescheduleTask"} {
+		x.expect(codes.PermissionDenied, x.billing, method, `{`+key+`}`, "0")
+		x.expect(codes.NotFound, x.billing, method, `{`+key+`}`, "unused")
+		x.expect(codes.PermissionDenied, x.billing, method, `{"queue":"mail.moved", "unique_key":"unused"}`)
 	}
 }
 

@@ -12,7 +12,6 @@ openapiOptions:
   message:
     - {message: rowlock.v1.EnqueueRequest, option: {jsonSchema: {required: [tasks]}}}
     - {message: rowlock.v1.NewTask, option: {jsonSchema: {required: [queue]}}}
-    - {message: rowlock.v1.CancelTasksRequest, option: {jsonSchema: {required: [ids]}}}
     - {message: rowlock.v1.RetryTasksRequest, option: {jsonSchema: {required: [ids]}}}
     - {message: rowlock.v1.CorrectTasksRequest, option: {jsonSchema: {required: [corrections]}}}
     - {message: rowlock.v1.EditTasksRequest, option: {jsonSchema: {required: [corrections]}}}

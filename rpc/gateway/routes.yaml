@@ -17,6 +17,8 @@ http:
       body: "*"
     - selector: rowlock.v1.TaskService.GetTask
       get: /v1/tasks/{id}
+      additional_bindings:
+        - get: /v1/tasks:get
     - selector: rowlock.v1.TaskService.ListTasks
       get: /v1/tasks
     - selector: rowlock.v1.TaskService.SearchTasks
@@ -44,6 +46,9 @@ http:
     - selector: rowlock.v1.TaskService.RescheduleTask
       post: /v1/tasks/{id}:reschedule
       body: "*"
+      additional_bindings:
+        - post: /v1/tasks:reschedule
+          body: "*"
     - selector: rowlock.v1.TaskService.MoveTasks
       post: /v1/tasks:move
       body: "*"
@@ -339,3 +344,4 @@ http:
       additional_bindings:
         - post: /v1/tasks/{id}:wait
           body: "*"
+        - get: /v1/tasks:wait

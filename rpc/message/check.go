@@ -207,6 +207,46 @@ func TaskID(field, s string) (task.ID, error) {
 	return id, nil
 }
 
+// TaskRef names a task either by its ID or by its unique key.
+type TaskRef struct {
+	ID               task.ID
+	Queue, UniqueKey string
+}
+
+// ByKey reports whether the task is named by its unique key.
+func (r TaskRef) ByKey() bool { return r.UniqueKey != "" }
+
+// KeyedRequest is a request that can name its task by a unique key.
+type KeyedRequest interface {
+	GetQueue() string
+	GetUniqueKey() string
+}
+
+// NamesKey reports whether a request has any part of a unique key.
+func NamesKey(req KeyedRequest) bool { return req.GetQueue() != "" || req.GetUniqueKey() != "" }
+
+// ParseTaskRef returns the task that a request names. id is the value of its ID field. An older member ignores the key, and refuses the
+// request because it has no ID. A request must therefore not have both.
+func ParseTaskRef(field, id string, req KeyedRequest) (ref TaskRef, err error) {
+	if !NamesKey(req) {
+		ref.ID, err = TaskID(field, id)
+		return ref, err
+	}
+	ref = TaskRef{Queue: req.GetQueue(), UniqueKey: req.GetUniqueKey()}
+	if id != "" || ref.Queue == "" || ref.UniqueKey == "" {
+		return ref, fault.Invalid("either %s, or queue and unique_key, are required", field)
+	}
+	if err := CheckQueue("", "queue", ref.Queue); err != nil {
+		return ref, err
+	}
+	return ref, CheckLength("", "unique_key", ref.UniqueKey, MaxUniqueKey)
+}
+
+// NoHolder returns the error for a unique key that no task holds.
+func NoHolder(queue, key string) error {
+	return fault.NotFound("no task in queue %q holds the unique key %q: it was not enqueued yet, has finished or is a dead letter", queue, Clip(key))
+}
+
 // CutText truncates s to at most n bytes, without splitting a character.
 func CutText(s string, n int) string {
 	if len(s) <= n {

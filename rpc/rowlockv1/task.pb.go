@@ -1978,7 +1978,11 @@ type GetTaskRequest struct {
 	// Read this member's local state, which may lag behind the leader.
 	Stale bool `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
 	// Omit the payload and result.
-	OmitPayload   bool `protobuf:"varint,3,opt,name=omit_payload,json=omitPayload,proto3" json:"omit_payload,omitempty"`
+	OmitPayload bool `protobuf:"varint,3,opt,name=omit_payload,json=omitPayload,proto3" json:"omit_payload,omitempty"`
+	// Set these two instead of id to name the task that holds a unique key. A task that has finished or is a dead letter holds its key until
+	// the end of its unique window. If no task holds the key, the request fails with NOT_FOUND.
+	Queue         string `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`
+	UniqueKey     string `protobuf:"bytes,5,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2032,6 +2036,20 @@ func (x *GetTaskRequest) GetOmitPayload() bool {
 		return x.OmitPayload
 	}
 	return false
+}
+
+func (x *GetTaskRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *GetTaskRequest) GetUniqueKey() string {
+	if x != nil {
+		return x.UniqueKey
+	}
+	return ""
 }
 
 type GetTaskResponse struct {
@@ -2869,7 +2887,10 @@ type CancelTasksRequest struct {
 	RequestId string   `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Cancels gracefully: a task that is running, or is known to use steps, gets this long to compensate. Any other task is cancelled at
 	// once. It requires feature level 6.
-	GraceSeconds  float64 `protobuf:"fixed64,3,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
+	GraceSeconds float64 `protobuf:"fixed64,3,opt,name=grace_seconds,json=graceSeconds,proto3" json:"grace_seconds,omitempty"`
+	// Set these two instead of ids, as in GetTaskRequest. A retry with the same request_id does not cancel the key's next task.
+	Queue         string `protobuf:"bytes,4,opt,name=queue,proto3" json:"queue,omitempty"`
+	UniqueKey     string `protobuf:"bytes,5,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2923,6 +2944,20 @@ func (x *CancelTasksRequest) GetGraceSeconds() float64 {
 		return x.GraceSeconds
 	}
 	return 0
+}
+
+func (x *CancelTasksRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *CancelTasksRequest) GetUniqueKey() string {
+	if x != nil {
+		return x.UniqueKey
+	}
+	return ""
 }
 
 type CancelTasksResponse struct {
@@ -3394,7 +3429,10 @@ type RescheduleTaskRequest struct {
 	RunAt        *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=run_at,json=runAt,proto3" json:"run_at,omitempty"`
 	RequestId    string                 `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// 0 to 9. If unset, the priority is unchanged.
-	Priority      *uint32 `protobuf:"varint,5,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
+	Priority *uint32 `protobuf:"varint,5,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
+	// Set these two instead of id, as in GetTaskRequest. A retry with the same request_id does not change the key's next task.
+	Queue         string `protobuf:"bytes,6,opt,name=queue,proto3" json:"queue,omitempty"`
+	UniqueKey     string `protobuf:"bytes,7,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3464,10 +3502,26 @@ func (x *RescheduleTaskRequest) GetPriority() uint32 {
 	return 0
 }
 
+func (x *RescheduleTaskRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *RescheduleTaskRequest) GetUniqueKey() string {
+	if x != nil {
+		return x.UniqueKey
+	}
+	return ""
+}
+
 type RescheduleTaskResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
-	Replayed      *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	Replayed *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	// Present if the request named the task by its unique key.
+	TaskId        *string `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3,oneof" json:"task_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3507,6 +3561,13 @@ func (x *RescheduleTaskResponse) GetReplayed() bool {
 		return *x.Replayed
 	}
 	return false
+}
+
+func (x *RescheduleTaskResponse) GetTaskId() string {
+	if x != nil && x.TaskId != nil {
+		return *x.TaskId
+	}
+	return ""
 }
 
 type MoveTasksRequest struct {
@@ -4364,11 +4425,14 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x06Status\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"Y\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x8e\x01\n" +
 	"\x0eGetTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\x12!\n" +
-	"\fomit_payload\x18\x03 \x01(\bR\vomitPayload\"\xea\x01\n" +
+	"\fomit_payload\x18\x03 \x01(\bR\vomitPayload\x12\x14\n" +
+	"\x05queue\x18\x04 \x01(\tR\x05queue\x12\x1d\n" +
+	"\n" +
+	"unique_key\x18\x05 \x01(\tR\tuniqueKey\"\xea\x01\n" +
 	"\x0fGetTaskResponse\x12$\n" +
 	"\x04task\x18\x01 \x01(\v2\x10.rowlock.v1.TaskR\x04task\x12!\n" +
 	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\x12\x1a\n" +
@@ -4438,12 +4502,15 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"TaskResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x15\n" +
 	"\x06new_id\x18\x02 \x01(\tR\x05newId\x12(\n" +
-	"\x05error\x18\x03 \x01(\v2\x12.rowlock.v1.StatusR\x05error\"j\n" +
+	"\x05error\x18\x03 \x01(\v2\x12.rowlock.v1.StatusR\x05error\"\x9f\x01\n" +
 	"\x12CancelTasksRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12#\n" +
-	"\rgrace_seconds\x18\x03 \x01(\x01R\fgraceSeconds\"u\n" +
+	"\rgrace_seconds\x18\x03 \x01(\x01R\fgraceSeconds\x12\x14\n" +
+	"\x05queue\x18\x04 \x01(\tR\x05queue\x12\x1d\n" +
+	"\n" +
+	"unique_key\x18\x05 \x01(\tR\tuniqueKey\"u\n" +
 	"\x13CancelTasksResponse\x120\n" +
 	"\aresults\x18\x01 \x03(\v2\x16.rowlock.v1.TaskResultR\aresults\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
@@ -4483,18 +4550,24 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x11EditTasksResponse\x120\n" +
 	"\aresults\x18\x01 \x03(\v2\x16.rowlock.v1.TaskResultR\aresults\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"\xcc\x01\n" +
+	"\t_replayed\"\x81\x02\n" +
 	"\x15RescheduleTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\rdelay_seconds\x18\x02 \x01(\x01R\fdelaySeconds\x121\n" +
 	"\x06run_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05runAt\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestId\x12\x1f\n" +
-	"\bpriority\x18\x05 \x01(\rH\x00R\bpriority\x88\x01\x01B\v\n" +
-	"\t_priority\"F\n" +
+	"\bpriority\x18\x05 \x01(\rH\x00R\bpriority\x88\x01\x01\x12\x14\n" +
+	"\x05queue\x18\x06 \x01(\tR\x05queue\x12\x1d\n" +
+	"\n" +
+	"unique_key\x18\a \x01(\tR\tuniqueKeyB\v\n" +
+	"\t_priority\"p\n" +
 	"\x16RescheduleTaskResponse\x12\x1f\n" +
-	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"Y\n" +
+	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01\x12\x1c\n" +
+	"\atask_id\x18\x02 \x01(\tH\x01R\x06taskId\x88\x01\x01B\v\n" +
+	"\t_replayedB\n" +
+	"\n" +
+	"\b_task_id\"Y\n" +
 	"\x10MoveTasksRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1d\n" +

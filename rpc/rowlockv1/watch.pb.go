@@ -393,7 +393,11 @@ type WaitTaskRequest struct {
 	// level 8.
 	Checkpoint string `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
 	// With checkpoint, wait until its entry has a higher number than this. Pass the number from the previous response to wait for a change.
-	After         uint32 `protobuf:"varint,6,opt,name=after,proto3" json:"after,omitempty"`
+	After uint32 `protobuf:"varint,6,opt,name=after,proto3" json:"after,omitempty"`
+	// Set these two instead of id, as in GetTaskRequest. To continue after a timeout, use the ID from the response, because the key may pass
+	// to another task.
+	Queue         string `protobuf:"bytes,7,opt,name=queue,proto3" json:"queue,omitempty"`
+	UniqueKey     string `protobuf:"bytes,8,opt,name=unique_key,json=uniqueKey,proto3" json:"unique_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,6 +472,20 @@ func (x *WaitTaskRequest) GetAfter() uint32 {
 		return x.After
 	}
 	return 0
+}
+
+func (x *WaitTaskRequest) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *WaitTaskRequest) GetUniqueKey() string {
+	if x != nil {
+		return x.UniqueKey
+	}
+	return ""
 }
 
 type WaitTaskResponse struct {
@@ -606,7 +624,7 @@ const file_rpc_rowlockv1_watch_proto_rawDesc = "" +
 	"\x05state\x10\x01\x12\t\n" +
 	"\x05moved\x10\x02\x12\x0e\n" +
 	"\n" +
-	"progressed\x10\x03\"\xd8\x01\n" +
+	"progressed\x10\x03\"\x8d\x02\n" +
 	"\x0fWaitTaskRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fwait_seconds\x18\x02 \x01(\x01R\vwaitSeconds\x129\n" +
@@ -615,7 +633,10 @@ const file_rpc_rowlockv1_watch_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\x05 \x01(\tR\n" +
 	"checkpoint\x12\x14\n" +
-	"\x05after\x18\x06 \x01(\rR\x05after\"\x84\x03\n" +
+	"\x05after\x18\x06 \x01(\rR\x05after\x12\x14\n" +
+	"\x05queue\x18\a \x01(\tR\x05queue\x12\x1d\n" +
+	"\n" +
+	"unique_key\x18\b \x01(\tR\tuniqueKey\"\x84\x03\n" +
 	"\x10WaitTaskResponse\x12$\n" +
 	"\x04task\x18\x01 \x01(\v2\x10.rowlock.v1.TaskR\x04task\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12\x1a\n" +

@@ -109,8 +109,9 @@ func cancelCommand(p *cli.Program) *cobra.Command {
 		Short: "Cancel unfinished tasks",
 		Long: `Cancel unfinished tasks. Workers are told to stop any that are running.
 
-Specify task IDs, or select tasks with flags. A selection starts a bulk operation, which continues if this
-command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
+Specify task IDs, name one task with --queue and --unique-key, or select tasks with other flags. A selection starts
+a bulk operation, which continues if this command is interrupted (see 'rowlock operation'). Use --dry-run to
+preview it.
 
 With --grace, a task that uses steps gets that long to compensate: its handler runs, and receives the
 cancellation as an error from a step or wait. A running handler without steps may finish its attempt, but is
@@ -119,6 +120,7 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 'rowlock task retry' continues it.`,
 		Example: `  rowlock task cancel 000000000001A
   rowlock task cancel 000000000001A --grace 10m
+  rowlock task cancel --queue mail --unique-key reminder-42
   rowlock task cancel --queue mail --where 'labels.campaign == "spring"'
   rowlock task list --queue mail -o json | jq -r .[].id | rowlock task cancel -`,
 		Args: cli.Args(0, -1),
@@ -128,7 +130,9 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 		Program: p, Confirm: p.YesFlag(cmd), Action: client.CancelAction, Verb: "cancel", Done: "cancelled", Noun: "task", Destroys: true,
 	}}
 	change.add(cmd)
-	grace := cmd.Flags().Duration("grace", 0, "with IDs, give handlers this long to compensate")
+	grace := cmd.Flags().Duration("grace", 0, "with IDs or --unique-key, give handlers this long to compensate")
+	var key keyFlags
+	key.addKey(cmd)
 	run := change.runE(connect, out, func(ctx context.Context, c *cli.Connection, ids []string) error {
 		if *grace == 0 {
 			return cancelTasks(c).run(ctx, out, ids)
@@ -143,6 +147,15 @@ A second --grace can only shorten the period. Without --grace, a compensation is
 		switch {
 		case *grace < 0:
 			return cli.Usagef("--grace %s: want 0 or more", *grace)
+		case cmd.Flags().Changed("unique-key"): // even if it is empty, because --queue alone selects the whole queue
+			key.queue, change.queue = change.queue, ""
+			if change.selects() {
+				return cli.Usagef("--unique-key names one task, and cannot be combined with --where, --kind, --state or --all")
+			}
+			if err := cmp.Or(key.check(args), change.OnlyIDs(cmd)); err != nil {
+				return err
+			}
+			return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return key.cancel(ctx, p, c, out, grace.Seconds()) })
 		case *grace > 0 && len(args) == 0:
 			return cli.Usagef("--grace requires task IDs; for many tasks, use " +
 				"'rowlock task list --all -o json | jq -r .[].id | rowlock task cancel - --grace DURATION' with the list's filters")

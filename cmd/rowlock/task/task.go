@@ -39,22 +39,26 @@ func Command(p *cli.Program) *cobra.Command {
 
 func getCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "get ID",
-		Short:   "Show a task with its payload, result and errors",
-		Example: "  rowlock task get 000000000001A\n  rowlock task get 000000000001A -o json | jq .state\n  rowlock task get 000000000001A --tree",
-		Args:    cli.Args(1, 1),
+		Use:   "get ID",
+		Short: "Show a task with its payload, result and errors",
+		Example: "  rowlock task get 000000000001A\n  rowlock task get 000000000001A -o json | jq .state\n  rowlock task get 000000000001A --tree\n" +
+			"  rowlock task get --queue mail --unique-key reminder-42",
 	}
+	key := addKeyFlags(cmd, 1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	stale := cli.StaleFlag(cmd.Flags())
 	tree := cmd.Flags().Bool("tree", false, "show the task's dependencies and dependents in its workflow")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		id, err := cli.TaskID(args[0])
+		id, err := key.id(args)
 		if err != nil {
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, Stale: *stale})
+			if err := key.requireSupport(ctx, c); err != nil {
+				return err
+			}
+			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id, Queue: key.queue, UniqueKey: key.uniqueKey, Stale: *stale})
 			if err != nil {
 				return cli.AboutTask(id, err)
 			}
@@ -253,18 +257,19 @@ func moveTasks(c *cli.Connection, queue string) bulk {
 
 func rescheduleCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "reschedule ID",
-		Short:   "Change a waiting task's run time or priority",
-		Example: "  rowlock task reschedule 000000000001A --delay 10m\n  rowlock task reschedule 000000000001A --priority 9",
-		Args:    cli.Args(1, 1),
+		Use:   "reschedule ID",
+		Short: "Change a waiting task's run time or priority",
+		Example: "  rowlock task reschedule 000000000001A --delay 10m\n  rowlock task reschedule 000000000001A --priority 9\n" +
+			"  rowlock task reschedule --queue mail --unique-key reminder-42 --delay 24h",
 	}
+	key := addKeyFlags(cmd, 1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	delay := cmd.Flags().Duration("delay", 0, "run the task after this delay; 0s runs it now")
 	at := cmd.Flags().String("at", "", "run the task at this time, such as 2030-01-31T08:00:00Z")
 	priority := cmd.Flags().Uint32("priority", 5, "priority, from 0 (lowest) to 9 (highest)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		id, err := cli.TaskID(args[0])
+		id, err := key.id(args)
 		if err != nil {
 			return err
 		}
@@ -275,7 +280,7 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 		if !flags.Changed("delay") && !flags.Changed("at") && !flags.Changed("priority") {
 			return cli.Usagef("nothing to change: pass --delay, --at or --priority")
 		}
-		request := &rowlockv1.RescheduleTaskRequest{Id: id, RequestId: cli.NewRequestID()}
+		request := &rowlockv1.RescheduleTaskRequest{Id: id, Queue: key.queue, UniqueKey: key.uniqueKey, RequestId: cli.NewRequestID()}
 		if request.RunAt, err = p.RunTime(*at, *delay); err != nil {
 			return err
 		}
@@ -289,11 +294,15 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 			request.Priority = priority
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if _, err := c.TaskAPI.RescheduleTask(ctx, request); err != nil {
+			if err := key.requireSupport(ctx, c); err != nil {
+				return err
+			}
+			changed, err := c.TaskAPI.RescheduleTask(ctx, request)
+			if err != nil {
 				return cli.AboutTask(id, err)
 			}
 			p.TellPast("at", request.GetRunAt(), "the task runs immediately")
-			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: id})
+			resp, err := c.TaskAPI.GetTask(ctx, &rowlockv1.GetTaskRequest{Id: cmp.Or(id, changed.GetTaskId())})
 			if err != nil {
 				return err
 			}

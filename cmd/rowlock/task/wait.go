@@ -27,9 +27,9 @@ code is 1 unless all of them completed.
 With --checkpoint, it waits for one task until that checkpoint exists, and shows the checkpoint. To wait until it
 changes, pass the number that was shown as --after. The exit code is 1 if the task finishes first.`,
 		Example: "  rowlock task wait 000000000001A\n  rowlock task wait --wait-timeout 5m 000000000001A 000000000001B -o json\n" +
-			"  rowlock task wait 000000000001A --checkpoint status -o json | jq .value",
-		Args: cli.Args(1, -1),
+			"  rowlock task wait 000000000001A --checkpoint status -o json | jq .value\n  rowlock task wait --queue reports --unique-key march",
 	}
+	key := addKeyFlags(cmd, -1)
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	timeout := cli.WaitOnlyTimeout(cmd.Flags(), "the tasks continue")
@@ -39,16 +39,20 @@ changes, pass the number that was shown as --after. The exit code is 1 if the ta
 		if err := cli.CheckWaitTimeout(*timeout, true); err != nil {
 			return err
 		}
-		ids, err := p.TaskIDs(args)
+		ids, err := key.ids(p, args)
 		switch named := cmd.Flags().Changed("checkpoint"); {
 		case err != nil:
 			return err
-		case named && (*checkpoint == "" || len(ids) != 1):
+		case named && (*checkpoint == "" || len(ids) != 1 && key.uniqueKey == ""):
 			return cli.Usagef("--checkpoint requires a name, and exactly one task")
 		case !named && cmd.Flags().Changed("after"):
 			return cli.Usagef("--after requires --checkpoint")
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			ids, err := key.resolve(ctx, c, ids)
+			if err != nil {
+				return err
+			}
 			if *checkpoint == "" {
 				return waitForTasks(ctx, p, c, out, ids, *timeout)
 			}

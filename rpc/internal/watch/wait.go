@@ -24,7 +24,7 @@ const (
 
 // WaitTask returns when the task has ended, has left the given state or has saved the given checkpoint, or after a timeout.
 func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.WaitTaskResponse, error) {
-	id, err := message.TaskID("id", req.GetId())
+	ref, err := message.ParseTaskRef("id", req.GetId(), req)
 	if err != nil {
 		return nil, err
 	}
@@ -41,6 +41,10 @@ func (s *Service) WaitTask(ctx context.Context, req *pb.WaitTaskRequest) (*pb.Wa
 			"leaves_state must be scheduled, blocked, pending, running or dead_letter: finished tasks do not change state")
 	}
 	if err := s.checkCheckpoint(req); err != nil {
+		return nil, err
+	}
+	id, err := node.FindTask(ctx, s.node, ref, false)
+	if err != nil {
 		return nil, err
 	}
 	ctx, end := s.Within(ctx)
