@@ -69,6 +69,7 @@ type Converter struct {
 	Certain bool
 
 	schedules []Schedule
+	locks     []lockUser
 	notes     []string
 }
 
@@ -145,6 +146,7 @@ func (c *Converter) add(where, dialect string, s Schedule) error {
 
 // Result returns the schedules with unique names, and the notes.
 func (c *Converter) Result() (schedules []Schedule, notes []string) {
+	c.noteLocks()
 	count, taken := map[string]int{}, map[string]bool{}
 	for _, s := range c.schedules {
 		count[s.Name]++

@@ -138,9 +138,16 @@ func (t *crontab) entry(where, line string) error {
 		t.note("%s: as in cron, the text after %% is the command's standard input; write \\%% for a percent sign", where)
 	}
 	payload.Command = t.script(command, stdin)
+	overlap, lock := "replace_waiting", flockOf(command)
+	if lock.skipsOverlaps() {
+		overlap = "skip"
+	}
+	if lock.file != "" {
+		t.locks = append(t.locks, lockUser{where, lock})
+	}
 	return t.add(where, cron.Crontab, Schedule{
 		Name: nameOf(payload.User, command, stdin), Spec: Spec{Expression: expression, TimeZone: t.zone},
 		Task:    Task{Kind: exec.CrontabKind, Payload: payload, MaxAttempts: 1, MaxWorkerDeaths: 1},
-		Overlap: "replace_waiting", Misfire: Misfire{Policy: "skip"}, seed: positionalName(command),
+		Overlap: overlap, Misfire: Misfire{Policy: "skip"}, seed: positionalName(command),
 	})
 }

@@ -48,8 +48,7 @@ func nameOf(user, command, stdin string) string {
 
 // describe names the program that a command runs, followed by its first arguments.
 func describe(command string) string {
-	for _, part := range commandEnd.Split(noise.ReplaceAllString(command, " "), -1) {
-		words := strings.Fields(strings.NewReplacer(`"`, "", "'", "").Replace(strings.Trim(part, " \t(){}")))
+	for _, words := range simpleCommands(command) {
 		if words = skipLaunchers(words); len(words) == 0 || slices.Contains(setup, words[0]) {
 			continue
 		}
@@ -58,6 +57,15 @@ func describe(command string) string {
 		}
 	}
 	return "job"
+}
+
+// simpleCommands splits a command into the words of its parts, without quotes, comments and redirections. It also splits quoted text, so
+// that it finds the parts of a script in sh -c.
+func simpleCommands(command string) (parts [][]string) {
+	for _, part := range commandEnd.Split(noise.ReplaceAllString(command, " "), -1) {
+		parts = append(parts, strings.Fields(strings.NewReplacer(`"`, "", "'", "").Replace(strings.Trim(part, " \t(){}"))))
+	}
+	return parts
 }
 
 // skipLaunchers drops the words before the program.

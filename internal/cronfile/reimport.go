@@ -34,6 +34,8 @@ type Plan struct {
 	Removed, Unreadable []string
 	// Expiring lists the schedules that keep the time to live that version 0.5 gave to every crontab entry. Match sets it.
 	Expiring []string
+	// Overlapping lists the schedules that keep an overlap policy under which their flock fails a run. Match sets it.
+	Overlapping []string
 }
 
 // ConflictError means that an entry would replace or duplicate a schedule that is not its own.
@@ -116,6 +118,7 @@ func (p *Plan) Match(entries []Entry) error {
 	}
 	slices.Sort(p.Removed)
 	slices.Sort(p.Expiring)
+	slices.Sort(p.Overlapping)
 	return nil
 }
 
@@ -243,11 +246,27 @@ func (p *Plan) keepSettings(e Entry, stored *rowlockv1.Schedule) {
 	}
 	fillUnset(e.Spec.ProtoReflect(), stored.GetSpec().ProtoReflect())
 	fillUnset(e.Task.ProtoReflect(), template.ProtoReflect())
-	if _, ok := crontabCommand(e.GetTask()); ok && template.GetTtlSeconds() == earlierTTL && stored.GetOverlap() != rowlockv1.Overlap_replace_waiting {
-		p.Expiring = append(p.Expiring, e.GetName())
-	}
+	p.noteOutdated(e, stored)
 	e.HistoryTicks, e.DeadlineSeconds = cmp.Or(e.HistoryTicks, stored.GetHistoryTicks()), cmp.Or(e.DeadlineSeconds, stored.GetDeadlineSeconds())
 	e.MaxRuns, e.MaxFailures = cmp.Or(e.MaxRuns, stored.GetMaxRuns()), cmp.Or(e.MaxFailures, stored.GetMaxFailures())
+}
+
+// noteOutdated lists an updated crontab entry if it keeps a setting that a new import would not choose.
+func (p *Plan) noteOutdated(e Entry, stored *rowlockv1.Schedule) {
+	payload, ok := crontabCommand(e.GetTask())
+	if !ok {
+		return
+	}
+	command, _ := unwrap(payload.Command)
+	lock := flockOf(command)
+	switch overlaps := e.GetOverlap() == rowlockv1.Overlap_allow || e.GetOverlap() == rowlockv1.Overlap_replace_waiting; {
+	case lock.skipsOverlaps() && lock.failsOnConflict(): // the advice for Expiring would let its runs overlap
+		if overlaps {
+			p.Overlapping = append(p.Overlapping, e.GetName())
+		}
+	case stored.GetTask().GetTtlSeconds() == earlierTTL && stored.GetOverlap() != rowlockv1.Overlap_replace_waiting:
+		p.Expiring = append(p.Expiring, e.GetName())
+	}
 }
 
 func fillUnset(to, from protoreflect.Message) {

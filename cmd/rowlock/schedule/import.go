@@ -119,6 +119,10 @@ func (a *applier) reimport(ctx context.Context, c *cli.Connection, entries []ent
 		fmt.Fprintf(a.p.Stderr, "Note: runs of %[1]s expire after waiting for a minute. To let them wait until the next tick: "+
 			"rowlock schedule set %[1]s --ttl 0 --overlap replace-waiting\n", name)
 	}
+	for _, name := range plan.Overlapping {
+		fmt.Fprintf(a.p.Stderr, "Note: %[1]s keeps its overlap policy, so flock fails a run that overlaps the previous one. To skip such runs: "+
+			"rowlock schedule set %[1]s --overlap skip\n", name)
+	}
 	return plan.Removed, a.fitLevel(ctx, c, slices.DeleteFunc(converted, func(e cronfile.Entry) bool { return !e.NeedsLevel() }))
 }
 
