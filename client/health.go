@@ -85,7 +85,7 @@ type QueueHealth struct {
 	Verdict   string `json:"verdict"`
 	Reason    string `json:"reason,omitempty"` // one sentence that explains the verdict
 	Unhealthy bool   `json:"unhealthy"`
-	TaskID    string `json:"task_id,omitempty"` // the oldest pending task, unless the verdict is ok
+	TaskID    string `json:"task_id,omitempty"` // the task that Reason is about, if any
 	Code      string `json:"code,omitempty"`    // why that task is not running, as in Reason.Code
 }
 

@@ -2,12 +2,15 @@ package rpc
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/rpc/internal/diagnosis"
 	"github.com/rowlock/rowlock/rpc/node"
 	"github.com/rowlock/rowlock/task"
 )
@@ -21,7 +24,7 @@ const (
 
 // queueCollector exports queue metrics. Only the leader exports them, so that a sum over members counts each task once.
 type queueCollector struct {
-	node   node.Inspector
+	node   node.Lessor
 	now    func() time.Time
 	queues queueDescs
 
@@ -31,7 +34,7 @@ type queueCollector struct {
 	labels queueLabels
 }
 
-func newQueueCollector(n node.Inspector, limit int, now func() time.Time) *queueCollector {
+func newQueueCollector(n node.Lessor, limit int, now func() time.Time) *queueCollector {
 	return &queueCollector{
 		node: n, now: now, queues: newQueueDescs(), labels: queueLabels{limit: limit},
 		sessions: prometheus.NewDesc("rowlock_worker_sessions", "Open worker sessions. Leader only.", nil, nil),
@@ -63,10 +66,13 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 		running += meters[i].Live[task.Running]
 		all[i] = queueSample{QueueMeter: &meters[i], workers: workers.of(meters[i].Name), hasWorkers: true}
 	}
+	now := c.now()
+	for batch := range slices.Chunk(all, diagnosis.ExaminedAtOnce) {
+		c.examine(batch, now)
+	}
 	c.mu.Lock()
 	all = c.labels.apply(all)
 	c.mu.Unlock()
-	now := c.now()
 	for i := range all {
 		c.queues.collect(ch, &all[i], now)
 	}
@@ -74,14 +80,43 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
 }
 
+// examine adds the verdicts and due times to the samples. A queue that cannot be read gets no verdict.
+func (c *queueCollector) examine(samples []queueSample, now time.Time) {
+	_ = c.node.Read(context.Background(), true, func(v *raftfsm.View) error {
+		exam := diagnosis.NewExaminer(v, c.node.Sessions(), now, func(string) bool { return false })
+		for i := range samples {
+			s := &samples[i]
+			q, ok := v.Queue(s.Name)
+			if !ok {
+				continue
+			}
+			h := exam.QueueHealth(&q)
+			s.verdicts = map[queueVerdict]int{{h.GetVerdict(), h.GetCode()}: 1}
+			s.stuck = h.GetVerdict() == "stuck"
+			if h.GetVerdict() != "paused" {
+				s.dueSince = v.DueSince(s.Name)
+			}
+		}
+		return nil
+	})
+}
+
+// queueVerdict holds the labels of a verdict.
+type queueVerdict struct{ verdict, code string }
+
 // queueSample holds the values that are exported under one queue label.
 type queueSample struct {
 	*task.QueueMeter
 	workers    uint32
 	hasWorkers bool // whether workers is valid
+
+	verdicts map[queueVerdict]int // the number of queues with each
+	stuck    bool
+	dueSince task.Time // 0 if no task is due
 }
 
-// queueLabels bounds the size of a scrape. It gives the busiest queues their own labels, and sums the rest under otherQueues.
+// queueLabels bounds the size of a scrape. It gives stuck queues and then the busiest ones their own labels, and sums the rest under
+// otherQueues.
 //
 // A queue keeps its label until another is twice as busy. Counters must never decrease, so otherQueues accumulates only the increases that
 // occur while a queue has no label. Earlier counts do not move when a queue gains or loses its label.
@@ -104,12 +139,15 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 		if l.named[q.Number] {
 			n *= 2
 		}
+		if q.stuck { // its alert must name it
+			n |= 1 << 63
+		}
 		return n
 	}
 	slices.SortStableFunc(all, func(a, b queueSample) int { return cmp.Compare(busy(&b), busy(&a)) })
 	own := min(l.limit, len(all))
 	rest := &task.QueueMeter{Name: otherQueues}
-	others := queueSample{QueueMeter: rest}
+	others := queueSample{QueueMeter: rest, verdicts: map[queueVerdict]int{}}
 	named, last := make(map[uint32]bool, own), make(map[uint32]task.QueueTotals, len(all))
 	for i := range all {
 		q := &all[i]
@@ -134,10 +172,16 @@ func (o *queueSample) merge(q *queueSample) {
 		o.Live[state] += n
 	}
 	o.Bytes += q.Bytes
+	for verdict, n := range q.verdicts {
+		o.verdicts[verdict] += n
+	}
+	if q.dueSince != 0 && (o.dueSince == 0 || q.dueSince < o.dueSince) {
+		o.dueSince = q.dueSince
+	}
 	if q.Live[task.Pending] == 0 {
 		return
 	}
-	if o.OldestAt == 0 || q.OldestAt < o.OldestAt {
+	if q.OldestAt != 0 && (o.OldestAt == 0 || q.OldestAt < o.OldestAt) { // 0 if all its pending tasks are held
 		o.OldestAt = q.OldestAt
 	}
 	if !o.hasWorkers || q.workers < o.workers {
@@ -147,7 +191,7 @@ func (o *queueSample) merge(q *queueSample) {
 
 // queueDescs describes the metrics with a queue label.
 type queueDescs struct {
-	size, tasks, bytes, oldest, workers *prometheus.Desc
+	size, tasks, bytes, oldest, due, verdict, workers *prometheus.Desc
 
 	// These totals come from the replicated state, so they continue across leader changes.
 	enqueued, completed, failed *prometheus.Desc
@@ -165,6 +209,10 @@ func newQueueDescs() queueDescs {
 			"They count toward `max_bytes`. Leader only."),
 		oldest: desc("rowlock_queue_oldest_pending_seconds", "Time since the oldest pending task was enqueued, "+
 			"or 0 if none is pending. Leader only."),
+		due: desc("rowlock_queue_due_seconds", "Longest time for which a pending task has been due, which excludes its delay or backoff. "+
+			"Held tasks and paused queues count as 0. Leader only."),
+		verdict: desc("rowlock_queue_verdict", "1 for the queue's current verdict and its reason code, as in `rowlock queue get`. Leader only.",
+			"verdict", "code"),
 		workers:   desc("rowlock_queue_workers", "Workers that serve the queue, by name or pattern. Leader only."),
 		enqueued:  desc("rowlock_queue_enqueued_total", "Tasks enqueued since the queue was created. Leader only."),
 		completed: desc("rowlock_queue_completed_total", "Tasks completed since the queue was created. Leader only."),
@@ -176,7 +224,9 @@ func newQueueDescs() queueDescs {
 }
 
 func (d *queueDescs) describe(ch chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{d.size, d.tasks, d.bytes, d.oldest, d.workers, d.enqueued, d.completed, d.failed, d.waited, d.ran} {
+	for _, desc := range []*prometheus.Desc{
+		d.size, d.tasks, d.bytes, d.oldest, d.due, d.verdict, d.workers, d.enqueued, d.completed, d.failed, d.waited, d.ran,
+	} {
 		ch <- desc
 	}
 }
@@ -188,13 +238,14 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now ti
 	show := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{q.Name}, labels...)...)
 	}
-	oldest := 0.0
-	if q.OldestAt != 0 {
-		oldest = max(now.Sub(time.UnixMicro(q.OldestAt)), 0).Seconds()
-	}
+	age := func(since task.Time) float64 { return seconds(max(now.UnixMicro()-cmp.Or(since, now.UnixMicro()), 0)) }
 	show(d.size, prometheus.GaugeValue, float64(q.Live[task.Pending]))
 	show(d.bytes, prometheus.GaugeValue, float64(q.Bytes))
-	show(d.oldest, prometheus.GaugeValue, oldest)
+	show(d.oldest, prometheus.GaugeValue, age(q.OldestAt))
+	show(d.due, prometheus.GaugeValue, age(q.dueSince))
+	for v, n := range q.verdicts {
+		show(d.verdict, prometheus.GaugeValue, float64(n), v.verdict, v.code)
+	}
 	if q.hasWorkers {
 		show(d.workers, prometheus.GaugeValue, float64(q.workers))
 	}

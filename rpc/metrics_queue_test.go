@@ -11,7 +11,7 @@ import (
 )
 
 // series returns the values of a member's metrics, by name and labels. For a histogram, the value is its count.
-func series(t *testing.T, from prometheus.Gatherer) map[string]float64 {
+func series(t testing.TB, from prometheus.Gatherer) map[string]float64 {
 	t.Helper()
 	families, err := from.Gather()
 	if err != nil {

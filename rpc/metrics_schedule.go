@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,13 +11,17 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// scheduleCollector exports the health of schedules on the leader. At most limit schedules get their own label, unhealthy ones first. The
-// totals count all schedules.
+// maxScheduleGroups limits the queues by which alerting schedules without their own label are counted.
+const maxScheduleGroups = 1000
+
+// scheduleCollector exports the health of schedules on the leader. At most limit schedules get their own label, alerting ones first. The
+// other alerting ones are counted by queue, so that an outage in one queue does not hide a failure in another. The totals count all
+// schedules.
 type scheduleCollector struct {
 	watch *diagnosis.Watch
 	limit int
 
-	totals, unhealthy, alerting, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
+	totals, unhealthy, alerting, grouped, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
 }
 
 func newScheduleCollector(watch *diagnosis.Watch, limit int) *scheduleCollector {
@@ -29,7 +34,9 @@ func newScheduleCollector(watch *diagnosis.Watch, limit int) *scheduleCollector 
 		unhealthy: desc("rowlock_schedule_unhealthy", "1 if the schedule is unhealthy. As many schedules as queues get their own label, "+
 			"unhealthy ones first; `_other` counts the remaining unhealthy ones.", "schedule"),
 		alerting: desc("rowlock_schedule_alerting", "Like `rowlock_schedule_unhealthy`, but it stays 1 for two minutes after a problem has "+
-			"ended, so that no failure falls between two scrapes.", "schedule"),
+			"ended, so that no failure falls between two scrapes. An acknowledgement counts as an end.", "schedule"),
+		grouped: desc("rowlock_schedules_alerting", "The schedules that `rowlock_schedule_alerting` counts as `_other`, by their first queue. "+
+			"Beyond 1,000 queues, the rest are counted as `_other`.", "queue"),
 		verdict: desc("rowlock_schedule_verdict", "1 for the schedule's current verdict.", "schedule", "verdict"),
 		lastRun: desc("rowlock_schedule_last_run_timestamp_seconds", "Unix time of the tick of the newest run, or 0.", "schedule"),
 		lastSuccess: desc("rowlock_schedule_last_success_timestamp_seconds",
@@ -40,13 +47,13 @@ func newScheduleCollector(watch *diagnosis.Watch, limit int) *scheduleCollector 
 }
 
 func (c *scheduleCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.totals, c.unhealthy, c.alerting, c.verdict, c.lastRun, c.lastSuccess, c.duration, c.slow} {
+	for _, d := range []*prometheus.Desc{c.totals, c.unhealthy, c.alerting, c.grouped, c.verdict, c.lastRun, c.lastSuccess, c.duration, c.slow} {
 		ch <- d
 	}
 }
 
 type namedHealth struct {
-	name string
+	name, queue string
 	*diagnosis.ScheduleReport
 	alerting bool
 }
@@ -55,21 +62,31 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	if !c.watch.Node.Status().Serving {
 		return
 	}
-	var unhealthy, ended, others []namedHealth
+	var unhealthy, ended, acknowledged, others []namedHealth
 	totals, one := map[string]int{}, map[bool]float64{true: 1}
 	var unlabelledUnhealthy, unlabelledAlerting float64
+	byQueue := map[string]float64{} // the alerting schedules without a label
 	err := c.watch.Examine(context.Background(), func(s *task.Schedule, h *diagnosis.ScheduleReport, alerting bool) {
-		list := &others
+		list, queue := &others, otherQueues
 		totals[h.GetVerdict()]++
 		unlabelledUnhealthy += one[h.GetUnhealthy()]
-		unlabelledAlerting += one[alerting]
-		if h.GetUnhealthy() {
+		if alerting {
+			if queues := s.Queues(); len(queues) > 0 {
+				queue = queues[0]
+			}
+			unlabelledAlerting++
+			byQueue[queue]++
+		}
+		switch {
+		case alerting && h.GetUnhealthy():
 			list = &unhealthy
-		} else if alerting {
+		case alerting:
 			list = &ended
+		case h.GetUnhealthy():
+			list = &acknowledged
 		}
 		if len(*list) < c.limit {
-			*list = append(*list, namedHealth{s.Name, h, alerting})
+			*list = append(*list, namedHealth{s.Name, queue, h, alerting})
 		}
 	})
 	if err != nil { // partial totals would look healthier than they are
@@ -81,10 +98,11 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, verdict := range diagnosis.ScheduleVerdicts {
 		gauge(c.totals, float64(totals[verdict]), verdict)
 	}
-	labelled := slices.Concat(unhealthy, ended, others)
+	labelled := slices.Concat(unhealthy, ended, acknowledged, others)
 	for _, h := range labelled[:min(len(labelled), c.limit)] {
 		unlabelledUnhealthy -= one[h.GetUnhealthy()]
 		unlabelledAlerting -= one[h.alerting]
+		byQueue[h.queue] -= one[h.alerting]
 		gauge(c.unhealthy, one[h.GetUnhealthy()], h.name)
 		gauge(c.alerting, one[h.alerting], h.name)
 		gauge(c.verdict, 1, h.name, h.GetVerdict())
@@ -95,4 +113,11 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(c.unhealthy, unlabelledUnhealthy, otherQueues)
 	gauge(c.alerting, unlabelledAlerting, otherQueues)
+	maps.DeleteFunc(byQueue, func(queue string, n float64) bool { return n == 0 || queue == otherQueues })
+	queues := slices.Sorted(maps.Keys(byQueue))
+	for _, queue := range queues[:min(len(queues), maxScheduleGroups)] {
+		unlabelledAlerting -= byQueue[queue]
+		gauge(c.grouped, byQueue[queue], queue)
+	}
+	gauge(c.grouped, unlabelledAlerting, otherQueues) // even if it is 0, because it tells the rules that this version has the metric
 }

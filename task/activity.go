@@ -180,6 +180,8 @@ type QueueMeter struct {
 	OldestAt Time               // as in Queue
 	Recent   uint64             // tasks in its history, a measure of recent activity
 	QueueTotals
+
+	HasUnreached bool // if false, Machine.UnreachedTasks finds nothing
 }
 
 // QueueTotals holds counters that never decrease, except through a restore.
@@ -215,7 +217,8 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 		limit--
 		to = append(to, QueueMeter{
 			Number: n, Name: q.name, Live: q.live, Bytes: q.bytes, OldestAt: m.oldest(q), Recent: q.history.next - q.history.first,
-			QueueTotals: QueueTotals{Enqueued: q.enqueued, Completed: q.completed, Failures: q.failures},
+			QueueTotals:  QueueTotals{Enqueued: q.enqueued, Completed: q.completed, Failures: q.failures},
+			HasUnreached: len(q.unreached.since) > 0,
 		})
 		if t := q.timings; t != nil {
 			last := &to[len(to)-1]

@@ -31,7 +31,7 @@ func (m *Machine) Check(limit int) []Problem {
 	for _, part := range []func(){
 		c.tasks, c.queues, c.summaryIndex, c.names, c.lanes, c.fairKeys, c.singletons, c.leases, c.patterns, c.timers,
 		c.blockedChildren, c.parents, c.unique, c.sticky, c.batches, c.workflows, c.schedules, c.lists, c.operations, c.producers, c.requests, c.documents, c.audit, c.hashes,
-		c.eviction, c.resultHolds, c.journals, c.quotas,
+		c.eviction, c.resultHolds, c.journals, c.quotas, c.unreachedIndexes,
 	} {
 		if len(c.found) >= limit {
 			break

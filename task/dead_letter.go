@@ -9,7 +9,12 @@ func (m *Machine) changeQueue(r *record, q *queue) {
 	m.touchQueue(from)
 	m.tasks.reshape(r, func(s *shape) { s.queue = q.number })
 	q.live[r.state]++
-	m.updateSummary(m.index.get(r.id), r, r.state)
+	s := m.index.get(r.id)
+	m.updateSummary(s, r, r.state)
+	q.unreached.set(s, from.unreached.since[s])
+	if from != q {
+		from.unreached.set(s, 0)
+	}
 	q.countBytes(r, None, r.state)
 	m.touchQueue(q)
 	m.emitMoved(r, from)

@@ -228,10 +228,14 @@ func (l *Loader) task(loaded *LoadedTask) error {
 		r.flags |= flagPayloadOnDisk
 	}
 	m.setColdBytes(r, t.cold)
+	var unreached Time
 	if r.cold != 0 {
 		c := m.coldOf(r)
 		m.setDispatchKeys(r, m.dispatchKeysOf(&c))
 		m.addParentRefs(r, c.parents)
+		if r.state != DeadLetter {
+			unreached = c.unreached.Since
+		}
 		if max(c.rank, c.blockedRank) >= m.nextID {
 			return errCorrupt
 		}
@@ -261,6 +265,7 @@ func (l *Loader) task(loaded *LoadedTask) error {
 	m.index.put(id, s)
 	m.queueOf(r).live[r.state]++
 	m.updateSummary(s, r, r.state)
+	m.queueOf(r).unreached.set(s, unreached)
 	m.queueOf(r).countBytes(r, None, r.state)
 	r.hash = loaded.hash
 	m.hashSum += r.hash

@@ -40,7 +40,8 @@ type queue struct {
 
 	keysUntil Time // end of the latest unique window; from levelIdleQueueEviction on
 
-	timings *timings // nil until a task is leased
+	timings   *timings // nil until a task is leased
+	unreached unreachedIndex
 
 	waiting      waiters // refused callbacks that wait for space
 	mayHaveSpace bool    // the queue is in batches.queuesWithSpace

@@ -107,13 +107,30 @@ func (m *Machine) OldestPending(queue string) (id ID, since Time) {
 	return 0, 0
 }
 
-func (m *Machine) oldestPending(q *queue) (oldest *record) {
+// DueSince returns since when the task that has been pending for longest has been due, which excludes its delay or backoff. It returns 0
+// if the queue has no pending task that is not held.
+func (m *Machine) DueSince(queue string) Time {
+	due := func(r *record) Time { return first(m.tasks.extra(r).ready, r.enqueued) }
+	if q, ok := m.queueNames[queue]; ok {
+		if r := m.earliestPending(q, due); r != nil {
+			return due(r)
+		}
+	}
+	return 0
+}
+
+func (m *Machine) oldestPending(q *queue) *record {
+	return m.earliestPending(q, func(r *record) Time { return r.enqueued })
+}
+
+// earliestPending returns the first task of a lane for which at is lowest, or nil.
+func (m *Machine) earliestPending(q *queue, at func(*record) Time) (oldest *record) {
 	left := maxLanesSeen
 	for _, class := range q.classes {
 		m.tree.each(class, func(share uint32) bool {
 			m.tree.each(share, func(lane uint32) bool {
 				r := m.tasks.at(m.tree.at(lane).head)
-				if oldest == nil || r.enqueued < oldest.enqueued || r.enqueued == oldest.enqueued && r.id < oldest.id {
+				if oldest == nil || at(r) < at(oldest) || at(r) == at(oldest) && r.id < oldest.id {
 					oldest = r
 				}
 				left--

@@ -55,6 +55,11 @@ func (m *Machine) transit(s slot, r *record, to State) {
 	m.recheckWaiters(q)
 	m.touchQueue(q)
 	r.state = to
+	if to == DeadLetter || to == None || to.Finished() {
+		q.unreached.set(s, 0)
+	} else if from == DeadLetter {
+		q.unreached.set(s, m.indexedSince(r))
+	}
 	m.emit(r, from, to)
 	if r.flags&(flagBatch|flagJoined) != 0 {
 		m.countInBatches(r, from, to)

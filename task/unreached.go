@@ -12,7 +12,7 @@ const maxUnreachedText = 128
 
 // Unreached describes consecutive leases in which a worker could not pass a task to its handler, for example because an HTTP endpoint
 // responded with 503. Such leases use no attempt, so nothing else distinguishes them from a handler's own snooze. The health of a
-// schedule depends on them, and a worker uses their duration to stop postponing a task.
+// schedule or queue depends on them, and a worker uses their duration to stop postponing a task.
 type Unreached struct {
 	Since  Time   // when the first of the leases ended; 0 if there is none
 	Reason string // of the last lease
@@ -20,6 +20,10 @@ type Unreached struct {
 
 // noteUnreached extends or ends the series with the outcome of a lease. The Data of a snooze is the reason.
 func (m *Machine) noteUnreached(s slot, r *record, o *Outcome) {
+	index := &m.queueOf(r).unreached
+	if !o.isUnreached() && o.Kind != OutcomeRelease && o.Kind != OutcomeLost {
+		index.reached = max(index.reached, m.tasks.extra(r).token)
+	}
 	scheduled := r.flags&flagScheduled != 0
 	if m.level < LevelUnreached || !scheduled && (m.level < levelUnreachedTime || r.cold == 0 && !o.isUnreached()) {
 		return
@@ -36,6 +40,7 @@ func (m *Machine) noteUnreached(s slot, r *record, o *Outcome) {
 		c.unreached = next
 		m.touch(s, r)
 		m.setCold(r, c)
+		index.set(s, next.Since)
 	}
 }
 

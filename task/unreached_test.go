@@ -52,3 +52,71 @@ func TestLeaseReportsHowLongTheHandlerWasNotReached(t *testing.T) {
 		})
 	}
 }
+
+// TestUnreachedTasksFollowAnOutage takes a queue through an outage of its handler and the recovery. The index is checked after each step.
+func TestUnreachedTasksFollowAnOutage(t *testing.T) {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: 9})
+	d.enqueue(3, task.NewTask{Queue: "q", Kind: "a"})
+	session, began := d.session("q"), d.clock
+	lease := func() task.Leased { return d.do(&task.Lease{Session: session, Max: 1})[0].Leased[0] }
+	finish := func(l task.Leased, kind task.OutcomeKind, delay task.Duration, data string) {
+		d.do(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: kind, Delay: delay, Data: []byte(data)}}})
+	}
+	pass := func(by task.Duration) {
+		d.clock += by
+		d.do(&task.Tick{})
+	}
+	expect := func(step, queue string, want task.ID) {
+		t.Helper()
+		got := d.machine().UnreachedTasks(queue, d.clock)
+		if got.ID != want || want != 0 && got.OldestAt > began {
+			t.Errorf("%s: got %+v, want task %v", step, got, want)
+		}
+		if problems := d.machine().Check(1); len(problems) > 0 {
+			t.Errorf("%s: %v", step, problems)
+		}
+	}
+	first, next, limited := lease(), lease(), lease()
+	finish(limited, task.OutcomeSnooze, 3600*second, "")
+	expect("a limit", "q", 0)
+	finish(first, task.OutcomeSnooze, 100*second, "503")
+	finish(next, task.OutcomeSnooze, 100*second, "503")
+	expect("postponed", "q", first.ID)
+	d.checkpointAndRestart()
+	expect("after a restart", "q", first.ID)
+	pass(100 * second)
+	expect("pending again", "q", first.ID)
+	retry := lease()
+	expect("a retry has just started", "q", retry.ID)
+	pass(task.UnreachedGrace)
+	expect("the retry keeps running", "q", 0)
+	finish(retry, task.OutcomeComplete, 0, "")
+	expect("the other task waits for its turn", "q", 0)
+
+	last := lease()
+	finish(last, task.OutcomeSnooze, 100*second, "503")
+	expect("a second outage", "q", last.ID)
+	d.do(&task.Move{IDs: []task.ID{last.ID}, Queue: "other"})
+	expect("moved away", "q", 0)
+	expect("moved here", "other", last.ID)
+	d.do(&task.Cancel{IDs: []task.ID{last.ID}})
+	expect("cancelled", "other", 0)
+}
+
+func TestDueSinceExcludesTheDelay(t *testing.T) {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: 9})
+	d.enqueue(1, task.NewTask{Queue: "q", Kind: "delayed", Delay: 100 * second})
+	if got := d.machine().DueSince("q"); got != 0 {
+		t.Errorf("during the delay: got %d, want 0", got)
+	}
+	d.clock += 60 * second
+	d.enqueue(1, task.NewTask{Queue: "q", Kind: "plain"})
+	want := d.clock
+	d.clock += 50 * second
+	d.do(&task.Tick{})
+	if got := d.machine().DueSince("q"); got != want {
+		t.Errorf("got %d, want %d, when the task without a delay was enqueued", got, want)
+	}
+}

@@ -10,8 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/internal/doctor"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/test/faultproxy"
 	"github.com/rowlock/rowlock/test/process"
 )
@@ -75,6 +79,44 @@ func TestDoctorWaitsForCallTimeout(t *testing.T) {
 	_, out, _ := run(t, proxy.Addr(), "doctor", "--client-only", "--call-timeout", waitTimeout.String())
 	if !regexp.MustCompile(`(?m)^ok +health +` + proxy.Addr()).MatchString(out) {
 		t.Errorf("want a healthy member, got:\n%s", out)
+	}
+}
+
+func TestDoctorNamesQuarantinedTasksAndQueuesWithoutWorkers(t *testing.T) {
+	s := started(t, "dev")
+	defer s.stop()
+	conn, err := grpc.NewClient(s.API, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	workers := rowlockv1.NewWorkerServiceClient(conn)
+	session, err := workers.OpenSession(t.Context(), &rowlockv1.OpenSessionRequest{Worker: &rowlockv1.WorkerInfo{
+		WorkerId: "w", Queues: []*rowlockv1.QueueWeight{{Queue: "crashes"}},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, id, _ := run(t, s.API, "enqueue", "crashes", "--max-worker-deaths", "1")
+	run(t, s.API, "enqueue", "unserved")
+	request := &rowlockv1.ExchangeRequest{SessionId: session.GetSessionId(), MaxTasks: 1}
+	leased, err := workers.Exchange(t.Context(), request)
+	if err != nil || len(leased.GetTasks()) != 1 {
+		t.Fatalf("got %v, error %v, want one task", leased, err)
+	}
+	l := leased.GetTasks()[0]
+	request.Outcomes = []*rowlockv1.Outcome{{TaskId: l.GetId(), Token: l.GetToken(), Result: &rowlockv1.Outcome_Crashed{Crashed: "SIGSEGV"}}}
+	if _, err := workers.Exchange(t.Context(), request); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, f := range findings(t, s.API, "--client-only", "--call-timeout", waitTimeout.String()) {
+		if f.Check == "queue" || f.Check == "task" {
+			got = append(got, string(f.Grade)+" "+f.Subject)
+		}
+	}
+	if want := []string{"warning unserved", "warning " + strings.TrimSpace(id)}; !slices.Equal(got, want) {
+		t.Errorf("got the findings %q, want %q", got, want)
 	}
 }
 

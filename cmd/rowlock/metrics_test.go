@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"io"
+	"io/fs"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -63,6 +65,9 @@ func TestMetricsPage(t *testing.T) {
 	if code, _, stderr := run(t, server.API, "worker", "--queues", "mail", "--exec", "true", "--max-tasks", "1"); code != cli.ExitDone {
 		t.Fatal(stderr)
 	}
+	if code, _, stderr := run(t, server.API, "schedule", "put", "leap", "mail", "--cron", "0 0 29 2 *"); code != cli.ExitDone {
+		t.Fatal(stderr)
+	}
 	if code, _, _ := run(t, server.API, "task", "get", "0000000000ZZZ"); code != cli.ExitNotFound {
 		t.Fatalf("got exit code %d for a missing task, want ExitNotFound", code)
 	}
@@ -73,6 +78,8 @@ func TestMetricsPage(t *testing.T) {
 		}
 		<-time.After(20 * time.Millisecond)
 	}
+	ofWorker := workerMetrics(t, server.API)
+	checkNoneIsMissing(t, slices.Concat(slices.Collect(maps.Values(families)), ofWorker))
 	var want strings.Builder
 	for _, section := range metricSections {
 		var rows []*dto.MetricFamily
@@ -87,11 +94,44 @@ func TestMetricsPage(t *testing.T) {
 	for name := range families {
 		t.Errorf("%s has no section", name)
 	}
-	metricTable(&want, "Workers with --metrics-addr", workerMetrics(t, server.API))
+	metricTable(&want, "Workers with --metrics-addr", ofWorker)
 	if *update {
 		write(t, page, written+generatedMetrics+want.String())
 	} else if listed != want.String() {
 		t.Errorf("docs/METRICS.md is stale: make generate\n%s", firstDifference(listed, want.String()))
+	}
+}
+
+// declaredMetric matches a string literal with a metric's name. It also matches the prefix of a computed name, which fails the test.
+var declaredMetric = regexp.MustCompile(`"(rowlock_[a-z0-9_]+)"`)
+
+// checkNoneIsMissing compares the scraped metrics with the source code, because a scrape omits a metric that has no series yet.
+func checkNoneIsMissing(t *testing.T, scraped []*dto.MetricFamily) {
+	t.Helper()
+	root, declared := os.DirFS(filepath.Join("..", "..")), 0
+	err := fs.WalkDir(root, ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && (path == "test" || path == "sdk" || path == "bin" || entry.Name() == "node_modules" || path != "." && entry.Name()[0] == '.'):
+			return fs.SkipDir
+		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
+			return nil
+		}
+		source, err := fs.ReadFile(root, path)
+		if err != nil || !strings.Contains(string(source), `client_golang/prometheus"`) {
+			return err
+		}
+		for _, match := range declaredMetric.FindAllStringSubmatch(string(source), -1) {
+			declared++
+			if !slices.ContainsFunc(scraped, func(f *dto.MetricFamily) bool { return f.GetName() == match[1] }) {
+				t.Errorf("%s declares %s, which was not scraped: write its name in one literal, and let this test give it a series", path, match[1])
+			}
+		}
+		return nil
+	})
+	if err != nil || declared == 0 {
+		t.Errorf("found %d metrics in the source code, with the error %v", declared, err)
 	}
 }
 

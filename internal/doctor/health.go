@@ -2,6 +2,8 @@ package doctor
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -12,10 +14,11 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// maxNamed is how many unhealthy schedules, and how many stuck queues, get a finding of their own.
+// maxNamed is how many unhealthy schedules, queues with one verdict, and quarantined tasks get a finding of their own.
 const maxNamed = 20
 
-// work reports the leader's verdicts on backups, schedules and queues, quota use, failed alerts and expiring tokens. It needs only the API port.
+// work reports the leader's verdicts on backups, schedules and queues, quota use, failed alerts, expiring tokens and quarantined
+// tasks. It needs only the API port.
 func (d *Doctor) work(ctx context.Context) {
 	var conn *grpc.ClientConn
 	if led := d.ledMember(); led != nil {
@@ -32,7 +35,10 @@ func (d *Doctor) work(ctx context.Context) {
 	for _, check := range []struct {
 		name string
 		run  func(context.Context, *grpc.ClientConn) error
-	}{{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}, {"alert", d.alerts}, {"token", d.tokenExpiry}} {
+	}{
+		{"backup", d.backupVerdicts}, {"schedule", d.schedules}, {"queue", d.queues}, {"quota", d.quotas}, {"alert", d.alerts}, {"token", d.tokenExpiry},
+		{"task", d.quarantined}, // last, because it scans the dead letters and may time out
+	} {
 		if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable { // otherwise it would wait for the same leader
 			ctx, cancel := context.WithTimeout(ctx, 5*d.timeout())
 			err = check.run(ctx, conn)
@@ -112,20 +118,52 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 	return nil
 }
 
-// queues reports the queues that have workers but are not draining. A queue without workers is common while they are scaled to zero.
+// queues reports the unhealthy queues. They are warnings, because the cluster itself works, and workers may be scaled to zero on purpose.
 func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
-	stuck := 0
+	found := map[string]int{} // by verdict, so that queues without workers leave room for the stuck ones
 	err := eachQueue(ctx, conn, false, func(q *rowlockv1.Queue) {
-		if h := q.GetHealth(); h.GetVerdict() == "stuck" {
-			if stuck++; stuck <= maxNamed {
-				d.add(Warning, "queue", q.GetName(), "see all reasons: rowlock task explain "+h.GetTaskId(), "stuck: %s", phrase(h.GetReason()))
-			}
+		h := q.GetHealth()
+		if !h.GetUnhealthy() {
+			return
+		}
+		verdict := strings.ReplaceAll(h.GetVerdict(), "_", " ")
+		found[verdict]++
+		if found[verdict] <= maxNamed {
+			d.add(Warning, "queue", q.GetName(), "see all reasons: rowlock task explain "+h.GetTaskId(), "%s: %s", verdict, phrase(h.GetReason()))
 		}
 	})
-	if stuck > maxNamed {
-		d.add(Warning, "queue", "all", "list them: rowlock queue list --all", "%d more are stuck", stuck-maxNamed)
+	for _, verdict := range slices.Sorted(maps.Keys(found)) {
+		if more := found[verdict] - maxNamed; more > 0 {
+			d.add(Warning, "queue", "all", "list them: rowlock queue list --all", "%s: %d more queues", verdict, more)
+		}
 	}
 	return err
+}
+
+// quarantined names the tasks that became dead letters because their workers died or reported no outcome.
+func (d *Doctor) quarantined(ctx context.Context, conn *grpc.ClientConn) error {
+	const where = `reason == "poison"`
+	request := &rowlockv1.ListTasksRequest{
+		States: []rowlockv1.Task_State{rowlockv1.Task_dead_letter}, Where: where, OmitPayload: true, Limit: maxNamed + 1,
+	}
+	for named := 0; ; {
+		page, err := rowlockv1.NewTaskServiceClient(conn).ListTasks(ctx, request)
+		if status.Code(err) == codes.PermissionDenied { // a producer's or worker's token may not list tasks
+			return nil
+		}
+		for _, t := range page.GetTasks() {
+			if named == maxNamed {
+				d.add(Warning, "task", "all", "list them: rowlock dlq list --where '"+where+"'", "more than %d tasks are quarantined", maxNamed)
+				return nil
+			}
+			named++
+			d.add(Warning, "task", t.GetId(), "check the workers' logs and memory limits, and see: rowlock task explain "+t.GetId(),
+				"quarantined in queue %s, because its workers died or reported no outcome", t.GetQueue())
+		}
+		if request.Cursor = page.GetNextCursor(); request.Cursor == "" {
+			return err
+		}
+	}
 }
 
 // eachQueue calls visit for every queue that the caller can see.

@@ -257,8 +257,10 @@ func (k *Keeper) causes(r *Record, queues []task.QueueMeter, now time.Time) (fou
 				add(FailureRate, rate)
 			}
 		}
-		if age := now.Sub(time.UnixMicro(q.OldestAt)); r.Age != nil && q.OldestAt != 0 && age.Seconds() > *r.Age {
-			add(Age, age.Truncate(time.Second).Seconds())
+		if r.Age != nil {
+			if age := k.oldestAge(q, *r.Age, now); age.Seconds() > *r.Age {
+				add(Age, age.Truncate(time.Second).Seconds())
+			}
 		}
 		if n := q.Live[task.DeadLetter]; r.DeadLetters != nil && n > *r.DeadLetters {
 			add(DeadLetters, float64(n))

@@ -42,7 +42,7 @@ type Record struct {
 type Conditions struct {
 	Queues      []string `json:"queues,omitempty"`       // names or patterns; empty means all
 	FailureRate *float64 `json:"failure_rate,omitempty"` // fires if a larger share of the attempts failed
-	Age         *float64 `json:"age_seconds,omitempty"`  // fires if the oldest pending task is older
+	Age         *float64 `json:"age_seconds,omitempty"`  // fires if a task that is pending or cannot reach its handler is older
 	DeadLetters *uint64  `json:"dead_letters,omitempty"` // fires if there are more dead letters
 	Schedules   []string `json:"schedules,omitempty"`    // names or patterns; fires if such a schedule is unhealthy
 }

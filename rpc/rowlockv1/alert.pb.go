@@ -30,7 +30,7 @@ type Alert struct {
 	Queues []string `protobuf:"bytes,2,rep,name=queues,proto3" json:"queues,omitempty"`
 	// Fire when a queue's failure rate over the last ten minutes exceeds this value, 0 to 1. At least ten attempts are required.
 	FailureRate *float64 `protobuf:"fixed64,3,opt,name=failure_rate,json=failureRate,proto3,oneof" json:"failure_rate,omitempty"`
-	// Fire when a queue's oldest pending task is older than this.
+	// Fire when a queue's oldest pending task is older than this. Tasks that cannot reach their handler count as pending.
 	AgeSeconds *float64 `protobuf:"fixed64,4,opt,name=age_seconds,json=ageSeconds,proto3,oneof" json:"age_seconds,omitempty"`
 	// Fire when a queue has more dead letters than this.
 	DeadLetters *uint64 `protobuf:"varint,5,opt,name=dead_letters,json=deadLetters,proto3,oneof" json:"dead_letters,omitempty"`

@@ -310,17 +310,18 @@ type QueueHealth struct {
 	//   - paused: the queue is paused, or the cluster is suspended.
 	//   - no_worker*: tasks are pending, and no connected worker serves the queue.
 	//   - stuck*: the queue has workers, but none can take its oldest pending task, or that task waits for a minute or more while nothing runs
-	//     or while an earlier task with its ordered key is in backoff.
-	//   - limited: the oldest pending task is held back by a limit or key that is working as configured.
+	//     or while an earlier task with its ordered key is in backoff; or a task has been unable to reach its handler for a minute.
+	//   - limited: the oldest pending task is held back by a limit or key that is working as configured, or tasks are held.
 	//   - busy: the oldest pending task has waited for a minute because the workers are at capacity.
 	Verdict string `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// One sentence that explains the verdict. The wording may change. Empty if the verdict is ok.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Whether the queue needs attention.
 	Unhealthy bool `protobuf:"varint,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
-	// The oldest pending task. Unset if the verdict is ok.
+	// The task that the reason is about, if any.
 	TaskId string `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// Why that task is not running, as a Reason code of ExplainTask, such as no_worker_for_kind, no_capable_worker or singleton.
+	// It is handler_unreached if the task cannot reach its handler.
 	Code          string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,17 +26,17 @@ func (m *dispatchMetrics) observeLease(requested, granted int, err error) {
 
 func newDispatchMetrics() *dispatchMetrics {
 	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: "rowlock_dispatch_" + name + "_total", Help: help})
+		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	return &dispatchMetrics{
-		leases:  counter("leases", "Lease commands completed."),
-		granted: counter("granted_tasks", "Tasks granted by lease commands."),
-		short: counter("short_leases", "Lease commands that granted fewer tasks than requested. One per task is normal for idle "+
+		leases:  counter("rowlock_dispatch_leases_total", "Lease commands completed."),
+		granted: counter("rowlock_dispatch_granted_tasks_total", "Tasks granted by lease commands."),
+		short: counter("rowlock_dispatch_short_leases_total", "Lease commands that granted fewer tasks than requested. One per task is normal for idle "+
 			"Python and TypeScript workers, which ask for more tasks in the log entry of each outcome."),
-		failed:     counter("failed_leases", "Lease commands that failed."),
-		companions: counter("companions", "Lease commands proposed in the same log entry as the tasks that they leased."),
-		released:   counter("given_back_tasks", "Leases released because they could not be delivered to their worker."),
-		late:       counter("late_wakeups", "Workers that the dispatcher failed to wake. An increase indicates a bug; please report it."),
+		failed:     counter("rowlock_dispatch_failed_leases_total", "Lease commands that failed."),
+		companions: counter("rowlock_dispatch_companions_total", "Lease commands proposed in the same log entry as the tasks that they leased."),
+		released:   counter("rowlock_dispatch_given_back_tasks_total", "Leases released because they could not be delivered to their worker."),
+		late:       counter("rowlock_dispatch_late_wakeups_total", "Workers that the dispatcher failed to wake. An increase indicates a bug; please report it."),
 		batches:    newBatchMetrics(),
 	}
 }

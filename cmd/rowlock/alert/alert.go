@@ -70,7 +70,7 @@ values of --format are:
 	cmd.Flags().StringSliceVar(&req.Queues, "queues", nil, "queue names or patterns to monitor, such as 'billing.*' (default: all)")
 	cmd.Flags().StringVar(&rate, "failure-rate", "",
 		"fire when a queue's failure rate over 10 minutes exceeds this, such as 5%; requires at least 10 attempts")
-	cmd.Flags().Var(&age, "age", "fire when a queue has a pending task older than this, such as 15m")
+	cmd.Flags().Var(&age, "age", "fire when a pending or undeliverable task is older than this, such as 15m")
 	cmd.Flags().Uint64Var(&dead, "dead-letters", 0, "fire when a queue has more than this many dead letters; 0 fires on the first")
 	cmd.Flags().StringSliceVar(&req.Schedules, "schedules", nil,
 		"fire when a schedule with one of these names or patterns is unhealthy; '*' for all")

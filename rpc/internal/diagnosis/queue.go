@@ -7,8 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// QueueHealth determines whether a queue is being worked off, from the explanation of its oldest pending task. A task that cannot start becomes
-// the oldest once the tasks before it have started.
+// QueueHealth determines whether a queue is being worked off. The API, the doctor and the metrics all report this verdict.
 func (e *Examiner) QueueHealth(q *task.Queue) *pb.QueueHealth {
 	if _, suspended := e.Suspended(); suspended {
 		return &pb.QueueHealth{Verdict: verdictPaused, Reason: "The cluster is suspended.", Code: "cluster_suspended"}
@@ -16,6 +15,29 @@ func (e *Examiner) QueueHealth(q *task.Queue) *pb.QueueHealth {
 	if q.Mode == task.QueuePaused {
 		return &pb.QueueHealth{Verdict: verdictPaused, Reason: "The queue is paused.", Code: "queue_paused"}
 	}
+	h := e.pendingHealth(q)
+	if h.GetVerdict() == verdictNoWorker || h.GetCode() == workersPaused { // these say more about the cause
+		return h
+	}
+	if u := e.UnreachedTasks(q.Name, e.now); u.ID != 0 && e.now-u.Since >= task.UnreachedGrace {
+		cause := "A task cannot reach its handler"
+		if e.reads(q.Name) {
+			cause += ", because " + e.liveTask(u.ID).Unreached.Reason
+		}
+		return &pb.QueueHealth{
+			Verdict: verdictStuck, Unhealthy: true, TaskId: u.ID.String(), Code: "handler_unreached",
+			Reason: fmt.Sprintf("%s (task %s has been postponed for %s).", cause, u.ID, spanText(e.now-u.Since)),
+		}
+	}
+	if h.GetVerdict() == verdictOK && q.Held > 0 {
+		return &pb.QueueHealth{Verdict: verdictLimited, Code: "held", Reason: "Holds keep " + CountOf(q.Held, "task") + " from starting."}
+	}
+	return h
+}
+
+// pendingHealth judges a queue by the explanation of its oldest pending task. A task that cannot start becomes the oldest once the tasks
+// before it have started.
+func (e *Examiner) pendingHealth(q *task.Queue) *pb.QueueHealth {
 	id, since := e.OldestPending(q.Name)
 	if id == 0 {
 		return &pb.QueueHealth{Verdict: verdictOK}
