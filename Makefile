@@ -476,9 +476,9 @@ rules-test: $(TOOLS)/golangci-lint ## Test the alerting rules with Prometheus' r
 	cd test/rules && PATH="$$PATH:$(TOOLS)" go test -count=1 ./...
 
 .PHONY: dashboards-test
-dashboards-test: ## Test the Grafana dashboards against a Prometheus that scrapes a cluster (on Debian, downloads it if missing)
-	@command -v prometheus >/dev/null || [ -x $(TOOLS)/prometheus ] || .ci/prometheus $(TOOLS)
-	PATH="$$PATH:$(TOOLS)" go test -count=1 ./test/dashboards
+dashboards-test: ## Test the dashboards and alerts with a Prometheus that scrapes a cluster, and Alertmanager (on Debian, downloads them if missing)
+	@PATH="$$PATH:$(TOOLS)"; { command -v prometheus && command -v prometheus-alertmanager; } >/dev/null || .ci/prometheus $(TOOLS)
+	PATH="$$PATH:$(TOOLS)" go test -count=1 -timeout 30m ./test/dashboards
 
 .PHONY: services-test
 services-test: ## Test buckets against MinIO (from conda-forge) and alerts against Alertmanager (Debian's prometheus-alertmanager)

@@ -149,7 +149,7 @@ type prometheus struct {
 
 var listens = regexp.MustCompile(`msg="?Listening on"? address=(\S+)`)
 
-func startPrometheus(t *testing.T, program string, members []*cluster.Member) *prometheus {
+func startPrometheus(t *testing.T, program string, members []*cluster.Member, alertmanagers ...string) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
 	rules, err := filepath.Abs(deploy + "/prometheus/rowlock.rules.yaml")
@@ -159,12 +159,13 @@ func startPrometheus(t *testing.T, program string, members []*cluster.Member) *p
 	config := fmt.Sprintf(`
 global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [%q]
+alerting: {alertmanagers: [{static_configs: [{targets: [%s]}]}]}
 scrape_configs:
   - job_name: rowlock
     static_configs:
       - targets: [%q, %q, %q]
         labels: {cluster: test}
-`, rules, members[0].HTTP, members[1].HTTP, members[2].HTTP)
+`, rules, strings.Join(alertmanagers, ", "), members[0].HTTP, members[1].HTTP, members[2].HTTP)
 	file := filepath.Join(dir, "prometheus.yml")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)

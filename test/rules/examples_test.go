@@ -80,7 +80,7 @@ var healthExamples = []example{{
 		rowlock_raft_leader{instance="n1"} 1x10 0x74
 		rowlock_raft_leader{instance="n2"} 0x11 1x74`},
 }, {
-	alert: "RowlockSlowAPI", after: 5*time.Minute + 30*time.Second, says: "TaskService.Enqueue takes 750ms (99th percentile)",
+	alert: "RowlockSlowAPI", after: 7*time.Minute + 30*time.Second, says: "TaskService.Enqueue takes 750ms (99th percentile)",
 	fires: `
 		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="0.5"} 0+48x84
 		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="TaskService", method="Enqueue", le="1"} 0+50x84
@@ -96,7 +96,7 @@ var healthExamples = []example{{
 		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="WorkerService", method="Lease", le="30"} 0+100x84
 		api_request_duration_seconds_bucket{job="rowlock", instance="n1", service="WorkerService", method="Lease", le="+Inf"} 0+100x84`},
 }, {
-	alert: "RowlockHighErrorRate", after: 2*time.Minute + 30*time.Second, says: "2% of requests are failing",
+	alert: "RowlockHighErrorRate", after: 4*time.Minute + 30*time.Second, says: "2% of requests are failing",
 	fires: `
 		api_requests_total{job="rowlock", instance="n1", service="TaskService", method="Enqueue"} 0+60x84
 		api_requests_total{job="rowlock", instance="n2", service="TaskService", method="Get"} 0+40x84
@@ -131,12 +131,28 @@ var healthExamples = []example{{
 }}
 
 var taskExamples = []example{{
-	alert: "RowlockQueueGrowing", after: 10*time.Minute + 30*time.Second, says: "Queue mail has 210 tasks and is growing",
-	fires: `task_queue_size{job="rowlock", instance="n1", queue="mail"} 0+10x84`,
+	alert: "RowlockQueueGrowing", after: 30*time.Minute + 30*time.Second, says: "Queue mail has 610 tasks and is growing",
+	fires: `
+		task_queue_size{job="rowlock", instance="n1", queue="mail"} 0+10x84
+		rowlock_queue_due_seconds{job="rowlock", instance="n1", queue="mail"} 0+30x84`,
 	quiet: []string{`
 		task_queue_size{job="rowlock", instance="n1", queue="full"} 500x84
+		rowlock_queue_due_seconds{job="rowlock", instance="n1", queue="full"} 1000x84
 		task_queue_size{job="rowlock", instance="n1", queue="shrinks"} 2000-10x84
-		task_queue_size{job="rowlock", instance="n1", queue="small"} 0+1x84`},
+		rowlock_queue_due_seconds{job="rowlock", instance="n1", queue="shrinks"} 0+30x84
+		task_queue_size{job="rowlock", instance="n1", queue="small"} 0+1x84
+		rowlock_queue_due_seconds{job="rowlock", instance="n1", queue="small"} 0+30x84`},
+	length: 40 * time.Minute,
+}, {
+	// The leader changes in between, and one scrape falls into a probe of the handler.
+	alert: "RowlockQueueStuck", after: 7 * time.Minute, says: "Queue mail has workers, but its tasks cannot start or cannot reach their handler",
+	fires: `
+		rowlock_queue_verdict{instance="n1", queue="mail", verdict="stuck", code="workers_paused"} _x4 1x3 stale 1 stale
+		rowlock_queue_verdict{instance="n2", queue="mail", verdict="stuck", code="handler_unreached"} _x11 1x70`,
+	quiet: []string{`
+		rowlock_queue_verdict{instance="n1", queue="restarts", verdict="stuck", code="handler_unreached"} _x4 1x4 stale
+		rowlock_queue_verdict{instance="n1", queue="shares", verdict="stuck", code="workers_busy"} 1x84
+		rowlock_queue_due_seconds{instance="n1", queue="shares"} 60+30x84`},
 }, {
 	// The leader changes in between.
 	alert: "RowlockNoWorkers", after: 8 * time.Minute, says: "5 tasks of queue mail are pending, and no worker serves it",
@@ -152,7 +168,7 @@ var taskExamples = []example{{
 		rowlock_queue_workers{job="rowlock", instance="n1", queue="mail"} 0x84`},
 }, {
 	// The leader changes in between.
-	alert: "RowlockFailingTasks", after: 5*time.Minute + 30*time.Second, says: "6% of the attempts of queue mail fail",
+	alert: "RowlockFailingTasks", after: 16 * time.Minute, says: "6% of the attempts of queue mail fail",
 	fires: `
 		rowlock_queue_failed_attempts_total{instance="n1", queue="mail"} 0+6x20 stale
 		rowlock_queue_failed_attempts_total{instance="n2", queue="mail"} _x21 126+6x60
@@ -167,7 +183,7 @@ var taskExamples = []example{{
 		rowlock_queue_completed_total{instance="n1", queue="idle"} 9x84`},
 }, {
 	// Attempts take one second on the first day, and four seconds from 24.5 hours on.
-	alert: "RowlockTasksRunLonger", after: 25*time.Hour + 6*time.Minute,
+	alert: "RowlockTasksRunLonger", after: 25*time.Hour + 27*time.Minute,
 	says: "Attempts of queue mail take three times as long as yesterday: 4s",
 	fires: `
 		rowlock_queue_attempt_seconds_sum{instance="n1", queue="mail"} 0+180x490 88920+720x30

@@ -2,7 +2,6 @@ package rules
 
 import (
 	"encoding/json"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/common/model"
 )
@@ -17,9 +17,25 @@ import (
 // chartManifest has the rules as the chart renders them for the namespace rowlock.
 const chartManifest = "../../deploy/k8s/monitoring/monitoring.yaml"
 
-// TestAlertsKeepNamespace fires every alert of the chart with promtool, and checks that it has the label by which Alertmanager routes it.
+// TestAlertsKeepNamespace runs every example with promtool. Each alert must have the label by which Alertmanager routes it.
 func TestAlertsKeepNamespace(t *testing.T) {
 	t.Parallel()
+	for _, e := range examples {
+		e = e.complete()
+		t.Run(e.alert, func(t *testing.T) {
+			t.Parallel()
+			promtool(t, e.fires, e.every, e.length, e.alert)
+			for _, series := range e.quiet {
+				promtool(t, series, e.every, e.length)
+			}
+		})
+	}
+}
+
+// promtool checks that, of all the chart's rules, exactly the wanted alerts fire at any time. A wanted alert is a name, which may be
+// followed by the values of its labels schedule and queue, such as "RowlockScheduleUnhealthy/_other/pay".
+func promtool(t *testing.T, series string, every, length time.Duration, want ...string) {
+	t.Helper()
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("it needs promtool: make rules-test")
 	}
@@ -29,34 +45,54 @@ func TestAlertsKeepNamespace(t *testing.T) {
 	}
 	_, rule, _ := strings.Cut(string(manifest), "kind: PrometheusRule")
 	_, spec, _ := strings.Cut(rule, "\nspec:\n")
-	dir := t.TempDir()
-	files := map[string][]byte{"rules.yaml": []byte(spec)}
-	args := []string{"test", "rules"}
-	for _, e := range examples {
-		args = append(args, e.alert+".json")
-		if files[e.alert+".json"], err = json.Marshal(e.complete().promtoolTest()); err != nil {
-			t.Fatal(err)
-		}
+	test, err := json.Marshal(object{"rule_files": []string{"rules.yaml"}, "evaluation_interval": model.Duration(every), "tests": []object{{
+		"interval": model.Duration(every), "input_series": inputSeries(series), "promql_expr_test": []object{firedAlerts(length, want)},
+	}}})
+	if err != nil {
+		t.Fatal(err)
 	}
-	for name, text := range files {
+	dir := t.TempDir()
+	for name, text := range map[string][]byte{"rules.yaml": []byte(spec), "test.json": test} {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	promtool := exec.CommandContext(t.Context(), "promtool", args...)
-	promtool.Dir = dir
-	if out, err := promtool.CombinedOutput(); err != nil {
+	cmd := exec.CommandContext(t.Context(), "promtool", "test", "rules", "test.json")
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+type object = map[string]any
+
+// firedAlerts returns promtool's test for the alerts that have fired by the given time.
+func firedAlerts(length time.Duration, want []string) object {
+	by, samples := "", []object{}
+	for _, alert := range want {
+		labels := model.LabelSet{"namespace": "rowlock"}
+		for i, value := range strings.Split(alert, "/") {
+			if value != "" {
+				labels[[]model.LabelName{"alertname", "schedule", "queue"}[i]] = model.LabelValue(value)
+			}
+		}
+		if strings.Contains(alert, "/") {
+			by = ", schedule, queue"
+		}
+		samples = append(samples, object{"labels": labels.String(), "value": 1})
+	}
+	at := model.Duration(length)
+	return object{
+		"expr":      "group by (namespace, alertname" + by + `) (last_over_time(ALERTS{alertstate="firing"}[` + at.String() + "]))",
+		"eval_time": at, "exp_samples": samples,
 	}
 }
 
 var timestamp = regexp.MustCompile(`\b1[78]\d{8}`)
 
-// promtoolTest returns a test file in which the example's series are in the namespace rowlock.
-func (e example) promtoolTest() any {
-	type object = map[string]any
-	var input []object
-	for line := range strings.Lines(strings.TrimSpace(e.fires)) {
+// inputSeries converts series to promtool's input, in the namespace rowlock.
+func inputSeries(text string) (input []object) {
+	for line := range strings.Lines(strings.TrimSpace(text)) {
 		series, values, _ := strings.Cut(strings.TrimSpace(line), "} ")
 		if strings.Contains(series, "timestamp_seconds") { // promtool's clock starts at zero
 			values = timestamp.ReplaceAllStringFunc(values, func(digits string) string {
@@ -66,11 +102,5 @@ func (e example) promtoolTest() any {
 		}
 		input = append(input, object{"series": series + `, namespace="rowlock"}`, "values": values})
 	}
-	every := model.Duration(e.every)
-	return object{"rule_files": []string{"rules.yaml"}, "evaluation_interval": every, "tests": []object{{
-		"interval": every, "input_series": input, "promql_expr_test": []object{{
-			"expr":      fmt.Sprintf(`count by (namespace) (ALERTS{alertname=%q, alertstate="firing"})`, e.alert),
-			"eval_time": model.Duration(e.length), "exp_samples": []object{{"labels": `{namespace="rowlock"}`, "value": 1}},
-		}},
-	}}}
+	return input
 }

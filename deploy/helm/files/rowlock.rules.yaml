@@ -1,6 +1,7 @@
 # Alerts for Rowlock. Each runbook_url explains the alert and the response. Clusters are distinguished by the cluster label of their
 # members, which scrape.yaml sets. Metrics without the rowlock_ prefix are selected by job="rowlock", because other programs use the
-# same names. Every rule keeps the namespace label, by which Alertmanager routes alerts.
+# same names. Every rule keeps the namespace label, by which Alertmanager routes alerts. Every ratio has a minimum count, so
+# that a single event on a quiet cluster fires nothing.
 groups:
   - name: rowlock-health
     rules:
@@ -58,14 +59,19 @@ groups:
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/no-leader.md
       # The Prometheus Operator sets its own service label, and renames Rowlock's to exported_service.
       - alert: RowlockSlowAPI
-        expr: histogram_quantile(0.99, sum by (cluster, namespace, le, service, exported_service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask|JoinCluster"}[5m]))) > 0.5
+        expr: >-
+          histogram_quantile(0.99, sum by (cluster, namespace, le, service, exported_service, method) (rate(api_request_duration_seconds_bucket{job="rowlock", method!~"Exchange|Lease|Work|Watch|WaitTask|JoinCluster"}[5m]))) > 0.5
+          and sum by (cluster, namespace, service, exported_service, method) (increase(api_request_duration_seconds_bucket{job="rowlock", le="+Inf"}[5m]))
+          - sum by (cluster, namespace, service, exported_service, method) (increase(api_request_duration_seconds_bucket{job="rowlock", le="0.5"}[5m])) >= 10
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ or $labels.exported_service $labels.service }}.{{ $labels.method }} takes {{ $value | humanizeDuration }} (99th percentile)"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/capacity.md
       - alert: RowlockHighErrorRate
-        expr: sum by (cluster, namespace) (rate(api_errors_total{job="rowlock"}[5m])) / sum by (cluster, namespace) (rate(api_requests_total{job="rowlock"}[5m])) > 0.01
+        expr: >-
+          sum by (cluster, namespace) (rate(api_errors_total{job="rowlock"}[5m])) / sum by (cluster, namespace) (rate(api_requests_total{job="rowlock"}[5m])) > 0.01
+          and sum by (cluster, namespace) (increase(api_errors_total{job="rowlock"}[5m])) >= 10
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -98,23 +104,57 @@ groups:
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/alerts.md
   - name: rowlock-tasks
     rules:
+      # A leader before 0.7.0 reports only the age, which includes a task's delay.
+      - record: queue:rowlock_queue_due_seconds:max
+        expr: >-
+          max by (cluster, namespace, queue) (rowlock_queue_due_seconds)
+          or max by (cluster, namespace, queue) (rowlock_queue_oldest_pending_seconds)
+      # The second condition finds slow growth, and growth behind a limit, which may hold back a burst on purpose.
       - alert: RowlockQueueGrowing
-        expr: task_queue_size{job="rowlock"} > 100 and deriv(task_queue_size{job="rowlock"}[10m]) > 0
-        for: 5m
+        expr: >-
+          max by (cluster, namespace, queue) (task_queue_size{job="rowlock"}) > 100 and (
+          (max by (cluster, namespace, queue) (task_queue_size{job="rowlock"}) > max by (cluster, namespace, queue) (task_queue_size{job="rowlock"} offset 10m)
+          and queue:rowlock_queue_due_seconds:max > 15 * 60
+          unless on (cluster, namespace, queue) rowlock_queue_verdict{verdict="limited"})
+          or
+          (max by (cluster, namespace, queue) (task_queue_size{job="rowlock"}) > max by (cluster, namespace, queue) (task_queue_size{job="rowlock"} offset 1h)
+          and min_over_time(queue:rowlock_queue_due_seconds:max[1h]) > 3600))
+        for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} has {{ $value }} tasks and is growing"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/capacity.md
+      # A wait for workers that run other queues' tasks, or for an ordered key, usually ends by itself, so it gets an hour. A leader before
+      # 0.7.0 exports no verdict; the last condition then finds a queue whose tasks keep being leased but neither complete nor fail.
+      - alert: RowlockQueueStuck
+        expr: >-
+          group by (cluster, namespace, queue) (
+          max_over_time(rowlock_queue_verdict{verdict="stuck", code!~"workers_busy|isolated|singleton"}[2m])
+          or (rowlock_queue_verdict{verdict="stuck"} and ignoring (verdict, code) rowlock_queue_due_seconds > 3600)
+          or (rowlock_queue_oldest_pending_seconds > 300 and increase(rowlock_queue_attempt_seconds_count[5m]) > 0
+          and increase(rowlock_queue_completed_total[10m]) + increase(rowlock_queue_failed_attempts_total[10m]) == 0
+          unless ignoring (verdict, code) rowlock_queue_verdict))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has workers, but its tasks cannot start or cannot reach their handler"
+          runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/stuck-tasks.md#a-queue-is-stuck
+      # The verdict leaves out paused queues and held tasks.
       - alert: RowlockNoWorkers
-        expr: max by (cluster, namespace, queue) (task_queue_size{job="rowlock"} > 0 and rowlock_queue_workers == 0)
+        expr: >-
+          max by (cluster, namespace, queue) (task_queue_size{job="rowlock"} > 0 and rowlock_queue_workers == 0
+          unless ignoring (verdict, code) (rowlock_queue_verdict unless ignoring (verdict, code) rowlock_queue_verdict{verdict="no_worker"}))
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} tasks of queue {{ $labels.queue }} are pending, and no worker serves it"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/capacity.md
+      # The wait is longer than the window, so that one burst of failures, whose retries succeed, fires nothing.
       - alert: RowlockFailingTasks
-        expr: sum by (cluster, namespace, queue) (rate(rowlock_queue_failed_attempts_total[10m])) / sum by (cluster, namespace, queue) (rate(rowlock_queue_completed_total[10m]) + rate(rowlock_queue_failed_attempts_total[10m])) > 0.05
-        for: 5m
+        expr: >-
+          sum by (cluster, namespace, queue) (rate(rowlock_queue_failed_attempts_total[10m])) / sum by (cluster, namespace, queue) (rate(rowlock_queue_completed_total[10m]) + rate(rowlock_queue_failed_attempts_total[10m])) > 0.05
+          and sum by (cluster, namespace, queue) (increase(rowlock_queue_failed_attempts_total[10m])) >= 10
+        for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the attempts of queue {{ $labels.queue }} fail"
@@ -123,9 +163,13 @@ groups:
         expr: |
           sum by (cluster, namespace, queue) (rate(rowlock_queue_attempt_seconds_sum[30m]))
             / sum by (cluster, namespace, queue) (rate(rowlock_queue_attempt_seconds_count[30m]))
+      # The wait is longer than the window, so that one long attempt, such as a weekly backup, fires nothing.
       - alert: RowlockTasksRunLonger
-        expr: queue:rowlock_queue_attempt_seconds:mean30m > 3 * (queue:rowlock_queue_attempt_seconds:mean30m offset 1d)
-        for: 15m
+        expr: >-
+          queue:rowlock_queue_attempt_seconds:mean30m > 3 * (queue:rowlock_queue_attempt_seconds:mean30m offset 1d)
+          and sum by (cluster, namespace, queue) (increase(rowlock_queue_attempt_seconds_count[30m])) >= 10
+          and sum by (cluster, namespace, queue) (increase(rowlock_queue_attempt_seconds_count[30m] offset 1d)) >= 10
+        for: 35m
         labels: {severity: warning}
         annotations:
           summary: "Attempts of queue {{ $labels.queue }} take three times as long as yesterday: {{ $value | humanizeDuration }}"
@@ -136,11 +180,17 @@ groups:
         annotations:
           summary: "Queue {{ $labels.queue }} has {{ $value }} dead letters"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/dead-letters.md
+      # Schedules without their own label fire once for each queue. A leader before 0.7.0 counts them only together.
       - alert: RowlockScheduleUnhealthy
-        expr: max by (cluster, namespace, schedule) (max_over_time(rowlock_schedule_alerting[2m])) > 0
+        expr: >-
+          max by (cluster, namespace, schedule, queue) (
+          max_over_time(rowlock_schedule_alerting{schedule!="_other"}[2m])
+          or label_replace(max_over_time(rowlock_schedules_alerting[2m]), "schedule", "_other", "", "")
+          or (max_over_time(rowlock_schedule_alerting{schedule="_other"}[2m])
+          unless ignoring (schedule, queue) max_over_time(rowlock_schedules_alerting[2m]))) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Schedule {{ $labels.schedule }} is failing or not running"
+          summary: "{{ if $labels.queue }}Schedules of queue {{ $labels.queue }} are{{ else }}Schedule {{ $labels.schedule }} is{{ end }} failing or not running"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/schedules.md
       - alert: RowlockSchedulesLate
         expr: rowlock_schedule_lag_seconds > 60
@@ -159,7 +209,9 @@ groups:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/disk-full.md
       - alert: RowlockSlowDisk
-        expr: sum by (cluster, namespace, instance) (rate(rowlock_log_store_seconds_sum{operation="store_logs"}[5m])) / sum by (cluster, namespace, instance) (rate(rowlock_log_store_seconds_count{operation="store_logs"}[5m])) > 0.05
+        expr: >-
+          sum by (cluster, namespace, instance) (rate(rowlock_log_store_seconds_sum{operation="store_logs"}[5m])) / sum by (cluster, namespace, instance) (rate(rowlock_log_store_seconds_count{operation="store_logs"}[5m])) > 0.05
+          and sum by (cluster, namespace, instance) (increase(rowlock_log_store_seconds_count{operation="store_logs"}[5m])) >= 10
         for: 5m
         labels: {severity: warning}
         annotations:
