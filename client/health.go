@@ -6,6 +6,8 @@ import (
 	"iter"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -29,6 +31,18 @@ type ScheduleHealth struct {
 	LostTicks  int           `json:"lost_ticks,omitempty"`
 	// Since is, for an unhealthy schedule, when the run failed, or else the time of the tick that Reason is about.
 	Since time.Time `json:"since,omitzero"`
+	// LatestProblemAt is, for an unhealthy schedule, when its newest problem arose. Pass it to Schedules.Acknowledge.
+	LatestProblemAt time.Time `json:"latest_problem_at,omitzero"`
+	// Acknowledgement is set while all problems are acknowledged. Pause is set while the schedule is paused, if it is known by whom.
+	Acknowledgement *OperatorNote `json:"acknowledgement,omitempty"`
+	Pause           *OperatorNote `json:"pause,omitempty"`
+}
+
+// OperatorNote says who paused or acknowledged a schedule, why and when.
+type OperatorNote struct {
+	By     string    `json:"by,omitempty"` // empty if the cluster does not authenticate callers
+	Reason string    `json:"reason,omitempty"`
+	At     time.Time `json:"at,omitzero"`
 }
 
 // MarshalJSON uses the API's field names.
@@ -76,6 +90,17 @@ func (s Schedules) Unhealthy(ctx context.Context, prefix string) iter.Seq2[*Sche
 	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
 		return s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Unhealthy: true})
 	})
+}
+
+// Acknowledge stops the alerts of an unhealthy schedule until its next problem. seen is the LatestProblemAt of the health that you saw. If
+// the schedule has had another problem since, the call fails with the reason failed_again. The reason is optional, and has up to 256 bytes.
+func (s Schedules) Acknowledge(ctx context.Context, name string, seen time.Time, reason string) error {
+	req := &rowlockv1.AcknowledgeScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)}
+	if !seen.IsZero() {
+		req.SeenAt = timestamppb.New(seen)
+	}
+	_, err := s.service.AcknowledgeSchedule(ctx, req)
+	return err
 }
 
 // QueueHealth reports whether a queue's tasks start.

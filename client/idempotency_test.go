@@ -121,6 +121,9 @@ func changes(c *client.Client) map[string]func(context.Context) error {
 		"ResumeSchedule":  func(ctx context.Context) error { return c.Schedules().Resume(ctx, "s") },
 		"DeleteSchedule":  func(ctx context.Context) error { return c.Schedules().Delete(ctx, "s") },
 		"TriggerSchedule": func(ctx context.Context) error { return second(c.Schedules().Trigger(ctx, "s")) },
+		"AcknowledgeSchedule": func(ctx context.Context) error {
+			return c.Schedules().Acknowledge(ctx, "s", time.Unix(1, 0), "")
+		},
 		"BackfillSchedule": func(ctx context.Context) error {
 			return second(c.Schedules().Backfill(ctx, "s", client.Backfill{From: time.Unix(1, 0)}))
 		},

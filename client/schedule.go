@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -236,8 +237,21 @@ func (s Schedules) List(ctx context.Context, prefix string) iter.Seq2[*ScheduleI
 
 // Pause pauses a schedule. Ticks during the pause are ignored: they neither fire later nor count as missed.
 func (s Schedules) Pause(ctx context.Context, name string) error {
-	_, err := s.service.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, RequestId: requestID(ctx)})
+	return s.PauseWithReason(ctx, name, "")
+}
+
+// PauseWithReason is like Pause, and records a reason of up to 256 bytes in the audit log and in the schedule's Health.
+func (s Schedules) PauseWithReason(ctx context.Context, name, reason string) error {
+	_, err := s.service.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, Reason: reason, RequestId: requestID(ctx)})
 	return err
+}
+
+// Paused is like List, but yields only the paused schedules.
+func (s Schedules) Paused(ctx context.Context, prefix string) iter.Seq2[*ScheduleInfo, error] {
+	return pages("", func(cursor string) ([]*ScheduleInfo, string, error) {
+		page, next, err := s.page(ctx, &rowlockv1.ListSchedulesRequest{Prefix: prefix, Cursor: cursor, Paused: true})
+		return slices.DeleteFunc(page, func(info *ScheduleInfo) bool { return !info.Paused }), next, err // older servers ignore the filter
+	})
 }
 
 // Resume resumes a schedule from its next tick.

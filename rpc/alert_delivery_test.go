@@ -87,11 +87,11 @@ func TestPagerDutyIncidentsAreResolved(t *testing.T) {
 			list = append(list, alert.ScheduleProblem{Name: fmt.Sprint(i), Reason: strings.Repeat("<", 999), Queues: []string{"q"}})
 		}
 		problems.list.Store(&list)
-		expect(51, "trigger a/schedule/49", "trigger a/omitted")
+		expect(51)
 		problems.list.Store(new(list[1:]))
 		expect(1, "resolve a/schedule/0")
-		expect(1, "trigger a/schedule/50")
-		expect(1, "resolve a/omitted")
+		problems.list.Store(new(list[1:50]))
+		expect(1) // the group of the last cause is resolved
 	})
 }
 

@@ -95,7 +95,8 @@ func strip(h *pb.ScheduleHealth) string {
 
 // TestScheduleHealthFollowsItsRuns takes a schedule through the ways in which a run can wait, fail and recover.
 func TestScheduleHealthFollowsItsRuns(t *testing.T) {
-	simulateMember(t, func(t *testing.T, m *member) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
 		put := daily("nightly")
 		put.Task.Backoff = &pb.Backoff{DelaysSeconds: []float64{3600}}
 		m.must(m.schedules().PutSchedule(m.ctx(), put))
@@ -108,6 +109,7 @@ func TestScheduleHealthFollowsItsRuns(t *testing.T) {
 		l := m.leaseNext(session)
 		m.hasHealth("nightly", "new", "has not ended")
 		m.failWith(l, "disk full")
+		time.Sleep(time.Minute)
 		m.hasHealth("nightly", "failing", "disk full")
 		m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{l.GetId()}}))
 		m.completeWith(m.leaseNext(session), nil)
@@ -402,6 +404,9 @@ func TestWebhookAndMetricAgreeOnABriefProblem(t *testing.T) {
 			m.trigger(name)
 			l := m.leaseNext(session)
 			time.Sleep(time.Minute)
+			m.failWith(l, "busy") // the first failure has a minute of its own
+			m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{l.GetId()}}))
+			l = m.leaseNext(session)
 			m.look()
 			m.failWith(l, "busy")
 			observe()

@@ -174,6 +174,9 @@ func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedul
 	if req.GetUnhealthy() {
 		query = append(query, "unhealthy")
 	}
+	if req.GetPaused() {
+		query = append(query, "paused")
+	}
 	out.NextCursor, err = visiblePage[task.Schedule]{
 		kind: listSchedules, query: queryHash(nil, query...), stale: req.GetStale(), step: diagnosis.ExaminedAtOnce,
 		fetch: func(v *raftfsm.View, after cursor, limit int) []task.Schedule {
@@ -182,7 +185,7 @@ func (s *scheduleService) ListSchedules(ctx context.Context, req *pb.ListSchedul
 		},
 		advance: func(at *cursor, item *task.Schedule) { at.name = item.Name },
 		visible: func(_ *raftfsm.View, item *task.Schedule) (bool, error) {
-			if !permit.From(ctx).Covers(item.Queues()...) {
+			if !permit.From(ctx).Covers(item.Queues()...) || req.GetPaused() && !item.Paused {
 				return false, nil
 			}
 			health = exam.Schedule(item, s.waits).ScheduleHealth
@@ -208,6 +211,10 @@ func (s *scheduleService) PauseSchedule(ctx context.Context, req *pb.PauseSchedu
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
+	if err := message.CheckLength("", "reason", req.GetReason(), task.MaxScheduleReason); err != nil {
+		return nil, err
+	}
+	// The schedule takes the reason from the request's audit note.
 	_, err := s.change(ctx, req.GetName(), req.GetRequestId(), &task.SetSchedulePaused{Name: req.GetName(), Paused: true})
 	return &pb.PauseScheduleResponse{}, err
 }

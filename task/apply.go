@@ -121,6 +121,8 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.deleteSchedule(c)
 	case *SetSchedulePaused:
 		return m.setSchedulePaused(c)
+	case *AcknowledgeSchedule:
+		return m.acknowledgeSchedule(c)
 	case *TriggerSchedule:
 		return m.triggerSchedule(c)
 	case *BackfillSchedule:

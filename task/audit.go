@@ -114,7 +114,10 @@ func (m *Machine) executeAudited(c *Audited, want bool) Result {
 			return m.request(q, want)
 		}
 		so := m.isNoOp(Inner(c.Command))
-		if res = m.execute(c.Command, want); res.Code == ResolveAgain {
+		m.action = &c.Note
+		res = m.execute(c.Command, want)
+		m.action = nil
+		if res.Code == ResolveAgain {
 			return res
 		}
 		if r.Code, r.Changed = res.summary(Inner(c.Command)); so {
@@ -157,6 +160,9 @@ func (m *Machine) isNoOp(c Command) bool {
 	case *SetSchedulePaused:
 		s, ok := m.schedules.byName[c.Name]
 		return ok && s.pauseMatches(c)
+	case *AcknowledgeSchedule:
+		s, ok := m.schedules.byName[c.Name]
+		return ok && c.Through <= s.notes.Through
 	case *DrainSession:
 		s, ok := m.sessions.get(c.Session)
 		return ok && s.draining

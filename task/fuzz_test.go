@@ -120,6 +120,7 @@ func sampleCommands() []task.Command {
 		&task.SetSchedulePaused{Name: "s2", Paused: true, Next: start, Due: start + 1},
 		&task.SetSchedulePaused{Name: "s2", Revision: 7},
 		&task.TriggerSchedule{Name: "s1"},
+		&task.AcknowledgeSchedule{Name: "s1", Through: start},
 		&task.FireSchedules{Ticks: []task.ScheduleTick{
 			{Schedule: "s1", Revision: 1, Nominal: start, Next: start + second, Due: start + second},
 			{Schedule: "s1", Revision: 1, Nominal: start, Next: start + 2*second, Due: start + 2*second, Missed: 2, Last: start + second},

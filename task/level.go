@@ -83,6 +83,8 @@ func LevelOf(c Command) uint32 {
 		return LevelCorrectInPlace
 	case *PutSchedule:
 		return c.level()
+	case *AcknowledgeSchedule:
+		return levelScheduleNotes
 	case *TriggerSchedule, *BackfillSchedule, *FireSchedules:
 		return levelOfTicks(c)
 	case *EnqueueGraph:

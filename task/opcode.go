@@ -65,6 +65,7 @@ const (
 	opNoteDelay
 	opRecordStarts
 	opCompleteStep
+	opAcknowledgeSchedule
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -128,6 +129,8 @@ func (*AuditGroup) opcode() opcode        { return opAuditGroup }
 func (*NoteDelay) opcode() opcode         { return opNoteDelay }
 func (*RecordStarts) opcode() opcode      { return opRecordStarts }
 func (*CompleteStep) opcode() opcode      { return opCompleteStep }
+
+func (*AcknowledgeSchedule) opcode() opcode { return opAcknowledgeSchedule }
 
 // newCommand returns an empty command to decode into, or nil for an unknown opcode.
 func newCommand(op opcode) decodable {
@@ -250,6 +253,8 @@ func newCommand(op opcode) decodable {
 		return new(Signal)
 	case opRewind:
 		return new(Rewind)
+	case opAcknowledgeSchedule:
+		return new(AcknowledgeSchedule)
 	case opCompleteStep:
 		return new(CompleteStep)
 	case opAuditGroup:

@@ -32,6 +32,7 @@ type schedule struct {
 	early    tickRanges // ticks that were handled while the state time was ahead; they are skipped when their time comes again
 	gaps     tickRanges // see schedule_delay.go
 	runs     runLog
+	notes    ScheduleNotes
 
 	hashPart
 	definitionHash uint64 // cached hash of the definition, or 0
@@ -116,7 +117,7 @@ func (m *Machine) touchSchedule(s *schedule) {
 	if !s.dirty {
 		s.dirty = true
 		m.dirty.record(KindScheduleState, uint64(s.id))
-		m.dirty.bytes += recordOverhead + len(s.runs.ended)*runFootprint
+		m.dirty.bytes += recordOverhead + len(s.runs.ended)*runFootprint + len(s.notes.Pause.Reason) + len(s.notes.Acknowledgement.Reason)
 	}
 }
 
@@ -208,6 +209,9 @@ func (m *Machine) putSchedule(c *PutSchedule) Result {
 	s.policy, s.template, s.groupSize, s.updated = policy, template, made, m.now
 	s.revision++
 	m.schedules.bytes += s.size() - had
+	if c.Paused && !s.paused {
+		m.notePause(s)
+	}
 	s.paused = s.paused || c.Paused
 	switch {
 	case s.paused && same:
@@ -267,13 +271,17 @@ func (m *Machine) setSchedulePaused(c *SetSchedulePaused) Result {
 	case c.Revision != 0 && c.Revision != s.revision:
 		return Result{Code: ResolveAgain}
 	case s.pauseMatches(c):
+		if c.Paused && m.operatorNote().Reason != "" {
+			m.notePause(s)
+		}
 		return Result{}
 	}
-	s.paused = c.Paused
+	s.paused, s.notes.Pause = c.Paused, OperatorNote{}
 	if !s.paused && s.progress.ended != NotEnded {
 		s.progress = scheduleProgress{}
 	}
 	if s.paused {
+		m.notePause(s)
 		m.pauseTicks(s)
 	} else {
 		m.resumeTicks(s, c.Next, c.Due)

@@ -15,13 +15,18 @@ func (s *schedule) appendDefinition(b []byte) []byte {
 	return append(b, s.template...)
 }
 
-// hasGaps is added to the byte that holds schedule.paused if schedule.gaps follows.
-const hasGaps = 2
+// hasGaps and hasNotes are added to the byte that holds schedule.paused if schedule.gaps and schedule.notes follow.
+const hasGaps, hasNotes = 2, 4
 
 // appendState encodes the schedule's progress. The ledger has separate records.
 func (s *schedule) appendState(b []byte) []byte {
-	if b = append(b, recordVersion, byte(b2i(s.paused)+hasGaps*b2i(len(s.gaps) > 0))); len(s.gaps) > 0 {
+	noted := s.notes != ScheduleNotes{}
+	b = append(b, recordVersion, byte(b2i(s.paused)+hasGaps*b2i(len(s.gaps) > 0)+hasNotes*b2i(noted)))
+	if len(s.gaps) > 0 {
 		b = s.gaps.append(b)
+	}
+	if noted {
+		b = s.notes.append(b)
 	}
 	b = appendInt(appendInt(b, s.next), s.due)
 	b = appendWithOffset(appendInt(appendInt(b, s.queued.nominal), s.queued.due), uint64(s.queued.origin), s.queued.offset)
@@ -131,9 +136,12 @@ func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	if !ok || r.byte() != recordVersion {
 		return errCorrupt
 	}
-	flags := r.byteMax(1 + hasGaps)
-	if s.paused = flags%hasGaps == 1; flags >= hasGaps {
+	flags := r.byteMax(1 + hasGaps + hasNotes)
+	if s.paused = flags%hasGaps == 1; flags&hasGaps != 0 {
 		s.gaps.read(&r)
+	}
+	if flags&hasNotes != 0 {
+		s.notes.read(&r)
 	}
 	next, due := r.int(), r.int()
 	s.queued = occurrence{nominal: r.int(), due: r.int()}

@@ -258,6 +258,19 @@ type RunTasks struct {
 	// Deferred is a scheduled task whose last lease did not reach its handler. Unreached describes that task, or else a pending one.
 	Deferred  ID
 	Unreached Unreached
+	// Retries has all tasks in the condition of Retrying. LastFailure is when one of them last failed, or a task became a dead letter.
+	Retries     []RunRetry
+	LastFailure Time
+}
+
+// RunRetry describes an unfinished task that has failed, or that retries a step.
+type RunRetry struct {
+	ID       ID
+	State    State
+	Failures uint32 // of the task or of the step, whichever has more
+	// FailedAt is the time of the last failure, and StartedAt that of the last lease. ReadyAt is when a pending or running task became
+	// pending.
+	FailedAt, StartedAt, ReadyAt Time
 }
 
 const maxPendingExamples = 8
@@ -285,8 +298,9 @@ func (m *Machine) RunTasks(id ID, group GroupKind) (out RunTasks) {
 			out.Nominal, out.Created = m.coldOf(r).tick.nominal, r.enqueued
 		}
 		out.note(r, m.tasks.extra(r))
-		if out.Retrying == 0 && r.state != DeadLetter && lastRetried(m.activeRetries(r)).attempt != 0 {
-			out.Retrying = r.id
+		if retry := m.retryOf(r); retry.Failures > 0 {
+			out.Retrying, out.Retries = first(out.Retrying, r.id), append(out.Retries, retry)
+			out.LastFailure = max(out.LastFailure, retry.FailedAt)
 		}
 		if out.Deferred == 0 && m.tasks.extra(r).token != 0 && (r.state == Scheduled || r.state == Pending) {
 			out.noteUnreached(r, m.coldOf(r).unreached)
@@ -311,14 +325,26 @@ func (t *RunTasks) noteUnreached(r *record, u Unreached) {
 func (t *RunTasks) note(r *record, x *extra) {
 	switch r.state {
 	case DeadLetter:
-		t.Dead = first(t.Dead, r.id)
-		return
+		t.Dead, t.LastFailure = first(t.Dead, r.id), max(t.LastFailure, x.at)
 	case Running:
 		t.Running = first(t.Running, r.id)
 	case Scheduled, Blocked:
 		t.Waiting = first(t.Waiting, r.id)
 	}
-	if x.failures > 0 && !x.reason.Suspended() {
-		t.Retrying = first(t.Retrying, r.id)
+}
+
+// retryOf describes a live task's failures. The result has no failures unless the task is being retried.
+func (m *Machine) retryOf(r *record) RunRetry {
+	if r.state == DeadLetter {
+		return RunRetry{}
 	}
+	x, step := m.tasks.extra(r), lastRetried(m.activeRetries(r))
+	out := RunRetry{ID: r.id, State: r.state, Failures: step.attempt, FailedAt: step.at, StartedAt: x.started, ReadyAt: x.ready}
+	if x.failures > 0 && !x.reason.Suspended() {
+		out.Failures = max(out.Failures, uint32(x.failures))
+		if errs := m.coldOf(r).errors; len(errs) > 0 {
+			out.FailedAt = max(out.FailedAt, errs[len(errs)-1].At)
+		}
+	}
+	return out
 }

@@ -65,6 +65,7 @@ func (m *Machine) rewindSchedule(s *schedule, t FirstTick) {
 		m.schedules.arm(s, t.Next, t.Due)
 	}
 	s.queued.due = w.past(s.queued.due)
+	s.notes.rewind(w)
 	w.events(&s.runs.success.Created, &s.runs.success.Ended)
 	for i := range s.runs.ended {
 		w.events(&s.runs.ended[i].Created, &s.runs.ended[i].Ended)

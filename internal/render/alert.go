@@ -85,12 +85,14 @@ func (a *Alert) state() string {
 			name = "the backups"
 		case c.Condition == "archive":
 			name = "the log archive"
+		case c.Condition == "omitted" && c.Queue != "":
+			name = fmt.Sprintf("%.0f more in %s", c.Value, c.Queue)
 		case c.Condition == "omitted":
-			name = "more causes than an alert can list"
+			name = fmt.Sprintf("%.0f more", c.Value)
 		case name == "":
 			name = "the cluster's time"
 		}
-		if len(queues) == 0 || queues[len(queues)-1] != name {
+		if len(queues) == 0 || c.Condition == "omitted" || queues[len(queues)-1] != name {
 			queues = append(queues, name)
 		}
 	}

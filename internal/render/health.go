@@ -42,6 +42,32 @@ type ScheduleHealth struct {
 	RecentRuns   []*Run     `json:"recent_runs,omitempty"`
 	LostTicks    uint32     `json:"lost_ticks,omitempty"`
 	Since        *time.Time `json:"since,omitempty"`
+
+	LatestProblemAt *time.Time    `json:"latest_problem_at,omitempty"`
+	Acknowledgement *OperatorNote `json:"acknowledgement,omitempty"`
+	Pause           *OperatorNote `json:"pause,omitempty"`
+}
+
+// OperatorNote says who paused or acknowledged a schedule.
+type OperatorNote struct {
+	By     string     `json:"by,omitempty"`
+	Reason string     `json:"reason,omitempty"`
+	At     *time.Time `json:"at,omitempty"`
+}
+
+// text returns the note's time, author and reason, or "" if n is nil.
+func (n *OperatorNote) text(now time.Time) string {
+	if n == nil {
+		return ""
+	}
+	text := Clock(n.At, now)
+	if n.By != "" {
+		text += " by " + n.By
+	}
+	if n.Reason != "" {
+		text += ": " + n.Reason
+	}
+	return text
 }
 
 // Run is a run of a schedule, or a series of ticks that created none.
@@ -60,10 +86,14 @@ type Run struct {
 
 // short returns the verdict for a list.
 func (h ScheduleHealth) short() string {
+	text := h.Verdict
 	if h.Slow {
-		return h.Verdict + ",slow"
+		text += ",slow"
 	}
-	return h.Verdict
+	if h.Acknowledgement != nil {
+		text += ",acknowledged"
+	}
+	return text
 }
 
 // successAge returns how long ago the last successful run ended.
@@ -92,6 +122,8 @@ func (s Schedule) health(t *Table, now time.Time) {
 		return
 	}
 	s.Health.table(t)
+	t.Pair("acknowledged", s.Health.Acknowledgement.text(now))
+	t.Pair("paused since", s.Health.Pause.text(now))
 	t.Pair("last run", s.run(s.Health.LastRun, now))
 	t.Pair("last success", s.run(s.Health.LastSuccess, now))
 	t.Pair("usual duration", spanOf(s.Health.UsualSeconds))

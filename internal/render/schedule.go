@@ -108,6 +108,17 @@ func Schedules(now time.Time) func(*Table, []Schedule) {
 	}
 }
 
+// PausedSchedules returns a function that adds a row for each schedule, with who paused it and why.
+func PausedSchedules(now time.Time) func(*Table, []Schedule) {
+	return func(t *Table, page []Schedule) {
+		t.Head("name", "queue", "last success", "paused", "by", "reason")
+		for _, s := range page {
+			note := cmp.Or(s.Health.Pause, &OperatorNote{})
+			t.Row(s.Name, s.queues(), s.Health.successAge(now), orDash(Clock(note.At, now)), orDash(note.By), note.Reason)
+		}
+	}
+}
+
 // CrontabKind is the kind of the tasks of an imported crontab.
 const CrontabKind = "command"
 

@@ -78,6 +78,9 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 	if reason := metadata.ValueFromIncomingContext(ctx, ReasonHeader); len(reason) > 0 {
 		note.Reason = reason[0]
 	}
+	if request, ok := m.Interface().(interface{ GetReason() string }); ok && request.GetReason() != "" {
+		note.Reason = request.GetReason()
+	}
 	return &node.Audit{Note: note}
 }
 

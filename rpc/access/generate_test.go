@@ -73,7 +73,7 @@ var required = map[string]string{
 	"OutputChunk.attempt": "1", "OutputChunk.sequence": "2", "OutputChunk.data": "x", "WatchRequest.after": "oldest",
 	"pattern": "billing.*",
 	"writes":  "", "JournalWrite.kind": "1", "JournalWrite.name": "n", "SignalTaskRequest.name": "n", "RetryFromStepRequest.name": "s",
-	"CompleteStepRequest.name": "f",
+	"CompleteStepRequest.name": "f", "seen_at": "",
 }
 
 // valid fills a message so that it refers to the caller's own resources.

@@ -85,6 +85,7 @@ var rules = map[string]rule{
 	pb.ScheduleService_GetSchedule_FullMethodName:         {Observe, named},
 	pb.ScheduleService_ListSchedules_FullMethodName:       {Observe, listed},
 	pb.ScheduleService_PauseSchedule_FullMethodName:       {Operate, named},
+	pb.ScheduleService_AcknowledgeSchedule_FullMethodName: {Operate, named},
 	pb.ScheduleService_ResumeSchedule_FullMethodName:      {Operate, named},
 	pb.ScheduleService_TriggerSchedule_FullMethodName:     {Operate, named},
 	pb.ScheduleService_BackfillSchedule_FullMethodName:    {Operate, named},

@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -23,9 +24,8 @@ type Member interface {
 }
 
 const (
-	// MaxAlerts limits the number of alerts, and maxCauses limits the causes of one alert that concern queues and schedules.
+	// MaxAlerts limits the number of alerts.
 	MaxAlerts = 100
-	maxCauses = 50
 	// LookEvery is how often the leader evaluates alerts, and retries their notifications.
 	LookEvery = 10 * time.Second
 	// ResolveDelay is how long a condition must be false before its cause is resolved, so that a flapping condition fires only once.
@@ -47,12 +47,16 @@ type Keeper struct {
 	schedules Schedules         // may be nil
 	problems  []ScheduleProblem // as of the current Look
 	checked   task.Time         // the state time before problems was read
+	// acknowledged has the names of the problems that are acknowledged.
+	acknowledged map[string]bool
 
 	backups  Backups                  // may be nil
 	verdicts map[string]BackupVerdict // by condition, as of the current Look
 
 	// seen has, by alert and cause, the time from which ResolveDelay counts. It is reset when leadership is lost.
 	seen map[string]map[string]time.Time
+	// overflows is by alert, and is reset likewise.
+	overflows map[string]*overflow
 
 	openMu sync.Mutex  // guards open
 	open   []incidents // dropped when leadership is lost
@@ -96,14 +100,14 @@ func (k *Keeper) Look(ctx context.Context) {
 	now := k.now()
 	k.samples.record(now, queues)
 	if !k.node.Serving() {
-		k.seen = nil
+		k.seen, k.overflows = nil, nil
 		return
 	}
 	k.lookAtSchedules(ctx, documents)
 	k.lookAtBackups(ctx)
 	var records []*Record
-	before := k.seen
-	k.seen = map[string]map[string]time.Time{}
+	before, overflows := k.seen, k.overflows
+	k.seen, k.overflows = map[string]map[string]time.Time{}, map[string]*overflow{}
 	for i := range documents {
 		r, err := Parse(&documents[i])
 		if err != nil {
@@ -117,7 +121,7 @@ func (k *Keeper) Look(ctx context.Context) {
 				seen[c.ID] = at
 			}
 		}
-		k.seen[r.Name] = seen
+		k.seen[r.Name], k.overflows[r.Name] = seen, cmp.Or(overflows[r.Name], &overflow{})
 		records = append(records, &r)
 	}
 	k.resolveAbandoned(ctx, open, records, now) // first, because an alert that was created again may reopen the same incidents
@@ -143,13 +147,14 @@ func (k *Keeper) process(ctx context.Context, r *Record, seen map[string]time.Ti
 	found := append(k.causes(r, queues, now), k.scheduleCauses(r, now)...)
 	ended := slices.ContainsFunc(found, func(c Cause) bool { return c.until != 0 })
 	r.Checked = max(r.Checked, k.checked)
-	found = r.admit(found)
+	found, recounted := k.overflows[r.Name].admit(r, found, now.UnixMicro())
+	r.announce(found, now)
 	changed := k.update(r, seen, found, now)
 	repeat := r.repeat(found, now)
 	if changed || r.Due == "" && (repeat || slices.ContainsFunc(r.Causes, func(c Cause) bool { return c.New })) {
 		r.Due = r.notificationID(now)
 	}
-	if r.Due == "" && !ended && !reset {
+	if r.Due == "" && !ended && !reset && !recounted {
 		return nil
 	}
 	// Commit before sending. Only the current leader can commit, so only one member sends.
@@ -178,35 +183,18 @@ func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time
 		}
 		for _, c := range m.Causes {
 			sent := find(r.Causes, c.ID)
-			sent.New, sent.SentAt = false, now.UTC().Truncate(time.Second)
-			if f := find(found, c.ID); f != nil {
+			switch f := find(found, c.ID); {
+			case f == nil:
+			case c.Condition != omitted:
 				sent.Latest = f.Latest
+			case sent.New: // otherwise, the message need not have named the new members
+				sent.Latest, sent.Members, sent.Reason = now.UnixMicro(), f.Members, f.Reason
 			}
+			sent.New, sent.SentAt = false, now.UTC().Truncate(time.Second)
 		}
 		r.Causes = filter(r.Causes, func(c Cause) bool { return find(m.Resolved, c.ID) == nil })
 	}
 	return nil
-}
-
-// admit gives the causes their IDs, and replaces those for which the alert has no room with one cause that counts them.
-func (r *Record) admit(found []Cause) (admitted []Cause) {
-	room := maxCauses - len(filter(r.Causes, func(c Cause) bool { return c.Queue != "" }))
-	rest := Cause{ID: omitted, Condition: omitted}
-	for _, c := range found {
-		c.ID = c.identity()
-		if c.Queue != "" && find(r.Causes, c.ID) == nil {
-			if room <= 0 {
-				rest.Value, rest.Since = rest.Value+1, c.Since
-				continue
-			}
-			room--
-		}
-		admitted = append(admitted, c)
-	}
-	if rest.Value > 0 {
-		admitted = append(admitted, rest)
-	}
-	return admitted
 }
 
 // update adds and resolves an alert's causes, and reports whether it did either. A cause fires for at least ResolveDelay after its
@@ -229,10 +217,11 @@ func (k *Keeper) update(r *Record, seen map[string]time.Time, found []Cause, now
 	for i := range r.Causes {
 		c := &r.Causes[i]
 		replaced := c.Schedule != "" && slices.ContainsFunc(found, func(f Cause) bool { return f.Schedule == c.Schedule && f.ID != c.ID })
+		acknowledged := k.acknowledged[c.Schedule] && find(found, c.ID) == nil
 		switch unknown := c.Condition == FailureRate && k.samples.incomplete(now) || k.verdicts[c.Condition].Unknown; {
 		case c.New || unknown:
 			seen[c.ID] = now
-		case !c.Over && (replaced || now.Sub(seen[c.ID]) >= ResolveDelay):
+		case !c.Over && (replaced || acknowledged || now.Sub(seen[c.ID]) >= ResolveDelay):
 			c.Over, changed = true, true
 		}
 	}

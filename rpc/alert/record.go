@@ -57,7 +57,7 @@ const (
 	Schedule    = "schedule"
 	Backup      = "backup"
 	Archive     = "archive"
-	omitted     = "omitted" // stands for the causes beyond maxCauses
+	omitted     = "omitted" // a group or the summary of the causes beyond maxCauses; see overflow
 )
 
 // Cause is a condition of a queue or member for which an alert fires.
@@ -83,9 +83,13 @@ type Cause struct {
 	// SentAt is when the receiver was last told of the cause, and Latest is ScheduleProblem.Latest as of then. Notifications omit both.
 	SentAt time.Time `json:"sent_at,omitzero"`
 	Latest task.Time `json:"latest,omitempty"`
+	// Members is the digest of a group's or summary's members. Notifications omit it too. Its Latest is when its members were last named.
+	Members string `json:"members,omitempty"`
 
-	until     task.Time // see ScheduleProblem.Until
-	recovered bool      // the condition no longer holds
+	fingerprint string    // see ScheduleProblem.Fingerprint
+	through     task.Time // see ScheduleProblem.Through
+	until       task.Time // see ScheduleProblem.Until
+	recovered   bool      // the condition no longer holds
 }
 
 // identity returns the ID of a cause, such as schedule/payroll. A schedule's changing verdict is one cause, but its stop is another.
@@ -124,7 +128,7 @@ func (r *Record) observed(found []Cause) *Record {
 	for i := range current.Causes {
 		c := &current.Causes[i]
 		f := find(found, c.ID)
-		c.recovered, c.SentAt, c.Latest = f == nil || f.until != 0, time.Time{}, 0
+		c.recovered, c.SentAt, c.Latest, c.Members = f == nil || f.until != 0, time.Time{}, 0, ""
 		if f != nil {
 			c.Value, c.Verdict, c.Reason, c.TaskID = f.Value, f.Verdict, f.Reason, f.TaskID
 		}
@@ -140,7 +144,7 @@ func (c *Cause) String() string {
 	case Backup, Archive:
 		return c.Reason
 	case omitted:
-		return fmt.Sprintf("%.0f more causes, which exceed the limit of %d for one alert", c.Value, maxCauses)
+		return c.aggregateText()
 	case FailureRate:
 		return fmt.Sprintf("%s: %.0f %% of the attempts fail", c.Queue, 100*c.Value)
 	case ClockOffset:
@@ -182,6 +186,12 @@ func (r *Record) Put(revision uint64) (*task.PutDocument, error) {
 		body, err = json.Marshal(brief)
 	}
 	return &task.PutDocument{Space: task.SpaceAlert, Name: r.Name, Body: body, If: revision}, err
+}
+
+// settingsSize returns how many bytes of the document the conditions and the URL take.
+func (r *Record) settingsSize() int {
+	body, _ := json.Marshal([]any{r.Conditions, r.URL}) // Put reports the error
+	return len(body)
 }
 
 // Webhook returns the URL without its path, which usually contains a secret.

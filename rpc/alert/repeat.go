@@ -28,9 +28,15 @@ func (r *Record) repeat(found []Cause, now time.Time) (due bool) {
 		if f == nil || c.New || c.Over {
 			continue
 		}
+		if c.Latest <= f.through && f.through < f.Latest && f.through != 0 { // acknowledged and failed again between two evaluations
+			c.New, due = true, true
+			continue
+		}
 		quiet := now.Sub(cmp.Or(c.SentAt, r.SentAt)).Abs() // 0.5.0 did not record the time for each cause
 		again := f.until == 0 && quiet >= remindEvery
-		if r.Format == FormatPagerDuty {
+		if c.Condition == omitted { // announce reports new members, and a reminder gives the count
+			c.New = again
+		} else if r.Format == FormatPagerDuty {
 			again = again || f.Latest > c.Latest && quiet >= retriggerEvery
 			c.New = again
 		}

@@ -26,6 +26,12 @@ type ScheduleProblem struct {
 	Latest task.Time
 	// Until is the state time at which the problem ended, or 0. A problem that began and ended between two evaluations is still reported.
 	Until task.Time
+	// Fingerprint is the same for errors that differ only in details. It is empty if the problem has no error.
+	Fingerprint string
+	// Acknowledged is set if an operator has acknowledged all current problems. The other fields then describe an earlier problem, or
+	// are empty. Through is the time of the newest problem that was ever acknowledged, and Latest is greater for any other problem.
+	Acknowledged bool
+	Through      task.Time
 }
 
 const (
@@ -49,9 +55,14 @@ func (k *Keeper) lookAtSchedules(ctx context.Context, documents []task.Document)
 	var checked task.Time
 	k.node.Machine(func(m *task.Machine) { checked = m.Now() })
 	if !wanted || k.schedules == nil {
-		k.problems = nil
+		k.problems, k.acknowledged = nil, nil
 	} else if problems, err := k.schedules.Unhealthy(ctx); err == nil {
-		k.problems, k.checked = problems, checked
+		k.problems, k.checked, k.acknowledged = problems, checked, map[string]bool{}
+		for i := range problems {
+			if problems[i].Acknowledged {
+				k.acknowledged[problems[i].Name] = true
+			}
+		}
 	}
 }
 
@@ -63,6 +74,7 @@ func (k *Keeper) scheduleCauses(r *Record, now time.Time) (found []Cause) {
 			found = append(found, Cause{
 				Queue: p.Queues[at], Condition: Schedule, Value: 1, Since: now.UTC().Truncate(time.Second),
 				Schedule: p.Name, Verdict: p.Verdict, TaskID: p.TaskID, Reason: clipReason(p.Reason), Latest: p.Latest, until: p.Until,
+				fingerprint: p.Fingerprint, through: p.Through,
 			})
 		}
 	}
@@ -111,9 +123,12 @@ func (c *Cause) scheduleText() string {
 	if c.Error != "" {
 		text += c.Error + "\n  "
 	}
-	text += strings.Join(strings.Fields(c.Reason), " ")
-	if c.Output != "" {
-		text += "\n  Last output:\n    " + strings.ReplaceAll(c.Output, "\n", "\n    ")
+	return text + strings.Join(strings.Fields(c.Reason), " ") + c.outputText()
+}
+
+func (c *Cause) outputText() string {
+	if c.Output == "" {
+		return ""
 	}
-	return text
+	return "\n  Last output:\n    " + strings.ReplaceAll(c.Output, "\n", "\n    ")
 }

@@ -133,13 +133,21 @@ func (c *Cause) line() string {
 	switch {
 	case c.Over:
 		return "- " + c.name()
-	case c.recovered && c.Condition == Schedule: // other conditions may only be unknown
+	case c.recovered && (c.Condition == Schedule || c.Condition == omitted): // other conditions may only be unknown
 		return "- (ended) " + c.String()
 	}
 	return "- " + c.String()
 }
 
-func (c *Cause) name() string { return strings.ReplaceAll(c.ID, "/", " ") }
+func (c *Cause) name() string {
+	switch {
+	case c.isGroup():
+		return "a group of causes in queue " + c.Queue
+	case c.isSummary():
+		return "further causes"
+	}
+	return strings.ReplaceAll(c.ID, "/", " ")
+}
 
 // newClient returns the HTTP client for webhooks. Only admins configure webhooks, but even they must not be able to use one to read from
 // the server's network. The client therefore follows no redirects, and response bodies are never shown.

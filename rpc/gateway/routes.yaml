@@ -133,6 +133,9 @@ http:
     - selector: rowlock.v1.ScheduleService.ResumeSchedule
       post: /v1/schedules/{name}:resume
       body: "*"
+    - selector: rowlock.v1.ScheduleService.AcknowledgeSchedule
+      post: /v1/schedules/{name}:acknowledge
+      body: "*"
     - selector: rowlock.v1.ScheduleService.TriggerSchedule
       post: /v1/schedules/{name}:trigger
       body: "*"

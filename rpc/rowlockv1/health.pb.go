@@ -32,7 +32,7 @@ type ScheduleHealth struct {
 	//   - stopped*: max_failures stopped the schedule.
 	//   - no_worker*: no connected worker has been able to take a run for a minute.
 	//   - blocked*: an unfinished run has one of the problems below, and ticks are skipped or held because of it.
-	//   - failing*: a run is a dead letter and no later run has succeeded since, or a run has a failed attempt after its first minute.
+	//   - failing*: a run is a dead letter and no later run has succeeded since, or a run has been retrying for a minute.
 	//   - overdue*: a run has not reached its handler for a minute or has missed its deadline, or a tick was lost and no run started within
 	//     a minute of it.
 	//   - finished: the schedule has no more ticks, because of max_runs or its end.
@@ -45,7 +45,7 @@ type ScheduleHealth struct {
 	// Explains the verdict, and what holds up a run that still has time. The wording may change. It quotes errors only to callers that may
 	// read them.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Whether the schedule needs attention. Alerts fire for exactly these schedules.
+	// Whether the schedule needs attention. Alerts fire for exactly these schedules, unless they have an acknowledgement.
 	Unhealthy bool `protobuf:"varint,3,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
 	// The task to look at, if any: the one that failed, waits or blocks. For a workflow or batch, it is one of its tasks.
 	TaskId string `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -62,7 +62,13 @@ type ScheduleHealth struct {
 	// The number of ticks since last_run that were skipped or missed, as far as the history reaches.
 	LostTicks uint32 `protobuf:"varint,10,opt,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`
 	// For an unhealthy schedule, when the run failed, or else the time of the tick that the reason is about.
-	Since         *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=since,proto3" json:"since,omitempty"`
+	Since *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=since,proto3" json:"since,omitempty"`
+	// For an unhealthy schedule, when its newest problem arose. Pass it to AcknowledgeSchedule.
+	LatestProblemAt *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=latest_problem_at,json=latestProblemAt,proto3" json:"latest_problem_at,omitempty"`
+	// Set while an operator has acknowledged all problems of an unhealthy schedule.
+	Acknowledgement *OperatorNote `protobuf:"bytes,13,opt,name=acknowledgement,proto3" json:"acknowledgement,omitempty"`
+	// Who paused the schedule, and why. Unset if it is not paused, if neither is known, or if it was paused below feature level 9.
+	Pause         *OperatorNote `protobuf:"bytes,14,opt,name=pause,proto3" json:"pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +180,89 @@ func (x *ScheduleHealth) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ScheduleHealth) GetLatestProblemAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LatestProblemAt
+	}
+	return nil
+}
+
+func (x *ScheduleHealth) GetAcknowledgement() *OperatorNote {
+	if x != nil {
+		return x.Acknowledgement
+	}
+	return nil
+}
+
+func (x *ScheduleHealth) GetPause() *OperatorNote {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+// OperatorNote says who paused or acknowledged a schedule.
+type OperatorNote struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller's name, as in the audit log. Empty if the cluster does not authenticate callers.
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	At            *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OperatorNote) Reset() {
+	*x = OperatorNote{}
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OperatorNote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OperatorNote) ProtoMessage() {}
+
+func (x *OperatorNote) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OperatorNote.ProtoReflect.Descriptor instead.
+func (*OperatorNote) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *OperatorNote) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *OperatorNote) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *OperatorNote) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
 // ScheduleRun is a run of a schedule, or a series of ticks that created none.
 type ScheduleRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -203,7 +292,7 @@ type ScheduleRun struct {
 
 func (x *ScheduleRun) Reset() {
 	*x = ScheduleRun{}
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[1]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +304,7 @@ func (x *ScheduleRun) String() string {
 func (*ScheduleRun) ProtoMessage() {}
 
 func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[1]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +317,7 @@ func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRun.ProtoReflect.Descriptor instead.
 func (*ScheduleRun) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{1}
+	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ScheduleRun) GetNominalAt() *timestamppb.Timestamp {
@@ -329,7 +418,7 @@ type QueueHealth struct {
 
 func (x *QueueHealth) Reset() {
 	*x = QueueHealth{}
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -341,7 +430,7 @@ func (x *QueueHealth) String() string {
 func (*QueueHealth) ProtoMessage() {}
 
 func (x *QueueHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[2]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -354,7 +443,7 @@ func (x *QueueHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHealth.ProtoReflect.Descriptor instead.
 func (*QueueHealth) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{2}
+	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *QueueHealth) GetVerdict() string {
@@ -422,7 +511,7 @@ type BackupHealth struct {
 
 func (x *BackupHealth) Reset() {
 	*x = BackupHealth{}
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[3]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -434,7 +523,7 @@ func (x *BackupHealth) String() string {
 func (*BackupHealth) ProtoMessage() {}
 
 func (x *BackupHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[3]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -447,7 +536,7 @@ func (x *BackupHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHealth.ProtoReflect.Descriptor instead.
 func (*BackupHealth) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{3}
+	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BackupHealth) GetVerdict() string {
@@ -553,7 +642,7 @@ type WorkerOutcomes struct {
 
 func (x *WorkerOutcomes) Reset() {
 	*x = WorkerOutcomes{}
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -565,7 +654,7 @@ func (x *WorkerOutcomes) String() string {
 func (*WorkerOutcomes) ProtoMessage() {}
 
 func (x *WorkerOutcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[4]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -578,7 +667,7 @@ func (x *WorkerOutcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerOutcomes.ProtoReflect.Descriptor instead.
 func (*WorkerOutcomes) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{4}
+	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WorkerOutcomes) GetCompleted() uint64 {
@@ -639,7 +728,7 @@ type WorkerFailures struct {
 
 func (x *WorkerFailures) Reset() {
 	*x = WorkerFailures{}
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +740,7 @@ func (x *WorkerFailures) String() string {
 func (*WorkerFailures) ProtoMessage() {}
 
 func (x *WorkerFailures) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_health_proto_msgTypes[5]
+	mi := &file_rpc_rowlockv1_health_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +753,7 @@ func (x *WorkerFailures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerFailures.ProtoReflect.Descriptor instead.
 func (*WorkerFailures) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{5}
+	return file_rpc_rowlockv1_health_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WorkerFailures) GetWorkerId() string {
@@ -700,7 +789,7 @@ var File_rpc_rowlockv1_health_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"\n" +
 	"\x1arpc/rowlockv1/health.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xad\x03\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18rpc/rowlockv1/task.proto\"\xe9\x04\n" +
 	"\x0eScheduleHealth\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
@@ -715,7 +804,14 @@ const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"\n" +
 	"lost_ticks\x18\n" +
 	" \x01(\rR\tlostTicks\x120\n" +
-	"\x05since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xdd\x02\n" +
+	"\x05since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12F\n" +
+	"\x11latest_problem_at\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x0flatestProblemAt\x12B\n" +
+	"\x0facknowledgement\x18\r \x01(\v2\x18.rowlock.v1.OperatorNoteR\x0facknowledgement\x12.\n" +
+	"\x05pause\x18\x0e \x01(\v2\x18.rowlock.v1.OperatorNoteR\x05pause\"b\n" +
+	"\fOperatorNote\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12*\n" +
+	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xdd\x02\n" +
 	"\vScheduleRun\x129\n" +
 	"\n" +
 	"nominal_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnominalAt\x12\x18\n" +
@@ -782,37 +878,42 @@ func file_rpc_rowlockv1_health_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_health_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_rpc_rowlockv1_health_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_rpc_rowlockv1_health_proto_goTypes = []any{
 	(*ScheduleHealth)(nil),        // 0: rowlock.v1.ScheduleHealth
-	(*ScheduleRun)(nil),           // 1: rowlock.v1.ScheduleRun
-	(*QueueHealth)(nil),           // 2: rowlock.v1.QueueHealth
-	(*BackupHealth)(nil),          // 3: rowlock.v1.BackupHealth
-	(*WorkerOutcomes)(nil),        // 4: rowlock.v1.WorkerOutcomes
-	(*WorkerFailures)(nil),        // 5: rowlock.v1.WorkerFailures
-	nil,                           // 6: rowlock.v1.WorkerFailures.LabelsEntry
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
-	(*TaskError)(nil),             // 8: rowlock.v1.TaskError
+	(*OperatorNote)(nil),          // 1: rowlock.v1.OperatorNote
+	(*ScheduleRun)(nil),           // 2: rowlock.v1.ScheduleRun
+	(*QueueHealth)(nil),           // 3: rowlock.v1.QueueHealth
+	(*BackupHealth)(nil),          // 4: rowlock.v1.BackupHealth
+	(*WorkerOutcomes)(nil),        // 5: rowlock.v1.WorkerOutcomes
+	(*WorkerFailures)(nil),        // 6: rowlock.v1.WorkerFailures
+	nil,                           // 7: rowlock.v1.WorkerFailures.LabelsEntry
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*TaskError)(nil),             // 9: rowlock.v1.TaskError
 }
 var file_rpc_rowlockv1_health_proto_depIdxs = []int32{
-	1,  // 0: rowlock.v1.ScheduleHealth.last_run:type_name -> rowlock.v1.ScheduleRun
-	1,  // 1: rowlock.v1.ScheduleHealth.last_success:type_name -> rowlock.v1.ScheduleRun
-	1,  // 2: rowlock.v1.ScheduleHealth.recent_runs:type_name -> rowlock.v1.ScheduleRun
-	7,  // 3: rowlock.v1.ScheduleHealth.since:type_name -> google.protobuf.Timestamp
-	7,  // 4: rowlock.v1.ScheduleRun.nominal_at:type_name -> google.protobuf.Timestamp
-	7,  // 5: rowlock.v1.ScheduleRun.ended_at:type_name -> google.protobuf.Timestamp
-	7,  // 6: rowlock.v1.BackupHealth.last_success_at:type_name -> google.protobuf.Timestamp
-	7,  // 7: rowlock.v1.BackupHealth.failing_since:type_name -> google.protobuf.Timestamp
-	7,  // 8: rowlock.v1.BackupHealth.last_verified_at:type_name -> google.protobuf.Timestamp
-	7,  // 9: rowlock.v1.BackupHealth.restorable_since:type_name -> google.protobuf.Timestamp
-	7,  // 10: rowlock.v1.WorkerOutcomes.since:type_name -> google.protobuf.Timestamp
-	8,  // 11: rowlock.v1.WorkerOutcomes.last_error:type_name -> rowlock.v1.TaskError
-	6,  // 12: rowlock.v1.WorkerFailures.labels:type_name -> rowlock.v1.WorkerFailures.LabelsEntry
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	2,  // 0: rowlock.v1.ScheduleHealth.last_run:type_name -> rowlock.v1.ScheduleRun
+	2,  // 1: rowlock.v1.ScheduleHealth.last_success:type_name -> rowlock.v1.ScheduleRun
+	2,  // 2: rowlock.v1.ScheduleHealth.recent_runs:type_name -> rowlock.v1.ScheduleRun
+	8,  // 3: rowlock.v1.ScheduleHealth.since:type_name -> google.protobuf.Timestamp
+	8,  // 4: rowlock.v1.ScheduleHealth.latest_problem_at:type_name -> google.protobuf.Timestamp
+	1,  // 5: rowlock.v1.ScheduleHealth.acknowledgement:type_name -> rowlock.v1.OperatorNote
+	1,  // 6: rowlock.v1.ScheduleHealth.pause:type_name -> rowlock.v1.OperatorNote
+	8,  // 7: rowlock.v1.OperatorNote.at:type_name -> google.protobuf.Timestamp
+	8,  // 8: rowlock.v1.ScheduleRun.nominal_at:type_name -> google.protobuf.Timestamp
+	8,  // 9: rowlock.v1.ScheduleRun.ended_at:type_name -> google.protobuf.Timestamp
+	8,  // 10: rowlock.v1.BackupHealth.last_success_at:type_name -> google.protobuf.Timestamp
+	8,  // 11: rowlock.v1.BackupHealth.failing_since:type_name -> google.protobuf.Timestamp
+	8,  // 12: rowlock.v1.BackupHealth.last_verified_at:type_name -> google.protobuf.Timestamp
+	8,  // 13: rowlock.v1.BackupHealth.restorable_since:type_name -> google.protobuf.Timestamp
+	8,  // 14: rowlock.v1.WorkerOutcomes.since:type_name -> google.protobuf.Timestamp
+	9,  // 15: rowlock.v1.WorkerOutcomes.last_error:type_name -> rowlock.v1.TaskError
+	7,  // 16: rowlock.v1.WorkerFailures.labels:type_name -> rowlock.v1.WorkerFailures.LabelsEntry
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_health_proto_init() }
@@ -827,7 +928,7 @@ func file_rpc_rowlockv1_health_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_health_proto_rawDesc), len(file_rpc_rowlockv1_health_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

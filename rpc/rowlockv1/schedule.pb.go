@@ -1379,7 +1379,9 @@ type ListSchedulesRequest struct {
 	// Return only schedules whose names start with this prefix.
 	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// Return only schedules whose health is unhealthy.
-	Unhealthy     bool `protobuf:"varint,5,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	Unhealthy bool `protobuf:"varint,5,opt,name=unhealthy,proto3" json:"unhealthy,omitempty"`
+	// Return only paused schedules. Servers before 0.7.0 ignore it.
+	Paused        bool `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1449,6 +1451,13 @@ func (x *ListSchedulesRequest) GetUnhealthy() bool {
 	return false
 }
 
+func (x *ListSchedulesRequest) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
 type ListSchedulesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Omits next_times, live_task_ids and payloads, except those of kind command up to 4 KiB. A short page is not necessarily the last.
@@ -1512,9 +1521,12 @@ func (x *ListSchedulesResponse) GetLag() *Lag {
 }
 
 type PauseScheduleRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	RequestId     string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Up to 256 bytes, for the audit log and, from feature level 9, the schedule's health. It replaces the reason of a paused schedule. The
+	// default is the request's Rowlock-Reason header.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1559,6 +1571,13 @@ func (x *PauseScheduleRequest) GetName() string {
 func (x *PauseScheduleRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *PauseScheduleRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
 	}
 	return ""
 }
@@ -1705,6 +1724,122 @@ func (x *ResumeScheduleResponse) GetReplayed() bool {
 	return false
 }
 
+type AcknowledgeScheduleRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// As in PauseScheduleRequest.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Required. The latest_problem_at of the health that you saw, or the time at which you saw it. If the schedule has a newer problem, the
+	// request fails with failed_again.
+	SeenAt        *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=seen_at,json=seenAt,proto3" json:"seen_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeScheduleRequest) Reset() {
+	*x = AcknowledgeScheduleRequest{}
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeScheduleRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeScheduleRequest) ProtoMessage() {}
+
+func (x *AcknowledgeScheduleRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeScheduleRequest.ProtoReflect.Descriptor instead.
+func (*AcknowledgeScheduleRequest) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *AcknowledgeScheduleRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AcknowledgeScheduleRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *AcknowledgeScheduleRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AcknowledgeScheduleRequest) GetSeenAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SeenAt
+	}
+	return nil
+}
+
+type AcknowledgeScheduleResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
+	Replayed      *bool `protobuf:"varint,1,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcknowledgeScheduleResponse) Reset() {
+	*x = AcknowledgeScheduleResponse{}
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcknowledgeScheduleResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcknowledgeScheduleResponse) ProtoMessage() {}
+
+func (x *AcknowledgeScheduleResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcknowledgeScheduleResponse.ProtoReflect.Descriptor instead.
+func (*AcknowledgeScheduleResponse) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *AcknowledgeScheduleResponse) GetReplayed() bool {
+	if x != nil && x.Replayed != nil {
+		return *x.Replayed
+	}
+	return false
+}
+
 type TriggerScheduleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1715,7 +1850,7 @@ type TriggerScheduleRequest struct {
 
 func (x *TriggerScheduleRequest) Reset() {
 	*x = TriggerScheduleRequest{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1727,7 +1862,7 @@ func (x *TriggerScheduleRequest) String() string {
 func (*TriggerScheduleRequest) ProtoMessage() {}
 
 func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1740,7 +1875,7 @@ func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleRequest.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TriggerScheduleRequest) GetName() string {
@@ -1773,7 +1908,7 @@ type TriggerScheduleResponse struct {
 
 func (x *TriggerScheduleResponse) Reset() {
 	*x = TriggerScheduleResponse{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1920,7 @@ func (x *TriggerScheduleResponse) String() string {
 func (*TriggerScheduleResponse) ProtoMessage() {}
 
 func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1933,7 @@ func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleResponse.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TriggerScheduleResponse) GetTaskId() string {
@@ -1854,7 +1989,7 @@ type BackfillScheduleRequest struct {
 
 func (x *BackfillScheduleRequest) Reset() {
 	*x = BackfillScheduleRequest{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +2001,7 @@ func (x *BackfillScheduleRequest) String() string {
 func (*BackfillScheduleRequest) ProtoMessage() {}
 
 func (x *BackfillScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +2014,7 @@ func (x *BackfillScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillScheduleRequest.ProtoReflect.Descriptor instead.
 func (*BackfillScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BackfillScheduleRequest) GetName() string {
@@ -1936,7 +2071,7 @@ type BackfillScheduleResponse struct {
 
 func (x *BackfillScheduleResponse) Reset() {
 	*x = BackfillScheduleResponse{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1948,7 +2083,7 @@ func (x *BackfillScheduleResponse) String() string {
 func (*BackfillScheduleResponse) ProtoMessage() {}
 
 func (x *BackfillScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1961,7 +2096,7 @@ func (x *BackfillScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillScheduleResponse.ProtoReflect.Descriptor instead.
 func (*BackfillScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BackfillScheduleResponse) GetResults() []*BackfillResult {
@@ -1994,7 +2129,7 @@ type BackfillResult struct {
 
 func (x *BackfillResult) Reset() {
 	*x = BackfillResult{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2141,7 @@ func (x *BackfillResult) String() string {
 func (*BackfillResult) ProtoMessage() {}
 
 func (x *BackfillResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2154,7 @@ func (x *BackfillResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillResult.ProtoReflect.Descriptor instead.
 func (*BackfillResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BackfillResult) GetNominalAt() *timestamppb.Timestamp {
@@ -2070,7 +2205,7 @@ type ListScheduleHistoryRequest struct {
 
 func (x *ListScheduleHistoryRequest) Reset() {
 	*x = ListScheduleHistoryRequest{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2217,7 @@ func (x *ListScheduleHistoryRequest) String() string {
 func (*ListScheduleHistoryRequest) ProtoMessage() {}
 
 func (x *ListScheduleHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2230,7 @@ func (x *ListScheduleHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduleHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduleHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListScheduleHistoryRequest) GetName() string {
@@ -2138,7 +2273,7 @@ type ListScheduleHistoryResponse struct {
 
 func (x *ListScheduleHistoryResponse) Reset() {
 	*x = ListScheduleHistoryResponse{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2285,7 @@ func (x *ListScheduleHistoryResponse) String() string {
 func (*ListScheduleHistoryResponse) ProtoMessage() {}
 
 func (x *ListScheduleHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2298,7 @@ func (x *ListScheduleHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduleHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduleHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListScheduleHistoryResponse) GetTicks() []*ScheduleTick {
@@ -2197,7 +2332,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2344,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2357,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteScheduleRequest) GetName() string {
@@ -2249,7 +2384,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2261,7 +2396,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2274,7 +2409,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteScheduleResponse) GetReplayed() bool {
@@ -2429,22 +2564,24 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\"j\n" +
 	"\x13GetScheduleResponse\x120\n" +
 	"\bschedule\x18\x01 \x01(\v2\x14.rowlock.v1.ScheduleR\bschedule\x12!\n" +
-	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"\x90\x01\n" +
+	"\x03lag\x18\x02 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"\xa8\x01\n" +
 	"\x14ListSchedulesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
 	"\x05stale\x18\x03 \x01(\bR\x05stale\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\tR\x06prefix\x12\x1c\n" +
-	"\tunhealthy\x18\x05 \x01(\bR\tunhealthy\"\x8f\x01\n" +
+	"\tunhealthy\x18\x05 \x01(\bR\tunhealthy\x12\x16\n" +
+	"\x06paused\x18\x06 \x01(\bR\x06paused\"\x8f\x01\n" +
 	"\x15ListSchedulesResponse\x122\n" +
 	"\tschedules\x18\x01 \x03(\v2\x14.rowlock.v1.ScheduleR\tschedules\x12\x1f\n" +
 	"\vnext_cursor\x18\x02 \x01(\tR\n" +
 	"nextCursor\x12!\n" +
-	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"I\n" +
+	"\x03lag\x18\x03 \x01(\v2\x0f.rowlock.v1.LagR\x03lag\"a\n" +
 	"\x14PauseScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"E\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"E\n" +
 	"\x15PauseScheduleResponse\x12\x1f\n" +
 	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
 	"\t_replayed\"J\n" +
@@ -2453,6 +2590,15 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\"F\n" +
 	"\x16ResumeScheduleResponse\x12\x1f\n" +
+	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
+	"\t_replayed\"\x9c\x01\n" +
+	"\x1aAcknowledgeScheduleRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x123\n" +
+	"\aseen_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06seenAt\"K\n" +
+	"\x1bAcknowledgeScheduleResponse\x12\x1f\n" +
 	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
 	"\t_replayed\"K\n" +
 	"\x16TriggerScheduleRequest\x12\x12\n" +
@@ -2503,13 +2649,14 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"request_id\x18\x02 \x01(\tR\trequestId\"F\n" +
 	"\x16DeleteScheduleResponse\x12\x1f\n" +
 	"\breplayed\x18\x01 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed2\xb2\x06\n" +
+	"\t_replayed2\x9a\a\n" +
 	"\x0fScheduleService\x12N\n" +
 	"\vPutSchedule\x12\x1e.rowlock.v1.PutScheduleRequest\x1a\x1f.rowlock.v1.PutScheduleResponse\x12N\n" +
 	"\vGetSchedule\x12\x1e.rowlock.v1.GetScheduleRequest\x1a\x1f.rowlock.v1.GetScheduleResponse\x12T\n" +
 	"\rListSchedules\x12 .rowlock.v1.ListSchedulesRequest\x1a!.rowlock.v1.ListSchedulesResponse\x12T\n" +
 	"\rPauseSchedule\x12 .rowlock.v1.PauseScheduleRequest\x1a!.rowlock.v1.PauseScheduleResponse\x12W\n" +
-	"\x0eResumeSchedule\x12!.rowlock.v1.ResumeScheduleRequest\x1a\".rowlock.v1.ResumeScheduleResponse\x12Z\n" +
+	"\x0eResumeSchedule\x12!.rowlock.v1.ResumeScheduleRequest\x1a\".rowlock.v1.ResumeScheduleResponse\x12f\n" +
+	"\x13AcknowledgeSchedule\x12&.rowlock.v1.AcknowledgeScheduleRequest\x1a'.rowlock.v1.AcknowledgeScheduleResponse\x12Z\n" +
 	"\x0fTriggerSchedule\x12\".rowlock.v1.TriggerScheduleRequest\x1a#.rowlock.v1.TriggerScheduleResponse\x12]\n" +
 	"\x10BackfillSchedule\x12#.rowlock.v1.BackfillScheduleRequest\x1a$.rowlock.v1.BackfillScheduleResponse\x12f\n" +
 	"\x13ListScheduleHistory\x12&.rowlock.v1.ListScheduleHistoryRequest\x1a'.rowlock.v1.ListScheduleHistoryResponse\x12W\n" +
@@ -2528,7 +2675,7 @@ func file_rpc_rowlockv1_schedule_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_schedule_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_rpc_rowlockv1_schedule_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_rpc_rowlockv1_schedule_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_rpc_rowlockv1_schedule_proto_goTypes = []any{
 	(Misfire_Policy)(0),                 // 0: rowlock.v1.Misfire.Policy
 	(Overlap_Policy)(0),                 // 1: rowlock.v1.Overlap.Policy
@@ -2549,94 +2696,99 @@ var file_rpc_rowlockv1_schedule_proto_goTypes = []any{
 	(*PauseScheduleResponse)(nil),       // 16: rowlock.v1.PauseScheduleResponse
 	(*ResumeScheduleRequest)(nil),       // 17: rowlock.v1.ResumeScheduleRequest
 	(*ResumeScheduleResponse)(nil),      // 18: rowlock.v1.ResumeScheduleResponse
-	(*TriggerScheduleRequest)(nil),      // 19: rowlock.v1.TriggerScheduleRequest
-	(*TriggerScheduleResponse)(nil),     // 20: rowlock.v1.TriggerScheduleResponse
-	(*BackfillScheduleRequest)(nil),     // 21: rowlock.v1.BackfillScheduleRequest
-	(*BackfillScheduleResponse)(nil),    // 22: rowlock.v1.BackfillScheduleResponse
-	(*BackfillResult)(nil),              // 23: rowlock.v1.BackfillResult
-	(*ListScheduleHistoryRequest)(nil),  // 24: rowlock.v1.ListScheduleHistoryRequest
-	(*ListScheduleHistoryResponse)(nil), // 25: rowlock.v1.ListScheduleHistoryResponse
-	(*DeleteScheduleRequest)(nil),       // 26: rowlock.v1.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),      // 27: rowlock.v1.DeleteScheduleResponse
-	(*timestamppb.Timestamp)(nil),       // 28: google.protobuf.Timestamp
-	(*NewTask)(nil),                     // 29: rowlock.v1.NewTask
-	(*ScheduleHealth)(nil),              // 30: rowlock.v1.ScheduleHealth
-	(*Lag)(nil),                         // 31: rowlock.v1.Lag
-	(*Status)(nil),                      // 32: rowlock.v1.Status
+	(*AcknowledgeScheduleRequest)(nil),  // 19: rowlock.v1.AcknowledgeScheduleRequest
+	(*AcknowledgeScheduleResponse)(nil), // 20: rowlock.v1.AcknowledgeScheduleResponse
+	(*TriggerScheduleRequest)(nil),      // 21: rowlock.v1.TriggerScheduleRequest
+	(*TriggerScheduleResponse)(nil),     // 22: rowlock.v1.TriggerScheduleResponse
+	(*BackfillScheduleRequest)(nil),     // 23: rowlock.v1.BackfillScheduleRequest
+	(*BackfillScheduleResponse)(nil),    // 24: rowlock.v1.BackfillScheduleResponse
+	(*BackfillResult)(nil),              // 25: rowlock.v1.BackfillResult
+	(*ListScheduleHistoryRequest)(nil),  // 26: rowlock.v1.ListScheduleHistoryRequest
+	(*ListScheduleHistoryResponse)(nil), // 27: rowlock.v1.ListScheduleHistoryResponse
+	(*DeleteScheduleRequest)(nil),       // 28: rowlock.v1.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),      // 29: rowlock.v1.DeleteScheduleResponse
+	(*timestamppb.Timestamp)(nil),       // 30: google.protobuf.Timestamp
+	(*NewTask)(nil),                     // 31: rowlock.v1.NewTask
+	(*ScheduleHealth)(nil),              // 32: rowlock.v1.ScheduleHealth
+	(*Lag)(nil),                         // 33: rowlock.v1.Lag
+	(*Status)(nil),                      // 34: rowlock.v1.Status
 }
 var file_rpc_rowlockv1_schedule_proto_depIdxs = []int32{
-	28, // 0: rowlock.v1.ScheduleSpec.start_at:type_name -> google.protobuf.Timestamp
-	28, // 1: rowlock.v1.ScheduleSpec.end_at:type_name -> google.protobuf.Timestamp
+	30, // 0: rowlock.v1.ScheduleSpec.start_at:type_name -> google.protobuf.Timestamp
+	30, // 1: rowlock.v1.ScheduleSpec.end_at:type_name -> google.protobuf.Timestamp
 	0,  // 2: rowlock.v1.Misfire.policy:type_name -> rowlock.v1.Misfire.Policy
 	2,  // 3: rowlock.v1.Schedule.spec:type_name -> rowlock.v1.ScheduleSpec
-	29, // 4: rowlock.v1.Schedule.task:type_name -> rowlock.v1.NewTask
+	31, // 4: rowlock.v1.Schedule.task:type_name -> rowlock.v1.NewTask
 	3,  // 5: rowlock.v1.Schedule.misfire:type_name -> rowlock.v1.Misfire
 	1,  // 6: rowlock.v1.Schedule.overlap:type_name -> rowlock.v1.Overlap.Policy
-	28, // 7: rowlock.v1.Schedule.next_at:type_name -> google.protobuf.Timestamp
-	28, // 8: rowlock.v1.Schedule.next_due_at:type_name -> google.protobuf.Timestamp
-	28, // 9: rowlock.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
-	28, // 10: rowlock.v1.Schedule.queued_at:type_name -> google.protobuf.Timestamp
-	28, // 11: rowlock.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	28, // 12: rowlock.v1.Schedule.updated_at:type_name -> google.protobuf.Timestamp
+	30, // 7: rowlock.v1.Schedule.next_at:type_name -> google.protobuf.Timestamp
+	30, // 8: rowlock.v1.Schedule.next_due_at:type_name -> google.protobuf.Timestamp
+	30, // 9: rowlock.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
+	30, // 10: rowlock.v1.Schedule.queued_at:type_name -> google.protobuf.Timestamp
+	30, // 11: rowlock.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	30, // 12: rowlock.v1.Schedule.updated_at:type_name -> google.protobuf.Timestamp
 	6,  // 13: rowlock.v1.Schedule.workflow:type_name -> rowlock.v1.ScheduledWorkflow
 	7,  // 14: rowlock.v1.Schedule.batch:type_name -> rowlock.v1.ScheduledBatch
-	30, // 15: rowlock.v1.Schedule.health:type_name -> rowlock.v1.ScheduleHealth
-	29, // 16: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
-	29, // 17: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
-	29, // 18: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
-	29, // 19: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
-	29, // 20: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
-	28, // 21: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
-	28, // 22: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
+	32, // 15: rowlock.v1.Schedule.health:type_name -> rowlock.v1.ScheduleHealth
+	31, // 16: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
+	31, // 17: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
+	31, // 18: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
+	31, // 19: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
+	31, // 20: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
+	30, // 21: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
+	30, // 22: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
 	2,  // 23: rowlock.v1.PutScheduleRequest.spec:type_name -> rowlock.v1.ScheduleSpec
-	29, // 24: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
+	31, // 24: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
 	3,  // 25: rowlock.v1.PutScheduleRequest.misfire:type_name -> rowlock.v1.Misfire
 	1,  // 26: rowlock.v1.PutScheduleRequest.overlap:type_name -> rowlock.v1.Overlap.Policy
 	5,  // 27: rowlock.v1.PutScheduleRequest.schedule:type_name -> rowlock.v1.Schedule
 	6,  // 28: rowlock.v1.PutScheduleRequest.workflow:type_name -> rowlock.v1.ScheduledWorkflow
 	7,  // 29: rowlock.v1.PutScheduleRequest.batch:type_name -> rowlock.v1.ScheduledBatch
-	28, // 30: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
-	28, // 31: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
-	28, // 32: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
-	28, // 33: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
-	28, // 34: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
-	28, // 35: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
-	30, // 36: rowlock.v1.PutScheduleRequest.health:type_name -> rowlock.v1.ScheduleHealth
+	30, // 30: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
+	30, // 31: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
+	30, // 32: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
+	30, // 33: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
+	30, // 34: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
+	30, // 35: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
+	32, // 36: rowlock.v1.PutScheduleRequest.health:type_name -> rowlock.v1.ScheduleHealth
 	5,  // 37: rowlock.v1.PutScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
 	5,  // 38: rowlock.v1.GetScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
-	31, // 39: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
+	33, // 39: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
 	5,  // 40: rowlock.v1.ListSchedulesResponse.schedules:type_name -> rowlock.v1.Schedule
-	31, // 41: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
-	28, // 42: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
-	28, // 43: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
-	23, // 44: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
-	28, // 45: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
-	32, // 46: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
-	8,  // 47: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
-	31, // 48: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
-	9,  // 49: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
-	11, // 50: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
-	13, // 51: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
-	15, // 52: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
-	17, // 53: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
-	19, // 54: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
-	21, // 55: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
-	24, // 56: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
-	26, // 57: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
-	10, // 58: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
-	12, // 59: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
-	14, // 60: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
-	16, // 61: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
-	18, // 62: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
-	20, // 63: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
-	22, // 64: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
-	25, // 65: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
-	27, // 66: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
-	58, // [58:67] is the sub-list for method output_type
-	49, // [49:58] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	33, // 41: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
+	30, // 42: rowlock.v1.AcknowledgeScheduleRequest.seen_at:type_name -> google.protobuf.Timestamp
+	30, // 43: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
+	30, // 44: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
+	25, // 45: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
+	30, // 46: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
+	34, // 47: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
+	8,  // 48: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
+	33, // 49: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
+	9,  // 50: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
+	11, // 51: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
+	13, // 52: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
+	15, // 53: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
+	17, // 54: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
+	19, // 55: rowlock.v1.ScheduleService.AcknowledgeSchedule:input_type -> rowlock.v1.AcknowledgeScheduleRequest
+	21, // 56: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
+	23, // 57: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
+	26, // 58: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
+	28, // 59: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
+	10, // 60: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
+	12, // 61: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
+	14, // 62: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
+	16, // 63: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
+	18, // 64: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
+	20, // 65: rowlock.v1.ScheduleService.AcknowledgeSchedule:output_type -> rowlock.v1.AcknowledgeScheduleResponse
+	22, // 66: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
+	24, // 67: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
+	27, // 68: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
+	29, // 69: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
+	60, // [60:70] is the sub-list for method output_type
+	50, // [50:60] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_schedule_proto_init() }
@@ -2652,14 +2804,15 @@ func file_rpc_rowlockv1_schedule_proto_init() {
 	file_rpc_rowlockv1_schedule_proto_msgTypes[16].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[18].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[20].OneofWrappers = []any{}
-	file_rpc_rowlockv1_schedule_proto_msgTypes[25].OneofWrappers = []any{}
+	file_rpc_rowlockv1_schedule_proto_msgTypes[22].OneofWrappers = []any{}
+	file_rpc_rowlockv1_schedule_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_schedule_proto_rawDesc), len(file_rpc_rowlockv1_schedule_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	ScheduleService_ListSchedules_FullMethodName       = "/rowlock.v1.ScheduleService/ListSchedules"
 	ScheduleService_PauseSchedule_FullMethodName       = "/rowlock.v1.ScheduleService/PauseSchedule"
 	ScheduleService_ResumeSchedule_FullMethodName      = "/rowlock.v1.ScheduleService/ResumeSchedule"
+	ScheduleService_AcknowledgeSchedule_FullMethodName = "/rowlock.v1.ScheduleService/AcknowledgeSchedule"
 	ScheduleService_TriggerSchedule_FullMethodName     = "/rowlock.v1.ScheduleService/TriggerSchedule"
 	ScheduleService_BackfillSchedule_FullMethodName    = "/rowlock.v1.ScheduleService/BackfillSchedule"
 	ScheduleService_ListScheduleHistory_FullMethodName = "/rowlock.v1.ScheduleService/ListScheduleHistory"
@@ -46,6 +47,9 @@ type ScheduleServiceClient interface {
 	// waiting for its jitter is recorded as skipped.
 	PauseSchedule(ctx context.Context, in *PauseScheduleRequest, opts ...grpc.CallOption) (*PauseScheduleResponse, error)
 	ResumeSchedule(ctx context.Context, in *ResumeScheduleRequest, opts ...grpc.CallOption) (*ResumeScheduleResponse, error)
+	// AcknowledgeSchedule stops the alerts of an unhealthy schedule until its next problem. The verdict does not change. It does nothing if
+	// the schedule is healthy or already acknowledged. It requires feature level 9.
+	AcknowledgeSchedule(ctx context.Context, in *AcknowledgeScheduleRequest, opts ...grpc.CallOption) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(ctx context.Context, in *TriggerScheduleRequest, opts ...grpc.CallOption) (*TriggerScheduleResponse, error)
 	// BackfillSchedule enqueues the tasks of past ticks, ignoring the overlap policy.
@@ -114,6 +118,16 @@ func (c *scheduleServiceClient) ResumeSchedule(ctx context.Context, in *ResumeSc
 	return out, nil
 }
 
+func (c *scheduleServiceClient) AcknowledgeSchedule(ctx context.Context, in *AcknowledgeScheduleRequest, opts ...grpc.CallOption) (*AcknowledgeScheduleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcknowledgeScheduleResponse)
+	err := c.cc.Invoke(ctx, ScheduleService_AcknowledgeSchedule_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *scheduleServiceClient) TriggerSchedule(ctx context.Context, in *TriggerScheduleRequest, opts ...grpc.CallOption) (*TriggerScheduleResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TriggerScheduleResponse)
@@ -170,6 +184,9 @@ type ScheduleServiceServer interface {
 	// waiting for its jitter is recorded as skipped.
 	PauseSchedule(context.Context, *PauseScheduleRequest) (*PauseScheduleResponse, error)
 	ResumeSchedule(context.Context, *ResumeScheduleRequest) (*ResumeScheduleResponse, error)
+	// AcknowledgeSchedule stops the alerts of an unhealthy schedule until its next problem. The verdict does not change. It does nothing if
+	// the schedule is healthy or already acknowledged. It requires feature level 9.
+	AcknowledgeSchedule(context.Context, *AcknowledgeScheduleRequest) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(context.Context, *TriggerScheduleRequest) (*TriggerScheduleResponse, error)
 	// BackfillSchedule enqueues the tasks of past ticks, ignoring the overlap policy.
@@ -202,6 +219,9 @@ func (UnimplementedScheduleServiceServer) PauseSchedule(context.Context, *PauseS
 }
 func (UnimplementedScheduleServiceServer) ResumeSchedule(context.Context, *ResumeScheduleRequest) (*ResumeScheduleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResumeSchedule not implemented")
+}
+func (UnimplementedScheduleServiceServer) AcknowledgeSchedule(context.Context, *AcknowledgeScheduleRequest) (*AcknowledgeScheduleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcknowledgeSchedule not implemented")
 }
 func (UnimplementedScheduleServiceServer) TriggerSchedule(context.Context, *TriggerScheduleRequest) (*TriggerScheduleResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TriggerSchedule not implemented")
@@ -326,6 +346,24 @@ func _ScheduleService_ResumeSchedule_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ScheduleService_AcknowledgeSchedule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcknowledgeScheduleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ScheduleServiceServer).AcknowledgeSchedule(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ScheduleService_AcknowledgeSchedule_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ScheduleServiceServer).AcknowledgeSchedule(ctx, req.(*AcknowledgeScheduleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ScheduleService_TriggerSchedule_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TriggerScheduleRequest)
 	if err := dec(in); err != nil {
@@ -424,6 +462,10 @@ var ScheduleService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResumeSchedule",
 			Handler:    _ScheduleService_ResumeSchedule_Handler,
+		},
+		{
+			MethodName: "AcknowledgeSchedule",
+			Handler:    _ScheduleService_AcknowledgeSchedule_Handler,
 		},
 		{
 			MethodName: "TriggerSchedule",

@@ -74,6 +74,12 @@ var fates = []fate{
 	}},
 	{name: "cancel", every: daily, deadline: time.Minute, play: func(j *job) { j.cancel(j.once(takes(time.Hour))) }},
 	{name: "quick-retry", every: anyPeriod, overlap: keepsRuns, play: func(j *job) { j.once(failsFor(5 * time.Second)) }},
+	{name: "late-failure-quick-retry", every: daily, play: func(j *job) {
+		j.once(func(ctx context.Context, task *worker.RawTask) error {
+			_ = takes(90*time.Second)(ctx, task)
+			return failsFor(25*time.Second)(ctx, task)
+		})
+	}},
 	{name: "own-snooze", every: daily, play: func(j *job) {
 		j.once(func(context.Context, *worker.RawTask) error { return worker.Snooze(3 * time.Minute) })
 	}},

@@ -277,7 +277,11 @@ func TestDashboard(t *testing.T) {
 		b.see(t, "Enqueued "+want+" runs")
 		b.until(t, "them in the history", `[...document.querySelectorAll("tbody tr")].filter((r) => r.innerText.includes("backfill")).length === `+want)
 		b.click(t, "Pause")
-		b.see(t, "The schedule is paused")
+		b.fill(t, "Reason", "the ledger is closed")
+		b.confirm(t, "Pause")
+		b.see(t, "The schedule is paused (the ledger is closed)")
+		b.visit(t, "#/schedules?health=paused")
+		b.see(t, "the ledger is closed")
 		b.quiet(t)
 	})
 

@@ -315,3 +315,37 @@ func TestDeadlinesAndScheduleAlerts(t *testing.T) {
 	s.expectAPI(t, "alerts", "r.alerts[0].omit_output", "true")
 	s.quiet(t)
 }
+
+// TestAcknowledgeSchedule lets a schedule fail again while the dialog shows its first failure.
+func TestAcknowledgeSchedule(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	startWorker(t, s.client, worker.Config{Queues: map[string]int{"books": 1}}, handlers{
+		worker.AnyKind: func(context.Context, *worker.RawTask) error {
+			return worker.Permanent(errors.New("the bank is closed"))
+		},
+	})
+	_, err := s.client.Schedules().Put(t.Context(), "payroll", nightly(0), args("pay"), client.TaskOptions(client.Queue("books")))
+	must(t, err)
+	fail := func() {
+		id, err := s.client.Schedules().Trigger(t.Context(), "payroll")
+		must(t, err)
+		eventually(t, "the run has failed", func() bool {
+			info, err := s.client.Schedules().Get(t.Context(), "payroll")
+			return err == nil && info.Health.Unhealthy && info.Health.TaskID == id
+		})
+	}
+	fail()
+	s.visit(t, "#/schedules")
+	s.click(t, "Acknowledge payroll")
+	s.see(t, "until its next failure")
+	fail()
+	s.confirm(t, "Acknowledge")
+	s.see(t, "has a newer problem")
+	s.visit(t, "#/schedules/payroll")
+	s.click(t, "Acknowledge")
+	s.fill(t, "Reason", "paid by hand")
+	s.accessible(t)
+	s.confirm(t, "Acknowledge")
+	s.see(t, "It was acknowledged (paid by hand)")
+}

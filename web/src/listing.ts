@@ -1,4 +1,4 @@
-// Lists of workflows, batches and schedules. The API cannot filter them, so a search reads their pages.
+// Lists of workflows, batches and schedules. The API cannot search them, so a search reads their pages.
 
 import { useState } from "preact/hooks";
 import { get, type Result } from "./api";
@@ -14,25 +14,27 @@ interface Options<Item> {
   match?: (item: Item) => boolean;
   /** Shows the API's last item first. */
   reversed?: boolean;
+  /** The filter that the server applies to schedules. */
+  filter?: { paused: boolean };
 }
 
 /** Follows the first page live. The other pages are polled, and only if they are needed. */
 export function useListing<R extends ListRoute, Item>(route: R, itemsOf: (page: Result<"get", R>) => Item[], options: Options<Item>) {
-  const { match, reversed } = options;
+  const { match, reversed, filter } = options;
   const [limit, setLimit] = useState(pageSize);
-  const first = useGet(route as ListRoute, { limit: pageSize });
+  const first = useGet(route as ListRoute, { limit: pageSize, ...filter });
   const needsAll = Boolean(first.data?.next_cursor) && (match !== undefined || reversed || limit > pageSize);
   const readAll = async (signal: AbortSignal) => {
     const items: Item[] = [];
     let cursor = "";
     for (let pages = 0; pages === 0 || (cursor && pages < maxPages); pages++) {
-      const page = await get(route as ListRoute, { limit: 1000, cursor }, signal);
+      const page = await get(route as ListRoute, { limit: 1000, cursor, ...filter }, signal);
       items.push(...itemsOf(page as Result<"get", R>));
       cursor = page.next_cursor;
     }
     return { items, next_cursor: cursor };
   };
-  const all = usePoll(needsAll ? ["listing", route] : null, readAll, { every: 10_000, keep: 60_000 });
+  const all = usePoll(needsAll ? ["listing", route, filter] : null, readAll, { every: 10_000, keep: 60_000 });
   // While a longer list loads, the first page stays. It must not pass for the result of a search.
   const read = needsAll && (all.data || match || reversed) ? all.data?.items : first.data && itemsOf(first.data as Result<"get", R>);
   const found = (reversed ? read?.toReversed() : read)?.filter(match ?? Boolean);

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -24,7 +25,7 @@ func Command(p *cli.Program) *cobra.Command {
 	cmd.AddCommand(
 		putCommand(p), setCommand(p), getCommand(p), listCommand(p), pauseCommand(p), resumeCommand(p),
 		triggerCommand(p), backfillCommand(p), historyCommand(p), deleteCommand(p), exportCommand(p), applyCommand(p),
-		importCommand(p),
+		importCommand(p), acknowledgeCommand(p),
 	)
 	return cmd
 }
@@ -88,18 +89,24 @@ func listCommand(p *cli.Program) *cobra.Command {
 	connect.PayloadKeys(cmd.Flags())
 	prefix := cmd.Flags().String("prefix", "", "filter by name prefix")
 	unhealthy := cmd.Flags().Bool("unhealthy", false, "list only schedules that are failing, overdue, blocked, stopped or without a worker")
+	paused := cmd.Flags().Bool("paused", false, "list only paused schedules, with who paused them and why")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		none := "No schedules: create one with 'rowlock schedule put'."
 		if *unhealthy {
 			none = "No unhealthy schedules."
 		}
+		rows := render.Schedules(p.Now())
+		if *paused {
+			none, rows = "No paused schedules.", render.PausedSchedules(p.Now())
+		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			rows := render.Schedules(p.Now())
 			return cli.List(p, page, out, rows, none, func(limit uint32, cursor string) ([]render.Schedule, cli.PageAnswer, error) {
 				resp, err := c.ScheduleAPI.ListSchedules(ctx, &rowlockv1.ListSchedulesRequest{
-					Limit: limit, Cursor: cursor, Stale: page.Stale, Prefix: *prefix, Unhealthy: *unhealthy,
+					Limit: limit, Cursor: cursor, Stale: page.Stale, Prefix: *prefix, Unhealthy: *unhealthy, Paused: *paused,
 				})
-				return render.NewSchedules(resp.GetSchedules()), resp, err
+				list := render.NewSchedules(resp.GetSchedules())
+				list = slices.DeleteFunc(list, func(s render.Schedule) bool { return *paused && !s.Paused }) // older servers ignore the filter
+				return list, resp, err
 			})
 		})
 	}
@@ -159,7 +166,7 @@ func pauseCommand(p *cli.Program) *cobra.Command {
 	return scheduleChange(p, &cobra.Command{
 		Use:     "pause NAME",
 		Short:   "Pause a schedule; ticks during the pause are ignored",
-		Example: "  rowlock schedule pause nightly",
+		Example: "  rowlock schedule pause nightly --reason 'the warehouse is being migrated'",
 	}, func(ctx context.Context, c *cli.Connection, name string) error {
 		_, err := c.ScheduleAPI.PauseSchedule(ctx, &rowlockv1.PauseScheduleRequest{Name: name, RequestId: cli.NewRequestID()})
 		return err

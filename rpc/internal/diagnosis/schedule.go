@@ -22,6 +22,10 @@ type finding struct {
 	since           task.Time
 	until           task.Time // when a success ended the problem, or 0
 	early           bool      // the run still has time, so this is only a remark
+	// began is when the problem last got worse, by a failure, a lost tick or a missed deadline. stuckAt is when a run had been unable to
+	// reach its handler for a minute, as this member measured it, or 0. An acknowledgement is compared with both.
+	began, stuckAt task.Time
+	fingerprint    string // of the task's error; see Watch.Examine
 }
 
 func findingOf(verdict string, id task.ID, format string, args ...any) *finding {
@@ -36,12 +40,12 @@ func problemOf(verdict string, since task.Time, id task.ID, cause string, effect
 	if len(effects) > 0 {
 		cause += " (" + strings.Join(effects, "; ") + ")"
 	}
-	return &finding{verdict: verdict, task: id, since: since, reason: cause + "."}
+	return &finding{verdict: verdict, task: id, since: since, began: since, reason: cause + "."}
 }
 
 // scheduleExam examines one schedule. The schedule is unhealthy for these causes and no others:
 //
-//   - A run failed or missed its deadline, or has a failed attempt after its first minute.
+//   - A run failed or missed its deadline, or has been retrying for a minute; see overdueRetry.
 //   - A tick was lost, and no run started within a minute of it.
 //   - A run has not reached its handler for a minute, and does not merely wait for busy workers or a limit.
 //
@@ -51,6 +55,7 @@ type scheduleExam struct {
 	*pastRuns
 	of       *task.Schedule
 	waits    *Waits
+	notes    task.ScheduleNotes
 	calendar *cron.Schedule // parsed on first use
 }
 
@@ -58,13 +63,14 @@ type scheduleExam struct {
 type ScheduleReport struct {
 	*pb.ScheduleHealth
 
-	problem *finding  // the main current problem, or else the one that ended last; may be nil
+	problem *finding  // the main current problem, or else the one that ended last, of those that are not acknowledged; may be nil
 	latest  task.Time // when the newest problem began
+	notes   task.ScheduleNotes
 }
 
 // Schedule determines a schedule's health.
 func (e *Examiner) Schedule(s *task.Schedule, waits *Waits) ScheduleReport {
-	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s, waits: waits}
+	x := scheduleExam{Examiner: e, pastRuns: e.past(s), of: s, waits: waits, notes: e.ScheduleNotes(s.Name)}
 	out := &pb.ScheduleHealth{UsualSeconds: message.Seconds(x.usual), RecentRuns: make([]*pb.ScheduleRun, len(x.periods))}
 	for i := range x.periods {
 		p := &x.periods[i]
@@ -79,31 +85,49 @@ func (e *Examiner) Schedule(s *task.Schedule, waits *Waits) ScheduleReport {
 		out.LastSuccess = x.view(&period{Run: x.success}, e.now)
 	}
 	out.Slow = out.GetLastRun().GetSlow() || x.isSlow(&x.oldest, e.now)
-	var current, early, ended *finding
-	var latest task.Time
+	return x.report(out)
+}
+
+// report adds the verdict to a schedule's health. A problem that is not acknowledged takes precedence over those that are.
+func (x *scheduleExam) report(out *pb.ScheduleHealth) ScheduleReport {
+	var current, acknowledged, early, ended *finding
+	var latest, began task.Time
 	for _, f := range x.problems() {
-		switch {
-		case f.early:
+		if f.early {
 			early = cmp.Or(early, f)
+			continue
+		}
+		began = max(began, f.began, f.stuckAt)
+		switch {
+		case f.isAcknowledged(&x.notes):
+			if f.until == 0 {
+				acknowledged = cmp.Or(acknowledged, f)
+			}
 			continue
 		case f.until == 0:
 			current = cmp.Or(current, f)
 		case ended == nil || f.until > ended.until:
 			ended = f
 		}
-		latest = max(latest, f.since)
+		latest = max(latest, f.since, x.notes.Through+1)
 	}
-	f := current
-	if f == nil {
+	f := cmp.Or(current, acknowledged)
+	if f != nil {
+		out.Unhealthy, out.LatestProblemAt = true, message.Timestamp(began)
+	} else {
 		if f = x.noProblem(); early != nil {
 			f.task, f.reason = early.task, f.reason+" "+early.reason
 		}
 	}
-	out.Verdict, out.Reason, out.Unhealthy, out.Since = f.verdict, f.reason, current != nil, message.Timestamp(f.since)
+	out.Verdict, out.Reason, out.Since, out.Pause = f.verdict, f.reason, message.Timestamp(f.since), viewNote(&x.notes.Pause)
+	if f == acknowledged {
+		out.Acknowledgement = viewNote(&x.notes.Acknowledgement)
+		out.Reason += " " + noteText("It was acknowledged", &x.notes.Acknowledgement) + "."
+	}
 	if f.task != 0 {
 		out.TaskId = f.task.String()
 	}
-	return ScheduleReport{ScheduleHealth: out, problem: cmp.Or(current, ended), latest: latest}
+	return ScheduleReport{ScheduleHealth: out, problem: cmp.Or(current, ended), latest: latest, notes: x.notes}
 }
 
 // problems judges each run and tick on its own, so that none hides another. The result is in the order of verdicts in health.proto.
@@ -142,11 +166,18 @@ func (x *scheduleExam) age(run *task.Run, at task.Time) task.Duration {
 
 // isLate reports whether a run's deadline had passed at the given time.
 func (x *scheduleExam) isLate(run *task.Run, at task.Time) bool {
-	if deadline := x.of.Policy.Deadline; deadline != 0 {
-		return at-cmp.Or(run.Nominal, run.Created) > deadline
+	if x.of.Policy.Deadline == 0 && x.age(run, at) <= usualWait { // most runs need no calendar
+		return false
 	}
-	over := x.age(run, at) - usualWait
-	return over > 0 && over > x.interval(run.Nominal)
+	return at > x.deadlineOf(run)
+}
+
+// deadlineOf returns the time after which a run is late.
+func (x *scheduleExam) deadlineOf(run *task.Run) task.Time {
+	if deadline := x.of.Policy.Deadline; deadline != 0 {
+		return cmp.Or(run.Nominal, run.Created) + deadline
+	}
+	return run.Created + x.of.Template.Delay + usualWait + x.interval(run.Nominal)
 }
 
 // tickAfter returns the schedule's first tick after a time, or 0 if there is none or its expression cannot be evaluated.
@@ -175,11 +206,12 @@ func (x *scheduleExam) interval(nominal task.Time) task.Duration {
 
 // judgeOpen judges an unfinished run.
 func (x *scheduleExam) judgeOpen(run *period) *finding {
-	held, failed := x.obstacle(&run.tasks), cmp.Or(run.tasks.Dead, run.tasks.Retrying)
+	retrying, retryDue := x.overdueRetry(run)
+	held, failed := x.obstacle(&run.tasks), cmp.Or(run.tasks.Dead, retrying, run.tasks.Retrying)
 	pastFirstMinute := x.age(&run.Run, x.now) >= usualWait
 	stuck := held != nil && pastFirstMinute && x.now-x.waits.heldSince(run) >= usualWait
 	late := x.isLate(&run.Run, x.now)
-	due := late || run.tasks.Dead != 0 || x.of.Policy.Deadline == 0 && (stuck || failed != 0 && pastFirstMinute)
+	due := late || run.tasks.Dead != 0 || x.of.Policy.Deadline == 0 && (stuck || retrying != 0)
 	var effects []string
 	if blocked := x.blockedTicks(); blocked != "" && run.ID == x.oldest.ID {
 		effects = append(effects, blocked)
@@ -195,11 +227,18 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	if len(effects) > 0 && held.verdict != verdictNoWorker {
 		held.verdict = verdictBlocked
 	}
+	began := max(run.Nominal, run.tasks.LastFailure)
 	if late {
-		effects = append(effects, "the deadline has passed")
+		effects, began = append(effects, "the deadline has passed"), max(began, x.deadlineOf(&run.Run))
 	}
 	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
-	f.early = !due
+	f.early, f.began = !due, began
+	if x.of.Policy.Deadline == 0 {
+		f.began = max(began, retryDue)
+		if stuck {
+			f.stuckAt = x.waits.heldSince(run) + usualWait
+		}
+	}
 	return f
 }
 
@@ -237,6 +276,7 @@ func (x *scheduleExam) judgeEnded(run *task.Run) (f *finding) {
 		return nil // it was judged while it was open or a dead letter, and its repair must not alert again
 	default:
 		f = problemOf(verdictOverdue, run.Nominal, 0, "A run took "+spanText(run.Ended-run.Created), "it succeeded after its deadline")
+		f.began = x.deadlineOf(run)
 	}
 	f.until = until
 	return f
@@ -272,23 +312,25 @@ func (x *scheduleExam) judgeSuperseded(run *task.Run) *finding {
 		held = cmp.Or(x.obstacle(&x.oldest.tasks), held)
 	}
 	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, "the deadline has passed")
-	f.until = until
+	f.until, f.began = until, x.deadlineOf(&waiting)
 	return f
 }
 
 // failure explains a run that ended as a dead letter.
 func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string) *finding {
-	id := run.ID
+	id, tasks := run.ID, x.RunTasks(run.ID, run.Group)
 	if run.Group != task.NoGroup {
-		id = x.RunTasks(run.ID, run.Group).Dead
+		id = tasks.Dead
 	}
 	t := x.liveTask(id)
+	f := problemOf(verdict, run.Ended, id, failureCause(t), effects...)
 	if t.Queue = cmp.Or(t.OriginQueue, t.Queue); t.Reason == task.ReasonExpired && verdict == verdictFailing {
 		if why := x.noWorker(t); why != nil {
-			return problemOf(verdictNoWorker, run.Ended, id, causeOf(why), "its time to live expired")
+			f = problemOf(verdictNoWorker, run.Ended, id, causeOf(why), "its time to live expired")
 		}
 	}
-	return problemOf(verdict, run.Ended, id, failureCause(t), effects...)
+	f.began = max(run.Ended, tasks.LastFailure) // the dead letter may have been retried, and failed again
+	return f
 }
 
 // nextSuccess returns the first time, from the given time on, at which the run id or a later run succeeded. It returns 0 if none has.
@@ -309,7 +351,7 @@ func (x *scheduleExam) noProblem() *finding {
 	}
 	switch {
 	case x.of.Paused:
-		return findingOf(verdictPaused, 0, "The schedule is paused")
+		return findingOf(verdictPaused, 0, "%s", noteText("The schedule is paused", &x.notes.Pause))
 	case x.of.Next == 0 && !x.oldest.open:
 		return findingOf(verdictFinished, 0, "The schedule has no more ticks")
 	case last.ID == 0 && x.of.LedgerFirst > 1:

@@ -28,7 +28,9 @@ func (x *scheduleExam) judgeUnfired() *finding {
 	} else if due < x.of.Due {
 		cause = "A quota has delayed the ticks"
 	}
-	return problemOf(verdictOverdue, x.of.Next, 0, cause, "a tick has not fired")
+	f := problemOf(verdictOverdue, x.of.Next, 0, cause, "a tick has not fired")
+	f.began = due + max(x.of.Policy.Grace, usualWait)
+	return f
 }
 
 // judgeLost judges the series x.periods[i]. It is a problem if no run started within a minute before or after one of its lost ticks.
@@ -61,6 +63,7 @@ func (x *scheduleExam) judgeLost(i int) *finding {
 	if e.Outcome == task.TickMissed {
 		f = problemOf(verdictOverdue, p.firstLoss, 0, "The cluster missed "+CountOf(p.lost, "tick")+", which the misfire policy does not fire late")
 	}
+	f.began = max(tick+usualWait, last, e.Nominal+e.Late)
 	f.until = x.nextSuccess(0, e.Nominal+e.Late)
 	if f.until == 0 && after.ID != 0 { // a rewind corrects the times of runs, but not those in the ledger
 		f.until = x.nextSuccess(after.ID, 0)

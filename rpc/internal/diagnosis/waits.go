@@ -60,6 +60,8 @@ type waitSample struct {
 	at   task.Time
 	led  task.Time             // since when the member has known a leader
 	held map[task.ID]task.Time // by run with an obstacle, the time of the last sample without one
+	// postponed has, by task whose retry has been postponed, the time of the failure.
+	postponed map[task.ID]task.Time
 }
 
 // NewWaits returns a Waits that counts from now.
@@ -85,7 +87,7 @@ func (w *Waits) Run(ctx context.Context) {
 
 func (w *Waits) sample(ctx context.Context) {
 	last, now := w.last.Load(), w.now()
-	next := &waitSample{at: now.UnixMicro(), led: min(last.led, now.UnixMicro()), held: map[task.ID]task.Time{}}
+	next := &waitSample{at: now.UnixMicro(), led: min(last.led, now.UnixMicro()), held: map[task.ID]task.Time{}, postponed: map[task.ID]task.Time{}}
 	if w.node.Status().LeaderID == "" {
 		next.led = next.at
 	}
@@ -95,14 +97,20 @@ func (w *Waits) sample(ctx context.Context) {
 		err := w.node.Read(ctx, true, func(v *raftfsm.View) error {
 			exam := NewExaminer(v, w.node.Sessions(), now, func(string) bool { return false })
 			for _, run := range page {
-				if tasks := v.RunTasks(run.ID, run.Group); exam.obstacle(&tasks) != nil {
+				tasks := v.RunTasks(run.ID, run.Group)
+				for i := range tasks.Retries {
+					if r := &tasks.Retries[i]; isPostponed(r) || w.wasPostponed(r) {
+						next.postponed[r.ID] = r.FailedAt
+					}
+				}
+				if exam.obstacle(&tasks) != nil {
 					next.held[run.ID] = min(cmp.Or(last.held[run.ID], last.at), next.at) // the time may have been rewound
 				}
 			}
 			return ctx.Err()
 		})
 		if err != nil { // an incomplete sample would restart the waits
-			next.at, next.held = last.at, last.held
+			next.at, next.held, next.postponed = last.at, last.held, last.postponed
 			break
 		}
 	}
@@ -114,6 +122,12 @@ func (w *Waits) heldSince(run *period) task.Time {
 	last := w.last.Load()
 	since := cmp.Or(last.held[run.ID], last.at)
 	return min(since, cmp.Or(run.tasks.Unreached.Since, since)) // the run seems to have no obstacle while a worker tries again
+}
+
+// wasPostponed reports whether a sample has seen a task's retry postponed since its last failure. A running task does not show that.
+func (w *Waits) wasPostponed(r *task.RunRetry) bool {
+	at, ok := w.last.Load().postponed[r.ID]
+	return ok && at == r.FailedAt
 }
 
 func (w *Waits) ledSince() task.Time { return w.last.Load().led }

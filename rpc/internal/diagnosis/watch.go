@@ -31,7 +31,7 @@ type Watch struct {
 }
 
 // Examine calls visit for every schedule in this member's state, by name, with a report that quotes no errors. alerting is set while the
-// schedule is unhealthy, and for alert.ResolveDelay afterwards.
+// schedule is unhealthy, and for alert.ResolveDelay afterwards. A problem that is acknowledged does not count.
 func (w *Watch) Examine(ctx context.Context, visit func(s *task.Schedule, r *ScheduleReport, alerting bool)) (err error) {
 	now := w.Now()
 	recent := func(f *finding) bool { return f != nil && now.Sub(time.UnixMicro(f.until)).Abs() < alert.ResolveDelay } // time can be rewound
@@ -43,8 +43,11 @@ func (w *Watch) Examine(ctx context.Context, visit func(s *task.Schedule, r *Sch
 			page, exam := v.Schedules("", after, ExaminedAtOnce), NewExaminer(v, w.Node.Sessions(), now, func(string) bool { return false })
 			for i := range page {
 				report := exam.Schedule(&page[i], w.Waits)
+				if f := report.problem; f != nil && (f.verdict == verdictFailing || f.verdict == verdictBlocked || f.verdict == verdictStopped) {
+					f.fingerprint = exam.fingerprint(f.task)
+				}
 				w.share(page[i].ID, &report, now.UnixMicro())
-				visit(&page[i], &report, report.GetUnhealthy() || recent(report.problem))
+				visit(&page[i], &report, report.needsAttention() || recent(report.problem))
 				after = page[i].Name
 			}
 			more = len(page) == ExaminedAtOnce
@@ -54,30 +57,46 @@ func (w *Watch) Examine(ctx context.Context, visit func(s *task.Schedule, r *Sch
 	return err
 }
 
+func (r *ScheduleReport) needsAttention() bool {
+	return r.GetUnhealthy() && r.GetAcknowledgement() == nil
+}
+
+// fingerprint returns the fingerprint of a live task's last error, or "". It reveals nothing of the error, so it needs no permission.
+func (e *Examiner) fingerprint(id task.ID) string {
+	t, _ := e.Machine.Task(id)
+	if filter.LastError(&t) == "" {
+		return ""
+	}
+	return filter.Fingerprint(&t).String()
+}
+
 // share remembers a report's current problem, or else adds the remembered problem to the report as one that has ended.
 func (w *Watch) share(id task.ID, r *ScheduleReport, now task.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if r.GetUnhealthy() {
+	if r.needsAttention() {
 		if w.seen == nil {
 			w.seen = map[task.ID]finding{}
 		}
 		f := *r.problem
 		f.until = now
 		w.seen[id] = f
-	} else if f, ok := w.seen[id]; ok && (r.problem == nil || r.problem.until < f.until) {
+	} else if f, ok := w.seen[id]; ok && !f.isAcknowledged(&r.notes) && (r.problem == nil || r.problem.until < f.until) {
 		r.problem, r.latest = &f, max(r.latest, f.since)
 	}
 }
 
 // Unhealthy returns the schedules that have a problem, or had one among their recent runs.
 func (w *Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
-	err = w.Examine(ctx, func(s *task.Schedule, r *ScheduleReport, _ bool) {
+	err = w.Examine(ctx, func(s *task.Schedule, r *ScheduleReport, alerting bool) {
+		p := alert.ScheduleProblem{Name: s.Name, Through: r.notes.Through, Acknowledged: r.GetAcknowledgement() != nil && !alerting}
 		if f := r.problem; f != nil {
-			p := alert.ScheduleProblem{Name: s.Name, Verdict: f.verdict, Reason: f.reason, Queues: s.Queues(), Latest: r.latest, Until: f.until}
+			p.Verdict, p.Reason, p.Queues, p.Latest, p.Until, p.Fingerprint = f.verdict, f.reason, s.Queues(), r.latest, f.until, f.fingerprint
 			if f.task != 0 {
 				p.TaskID = f.task.String()
 			}
+		}
+		if r.problem != nil || p.Acknowledged {
 			problems = append(problems, p)
 		}
 	})

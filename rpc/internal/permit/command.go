@@ -96,6 +96,8 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 		refs.add(p.scheduleName(c.Name))
 	case *task.SetSchedulePaused:
 		refs.add(p.scheduleName(c.Name))
+	case *task.AcknowledgeSchedule:
+		refs.add(p.scheduleName(c.Name))
 	case *task.TriggerSchedule:
 		refs.add(p.scheduleName(c.Name))
 	case *task.BackfillSchedule:

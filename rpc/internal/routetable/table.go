@@ -60,6 +60,7 @@ var All = []Route{
 	{"POST", "/v1/schedules/{name}", "rowlock.v1.ScheduleService", "PutSchedule", true},
 	{"PUT", "/v1/schedules/{name}", "rowlock.v1.ScheduleService", "PutSchedule", true},
 	{"GET", "/v1/schedules/{name}/history", "rowlock.v1.ScheduleService", "ListScheduleHistory", false},
+	{"POST", "/v1/schedules/{name}:acknowledge", "rowlock.v1.ScheduleService", "AcknowledgeSchedule", true},
 	{"POST", "/v1/schedules/{name}:backfill", "rowlock.v1.ScheduleService", "BackfillSchedule", true},
 	{"POST", "/v1/schedules/{name}:delete", "rowlock.v1.ScheduleService", "DeleteSchedule", true},
 	{"POST", "/v1/schedules/{name}:pause", "rowlock.v1.ScheduleService", "PauseSchedule", true},

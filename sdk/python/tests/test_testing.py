@@ -377,7 +377,7 @@ class Fields(unittest.TestCase):
                 probe(message, name, "POST", path, wrap({name: 1}))
         # A new field is refused, and so fails this test: model it, or add it here.
         want = {
-            "GET /v1/schedules": "limit cursor unhealthy",
+            "GET /v1/schedules": "limit cursor unhealthy paused",
             "PUT /v1/schedules/x": "schedule",
             "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
             "POST /v1/tasks": "acked_below producer_id sequence",

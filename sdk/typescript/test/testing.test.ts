@@ -194,8 +194,9 @@ describe("the fields of the API", () => {
     }
     // A new field is refused, and so fails this test: model it, or add it here.
     assert.deepEqual(refused, {
-      "GET /schedules": "limit cursor unhealthy",
+      "GET /schedules": "limit cursor unhealthy paused",
       "PUT /schedules/x": "schedule",
+      "POST /schedules/x:pause": "reason",
       "GET /tasks": "limit cursor older_than_seconds worker_id where",
       "GET /tasks/x:wait": "omit_payload checkpoint after",
       "GET /tasks/x/steps": "after",

@@ -23,7 +23,7 @@ function conditions({ failure_rate, age_seconds, dead_letters, schedules }: Aler
 
 function describe({ condition, value, reason }: AlertCause): string {
   if (condition === "backup" || condition === "archive") return reason;
-  if (condition === "omitted") return "more causes than an alert can list";
+  if (condition === "omitted") return `${plural(value, "more cause")}. ${reason}`;
   if (condition === "failure_rate") return `failure rate ${percent(value)}`;
   if (condition === "clock_offset_seconds") return `clock off by ${duration(Math.abs(value))}`;
   if (condition === "time_ahead_seconds") return `time ahead by ${duration(value)}`;
@@ -110,7 +110,7 @@ function Row({ alert: a }: { alert: Alert }) {
       <td class="prose">
         {a.causes.length ? <Tag tone="bad">Firing</Tag> : <Tag>Not firing</Tag>}
         {a.causes.map((c) => (
-          <div key={c.queue + c.member + c.schedule + c.condition}>
+          <div key={c.queue + c.member + c.schedule + c.condition + c.reason}>
             <Cause of={c} />, <When at={c.since} />
           </div>
         ))}

@@ -1,6 +1,6 @@
-import { CalendarClock, History, Pause, Pencil, Play, Plus, Trash2 } from "lucide";
+import { CalendarClock, History, Pencil, Plus, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
-import { del, post } from "../api";
+import { del } from "../api";
 import { showTasks } from "../filter";
 import { count, duration, plural, quote } from "../format";
 import { Explanation, Finding, notReported, Verdict } from "../health/verdict";
@@ -11,6 +11,7 @@ import { backfill } from "../schedule/backfill";
 import { commandOf } from "../schedule/draft";
 import { editSchedule, misfires, newSchedule, overlaps } from "../schedule/form";
 import { ScheduleHistory } from "../schedule/history";
+import { AcknowledgeButton, PauseButton } from "../schedule/notes";
 import { describe } from "../schedule/preview";
 import { RunLegend, RunStrip, RunSummary } from "../schedule/runs";
 import { TriggerButton } from "../schedule/trigger";
@@ -18,7 +19,6 @@ import { useUnhealthySchedules } from "../schedule/unhealthy";
 import { zoneOf } from "../schedule/zone";
 import type { Schedule } from "../schema";
 import { dateTime, dayTime } from "../time";
-import { ActionButton } from "../ui/action";
 import { Button, Empty, Fact, Facts, Page, Panel, Pending, Tag, When } from "../ui/basics";
 import { Command } from "../ui/command";
 import { ask } from "../ui/dialog";
@@ -54,7 +54,7 @@ function Template({ of: s }: { of: Schedule }) {
 function Marks({ of: s }: { of: Schedule }) {
   return (
     <>
-      <Verdict of={s.health} /> {s.health?.slow && <Tag tone="warn">Slow</Tag>}{" "}
+      <Verdict of={s.health} /> {s.health?.slow && <Tag tone="warn">Slow</Tag>} {s.health?.acknowledgement && <Tag>Acknowledged</Tag>}
       {!s.health && (s.paused ? <Tag tone="warn">Paused</Tag> : s.ended && <Tag>Ended</Tag>)}
     </>
   );
@@ -62,16 +62,20 @@ function Marks({ of: s }: { of: Schedule }) {
 
 const pageSize = 100;
 
-/** Lists the unhealthy schedules, and then the others unless only is set. */
-function useSchedules(match: ((s: Schedule) => boolean) | undefined, only: boolean) {
+/** Lists the unhealthy schedules, and then the others unless only is set. With paused, it lists only the paused schedules. */
+function useSchedules(match: ((s: Schedule) => boolean) | undefined, only: boolean, paused: boolean) {
   const [limit, setLimit] = useState(pageSize);
-  const { items, error, ...footer } = useListing("schedules", (page) => page.schedules, { match: only ? undefined : match });
+  const { items, error, ...footer } = useListing("schedules", (page) => page.schedules, {
+    match: only ? undefined : match,
+    filter: paused ? { paused } : undefined,
+  });
   const found = useUnhealthySchedules();
   const live = new Map(items?.map((s) => [s.name, s]));
   const unhealthy = found.data?.schedules.map((s) => live.get(s.name) ?? s).filter(match ?? Boolean);
   const known = Boolean(found.data?.complete);
   const first = unhealthy?.slice(0, limit) ?? [];
   const common = { known, unhealthy: unhealthy?.length, error: error ?? found.error };
+  if (paused) return { ...common, ...footer, items: items?.filter((s) => s.paused) }; // an earlier version ignores the filter
   if (first.length < (unhealthy?.length ?? 0)) return { ...common, items: first, showMore: () => setLimit(limit + pageSize) };
   if (only) return { ...common, items: unhealthy };
   const listed = new Set(first.map((s) => s.name));
@@ -80,11 +84,11 @@ function useSchedules(match: ((s: Schedule) => boolean) | undefined, only: boole
 
 function All({ route }: { route: Route }) {
   const query = route.query.get("q") ?? "";
-  const match = query
-    ? (s: Schedule) => matchesWords(query, s.name, s.task?.queue, s.task?.kind, commandOf(s), s.workflow?.name, s.batch?.name)
-    : undefined;
   const only = route.query.get("health") === "unhealthy";
-  const { items, error, known, unhealthy = 0, ...footer } = useSchedules(match, only);
+  const paused = route.query.get("health") === "paused";
+  const found = (s: Schedule) => matchesWords(query, s.name, s.task?.queue, s.task?.kind, commandOf(s), s.workflow?.name, s.batch?.name);
+  const match = query ? found : undefined;
+  const { items, error, known, unhealthy = 0, ...footer } = useSchedules(match, only, paused);
   return (
     <Page
       title="Schedules"
@@ -100,11 +104,12 @@ function All({ route }: { route: Route }) {
       <div class="bar">
         <Tabs
           label="Health"
-          at={only ? "unhealthy" : ""}
+          at={only ? "unhealthy" : paused ? "paused" : ""}
           choose={(health) => setParams(route, { health })}
           of={[
             { id: "", name: "All" },
             { id: "unhealthy", name: "Unhealthy", count: known ? count(unhealthy) : "–" },
+            { id: "paused", name: "Paused" },
           ]}
         />
       </div>
@@ -114,6 +119,8 @@ function All({ route }: { route: Route }) {
         <p class="none">{known ? "No schedules are unhealthy." : notReported}</p>
       ) : items.length === 0 && match ? (
         <p class="none">No schedules match.</p>
+      ) : items.length === 0 && paused ? (
+        <p class="none">No schedules are paused.</p>
       ) : items.length === 0 ? (
         <Empty icon={CalendarClock} title="No schedules yet">
           <p>A schedule enqueues a task at the times that you specify.</p>
@@ -195,6 +202,7 @@ function Row({ of: s }: { of: Schedule }) {
       </td>
       <td>
         <div class="actions">
+          <AcknowledgeButton of={s} small />
           <TriggerButton of={s} small />
           <PauseButton of={s} small />
         </div>
@@ -217,26 +225,6 @@ function RecentRuns({ of: s }: { of: Schedule }) {
         <Fact name="Ticks not run">{h.lost_ticks > 0 && count(h.lost_ticks)}</Fact>
       </Facts>
     </Panel>
-  );
-}
-
-function PauseButton({ of: { name, paused, ended, task }, small = false }: { of: Schedule; small?: boolean }) {
-  const held = paused || ended !== "";
-  const label = held ? "Resume" : "Pause";
-  return (
-    <ActionButton
-      key={label}
-      needs={held ? "ResumeSchedule" : "PauseSchedule"}
-      queue={task?.queue}
-      small={small}
-      icon={held ? Play : Pause}
-      aria-label={small ? `${label} ${name}` : undefined}
-      title={small ? label : undefined}
-      run={(request_id) => post(held ? "schedules/{name}:resume" : "schedules/{name}:pause", { name, request_id })}
-      done={`${held ? "Resumed" : "Paused"} ${name}`}
-    >
-      {!small && label}
-    </ActionButton>
   );
 }
 
@@ -264,6 +252,7 @@ function One({ name }: { name: string }) {
       }
       actions={
         <>
+          <AcknowledgeButton of={s} />
           <TriggerButton of={s} />
           <Button needs="BackfillSchedule" queue={s.task?.queue} icon={History} onClick={() => backfill(s)}>
             Backfill
@@ -329,6 +318,8 @@ function One({ name }: { name: string }) {
               <Fact name="Enqueues">
                 <Template of={s} />
               </Fact>
+              <Fact name="Paused">{s.health?.pause && <When at={s.health.pause.at} />}</Fact>
+              <Fact name="Acknowledged">{s.health?.acknowledgement && <When at={s.health.acknowledgement.at} />}</Fact>
               <Fact name="Priority">{s.task?.priority}</Fact>
               <Fact name="Labels">{labels.length > 0 && labels.map((label) => <Tag key={label}>{label}</Tag>)}</Fact>
               <Fact name="On overlap">{overlaps[s.overlap]}</Fact>

@@ -1,0 +1,106 @@
+package task
+
+import "strings"
+
+// levelScheduleNotes is the feature level from which a schedule records who paused it, and can be acknowledged.
+const levelScheduleNotes = level9
+
+// MaxScheduleReason is how much of the reason for a pause or an acknowledgement a schedule keeps, in bytes.
+const MaxScheduleReason = 256
+
+// OperatorNote says who changed a schedule, when and why. The zero value means that this is unknown.
+type OperatorNote struct {
+	At         Time
+	By, Reason string
+}
+
+// ScheduleNotes is what operators have recorded about a schedule. It is not part of the definition, so PutSchedule keeps it.
+//
+// Invariant: only a paused schedule has a Pause, and Through is at most Acknowledgement.At.
+type ScheduleNotes struct {
+	Pause           OperatorNote
+	Acknowledgement OperatorNote
+	// Through is the time of the newest problem that was acknowledged, or 0.
+	Through Time
+}
+
+// AcknowledgeSchedule records that an operator knows of the problems that a schedule had up to a time. It affects only the reported health.
+// It does nothing if those problems are already acknowledged.
+type AcknowledgeSchedule struct {
+	Name    string
+	Through Time
+}
+
+// ScheduleNotes returns the notes of a schedule, or the zero value.
+func (m *Machine) ScheduleNotes(name string) ScheduleNotes {
+	if s, ok := m.schedules.byName[name]; ok {
+		return s.notes
+	}
+	return ScheduleNotes{}
+}
+
+// operatorNote returns the note for the current command.
+func (m *Machine) operatorNote() OperatorNote {
+	note := OperatorNote{At: m.now}
+	if m.action != nil {
+		note.By = strings.Clone(truncateText(m.action.Who, maxAuditText))
+		note.Reason = strings.Clone(truncateText(m.action.Reason, MaxScheduleReason))
+	}
+	return note
+}
+
+// notePause records who is pausing a schedule and why, if either is known.
+func (m *Machine) notePause(s *schedule) {
+	if note := m.operatorNote(); m.level >= levelScheduleNotes && (note.By != "" || note.Reason != "") {
+		s.notes.Pause = note
+		m.touchSchedule(s)
+	}
+}
+
+func (m *Machine) acknowledgeSchedule(c *AcknowledgeSchedule) Result {
+	s, ok := m.schedules.byName[c.Name]
+	if !ok {
+		return Result{Code: NoSuchSchedule}
+	}
+	through := min(c.Through, m.now) // a later time would cover failures that have yet to happen
+	if m.level >= levelScheduleNotes && through > s.notes.Through {
+		s.notes.Acknowledgement, s.notes.Through = m.operatorNote(), through
+		m.touchSchedule(s)
+	}
+	return Result{}
+}
+
+// rewind drops an acknowledgement that was made after the target of a rewind, because it would cover the failures until then.
+func (n *ScheduleNotes) rewind(w *timeRewind) {
+	if n.Acknowledgement.At > w.to {
+		n.Acknowledgement, n.Through = OperatorNote{}, 0
+	}
+	n.Pause.At = w.past(n.Pause.At)
+}
+
+func (n *ScheduleNotes) append(b []byte) []byte {
+	return appendInt(n.Acknowledgement.append(n.Pause.append(b)), n.Through)
+}
+
+func (n *ScheduleNotes) read(r *reader) {
+	n.Pause.read(r)
+	n.Acknowledgement.read(r)
+	n.Through = r.int()
+	if *n == (ScheduleNotes{}) { // the encoding must be canonical
+		r.fail()
+	}
+}
+
+func (n *OperatorNote) append(b []byte) []byte {
+	return appendBytes(appendBytes(appendInt(b, n.At), n.By), n.Reason)
+}
+
+func (n *OperatorNote) read(r *reader) {
+	n.At, n.By, n.Reason = r.int(), strings.Clone(r.string()), strings.Clone(r.string())
+}
+
+func (c *AcknowledgeSchedule) encode(b []byte) []byte {
+	return appendInt(appendBytes(b, c.Name), c.Through)
+}
+
+func (c *AcknowledgeSchedule) decode(r *reader) { c.Name, c.Through = r.string(), r.int() }
