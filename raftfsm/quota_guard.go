@@ -322,6 +322,7 @@ func (s *quotaShare) adds(d *task.QuotaNeed) task.QuotaUse {
 }
 
 func (r *quotaRequest) take(d *task.QuotaNeed) {
+	r.machine.MarkOutside(d)
 	for _, quota := range d.Quotas {
 		s := r.share(quota)
 		adds := s.adds(d)
@@ -379,6 +380,8 @@ func (r *quotaRequest) mayExceed(d *task.QuotaNeed, s *quotaShare, e task.QuotaE
 		return true
 	case d.Kind == task.NeedNew:
 		return false
+	case d.Kind == task.NeedTick: // the requests in flight may be from outside the quota
+		e.Used = e.UsedForTicks() + s.use.Of(e.Limit)
 	case d.Kind == task.NeedSignal:
 		e.Used += e.Asked
 	case d.Kind == task.NeedFollowUp: // a request of any size must eventually be admitted whole

@@ -145,6 +145,43 @@ func TestRunawayHandlerIsPaced(t *testing.T) {
 }
 
 // TestFollowUpsThatShareARequest sends the tasks of several handlers together, as the clients do.
+func TestFullQuotasThatFeedEachOtherDrain(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		const size = 50_000
+		other := map[string]string{"a.in": "b.out", "b.in": "a.out"}
+		for queue := range other {
+			for range 4 {
+				m.enqueue(&pb.NewTask{Queue: queue, Payload: make([]byte, size)})
+			}
+			m.setQuota(queue[:2]+"*", &pb.QuotaLimits{PayloadBytes: size})
+		}
+		refusals := 0
+		for range 4 {
+			for _, queue := range []string{"a.in", "b.in"} {
+				for round := 0; ; round++ {
+					if round == 100 {
+						t.Fatalf("the follow-up of a task in %s was refused for 50 minutes", queue)
+					}
+					l := m.leaseNext(m.session(queue))
+					if m.addFollowUp(l, other[queue], 3*size) == "" {
+						m.completeWith(l, nil)
+						break
+					}
+					refusals++
+					m.failWith(l, "refused")
+					if got := m.get(l.GetId()); got.GetAttempt() != 0 {
+						t.Fatalf("got %d attempts after a refusal, want 0", got.GetAttempt())
+					}
+					time.Sleep(30 * time.Second)
+				}
+			}
+		}
+		if refusals == 0 {
+			t.Error("no follow-up had to wait")
+		}
+	})
+}
+
 func TestFollowUpsThatShareARequest(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		m.offer(3, func(int) *pb.NewTask { return &pb.NewTask{Queue: "in", MaxAttempts: 1} })

@@ -41,6 +41,7 @@ type cold struct {
 	delayed       attemptDelay
 	lostLeases    uint16
 	unreached     Unreached
+	outside       bool // see MarkOutside
 }
 
 // tickRef identifies a tick of a schedule.
@@ -90,6 +91,7 @@ const (
 	coldDelayed
 	coldLostLeases
 	coldUnreached
+	coldOutside
 )
 
 func newCold(t *NewTask, l *resolvedParents) cold {
@@ -98,13 +100,16 @@ func newCold(t *NewTask, l *resolvedParents) cold {
 		uniqueKey: t.UniqueKey, uniqueWindow: t.UniqueWindow, fairKey: t.FairKey, labels: t.Labels,
 		trace: t.TraceContext, backoff: t.Backoff, waits: l.waits, retryOf: t.RetryOf,
 		singleton: t.SingletonKey, require: t.Require, sticky: t.StickyKey,
-		batch: t.Batch, callbackOf: t.callbackOf, callback: t.callback, spawner: t.SpawnedBy,
+		batch: t.Batch, callbackOf: t.callbackOf, callback: t.callback, spawner: t.SpawnedBy, outside: t.outside,
 	}
 }
 
 func (c *cold) append(b []byte) []byte {
 	if c.batch != 0 { // batchOf relies on the batch being the first field
 		b = appendUint(append(b, coldBatch), uint64(c.batch))
+	}
+	if c.outside { // isOutside relies on its position
+		b = append(b, coldOutside)
 	}
 	if c.uniqueKey != "" {
 		b = appendInt(appendBytes(append(b, coldUnique), c.uniqueKey), c.uniqueWindow)
@@ -312,6 +317,8 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.lostLeases = uint16(r.uintMax(1<<16 - 1))
 	case coldUnreached:
 		c.unreached = Unreached{Since: r.int(), Reason: r.string()}
+	case coldOutside:
+		c.outside = true
 	case coldSteps:
 		c.steps = r.bytes()
 	case coldJournal:

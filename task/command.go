@@ -98,6 +98,7 @@ type NewTask struct {
 	callback   CallbackKind
 	refusal    *QuotaError // of a placeholder; not encoded; see QuotaNeed.Refuse
 	follows    LeaseRef    // not encoded; see Follow
+	outside    bool        // a task outside one of its quotas has added it; see MarkOutside
 }
 
 // Enqueue creates tasks, each with its own result: Items[i] = {ID, Code, State}. For the codes UniqueTaken and Existing, ID is the holder

@@ -22,6 +22,7 @@ const (
 	hasAddedBy
 	hasStepRules
 	hasStepRepairs
+	hasOutside
 
 	presenceEnd
 )
@@ -51,6 +52,7 @@ func (t *NewTask) presence() uint64 {
 	set(hasAddedBy, t.AddedBy != LeaseRef{})
 	set(hasStepRules, t.usesStepRules())
 	set(hasStepRepairs, t.usesStepRepairs())
+	set(hasOutside, t.outside)
 	return p
 }
 
@@ -179,7 +181,7 @@ func (t *NewTask) read(r *reader) {
 	if p&hasStepRepairs != 0 {
 		t.readStepRepairs(r)
 	}
-	t.Ordered = p&hasOrder != 0
+	t.Ordered, t.outside = p&hasOrder != 0, p&hasOutside != 0
 }
 
 func (c *Enqueue) encode(b []byte) []byte {

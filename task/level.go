@@ -180,6 +180,8 @@ func levelOf(tasks []NewTask) uint32 {
 // level returns the lowest feature level that supports all of t's options.
 func (t *NewTask) level() uint32 {
 	switch {
+	case t.outside:
+		return levelOutsideTasks
 	case t.usesStepRepairs():
 		return LevelStepRepairs
 	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Attempt != 0 }):

@@ -72,8 +72,8 @@ type QuotaError struct {
 	parts useParts
 }
 
-// useParts holds the bytes of a quota's use that do not belong to unfinished tasks.
-type useParts [partDeadPayloads + 1]uint64
+// useParts holds the bytes of a quota's use that do not belong to its own unfinished tasks.
+type useParts [partOutsidePayloads + 1]uint64
 
 const (
 	partDead = iota
@@ -82,7 +82,9 @@ const (
 	partQueues
 	partSchedules
 	partGroups
-	partDeadPayloads // the others are parts of memory
+	partOutside      // overlaps the others; see MarkOutside
+	partDeadPayloads // those above are parts of memory
+	partOutsidePayloads
 )
 
 // QuotaPart is what one kind of record uses of a limit.

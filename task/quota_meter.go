@@ -51,19 +51,26 @@ type account struct {
 type charge struct {
 	sharedShape
 	memory, payload uint32
-	journal         uint32 // or deadCharge
+	journal         uint32 // or deadCharge; may also have outsideCharge
 }
 
-// deadCharge marks the charge of a dead letter, whose journal is not counted separately.
-const deadCharge = 1 << 31
+const (
+	// deadCharge marks the charge of a dead letter, whose journal is not counted separately.
+	deadCharge = 1 << 31
+	// outsideCharge marks the charge of a task that was added from outside its quota; see MarkOutside.
+	outsideCharge = 1 << 30
+)
 
 // sharedShape is the memory that an account's tasks of one shape share.
 type sharedShape struct{ account, shape, shapeBytes uint32 }
 
 func (c charge) use() QuotaUse {
 	use := QuotaUse{MemoryBytes: uint64(c.memory), PayloadBytes: uint64(c.payload)}
-	if c.journal == deadCharge {
+	if c.journal&deadCharge != 0 {
 		use.parts[partDead], use.parts[partDeadPayloads] = use.MemoryBytes, use.PayloadBytes
+	}
+	if c.journal&outsideCharge != 0 { // the task may be the only one of its shape
+		use.parts[partOutside], use.parts[partOutsidePayloads] = use.MemoryBytes+uint64(c.shapeBytes), use.PayloadBytes
 	}
 	return use
 }
@@ -248,6 +255,9 @@ func (m *Machine) measureTask(r *record) (queue string, c charge) {
 	if r.state == DeadLetter {
 		queue = first(m.coldOf(r).origin, queue)
 	}
+	if m.isOutside(r) {
+		c.journal |= outsideCharge
+	}
 	c.memory = uint32(memory)
 	return queue, c
 }
@@ -311,7 +321,7 @@ func (t *meter) book(c charge, sign int) {
 		use = use.Negated()
 	}
 	a.add(use)
-	a.journals += uint64(sign * int(c.journal&^deadCharge))
+	a.journals += uint64(sign * int(c.journal&^(deadCharge|outsideCharge)))
 }
 
 // meterWindow charges a unique key to a queue if the key has a window, which can outlive its task.

@@ -40,6 +40,8 @@ type QuotaNeed struct {
 	replaces ID
 	separate bool // task can be refused without the rest of the command
 	tick     *ScheduleTick
+	// templates are the parts of the command that become tasks, other than task. Some may be nil.
+	templates []*NewTask
 }
 
 // refusedQueue is the queue of the placeholder that the leader proposes for a task that a quota refuses. Apply refuses the placeholder, so
@@ -245,7 +247,8 @@ func (w *needWalk) ofRecords(c Command) {
 				names, size = append(names, t.Queue), size+len(t.Payload)
 			}
 		}
-		w.yield(w.following(c.follows, QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}}))
+		d := QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}, templates: c.Callbacks[:]}
+		w.yield(w.following(c.follows, d))
 	case *OpenSession:
 		d := QuotaNeed{Kind: NeedSession, Adds: QuotaUse{SessionBytes: uint64(sessionFootprint + len(c.Queues)*servedFootprint)}}
 		for _, q := range c.Queues {
@@ -337,6 +340,7 @@ func (w *needWalk) signal(c *Signal) {
 		t.Queue, t.UniqueKey = c.Queue, c.UniqueKey
 		d := w.newTask(&t)
 		d.Adds.Add(adds)
+		d.templates = []*NewTask{c.Start}
 		w.yield(d)
 	case m.index.get(id) != 0 && m.HasQuotas() && !m.AwaitsSignal(c):
 		w.entry(id, adds)

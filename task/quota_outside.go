@@ -1,0 +1,48 @@
+package task
+
+import "slices"
+
+// Follow-ups and children may exceed a quota even if the task that adds them is outside it. Otherwise, two full quotas that feed each other
+// would never drain. Such a task is marked, and does not count when the leader decides whether the quota's schedules must wait.
+
+// levelOutsideTasks is the feature level from which a task can have the mark.
+const levelOutsideTasks = level9
+
+// MarkOutside marks the tasks of an admitted need if one of its quotas does not cover the task that adds them.
+func (m *Machine) MarkOutside(d *QuotaNeed) {
+	if d.Parent == 0 || m.level < levelOutsideTasks {
+		return
+	}
+	own := m.quotasOf(m.LiveQueue(d.Parent))
+	if !slices.ContainsFunc(d.Quotas, func(q *Quota) bool { return !slices.Contains(own, q) }) {
+		return
+	}
+	if d.task != nil {
+		d.task.outside = true
+	}
+	for _, t := range d.templates {
+		if t != nil {
+			t.outside = true
+		}
+	}
+}
+
+// isOutside reports whether a task has the mark. Only the batch can precede it in the cold fields.
+func (m *Machine) isOutside(r *record) bool {
+	rd := reader{b: m.coldBytes(r)}
+	if len(rd.b) > 0 && rd.b[0] == coldBatch {
+		rd.byte()
+		rd.uint()
+	}
+	return len(rd.b) > 0 && rd.b[0] == coldOutside
+}
+
+// UsedForTicks returns the part of a limit on memory or payloads that can make a schedule wait. It leaves out the marked tasks. It also
+// leaves out unique windows, workflows, batches and queues, which those tasks can bring along and which have no mark.
+func (e *QuotaError) UsedForTicks() uint64 {
+	other := e.parts[partOutsidePayloads]
+	if e.Limit == LimitMemory {
+		other = e.parts[partOutside] + e.parts[partWindows] + e.parts[partGroups] + e.parts[partQueues]
+	}
+	return e.Used - min(other, e.Used)
+}
