@@ -69,10 +69,7 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 		out.NextTimes = nextTimes(parsed, cmd.Next)
 		return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
 	}
-	if cmd.Offset, err = s.offsetOfDueTick(ctx, cmd); err != nil {
-		return nil, err
-	}
-	if _, err := s.change(ctx, cmd.Name, req.GetRequestId(), cmd); err != nil {
+	if err := s.store(ctx, cmd, req.GetRequestId()); err != nil {
 		return nil, err
 	}
 	out, err := s.read(ctx, req.GetName(), false)
@@ -80,6 +77,32 @@ func (s *scheduleService) PutSchedule(ctx context.Context, req *pb.PutScheduleRe
 		return nil, err
 	}
 	return &pb.PutScheduleResponse{Schedule: out, Warnings: warnings}, nil
+}
+
+// store proposes a schedule unless it is unchanged. Programs declare their schedules at every start, which must succeed even if the cluster
+// is too full to accept a write.
+func (s *scheduleService) store(ctx context.Context, cmd *task.PutSchedule, requestID string) error {
+	request := &task.Request{ID: requestID, Command: cmd}
+	if err := node.Scope(ctx, s.node, request); err != nil {
+		return err
+	}
+	var unchanged bool
+	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
+		unchanged = v.HasSchedule(cmd) && !v.HasResponse(request) // a retry is reported as replayed
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if unchanged {
+		node.SkipAudit(ctx)
+		return permit.From(ctx).Commands(ctx, cmd)
+	}
+	if cmd.Offset, err = s.offsetOfDueTick(ctx, cmd); err != nil {
+		return err
+	}
+	_, err = s.change(ctx, cmd.Name, requestID, cmd)
+	return err
 }
 
 // offsetOfDueTick returns the zone offset of the stored schedule's next tick, which replacing the schedule may fire.

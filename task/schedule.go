@@ -238,6 +238,14 @@ func (m *Machine) putSchedule(c *PutSchedule) Result {
 	return Result{Items: []Item{{ID: s.id, Other: s.revision}}}
 }
 
+// HasSchedule reports whether the stored schedule is already what c declares, so that c would only raise its revision.
+func (m *Machine) HasSchedule(c *PutSchedule) bool {
+	s, policy := m.schedules.byName[c.Name], c.Policy
+	policy.Ledger = first(policy.Ledger, DefaultScheduleLedger)
+	return s != nil && s.spec == c.Spec && s.policy == policy && (s.paused || !c.Paused) &&
+		(s.groupSize > 0) == (c.Group != nil) && bytes.Equal(s.template, c.appendTemplate(nil))
+}
+
 func (m *Machine) deleteSchedule(c *DeleteSchedule) Result {
 	s, ok := m.schedules.byName[c.Name]
 	if !ok {

@@ -27,6 +27,13 @@ func (a *Audit) Recorded() bool { return a.recorded.Load() }
 // Noted returns a context whose proposals are not audited. A request uses it once its audit record has been written.
 func Noted(ctx context.Context) context.Context { return context.WithValue(ctx, auditKey{}, nil) }
 
+// SkipAudit leaves a request that has nothing to change out of the audit log.
+func SkipAudit(ctx context.Context) {
+	if a, ok := ctx.Value(auditKey{}).(*Audit); ok {
+		a.recorded.Store(true)
+	}
+}
+
 // Audits reports whether the commands that are proposed with ctx get an audit record.
 func Audits(ctx context.Context) bool {
 	_, ok := ctx.Value(auditKey{}).(*Audit)

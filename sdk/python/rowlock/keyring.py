@@ -116,6 +116,11 @@ class Keyring:
             raise Permanent("decryption failed: the data was changed, or belongs to another task or kind") from None
 
 
+def _header(data: bytes) -> bytes:
+    """Return the start of encrypted data, which names its key. It is empty for other data."""
+    return data[:_HEADER] if data.startswith(_MARK) else b""
+
+
 def _parse(fields: list[str]) -> tuple[bytes, bytes]:
     if len(fields) != 3 or not fields[2].startswith(_WORD):
         raise ValueError("expected keys in the format of 'rowlock key'")

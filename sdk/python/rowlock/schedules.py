@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 import uuid
+from base64 import b64decode
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, cast
 
-from rowlock import _hooks, _options, errors, records
+from rowlock import _hooks, _options, errors, keyring, records
 from rowlock._api import Resource
 from rowlock.errors import Duration
 from rowlock.options import NewTask, timestamp, without_none
@@ -95,6 +96,24 @@ def _check(tasks: Iterable[NewTask]) -> None:
         _hooks.report_request_id(task, "in a schedule")
 
 
+def _templates(schedule: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the tasks of a schedule in the format of the API, in a fixed order. An absent task is empty."""
+    workflow, batch = schedule.get("workflow") or {}, schedule.get("batch") or {}
+    single = [schedule.get("task"), batch.get("on_success"), batch.get("on_death"), batch.get("on_complete")]
+    return [task or {} for task in (*single, *workflow.get("tasks", ()), *batch.get("tasks", ()))]
+
+
+def _same_payload(codec: keyring.Codec, new: dict[str, Any], old: dict[str, Any]) -> bool:
+    """Report whether two tasks have the same payload before encoding, and the same encryption key."""
+    a, b = b64decode(new.get("payload") or ""), b64decode(old.get("payload") or "")
+    if not a or not b or new["kind"] != old.get("kind") or keyring._header(a) != keyring._header(b):
+        return False
+    try:
+        return codec.decode(f"payload:{new['kind']}", a) == codec.decode(f"payload:{new['kind']}", b)
+    except Exception:  # the stored payload is unreadable, so it is replaced
+        return False
+
+
 class Schedules(Resource):
     """Schedule operations: `client.schedules`."""
 
@@ -139,11 +158,25 @@ class Schedules(Resource):
                 body.get(message, body)[field] = convert(value) if convert else value
         if "catch_up" in options:
             body["misfire"].setdefault("policy", "catch_up")
+        self._keep_encoding(name, _templates(body))
         response = self._client.call("PUT", self._path(name), body)
         warnings = response.get("warnings", [])
         for warning in warnings:
             log.warning("schedule %s: %s", name, warning)
         return records.read(ScheduleInfo, response["schedule"] | {"warnings": warnings})
+
+    def _keep_encoding(self, name: str, tasks: Sequence[dict[str, Any]]) -> None:
+        """Reuse the stored encoding of unchanged payloads. A random nonce would otherwise make every put a change."""
+        codec = self._client.codec
+        if isinstance(codec, keyring.Keyring) and not any(keyring._header(b64decode(t.get("payload", ""))) for t in tasks):
+            return
+        try:
+            stored = self._get(name)["schedule"]
+        except errors.RowlockError:  # the schedule is new, or the put reports the error
+            return
+        for new, old in zip(tasks, _templates(stored), strict=False):
+            if _same_payload(codec, new, old):
+                new["payload"] = old["payload"]
 
     def get(self, name: str) -> ScheduleInfo:
         """Return a schedule with its next times."""

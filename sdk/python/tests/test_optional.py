@@ -121,6 +121,23 @@ class Frameworks(unittest.TestCase):
 
 class Encryption(unittest.TestCase):
     @needs("cryptography")
+    def test_an_encrypted_schedule_changes_only_with_its_payload_or_key(self) -> None:
+        from rowlock import NewTask
+        from rowlock.keyring import Keyring
+
+        server = Server()
+        self.addCleanup(server.remove)
+        revisions = []
+        with tempfile.TemporaryDirectory() as directory:
+            for name in ("old", "new"):
+                subprocess.run([BINARY, "key", "create", f"{directory}/{name}"], check=True, capture_output=True)
+            for keys, payload in (("old", 1), ("old", 1), ("old", 2), ("new", 2), ("new", 2)):
+                client = Client(server.address, codec=Keyring(f"{directory}/{keys}"))
+                self.addCleanup(client.close)
+                revisions.append(client.schedules.put("s", "@daily", NewTask("x", payload)).revision)
+        self.assertEqual(revisions, [1, 1, 2, 3, 3])
+
+    @needs("cryptography")
     def test_the_command_line_and_the_sdk_read_each_other(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
             keys = f"{directory}/payload.keys"

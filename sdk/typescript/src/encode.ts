@@ -38,7 +38,7 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   const what = `the payload of kind ${JSON.stringify(kind)}`;
   const task = apiOptions(mergeOptions(t.type.options, t.options));
   task.kind = kind;
-  task.trace_context ??= currentTrace();
+  if (!encoding.template) task.trace_context ??= currentTrace(); // a new trace would change the schedule
   let { bytes, hints, change } = snapshot(encoding, t.payload, what);
   let isExact = encoding.strictValues !== false && !change;
   if (hints) {

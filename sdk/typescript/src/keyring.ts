@@ -15,6 +15,11 @@ const TAG = 16;
 /** The number of bytes that encryption adds. */
 export const OVERHEAD = HEADER + NONCE + TAG;
 
+/** Returns the start of encrypted data, which names its key. It is empty for other data. */
+export function headerOf(data: Buffer): string {
+  return data.subarray(0, MARK.length).equals(MARK) ? data.toString("hex", 0, HEADER) : "";
+}
+
 const SECRET = "rowlock-payload-key-";
 /** How often a key file is reloaded: normally, and when a key is missing. */
 const FRESH = 10_000;

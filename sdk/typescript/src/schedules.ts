@@ -6,6 +6,7 @@ import { type Duration, seconds } from "./duration.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import { timestamp } from "./options.js";
+import { keepEncoding } from "./schedule-payloads.js";
 import type { NewTask } from "./task.js";
 import { CALL_OPTIONS, callOptions, optionCheck } from "./unknown-options.js";
 import { encodeGraph, type Graph } from "./workflows.js";
@@ -309,6 +310,7 @@ export class Schedules {
       paused: o.paused,
       dry_run: o.previewOnly,
     };
+    await keepEncoding(this.client, name, what, o.signal);
     const { schedule, warnings = [] } = await this.client.change<{ schedule: object; warnings?: string[] }>(
       "PUT",
       `/schedules/${part(name)}`,

@@ -301,6 +301,20 @@ describe("through a server", { timeout: 120_000 }, () => {
     await schedules.put("s", "@daily", report.of("{{other}}"));
   });
 
+  it("an encrypted schedule changes only with its payload", async () => {
+    const keys =
+      "74bf8169c007be9c 2026-12-18T17:00:00Z rowlock-payload-key-C5eVmikdX1hLFConM2btB9onjucoM1Z-Ci1X_bDM86c";
+    const encrypting = server.client({ codec: keyringOf(keys) });
+    const report = task<number>("report");
+    const revisions = [];
+    for (const n of [1, 1, 2, 2]) {
+      const info = await encrypting.schedules.putWorkflow("sealed", "@yearly", { a: report.of(0), b: report.of(n) });
+      revisions.push(info.revision);
+    }
+    encrypting.close();
+    assert.deepEqual(revisions, [1, 1, 2, 2]);
+  });
+
   it("a schedule takes a dialect and excluded dates, and reports mistyped placeholders", async () => {
     const options = { dialect: "quartz", except: ["*-12-25"], previewOnly: true } as const;
     const info = await client.schedules.put("s", "0 30 8 ? * 6L", task<string>("report").of("{{ schedule }}"), options);
