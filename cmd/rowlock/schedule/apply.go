@@ -37,18 +37,28 @@ schedules are validated before any is stored. Unchanged schedules are skipped, s
 Paused schedules stay paused. Repeat -f to apply several files as one.
 
 --prune deletes other schedules after all those in the file are stored. It refuses a file without schedules
-unless you pass --allow-empty.`,
-		Example: "  rowlock schedule apply -f schedules.json --dry-run\n  rowlock schedule apply -f schedules.json --prune --yes",
-		Args:    cli.Args(0, 0),
+unless you pass --allow-empty. If others also keep schedules in the cluster, add --prefix with a name prefix
+that only this file uses: --prune then deletes only schedules that have it.`,
+		Example: "  rowlock schedule apply -f schedules.json --dry-run\n  rowlock schedule apply -f schedules.json --prune --prefix shop- --yes",
 	}
 	a := newApplier(p, cmd)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if a.prune && len(args) == 1 && cmd.Flags().Changed("file") {
+			return cli.Usagef("unexpected argument %q: pass a name prefix with --prefix, and each file with -f", args[0])
+		}
+		return cli.Args(0, 0)(cmd, args)
+	}
 	paths := cmd.Flags().StringArrayP("file", "f", nil, "schedule file, or - for stdin; repeatable")
 	cmd.Flags().BoolVar(&a.prune, "prune", false, "delete schedules that are not in the file")
+	cmd.Flags().StringVar(&a.prefix, "prefix", "", "with --prune, delete only schedules whose names have this prefix")
 	cmd.Flags().BoolVar(&a.allowEmpty, "allow-empty", false, "let --prune delete all schedules if the file is an empty array")
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "validate the file and show the changes without applying them")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(*paths) == 0 || slices.Contains(*paths, "") {
 			return cli.Usagef("-f FILE is required; use - for stdin")
+		}
+		if cmd.Flags().Changed("prefix") && (a.prefix == "" || !a.prune) {
+			return cli.Usagef("--prefix requires --prune, and a name prefix such as shop-")
 		}
 		entries, empty, err := readFiles(p, *paths, a.prune)
 		if err != nil {
@@ -66,6 +76,7 @@ type applier struct {
 	out                       *cli.Output
 	confirm                   *cli.Confirmation
 	prune, allowEmpty, dryRun bool
+	prefix                    string // of the names that may be pruned
 	// importing limits the changes to what a crontab describes: other settings are kept, and only its removed entries are pruned.
 	importing bool
 }
@@ -118,7 +129,7 @@ func (a *applier) apply(ctx context.Context, c *cli.Connection, entries []entry,
 // pruned returns the schedules to delete. Without --prune, it warns of the removed crontab entries instead.
 func (a *applier) pruned(ctx context.Context, c *cli.Connection, entries []entry, removed []string) (gone []applied, err error) {
 	if a.prune && !a.importing {
-		return missing(ctx, c, entries)
+		return missing(ctx, c, entries, a.prefix)
 	}
 	for _, name := range removed {
 		if a.prune {
@@ -267,9 +278,9 @@ func sameDefinition(a, b *rowlockv1.Schedule) bool {
 	return errors.Join(errX, errY, errA, errB) == nil && bytes.Equal(first, second)
 }
 
-// missing returns the stored schedules that are not in entries.
-func missing(ctx context.Context, c *cli.Connection, entries []entry) (gone []applied, err error) {
-	names, err := allNames(ctx, c)
+// missing returns the stored schedules that have the prefix and are not in entries.
+func missing(ctx context.Context, c *cli.Connection, entries []entry, prefix string) (gone []applied, err error) {
+	stored, err := listAll(ctx, c, prefix)
 	if err != nil {
 		return nil, err
 	}
@@ -277,9 +288,9 @@ func missing(ctx context.Context, c *cli.Connection, entries []entry) (gone []ap
 	for _, e := range entries {
 		kept[e.GetName()] = true
 	}
-	for _, name := range names {
-		if !kept[name] {
-			gone = append(gone, applied{Name: name, Result: "deleted"})
+	for _, s := range stored {
+		if !kept[s.GetName()] {
+			gone = append(gone, applied{Name: s.GetName(), Result: "deleted"})
 		}
 	}
 	return gone, nil
