@@ -27,6 +27,14 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 	if err := checkIdempotencyFields(req); err != nil {
 		return nil, err
 	}
+	if req.GetDigest() != 0 {
+		if len(req.GetTasks()) == 0 {
+			return s.checkDigestOnly(ctx, req)
+		}
+		if _, err := s.checkDigest(ctx, req); err != nil {
+			return nil, err
+		}
+	}
 	reply, replayed, err := s.enqueueParts(ctx, req)
 	if err != nil {
 		return nil, err
@@ -53,6 +61,9 @@ func (s *taskService) enqueueParts(ctx context.Context, req *pb.EnqueueRequest) 
 	}
 	leasesOfCaller(ctx, s.node).markTasks(tasks, req.GetTasks())
 	call := enqueueCall{req: req}
+	if req.GetDigest() != 0 && featureLevel(s.node) >= task.LevelEnqueueDigest {
+		call.digest = req.GetDigest()
+	}
 	var cs []task.Command
 	var sizes []int
 	for rest := tasks; len(rest) > 0; {
@@ -67,6 +78,9 @@ func (s *taskService) enqueueParts(ctx context.Context, req *pb.EnqueueRequest) 
 	reply = newEnqueueReply(len(tasks))
 	at := 0
 	for part, n := range sizes {
+		if isOtherInput(results[part].Items, call.digest) { // a concurrent request has used the ID since checkDigest
+			return nil, nil, fault.ErrMixedUp
+		}
 		if err := s.completePart(ctx, &call, part, tasks[at:at+n], results[part], reply[at:at+n]); err != nil {
 			return nil, nil, node.OnceMore(err, req.GetRequestId() != "")
 		}
@@ -134,6 +148,8 @@ func checkIdempotencyFields(req *pb.EnqueueRequest) error {
 		return fault.Invalid("sequence is required with producer_id: 1, 2, 3 and so on")
 	case req.GetProducerId() == 0 && req.GetSequence() != 0:
 		return fault.Invalid("producer_id is required with sequence")
+	case req.GetDigest() != 0 && req.GetRequestId() == "":
+		return fault.Invalid("digest requires request_id, with which it is remembered")
 	case req.GetAckedBelow() > req.GetSequence():
 		return fault.Invalid("acked_below must not be above sequence")
 	}
@@ -167,12 +183,16 @@ func (s *taskService) checkRetryAge(ctx context.Context, req *pb.EnqueueRequest)
 }
 
 // enqueueCall builds the commands of one Enqueue request.
-type enqueueCall struct{ req *pb.EnqueueRequest }
+type enqueueCall struct {
+	req    *pb.EnqueueRequest
+	digest uint64 // the request's, if the cluster can record it
+}
 
 // command returns the command for one part of the request.
 func (c *enqueueCall) command(part int, tasks []task.NewTask) task.Command {
 	return node.Once(message.RequestPart(c.req.GetRequestId(), part), &task.Enqueue{
 		Producer: c.req.GetProducerId(), Sequence: c.req.GetSequence(), AckedBelow: c.req.GetAckedBelow(), Part: uint32(part), Tasks: tasks,
+		Digest: c.digest,
 	})
 }
 

@@ -113,7 +113,12 @@ type Enqueue struct {
 	AckedBelow uint64
 	Tasks      []NewTask
 	Owner      string // the caller; another owner's Producer yields UnknownProducer
+	// Digest is returned in Items[0].Other, so that a recorded response tells which input it was for. It requires LevelEnqueueDigest.
+	Digest uint64
 }
+
+// LevelEnqueueDigest is the feature level from which an Enqueue can have a Digest.
+const LevelEnqueueDigest = level9
 
 // OpenProducer registers a producer: Items[0].ID is its ID.
 type OpenProducer struct {

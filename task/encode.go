@@ -193,6 +193,9 @@ func (c *Enqueue) encode(b []byte) []byte {
 	for i := range c.Tasks {
 		b = c.Tasks[i].append(b)
 	}
+	if c.Digest != 0 { // no owner starts with a zero, because none is empty
+		b = appendUint(append(b, 0), c.Digest)
+	}
 	return appendOwner(b, c.Owner)
 }
 
@@ -202,6 +205,13 @@ func (c *Enqueue) decode(r *reader) {
 	c.Tasks = r.spare.take(int(r.uintMax(uint64(len(r.b) / minNewTask))))
 	for i := range c.Tasks {
 		c.Tasks[i].read(r)
+	}
+	if len(r.b) > 0 && r.b[0] == 0 {
+		r.byte()
+		c.Digest = r.uint()
+		if c.Digest == 0 {
+			r.fail()
+		}
 	}
 	c.Owner = r.owner()
 }

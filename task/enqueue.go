@@ -26,6 +26,9 @@ func (m *Machine) enqueue(c *Enqueue) Result {
 		}
 	}
 	items := m.acceptAll(c.Tasks)
+	if c.Digest != 0 && len(items) > 0 {
+		items[0].Other = c.Digest
+	}
 	if p != nil {
 		p.recordResponse(c, items)
 	}

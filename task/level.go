@@ -155,6 +155,9 @@ func LevelOf(c Command) uint32 {
 	case *AdvanceCounters:
 		return c.level()
 	case *Enqueue:
+		if c.Digest != 0 {
+			return LevelEnqueueDigest
+		}
 		return max(levelOf(c.Tasks), ownerLevel(c.Owner))
 	case *SetQueue:
 		if c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0 {

@@ -181,23 +181,16 @@ func (m *Machine) sharedWithOtherSession(c *Request) bool {
 // HasResponse reports whether the request would be replayed instead of applied.
 func (m *Machine) HasResponse(c *Request) bool { return m.recorded(c) != nil }
 
-// RecordedTask returns the task in the response that the request would replay, or 0 unless there is a response with one item.
-func (m *Machine) RecordedTask(c *Request) ID {
+// RecordedItems returns the items of the response that the request would replay, if there is one.
+func (m *Machine) RecordedItems(c *Request) []Item {
 	if e := m.recorded(c); e != nil {
-		if items := m.replayRequest(e, false).Items; len(items) == 1 {
-			return items[0].ID
-		}
-	}
-	return 0
-}
-
-// SharedResponse returns the items of the response that is recorded for a request ID without an owner, if there is one.
-func (m *Machine) SharedResponse(id string) []Item {
-	if e := m.recorded(&Request{ID: id}); e != nil {
 		return m.replayRequest(e, false).Items
 	}
 	return nil
 }
+
+// SharedResponse returns the items of the response that is recorded for a request ID without an owner, if there is one.
+func (m *Machine) SharedResponse(id string) []Item { return m.RecordedItems(&Request{ID: id}) }
 
 // claim reports whether owner may use the producer. A producer without an owner goes to the first owner that uses it. A command without
 // an owner comes from a caller who needs no token, and may use any producer.

@@ -15,7 +15,9 @@ import (
 
 // TestEveryFieldIsModelledOrRefused fails when a request gains a field. Model it and add it to accepted, or list it here.
 func TestEveryFieldIsModelledOrRefused(t *testing.T) {
-	refused := map[protoreflect.Name]string{"NewTask": "payload_json", "SignalTaskRequest": "payload_json", "ListStepsRequest": "after"}
+	refused := map[protoreflect.Name]string{
+		"NewTask": "payload_json", "SignalTaskRequest": "payload_json", "ListStepsRequest": "after", "EnqueueRequest": "digest",
+	}
 	for name, fields := range accepted {
 		message, err := protoregistry.GlobalTypes.FindMessageByName("rowlock.v1." + protoreflect.FullName(name))
 		if err != nil {

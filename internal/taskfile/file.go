@@ -35,6 +35,7 @@ type File struct {
 	defaultQueue string
 	defaults     *rowlockv1.NewTask // may be nil
 	checked      *cache             // nil until Check succeeds
+	summaries    []Summary          // set by Check
 }
 
 // Open opens a task file, or stdin for "-". Stdin and pipes are copied to a temporary file, so that the tasks can be validated before they
@@ -97,13 +98,27 @@ type Batch struct {
 	Lines []int
 }
 
+// batchSize is the size of the current batch.
+type batchSize struct{ tasks, bytes int }
+
+// add counts a task, and reports whether it starts a batch.
+func (s *batchSize) add(t *rowlockv1.NewTask) bool {
+	size := proto.Size(t) + 8 // 8 bytes cover the field's tag and length.
+	if s.tasks == batchTasks || s.bytes+size > batchBytes {
+		*s = batchSize{}
+	}
+	s.tasks, s.bytes = s.tasks+1, s.bytes+size
+	return s.tasks == 1
+}
+
 // Check validates the whole file. It returns the number of tasks, or the error of the first invalid line. It caches the tasks, so that
 // Batches does not parse them again.
 func (f *File) Check() (tasks int, err error) { return f.check(newCache(maxCacheBytes)) }
 
 func (f *File) check(c *cache) (tasks int, err error) {
 	p, t := newParser(f.defaults, f.defaultQueue), &rowlockv1.NewTask{}
-	limits := message.Limits{}.WithDefaults()
+	limits, batches := message.Limits{}.WithDefaults(), newSummarizer()
+	p.onRead = batches.read
 	err = f.Scan(maxLineBytes, func(number int, text []byte) error {
 		if err := p.parse(text, t); err != nil {
 			return InLine(number, err)
@@ -114,6 +129,7 @@ func (f *File) check(c *cache) (tasks int, err error) {
 		}
 		tasks++
 		c.add(number, t)
+		batches.add(number, t)
 		return nil
 	})
 	if err != nil {
@@ -122,24 +138,23 @@ func (f *File) check(c *cache) (tasks int, err error) {
 	}
 	c.flush()
 	f.checked.close()
-	f.checked = c
+	f.checked, f.summaries = c, batches.summaries
 	return tasks, nil
 }
 
 // Batches calls fn for each batch in order, and stops at the first error.
 func (f *File) Batches(fn func(Batch) error) error {
 	var b Batch
-	bytes := 0
+	var size batchSize
 	err := f.lines(func(number int, t *rowlockv1.NewTask) error {
-		size := proto.Size(t) + 8 // 8 bytes cover the field's tag and length.
-		if len(b.Tasks) == batchTasks || (len(b.Tasks) > 0 && bytes+size > batchBytes) {
+		starts := size.add(t)
+		if starts && len(b.Tasks) > 0 {
 			if err := fn(b); err != nil {
 				return err
 			}
-			b, bytes = Batch{}, 0
+			b = Batch{}
 		}
 		b.Tasks, b.Lines = append(b.Tasks, t), append(b.Lines, number)
-		bytes += size
 		return nil
 	})
 	if err != nil || len(b.Tasks) == 0 {

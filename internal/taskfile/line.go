@@ -38,6 +38,7 @@ type parser struct {
 	defaults *rowlockv1.NewTask             // may be nil
 	given    []protoreflect.FieldDescriptor // the fields that defaults sets
 	zeroed   []protoreflect.FieldDescriptor // the fields that the current text sets to zero
+	onRead   func(*rowlockv1.NewTask) error // sees each task before the defaults are added; may be nil
 }
 
 func newParser(defaults *rowlockv1.NewTask, defaultQueue string) *parser {
@@ -57,6 +58,11 @@ func (p *parser) parse(text []byte, t *rowlockv1.NewTask) error {
 	*t, p.zeroed = rowlockv1.NewTask{}, p.zeroed[:0]
 	if err := p.reader.Read(text, t); err != nil {
 		return explainFieldError(err)
+	}
+	if p.onRead != nil {
+		if err := p.onRead(t); err != nil {
+			return err
+		}
 	}
 	p.addDefaults(t.ProtoReflect())
 	if p.defaults != nil && t.GetRunAt() != nil && t.GetDelaySeconds() != 0 { // Only one is allowed, so drop the default.

@@ -28,7 +28,9 @@ func findTask(ctx context.Context, n Reader, ref message.TaskRef, stale bool, re
 	}
 	err = n.Read(ctx, stale, func(v *raftfsm.View) error {
 		if request != nil {
-			id = v.RecordedTask(request)
+			if items := v.RecordedItems(request); len(items) == 1 {
+				id = items[0].ID
+			}
 		}
 		if id == 0 {
 			id = v.KeyHolder(ref.Queue, ref.UniqueKey)

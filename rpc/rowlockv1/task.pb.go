@@ -1714,7 +1714,11 @@ type EnqueueRequest struct {
 	RequestId string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// For a retry, when the request was first sent. If its request_id may have expired since then, the request is refused with
 	// request_forgotten instead of being applied again.
-	FirstSentAt   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=first_sent_at,json=firstSentAt,proto3" json:"first_sent_at,omitempty"`
+	FirstSentAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=first_sent_at,json=firstSentAt,proto3" json:"first_sent_at,omitempty"`
+	// A checksum of the caller's input, which is remembered with request_id. A retry with another digest is refused with request_id_used. A
+	// request with a digest and no tasks only makes this check, and sets replayed if the same digest is remembered. Below feature level 9,
+	// digests are not remembered.
+	Digest        uint64 `protobuf:"varint,7,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1789,6 +1793,13 @@ func (x *EnqueueRequest) GetFirstSentAt() *timestamppb.Timestamp {
 		return x.FirstSentAt
 	}
 	return nil
+}
+
+func (x *EnqueueRequest) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
 }
 
 type EnqueueResponse struct {
@@ -4403,7 +4414,7 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x14OpenProducerResponse\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x04R\n" +
 	"producerId\x12(\n" +
-	"\x10idle_ttl_seconds\x18\x02 \x01(\x01R\x0eidleTtlSeconds\"\xf8\x01\n" +
+	"\x10idle_ttl_seconds\x18\x02 \x01(\x01R\x0eidleTtlSeconds\"\x90\x02\n" +
 	"\x0eEnqueueRequest\x12)\n" +
 	"\x05tasks\x18\x01 \x03(\v2\x13.rowlock.v1.NewTaskR\x05tasks\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x04R\n" +
@@ -4413,7 +4424,8 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"ackedBelow\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x05 \x01(\tR\trequestId\x12>\n" +
-	"\rfirst_sent_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vfirstSentAt\"t\n" +
+	"\rfirst_sent_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\vfirstSentAt\x12\x16\n" +
+	"\x06digest\x18\a \x01(\x04R\x06digest\"t\n" +
 	"\x0fEnqueueResponse\x123\n" +
 	"\aresults\x18\x01 \x03(\v2\x19.rowlock.v1.EnqueueResultR\aresults\x12\x1f\n" +
 	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +

@@ -49,7 +49,7 @@ row's values, as strings. --csv-field also sets one of the fields above from a c
 
 The whole file is validated before anything is sent. QUEUE and flags such as --batch and --max-attempts
 provide defaults for each line. Labels are merged with --label. To resume a partly sent file, repeat the
-command with the same --request-id and the unchanged file.`,
+command with the same --request-id and the unchanged file. The command fails if lines that were sent have changed.`,
 		Example: `  rowlock enqueue mail --kind welcome --payload '{"to":"ada@example.com"}'
   rowlock enqueue reports --payload @report.json --at 2030-01-31T08:00:00Z --max-attempts 3
   rowlock enqueue mail --from-file tasks.jsonl

@@ -36,7 +36,13 @@ func enqueueFile(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags, o
 		return cli.Usagef("%s: %s%s; nothing was enqueued", call.FromFile, err, tableAdvice(err))
 	}
 	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-		sender := &fileSender{p: p, call: call, tasks: c.TaskAPI, total: total, bar: p.Progress(int64(total), "enqueued", "tasks")}
+		sender := &fileSender{p: p, call: call, tasks: c.TaskAPI, total: total, summaries: file.Summaries()}
+		if cmd.Flags().Changed("request-id") {
+			if err := sender.verify(ctx); err != nil {
+				return err
+			}
+		}
+		sender.bar = p.Progress(int64(total), "enqueued", "tasks")
 		sender.out = cli.NewList(out, sender.table)
 		err := file.Batches(func(b taskfile.Batch) error { return sender.send(ctx, b) })
 		sender.bar.Stop()
@@ -72,10 +78,13 @@ type fileSender struct {
 	bar   *cli.Progress
 	total int
 
+	summaries []taskfile.Summary
+	verified  map[int]bool // the batches that are known to be the same as in an earlier run
+
 	batches  int
 	accepted int
 	refused  int
-	replayed int   // tasks in batches whose response was replayed
+	replayed int   // tasks in unverified batches whose response was replayed
 	first    error // error of the first rejected task
 
 	lastReplayed int // line of the last replayed task
@@ -94,12 +103,15 @@ func (s *fileSender) send(ctx context.Context, b taskfile.Batch) error {
 	if s.batches == 0 && len(b.Tasks) < s.total { // A killed command could not print its request ID later.
 		fmt.Fprintf(s.p.Stderr, "To resume after an interruption, repeat the command with --request-id %s\n", s.call.RequestID)
 	}
-	resp, err := s.tasks.Enqueue(ctx, &rowlockv1.EnqueueRequest{Tasks: b.Tasks, RequestId: fmt.Sprintf("%s/%d", s.call.RequestID, s.batches)})
+	request := s.request(s.batches)
+	request.Tasks = b.Tasks
+	resp, err := s.tasks.Enqueue(ctx, request)
 	if err != nil {
 		return cli.InLine(err, b.Lines)
 	}
+	unverified := resp.GetReplayed() && !s.verified[s.batches]
 	s.batches++
-	if resp.GetReplayed() {
+	if unverified {
 		s.replayed += len(b.Tasks)
 		s.lastReplayed = b.Lines[len(b.Lines)-1]
 	}

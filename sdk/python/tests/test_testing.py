@@ -380,7 +380,7 @@ class Fields(unittest.TestCase):
             "GET /v1/schedules": "limit cursor unhealthy paused",
             "PUT /v1/schedules/x": "schedule",
             "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
-            "POST /v1/tasks": "acked_below producer_id sequence",
+            "POST /v1/tasks": "acked_below producer_id sequence digest",
             "GET /v1/tasks/x": "omit_payload",
             "GET /v1/tasks/x:wait": "leaves_state omit_payload checkpoint after",
             "GET /v1/tasks/x/steps": "after",

@@ -201,6 +201,7 @@ describe("the fields of the API", () => {
       "GET /tasks/x:wait": "omit_payload checkpoint after",
       "GET /tasks/x/steps": "after",
       "POST /sessions": "ttl_seconds",
+      "POST /tasks": "digest",
       "POST /tasks:delete": "only_state",
       "POST /tasks:signal": "payload_json",
       NewTask: "payload_json",
