@@ -77,11 +77,15 @@ its first minute. With --deadline, those reports wait until the deadline too.`,
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			var existing *rowlockv1.GetScheduleResponse
+			if request.GetSpec().GetStartAt() != nil { // The put reports any error that matters.
+				existing, _ = c.ScheduleAPI.GetSchedule(ctx, &rowlockv1.GetScheduleRequest{Name: request.GetName()})
+			}
 			stored, err := send(ctx, p, c, request)
 			if err != nil {
 				return err
 			}
-			if stored.GetRevision() <= 1 { // Warn only for a new schedule.
+			if existing.GetSchedule() == nil { // Warn only for a new schedule.
 				p.TellPast("start", request.GetSpec().GetStartAt(), "the schedule starts now")
 			}
 			return printSchedule(p, out, stored)

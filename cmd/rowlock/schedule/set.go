@@ -56,7 +56,7 @@ so that the queue's setting applies.`,
 			if err != nil {
 				return err
 			}
-			if !put.dryRun && stored.GetRevision() != to.GetRevision()+1 {
+			if !put.dryRun && stored.GetRevision()-to.GetRevision() > 1 { // An update that changes nothing keeps the revision.
 				fmt.Fprintf(p.Stderr, "This update overwrote a concurrent change to schedule %s: review the result.\n", args[0])
 			}
 			return printSchedule(p, out, stored)

@@ -116,7 +116,7 @@ class Keyring:
             raise Permanent("decryption failed: the data was changed, or belongs to another task or kind") from None
 
 
-def _header(data: bytes) -> bytes:
+def header_of(data: bytes) -> bytes:
     """Return the start of encrypted data, which names its key. It is empty for other data."""
     return data[:_HEADER] if data.startswith(_MARK) else b""
 

@@ -106,7 +106,7 @@ def _templates(schedule: dict[str, Any]) -> list[dict[str, Any]]:
 def _same_payload(codec: keyring.Codec, new: dict[str, Any], old: dict[str, Any]) -> bool:
     """Report whether two tasks have the same payload before encoding, and the same encryption key."""
     a, b = b64decode(new.get("payload") or ""), b64decode(old.get("payload") or "")
-    if not a or not b or new["kind"] != old.get("kind") or keyring._header(a) != keyring._header(b):
+    if not a or not b or new["kind"] != old.get("kind") or keyring.header_of(a) != keyring.header_of(b):
         return False
     try:
         return codec.decode(f"payload:{new['kind']}", a) == codec.decode(f"payload:{new['kind']}", b)
@@ -168,7 +168,7 @@ class Schedules(Resource):
     def _keep_encoding(self, name: str, tasks: Sequence[dict[str, Any]]) -> None:
         """Reuse the stored encoding of unchanged payloads. A random nonce would otherwise make every put a change."""
         codec = self._client.codec
-        if isinstance(codec, keyring.Keyring) and not any(keyring._header(b64decode(t.get("payload", ""))) for t in tasks):
+        if isinstance(codec, keyring.Keyring) and not any(keyring.header_of(b64decode(t.get("payload", ""))) for t in tasks):
             return
         try:
             stored = self._get(name)["schedule"]
