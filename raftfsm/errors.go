@@ -25,6 +25,8 @@ var (
 	// ErrTooManyWeights refuses new fair weights while the weights of all queues fill their share of the memory budget. Nothing was
 	// proposed.
 	ErrTooManyWeights = nodeerror.ErrTooManyWeights
+	// ErrTooManyHolds is like ErrTooManyWeights for new holds and key limits.
+	ErrTooManyHolds = nodeerror.ErrTooManyHolds
 	// ErrStopped means that the node is stopping or has stopped. Nothing was proposed.
 	ErrStopped = nodeerror.ErrStopped
 	// ErrTooOld refuses a joining member whose version does not support the cluster's feature level. A running member that encounters an

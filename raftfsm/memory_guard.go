@@ -22,8 +22,8 @@ const (
 	journalPercent, singleTurnPercent, stepRefusalPercent = 115, 130, 145
 	// overshootPercent is how far proposals in flight may take the state beyond the budget.
 	overshootPercent = 5
-	// sharePercent limits the memory of worker sessions and, separately, that of fair weights. Both are accepted while memory is full, so
-	// that operators can drain the backlog.
+	// sharePercent limits the memory of worker sessions and, separately, that of fair weights and that of holds and key limits. All are
+	// accepted while memory is full, so that operators can drain the backlog.
 	sharePercent = 25
 	// requestsPercent is how much memory request IDs may take before even recent IDs are evicted. Enqueues alone cannot reach this
 	// threshold.
@@ -146,6 +146,10 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 			if len(c.Settings.FairWeights) > 0 && !g.admitsWeights(c, share) {
 				refusal, remedy = ErrTooManyWeights, "clear the weights of some queues"
 			}
+		case *task.HoldTasks:
+			remedy, refusal = g.controlsRefusal(c, c.Team, share)
+		case *task.SetKeyLimits:
+			remedy, refusal = g.controlsRefusal(c, c.Team, share)
 		}
 		if refusal != nil && !g.retried(cs) {
 			return fmt.Errorf("%w (limit %s on member %s): %s, or raise --memory-limit", refusal, mebibytes(share), cluster.limitedBy, remedy)
@@ -162,6 +166,15 @@ func (g *memoryGuard) admitsSession(c *task.OpenSession, limit uint64) (ok bool)
 func (g *memoryGuard) admitsWeights(c *task.SetQueue, limit uint64) (ok bool) {
 	g.replica.read(func(m *task.Machine) { ok = m.AdmitsWeights(c.Team, limit) })
 	return ok
+}
+
+func (g *memoryGuard) controlsRefusal(c task.Command, team task.Team, limit uint64) (remedy string, refusal error) {
+	g.replica.read(func(m *task.Machine) {
+		if !m.AdmitsControls(c, team, limit) {
+			remedy, refusal = "lift holds or clear the limits of some keys", ErrTooManyHolds
+		}
+	})
+	return remedy, refusal
 }
 
 // awaited reports whether c is a signal that its task waits for. Such a signal adds no entry, and the task cannot finish without it.

@@ -53,7 +53,7 @@ func (c *memoryCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(c.backlog, f.UniqueKeys, "unique_keys")
 	gauge(c.backlog, f.Groups, "groups")
 	gauge(c.backlog, f.Schedules, "schedules")
-	gauge(c.backlog, f.Queues+f.Weights+f.Sessions, "queues")
+	gauge(c.backlog, f.Queues+f.Weights+f.Controls+f.Sessions, "queues")
 	gauge(c.backlog, f.Finished, "finished")
 	gauge(c.budget, c.guard.cluster.Load().budget)
 	gauge(c.full, full)

@@ -98,8 +98,8 @@ func (n *Node) Submit(cs []task.Command, urgent bool, done func([]task.Result, e
 
 // Propose replicates a command and returns its result.
 //
-// If the error is a *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions, ErrTooManyWeights, ErrTooLarge, ErrLevel,
-// ErrRestored or ErrStopped, the command was not applied and never will be. After ErrUnknownOutcome or the context's error, the command may
+// If the error is a *NotLeaderError, ErrOverloaded, ErrNoSpace, ErrNoMemory, ErrTooManySessions, ErrTooManyWeights, ErrTooManyHolds,
+// ErrTooLarge, ErrLevel, ErrRestored or ErrStopped, the command was not applied and never will be. After ErrUnknownOutcome or the context's error, the command may
 // have been applied or may be applied later.
 func (n *Node) Propose(ctx context.Context, c task.Command) (task.Result, error) {
 	type response struct {

@@ -36,6 +36,7 @@ const (
 	listTokens     byte = 42
 	listAlerts     byte = 44
 	listQuotas     byte = 50
+	listKeys       byte = 51 // a and name are the pending tasks and the name of the next key
 	listLiveNewest byte = 43 // live tasks; a is the last ID
 	listNewest     byte = 41 // finished tasks; a, b and name are the last task's finish time, queue number and sequence
 )

@@ -129,11 +129,21 @@ func (c workerCount) of(queue string) uint32 {
 	return n
 }
 
-func (s *queueService) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*pb.SetQueueResponse, error) {
+// queueChange is a request that changes a queue.
+type queueChange interface {
+	GetName() string
+	GetRequestId() string
+}
+
+func checkQueueChange(req queueChange) error {
 	if err := message.CheckQueue("", "name", req.GetName()); err != nil {
-		return nil, err
+		return err
 	}
-	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
+	return message.CheckRequestID(req.GetRequestId())
+}
+
+func (s *queueService) SetQueue(ctx context.Context, req *pb.SetQueueRequest) (*pb.SetQueueResponse, error) {
+	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
 	cmd := &task.SetQueue{Queue: req.GetName(), Team: access.From(ctx).TeamIn(req.GetName())}
@@ -184,10 +194,7 @@ func (s *queueService) setMode(ctx context.Context, name, requestID string, mode
 }
 
 func (s *queueService) DeleteQueue(ctx context.Context, req *pb.DeleteQueueRequest) (*pb.DeleteQueueResponse, error) {
-	if err := message.CheckQueue("", "name", req.GetName()); err != nil {
-		return nil, err
-	}
-	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
+	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
 	if permit.From(ctx).Covers(req.GetName()) {
@@ -211,10 +218,7 @@ func (s *queueService) awaitPurge(ctx context.Context, queue string) {
 }
 
 func (s *queueService) PurgeQueue(ctx context.Context, req *pb.PurgeQueueRequest) (*pb.PurgeQueueResponse, error) {
-	if err := message.CheckQueue("", "name", req.GetName()); err != nil {
-		return nil, err
-	}
-	if err := message.CheckRequestID(req.GetRequestId()); err != nil {
+	if err := checkQueueChange(req); err != nil {
 		return nil, err
 	}
 	res, err := node.Propose(ctx, s.node, node.Once(req.GetRequestId(), &task.PurgeQueue{Queue: req.GetName()}), false)
@@ -228,6 +232,10 @@ func (s *queueService) PurgeQueue(ctx context.Context, req *pb.PurgeQueueRequest
 }
 
 func viewQueue(q *task.Queue, workers uint32) *pb.Queue {
+	var held *uint64
+	if q.Holds > 0 {
+		held = new(q.Held)
+	}
 	return &pb.Queue{
 		Name: q.Name, Paused: q.Mode == task.QueuePaused, Draining: q.Mode == task.QueueDraining,
 		Pending: q.Live[task.Pending], Scheduled: q.Live[task.Scheduled], Blocked: q.Live[task.Blocked],
@@ -235,6 +243,6 @@ func viewQueue(q *task.Queue, workers uint32) *pb.Queue {
 		CompletedTotal: q.Completed, CancelledTotal: q.Cancelled, FailedAttemptsTotal: q.Failures,
 		EnqueuedTotal: q.Enqueued, OldestPendingAt: message.Timestamp(q.OldestAt), Settings: viewSettings(&q.Settings),
 		HistoryTasks: q.History.Next - q.History.First, HistoryBytes: q.History.Bytes, Workers: workers,
-		LiveBytes: q.Bytes,
+		LiveBytes: q.Bytes, Held: held,
 	}
 }

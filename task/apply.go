@@ -30,6 +30,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	m.detail = DetailFull
 	clear(m.quotas.detail)
 	m.stepWakes()
+	m.stepHolds()
 	var results []Result
 	if want {
 		results = make([]Result, 0, len(cs))
@@ -111,6 +112,12 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.setQueue(c)
 	case *SetQueueMode:
 		return m.setQueueMode(c)
+	case *HoldTasks:
+		return m.holdTasks(c)
+	case *LiftHold:
+		return m.liftHold(c)
+	case *SetKeyLimits:
+		return m.setKeyLimits(c)
 	case *PurgeQueue:
 		return m.purgeQueue(c)
 	case *Request:

@@ -157,6 +157,12 @@ func (m *Machine) isNoOp(c Command) bool {
 	case *SetQueueMode:
 		q, ok := m.queueNames[c.Queue]
 		return ok && q.mode == c.Mode
+	case *HoldTasks:
+		q, ok := m.queueNames[c.Queue]
+		return ok && q.isOutlasted(new(m.newHold(c)))
+	case *LiftHold:
+		_, held := m.HoldOf(c.Queue, c.Target)
+		return !held
 	case *SetSchedulePaused:
 		s, ok := m.schedules.byName[c.Name]
 		return ok && s.pauseMatches(c)

@@ -31,7 +31,7 @@ func (m *Machine) Check(limit int) []Problem {
 	for _, part := range []func(){
 		c.tasks, c.queues, c.summaryIndex, c.names, c.lanes, c.fairKeys, c.singletons, c.leases, c.patterns, c.timers,
 		c.blockedChildren, c.parents, c.unique, c.sticky, c.batches, c.workflows, c.schedules, c.lists, c.operations, c.producers, c.requests, c.documents, c.audit, c.hashes,
-		c.eviction, c.resultHolds, c.journals, c.quotas, c.unreachedIndexes,
+		c.eviction, c.resultHolds, c.journals, c.holds, c.quotas, c.unreachedIndexes,
 	} {
 		if len(c.found) >= limit {
 			break
@@ -132,7 +132,7 @@ func (c *checker) task(id ID, r *record) {
 		c.report("tasks", id, "its queue, %d, doesn't exist", queue)
 	case m.tasks.extra(r).token > m.lastToken:
 		c.report("tasks", id, "its token %d has not been assigned: the last one was %d", m.tasks.extra(r).token, m.lastToken)
-	case r.state == Pending && (r.order <= m.front || r.order >= m.back):
+	case r.state == Pending && r.order != heldOrder(id) && (r.order <= m.front || r.order >= m.back):
 		c.report("tasks", id, "its order %d isn't between %d and %d", r.order, m.front, m.back)
 	case (r.state == Running || r.state == Pending) && r.owner == 0:
 		c.report("tasks", id, "it is %v and in no list", r.state)

@@ -109,12 +109,12 @@ func (c *checker) class(q *queue, class uint32) (tasks int64, nodes int) {
 			nodes++
 			tasks += c.lane(q, class, share, lane)
 		}
-		c.parentNode(q, share, t.closed)
+		c.parentNode(q, share, t.closed || t.held)
 		if s.place != 0 && s.turn != t.turn {
 			c.report("lanes", 0, "the turn of fair key %q of queue %s is %d, and a share has %d", t.at.key, q.name, t.turn, s.turn)
 		}
 	}
-	c.parentNode(q, class, false)
+	c.parentNode(q, class, n.held)
 	return tasks, nodes
 }
 

@@ -17,7 +17,7 @@ const (
 	KindProducer                 // by producer ID
 	KindRequest                  // by order of arrival
 	KindUnique                   // unique windows that outlive their task
-	KindTenant                   // fair keys with turn or rate limit state
+	KindTenant                   // fair keys with a turn, rate limit state or their own limits
 	KindSticky                   // the session that last ran each sticky key
 
 	KindSchedule       // schedule definitions, by schedule ID
@@ -35,6 +35,7 @@ const (
 	KindAudit    // by sequence
 
 	KindJournalValue // by task ID and entry number
+	KindHold         // by queue and target
 )
 
 // Kinds lists all kinds in the order in which they must be loaded.
@@ -46,6 +47,7 @@ var Kinds = [...]Kind{
 	KindDocument,
 	KindAudit,
 	KindJournalValue,
+	KindHold,
 }
 
 // Record is a record to write. A nil Value deletes it.

@@ -149,7 +149,7 @@ func compareRecords(a, b Record) int {
 // append appends the record's state file key to b.
 func (k *recordKey) append(b []byte) []byte {
 	switch k.kind {
-	case KindUnique, KindTenant, KindSticky, KindScheduleLedger, KindDocument, KindJournalValue:
+	case KindUnique, KindTenant, KindSticky, KindScheduleLedger, KindDocument, KindJournalValue, KindHold:
 		return append(b, k.key[:]...)
 	}
 	return binary.BigEndian.AppendUint64(b, k.id)
@@ -206,6 +206,10 @@ func (m *Machine) appendRecord(b []byte, k recordKey) []byte {
 	case KindTenant:
 		if t := m.fairKeys.get(m.fairKeys.byStored[k.key]); t != nil && t.isStored() {
 			return t.append(b)
+		}
+	case KindHold:
+		if h := m.holds.byStored[k.key]; h != nil {
+			return h.append(b)
 		}
 	case KindOperation:
 		if o, ok := m.operations.all[ID(k.id)]; ok {

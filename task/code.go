@@ -110,6 +110,8 @@ const (
 	StepNotFailing
 	// FailureHandled refuses a result for a step after whose failure the handler has continued.
 	FailureHandled
+	// TooManyHolds means that the limit on the held kinds of a queue is reached.
+	TooManyHolds
 
 	codeCount
 )
@@ -160,6 +162,7 @@ var codeTexts = [codeCount]string{
 		"add workers or cancel some tasks",
 	TooManyOperations: "too many unfinished operations (limit 100): " +
 		"wait for one to finish, or stop one with 'rowlock operation abort'",
+	TooManyHolds: "too many kinds are held (limit 1,000 in a queue): lift some holds, or hold the whole queue",
 	QueueFull: "the queue is full (limit max_tasks or max_bytes): " +
 		"wait for tasks to finish, or raise the limit with 'rowlock queue set'",
 	QuotaExceeded: "a quota is full (limit shown by 'rowlock quota list'): " +

@@ -235,6 +235,8 @@ type Outcome struct {
 	// MissedSteps names the recorded entries that the handler had not reached when it completed or suspended. It requires
 	// LevelStepRepairs.
 	MissedSteps []string
+	// Hold makes a snooze hold the task's fair key for Delay, during which the task is pending. It requires LevelHolds.
+	Hold *KeyHold
 }
 
 // Finish records outcomes: Items[i] = {ID, Code, State}, where State is the task's resulting state. On NotLive, the proposer looks for the

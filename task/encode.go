@@ -326,7 +326,7 @@ func (c *Finish) encode(b []byte) []byte {
 		b = appendBytes(b, o.Data)
 		if o.Kind != OutcomeComplete {
 			b = appendInt(b, o.Delay)
-			b = append(b, byte(o.Revoke))
+			b = o.appendRevoke(b)
 		}
 		if o.Kind == OutcomeSuspend {
 			b = append(appendNumbers(b, o.Await), o.suspensionFlags())
@@ -346,7 +346,7 @@ func (c *Finish) decode(r *reader) {
 		o.Data = r.bytes()
 		if o.Kind != OutcomeComplete {
 			o.Delay = r.int()
-			o.Revoke = RevokeReason(r.byteMax(byte(revokeCount - 1)))
+			o.readRevoke(r)
 		}
 		if o.Kind == OutcomeSuspend {
 			o.Await = r.numbers()

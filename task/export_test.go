@@ -131,6 +131,9 @@ func (m *Machine) Stored() []string {
 	for t := range m.fairKeys.each {
 		record(recordKey{kind: KindTenant, key: t.stored})
 	}
+	for key := range m.holds.byStored {
+		record(recordKey{kind: KindHold, key: key})
+	}
 	for key := range m.sticky.byKey {
 		record(recordKey{kind: KindSticky, key: key})
 	}

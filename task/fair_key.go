@@ -2,6 +2,7 @@ package task
 
 import (
 	"iter"
+	"math/bits"
 	"strings"
 )
 
@@ -19,15 +20,17 @@ type fairKey struct {
 	at      queueKey
 	weight  uint16
 	closed  bool
+	held    bool
 	used    uint16 // tasks leased in its current turn
 	turn    int64
-	limiter // enforces the queue's KeyRate
+	limiter // enforces its rate
 	pending uint32
 	running uint32
 	shares  []uint32
-	stored  uniqueKey // its key in the state file
+	own     *KeyLimits // nil if it has none
+	stored  uniqueKey  // its key in the state file
 	hashPart
-	prev, next uint32 // links in its queue's list of fair keys, or 0
+	prev, next uint32 // links in its list of queue.keysBySize, or 0
 }
 
 // fairKeyTable holds the fair keys of all queues.
@@ -36,7 +39,16 @@ type fairKeyTable struct {
 	byKey    map[queueKey]uint32
 	byStored map[uniqueKey]uint32
 	hashes   hashSum
+	// controlled counts the holds and own limits of keys. Their footprints include the key's.
+	controlled int
 }
+
+// keySizes is the number of size classes of fair keys.
+const keySizes = 33
+
+// size returns the key's size class, which grows by one whenever its pending tasks double. Listing the keys by class finds the busiest
+// ones without examining the rest, and a key rarely changes its class.
+func (t *fairKey) size() int { return bits.Len32(t.pending) }
 
 func newFairKeyTable() fairKeyTable {
 	return fairKeyTable{numbered: newNumbered[*fairKey](), byKey: map[queueKey]uint32{}, byStored: map[uniqueKey]uint32{}}
@@ -54,25 +66,28 @@ func (ts *fairKeyTable) each(yield func(*fairKey) bool) {
 // of yields the fair keys of a queue. The caller may drop the current key during the iteration.
 func (ts *fairKeyTable) of(q *queue) iter.Seq[*fairKey] {
 	return func(yield func(*fairKey) bool) {
-		for n := q.firstFairKey; n != 0; {
-			t := ts.get(n)
-			n = t.next
-			if !yield(t) {
-				return
+		for _, n := range &q.keysBySize {
+			for n != 0 {
+				t := ts.get(n)
+				n = t.next
+				if !yield(t) {
+					return
+				}
 			}
 		}
 	}
 }
 
-// link inserts a key at the front of its queue's list.
+// link inserts a key at the front of the list for its size.
 func (ts *fairKeyTable) link(q *queue, t *fairKey) {
-	if t.next = q.firstFairKey; t.next != 0 {
+	head := &q.keysBySize[t.size()]
+	if t.prev, t.next = 0, *head; t.next != 0 {
 		ts.get(t.next).prev = t.number
 	}
-	q.firstFairKey = t.number
+	*head = t.number
 }
 
-// unlink removes a key from its queue's list.
+// unlink removes a key from the list for its size.
 func (ts *fairKeyTable) unlink(q *queue, t *fairKey) {
 	if t.next != 0 {
 		ts.get(t.next).prev = t.prev
@@ -80,8 +95,19 @@ func (ts *fairKeyTable) unlink(q *queue, t *fairKey) {
 	if t.prev != 0 {
 		ts.get(t.prev).next = t.next
 	} else {
-		q.firstFairKey = t.next
+		q.keysBySize[t.size()] = t.next
 	}
+}
+
+// setPending changes the number of a key's pending tasks.
+func (ts *fairKeyTable) setPending(q *queue, t *fairKey, n uint32) {
+	if bits.Len32(n) == t.size() {
+		t.pending = n
+		return
+	}
+	ts.unlink(q, t)
+	t.pending = n
+	ts.link(q, t)
 }
 
 // fairKeyFor returns a queue's fair key, creating it with a copy of key if necessary.
@@ -113,9 +139,9 @@ func (m *Machine) fairKeyOf(q *queue, f *internedKeys) *fairKey {
 	return t
 }
 
-// dropFairKeyIfUnused removes a named key that has no pending or running tasks and no stored state.
+// dropFairKeyIfUnused removes a named key that has no pending or running tasks, no hold and no stored state.
 func (m *Machine) dropFairKeyIfUnused(t *fairKey) {
-	if t.at.key != "" && t.pending == 0 && t.running == 0 && !t.isStored() {
+	if t.at.key != "" && t.pending == 0 && t.running == 0 && !t.held && !t.isStored() {
 		m.dropFairKey(t)
 	}
 }
@@ -130,7 +156,7 @@ func (m *Machine) dropFairKey(t *fairKey) {
 }
 
 // isStored reports whether the key has state that cannot be derived from its tasks, and therefore needs a record.
-func (t *fairKey) isStored() bool { return t.turn != 0 || t.used != 0 || t.limit != 0 }
+func (t *fairKey) isStored() bool { return t.turn != 0 || t.used != 0 || t.limit != 0 || t.own != nil }
 
 func (m *Machine) touchFairKey(t *fairKey) {
 	m.dirty.keyed(KindTenant, t.stored)
@@ -146,7 +172,7 @@ func (t *fairKey) hashNow(*Machine) uint64 {
 
 // addPending counts a new pending task of a key. It is called before the task is linked.
 func (m *Machine) addPending(q *queue, t *fairKey) {
-	t.pending++
+	m.fairKeys.setPending(q, t, t.pending+1)
 	if t.pending > 1 {
 		return
 	}
@@ -164,12 +190,12 @@ func (m *Machine) addPending(q *queue, t *fairKey) {
 }
 
 // removePending uncounts a pending task of a key. It is called after the task is unlinked.
-func (m *Machine) removePending(t *fairKey) {
-	t.pending--
+func (m *Machine) removePending(q *queue, t *fairKey) {
+	m.fairKeys.setPending(q, t, t.pending-1)
 	if t.pending > 0 {
 		return
 	}
-	m.queues[t.at.queue].active--
+	q.active--
 	if t.turn != 0 || t.used != 0 {
 		t.turn, t.used = 0, 0
 		m.touchFairKey(t)
@@ -188,8 +214,8 @@ func (m *Machine) chargeLease(q *queue, t *fairKey) {
 			m.updateShares(t)
 		}
 	}
-	if s := &q.settings; t.at.key != "" && !s.KeyRate.IsZero() {
-		t.limit.take(s.KeyRate, m.now)
+	if rate := t.rate(q); t.at.key != "" && !rate.IsZero() {
+		t.limit.take(rate, m.now)
 		m.touchFairKey(t)
 	}
 	if !q.settings.Rate.IsZero() {
@@ -216,6 +242,7 @@ func (m *Machine) changeRunning(r *record, change int) {
 	}
 	t := m.fairKeyOf(q, f)
 	t.running = uint32(int(t.running) + change)
+	q.runningWithKey += change
 	m.limitFairKey(t)
 	m.dropFairKeyIfUnused(t)
 }
@@ -224,9 +251,10 @@ func (m *Machine) changeRunning(r *record, change int) {
 func (m *Machine) limitFairKey(t *fairKey) {
 	q := m.queues[t.at.queue]
 	closed := false
-	if s := &q.settings; t.at.key != "" {
-		closed = s.KeyMaxRunning > 0 && t.running >= s.KeyMaxRunning || !t.limit.allows(s.KeyRate, m.now)
-		if t.arm(m, wake{queue: t.at.queue, key: t.at.key, fairKey: t.number}, s.KeyRate) {
+	if t.at.key != "" {
+		limit, rate := t.maxRunning(q), t.rate(q)
+		closed = limit > 0 && t.running >= limit || !t.limit.allows(rate, m.now)
+		if t.arm(m, wake{queue: t.at.queue, key: t.at.key, fairKey: t.number}, rate) {
 			m.touchFairKey(t)
 		}
 	}
@@ -248,7 +276,11 @@ func (m *Machine) updateShares(t *fairKey) {
 
 func (t *fairKey) append(b []byte) []byte {
 	b = appendBytes(appendUint(append(b, recordVersion), uint64(t.at.queue)), t.at.key)
-	return appendInt(appendUint(appendInt(b, t.turn), uint64(t.used)), int64(t.limit))
+	b = appendInt(appendUint(appendInt(b, t.turn), uint64(t.used)), int64(t.limit))
+	if t.own != nil {
+		b = t.own.append(b)
+	}
+	return b
 }
 
 // readFairKey loads a fair key from the state file.
@@ -256,11 +288,16 @@ func (m *Machine) readFairKey(b []byte) error {
 	r := reader{b: b}
 	version, number, key := r.byte(), r.uintMax(1<<32-1), r.string()
 	turn, used, limit := r.int(), uint16(r.uintMax(1<<16-1)), bucket(r.int())
+	var own KeyLimits
+	if len(r.b) > 0 && key != "" {
+		own = r.keyLimits()
+	}
 	if r.done() != nil || version != recordVersion || number == 0 || number >= uint64(len(m.queues)) {
 		return errCorrupt
 	}
 	t := m.fairKeyFor(m.queues[number], key)
 	t.turn, t.used, t.limit = turn, used, limit
+	m.setOwnLimits(m.queues[number], t, own)
 	m.fairKeys.hashes.changed(t)
 	return nil
 }

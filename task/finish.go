@@ -33,6 +33,9 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	}
 	m.noteUnreached(s, r, o)
 	m.noteMissedSteps(s, r, o)
+	if m.holdsKey(o) {
+		m.holdOwnKey(r, o)
+	}
 	if o.Kind == OutcomeFail {
 		if wait := m.quotaSnooze(r); wait > 0 {
 			o = &Outcome{ID: o.ID, Kind: OutcomeSnooze, Delay: max(o.Delay, wait), Revoke: o.Revoke}
@@ -57,7 +60,11 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	case OutcomeFailPermanent:
 		m.fail(s, r, CausePermanent, string(o.Data), 0)
 	case OutcomeSnooze:
-		m.snooze(s, r, o.Delay)
+		if m.holdsKey(o) {
+			m.waitForHold(s, r)
+		} else {
+			m.snooze(s, r, o.Delay)
+		}
 	case OutcomeRelease:
 		m.requeue(s, r)
 	case OutcomeLost:

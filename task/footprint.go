@@ -11,13 +11,14 @@ type Footprint struct {
 	Schedules  uint64 // templates and history
 	Queues     uint64 // without their fair weights
 	Weights    uint64 // the fair weights of all queues
+	Controls   uint64 // holds and key limits, with their fair keys
 	Sessions   uint64 // worker sessions
 	Finished   uint64 // request IDs, producers, and finished workflows and batches
 }
 
 // Total returns the sum of all parts.
 func (f Footprint) Total() uint64 {
-	return f.Tasks + f.UniqueKeys + f.Groups + f.Schedules + f.Queues + f.Weights + f.Sessions + f.Finished
+	return f.Tasks + f.UniqueKeys + f.Groups + f.Schedules + f.Queues + f.Weights + f.Controls + f.Sessions + f.Finished
 }
 
 // Heap bytes per item, including its share of maps and indexes. TestFootprintTracksHeap compares them with the real heap.
@@ -53,7 +54,8 @@ const (
 
 // MemoryFootprint returns the estimate in constant time.
 func (m *Machine) MemoryFootprint() Footprint {
-	dispatch := m.fairKeys.live()*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
+	keys := max(m.fairKeys.live()-m.fairKeys.controlled, 0)
+	dispatch := keys*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
 	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.held.live())
 	kinds := min(m.kinds.held.live(), m.tasks.shapes.held.live()) // any further kinds are referenced only by events
 	tasks := int(m.tasks.live)*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
@@ -69,6 +71,7 @@ func (m *Machine) MemoryFootprint() Footprint {
 		Schedules:  uint64(len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes + history),
 		Queues:     uint64(len(m.queueNames) * queueFootprint),
 		Weights:    uint64(m.weightBytes),
+		Controls:   uint64(m.controlBytes),
 		Sessions:   uint64(m.sessions.bytes + len(m.patterns.all)*patternFootprint),
 		Finished:   uint64(m.requests.bytes + m.producersByUse.bytes + finished),
 	}

@@ -19,7 +19,7 @@ func (m *Machine) Hash() uint64 {
 	}
 	m.hashTasks(0)
 	m.hashedAt = m.now
-	sum := m.hashSum + m.fairKeys.hashes.total(m) + m.sticky.sum + m.parents.sum + m.workflows.hashes.total(m) + m.batches.hashes.total(m)
+	sum := m.hashSum + m.fairKeys.hashes.total(m) + m.holds.hashes.total(m) + m.sticky.sum + m.parents.sum + m.workflows.hashes.total(m) + m.batches.hashes.total(m)
 	m.scratch = m.appendMeta(m.scratch[:0])
 	sum += hashOf(0, m.scratch) + m.tombstoneHash
 	for q := range m.allQueues() {
@@ -48,7 +48,9 @@ const (
 // hashAhead hashes the oldest changes until at most maxStale of each kind remain. It runs after every entry, so its work is proportional to
 // that entry's changes.
 func (m *Machine) hashAhead() {
-	for _, s := range [...]*hashSum{&m.fairKeys.hashes, &m.workflows.hashes, &m.batches.hashes, &m.schedules.hashes, &m.operations.hashes, &m.documents.hashes} {
+	for _, s := range [...]*hashSum{
+		&m.fairKeys.hashes, &m.holds.hashes, &m.workflows.hashes, &m.batches.hashes, &m.schedules.hashes, &m.operations.hashes, &m.documents.hashes,
+	} {
 		for s.stale.len() > maxStale {
 			s.rehashOldest(m)
 		}

@@ -225,7 +225,7 @@ func (m *Machine) bestClass(s *session, q *queue, admitted risks, p uint8) (best
 
 // freeSlots returns how many more tasks of the queue may run now.
 func (q *queue) freeSlots() uint64 {
-	if q.mode == QueuePaused || q.limited {
+	if q.mode == QueuePaused || q.limited || q.held {
 		return 0
 	}
 	if limit := uint64(q.settings.MaxRunning); limit > 0 {

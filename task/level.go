@@ -69,6 +69,8 @@ func LevelOf(c Command) uint32 {
 		return LevelFeatures
 	case *RewindTime, *StepRewindTime:
 		return LevelRewindTime
+	case *HoldTasks, *LiftHold, *SetKeyLimits:
+		return LevelHolds
 	case *DeleteQueue:
 		return levelDeleteQueue
 	case *PutDocument, *DeleteDocument:
@@ -102,8 +104,8 @@ func LevelOf(c Command) uint32 {
 			return LevelStepRules
 		}
 	case *Finish:
-		if slices.ContainsFunc(c.Outcomes, Outcome.missesSteps) {
-			return LevelStepRepairs
+		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.missesSteps() || o.Hold != nil }) {
+			return max(LevelStepRepairs, LevelHolds)
 		}
 		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.UsedSteps }) {
 			return LevelKnownSteps

@@ -65,6 +65,8 @@ func (l *Loader) record(k Kind, key, value []byte) error {
 		return m.readMeta(value)
 	case KindTenant:
 		return m.readFairKey(value)
+	case KindHold:
+		return m.readHold(key, value)
 	case KindSticky:
 		return m.readSticky(key, value)
 	case KindScheduleLedger:

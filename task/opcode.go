@@ -66,6 +66,9 @@ const (
 	opRecordStarts
 	opCompleteStep
 	opAcknowledgeSchedule
+	opHoldTasks
+	opLiftHold
+	opSetKeyLimits
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -129,6 +132,9 @@ func (*AuditGroup) opcode() opcode        { return opAuditGroup }
 func (*NoteDelay) opcode() opcode         { return opNoteDelay }
 func (*RecordStarts) opcode() opcode      { return opRecordStarts }
 func (*CompleteStep) opcode() opcode      { return opCompleteStep }
+func (*HoldTasks) opcode() opcode         { return opHoldTasks }
+func (*LiftHold) opcode() opcode          { return opLiftHold }
+func (*SetKeyLimits) opcode() opcode      { return opSetKeyLimits }
 
 func (*AcknowledgeSchedule) opcode() opcode { return opAcknowledgeSchedule }
 
@@ -169,6 +175,12 @@ func newCommand(op opcode) decodable {
 		return new(SetQueue)
 	case opSetQueueMode:
 		return new(SetQueueMode)
+	case opHoldTasks:
+		return new(HoldTasks)
+	case opLiftHold:
+		return new(LiftHold)
+	case opSetKeyLimits:
+		return new(SetKeyLimits)
 	case opPurgeQueue:
 		return new(PurgeQueue)
 	case opTick:

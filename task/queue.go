@@ -23,15 +23,23 @@ type queue struct {
 	failures     uint64
 	bytes        uint64 // payload bytes that count toward the quota
 
-	stages       []*stage // stages[0] has the tasks that any worker may lease
-	stageOf      map[stageKey]*stage
-	classes      []uint32 // all classes, open or not
-	emptyKey     uint32   // number of the fairKey for tasks without a key
-	firstFairKey uint32   // head of its list of fair keys, or 0
-	active       int      // fair keys with pending tasks
-	turns        int64    // last turn assigned to a fair key
-	limiter               // enforces settings.Rate
-	limited      bool     // throttled by settings.Rate
+	stages     []*stage // stages[0] has the tasks that any worker may lease
+	stageOf    map[stageKey]*stage
+	classes    []uint32         // all classes, open or not
+	emptyKey   uint32           // number of the fairKey for tasks without a key
+	keysBySize [keySizes]uint32 // heads of its lists of fair keys, or 0; see fairKey.size
+	active     int              // fair keys with pending tasks
+	turns      int64            // last turn assigned to a fair key
+	limiter                     // enforces settings.Rate
+	limited    bool             // throttled by settings.Rate
+
+	holds          sortedSet[HoldTarget, *hold]
+	held           bool // a hold covers the whole queue
+	heldKinds      int
+	heldTasks      int                         // pending tasks whose fair key or kind is held
+	limitedKeys    sortedSet[string, *fairKey] // keys with their own limits
+	controlBytes   int                         // footprint of the holds and key limits
+	runningWithKey int                         // running tasks that have a fair key
 
 	history     history
 	recent      []Finished // tasks finished since the last Freeze
@@ -253,6 +261,7 @@ func (m *Machine) countSettings(q *queue, change int) {
 
 // dropQueue removes an unused queue and its history.
 func (m *Machine) dropQueue(q *queue) {
+	m.dropControls(q)
 	for t := range m.fairKeys.of(q) {
 		if t.number != q.emptyKey {
 			m.touchFairKey(t)
@@ -317,10 +326,12 @@ func (m *Machine) dropIdle(spared func(name string) bool) bool {
 	return false
 }
 
-// isIdle reports whether a queue has no tasks, history or settings, and no other queue depends on it. It ignores waiting callbacks and
+// isIdle reports whether a queue has no tasks, history, settings or controls, and no other queue depends on it. It ignores waiting callbacks and
 // unique windows.
 //
-// Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must call touchQueue afterwards, or countSettings.
+// Invariant: every idle queue is in Machine.idle. Any change that can make a queue idle must call touchQueue afterwards, countSettings
+// or countControl.
 func (m *Machine) isIdle(q *queue) bool {
-	return !q.hasTasks() && len(q.history.blocks) == 0 && q.mode == QueueOpen && m.deadLetterSources[q.name] == 0 && q.purgeMark == 0 && q.settings.isUnset()
+	return !q.hasTasks() && len(q.history.blocks) == 0 && q.mode == QueueOpen && m.deadLetterSources[q.name] == 0 && q.purgeMark == 0 &&
+		q.holds.len()+q.limitedKeys.len() == 0 && q.settings.isUnset()
 }

@@ -38,6 +38,9 @@ func (m *Machine) Queue(name string) (Queue, bool) {
 	return m.queueView(q), true
 }
 
+// HasQueue reports whether a queue exists.
+func (m *Machine) HasQueue(name string) bool { return m.queueNames[name] != nil }
+
 // IsPurging reports whether a queue has a purge in progress.
 func (m *Machine) IsPurging(name string) bool {
 	q, ok := m.queueNames[name]
@@ -78,7 +81,7 @@ func (m *Machine) queueView(q *queue) Queue {
 		Enqueued: q.enqueued, Completed: q.completed, Cancelled: q.cancelled, Deleted: q.deleted,
 		DeadLettered: q.deadLettered, Failures: q.failures,
 		History: HistoryRange{First: q.history.first, Next: q.history.next, Bytes: q.history.bytes},
-		Bytes:   q.bytes,
+		Bytes:   q.bytes, Held: q.heldCount(), Holds: q.holds.len(),
 	}
 	v.Live[None], v.Live[Completed], v.Live[Cancelled] = 0, 0, 0
 	v.Settings.Backoff.Delays = slices.Clone(q.settings.Backoff.Delays)
@@ -89,7 +92,7 @@ func (m *Machine) queueView(q *queue) Queue {
 // maxLanesSeen limits how many lanes oldest and runnable examine.
 const maxLanesSeen = 65_536
 
-// oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no task is pending.
+// oldest returns the earliest enqueue time among the first tasks of the queue's lanes, or 0 if no task is pending. It skips held tasks.
 func (m *Machine) oldest(q *queue) Time {
 	if r := m.oldestPending(q); r != nil {
 		return r.enqueued
@@ -123,22 +126,14 @@ func (m *Machine) oldestPending(q *queue) *record {
 	return m.earliestPending(q, func(r *record) Time { return r.enqueued })
 }
 
-// earliestPending returns the first task of a lane for which at is lowest, or nil.
+// earliestPending returns the first task of a lane for which at is lowest, or nil. It skips held tasks.
 func (m *Machine) earliestPending(q *queue, at func(*record) Time) (oldest *record) {
-	left := maxLanesSeen
-	for _, class := range q.classes {
-		m.tree.each(class, func(share uint32) bool {
-			m.tree.each(share, func(lane uint32) bool {
-				r := m.tasks.at(m.tree.at(lane).head)
-				if oldest == nil || at(r) < at(oldest) || at(r) == at(oldest) && r.id < oldest.id {
-					oldest = r
-				}
-				left--
-				return left > 0
-			})
-			return left > 0
-		})
-	}
+	m.eachUnheldLane(q, func(*node) bool { return true }, func(lane *node) {
+		r := m.tasks.at(lane.head)
+		if oldest == nil || at(r) < at(oldest) || at(r) == at(oldest) && r.id < oldest.id {
+			oldest = r
+		}
+	})
 	return oldest
 }
 

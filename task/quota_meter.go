@@ -377,7 +377,7 @@ func (m *Machine) measureItem(key itemKey) (use QuotaUse, live bool) {
 	switch id := ID(key.id); key.kind {
 	case KindQueue:
 		if q := m.queues[id]; q != m.tombstone {
-			part, size = partQueues, queueFootprint+weightsFootprint(q.settings.FairWeights)
+			part, size = partQueues, queueFootprint+weightsFootprint(q.settings.FairWeights)+q.controlBytes
 		}
 	case KindSession:
 		if s, ok := m.sessions.get(key.id); ok {

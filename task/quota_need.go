@@ -14,7 +14,8 @@ const (
 	NeedNew NeedKind = iota
 	// NeedTick is for a schedule's tick; see ScheduleTick.OverQuota.
 	NeedTick
-	// NeedSignal is for a signal or message that its task does not wait for yet, and for the result of CompleteStep.
+	// NeedSignal is for a signal or message that its task does not wait for yet, for the result of CompleteStep, and for a hold,
+	// which is often needed when a backlog has filled the quota.
 	NeedSignal
 	// NeedChild is for the child of a task.
 	NeedChild
@@ -234,6 +235,10 @@ func (w *needWalk) ofRecords(c Command) {
 		w.settings(c)
 	case *SetQueueMode:
 		w.yield(w.ofQueue(c.Queue))
+	case *HoldTasks:
+		w.controls(c, NeedSignal)
+	case *SetKeyLimits:
+		w.controls(c, NeedNew)
 	case *PutSchedule:
 		w.schedule(c)
 	case *CreateBatch:
@@ -434,6 +439,13 @@ func (w *needWalk) settings(c *SetQueue) {
 	if dead := c.Settings.DeadLetterQueue; c.Fields&FieldDeadLetterQueue != 0 && dead != "" {
 		w.yield(w.ofQueue(dead))
 	}
+}
+
+func (w *needWalk) controls(c Command, kind NeedKind) {
+	queue, bytes := w.m.controlGrowth(c)
+	d := w.ofQueue(queue)
+	d.Kind, d.Adds.MemoryBytes = kind, uint64(bytes)
+	w.yield(d)
 }
 
 func (w *needWalk) schedule(c *PutSchedule) {

@@ -69,7 +69,7 @@ func (m *Machine) wakeQueue(q *queue, w wake) {
 }
 
 func (m *Machine) wakeFairKey(q *queue, t *fairKey, w wake) {
-	if !t.postpone(m, w, q.settings.KeyRate, t.closed) {
+	if !t.postpone(m, w, t.rate(q), t.closed) {
 		m.limitFairKey(t)
 		m.dropFairKeyIfUnused(t)
 	}
@@ -126,7 +126,7 @@ func (m *Machine) limitQueue(q *queue) {
 func (m *Machine) applyQueueLimits(q *queue) {
 	for t := range m.fairKeys.of(q) {
 		t.weight = q.settings.weightOf(t.at.key)
-		if t.limit.clamp(q.settings.KeyRate, m.now) {
+		if t.limit.clamp(t.rate(q), m.now) {
 			m.touchFairKey(t)
 		}
 		m.limitFairKey(t)

@@ -6,7 +6,8 @@ const priorities = 10
 // link inserts a task into its lane.
 //
 // Invariant: the orders of a lane's tasks ascend. Insertion takes constant time because a new order is below or above all earlier ones, and
-// a state file's tasks are linked by ascending order. Only setPriority inserts between two tasks, and only in the lane of a singleton key.
+// a state file's tasks are linked by ascending order. There are two exceptions. setPriority inserts between two tasks in the
+// lane of a singleton key. Tasks with a heldOrder stay at the front, and are about as few as a key runs at once.
 func (m *Machine) link(s slot, r *record) { m.linkFor(s, r, m.reserve(r)) }
 
 // linkFor inserts a task into a lane that is reserved for session, or into an unreserved lane if session is 0.
@@ -16,7 +17,9 @@ func (m *Machine) linkFor(s slot, r *record, session uint64) {
 	t := m.fairKeyOf(q, f)
 	m.addPending(q, t)
 	g := m.singletonFor(q, f.singleton)
-	m.enterLane(s, r, m.laneFor(q, t, g, session, r))
+	lane := m.laneFor(q, t, g, session, r)
+	m.countInShare(q, t, m.tree.at(m.tree.at(lane).parent), +1)
+	m.enterLane(s, r, lane)
 	m.keepOrder(g, r, +1)
 }
 
@@ -76,13 +79,15 @@ func (m *Machine) unlink(r *record) {
 		l.head = r.next
 	}
 	r.owner, r.next, r.prev = 0, 0, 0
-	t, g := m.fairKeys.get(m.tree.at(l.parent).key), m.singletons.of(l)
+	q, share := m.queueOf(r), m.tree.at(l.parent)
+	t, g := m.fairKeys.get(share.key), m.singletons.of(l)
+	m.countInShare(q, t, share, -1)
 	m.updateNode(n, was)
 	if l.count == 0 {
-		m.dropLane(m.queueOf(r), n)
+		m.dropLane(q, n)
 	}
 	m.keepOrder(g, r, -1)
-	m.removePending(t)
+	m.removePending(q, t)
 }
 
 // laneFor returns the lane for a task, creating the lane, share and class if necessary.
@@ -97,6 +102,7 @@ func (m *Machine) laneFor(q *queue, t *fairKey, g *singleton, session uint64, r 
 	class, ok := m.tree.classes[key]
 	if !ok {
 		class = m.tree.addParent(node{head: q.number, key: key.stage, index: key.kind, risk: key.risk, priority: key.priority})
+		m.tree.at(class).held = m.isKindHeld(q, key.kind)
 		m.tree.classes[key] = class
 		st.classes++
 		m.tree.at(class).tail = slot(len(q.classes))
@@ -206,11 +212,11 @@ func (m *Machine) refresh(n *node) bool {
 	first := m.tree.at(n.children.heap[0])
 	n.turn, n.order = first.turn, first.order
 	if n.parent == 0 {
-		return true
+		return !n.held
 	}
 	t := m.fairKeys.get(n.key)
 	n.turn = t.turn
-	return !t.closed
+	return !t.closed && !t.held
 }
 
 func b2i(b bool) int {

@@ -8,7 +8,8 @@ import "slices"
 //   - A lane is a list of the tasks of one share with the same singleton key, in ready order.
 //
 // A node is open if a task below it may be leased. Open nodes are in their parent's heap, ordered by fair key turn and then by ready order.
-// A lane whose singleton key is taken and a share whose fair key is throttled are in no heap, so they add no cost to dispatch.
+// A lane whose singleton key is taken, a share whose fair key is throttled or held, and a class whose kind is held are in no heap, so they
+// add no cost to dispatch.
 //
 // Invariant: an open share or class has the order of its first child. A share has the turn of its fair key, and a class that of its first
 // child. Both fields are undefined for a node without open children.
@@ -26,6 +27,7 @@ type node struct {
 
 	risk     risk
 	priority uint8
+	held     bool // a hold covers the kind of a class
 }
 
 // nodeChildren holds the children of a share or class.
@@ -33,6 +35,7 @@ type nodeChildren struct {
 	heap  nodes  // open children
 	n     int    // number of children, open or not
 	only  uint32 // the single child, used until byKey is needed
+	tasks uint32 // below a share, open or not; for a class, below the shares whose keys are not held
 	byKey map[uint32]uint32
 }
 

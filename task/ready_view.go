@@ -52,7 +52,7 @@ func (m *Machine) aheadInLane(q *queue, lane uint32, r *record, bound int) (n in
 	return n
 }
 
-// Hold lists the conditions that prevent a pending task from being leased.
+// Hold lists the conditions that prevent a pending task from being leased, other than an ActiveHold.
 type Hold struct {
 	Suspended bool // the cluster is suspended
 	Paused    bool
@@ -63,6 +63,8 @@ type Hold struct {
 	// KeyRunning and KeyRateUntil are Running and RateUntil for the task's fair key.
 	KeyRunning   uint32
 	KeyRateUntil Time
+	// KeyLimits are the limits that apply to the task's fair key: its own, or else the queue's. They are set if one is reached.
+	KeyLimits KeyLimits
 	// Singleton is the task that holds the singleton key, or 0. The holder is running, or is an ordered task between attempts.
 	Singleton ID
 	// Earlier is a pending task that must run first because the singleton key is ordered, or 0.
@@ -90,11 +92,14 @@ func (m *Machine) Hold(id ID) (h Hold) {
 	}
 	lane := m.tree.at(r.owner)
 	t := m.fairKeys.get(m.tree.at(lane.parent).key)
-	if limit := q.settings.KeyMaxRunning; t.closed && limit > 0 && t.running >= limit {
+	if t.closed {
+		h.KeyLimits = KeyLimits{t.maxRunning(q), t.rate(q)}
+	}
+	if limit := h.KeyLimits.MaxRunning; limit > 0 && t.running >= limit {
 		h.KeyRunning = t.running
 	}
-	if t.closed && !t.limit.allows(q.settings.KeyRate, m.now) {
-		h.KeyRateUntil = t.limit.opensAt(q.settings.KeyRate)
+	if !t.limit.allows(h.KeyLimits.Rate, m.now) {
+		h.KeyRateUntil = t.limit.opensAt(h.KeyLimits.Rate)
 	}
 	if g := m.singletons.of(lane); g != nil && g.holder != r.id {
 		switch {
@@ -141,7 +146,7 @@ func (m *Machine) singletonHolder(g *singleton) ID {
 type Demand struct {
 	Running uint64 // leased tasks
 	// Runnable is the number of tasks that could start now, given enough workers. It excludes tasks that are held back by the queue's mode,
-	// a limit or a singleton key, and tasks that require other labels.
+	// a hold, a limit or a singleton key, and tasks that require other labels.
 	Runnable uint64
 }
 
@@ -171,40 +176,66 @@ func (r Rate) capPerSecond(n uint64) uint64 {
 	return min(n, uint64(max(1, second/r.interval())))
 }
 
-// runnable counts the pending tasks that keys and labels allow to start. It examines at most maxLanesSeen lanes.
+// runnable counts the pending tasks that holds, keys and labels allow to start. It examines at most maxLanesSeen lanes.
 func (m *Machine) runnable(q *queue, labels []Label, pool string) (n uint64) {
-	left := maxLanesSeen
 	singletons := map[*singleton]bool{}
 	perKey := map[uint32]uint64{} // by fair key number
-	for _, class := range q.classes {
-		if !matchesLabels(labels, pool, m.stages.all[m.tree.at(class).key].require) {
-			continue
+	suits := func(class *node) bool { return matchesLabels(labels, pool, m.stages.all[class.key].require) }
+	m.eachUnheldLane(q, suits, func(l *node) {
+		switch key, g := m.tree.at(l.parent).key, m.singletons.of(l); {
+		case l.place == 0:
+		case g == nil:
+			perKey[key] += uint64(l.count)
+		case !singletons[g]: // only one task per key can start
+			singletons[g] = true
+			perKey[key]++
 		}
-		m.tree.each(class, func(share uint32) bool {
-			m.tree.each(share, func(lane uint32) bool {
-				left--
-				l := m.tree.at(lane)
-				switch g := m.singletons.of(l); {
-				case l.place == 0:
-				case g == nil:
-					perKey[m.tree.at(share).key] += uint64(l.count)
-				case !singletons[g]: // only one task per key can start
-					singletons[g] = true
-					perKey[m.tree.at(share).key]++
-				}
-				return left > 0
-			})
-			return left > 0
-		})
-	}
+	})
 	for key, count := range perKey {
-		if key != q.emptyKey { // limits by key do not apply to tasks without one
-			if limit := uint64(q.settings.KeyMaxRunning); limit > 0 {
-				count = min(count, limit-min(limit, uint64(m.fairKeys.get(key).running)))
+		if t := m.fairKeys.get(key); key != q.emptyKey { // limits by key do not apply to tasks without one
+			if limit := uint64(t.maxRunning(q)); limit > 0 {
+				count = min(count, limit-min(limit, uint64(t.running)))
 			}
-			count = q.settings.KeyRate.capPerSecond(count)
+			count = t.rate(q).capPerSecond(count)
 		}
 		n += count
 	}
 	return n
+}
+
+// eachUnheldLane calls fn for up to maxLanesSeen lanes that no hold covers, in the classes that suits accepts. It visits the open shares
+// first, so that many held keys cannot hide the others.
+func (m *Machine) eachUnheldLane(q *queue, suits func(class *node) bool, fn func(lane *node)) {
+	left := maxLanesSeen * b2i(!q.held)
+	visit := func(lane uint32) bool {
+		fn(m.tree.at(lane))
+		left--
+		return left > 0
+	}
+	visitClosed := func(share uint32) bool {
+		switch s := m.tree.at(share); {
+		case s.place != 0:
+		case m.fairKeys.get(s.key).held:
+			left--
+		default:
+			m.tree.each(share, visit)
+		}
+		return left > 0
+	}
+	var partly []uint32 // classes with tasks that are neither eligible nor held
+	for _, i := range q.classes {
+		class := m.tree.at(i)
+		if left == 0 || class.held || !suits(class) {
+			continue
+		}
+		for k := 0; k < len(class.children.heap) && left > 0; k++ {
+			m.tree.each(class.children.heap[k], visit)
+		}
+		if class.count < class.children.tasks {
+			partly = append(partly, i)
+		}
+	}
+	for k := 0; k < len(partly) && left > 0; k++ {
+		m.tree.each(partly[k], visitClosed)
+	}
 }

@@ -82,6 +82,9 @@ func (m *Machine) NextTimer() (Time, bool) {
 	if len(m.wakes) > 0 {
 		next = append(next, m.wakes[0].at)
 	}
+	if len(m.holds.ending) > 0 {
+		next = append(next, m.holds.ending[0].Until)
+	}
 	if at, ok := m.requests.next(); ok {
 		next = append(next, at)
 	}

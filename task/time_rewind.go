@@ -62,7 +62,7 @@ type rewindPhase uint8
 const (
 	notRewinding rewindPhase = iota
 	rewindQueues
-	rewindFairKeys
+	rewindFairKeys // and holds
 	rewindWindows
 	rewindTasks
 	rewindSessions
@@ -175,7 +175,7 @@ func (m *Machine) stepRewindPhase(c *StepRewindTime) bool {
 	case rewindQueues:
 		return rewindNumbered(m, m.queueNumbers(), m.rewindQueue)
 	case rewindFairKeys:
-		return m.rewindKeyed(m.limitedFairKeys, m.rewindFairKey)
+		return m.rewindKeyed(m.timedKeys, m.rewindTimedKey)
 	case rewindWindows:
 		return m.rewindKeyed(m.endedWindows, m.rewindWindow)
 	case rewindTasks:

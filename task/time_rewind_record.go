@@ -1,6 +1,9 @@
 package task
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // This file corrects all records except tasks and schedules. A corrected record gets a new alarm for its earlier deadline. The old alarm
 // stays and has no effect, because it fires later.
@@ -49,7 +52,9 @@ func (m *Machine) rewindHistory(h *history) {
 	h.corrections = append(h.corrections, historyCorrection{c, h.next})
 }
 
-func (m *Machine) limitedFairKeys() (keys []uniqueKey) {
+// timedKeys lists the holds, and the fair keys that have rate limit state.
+func (m *Machine) timedKeys() []uniqueKey {
+	keys := slices.Collect(maps.Keys(m.holds.byStored))
 	for t := range m.fairKeys.each {
 		if t.limit != 0 {
 			keys = append(keys, t.stored)
@@ -58,7 +63,11 @@ func (m *Machine) limitedFairKeys() (keys []uniqueKey) {
 	return keys
 }
 
-func (m *Machine) rewindFairKey(key uniqueKey) {
+func (m *Machine) rewindTimedKey(key uniqueKey) {
+	if h := m.holds.byStored[key]; h != nil {
+		m.rewindHold(h)
+		return
+	}
 	t := m.fairKeys.get(m.fairKeys.byStored[key])
 	t.limit = bucket(m.timeRewind.deadline(Time(t.limit)))
 	m.touchFairKey(t)

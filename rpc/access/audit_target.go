@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -127,7 +128,7 @@ func (t *targets) add(f protoreflect.FieldDescriptor, v protoreflect.Value) {
 	}
 	if prefix, ok := targetPrefix(f); ok && !t.seen[prefix+v.String()] {
 		t.seen[prefix+v.String()] = true
-		t.names = append(t.names, prefix+v.String())
+		t.names = append(t.names, prefix+cmp.Or(v.String(), `""`))
 		if kind := resourceKind(f, prefix); kind != "" {
 			t.resources = append(t.resources, resource{kind, v.String()})
 		}
@@ -137,11 +138,11 @@ func (t *targets) add(f protoreflect.FieldDescriptor, v protoreflect.Value) {
 // resourceKind returns the kind of resource that a field with a target prefix names, or "" if the name is only a comment.
 func resourceKind(f protoreflect.FieldDescriptor, prefix string) string {
 	switch parent := string(f.Parent().Name()); {
-	case prefix == keyPrefix: // the request also names the key's queue
+	case prefix == keyPrefix, parent == "HoldTarget", parent == "KeyLimits": // the request also names the queue
 		return ""
 	case prefix != "":
 		return strings.TrimSpace(prefix)
-	case strings.HasSuffix(string(f.Name()), "queue"), strings.HasSuffix(parent, "QueueRequest"):
+	case strings.HasSuffix(string(f.Name()), "queue"), strings.HasSuffix(parent, "QueueRequest"), queueRequests[parent]:
 		return "queue"
 	case parent == "StartOperationRequest", parent == "RetryFromStepRequest", parent == "CompleteStepRequest":
 		return ""
@@ -159,6 +160,8 @@ func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
 		return taskPrefix, true
 	case "unique_key":
 		return keyPrefix, parent == "CancelTasksRequest"
+	case "fair_key", "kind":
+		return strings.ReplaceAll(string(f.Name()), "_", " ") + " ", parent == "HoldTarget" || parent == "KeyLimits"
 	case "pattern":
 		return "quota ", true
 	case "worker":
@@ -174,5 +177,8 @@ func targetPrefix(f protoreflect.FieldDescriptor) (string, bool) {
 	}
 	return "", false
 }
+
+// queueRequests are the other requests whose name is that of a queue.
+var queueRequests = map[string]bool{"HoldTasksRequest": true, "LiftHoldRequest": true, "SetKeyLimitsRequest": true}
 
 var idPrefixes = map[string]string{"Correction": taskPrefix, "CancelWorkflowRequest": "workflow ", "AbortOperationRequest": "operation "}

@@ -75,6 +75,7 @@ var codeStatus = map[task.Code]codeReason{
 	task.NoSuchBatch:       {codes.NotFound, "no_such_batch"},
 	task.BatchClosed:       {codes.FailedPrecondition, "batch_closed"},
 	task.TooManyBatches:    {codes.ResourceExhausted, "too_many_batches"},
+	task.TooManyHolds:      {codes.ResourceExhausted, "too_many_holds"},
 	task.TaskExists:        {codes.AlreadyExists, "task_exists"},
 	task.HasDependants:     {codes.FailedPrecondition, "has_dependants"},
 	task.IDOutOfRange:      {codes.InvalidArgument, "id_out_of_range"},
@@ -161,6 +162,8 @@ func Status(err error) *status.Status {
 		return withRetry(withInfo(codes.ResourceExhausted, "too_many_sessions", err.Error(), nil), retryNoMemory)
 	case errors.Is(err, nodeerror.ErrTooManyWeights):
 		return withInfo(codes.ResourceExhausted, "too_many_weights", err.Error(), nil)
+	case errors.Is(err, nodeerror.ErrTooManyHolds):
+		return withInfo(codes.ResourceExhausted, "too_many_holds", err.Error(), nil)
 	case errors.Is(err, nodeerror.ErrTooLarge):
 		return withInfo(codes.InvalidArgument, "too_large", err.Error()+": split the request or use smaller payloads", nil)
 	case errors.Is(err, nodeerror.ErrNoMember):

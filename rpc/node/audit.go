@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -38,6 +39,14 @@ func SkipAudit(ctx context.Context) {
 func Audits(ctx context.Context) bool {
 	_, ok := ctx.Value(auditKey{}).(*Audit)
 	return ok
+}
+
+// Author returns the name of an audited request's caller or, if it has none, its address.
+func Author(ctx context.Context) string {
+	if a, ok := ctx.Value(auditKey{}).(*Audit); ok {
+		return cmp.Or(a.Note.Who, a.Note.From)
+	}
+	return ""
 }
 
 // audited adds the request's audit note, if any, to the commands of one entry. Several commands share a record, which requires

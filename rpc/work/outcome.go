@@ -52,7 +52,7 @@ func (s *Service) outcome(o *pb.Outcome) (out task.Outcome, err error) {
 	case *pb.Outcome_Failed:
 		return out, failed(&out, r.Failed)
 	case *pb.Outcome_SnoozedSeconds:
-		out.Kind, out.Data = task.OutcomeSnooze, s.unreached(o.GetUnreached())
+		out.Kind, out.Data, out.Hold = task.OutcomeSnooze, s.unreached(o.GetUnreached()), s.keyHold(o.GetHoldKey())
 		out.Delay, err = message.Microseconds("outcomes.", "snoozed_seconds", r.SnoozedSeconds)
 		return out, err
 	case *pb.Outcome_Suspended:
@@ -190,13 +190,21 @@ func (s *Service) unreached(reason string) []byte {
 	return []byte(message.Clip(reason))
 }
 
+// keyHold converts the hold of a snooze. It returns nil if there is none or the cluster cannot record it.
+func (s *Service) keyHold(in *pb.KeyHold) *task.KeyHold {
+	if in == nil || s.featureLevel() < task.LevelHolds {
+		return nil
+	}
+	return &task.KeyHold{Reason: message.CutText(in.GetReason(), task.MaxHoldReason)}
+}
+
 // Snooze postpones a task without counting the attempt.
 func (s *Service) Snooze(ctx context.Context, req *pb.SnoozeRequest) (*pb.SnoozeResponse, error) {
 	o, err := unaryOutcome(req.GetTaskId(), req.GetToken())
 	if err != nil {
 		return nil, err
 	}
-	o.Kind, o.Data = task.OutcomeSnooze, s.unreached(req.GetUnreached())
+	o.Kind, o.Data, o.Hold = task.OutcomeSnooze, s.unreached(req.GetUnreached()), s.keyHold(req.GetHoldKey())
 	if o.Delay, err = message.Microseconds("", "delay_seconds", req.GetDelaySeconds()); err != nil {
 		return nil, err
 	}

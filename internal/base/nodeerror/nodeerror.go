@@ -14,6 +14,7 @@ var (
 	ErrTooLarge        = errors.New("too large for one log entry")
 	ErrNoMemory        = errors.New("not enough memory for new tasks")
 	ErrTooManySessions = errors.New("too many worker sessions")
+	ErrTooManyHolds    = errors.New("too many holds and key limits in all queues")
 	ErrTooManyWeights  = errors.New("too many fair weights in all queues")
 	ErrStopped         = errors.New("this member is stopping")
 	ErrTooOld          = errors.New("this version is too old for the cluster")

@@ -67,11 +67,11 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 			r.Message += v.standingFailures(t)
 		}
 		if paused := v.pausedWorkers(t); paused != nil {
-			return []*pb.Reason{r, paused}
+			return append([]*pb.Reason{r, paused}, v.holdReasons(t)...)
 		}
-		return []*pb.Reason{r}
+		return append([]*pb.Reason{r}, v.holdReasons(t)...)
 	case task.Blocked:
-		return []*pb.Reason{{Code: "blocked", Message: v.parents(t)}}
+		return append([]*pb.Reason{{Code: "blocked", Message: v.parents(t)}}, v.holdReasons(t)...)
 	case task.Running:
 		return []*pb.Reason{v.running(t)}
 	case task.Completed, task.Cancelled:
@@ -291,6 +291,7 @@ func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
 	add := func(code string, until task.Time, format string, args ...any) {
 		out = append(out, &pb.Reason{Code: code, Message: fmt.Sprintf(format, args...), Until: message.Timestamp(until)})
 	}
+	out = v.holdReasons(t)
 	if h.Paused {
 		add("queue_paused", 0, "is waiting because queue %s is paused", t.Queue)
 	}
@@ -304,12 +305,12 @@ func (v explainer) limitReasons(t *task.Task) (out []*pb.Reason) {
 	}
 	if h.KeyRunning > 0 {
 		add("key_limit", 0, "is waiting because no more than %s with the fair key %q may run at a time (key_max_running)",
-			CountOf(q.Settings.KeyMaxRunning, "task"), t.FairKey)
+			CountOf(h.KeyLimits.MaxRunning, "task"), t.FairKey)
 	}
 	if h.KeyRateUntil > 0 {
 		add("key_rate", h.KeyRateUntil,
 			"is waiting because no more than %s with the fair key %q may start (key_rate); the next may start at %s",
-			rateText(q.Settings.KeyRate), t.FairKey, clock(h.KeyRateUntil))
+			rateText(h.KeyLimits.Rate), t.FairKey, clock(h.KeyRateUntil))
 	}
 	if h.Singleton != 0 {
 		v.singleton(t, h.Singleton, add)

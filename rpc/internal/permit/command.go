@@ -80,6 +80,12 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 		return p.queue(p.Produce, c.Settings.DeadLetterQueue)
 	case *task.SetQueueMode:
 		return p.queue(p.Method, c.Queue)
+	case *task.HoldTasks:
+		return p.queue(p.Method, c.Queue)
+	case *task.LiftHold:
+		return p.queue(p.Method, c.Queue)
+	case *task.SetKeyLimits:
+		return p.queue(p.Method, c.Queue)
 	case *task.PurgeQueue:
 		return p.queue(p.Method, c.Queue)
 	case *task.DeleteQueue:

@@ -1,0 +1,73 @@
+package task
+
+// Holds and key limits are the controls of a queue. This file accounts for their memory. Like the Footprint, it never affects Apply.
+
+// Heap bytes per control, without its strings and its fair key.
+const (
+	holdFootprint      = 240
+	keyLimitsFootprint = 48
+)
+
+func (h *ActiveHold) footprint() int {
+	n := holdFootprint + len(h.Target.Name) + len(h.Reason) + len(h.SetBy)
+	if h.Target.Scope == HoldKey {
+		n += fairKeyFootprint + len(h.Target.Name)
+	}
+	return n
+}
+
+func limitedKeyFootprint(key string) int { return fairKeyFootprint + keyLimitsFootprint + len(key) }
+
+// countControl adds to the memory of a queue's controls. The queue may be idle once they are gone.
+func (m *Machine) countControl(q *queue, bytes int) {
+	q.controlBytes += bytes
+	m.controlBytes += bytes
+	m.meter.noteItem(KindQueue, uint64(q.number))
+	m.idle.add(q.number)
+}
+
+// dropControls removes the holds and key limits of a queue that is being deleted.
+func (m *Machine) dropControls(q *queue) {
+	for q.holds.len() > 0 {
+		m.endHold(q.holds.last())
+	}
+	for q.limitedKeys.len() > 0 {
+		m.setOwnLimits(q, q.limitedKeys.last(), KeyLimits{})
+	}
+}
+
+// controlGrowth returns the queue of a HoldTasks or SetKeyLimits, and the memory of the controls that the command would create.
+func (m *Machine) controlGrowth(c Command) (queue string, bytes int) {
+	switch c := c.(type) {
+	case *HoldTasks:
+		if q := m.queueNames[c.Queue]; q == nil || q.holds.get(c.Target) == nil {
+			h := m.newHold(c)
+			bytes = h.footprint()
+		}
+		return c.Queue, bytes
+	case *SetKeyLimits:
+		q := m.queueNames[c.Queue]
+		for i := range c.Keys {
+			if k := &c.Keys[i]; k.apply(KeyLimits{}) != (KeyLimits{}) && (q == nil || q.limitedKeys.get(k.Key) == nil) {
+				bytes += limitedKeyFootprint(k.Key)
+			}
+		}
+		return c.Queue, bytes
+	}
+	return "", 0
+}
+
+// AdmitsControls reports whether a team may propose a HoldTasks or SetKeyLimits, given a limit on Footprint.Controls. A command that only
+// changes or removes controls is always admitted.
+func (m *Machine) AdmitsControls(c Command, team Team, limit uint64) bool {
+	if _, grows := m.controlGrowth(c); grows == 0 || uint64(m.controlBytes) < limit {
+		return true
+	}
+	held := 0
+	for q := range m.allQueues() {
+		if q.controlBytes > 0 && team.Covers(q.name) {
+			held += q.controlBytes
+		}
+	}
+	return team != "" && MayTake(held, m.controlBytes, int(limit))
+}

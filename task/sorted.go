@@ -1,0 +1,86 @@
+package task
+
+import (
+	"iter"
+	"slices"
+)
+
+// sortedChunk is the most items in a chunk of a sorted set. It bounds the items that a change moves.
+const sortedChunk = 256
+
+// comparer is the constraint on the items of a sorted set. compare orders an item's key against another key.
+type comparer[K any] interface{ compare(key K) int }
+
+// sortedSet holds items with distinct keys, in ascending order. The zero value is empty.
+type sortedSet[K any, T comparer[K]] struct {
+	chunks [][]T // none is empty
+	n      int
+}
+
+func (s *sortedSet[K, T]) len() int { return s.n }
+
+// last returns the item with the highest key. The set must not be empty.
+func (s *sortedSet[K, T]) last() T { return lastOf(lastOf(s.chunks)) }
+
+func lastOf[T any](list []T) T { return list[len(list)-1] }
+
+// find returns the position that an item with the key has or would have. The set must not be empty.
+func (s *sortedSet[K, T]) find(key K) (chunk, i int, found bool) {
+	chunk, _ = slices.BinarySearchFunc(s.chunks[:len(s.chunks)-1], key, func(c []T, key K) int { return lastOf(c).compare(key) })
+	i, found = slices.BinarySearchFunc(s.chunks[chunk], key, T.compare)
+	return chunk, i, found
+}
+
+// get returns the item with the key, or the zero value.
+func (s *sortedSet[K, T]) get(key K) (item T) {
+	if s.n == 0 {
+		return item
+	}
+	if chunk, i, found := s.find(key); found {
+		item = s.chunks[chunk][i]
+	}
+	return item
+}
+
+// add inserts an item, whose key must not be in the set.
+func (s *sortedSet[K, T]) add(key K, item T) {
+	if s.n++; s.n == 1 {
+		s.chunks = [][]T{{item}}
+		return
+	}
+	chunk, i, _ := s.find(key)
+	c := slices.Insert(s.chunks[chunk], i, item)
+	if s.chunks[chunk] = c; len(c) == sortedChunk {
+		s.chunks = slices.Replace(s.chunks, chunk, chunk+1, slices.Clone(c[:sortedChunk/2]), slices.Clone(c[sortedChunk/2:]))
+	}
+}
+
+// remove deletes the item with the key, which must be in the set.
+func (s *sortedSet[K, T]) remove(key K) {
+	chunk, i, _ := s.find(key)
+	s.n--
+	switch c := slices.Delete(s.chunks[chunk], i, i+1); {
+	case len(c) == 0:
+		s.chunks = slices.Delete(s.chunks, chunk, chunk+1)
+	case len(c) < cap(c)/4: // chunks are never merged, so a sparse one must give up its memory
+		s.chunks[chunk] = slices.Clone(c)
+	default:
+		s.chunks[chunk] = c
+	}
+}
+
+// from yields the items whose keys are at least key, in order.
+func (s *sortedSet[K, T]) from(key K) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		if s.n == 0 {
+			return
+		}
+		for chunk, i, _ := s.find(key); chunk < len(s.chunks); chunk, i = chunk+1, 0 {
+			for _, item := range s.chunks[chunk][i:] {
+				if !yield(item) {
+					return
+				}
+			}
+		}
+	}
+}
