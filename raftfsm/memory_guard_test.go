@@ -262,6 +262,27 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 			t.Errorf("weights of team %s: %v, want %v", team, err, want)
 		}
 	}
+
+	limit := func(batch int, running uint32) task.Command {
+		c := &task.SetKeyLimits{Queue: "q"}
+		for i := range 550 {
+			c.Keys = append(c.Keys, task.KeyChange{Key: fmt.Sprint(batch, "-", i), SetMaxRunning: true, Limits: task.KeyLimits{MaxRunning: running}})
+		}
+		return c
+	}
+	exhaust(ErrTooManyHolds, func(i int) task.Command { return limit(i, 1) })
+	for team, want := range map[task.Team]error{"q*": ErrTooManyHolds, "other": nil} {
+		c := &task.HoldTasks{Queue: "other", Target: task.HoldTarget{Scope: task.HoldKey, Name: string(team)}, Team: team}
+		if team == "q*" {
+			c.Queue = "q"
+		}
+		if err := g.proposalError(c); !errors.Is(err, want) {
+			t.Errorf("a hold of team %s: %v, want %v", team, err, want)
+		}
+	}
+	g.mustApply(limit(1, 2)) // a change needs no memory
+	g.mustApply(limit(0, 0))
+	g.retry(limit(0, 1))
 }
 
 // TestRecentRequestIDsDoNotOutgrowMemory checks that the memory of recent request IDs stays bounded. It uses requests that are accepted

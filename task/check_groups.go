@@ -150,9 +150,12 @@ func (c *checker) hashes() {
 	if sum != m.hashSum {
 		c.report("state hash", 0, "the sum of the task hashes is wrong")
 	}
-	var fairKeys, workflows, batches, schedules, operations, documents []hashed
+	var fairKeys, holds, workflows, batches, schedules, operations, documents []hashed
 	for t := range m.fairKeys.each {
 		fairKeys = append(fairKeys, t)
+	}
+	for _, h := range m.holds.byStored {
+		holds = append(holds, h)
 	}
 	for _, w := range m.workflows.byID {
 		workflows = append(workflows, w)
@@ -170,6 +173,7 @@ func (c *checker) hashes() {
 		documents = append(documents, d)
 	}
 	c.hashSum("fair keys", &m.fairKeys.hashes, fairKeys)
+	c.hashSum("holds", &m.holds.hashes, holds)
 	c.hashSum("workflows", &m.workflows.hashes, workflows)
 	c.hashSum("batches", &m.batches.hashes, batches)
 	c.hashSum("schedules", &m.schedules.hashes, schedules)

@@ -19,7 +19,7 @@ func (c *checker) holds() {
 			}
 		}
 		for t := range m.fairKeys.of(q) {
-			controlled += b2i(t.held) + b2i(t.own != nil)
+			controlled += b2i(t.held || t.own != nil)
 			size += b2i(t.own != nil) * limitedKeyFootprint(t.at.key)
 			if t.held != (q.holds.get(HoldTarget{HoldKey, t.at.key}) != nil) || (t.own != nil) != (q.limitedKeys.get(t.at.key) == t) {
 				c.report(part, 0, "fair key %q has a wrong mark for its hold or limits", t.at.key)
@@ -36,7 +36,7 @@ func (c *checker) holds() {
 	}
 	c.expect("holds", 0, "the number of holds", int64(len(m.holds.byStored)), int64(holds))
 	c.expect("holds", 0, "the number of holds that end", int64(len(m.holds.ending)), int64(ending))
-	c.expect("holds", 0, "the number of controls of fair keys", int64(m.fairKeys.controlled), int64(controlled))
+	c.expect("holds", 0, "the number of fair keys with controls", int64(m.fairKeys.controlled), int64(controlled))
 	c.expect("holds", 0, "the memory of holds and key limits", int64(m.controlBytes), int64(bytes))
 }
 

@@ -39,7 +39,7 @@ type fairKeyTable struct {
 	byKey    map[queueKey]uint32
 	byStored map[uniqueKey]uint32
 	hashes   hashSum
-	// controlled counts the holds and own limits of keys. Their footprints include the key's.
+	// controlled counts the keys that have a hold or their own limits, whose footprints include the key's.
 	controlled int
 }
 

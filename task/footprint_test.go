@@ -51,6 +51,12 @@ func growthSources() map[string]func(i int) task.Command {
 			}
 			return c
 		},
+		"holds": func(i int) task.Command {
+			return &task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldKey, Name: key(i)}, For: hour, Reason: key(i)}
+		},
+		"key limits": func(i int) task.Command {
+			return &task.SetKeyLimits{Queue: "q", Keys: []task.KeyChange{{Key: key(i), SetMaxRunning: true, Limits: task.KeyLimits{MaxRunning: 2}}}}
+		},
 		"batches": func(i int) task.Command {
 			return &task.CreateBatch{Name: key(i), Callbacks: [3]*task.NewTask{{Queue: "q"}}}
 		},

@@ -93,6 +93,13 @@ func sampleCommands() []task.Command {
 			Queue: "s", Kind: "b", UniqueKey: "d", UniqueMode: task.UniqueDebounce, Delay: second, MaxWait: hour, MaxAttempts: 1, TTL: 1,
 		}}},
 		&task.SetQueueMode{Queue: "q", Mode: task.QueuePaused},
+		&task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldKind, Name: "a"}, For: hour, Reason: "r", SetBy: "ann"},
+		&task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldKey, Name: "k"}},
+		&task.LiftHold{Queue: "q", Target: task.HoldTarget{Scope: task.HoldQueue}},
+		&task.SetKeyLimits{Queue: "q", Keys: []task.KeyChange{
+			{Key: "k", SetMaxRunning: true, SetRate: true, Limits: task.KeyLimits{MaxRunning: 2, Rate: task.Rate{Tasks: 3, Per: second, Burst: 1}}},
+		}},
+		&task.Finish{Outcomes: []task.Outcome{{ID: 9, Token: 9, Kind: task.OutcomeSnooze, Delay: second, Hold: &task.KeyHold{Reason: "429"}}}},
 		&task.PurgeQueue{Queue: "q"},
 		&task.DeleteQueue{Queue: "no such queue"},
 		&task.CreateBatch{Name: "b", Callbacks: [3]*task.NewTask{{Queue: "q", Kind: "done", Payload: []byte("x")}, {Queue: "q"}, {Queue: "s"}}},

@@ -253,7 +253,7 @@ func (m *Machine) markHeld(q *queue, target HoldTarget, held bool) {
 func (m *Machine) markKeyHeld(q *queue, t *fairKey, held bool) {
 	sign := 2*b2i(held) - 1
 	t.held = held
-	m.fairKeys.controlled += sign
+	m.fairKeys.controlled += sign * b2i(t.own == nil)
 	for _, i := range t.shares {
 		share := m.tree.at(i)
 		class, tasks := m.tree.at(share.parent), sign*int(share.children.tasks)

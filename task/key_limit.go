@@ -99,6 +99,6 @@ func (m *Machine) setOwnLimits(q *queue, t *fairKey, limits KeyLimits) {
 	case change < 0:
 		q.limitedKeys.remove(t.at.key)
 	}
-	m.fairKeys.controlled += change
+	m.fairKeys.controlled += change * b2i(!t.held)
 	m.countControl(q, change*limitedKeyFootprint(t.at.key))
 }

@@ -326,8 +326,10 @@ func (l *Loader) Machine() (*Machine, error) {
 		m.linkFor(p.slot, m.tasks.at(p.slot), p.session)
 	}
 	for _, r := range l.running {
-		m.sessions.link(&m.tasks, r.slot, m.tasks.at(r.slot))
-		m.occupy(m.tasks.at(r.slot))
+		t := m.tasks.at(r.slot)
+		m.sessions.link(&m.tasks, r.slot, t)
+		m.occupy(t)
+		m.fairKeyOf(m.queueOf(t), m.keysOf(t)) // BusiestKeys needs even the empty key
 	}
 	if err := errors.Join(l.linkBatches(), l.dropUnusedValues()); err != nil {
 		return nil, err

@@ -127,7 +127,7 @@ func (m *model) serve(t *modelTask, s *modelSession) {
 			x.used, x.turn = 0, q.turns
 		}
 	}
-	if r := q.Settings.KeyRate; t.keys.fairKey != "" && r.Tasks > 0 {
+	if r := q.limitsOf(t.keys.fairKey).Rate; t.keys.fairKey != "" && r.Tasks > 0 {
 		x.busy = max(x.busy, m.now) + interval(r)
 	}
 	if r := q.Settings.Rate; r.Tasks > 0 {
@@ -168,17 +168,17 @@ func (m *model) keyOpens(q *modelQueue, key string) (task.Time, bool) {
 	if key == "" {
 		return 0, true
 	}
-	if limit := q.Settings.KeyMaxRunning; limit > 0 && m.inQueue(q, task.Running, sameKey(key)) >= int(limit) {
+	if limit := q.limitsOf(key).MaxRunning; limit > 0 && m.inQueue(q, task.Running, sameKey(key)) >= int(limit) {
 		return 0, false
 	}
-	return opens(q.Settings.KeyRate, m.fairKey(q, key).busy), true
+	return opens(q.limitsOf(key).Rate, m.fairKey(q, key).busy), true
 }
 
 // allowed reports whether no limit holds a pending task back.
 func (m *model) allowed(t *modelTask) bool {
 	q := m.queueOf(t)
 	at, ok := m.keyOpens(q, t.keys.fairKey)
-	if !ok || at > m.now {
+	if !ok || at > m.now || m.isHeld(t) {
 		return false
 	}
 	return t.keys.singleton == "" || m.inQueue(q, task.Running, t.sharesKey) == 0 && m.isTurn(t)
@@ -268,7 +268,7 @@ func (m *model) openings() []opening {
 			list = append(list, opening{at, q, ""})
 		}
 		for k, x := range m.fairKeys {
-			if at := opens(q.Settings.KeyRate, x.busy); k.queue == q.Number && at > m.now && m.inQueue(q, task.Pending, sameKey(k.key)) > 0 {
+			if at := opens(q.limitsOf(k.key).Rate, x.busy); k.queue == q.Number && at > m.now && m.inQueue(q, task.Pending, sameKey(k.key)) > 0 {
 				list = append(list, opening{at, q, k.key})
 			}
 		}

@@ -171,6 +171,12 @@ func (m *model) isNoOp(c task.Command) bool {
 		return !m.suspended()
 	case *task.SetQueueMode:
 		return slices.ContainsFunc(m.allQueues(), func(q *modelQueue) bool { return q.Name == c.Queue && q.Mode == c.Mode })
+	case *task.HoldTasks:
+		q := m.queue(c.Queue)
+		return q != nil && !q.accepts(m.holdOfCommand(c))
+	case *task.LiftHold:
+		q := m.queue(c.Queue)
+		return q == nil || q.holds[c.Target] == task.ActiveHold{}
 	case *task.SetSchedulePaused:
 		s := m.schedule(c.Name)
 		return s != nil && s.Paused == c.Paused && (s.Paused || s.Ended == task.NotEnded)

@@ -17,6 +17,7 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	if t.State != task.Running || t.Token != o.Token || (o.Session != 0 && o.Session != t.Session) {
 		return task.Item{ID: o.ID, Code: task.StaleToken, State: t.State}
 	}
+	holdsKey := m.holdOwnKey(t, o)
 	if o.Kind != task.OutcomeComplete && o.Revoke != task.NotRevoked {
 		m.revoke(t, o.Revoke)
 	}
@@ -39,7 +40,12 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 		m.endLease(t)
 		t.Attempt--
 		t.LostLeases = 0
-		m.toWaiting(t, m.now+o.Delay)
+		if !holdsKey {
+			m.toWaiting(t, m.now+o.Delay)
+			break
+		}
+		m.toPending(t, true)
+		t.ready = math.MinInt64 + int64(t.ID)
 	case task.OutcomeRelease:
 		m.requeue(t)
 	case task.OutcomeLost:

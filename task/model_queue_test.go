@@ -45,7 +45,7 @@ func (m *model) setQueue(c *task.SetQueue) task.Result {
 		q.busy = owed(s.Rate, q.busy, m.now)
 		for k, x := range m.fairKeys {
 			if k.queue == q.Number {
-				x.busy = owed(s.KeyRate, x.busy, m.now)
+				x.busy = owed(q.limitsOf(k.key).Rate, x.busy, m.now)
 			}
 		}
 		if m.inQueue(q, task.Pending, all) > 0 {

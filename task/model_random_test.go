@@ -58,6 +58,7 @@ func (r random) command(nested bool) task.Command {
 		r.importTasks, r.importTasks,
 		r.correct, r.correct,
 		r.noteArchived,
+		r.control, r.holdingSnooze,
 		r.putDocument, r.putDocument, r.deleteDocument,
 		r.resumeCluster,
 		r.drainSession, r.resetQuiet,

@@ -102,7 +102,9 @@ type modelQueue struct {
 	turns      int64
 	busy       task.Time       // as in modelFairKey
 	erased     map[uint64]bool // deleted history sequences
-	gone       bool            // it was deleted
+	holds      map[task.HoldTarget]task.ActiveHold
+	limits     map[string]task.KeyLimits // of the keys that have their own
+	gone       bool                      // it was deleted
 }
 
 // modelKey is a unique key: keys are per queue.
@@ -136,6 +138,7 @@ func (m *model) apply(term uint64, h task.Header, commands []task.Command) ([]ta
 	m.term, m.seed, m.effects = term, h.Seed, task.Effects{}
 	m.announced = map[*modelQueue]bool{}
 	m.pass(h.Time)
+	m.endDueHolds()
 	m.index, m.ordinal = h.Seq, 0
 	var results []task.Result
 	for _, c := range commands {
@@ -195,6 +198,12 @@ func (m *model) execute(c task.Command) task.Result {
 		return m.setQueue(c)
 	case *task.SetQueueMode:
 		return m.setQueueMode(c)
+	case *task.HoldTasks:
+		return m.holdTasks(c)
+	case *task.LiftHold:
+		return m.liftHold(c)
+	case *task.SetKeyLimits:
+		return m.setKeyLimits(c)
 	case *task.PurgeQueue:
 		return m.purgeQueue(c)
 	case *task.DeleteQueue:
@@ -316,7 +325,7 @@ func (m *model) ensureQueue(name string) *modelQueue {
 	if q := m.queue(name); q != nil {
 		return q
 	}
-	q := &modelQueue{erased: map[uint64]bool{}}
+	q := &modelQueue{erased: map[uint64]bool{}, holds: map[task.HoldTarget]task.ActiveHold{}, limits: map[string]task.KeyLimits{}}
 	q.Name, q.Number = name, uint32(len(m.queues)+1)
 	q.History.First, q.History.Next = 1, 1
 	m.queues = append(m.queues, q)

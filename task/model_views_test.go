@@ -35,6 +35,7 @@ func compare(t reporter, r *replica, m *model) {
 	same(t, "number of live tasks", r.machine.LiveTasks(), uint64(len(m.live)))
 	compareQueues(t, r, m) // first, because it adopts the machine's history watermarks
 	compareTasks(t, r, m)
+	compareHolds(t, r, m)
 	compareSessions(t, r, m)
 	compareOperations(t, r, m)
 	compareGraphs(t, r, m)
@@ -215,6 +216,7 @@ func compareQueues(t reporter, r *replica, m *model) {
 // queueView computes a queue's view by counting its tasks.
 func (m *model) queueView(q *modelQueue) task.Queue {
 	v := q.Queue
+	v.Holds = len(q.holds)
 	firsts := map[string]*modelTask{} // by lane
 	for _, t := range m.live {
 		if t.Queue != q.Name {
@@ -225,6 +227,10 @@ func (m *model) queueView(q *modelQueue) task.Queue {
 			v.Bytes += uint64(t.PayloadLen)
 		}
 		if t.State != task.Pending {
+			continue
+		}
+		if m.isHeld(t) {
+			v.Held++
 			continue
 		}
 		line := t.lane()
@@ -347,6 +353,8 @@ func (m *model) nextTimer() task.Time {
 	for _, t := range m.live {
 		at(timer(t))
 	}
+	_, hold := m.nextToEnd()
+	at(hold.Until)
 	for _, o := range m.openings() {
 		at(o.at)
 	}

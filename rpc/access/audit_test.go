@@ -81,3 +81,20 @@ func TestTeamsReadTheirOwnAuditRecords(t *testing.T) {
 		}
 	})
 }
+
+func TestHoldsNameTheirAuthor(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		mail, request := c.grant("mail", "operator:mail.*"), `{"name":"mail.out", "target":{"fair_key":"acme"}`
+		if by := c.do(c.root, "HoldTasks", "%s", request+`, "reason":"outage"}`).at("hold", "set_by"); by != "bootstrap" {
+			t.Errorf("the hold was set by %v, want bootstrap", by)
+		}
+		c.expect(codes.PermissionDenied, c.grant("worker", "worker:mail.*"), "LiftHold", "%s", request+"}")
+		page := must[*pb.ListAuditResponse](t)(pb.NewAccessServiceClient(c.conn).ListAudit(c.as(mail), &pb.ListAuditRequest{}))
+		if !slices.ContainsFunc(page.GetRecords(), func(r *pb.AuditRecord) bool {
+			return r.GetAction() == "hold tasks" && r.GetTarget() == "mail.out, fair key acme" && r.GetReason() == "outage"
+		}) {
+			t.Errorf("the queue's team sees %v, want the hold with its key and reason", page.GetRecords())
+		}
+	})
+}

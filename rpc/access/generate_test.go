@@ -53,7 +53,9 @@ func kindOf(f protoreflect.FieldDescriptor) string {
 	switch {
 	case f.Message() != nil:
 		return ""
-	case strings.HasSuffix(name, "queue"):
+	case name == "whole_queue":
+		return ""
+	case strings.HasSuffix(name, "queue"), name == "name" && among("", "hold", "keys", "keylimits") != "":
 		return "queue"
 	case name == "id", name == "ids", name == "depends_on":
 		return among("task", "workflow", "batch", "operation")
@@ -74,6 +76,7 @@ var required = map[string]string{
 	"pattern": "billing.*",
 	"writes":  "", "JournalWrite.kind": "1", "JournalWrite.name": "n", "SignalTaskRequest.name": "n", "RetryFromStepRequest.name": "s",
 	"CompleteStepRequest.name": "f", "seen_at": "",
+	"target": "", "HoldTarget.fair_key": "k", "SetKeyLimitsRequest.keys": "", "KeyLimits.fair_key": "k", "KeyLimits.max_running": "1",
 }
 
 // valid fills a message so that it refers to the caller's own resources.
