@@ -44,7 +44,7 @@ func TestHeldTasksWaitUntilTheHoldEnds(t *testing.T) {
 	for target, text := range map[string]string{
 		`{"fair_key":"acme"}`: `the fair key "acme"`, `{"kind":"mail"}`: `the kind "mail"`, `{"whole_queue":true}`: "all tasks of queue q",
 	} {
-		simulateMember(t, func(t *testing.T, m *member) {
+		waits := func(t *testing.T, m *member) {
 			w, began := m.work(hello("q"), 10), time.Now()
 			m.json(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":3, "reason":"outage"}`)
 			m.json(http.MethodPost, "/v1/queues/q:hold", `{"target":`+target+`, "for_seconds":1, "reason":"shorter"}`)
@@ -67,7 +67,8 @@ func TestHeldTasksWaitUntilTheHoldEnds(t *testing.T) {
 			if n := m.late(); n != 0 {
 				t.Errorf("%g wake-ups came late, want 0", n)
 			}
-		})
+		}
+		t.Run(text, func(t *testing.T) { simulateMember(t, waits) })
 	}
 }
 
@@ -79,11 +80,11 @@ func TestHandlerHoldsItsKeyDespiteAFullQuota(t *testing.T) {
 		other := m.enqueue(&pb.NewTask{Queue: "q", FairKey: "other"})[0]
 		m.setQuota("q", &pb.QuotaLimits{MemoryBytes: 1})
 		for _, leased := range slices.Backward(slices.Clone(w.tasks)) {
-			m.must(m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{
-				TaskId: leased.GetId(), Token: leased.GetToken(), DelaySeconds: 3600, HoldKey: &pb.KeyHold{Reason: "429"},
-			}))
+			w.send(&pb.WorkRequest{Outcomes: []*pb.Outcome{{
+				TaskId: leased.GetId(), Token: leased.GetToken(), Result: &pb.Outcome_SnoozedSeconds{SnoozedSeconds: 3600}, HoldKey: &pb.KeyHold{},
+			}}})
 		}
-		w.until(func() bool { return len(w.tasks) == 3 })
+		w.until(func() bool { return len(w.tasks) == 3 && len(w.acked) == 2 })
 		if got := w.tasks[2].GetId(); got != other {
 			t.Fatalf("task %s started during the hold, want the other key's task %s", got, other)
 		}

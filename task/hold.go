@@ -152,13 +152,22 @@ func (m *Machine) waitForHold(s slot, r *record) {
 	m.leave(s, r)
 	m.clearLostLeases(r)
 	m.tasks.extend(r).attempt--
-	r.order = heldOrder(r.id)
-	m.tasks.setAt(r, 0)
+	m.placeReturned(r)
 	m.transit(s, r, Pending)
 }
 
-// heldOrder puts a task ahead of all that have not held their key. Several tasks of a key often run at once and hit the same limit. They
-// return in the order of their IDs, whatever the order of their outcomes.
+// placeReturned puts a task whose lease did not count as an attempt at the front. A worker often has several tasks of a key when the key is
+// held. They return in the order of their IDs, whatever the order of their outcomes.
+func (m *Machine) placeReturned(r *record) {
+	if m.queueOf(r).holds.get(HoldTarget{HoldKey, m.keysOf(r).fairKey}) == nil {
+		m.placeFirst(r)
+		return
+	}
+	r.order = heldOrder(r.id)
+	m.tasks.setAt(r, 0)
+}
+
+// heldOrder is below every order that placeFirst assigns.
 func heldOrder(id ID) int64 { return math.MinInt64 + int64(id) }
 
 // isOutlasted reports whether the target of a new hold has one that takes precedence. Of two that end together, a handler's yields.

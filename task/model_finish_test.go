@@ -44,8 +44,7 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 			m.toWaiting(t, m.now+o.Delay)
 			break
 		}
-		m.toPending(t, true)
-		t.ready = math.MinInt64 + int64(t.ID)
+		m.putBack(t)
 	case task.OutcomeRelease:
 		m.requeue(t)
 	case task.OutcomeLost:

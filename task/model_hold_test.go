@@ -70,6 +70,14 @@ func (m *model) holdOwnKey(t *modelTask, o task.Outcome) bool {
 	return true
 }
 
+// putBack returns a task to the front without counting its attempt. If its key is held, its ID decides its place.
+func (m *model) putBack(t *modelTask) {
+	m.toPending(t, true)
+	if _, held := m.queueOf(t).holds[task.HoldTarget{Scope: task.HoldKey, Name: t.FairKey}]; held {
+		t.ready = math.MinInt64 + int64(t.ID)
+	}
+}
+
 func (m *model) liftHold(c *task.LiftHold) task.Result {
 	q := m.queue(c.Queue)
 	switch {

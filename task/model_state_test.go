@@ -92,7 +92,7 @@ func (m *model) requeue(t *modelTask) {
 	}
 	m.endLease(t)
 	t.Attempt--
-	m.toPending(t, true)
+	m.putBack(t)
 }
 
 // revoke adds the effect for a lease that ended without an outcome from its worker.

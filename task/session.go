@@ -259,7 +259,7 @@ func (m *Machine) requeue(s slot, r *record) {
 func (m *Machine) undoAttempt(s slot, r *record, worker string) {
 	m.recordInterruption(r, worker)
 	m.tasks.extend(r).attempt--
-	m.placeFirst(r)
+	m.placeReturned(r)
 	m.transit(s, r, Pending)
 }
 

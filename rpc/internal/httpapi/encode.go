@@ -25,7 +25,7 @@ import (
 
 // encoder writes a response as protojson does with UseProtoNames and EmitDefaultValues, except that it replaces invalid UTF-8 and can
 // embed JSON verbatim. It reads the generated structs directly, because protojson would take over a third of the server's CPU time per
-// task. It supports only the types that responses use, which excludes oneofs. TestEncodeEqualsProtoJSON keeps the two encodings equal.
+// task. It supports only the types that responses use. TestEncodeEqualsProtoJSON keeps the two encodings equal.
 type encoder struct {
 	text   []byte
 	embeds bool // whether payload_json and result_json are filled in
@@ -68,7 +68,7 @@ func fieldsOf(t reflect.Type) []structField {
 		name, _, _ := strings.Cut(rest, ",")
 		fields = append(fields, structField{
 			index: i, key: `"` + name + `":`, verbatim: f.Type == reflect.TypeFor[*structpb.Value](),
-			optional: kind == reflect.Pointer || kind == reflect.Slice && strings.HasSuffix(tag, ",oneof"),
+			optional: kind == reflect.Pointer || kind == reflect.Interface || kind == reflect.Slice && strings.HasSuffix(tag, ",oneof"),
 		})
 	}
 	structFields.Store(t, fields)
@@ -141,6 +141,8 @@ func (e *encoder) members(v reflect.Value) {
 				e.text = append(append(e.text, data...), ',')
 			}
 		case f.optional && field.IsNil():
+		case field.Kind() == reflect.Interface: // a oneof, which wraps the field that is set in a struct
+			e.members(field.Elem())
 		default:
 			e.raw(f.key)
 			e.value(field)
