@@ -145,7 +145,7 @@ func replayOnce(ctx context.Context, c ReplayConfig, aside *setaside.Replay, fil
 
 // emptyDir creates dir if necessary, and returns an error unless it is empty.
 func emptyDir(dir string) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := disk.MkdirAll(dir); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)

@@ -65,6 +65,7 @@ func boltOptions(reserve int) *bbolt.Options {
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,
 		InitialMmapSize: reserve,
+		OpenFile:        disk.OpenFile,
 	}
 }
 
@@ -126,7 +127,7 @@ func createBolt(d Dir, path string, build func(tmp string) error) error {
 	if err != nil || there {
 		return err
 	}
-	tmp, err := os.MkdirTemp(d.Incoming(), "create")
+	tmp, err := disk.MkdirTemp(d.Incoming(), "create")
 	if err != nil {
 		return disk.NoSpace(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/rowlock/rowlock/store/disk"
+	"github.com/rowlock/rowlock/store/wal"
 )
 
 // ErrNotEmpty means that a directory cannot be restored into or become a data directory, because it already contains other data.
@@ -126,7 +127,7 @@ func (c *Claim) inspect() error {
 
 // CreateImage creates an empty temporary file in the directory, to receive the state file.
 func (c *Claim) CreateImage() (*os.File, error) {
-	f, err := os.CreateTemp(c.Dir.Incoming(), "image")
+	f, err := disk.CreateTemp(c.Dir.Incoming(), "image")
 	if err != nil {
 		return nil, fmt.Errorf("create image: %w", disk.NoSpace(err))
 	}
@@ -147,7 +148,7 @@ func (c *Claim) Begin(clusterID string) error {
 			return fmt.Errorf("remove the files of an unfinished restore: %w", err)
 		}
 	}
-	if err := os.RemoveAll(c.Dir.Segments()); err != nil {
+	if err := wal.Remove(c.Dir.Segments()); err != nil {
 		return fmt.Errorf("remove the files of an unfinished restore: %w", err)
 	}
 	return disk.Sync(string(c.Dir))

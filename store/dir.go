@@ -98,7 +98,7 @@ func (d Dir) socketHint() string {
 	return ", which accepts clients at " + unixsocket.Scheme + path + " (--addr, ROWLOCK_ADDR)"
 }
 
-// Incoming returns the directory of temporary files, such as images in transit and files under construction. Open empties it. Only its
+// Incoming returns the directory of temporary files, such as images in transit and files under construction. Open removes them. Only its
 // owner can enter it.
 func (d Dir) Incoming() string { return d.path(incomingName) }
 
@@ -113,15 +113,30 @@ func (d Dir) create() error {
 	return nil
 }
 
-// clean empties Incoming. The caller must hold the directory's lock.
+// clean removes the temporary files from Incoming, and leaves a directory that only its owner can enter. The caller must hold the
+// directory's lock.
 func (d Dir) clean() error {
-	if err := os.RemoveAll(d.Incoming()); err != nil {
-		return fmt.Errorf("remove unfinished files: %w", err)
+	path := d.Incoming()
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() == fs.ModeSymlink { // files cannot be moved from another file system
+		_ = os.Remove(path)
 	}
-	if err := os.Mkdir(d.Incoming(), 0o700); err != nil {
-		return fmt.Errorf("create directory of unfinished files: %w", err)
+	_, err := disk.RemoveNamed(path, isTemporary)
+	if removal := syscall.Rmdir(path); removal == nil || errors.Is(removal, fs.ErrNotExist) { // a new directory has the right owner
+		err = disk.Mkdir(path)
+	} else if err == nil { // it holds a program's files
+		_ = os.Chmod(path, 0o700) // some file systems have no modes
+	}
+	if err != nil {
+		return fmt.Errorf("prepare the directory of unfinished files: %w", err)
 	}
 	return nil
+}
+
+// temporary returns a path in Incoming that clean removes.
+func (d Dir) temporary(name string) string { return filepath.Join(d.Incoming(), name+disk.TempSuffix) }
+
+func isTemporary(e fs.DirEntry) bool {
+	return strings.HasSuffix(e.Name(), disk.TempSuffix) || unixsocket.IsUnfinished(e)
 }
 
 // exists reports whether path exists.
@@ -147,7 +162,7 @@ func lockDir(d Dir) (*dirLock, error) {
 	if err := d.own(); err != nil {
 		return nil, err
 	}
-	f, err := os.OpenFile(d.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := disk.OpenFile(d.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}

@@ -18,7 +18,7 @@ import (
 // MarkOwned durably declares dir a data directory, whatever it contains. It is for a directory that the caller has just created, and fills
 // before it calls Open.
 func MarkOwned(dir string) error {
-	f, err := os.OpenFile(Dir(dir).path(tagName), os.O_RDONLY|os.O_CREATE, 0o600)
+	f, err := disk.OpenFile(Dir(dir).path(tagName), os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return fmt.Errorf("mark the data directory: %w", disk.NoSpace(err))
 	}

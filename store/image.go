@@ -10,6 +10,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
+	"syscall"
 
 	"go.etcd.io/bbolt"
 
@@ -19,7 +21,7 @@ import (
 
 // CreateImage creates an empty temporary file in the data directory, to hold an image. Open removes any such files that remain.
 func (s *Store) CreateImage() (*os.File, error) {
-	f, err := os.CreateTemp(s.dir.Incoming(), "image")
+	f, err := disk.CreateTemp(s.dir.Incoming(), "image")
 	if err != nil {
 		return nil, fmt.Errorf("create image: %w", disk.NoSpace(err))
 	}
@@ -144,6 +146,8 @@ var ErrNoImage = errors.New("no such image")
 // imageName returns the file name of the staged image with the given SHA-256 digest.
 func imageName(sum [sha256.Size]byte) string { return hex.EncodeToString(sum[:]) + ".db" }
 
+var imageNames = regexp.MustCompile(`^[0-9a-f]{64}\.db$`)
+
 // ReceiveImage copies a state file with a known size and digest into a file from CreateImage, and syncs it. It removes the file after an
 // error. It returns ErrCorrupt if the size or digest does not match, and ErrNoSpace if the disk is full.
 func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader) (path string, err error) {
@@ -176,7 +180,7 @@ func (s *Store) ReceiveImage(sum [sha256.Size]byte, size uint64, from io.Reader)
 // AdoptImage stages a file from CreateImage by moving it to Dir.Images, where it survives a restart. The file must already be synced and
 // have the digest sum.
 func (s *Store) AdoptImage(sum [sha256.Size]byte, path string) error {
-	if err := os.MkdirAll(s.dir.Images(), 0o700); err != nil {
+	if err := disk.MkdirAll(s.dir.Images()); err != nil {
 		return fmt.Errorf("keep image: %w", disk.NoSpace(err))
 	}
 	if err := disk.Sync(string(s.dir)); err != nil {
@@ -197,8 +201,12 @@ func (s *Store) KeptImage(sum [sha256.Size]byte) (string, error) {
 
 // DropImages removes all staged images. The caller must ensure that no unapplied log entry refers to one.
 func (s *Store) DropImages() error {
-	if err := os.RemoveAll(s.dir.Images()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	removed, err := disk.RemoveNamed(s.dir.Images(), func(e fs.DirEntry) bool { return imageNames.MatchString(e.Name()) })
+	if err != nil && !errors.Is(err, syscall.ENOTDIR) {
 		return fmt.Errorf("remove images: %w", err)
+	}
+	if removed > 0 {
+		_ = syscall.Rmdir(s.dir.Images()) // fails if the directory has other files
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
 	"sync"
 	"time"
 
@@ -95,7 +94,7 @@ func openLog(o Options) (*LogStore, error) {
 	if walk.elsewhere {
 		err = l.openSegments(wal.Open)
 	} else {
-		err = os.RemoveAll(l.dir.Segments()) // left by a conversion, which may have crashed
+		err = wal.Remove(l.dir.Segments()) // left by a conversion, which may have crashed
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.bolt.Close())

@@ -114,10 +114,10 @@ func placeSegments(d Dir, tmp string, fill func(*wal.Log) error) error {
 	if err = errors.Join(err, w.Close()); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(d.Segments()); err != nil {
+	if err := wal.Remove(d.Segments()); err != nil {
 		return fmt.Errorf("remove the files of an unfinished conversion: %w", err)
 	}
-	return disk.MoveDurably(path, d.Segments())
+	return wal.Move(path, d.Segments())
 }
 
 // convert closes l, converts the log to the kind in its options, and returns the reopened log. If the disk has no space for the copy, the
@@ -144,7 +144,7 @@ func (l *LogStore) convert() (*LogStore, error) {
 
 // copyTo copies the log to the given kind and installs the copy in the data directory.
 func (l *LogStore) copyTo(kind LogKind) error {
-	tmp, err := os.MkdirTemp(l.dir.Incoming(), "convert")
+	tmp, err := disk.MkdirTemp(l.dir.Incoming(), "convert")
 	if err != nil {
 		return disk.NoSpace(err)
 	}

@@ -42,7 +42,7 @@ func (l *LogStore) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResul
 	if err := checkSpaceForCopy(string(l.dir), 2*live, o.MinFree); err != nil { // pages may be half full
 		return VacuumResult{}, err
 	}
-	dir, err := os.MkdirTemp(l.dir.Incoming(), "vacuum")
+	dir, err := disk.MkdirTemp(l.dir.Incoming(), "vacuum")
 	if err != nil {
 		return VacuumResult{}, disk.NoSpace(err)
 	}

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"os"
-	"path/filepath"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
@@ -45,9 +44,9 @@ func (l *LogStore) replaceFile(values []LogValue) (*raftboltdb.BoltStore, error)
 	if err != nil {
 		return nil, err
 	}
-	path := filepath.Join(l.dir.Incoming(), "votes.db")
+	path := l.dir.temporary("votes.db")
 	defer os.Remove(path)
-	if err := os.WriteFile(path, data, 0o600); err != nil {
+	if err := disk.WriteFile(path, data); err != nil {
 		return nil, err
 	}
 	options := unsyncedOptions()

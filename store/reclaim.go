@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/rowlock/rowlock/store/disk"
 )
 
 // ErrPinned means that Reclaim cannot run because an old view may still read freed pages. It can be retried after the view is closed.
@@ -74,7 +76,7 @@ func (s *Store) reclaim(from int) (next int, err error) {
 		return 0, err
 	}
 	defer h.release()
-	file, err := os.OpenFile(s.dir.State(), os.O_RDWR, 0)
+	file, err := disk.OpenFile(s.dir.State(), os.O_RDWR, 0)
 	if err != nil {
 		return 0, err
 	}

@@ -87,7 +87,7 @@ func (r *repair) note(format string, args ...any) {
 }
 
 func (r *repair) run() error {
-	path := filepath.Join(r.dir.Incoming(), "repaired.db")
+	path := r.dir.temporary("repaired.db")
 	if err := r.build(path); err != nil {
 		return err
 	}
@@ -280,7 +280,7 @@ func (r *repair) log() (string, error) {
 	}
 	r.report.LogLost = true
 	r.note("the log is damaged (%s): later entries are lost", c.Findings[0].Text)
-	path := filepath.Join(r.dir.Incoming(), "repaired-log.db")
+	path := r.dir.temporary("repaired-log.db")
 	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(0)})
 	if err != nil {
 		return "", disk.NoSpace(err)
@@ -355,10 +355,10 @@ func newQuarantine(d Dir, now time.Time) (*quarantine, error) {
 		dir:   filepath.Join(d.path(quarantineName), now.UTC().Format("20060102T150405.000Z")),
 		tasks: map[task.ID]struct{}{},
 	}
-	if err := os.MkdirAll(q.dir, 0o700); err != nil {
+	if err := disk.MkdirAll(q.dir); err != nil {
 		return nil, fmt.Errorf("create the quarantine directory: %w", disk.NoSpace(err))
 	}
-	f, err := os.OpenFile(filepath.Join(q.dir, "records.jsonl"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := disk.OpenFile(filepath.Join(q.dir, "records.jsonl"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create the quarantine directory: %w", disk.NoSpace(err))
 	}
@@ -396,7 +396,7 @@ func (q *quarantine) keepAll(dir string) error {
 		return fmt.Errorf("keep the damaged files: %w", err)
 	}
 	kept := filepath.Join(q.dir, filepath.Base(dir))
-	if err := os.Mkdir(kept, 0o700); err != nil {
+	if err := disk.Mkdir(kept); err != nil {
 		return fmt.Errorf("keep the damaged files: %w", disk.NoSpace(err))
 	}
 	for _, f := range files {

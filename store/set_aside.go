@@ -101,7 +101,7 @@ func beginAside(dir string, now time.Time) (string, error) {
 	for err = fs.ErrExist; errors.Is(err, fs.ErrExist); now = now.Add(time.Millisecond) { // find an unused name
 		name = "aside-" + now.UTC().Format("20060102T150405.000Z")
 		aside = filepath.Join(dir, name)
-		err = os.Mkdir(aside, 0o700)
+		err = disk.Mkdir(aside)
 	}
 	if err != nil {
 		return "", fmt.Errorf("set the files aside: %w", disk.NoSpace(err))

@@ -81,7 +81,7 @@ func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, 
 	if err := checkSpaceForCopy(string(s.dir), live, o.MinFree); err != nil {
 		return VacuumResult{}, err
 	}
-	dir, err := os.MkdirTemp(s.dir.Incoming(), "vacuum")
+	dir, err := disk.MkdirTemp(s.dir.Incoming(), "vacuum")
 	if err != nil {
 		return VacuumResult{}, disk.NoSpace(err)
 	}
@@ -127,7 +127,7 @@ func (v *vacuum) run(ctx context.Context) error {
 	if err := v.copy(ctx); err != nil {
 		return err
 	}
-	old, err := os.OpenFile(v.store.dir.State(), os.O_RDWR, 0)
+	old, err := disk.OpenFile(v.store.dir.State(), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (d *Doctor) dataDir() {
 
 // timeFsync returns the mean duration of a 4 KiB write and fsync, measured with a temporary file in dir.
 func timeFsync(dir string) (took time.Duration, err error) {
-	f, err := os.CreateTemp(dir, ".doctor-*")
+	f, err := disk.CreateTemp(dir, ".doctor-")
 	if err != nil {
 		return 0, err
 	}

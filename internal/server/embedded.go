@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -13,6 +14,7 @@ import (
 	"github.com/rowlock/rowlock/internal/base/inprocess"
 	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/web"
 )
 
@@ -48,6 +50,11 @@ func (s *Server) listenOnSocket() net.Listener {
 	}
 	dir := store.Dir(s.config.Node.DataDir)
 	l, err := unixsocket.Listen(dir.Socket(), dir.Incoming())
+	if err == nil {
+		if err = disk.Adopt(dir.Socket()); err != nil {
+			l, err = nil, errors.Join(err, l.Close())
+		}
+	}
 	if err != nil {
 		s.config.Logger.Warn("other processes cannot connect, because the socket cannot be created: its path may have about 100 bytes",
 			"socket", dir.Socket(), "error", err)

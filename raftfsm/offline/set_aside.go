@@ -196,7 +196,7 @@ func (j *setAsideJob) writeFile() error {
 	if j.report.File == "" { // an earlier, interrupted run has already written the file
 		return nil
 	}
-	if err := disk.MakeDirs(filepath.Dir(j.report.File)); err != nil {
+	if err := disk.MakeOwnedDirs(filepath.Dir(j.report.File)); err != nil {
 		return err
 	}
 	return disk.WriteDurably(j.report.File, j.file.Bytes())

@@ -8,6 +8,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+
+	"github.com/rowlock/rowlock/store/disk"
 )
 
 // The history file is fileHeader followed by records: recordMarker, the length and the CRC-32C of an encoded step as little-endian 32-bit
@@ -136,7 +138,7 @@ func appendFile(path string, data []byte) error {
 	if len(data) == 0 {
 		return nil
 	}
-	out, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	out, err := disk.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
 	}
@@ -146,7 +148,7 @@ func appendFile(path string, data []byte) error {
 
 // replaceFile leaves either the old or the new contents after a crash.
 func replaceFile(path string, data []byte) error {
-	out, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	out, err := disk.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,6 @@
 // Package disk provides the disk primitives that all files in a data directory use: free space checks (Room), out-of-space errors
-// (ErrNoSpace, NoSpace), atomic and durable writes (WriteDurably, MoveDurably), detection of stalled I/O (Watchdog), and rate limiting for
-// bulk copies (Pacer).
+// (ErrNoSpace, NoSpace), creation with the right owner (OpenFile, Mkdir), removal (RemoveNamed), atomic and durable writes (WriteDurably,
+// MoveDurably), detection of stalled I/O (Watchdog), and rate limiting for bulk copies (Pacer).
 //
 // Package store defines file names and formats.
 package disk

@@ -15,7 +15,7 @@ const New = ".new"
 // WriteDurably atomically and durably replaces the file at path with data. A crash leaves either the old file or the new one.
 func WriteDurably(path string, data []byte) error {
 	tmp := path + New
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err := OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return NoSpace(err)
 	}
@@ -40,6 +40,13 @@ func MoveDurably(from, to string) error {
 // MakeDirs creates dir and any missing parents, accessible only to the owner. It syncs the parent of each new directory, so the directories
 // survive a crash even if nothing in them is ever synced.
 func MakeDirs(dir string) error {
+	return makeDirs(dir, func(path string) error { return os.Mkdir(path, 0o700) })
+}
+
+// MakeOwnedDirs is like MakeDirs, with the rule of ownership of Mkdir.
+func MakeOwnedDirs(dir string) error { return makeDirs(dir, Mkdir) }
+
+func makeDirs(dir string, mkdir func(string) error) error {
 	if info, err := os.Stat(dir); err == nil {
 		if !info.IsDir() {
 			return &fs.PathError{Op: "mkdir", Path: dir, Err: syscall.ENOTDIR}
@@ -48,11 +55,11 @@ func MakeDirs(dir string) error {
 	}
 	parent := filepath.Dir(dir)
 	if parent != dir {
-		if err := MakeDirs(parent); err != nil {
+		if err := makeDirs(parent, mkdir); err != nil {
 			return err
 		}
 	}
-	if err := os.Mkdir(dir, 0o700); errors.Is(err, fs.ErrExist) {
+	if err := mkdir(dir); errors.Is(err, fs.ErrExist) {
 		// dir may be a dangling link, for example to a disk that is not mounted. Fail, so that data is not written to the wrong disk.
 		if _, err := os.Stat(dir); err != nil {
 			to, _ := os.Readlink(dir)

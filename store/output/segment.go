@@ -11,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/rowlock/rowlock/store/disk"
 )
 
 // A segment file consists of magic and the records, followed by an index and a trailer once it is sealed. Integers are big-endian.
@@ -80,7 +82,7 @@ type segment struct {
 }
 
 func createSegment(path string) (*segment, error) {
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := disk.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +95,7 @@ func createSegment(path string) (*segment, error) {
 // openSegment opens a segment file. It ignores everything from the first incomplete record on, which a crash can leave. A file that is not
 // a segment is treated as an empty one, and is removed when it expires.
 func openSegment(path string) (*segment, error) {
-	file, err := os.OpenFile(path, os.O_RDWR, 0o600)
+	file, err := disk.OpenFile(path, os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err
 	}

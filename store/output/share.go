@@ -24,15 +24,12 @@ func segmentName(number uint64, team uint32) string {
 	return fmt.Sprintf("%016x-%08x%s", number, team, suffix)
 }
 
+// parseSegmentName accepts only the names that segmentName returns, because a segment is deleted when it expires.
 func parseSegmentName(name string) (number uint64, team uint32, ok bool) {
-	name, ok = strings.CutSuffix(name, suffix)
-	first, second, hasTeam := strings.Cut(name, "-")
-	number, err := strconv.ParseUint(first, 16, 64)
-	if err != nil || !hasTeam {
-		return number, 0, ok && err == nil
-	}
-	wide, err := strconv.ParseUint(second, 16, 32)
-	return number, uint32(wide), ok && err == nil
+	first, second, _ := strings.Cut(strings.TrimSuffix(name, suffix), "-")
+	number, _ = strconv.ParseUint(first, 16, 64)
+	wide, _ := strconv.ParseUint(second, 16, 32)
+	return number, uint32(wide), segmentName(number, uint32(wide)) == name
 }
 
 // active reports whether records can be appended to the segment.

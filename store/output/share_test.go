@@ -46,3 +46,11 @@ func TestSegmentNamesRoundTrip(t *testing.T) {
 		}
 	}
 }
+
+func TestOtherFilesAreNotSegments(t *testing.T) {
+	for _, name := range []string{"1.output", "cafe.output", "2024-01.output", "0000000000000001", "0000000000000001-00000000.output"} {
+		if _, _, ok := parseSegmentName(name); ok {
+			t.Errorf("%s was taken for a segment, want it left alone", name)
+		}
+	}
+}

@@ -49,7 +49,7 @@ type Store struct {
 
 // Open opens the segments in c.Dir.
 func Open(c Config) (*Store, error) {
-	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
+	if err := disk.MkdirAll(c.Dir); err != nil {
 		return nil, fmt.Errorf("create the output directory: %w", err)
 	}
 	files, err := os.ReadDir(c.Dir) // sorted by name

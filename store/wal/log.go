@@ -88,7 +88,7 @@ func segmentName(number uint64) string { return fmt.Sprintf("%016x.wal", number)
 func Create(dir string) (*Log, error) { return create(dir, segmentSize, growthStep) }
 
 func create(dir string, full, step int64) (*Log, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := disk.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("create log: %w", disk.NoSpace(err))
 	}
 	l := &Log{dir: dir, targetSize: full, growStep: step}

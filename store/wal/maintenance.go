@@ -63,7 +63,7 @@ func (c *segmentMaintenance) recycle(path string, room int64) error {
 // synced, so a crash never leaves a partial segment. The next index in the header is not known yet; roll writes it.
 func (c *segmentMaintenance) createSegment() (*segment, error) {
 	spare, path := filepath.Join(c.dir, spareName), filepath.Join(c.dir, segmentName(c.number))
-	f, err := os.OpenFile(spare, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := disk.OpenFile(spare, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("create %s: %w", path, disk.NoSpace(err))
 	}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/rowlock/rowlock/store/disk"
 )
 
 // Open opens the log in dir for reading and writing, and recovers it from a crash if necessary. An append that was in progress during the
@@ -140,7 +142,7 @@ func (l *Log) removeUnused(numbers []uint64, mode int) error {
 // loadSegment opens the segment with the given number, makes it the active segment and replays its records.
 func (l *Log) loadSegment(number uint64, mode int) (sealed bool, err error) {
 	path := filepath.Join(l.dir, segmentName(number))
-	f, err := os.OpenFile(path, mode, 0)
+	f, err := disk.OpenFile(path, mode, 0)
 	if err != nil {
 		return false, fmt.Errorf("open log: %w", err)
 	}

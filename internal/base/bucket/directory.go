@@ -18,7 +18,11 @@ import (
 )
 
 // directory is a Bucket that stores each object as a file. Incomplete files have hidden names.
-type directory struct{ root string }
+type directory struct {
+	root       string
+	makeDirs   func(dir string) error
+	createTemp func(dir, prefix string) (*os.File, error)
+}
 
 // tempPrefix is the name prefix of a file that is being written.
 const tempPrefix = ".unfinished-"
@@ -28,11 +32,19 @@ const staleAfter = 24 * time.Hour
 
 // OpenDir returns the Bucket in a directory, without accessing it.
 func OpenDir(path string) (Bucket, error) {
-	root, err := filepath.Abs(path)
-	if err != nil {
+	return openDir(path, &directory{makeDirs: disk.MakeDirs, createTemp: os.CreateTemp})
+}
+
+// OpenOwnedDir is like OpenDir, but what root creates gets the owner of its directory, as in a data directory.
+func OpenOwnedDir(path string) (Bucket, error) {
+	return openDir(path, &directory{makeDirs: disk.MakeOwnedDirs, createTemp: disk.CreateTemp})
+}
+
+func openDir(path string, d *directory) (_ Bucket, err error) {
+	if d.root, err = filepath.Abs(path); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
 	}
-	return &directory{root: root}, nil
+	return d, nil
 }
 
 func (d *directory) String() string { return d.root }
@@ -45,11 +57,11 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader) (int64, e
 		return 0, err
 	}
 	path := d.path(name)
-	if err := disk.MakeDirs(filepath.Dir(path)); err != nil {
+	if err := d.makeDirs(filepath.Dir(path)); err != nil {
 		return 0, fmt.Errorf("write %s: %w", path, noSpace(err))
 	}
 	removeStale(filepath.Dir(path))
-	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix)
+	f, err := d.createTemp(filepath.Dir(path), tempPrefix)
 	if err != nil {
 		return 0, fmt.Errorf("write %s: %w", path, noSpace(err))
 	}
@@ -227,10 +239,10 @@ func (d *directory) Present(context.Context) error {
 
 // Probe creates the directory, and then creates and removes a file in it.
 func (d *directory) Probe(context.Context) error {
-	if err := disk.MakeDirs(d.root); err != nil {
+	if err := d.makeDirs(d.root); err != nil {
 		return d.unwritable(err)
 	}
-	f, err := os.CreateTemp(d.root, tempPrefix)
+	f, err := d.createTemp(d.root, tempPrefix)
 	if err != nil {
 		return d.unwritable(err)
 	}

@@ -2,6 +2,7 @@ package unixsocket
 
 import (
 	"errors"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -44,6 +45,11 @@ func Listen(path, private string) (net.Listener, error) {
 		}
 		return inner.Close()
 	})}, nil
+}
+
+// IsUnfinished reports whether an entry of the private directory is a socket that Listen left there when its process was killed.
+func IsUnfinished(e fs.DirEntry) bool {
+	return e.Type() == fs.ModeSocket && strings.Trim(e.Name(), "s") == ""
 }
 
 type listener struct {
