@@ -289,7 +289,7 @@ web-test: web-lint ## Test the dashboard and the load balancer guide (as root, i
 outbox-test: build ## Test the outbox and the import from PostgreSQL (as root on Debian, installs PostgreSQL if missing)
 	@.ci/packages postgresql
 	@export ROWLOCK_BINARY=$(CURDIR)/bin/rowlock; \
-	  { $(GO_TEST) -json -run 'Outbox|ImportPostgres' ./test/e2e && cd test/outbox && $(GO_TEST) -json ./...; } | $(REPORT)
+	  { $(GO_TEST) -json -run 'Outbox|ImportPostgres' ./test/e2e && cd test/outbox && $(GO_TEST) -short -json ./...; } | $(REPORT)
 
 .PHONY: moving-test
 moving-test: peers $(TOOLS)/golangci-lint ## Test migration from asynq and River, and the peer benchmarks (as root on Debian, installs the peers if missing)

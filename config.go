@@ -15,6 +15,12 @@ const version = "0.7.0"
 type Config struct {
 	// Dir is the data directory. It is created if necessary.
 	Dir string
+	// Join lets any number of processes on one machine open Dir. One hosts the server and the others use it. When the host stops, one of
+	// the others takes over with its own Config, and their clients, workers and dashboards keep working.
+	Join bool
+	// MaxFeatureLevel keeps the directory's feature level from rising above it, so that an upgrade can be rolled back. By default, the
+	// server raises the level to the highest that it supports, and older versions then refuse the directory.
+	MaxFeatureLevel int
 	// MemoryLimit is the server's share of the heap, in bytes. New tasks are refused when the backlog needs about a third of it. The
 	// program's own memory does not count. The default is 256 MiB, and the minimum 64 MiB.
 	MemoryLimit int64
@@ -40,5 +46,6 @@ type Config struct {
 	// Logger receives the server's log. By default, warnings and errors go to standard error.
 	Logger *slog.Logger
 
-	forTest bool // see OpenTest
+	forTest        bool   // see OpenTest
+	supportedLevel uint32 // lowered by tests, to act as an older version
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -38,12 +39,18 @@ const (
 
 // start makes one attempt to start a server.
 func start(ctx context.Context, c Config) (*Server, error) {
+	s, _, err := host(ctx, c)
+	return s, err
+}
+
+// host is like start, and also returns the member.
+func host(ctx context.Context, c Config) (*Server, *server.Server, error) {
 	config, err := c.member(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	running, stop := context.WithCancel(context.Background())
-	s, ready := &Server{stop: stop, done: make(chan struct{})}, make(chan struct{})
+	s, ready := &Server{stop: stop, done: make(chan struct{})}, make(chan *server.Server, 1)
 	config.Node.OnPanic = s.finish // Run may never return after a panic
 	config.OnReady = func(ctx context.Context, member *server.Server, _ client.Config) (err error) {
 		if s.client, err = member.InProcessClient(c.Client); err != nil {
@@ -51,7 +58,7 @@ func start(ctx context.Context, c Config) (*Server, error) {
 		}
 		s.handler = member.Handler
 		if ctx.Err() == nil {
-			close(ready)
+			ready <- member
 		}
 		<-ctx.Done()
 		return s.client.Close()
@@ -64,19 +71,19 @@ func start(ctx context.Context, c Config) (*Server, error) {
 		s.finish(err)
 	}()
 	select {
-	case <-ready:
-		return s, nil
+	case member := <-ready:
+		return s, member, nil
 	case <-s.done:
-		return nil, s.err
+		return nil, nil, s.err
 	case <-ctx.Done():
-		return nil, errors.Join(ctx.Err(), s.Close())
+		return nil, nil, errors.Join(ctx.Err(), s.Close())
 	}
 }
 
 func (s *Server) finish(err error) {
 	s.finishing.Do(func() {
 		s.stop()
-		s.err = err
+		s.err = withFieldNames(err)
 		close(s.done)
 	})
 }
@@ -89,6 +96,8 @@ func (c Config) member(ctx context.Context) (m server.Config, err error) {
 		return m, errors.New("no data directory given: set Config.Dir")
 	case limit < raftfsm.MinMemoryLimit:
 		return m, fmt.Errorf("the MemoryLimit is %d bytes, want at least 64 MiB", limit)
+	case c.MaxFeatureLevel < 0:
+		return m, fmt.Errorf("the MaxFeatureLevel is %d, want a feature level, or 0 for no limit", c.MaxFeatureLevel)
 	case c.BackupDir != "" && (c.BackupTo != nil || strings.Contains(c.BackupDir, "://")):
 		return m, errors.New("set either BackupDir to a path, or BackupTo to a bucket")
 	case c.BackupDir != "":
@@ -106,14 +115,15 @@ func (c Config) member(ctx context.Context) (m server.Config, err error) {
 	m = server.Config{
 		Node: raftfsm.Config{
 			DataDir: c.Dir, NodeID: cmp.Or(id.NodeID, firstNodeID), RaftAddr: inprocess.Addr, Events: events, TaskIDsFromOne: c.forTest,
-			Memory: raftfsm.MemoryConfig{Limit: uint64(limit)},
+			Memory: raftfsm.MemoryConfig{Limit: uint64(limit)}, SupportedLevel: c.supportedLevel,
+			MaxFeatureLevel: uint32(min(c.MaxFeatureLevel, math.MaxInt32)),
 		},
 		API: rpc.Config{
 			APIAddr: cmp.Or(c.APIAddr, inprocess.Addr), HTTPAddr: cmp.Or(c.HTTPAddr, inprocess.Addr), MemoryLimit: limit,
-			Surroundings: c.securityReport,
+			Surroundings: c.securityReport, Reword: fieldNames,
 		},
-		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version, Socket: !c.forTest,
-		Logger: cmp.Or(c.Logger, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))),
+		Membership: server.MembershipConfig{BootstrapExpect: 1}, Version: version, Socket: !c.forTest, RequireSocket: c.Join,
+		Logger: c.logger(),
 	}
 	if err := c.secure(&m); err != nil || c.BackupTo == nil {
 		return m, err
@@ -124,6 +134,11 @@ func (c Config) member(ctx context.Context) (m server.Config, err error) {
 		return m, nil
 	}
 	return m, c.BackupTo.Probe(ctx)
+}
+
+func (c Config) logger() *slog.Logger {
+	given := cmp.Or(c.Logger, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	return slog.New(fieldNameHandler{given.Handler()})
 }
 
 // secure loads the credentials, or checks that the ports need none.

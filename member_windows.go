@@ -12,3 +12,5 @@ func start(context.Context, Config) (*Server, error) {
 	return nil, fmt.Errorf("%w: the server does not run on Windows: run this program in WSL, or connect to a server with client.FromEnv",
 		errors.ErrUnsupported)
 }
+
+func join(ctx context.Context, c Config) (*Server, error) { return start(ctx, c) }

@@ -41,7 +41,7 @@ func SocketAddr(dir string) string {
 	return unixsocket.Scheme + filepath.Join(dir, unixsocket.Name)
 }
 
-// lockRetry is the interval at which Open retries a locked directory.
+// lockRetry is the interval at which a locked directory is tried again.
 const lockRetry = 50 * time.Millisecond
 
 // Server is a running server. It is safe for concurrent use.
@@ -58,23 +58,33 @@ type Server struct {
 // Open starts a server and returns when it accepts tasks. ctx limits only the start; the server runs until [Server.Close].
 //
 // If the directory is in use, Open waits for it until the deadline of ctx, and then returns [ErrLocked]. Without a deadline, it does not
-// wait. Open refuses a directory whose cluster has other members, and one that is not yet a data directory but contains a name that
-// Rowlock uses, such as incoming or images.
+// wait. With [Config.Join], it waits until it can use the server in the directory or start its own, or until ctx is done.
+//
+// Open refuses a directory whose cluster has other members, and one that is not yet a data directory but contains a name that Rowlock
+// uses, such as incoming or images.
 //
 // The server does not run on Windows, where Open always returns an error that matches [errors.ErrUnsupported].
 func Open(ctx context.Context, c Config) (*Server, error) {
-	s, err := start(ctx, c)
+	attempt := start
 	_, waits := ctx.Deadline()
+	if c.Join {
+		attempt, waits = join, true
+	}
+	s, err := attempt(ctx, c)
 	for waits && errors.Is(err, ErrLocked) {
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("rowlock: %w: %w", err, ctx.Err())
+			return nil, fmt.Errorf("rowlock: %w: %w", withFieldNames(err), ctx.Err())
 		case <-time.After(lockRetry):
-			s, err = start(ctx, c)
+		}
+		locked := err
+		s, err = attempt(ctx, c)
+		if ctx.Err() != nil && errors.Is(err, ctx.Err()) && !errors.Is(err, ErrLocked) { // the wait ended during the attempt
+			err = locked
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("rowlock: %w", err)
+		return nil, fmt.Errorf("rowlock: %w", withFieldNames(err))
 	}
 	return s, nil
 }
@@ -114,11 +124,11 @@ func (s *Server) Client() *client.Client { return s.client }
 // streams end after three seconds, so that [http.Server.Shutdown] does not wait for an open tab. The dashboard reconnects.
 func (s *Server) Dashboard(prefix string) http.Handler { return s.handler(prefix) }
 
-// Done returns a channel that is closed when the server has stopped, after Close or a fatal error such as a failed disk.
+// Done returns a channel that is closed when the server has stopped, after Close or a fatal error such as a failed disk or takeover.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
 // Close stops the server, and returns the fatal error if one stopped it earlier. Stop the workers first, or their running tasks will run
-// again. Close may be called more than once.
+// again. Close may be called more than once. If another process hosts the server, Close only disconnects from it.
 //
 // It releases all goroutines and files, unless the disk hangs or the state machine has panicked. The directory may then stay locked until
 // the process exits.

@@ -157,7 +157,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	lease := &leaderLease{alone: alone, length: min(c.Raft.LeaderLeaseTimeout, defaultLeaderLease)}
 	sessions := session.New(session.Member{
 		TTL: c.SessionTTL, Valid: lease.valid, Read: n.replica.read, Submit: n.proposer.submit, Now: clk.Now, Refusal: n.leaderError, Logger: c.Logger,
-		Expired: n.metrics.expiredSessions, Pauses: n.metrics.pauses,
+		Expired: n.metrics.expiredSessions, Pauses: n.metrics.pauses, HostFile: store.Dir(c.DataDir).HostSessions(),
 		Overlap: max(c.Raft.LeaderLeaseTimeout, defaultLeaderLease), // the previous leader may have used the default timeouts
 	})
 	n.peerMonitor = newPeerMonitor(identity.ServerID(n.identity))

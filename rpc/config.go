@@ -84,6 +84,8 @@ type Config struct {
 	AlertNetwork network.Network
 	// DashboardURL is the address at which people open the dashboard. If it is set, notifications link to it.
 	DashboardURL string
+	// Reword, if set, rewrites the text of each error that a client receives. An embedded server replaces the names of flags with it.
+	Reword func(string) string
 	// Now is this member's own clock, for measuring durations. The default is time.Now.
 	Now func() time.Time
 	// AgreedNow is the time on which the voters agree, for anything that is stored or expires. The default is Now.

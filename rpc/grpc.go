@@ -99,7 +99,7 @@ func (s *Server) newInterceptor(port access.Port) *interceptor {
 	return &interceptor{
 		metrics: s.metrics.calls, log: s.cfg.Logger, now: s.cfg.Now, leaderAPI: s.cfg.Node.LeaderAPI, forward: s.forward,
 		timeline: s.cfg.Node.Timeline, long: members.NewLongCalls(s.cfg.concurrency.long), guard: s.guard, port: port, budget: s.budget,
-		short: s.shortCalls,
+		short: s.shortCalls, reword: s.cfg.Reword,
 	}
 }
 
@@ -181,6 +181,7 @@ type interceptor struct {
 	guard     *access.Guard
 	port      access.Port
 	budget    *intake.Budget
+	reword    rewording
 
 	authenticating, reflecting atomic.Int32 // requests in progress
 }
@@ -207,6 +208,7 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	if err != nil {
 		return nil, err
 	}
+	i.reword.response(reply)
 	return reply, nil
 }
 
@@ -249,7 +251,7 @@ func (i *interceptor) finish(method string, stream bool, begin time.Time, err er
 			i.log.Debug("the leader's address was not sent", "method", method, "error", err)
 		}
 	}
-	return s.Err()
+	return i.reword.status(s).Err()
 }
 
 func (i *interceptor) recover(err *error) {

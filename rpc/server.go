@@ -126,7 +126,7 @@ func (s *Server) newHTTP() (*httpapi.Server, error) {
 		LongRequests: c.concurrency.http, LongPerConn: c.concurrency.perLane,
 		Retired: s.retired.Load, Within: s.watch.Within, LiveStreams: s.metrics.watch.LiveStreams(),
 		Security: c.Security, Issuers: c.Issuers, Gatherer: c.Gatherer, Dashboard: c.Dashboard, Pprof: c.Pprof, MaxLag: c.MaxLag,
-		Now: c.AgreedNow, Logger: c.Logger, Budget: s.budget,
+		Now: c.AgreedNow, Logger: c.Logger, Budget: s.budget, Reword: c.Reword,
 		AllowedHosts: hosts, OwnHosts: []string{c.HTTPAddr, c.AdvertiseHost}, Loopback: isTCP && addr.IP.IsLoopback(),
 		RequiresCredentials: s.guard.On() && !c.Anonymous || c.Security != nil && c.Security.Clients && !c.Security.Plaintext,
 	})

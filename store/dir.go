@@ -33,6 +33,7 @@ const (
 	activityName   = "activity.log"
 	quarantineName = "quarantine"
 	setAsideName   = "set-aside"
+	sessionsName   = "host-sessions"
 
 	// asidePattern matches the directories that SetAside creates, whose names end with a time.
 	asidePattern = "aside-????????T??????.???Z"
@@ -44,7 +45,8 @@ func usedNames() []string {
 	return []string{
 		tagName, lockName, incomingName, stateName, logName, segmentsName, imagesName, outputName, quarantineName, setAsideName,
 		identityName, identityName + disk.New, divergedName, divergedName + disk.New,
-		restoringName, restoringName + disk.New, activityName, activityName + disk.New, unixsocket.Name,
+		restoringName, restoringName + disk.New, activityName, activityName + disk.New, sessionsName, sessionsName + disk.New,
+		unixsocket.Name, unixsocket.DashboardName,
 	}
 }
 
@@ -84,15 +86,21 @@ func (d Dir) Activity() string { return d.path(activityName) }
 // Socket returns the path of the socket on which an embedded server listens.
 func (d Dir) Socket() string { return d.path(unixsocket.Name) }
 
-func (d Dir) hasSocket() bool {
-	info, err := os.Lstat(d.Socket())
+// DashboardSocket returns the path of the socket on which an embedded server serves its dashboard to the processes that have joined it.
+func (d Dir) DashboardSocket() string { return d.path(unixsocket.DashboardName) }
+
+// HostSessions returns the path of the list of worker sessions in the process that embeds the server.
+func (d Dir) HostSessions() string { return d.path(sessionsName) }
+
+func isSocket(path string) bool {
+	info, err := os.Lstat(path)
 	return err == nil && info.Mode().Type() == fs.ModeSocket
 }
 
 // socketHint returns the part of ErrLocked that names the socket, or "" if the lock's owner has none.
 func (d Dir) socketHint() string {
 	path, err := filepath.Abs(d.Socket())
-	if err != nil || !d.hasSocket() {
+	if err != nil || !isSocket(path) {
 		return ""
 	}
 	return ", which accepts clients at " + unixsocket.Scheme + path + " (--addr, ROWLOCK_ADDR)"
@@ -177,10 +185,24 @@ func lockDir(d Dir) (*dirLock, error) {
 	if err := f.Truncate(0); err == nil {
 		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
-	if d.hasSocket() { // a server crashed, or the directory is a copy
-		_ = os.Remove(d.Socket())
+	for _, path := range []string{d.Socket(), d.DashboardSocket()} {
+		if isSocket(path) { // a server crashed, or the directory is a copy
+			_ = os.Remove(path)
+		}
 	}
 	return &dirLock{f}, nil
+}
+
+// InUse reports whether a process holds the lock of a data directory. It changes nothing, and is cheap enough to poll.
+func InUse(dir string) bool {
+	f, err := os.Open(Dir(dir).Lock())
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist) // a process without free descriptors must not try to open the directory
+	}
+	lock := &dirLock{f}
+	err = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
+	_ = lock.Close() // nothing was written
+	return errors.Is(err, syscall.EWOULDBLOCK)
 }
 
 // lockOwner returns " (pid N)" for the process ID in the lock file, or "" if the file has none.

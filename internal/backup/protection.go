@@ -49,6 +49,9 @@ func ProtectionOf(options ...archive.Options) (p Protection) {
 	return p
 }
 
+// serverFlags maps the results of lacks to the flags of a server.
+var serverFlags = map[string]string{"sign-key": "--backup-sign-key", "recipients-file": "--backup-recipients-file"}
+
 // Admit returns ErrWeaker if a server with the keys p must not write to b. Otherwise, if record is set, p replaces the record. A record that
 // cannot be read or written only causes a warning.
 func (p Protection) Admit(ctx context.Context, b bucket.Bucket, cluster string, record bool, warn func(error)) error {
@@ -57,7 +60,7 @@ func (p Protection) Admit(ctx context.Context, b bucket.Bucket, cluster string, 
 		return err
 	}
 	if flag := p.lacks(recorded); flag != "" {
-		return fmt.Errorf("%w: set --backup-%s, or delete %s", ErrWeaker, flag, protectionName(cluster))
+		return fmt.Errorf("%w: set %s, or delete %s", ErrWeaker, serverFlags[flag], protectionName(cluster))
 	}
 	if record && !p.equal(recorded) {
 		if err := writeJSON(ctx, b, protectionName(cluster), p); err != nil {

@@ -74,8 +74,8 @@ type Schedule struct {
 // Register registers the metrics. Call it once, before Run.
 func (s *Schedule) Register(r prometheus.Registerer) error {
 	if s.storedOnly() {
-		s.Logger.Warn("scheduled backups are encrypted, so only their upload is verified: set --backup-identity, " +
-			"or run 'rowlock backup verify' on a host that has the key")
+		s.Logger.Warn("scheduled backups are encrypted, so only their upload is verified: set --backup-identity, or run " +
+			"'rowlock backup verify' on a host that has the key")
 	}
 	s.metrics = newMetrics()
 	s.metrics.archivesLog, s.metrics.restores = s.Log, !s.storedOnly()

@@ -35,8 +35,9 @@ type Config struct {
 	Audit   AuditConfig
 	// Memory sets the memory limit, overwriting Node.Memory, and tunes the garbage collector. Nil leaves both unchanged.
 	Memory *MemoryConfig
-	// Socket also serves the API on a Unix socket in the data directory, if one can be created there.
-	Socket bool
+	// Socket also serves the API and the dashboard on Unix sockets in the data directory, if they can be created there. With
+	// RequireSocket, New fails if they cannot.
+	Socket, RequireSocket bool
 	// AddProcessors raises GOMAXPROCS for the whole process if the machine has few cores.
 	AddProcessors bool
 

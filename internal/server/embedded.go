@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -15,15 +16,31 @@ import (
 	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk"
+	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/web"
 )
 
+// SupportedLevel is the highest feature level of this version.
+const SupportedLevel = task.SupportedLevel
+
 // InProcessClient returns a client that reaches this member without a port, and authenticates with the bootstrap token.
 func (s *Server) InProcessClient(c client.Config) (*client.Client, error) {
-	dial := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.api.Dial(ctx) })
-	c.Addrs, c.DialOptions, c.CallCredentials = []string{inprocess.Addr}, append([]grpc.DialOption{dial}, c.DialOptions...), nil
-	return client.New(memberCredentials{token: s.credentials.token}.config(c))
+	return client.New(memberCredentials{token: s.credentials.token}.config(Through(c, s.Dial)))
 }
+
+// Through returns the configuration of a client without credentials whose connections all come from dial.
+func Through(c client.Config, dial func(context.Context) (net.Conn, error)) client.Config {
+	dialer := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx) })
+	c.Addrs, c.DialOptions = []string{inprocess.Addr}, append([]grpc.DialOption{dialer}, c.DialOptions...)
+	c.TransportCredentials, c.CallCredentials = nil, nil
+	return c
+}
+
+// Dial connects to the gRPC API without a port. Requests on the connection need Token.
+func (s *Server) Dial(ctx context.Context) (net.Conn, error) { return s.api.Dial(ctx) }
+
+// Token returns the bootstrap token, or "" if the member needs none.
+func (s *Server) Token() string { return s.credentials.token }
 
 // Handler returns the routes of the HTTP port under a path prefix, with the rights of the bootstrap token. Routers add and remove trailing
 // slashes, so every path is served with and without one.
@@ -43,21 +60,33 @@ func (s *Server) Handler(prefix string) http.Handler {
 	}))
 }
 
-// listenOnSocket returns the socket in the data directory, or nil if the member has none. The node must hold the directory's lock.
-func (s *Server) listenOnSocket() net.Listener {
+// listenOnSockets returns both sockets in the data directory, or neither. The node must hold the directory's lock.
+func (s *Server) listenOnSockets() (api, dashboard net.Listener, err error) {
 	if !s.config.Socket {
-		return nil
+		return nil, nil, nil
 	}
 	dir := store.Dir(s.config.Node.DataDir)
-	l, err := unixsocket.Listen(dir.Socket(), dir.Incoming())
-	if err == nil {
-		if err = disk.Adopt(dir.Socket()); err != nil {
-			l, err = nil, errors.Join(err, l.Close())
+	if dashboard, err = listenIn(dir, dir.DashboardSocket()); err == nil {
+		if api, err = listenIn(dir, dir.Socket()); err == nil {
+			return api, dashboard, nil
 		}
+		err = errors.Join(err, dashboard.Close())
 	}
+	if s.config.RequireSocket {
+		return nil, nil, fmt.Errorf("create the socket for the other processes: %w", err)
+	}
+	s.config.Logger.Warn("other processes cannot connect, because the socket cannot be created: its path may have about 100 bytes",
+		"socket", dir.Socket(), "error", err)
+	return nil, nil, nil
+}
+
+func listenIn(dir store.Dir, path string) (net.Listener, error) {
+	l, err := unixsocket.Listen(path, dir.Incoming())
 	if err != nil {
-		s.config.Logger.Warn("other processes cannot connect, because the socket cannot be created: its path may have about 100 bytes",
-			"socket", dir.Socket(), "error", err)
+		return nil, err
 	}
-	return l
+	if err := disk.Adopt(path); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return l, nil
 }

@@ -43,6 +43,7 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	group.Go(func() error {
 		defer stopReplicating()
+		defer s.serveJoined()()
 		defer stop()
 		return s.api.Run(serving)
 	})

@@ -25,6 +25,7 @@ type Server struct {
 	former      *founding.Former
 	node        *raftfsm.Node
 	api         *rpc.Server
+	dashboard   net.Listener // nil without sockets
 	memory      *memoryTuner // nil without Config.Memory
 }
 
@@ -88,9 +89,11 @@ func (s *Server) openAPI(registry *prometheus.Registry) (err error) {
 	api.AgreedNow, api.Network, api.AlertNetwork = s.node.Now, c.Network, c.Network
 	api.ActivityFile = store.Dir(c.Node.DataDir).Activity()
 	api.Backups = backupStatus(c.Backups)
-	api.Socket = s.listenOnSocket()
+	if api.Socket, s.dashboard, err = s.listenOnSockets(); err != nil {
+		return err
+	}
 	if s.api, err = rpc.New(api); err != nil && api.Socket != nil {
-		return errors.Join(err, api.Socket.Close())
+		return errors.Join(err, api.Socket.Close(), s.dashboard.Close())
 	}
 	return err
 }

@@ -37,6 +37,8 @@ type Member struct {
 	Now     func() task.Time // returns the current state time
 	Refusal func() error     // returns the error for a renewal while this member is not the leader
 	Logger  *slog.Logger
+	// HostFile is where Host lists the sessions of this process for the next one. It may be empty.
+	HostFile string
 	// Expired counts expired sessions. Pauses counts the times that all deadlines were extended because renewals could not arrive.
 	Expired, Pauses prometheus.Counter
 }
@@ -56,8 +58,9 @@ type Member struct {
 //     with at least a third of the TTL left for the worker to reach the new leader. A dead worker's session therefore expires even if no
 //     leader lasts for a full TTL.
 type Keeper struct {
-	member Member
-	wake   chan struct{}
+	member  Member
+	wake    chan struct{}
+	listing sync.Mutex // held while Member.HostFile is written
 
 	mu        sync.Mutex // guards the fields below; never held while reading the machine
 	leading   bool
@@ -72,6 +75,7 @@ type Keeper struct {
 type session struct {
 	ttl       time.Duration
 	local     bool      // see local.go
+	hosted    bool      // its worker runs in this process
 	polls     int       // requests that are waiting; see Hold
 	beat      time.Time // time of the last renewal
 	deadline  time.Time

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"time"
 
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
 	"github.com/rowlock/rowlock/internal/base/inprocess"
+	"github.com/rowlock/rowlock/internal/base/unixsocket"
 	"github.com/rowlock/rowlock/raftfsm/session"
 	"github.com/rowlock/rowlock/task"
 )
@@ -70,8 +72,14 @@ func (u *unlisted) withoutList(now time.Time, ttl time.Duration) bool {
 	return now.Sub(u.checked) >= ttl
 }
 
-// isLocal reports whether a request comes from the process that embeds this server.
-func isLocal(ctx context.Context) bool {
+// fromHost reports whether a request comes from the process that embeds this server.
+func fromHost(ctx context.Context) bool {
 	p, ok := peer.FromContext(ctx)
 	return ok && p.Addr.String() == inprocess.Addr
+}
+
+// fromJoined reports whether a request comes from a process that has joined this embedded server.
+func fromJoined(ctx context.Context) bool {
+	p, ok := peer.FromContext(ctx)
+	return ok && p.Addr.Network() == unixsocket.Network && len(metadata.ValueFromIncomingContext(ctx, unixsocket.JoinedHeader)) > 0
 }

@@ -117,6 +117,9 @@ func Imports(packages []Package) []string {
 			if rel == "client/clienttest" && slices.Contains(validation, target) {
 				continue
 			}
+			if rel == "rpc/activity" && target == "store/disk" { // it creates a file in the data directory
+				continue
+			}
 			if rel == "client/outbox/relay" && target == "internal/outbox" { // the relay of the command line; Links checks what it brings along
 				continue
 			}

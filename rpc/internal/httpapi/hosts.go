@@ -74,7 +74,10 @@ func (s *Server) checkHosts(next http.Handler) http.Handler {
 	if s.cfg.RequiresCredentials || h.all || !s.cfg.Loopback && len(h.allowed) == 0 {
 		return next
 	}
-	const remedy = "if it is the address of your proxy, add its host name to --http-allowed-hosts"
+	remedy := "if it is the address of your proxy, add its host name to --http-allowed-hosts"
+	if s.cfg.Reword != nil {
+		remedy = s.cfg.Reword(remedy)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case isProbe(r):

@@ -69,6 +69,7 @@ type Config struct {
 	MaxLag    uint64
 	Now       func() time.Time
 	Logger    *slog.Logger
+	Reword    func(string) string
 }
 
 // Server serves the HTTP port of a member.
