@@ -476,8 +476,10 @@ rules-test: $(TOOLS)/golangci-lint ## Test the alerting rules with Prometheus' r
 	cd test/rules && PATH="$$PATH:$(TOOLS)" go test -count=1 ./...
 
 .PHONY: dashboards-test
-dashboards-test: ## Test the dashboards and alerts with a Prometheus that scrapes a cluster, and Alertmanager (on Debian, downloads them if missing)
-	@PATH="$$PATH:$(TOOLS)"; { command -v prometheus && command -v prometheus-alertmanager; } >/dev/null || .ci/prometheus $(TOOLS)
+dashboards-test: ## Test the dashboards and alerts with a Prometheus that scrapes a cluster, and Alertmanager (on Debian, gets them if missing)
+	@command -v prometheus >/dev/null || [ -x $(TOOLS)/prometheus ] || .ci/prometheus $(TOOLS)
+	@.ci/packages prometheus-alertmanager
+	@command -v prometheus-alertmanager >/dev/null || { echo 'install the package prometheus-alertmanager' >&2; exit 1; }
 	PATH="$$PATH:$(TOOLS)" go test -count=1 -timeout 30m ./test/dashboards
 
 .PHONY: services-test

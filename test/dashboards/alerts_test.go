@@ -1,7 +1,9 @@
 package dashboards
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -105,16 +107,16 @@ func TestPrometheusAgreesWithWebhooks(t *testing.T) {
 	}
 }
 
-func start(t *testing.T, program string, args ...string) {
+func start(t *testing.T, program string, args ...string) *process.Process {
 	t.Helper()
 	p, err := process.Start(program, process.Options{Args: args})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = p.Kill() })
+	return p
 }
 
-// startAlertmanager does not wait for it, because Prometheus resends its alerts.
 func startAlertmanager(t *testing.T, program, addr, receiver string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -123,7 +125,11 @@ func startAlertmanager(t *testing.T, program, addr, receiver string) {
 	if err := os.WriteFile(config, []byte(routes), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	start(t, program, "--config.file", config, "--storage.path", dir, "--web.listen-address", addr, "--cluster.listen-address=")
+	p := start(t, program, "--config.file", config, "--storage.path", dir, "--web.listen-address", addr, "--cluster.listen-address=")
+	cluster.Eventually(t, "Alertmanager listens", func(context.Context) (bool, error) {
+		log := p.Stderr.String()
+		return listens.MatchString(log), errors.New(log)
+	})
 }
 
 // problems collects what each channel reports. The channels group schedules differently, so a problem names only their queue.
