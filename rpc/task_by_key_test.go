@@ -158,7 +158,7 @@ func BenchmarkTaskByKey(b *testing.B) {
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			for b.Loop() {
-				if _, err := c.call(next); err != nil {
+				if _, err := c.call(next % len(ids)); err != nil {
 					b.Fatal(err)
 				}
 				next++
