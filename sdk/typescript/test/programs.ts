@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { after } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -29,4 +30,14 @@ export async function until(condition: () => unknown): Promise<void> {
 /** Waits until a task has reported progress, which implies that the server knows it has started. */
 export async function progressOf(client: Client, id: string): Promise<void> {
   while (!(await client.get(id)).progress) await pause(20);
+}
+
+export function isAlive(pid: number): boolean {
+  try {
+    process.kill(pid, 0);
+    // An orphan stays a zombie in a container without an init process.
+    return process.platform !== "linux" || !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
+  } catch {
+    return false;
+  }
 }

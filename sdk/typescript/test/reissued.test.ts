@@ -3,7 +3,7 @@ import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs
 import { join } from "node:path";
 import { describe, it } from "node:test";
 import { sandboxed, task } from "@rowlock/sdk";
-import { until } from "./programs.js";
+import { isAlive, until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
 import { Server } from "./server.js";
 
@@ -57,8 +57,12 @@ describe("a token that a copied directory issues again", { concurrency: true, ti
         const done = await client.wait(receipt);
         assert.deepEqual([done.state, done.attempt, await client.result(receipt)], ["completed", 1, "new"]);
         assert.equal(read("runs").trim().split("\n").length, 2);
-        await until(() => read("stopped"));
-        assert.equal(read("stopped"), "lease_lost");
+        if (sandbox) {
+          await until(() => !isAlive(Number(read("pid")))); // a lost lease kills it at once, so it may not see its signal
+        } else {
+          await until(() => read("stopped"));
+          assert.equal(read("stopped"), "lease_lost");
+        }
       } finally {
         writeFileSync(file("gate"), "");
         await worker.stop();

@@ -5,23 +5,13 @@ import { after, before, describe, it } from "node:test";
 import { type Client, sandboxed, task, type Worker } from "@rowlock/sdk";
 import { runTask } from "@rowlock/sdk/testing";
 import { z } from "zod";
-import { progressOf, startProgram, until } from "./programs.js";
+import { isAlive, progressOf, startProgram, until } from "./programs.js";
 import { Server } from "./server.js";
 
 const module = new URL("../../test/programs/sandboxed.mjs", import.meta.url);
 const misbehave = task<{ how: string; file?: string; value?: unknown }, { pid: number; id: string; isDate: boolean }>(
   "misbehave",
 );
-
-function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-    // An orphan stays a zombie in a container without an init process.
-    return process.platform !== "linux" || !/\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
-  } catch {
-    return false;
-  }
-}
 
 function pidsIn(file: string): number[] {
   return existsSync(file) ? (readFileSync(file, "utf8").match(/\d+/g) ?? []).map(Number) : [];

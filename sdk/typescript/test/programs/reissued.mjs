@@ -4,6 +4,7 @@ import { setTimeout as pause } from "node:timers/promises";
 
 export default async function outlast(dir, t) {
   const isOld = !existsSync(`${dir}/runs`);
+  if (isOld) writeFileSync(`${dir}/pid`, String(process.pid));
   appendFileSync(`${dir}/runs`, `${t.token}\n`);
   if (!isOld) return "new";
   t.signal.addEventListener("abort", () => writeFileSync(`${dir}/stopped`, t.signal.reason.why));
