@@ -230,6 +230,21 @@ type DeadLetterGroup struct {
 	RanOn *GroupWorkers `json:"ran_on,omitempty" api:"."`
 	// ExampleSummary is the line of ExampleError that names the cause. It is empty if the message is one short line.
 	ExampleSummary string `json:"example_summary,omitempty"`
+	// EnqueuedBy describes the schedules that enqueued the group's tasks. It is nil if none did.
+	EnqueuedBy *GroupSchedules `json:"enqueued_by,omitempty" api:"."`
+}
+
+// GroupSchedules describes the schedules whose runs are in a group of dead letters.
+type GroupSchedules struct {
+	// Schedules has up to 10 of the Total schedules, with the most dead letters first.
+	Schedules []ScheduleFailures `json:"schedules"`
+	Total     int                `json:"total" api:"schedules_total"`
+}
+
+// ScheduleFailures is one schedule's share of a DeadLetterGroup.
+type ScheduleFailures struct {
+	Name  string `json:"name"`
+	Tasks uint64 `json:"tasks"`
 }
 
 // GroupWorkers describes the workers on which a group of dead letters failed.
@@ -262,5 +277,8 @@ func (c *Client) DeadLetterGroups(ctx context.Context, s Selection, limit int) (
 func (g *DeadLetterGroup) complete(p *rowlockv1.DeadLetterGroup) {
 	if p.GetWorkersTotal() == 0 {
 		g.RanOn = nil
+	}
+	if p.GetSchedulesTotal() == 0 {
+		g.EnqueuedBy = nil
 	}
 }

@@ -3,6 +3,7 @@ package rpc
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -16,6 +17,9 @@ import (
 
 // maxGroups limits the groups that one request tracks.
 const maxGroups = 10_000
+
+// One request counts up to maxGroupSchedules schedules in all of its groups, and the response names shownGroupSchedules for each group.
+const maxGroupSchedules, shownGroupSchedules = 100_000, 10
 
 // ListDeadLetterGroups scans the dead letters, and groups them by queue, kind and error fingerprint.
 func (s *operationService) ListDeadLetterGroups(ctx context.Context, req *pb.ListDeadLetterGroupsRequest) (*pb.ListDeadLetterGroupsResponse, error) {
@@ -69,6 +73,7 @@ type groups struct {
 	by         map[groupKey]*group
 	prints     filter.Prints
 	workers    knownWorkers
+	schedules  int // the sum of len(group.schedules)
 }
 
 type groupKey struct {
@@ -83,6 +88,7 @@ type group struct {
 	text        []byte // the example's error
 	reason      task.Reason
 	workers     groupWorkers
+	schedules   map[string]*pb.ScheduleFailures
 }
 
 func (g *groups) add(t *task.Task) {
@@ -100,10 +106,35 @@ func (g *groups) add(t *task.Task) {
 	}
 	x.tasks++
 	x.workers.add(t, g.workers)
+	g.addSchedule(x, t.Schedule)
 	x.first = min(x.first, t.FinishedAt)
 	if t.FinishedAt >= x.last {
 		x.last, x.example, x.text, x.reason = t.FinishedAt, t.ID, append(x.text[:0], filter.LastError(t)...), t.Reason
 	}
+}
+
+func (g *groups) addSchedule(x *group, name string) {
+	s := x.schedules[name]
+	if s == nil {
+		if name == "" || g.schedules == maxGroupSchedules {
+			return
+		}
+		if x.schedules == nil {
+			x.schedules = map[string]*pb.ScheduleFailures{}
+		}
+		s = &pb.ScheduleFailures{Name: strings.Clone(name)} // the scan reuses the task's memory
+		x.schedules[s.GetName()] = s
+		g.schedules++
+	}
+	s.Tasks++
+}
+
+// largestSchedules returns the schedules with the most dead letters in the group.
+func (x *group) largestSchedules() []*pb.ScheduleFailures {
+	all := slices.SortedFunc(maps.Values(x.schedules), func(a, b *pb.ScheduleFailures) int {
+		return cmp.Or(cmp.Compare(b.GetTasks(), a.GetTasks()), cmp.Compare(a.GetName(), b.GetName()))
+	})
+	return all[:min(len(all), shownGroupSchedules)]
 }
 
 // largest returns up to limit groups with the most tasks. Among groups of equal size, the most recent comes first.
@@ -114,7 +145,7 @@ func (g *groups) largest(limit int) []*pb.DeadLetterGroup {
 			Fingerprint: key.print.String(), Queue: key.queue, Kind: key.kind, Tasks: x.tasks,
 			FirstAt: message.Timestamp(x.first), LastAt: message.Timestamp(x.last),
 			ExampleId: x.example.String(), ExampleError: string(x.text), ExampleReason: x.reason.String(),
-			ExampleSummary: message.ErrorSummary(string(x.text)),
+			ExampleSummary: message.ErrorSummary(string(x.text)), Schedules: x.largestSchedules(), SchedulesTotal: uint32(len(x.schedules)),
 		})
 		x.workers.describe(out[len(out)-1])
 		if g.bySchedule {

@@ -42,6 +42,36 @@ func TestDeadLettersAreGroupedBySchedule(t *testing.T) {
 	})
 }
 
+func TestOneOutageIsOneGroupThatNamesItsSchedules(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		session := m.session("q")
+		fail := func(name string) {
+			m.must(m.schedules().PutSchedule(m.ctx(), &pb.PutScheduleRequest{
+				Name: name, Spec: &pb.ScheduleSpec{Expression: "0 0 29 2 *"}, Task: &pb.NewTask{Queue: "q"},
+			}))
+			m.trigger(name)
+			m.kill(m.leaseNext(session), "exit status 1")
+		}
+		for _, name := range "lkjihgfedcbal" {
+			fail(string(name))
+		}
+		m.enqueue(&pb.NewTask{Queue: "q"})
+		m.kill(m.leaseNext(session), "exit status 1")
+		out, err := m.operations().ListDeadLetterGroups(m.ctx(), &pb.ListDeadLetterGroupsRequest{})
+		m.check(err)
+		var got string
+		for _, g := range out.GetGroups() {
+			got += fmt.Sprintf("%d tasks of %d schedules:", g.GetTasks(), g.GetSchedulesTotal())
+			for _, s := range g.GetSchedules() {
+				got += fmt.Sprintf(" %s%d", s.GetName(), s.GetTasks())
+			}
+		}
+		if want := "14 tasks of 12 schedules: l2 a1 b1 c1 d1 e1 f1 g1 h1 i1"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 // TestEffectiveDeadlineDecidesTheVerdict checks that a running job becomes unhealthy at the deadline that its schedule reports.
 func TestEffectiveDeadlineDecidesTheVerdict(t *testing.T) {
 	for name, test := range map[string]struct {

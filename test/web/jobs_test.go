@@ -44,8 +44,11 @@ func TestJobsAreNamed(t *testing.T) {
 	s.closed(t)
 
 	s.visit(t, "#/dead-letters")
-	s.see(t, "2 tasks with 2 causes")
+	s.see(t, "2 tasks with 1 cause")
+	s.see(t, "Runs of dump-database (1), rotate-logs (1)")
 	s.picture(t, "jobs-dead-letters")
+	s.click(t, "rotate-logs")
+	s.see(t, "1 task with 1 cause")
 	s.clickInCause(t, "rotate-logs", "Delete")
 	s.confirm(t, "Delete 1 task")
 	s.closed(t)

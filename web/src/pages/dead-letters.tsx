@@ -1,6 +1,7 @@
 import { Download, PartyPopper, Pencil, RotateCcw, SearchX, Trash2 } from "lucide";
 import { editTasks } from "../bulk/edit";
 import { exportTasks } from "../bulk/export";
+import { CauseSchedules, schedulesOf } from "../cause-schedules";
 import { CauseVariants } from "../cause-variants";
 import { ChooseQueue } from "../choose-queue";
 import { type Filter, filterURL, needsScan, readFilter, searchParams, selection, showTasks, useRange } from "../filter";
@@ -9,7 +10,6 @@ import { operate } from "../operate";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import type { DeadLetterGroup } from "../schema";
-import { jobOf } from "../task/name";
 import { unix } from "../time";
 import type { Range } from "../time-range";
 import { Button, Empty, Page, Panel, Pending, When } from "../ui/basics";
@@ -32,7 +32,7 @@ export function DeadLetters({ route }: { route: Route }) {
   const change = (next: Partial<Filter>) => go(filterURL("dead-letters", { ...filter, ...next, state: "" }));
   const selected = selection(filter, range);
   const { queue, kind, where } = selected;
-  const { data, error } = useGet("dead-letter-groups", { queue, kind, where, limit: 200, by_schedule: true }, { every: 5000 });
+  const { data, error } = useGet("dead-letter-groups", { queue, kind, where, limit: 200 }, { every: 5000 });
   const narrow = needsScan(filter) || filter.kind !== "";
   const what = `all ${narrow ? "matching " : ""}dead letters${queue ? ` in ${queue}` : ""}`;
   const order = orders.find((o) => o.id === filter.sort);
@@ -108,7 +108,7 @@ export function DeadLetters({ route }: { route: Route }) {
 
 /** The most frequent causes, in one queue or in all. */
 export function WhatFails({ queue = "" }: { queue?: string }) {
-  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3, by_schedule: true }, { every: 5000 });
+  const { data, error } = useGet("dead-letter-groups", { queue, limit: 3 }, { every: 5000 });
   if (error?.status === 403) return null; // a leader of an earlier version requires a queue from scoped tokens
   const filter = deadLetters({ path: [], query: new URLSearchParams() });
   return (
@@ -129,15 +129,14 @@ const maxSampled = 10;
 const Causes = ({ of: groups, ...scope }: Scope & { of: DeadLetterGroup[] }) => (
   <ul class="causes">
     {groups.map((g, i) => (
-      <Cause key={`${g.queue}\n${g.kind}\n${g.schedule}\n${g.fingerprint}`} of={g} sampled={i < maxSampled} {...scope} />
+      <Cause key={`${g.queue}\n${g.kind}\n${g.fingerprint}`} of={g} sampled={i < maxSampled} {...scope} />
     ))}
   </ul>
 );
 
 function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetterGroup; sampled: boolean }) {
   // An empty kind in a selection means any kind, so a group without a kind needs a condition.
-  const where = [...page.where, `fingerprint == ${quote(g.fingerprint)}`, ...(g.kind ? [] : ['kind == ""'])];
-  if (g.schedule !== undefined) where.push(`schedule == ${quote(g.schedule)}`); // a leader of an earlier version mixes the schedules
+  const where = [...new Set([...page.where, `fingerprint == ${quote(g.fingerprint)}`, ...(g.kind ? [] : ['kind == ""'])])];
   const filter = { ...page, queue: g.queue, kind: g.kind, where, sort: "" };
   const tasks = showTasks(filter);
   const search = searchParams(filter, range);
@@ -147,11 +146,11 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
     <div class="about-cause">
       <div class="error-text">{message}</div>
       {variants}
-      <small>{[g.queue, jobOf(g)].filter(Boolean).join(" · ")}</small>
+      <small>{[g.queue, g.kind, schedulesOf(g)].filter(Boolean).join(" · ")}</small>
     </div>
   );
   const start = (action: "retry" | "delete") => () =>
-    operate({ action, selection: selection(filter, range), what: `${g.schedule || g.kind || g.queue} tasks with this error`, about });
+    operate({ action, selection: selection(filter, range), what: `${g.kind || g.queue} tasks with this error`, about });
   const access = { queue: g.queue, small: true };
   return (
     <li>
@@ -164,14 +163,6 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
         </a>
         {variants}
         <small>
-          {g.schedule && (
-            <>
-              <a href={href(["schedules", g.schedule])}>
-                <strong>{g.schedule}</strong>
-              </a>
-              {" in "}
-            </>
-          )}
           <a href={href(["queues", g.queue])}>{g.queue}</a>
           {g.kind && ` · ${g.kind}`}
           {g.example_error && ` · ${died(g.example_reason)}`} · last <When at={g.last_at} />
@@ -183,6 +174,10 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
           {" · "}
           <a href={href(["tasks", g.example_id])}>Latest task</a>
         </small>
+        <CauseSchedules
+          of={g}
+          only={(name) => filterURL("dead-letters", { ...filter, state: "", where: [...new Set([...where, `schedule == ${quote(name)}`])] })}
+        />
         <CauseWorkers of={g} />
       </div>
       <div class="actions">
