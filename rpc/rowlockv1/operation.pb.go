@@ -1404,9 +1404,13 @@ type DeadLetterGroup struct {
 	// The number of such workers. It counts up to 100.
 	WorkersTotal uint32 `protobuf:"varint,21,opt,name=workers_total,json=workersTotal,proto3" json:"workers_total,omitempty"`
 	// The labels that all of them have, such as the version of a bad deployment. Empty if the labels of any are unknown.
-	WorkerLabels  map[string]string `protobuf:"bytes,22,rep,name=worker_labels,json=workerLabels,proto3" json:"worker_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WorkerLabels map[string]string `protobuf:"bytes,22,rep,name=worker_labels,json=workerLabels,proto3" json:"worker_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Up to 10 schedules that enqueued the group's tasks, with the most dead letters first.
+	Schedules []*ScheduleFailures `protobuf:"bytes,23,rep,name=schedules,proto3" json:"schedules,omitempty"`
+	// The number of such schedules. One response counts up to 100,000 in all of its groups.
+	SchedulesTotal uint32 `protobuf:"varint,24,opt,name=schedules_total,json=schedulesTotal,proto3" json:"schedules_total,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DeadLetterGroup) Reset() {
@@ -1537,6 +1541,73 @@ func (x *DeadLetterGroup) GetWorkerLabels() map[string]string {
 	return nil
 }
 
+func (x *DeadLetterGroup) GetSchedules() []*ScheduleFailures {
+	if x != nil {
+		return x.Schedules
+	}
+	return nil
+}
+
+func (x *DeadLetterGroup) GetSchedulesTotal() uint32 {
+	if x != nil {
+		return x.SchedulesTotal
+	}
+	return 0
+}
+
+// ScheduleFailures is one schedule's share of a group of dead letters.
+type ScheduleFailures struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Tasks         uint64                 `protobuf:"varint,2,opt,name=tasks,proto3" json:"tasks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduleFailures) Reset() {
+	*x = ScheduleFailures{}
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduleFailures) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduleFailures) ProtoMessage() {}
+
+func (x *ScheduleFailures) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_operation_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduleFailures.ProtoReflect.Descriptor instead.
+func (*ScheduleFailures) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_operation_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ScheduleFailures) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ScheduleFailures) GetTasks() uint64 {
+	if x != nil {
+		return x.Tasks
+	}
+	return 0
+}
+
 var File_rpc_rowlockv1_operation_proto protoreflect.FileDescriptor
 
 const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
@@ -1662,7 +1733,7 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\fgroups_total\x18\x02 \x01(\x04R\vgroupsTotal\x12\x1f\n" +
 	"\vtasks_total\x18\x03 \x01(\x04R\n" +
 	"tasksTotal\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xaa\x05\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\x8f\x06\n" +
 	"\x0fDeadLetterGroup\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -1679,12 +1750,17 @@ const file_rpc_rowlockv1_operation_proto_rawDesc = "" +
 	"\bschedule\x18\v \x01(\tH\x01R\bschedule\x88\x01\x01\x124\n" +
 	"\aworkers\x18\x14 \x03(\v2\x1a.rowlock.v1.WorkerFailuresR\aworkers\x12#\n" +
 	"\rworkers_total\x18\x15 \x01(\rR\fworkersTotal\x12R\n" +
-	"\rworker_labels\x18\x16 \x03(\v2-.rowlock.v1.DeadLetterGroup.WorkerLabelsEntryR\fworkerLabels\x1a?\n" +
+	"\rworker_labels\x18\x16 \x03(\v2-.rowlock.v1.DeadLetterGroup.WorkerLabelsEntryR\fworkerLabels\x12:\n" +
+	"\tschedules\x18\x17 \x03(\v2\x1c.rowlock.v1.ScheduleFailuresR\tschedules\x12'\n" +
+	"\x0fschedules_total\x18\x18 \x01(\rR\x0eschedulesTotal\x1a?\n" +
 	"\x11WorkerLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
 	"\x10_example_summaryB\v\n" +
-	"\t_schedule2\xb4\x04\n" +
+	"\t_schedule\"<\n" +
+	"\x10ScheduleFailures\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05tasks\x18\x02 \x01(\x04R\x05tasks2\xb4\x04\n" +
 	"\x10OperationService\x12W\n" +
 	"\x0eStartOperation\x12!.rowlock.v1.StartOperationRequest\x1a\".rowlock.v1.StartOperationResponse\x12W\n" +
 	"\x0eCountOperation\x12!.rowlock.v1.CountOperationRequest\x1a\".rowlock.v1.CountOperationResponse\x12Q\n" +
@@ -1706,7 +1782,7 @@ func file_rpc_rowlockv1_operation_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_operation_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_rpc_rowlockv1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_rpc_rowlockv1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_rpc_rowlockv1_operation_proto_goTypes = []any{
 	(Operation_Action)(0),                // 0: rowlock.v1.Operation.Action
 	(Operation_State)(0),                 // 1: rowlock.v1.Operation.State
@@ -1728,60 +1804,62 @@ var file_rpc_rowlockv1_operation_proto_goTypes = []any{
 	(*ListDeadLetterGroupsRequest)(nil),  // 17: rowlock.v1.ListDeadLetterGroupsRequest
 	(*ListDeadLetterGroupsResponse)(nil), // 18: rowlock.v1.ListDeadLetterGroupsResponse
 	(*DeadLetterGroup)(nil),              // 19: rowlock.v1.DeadLetterGroup
-	nil,                                  // 20: rowlock.v1.DeadLetterGroup.WorkerLabelsEntry
-	(Task_State)(0),                      // 21: rowlock.v1.Task.State
-	(*timestamppb.Timestamp)(nil),        // 22: google.protobuf.Timestamp
-	(*Status)(nil),                       // 23: rowlock.v1.Status
-	(*Task)(nil),                         // 24: rowlock.v1.Task
-	(*WorkerFailures)(nil),               // 25: rowlock.v1.WorkerFailures
+	(*ScheduleFailures)(nil),             // 20: rowlock.v1.ScheduleFailures
+	nil,                                  // 21: rowlock.v1.DeadLetterGroup.WorkerLabelsEntry
+	(Task_State)(0),                      // 22: rowlock.v1.Task.State
+	(*timestamppb.Timestamp)(nil),        // 23: google.protobuf.Timestamp
+	(*Status)(nil),                       // 24: rowlock.v1.Status
+	(*Task)(nil),                         // 25: rowlock.v1.Task
+	(*WorkerFailures)(nil),               // 26: rowlock.v1.WorkerFailures
 }
 var file_rpc_rowlockv1_operation_proto_depIdxs = []int32{
-	21, // 0: rowlock.v1.Selection.states:type_name -> rowlock.v1.Task.State
+	22, // 0: rowlock.v1.Selection.states:type_name -> rowlock.v1.Task.State
 	0,  // 1: rowlock.v1.Operation.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 2: rowlock.v1.Operation.selection:type_name -> rowlock.v1.Selection
 	4,  // 3: rowlock.v1.Operation.canary:type_name -> rowlock.v1.Canary
 	1,  // 4: rowlock.v1.Operation.state:type_name -> rowlock.v1.Operation.State
 	5,  // 5: rowlock.v1.Operation.errors:type_name -> rowlock.v1.OperationError
-	22, // 6: rowlock.v1.Operation.started_at:type_name -> google.protobuf.Timestamp
-	22, // 7: rowlock.v1.Operation.updated_at:type_name -> google.protobuf.Timestamp
-	22, // 8: rowlock.v1.Operation.ended_at:type_name -> google.protobuf.Timestamp
-	22, // 9: rowlock.v1.Operation.next_at:type_name -> google.protobuf.Timestamp
-	23, // 10: rowlock.v1.OperationError.error:type_name -> rowlock.v1.Status
+	23, // 6: rowlock.v1.Operation.started_at:type_name -> google.protobuf.Timestamp
+	23, // 7: rowlock.v1.Operation.updated_at:type_name -> google.protobuf.Timestamp
+	23, // 8: rowlock.v1.Operation.ended_at:type_name -> google.protobuf.Timestamp
+	23, // 9: rowlock.v1.Operation.next_at:type_name -> google.protobuf.Timestamp
+	24, // 10: rowlock.v1.OperationError.error:type_name -> rowlock.v1.Status
 	0,  // 11: rowlock.v1.StartOperationRequest.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 12: rowlock.v1.StartOperationRequest.selection:type_name -> rowlock.v1.Selection
 	4,  // 13: rowlock.v1.StartOperationRequest.canary:type_name -> rowlock.v1.Canary
 	3,  // 14: rowlock.v1.StartOperationResponse.operation:type_name -> rowlock.v1.Operation
 	0,  // 15: rowlock.v1.CountOperationRequest.action:type_name -> rowlock.v1.Operation.Action
 	2,  // 16: rowlock.v1.CountOperationRequest.selection:type_name -> rowlock.v1.Selection
-	24, // 17: rowlock.v1.CountOperationResponse.examples:type_name -> rowlock.v1.Task
+	25, // 17: rowlock.v1.CountOperationResponse.examples:type_name -> rowlock.v1.Task
 	10, // 18: rowlock.v1.CountOperationResponse.states:type_name -> rowlock.v1.StateCount
 	2,  // 19: rowlock.v1.CountOperationResponse.selection:type_name -> rowlock.v1.Selection
-	21, // 20: rowlock.v1.StateCount.state:type_name -> rowlock.v1.Task.State
+	22, // 20: rowlock.v1.StateCount.state:type_name -> rowlock.v1.Task.State
 	3,  // 21: rowlock.v1.GetOperationResponse.operation:type_name -> rowlock.v1.Operation
 	3,  // 22: rowlock.v1.ListOperationsResponse.operations:type_name -> rowlock.v1.Operation
 	3,  // 23: rowlock.v1.AbortOperationResponse.operation:type_name -> rowlock.v1.Operation
 	19, // 24: rowlock.v1.ListDeadLetterGroupsResponse.groups:type_name -> rowlock.v1.DeadLetterGroup
-	22, // 25: rowlock.v1.DeadLetterGroup.first_at:type_name -> google.protobuf.Timestamp
-	22, // 26: rowlock.v1.DeadLetterGroup.last_at:type_name -> google.protobuf.Timestamp
-	25, // 27: rowlock.v1.DeadLetterGroup.workers:type_name -> rowlock.v1.WorkerFailures
-	20, // 28: rowlock.v1.DeadLetterGroup.worker_labels:type_name -> rowlock.v1.DeadLetterGroup.WorkerLabelsEntry
-	6,  // 29: rowlock.v1.OperationService.StartOperation:input_type -> rowlock.v1.StartOperationRequest
-	8,  // 30: rowlock.v1.OperationService.CountOperation:input_type -> rowlock.v1.CountOperationRequest
-	11, // 31: rowlock.v1.OperationService.GetOperation:input_type -> rowlock.v1.GetOperationRequest
-	13, // 32: rowlock.v1.OperationService.ListOperations:input_type -> rowlock.v1.ListOperationsRequest
-	15, // 33: rowlock.v1.OperationService.AbortOperation:input_type -> rowlock.v1.AbortOperationRequest
-	17, // 34: rowlock.v1.OperationService.ListDeadLetterGroups:input_type -> rowlock.v1.ListDeadLetterGroupsRequest
-	7,  // 35: rowlock.v1.OperationService.StartOperation:output_type -> rowlock.v1.StartOperationResponse
-	9,  // 36: rowlock.v1.OperationService.CountOperation:output_type -> rowlock.v1.CountOperationResponse
-	12, // 37: rowlock.v1.OperationService.GetOperation:output_type -> rowlock.v1.GetOperationResponse
-	14, // 38: rowlock.v1.OperationService.ListOperations:output_type -> rowlock.v1.ListOperationsResponse
-	16, // 39: rowlock.v1.OperationService.AbortOperation:output_type -> rowlock.v1.AbortOperationResponse
-	18, // 40: rowlock.v1.OperationService.ListDeadLetterGroups:output_type -> rowlock.v1.ListDeadLetterGroupsResponse
-	35, // [35:41] is the sub-list for method output_type
-	29, // [29:35] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	23, // 25: rowlock.v1.DeadLetterGroup.first_at:type_name -> google.protobuf.Timestamp
+	23, // 26: rowlock.v1.DeadLetterGroup.last_at:type_name -> google.protobuf.Timestamp
+	26, // 27: rowlock.v1.DeadLetterGroup.workers:type_name -> rowlock.v1.WorkerFailures
+	21, // 28: rowlock.v1.DeadLetterGroup.worker_labels:type_name -> rowlock.v1.DeadLetterGroup.WorkerLabelsEntry
+	20, // 29: rowlock.v1.DeadLetterGroup.schedules:type_name -> rowlock.v1.ScheduleFailures
+	6,  // 30: rowlock.v1.OperationService.StartOperation:input_type -> rowlock.v1.StartOperationRequest
+	8,  // 31: rowlock.v1.OperationService.CountOperation:input_type -> rowlock.v1.CountOperationRequest
+	11, // 32: rowlock.v1.OperationService.GetOperation:input_type -> rowlock.v1.GetOperationRequest
+	13, // 33: rowlock.v1.OperationService.ListOperations:input_type -> rowlock.v1.ListOperationsRequest
+	15, // 34: rowlock.v1.OperationService.AbortOperation:input_type -> rowlock.v1.AbortOperationRequest
+	17, // 35: rowlock.v1.OperationService.ListDeadLetterGroups:input_type -> rowlock.v1.ListDeadLetterGroupsRequest
+	7,  // 36: rowlock.v1.OperationService.StartOperation:output_type -> rowlock.v1.StartOperationResponse
+	9,  // 37: rowlock.v1.OperationService.CountOperation:output_type -> rowlock.v1.CountOperationResponse
+	12, // 38: rowlock.v1.OperationService.GetOperation:output_type -> rowlock.v1.GetOperationResponse
+	14, // 39: rowlock.v1.OperationService.ListOperations:output_type -> rowlock.v1.ListOperationsResponse
+	16, // 40: rowlock.v1.OperationService.AbortOperation:output_type -> rowlock.v1.AbortOperationResponse
+	18, // 41: rowlock.v1.OperationService.ListDeadLetterGroups:output_type -> rowlock.v1.ListDeadLetterGroupsResponse
+	36, // [36:42] is the sub-list for method output_type
+	30, // [30:36] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_operation_proto_init() }
@@ -1801,7 +1879,7 @@ func file_rpc_rowlockv1_operation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_operation_proto_rawDesc), len(file_rpc_rowlockv1_operation_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

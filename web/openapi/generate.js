@@ -9,7 +9,15 @@ const { schemas } = description.components;
 /** Messages that the dashboard builds for requests. Their fields stay optional. */
 const inputs = new Set(["Selection", "NewTask", "Misfire"]);
 /** Message fields that no response omits. */
-const alwaysSet = new Set(["Queue.settings", "Operation.selection", "Schedule.spec", "MemberState.member", "Quota.limits", "Quota.use"]);
+const alwaysSet = new Set([
+  "Queue.settings",
+  "Operation.selection",
+  "Schedule.spec",
+  "MemberState.member",
+  "Quota.limits",
+  "Quota.use",
+  "Hold.target",
+]);
 
 /** Scalars that have explicit presence in the .proto files, by name or by message and name. */
 const optional = new Set([
@@ -19,6 +27,10 @@ const optional = new Set([
   "age_seconds",
   "dead_letters",
   "summary",
+  "Queue.held",
+  "HoldTarget.fair_key",
+  "HoldTarget.kind",
+  "HoldTarget.whole_queue",
   "TaskError.step",
   "TaskError.step_attempt",
   "JournalEntry.attempt",

@@ -29,6 +29,7 @@ export function QueueMarks({ of: q }: { of: Queue }) {
   return (
     <>
       {q.paused && <Tag tone="warn">Paused</Tag>} {q.draining && <Tag tone="warn">Draining</Tag>}{" "}
+      {q.held !== undefined && <Tag tone="warn">{num(q.held) > 0 ? `${count(q.held)} held` : "Has holds"}</Tag>}{" "}
       {waits && (
         <span title={q.health?.reason}>
           {holds(q) && !q.health?.unhealthy ? <Tag tone="warn">{holds(q)}</Tag> : <Verdict of={q.health} />}

@@ -176,7 +176,9 @@ function Cause({ of: g, sampled, filter: page, range }: Scope & { of: DeadLetter
         </small>
         <CauseSchedules
           of={g}
-          only={(name) => filterURL("dead-letters", { ...filter, state: "", where: [...new Set([...where, `schedule == ${quote(name)}`])] })}
+          only={(name) =>
+            filterURL("dead-letters", { ...filter, state: "", where: [...new Set([...where, `schedule == ${quote(name)}`])] })
+          }
         />
         <CauseWorkers of={g} />
       </div>

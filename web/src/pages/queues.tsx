@@ -1,9 +1,11 @@
-import { Eraser, Layers, Pause, Play, Plus, SlidersHorizontal, Trash2 } from "lucide";
+import { Eraser, Hand, Layers, Pause, Play, Plus, SlidersHorizontal, Trash2 } from "lucide";
 import { ActivitySection } from "../activity/section";
 import { del, post } from "../api";
 import { showTasks } from "../filter";
 import { brief, bytes, count, duration, num, plural } from "../format";
 import { Explanation, Finding, notReported } from "../health/verdict";
+import { holdTasks, useHolds } from "../keys/hold";
+import { KeysPanel } from "../keys/panel";
 import { useGet } from "../query";
 import { editQueue } from "../queue-form";
 import { byHealth, QueueMarks, rateText } from "../queue-marks";
@@ -24,7 +26,7 @@ import { WhatFails } from "./dead-letters";
 
 export function Queues({ route }: { route: Route }) {
   const name = route.path[1];
-  return name ? <One name={name} /> : <All route={route} />;
+  return name ? <One name={name} route={route} /> : <All route={route} />;
 }
 
 function All({ route }: { route: Route }) {
@@ -98,29 +100,31 @@ function All({ route }: { route: Route }) {
 }
 
 function PauseButton({ of: { name, paused, draining }, small = false }: { of: Queue; small?: boolean }) {
-  const held = paused || draining;
-  const label = held ? "Resume" : "Pause";
+  const stopped = paused || draining;
+  const label = stopped ? "Resume" : "Pause";
   return (
     <ActionButton
       key={label}
-      needs={held ? "ResumeQueue" : "PauseQueue"}
+      needs={stopped ? "ResumeQueue" : "PauseQueue"}
       queue={name}
       small={small}
-      icon={held ? Play : Pause}
+      icon={stopped ? Play : Pause}
       aria-label={small ? `${label} ${name}` : undefined}
       title={small ? label : undefined}
-      run={(request_id) => post(held ? "queues/{name}:resume" : "queues/{name}:pause", { name, request_id })}
-      done={held ? `Resumed ${name}` : `Paused ${name}. It still accepts tasks.`}
+      run={(request_id) => post(stopped ? "queues/{name}:resume" : "queues/{name}:pause", { name, request_id })}
+      done={stopped ? `Resumed ${name}` : `Paused ${name}. It still accepts tasks.`}
     >
       {!small && label}
     </ActionButton>
   );
 }
 
-const describeRate = (r: Rate | undefined) => r && r.tasks > 0 && `${rateText(r)}${r.burst > r.tasks ? `, burst ${count(r.burst)}` : ""}`;
+const describeRate = (r: Rate | undefined) =>
+  r && r.tasks > 0 && `${rateText(r)}${r.burst > 0 && r.burst !== r.tasks ? `, burst ${count(r.burst)}` : ""}`;
 
-function One({ name }: { name: string }) {
+function One({ name, route }: { name: string; route: Route }) {
   const now = useNow();
+  const hasHolds = useHolds();
   const { data, error } = useGet("queues/{name}", { name }, { every: 2000 });
   const quotas = useQuotas().data?.quotas;
   if (!data)
@@ -171,6 +175,11 @@ function One({ name }: { name: string }) {
       actions={
         <>
           <PauseButton of={q} />
+          {hasHolds && (
+            <Button needs="HoldTasks" queue={q.name} icon={Hand} onClick={() => holdTasks(q.name)}>
+              Hold tasks
+            </Button>
+          )}
           <Button needs="SetQueue" queue={q.name} icon={SlidersHorizontal} onClick={() => editQueue(q)}>
             Settings
           </Button>
@@ -218,6 +227,7 @@ function One({ name }: { name: string }) {
         )}
       </div>
       <QueueQuotas queue={name} />
+      {hasHolds && <KeysPanel key={name} queue={q} route={route} />}
       <ActivitySection subject={{ queue: name }} />
       <div class="split">
         <div>
