@@ -10,7 +10,8 @@
 // # Outcomes
 //
 // A handler that returns nil completes its task. After an error, the servers retry the task with backoff until it runs out of attempts and
-// is dead-lettered. Permanent dead-letters it immediately. Snooze postpones it without counting an attempt. A panic is a failure.
+// is dead-lettered. Permanent dead-letters it immediately. Snooze postpones it without counting an attempt, and HoldKey also
+// holds the other tasks of its fair key. A panic is a failure.
 // With package steps, a handler can also record its progress and suspend the task until a time, a signal or the end of its children.
 //
 // # Leases

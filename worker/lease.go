@@ -61,6 +61,9 @@ func (l *lease) end(o Outcome) {
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}
 	case Snoozed:
 		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{SnoozedSeconds: o.Delay.Seconds()}
+		if o.HoldsKey && l.given.GetFeatureLevel() >= levelHolds {
+			l.outcome.HoldKey = &rowlockv1.KeyHold{Reason: o.HoldReason}
+		}
 	case Suspended:
 		l.outcome.Result = &rowlockv1.Outcome_Suspended{Suspended: l.journal.Suspension()}
 	case Released:

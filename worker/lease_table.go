@@ -42,6 +42,8 @@ type leaseTable struct {
 	stats  Stats
 	pause  pause
 
+	holding map[fairKey]*lease // for each key, the latest lease whose unacknowledged outcome holds it
+
 	remaining    int       // the number of tasks that may still start; negative means unlimited
 	onTaskLimit  func()    // called with mu held when remaining reaches 0
 	watched      bool      // awaitIdle uses change, even though the worker is not draining
@@ -71,6 +73,7 @@ func newLeaseTable(config Config, wake chan<- struct{}) *leaseTable {
 		wake:      wake,
 		leases:    make(map[uint64]*lease),
 		running:   make(map[string]*lease),
+		holding:   make(map[fairKey]*lease),
 		confirm:   confirmations{quick: make(map[string]bool)},
 		counts:    handlerCounts{tuner: prefetchTuner{concurrency: config.Concurrency, fixed: config.Prefetch}},
 		out:       outbox{sentCapacity: -1},
@@ -128,6 +131,10 @@ func (lt *leaseTable) receive(tasks []*rowlockv1.LeasedTask, now time.Time) {
 		}
 		if lt.drained || lt.queue.len() >= maxHeld {
 			lt.settle(l, Outcome{Kind: Released})
+			continue
+		}
+		if lt.isHeld(l) {
+			lt.releaseHeld(l)
 			continue
 		}
 		lt.queue.push(l)
@@ -252,6 +259,9 @@ func (lt *leaseTable) end(l *lease, o Outcome, took time.Duration) (held bool) {
 		held = true
 		lt.count(o.Kind)
 		lt.settle(l, o)
+		if l.outcome.GetHoldKey() != nil {
+			lt.holdKey(l)
+		}
 	case leaseGone:
 		lt.counts.stray--
 		if errors.Is(l.cause, ErrLeaseLost) {
@@ -292,6 +302,7 @@ func (lt *leaseTable) count(k OutcomeKind) {
 // drop removes a lease from the table. The caller holds mu.
 func (lt *leaseTable) drop(l *lease) {
 	delete(lt.leases, l.given.GetToken())
+	lt.forgetHold(l)
 	lt.digest ^= leaseDigest(l.given.GetToken())
 	lt.changed()
 }

@@ -60,6 +60,7 @@ func (lt *leaseTable) fillOutcomes(m *rowlockv1.WorkRequest) {
 		l := lt.out.outcomes[n]
 		m.Outcomes = append(m.Outcomes, &l.outcome)
 		bytes += len(l.outcome.GetCompleted()) + len(l.outcome.GetFailed().GetMessage()) + 5*len(l.outcome.GetSuspended().GetEntries())
+		bytes += len(l.outcome.GetHoldKey().GetReason())
 		for _, name := range l.outcome.GetMissedSteps() {
 			bytes += len(name)
 		}

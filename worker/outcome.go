@@ -48,6 +48,9 @@ func Snooze(d time.Duration) error { return &snoozeError{delay: min(max(d, 0), m
 type snoozeError struct {
 	delay time.Duration
 	why   error // for the log; may be nil
+
+	holdsKey   bool
+	holdReason string
 }
 
 func (e *snoozeError) Error() string { return fmt.Sprintf("snoozed for %v", e.delay) }
@@ -102,6 +105,9 @@ type Outcome struct {
 	Result []byte        // set for a completed task
 	Err    error         // set for a failed task, or for a snoozed task that cannot run on this worker
 	Delay  time.Duration // the snooze time, or the minimum delay before a failed task is retried
+	// HoldsKey reports that a snooze also holds the task's fair key; see HoldKey.
+	HoldsKey   bool
+	HoldReason string
 }
 
 // OutcomeOf converts a handler's return value to an Outcome, for use in middleware. ctx is the handler's context.
@@ -130,7 +136,7 @@ func outcomeOfError(ctx context.Context, t *RawTask, err error) Outcome {
 		panicked  *PanicError
 	)
 	if errors.As(err, &snooze) {
-		return Outcome{Kind: Snoozed, Delay: snooze.delay, Err: snooze.why}
+		return Outcome{Kind: Snoozed, Delay: snooze.delay, Err: snooze.why, HoldsKey: snooze.holdsKey, HoldReason: snooze.holdReason}
 	}
 	o := Outcome{Kind: Failed, Err: err}
 	if errors.As(err, &later) {

@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/test/sim"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/webhook"
@@ -70,8 +72,13 @@ func (e *busyEndpoint) load(tasks int, options ...client.Option) {
 	e.check(err)
 	_, err = e.app.Schedules().Trigger(ctx, e.queue)
 	e.check(err)
+	e.enqueue(tasks, options...)
+}
+
+func (e *busyEndpoint) enqueue(tasks int, options ...client.Option) {
+	e.t.Helper()
 	for range tasks {
-		_, err := e.app.Enqueue(ctx, args, options...)
+		_, err := e.app.Enqueue(e.t.Context(), client.Raw("job", []byte(`"busy"`)), append(options, client.Queue(e.queue))...)
 		e.check(err)
 	}
 }
@@ -103,5 +110,52 @@ func TestEndpointLimitIsNoOutage(t *testing.T) {
 		time.Sleep(90 * time.Second)
 		limited.expect(true, false)
 		down.expect(true, true)
+	})
+}
+
+// TestEndpointLimitHoldsOneKey checks that a 429 stops the requests of one customer, and of nobody else, until Retry-After has passed.
+func TestEndpointLimitHoldsOneKey(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, sim.Config{Members: 1}, func(t *testing.T, c *sim.Cluster) {
+		app := c.Program("app")
+		keyed, stop := startBusyEndpoint(t, app, "keyed", http.StatusTooManyRequests, webhook.Config{HoldKey: true})
+		defer stop()
+		keyless, stop := startBusyEndpoint(t, app, "keyless", http.StatusTooManyRequests, webhook.Config{HoldKey: true})
+		defer stop()
+		const customers, tasks = 6, 20 // more customers than it takes to pause a worker
+		for i := range customers {
+			keyed.enqueue(tasks, client.FairKey(fmt.Sprint("customer-", i)))
+		}
+		keyed.load(0, client.FairKey("acme"))
+		keyless.load(120)
+		time.Sleep(80 * time.Second)
+		keyed.expect(false, false)
+		keyless.expect(true, false)
+		if got, most := keyed.refused.Load(), int32(customers*busyConcurrency+1); got > most {
+			t.Errorf("got %d requests for the limited customers, want at most %d", got, most)
+		}
+		_, err := app.Enqueue(t.Context(), client.Raw("job", []byte(`{}`)), client.Queue("keyed"), client.FairKey("other"))
+		keyed.check(err)
+		time.Sleep(time.Second)
+		if got := keyed.worker.Stats().Completed; got != 1 {
+			t.Errorf("got %d completed tasks of another customer after a second, want 1", got)
+		}
+		keyed.recovered.Store(true)
+		time.Sleep(30 * time.Second)
+		if got, want := keyed.worker.Stats(), uint64(customers*tasks+2); got.Completed != want || got.Failed != 0 {
+			t.Errorf("after the holds: got %+v, want %d completed tasks and no failure", got, want)
+		}
+	})
+}
+
+func TestEndpointLimitSlowsTheWorkerOfAnOlderCluster(t *testing.T) {
+	t.Parallel()
+	level8 := func(_ *sim.Member, c *server.Config) { c.Node.MaxFeatureLevel = 8 }
+	sim.Run(t, sim.Config{Members: 1, Configure: level8}, func(t *testing.T, c *sim.Cluster) {
+		e, stop := startBusyEndpoint(t, c.Program("app"), "q", http.StatusTooManyRequests, webhook.Config{HoldKey: true})
+		defer stop()
+		e.load(120, client.FairKey("acme"))
+		time.Sleep(10 * time.Second)
+		e.expect(true, false)
 	})
 }

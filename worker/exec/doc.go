@@ -27,7 +27,8 @@
 // payload on standard input. Both streams are task output, 75 is a failure, and background processes keep running.
 //
 // To set the snooze time or a minimum retry delay, the program writes seconds, a duration or a date, as in a Retry-After header, to the
-// file named by ROWLOCK_SNOOZE_FILE. The standard error of a program that did not fail is logged.
+// file named by ROWLOCK_SNOOZE_FILE. If the word "hold" precedes the time, exit code 75 also holds the task's fair key, as worker.HoldKey
+// does, and the next line is the reason. The standard error of a program that did not fail is logged.
 //
 // Each program runs in its own process group. When the task's context is cancelled, the group receives SIGTERM and, after a grace
 // period, SIGKILL. Processes that remain in the group when the program exits are killed, and named in the log and the task's output.

@@ -151,7 +151,7 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 		return err
 	})
 	c.reportKilled(t, killed)
-	wait := snooze.take(waits, t)
+	request := snooze.take(waits, t)
 	if err != nil && ctx.Err() != nil {
 		if err = fmt.Errorf("%w: %w", context.Cause(ctx), err); errors.Is(err, steps.ErrSuspended) {
 			return err
@@ -165,7 +165,7 @@ func (c Config) run(ctx context.Context, t *worker.RawTask, snooze *snoozeFile, 
 		c.Logger.Warn("the output is too large for a result and was truncated",
 			"task", t.ID, "kind", t.Kind, "kept_bytes", len(stdout.bytes), "lost_bytes", stdout.lost)
 	}
-	failure := c.outcome(t, err, printed, wait)
+	failure := c.outcome(t, err, printed, request)
 	if failure != nil && socket != nil {
 		return socket.script.blame(failure, cmd.ProcessState.ExitCode())
 	}
@@ -242,10 +242,9 @@ func related(r *worker.Related) (env []string) {
 	return env
 }
 
-// outcome converts the program's exit status to a handler error. wait is the delay that the program requested, or negative if it requested
-// none.
-func (c Config) outcome(t *worker.RawTask, err error, printed *capture, wait time.Duration) error {
-	stdout, stderr := &printed.result, &printed.stderr
+// outcome converts the program's exit status to a handler error.
+func (c Config) outcome(t *worker.RawTask, err error, printed *capture, request snoozeRequest) error {
+	stdout, stderr, wait := &printed.result, &printed.stderr, request.delay
 	var exit *exec.ExitError
 	switch {
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
@@ -262,6 +261,9 @@ func (c Config) outcome(t *worker.RawTask, err error, printed *capture, wait tim
 		c.logStderr(t, stderr)
 		if wait < 0 {
 			wait = c.Snooze
+		}
+		if request.holdsKey {
+			return worker.HoldKey(wait, request.reason)
 		}
 		return worker.Snooze(wait)
 	}

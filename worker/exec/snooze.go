@@ -15,8 +15,15 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-// maxSnoozeText limits how much of the snooze file is read. Every valid duration or date is shorter.
-const maxSnoozeText = 256
+// maxSnoozeText limits how much of the snooze file is read. Every valid duration or date is shorter, even with a hold's reason.
+const maxSnoozeText = 512
+
+// snoozeRequest is what a program wrote to its snooze file.
+type snoozeRequest struct {
+	delay    time.Duration // negative if the program did not request a valid delay
+	holdsKey bool
+	reason   string // of the hold
+}
 
 // snoozeFile manages the temporary files to which programs write their snooze time. If a file cannot be created, for example on a read-only
 // disk, the program runs without one, and a warning is logged once.
@@ -40,27 +47,39 @@ func (s *snoozeFile) create() string {
 	return file.Name()
 }
 
-// take reads the requested delay and removes the file. The result is negative if the program did not request a valid delay.
-func (s *snoozeFile) take(path string, t *worker.RawTask) time.Duration {
+// take reads the program's request and removes the file.
+func (s *snoozeFile) take(path string, t *worker.RawTask) snoozeRequest {
 	const unspecified = -1
 	if path == "" {
-		return unspecified
+		return snoozeRequest{delay: unspecified}
 	}
 	text, err := readStart(path, maxSnoozeText)
 	if removed := os.Remove(path); err == nil && !errors.Is(removed, os.ErrNotExist) {
 		err = removed
 	}
-	wait := time.Duration(unspecified)
+	request := snoozeRequest{delay: unspecified}
+	text, request.reason, request.holdsKey = cutHold(text)
 	if err == nil && strings.TrimSpace(text) != "" {
-		wait, err = parseSnooze(text, time.Now())
+		request.delay, err = parseSnooze(text, time.Now())
 	}
-	switch {
-	case err == nil:
-		return wait
-	case !errors.Is(err, os.ErrNotExist): // the program may have removed it
+	if err != nil {
+		request.delay = unspecified
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) { // the program may have removed it
 		s.config.Logger.Warn("ignoring the contents of ROWLOCK_SNOOZE_FILE", "task", t.ID, "kind", t.Kind, "error", err)
 	}
-	return unspecified
+	return request
+}
+
+// cutHold splits a text that starts with the word "hold" into the rest of its first line and the other lines. It returns any other text
+// unchanged.
+func cutHold(text string) (when, reason string, found bool) {
+	line, reason, _ := strings.Cut(input.Trim(text), "\n")
+	words := strings.Fields(line)
+	if len(words) == 0 || !strings.EqualFold(words[0], "hold") {
+		return text, "", false
+	}
+	return strings.Join(words[1:], " "), strings.TrimSpace(reason), true
 }
 
 func readStart(path string, limit int64) (text string, err error) {

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"log/slog"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -60,6 +61,31 @@ func TestSnoozeFile(t *testing.T) {
 	}
 	if left, err := os.ReadDir(os.Getenv("TMPDIR")); err != nil || len(left) > 0 {
 		t.Errorf("files are left behind: %v %v", left, err)
+	}
+}
+
+func TestSnoozeFileHoldsTheKey(t *testing.T) {
+	for _, row := range []struct {
+		says, exit string
+		want       worker.Outcome
+	}{
+		{"hold 2m", "75", worker.Outcome{Kind: worker.Snoozed, Delay: 2 * time.Minute, HoldsKey: true}},
+		{"Hold Retry-After: 7\r\nquota used\r", "75", worker.Outcome{Kind: worker.Snoozed, Delay: 7 * time.Second, HoldsKey: true, HoldReason: "quota used"}},
+		{"hold \nno header", "75", worker.Outcome{Kind: worker.Snoozed, Delay: time.Minute, HoldsKey: true, HoldReason: "no header"}},
+		{"hold later", "75", worker.Outcome{Kind: worker.Snoozed, Delay: time.Minute, HoldsKey: true}},
+		{"hold 0", "75", worker.Outcome{Kind: worker.Snoozed}},
+		{"holder 2m", "75", worker.Outcome{Kind: worker.Snoozed, Delay: time.Minute}},
+		{"2m", "75", worker.Outcome{Kind: worker.Snoozed, Delay: 2 * time.Minute}},
+		{"hold 2m", "1", worker.Outcome{Kind: worker.Failed, Delay: 2 * time.Minute}},
+	} {
+		h := handler(t, exec.Config{
+			Command: `printf '%s\n' "$SAYS" >"$ROWLOCK_SNOOZE_FILE"; exit ` + row.exit, Env: []string{"SAYS=" + row.says}, Snooze: time.Minute,
+		})
+		got := workertest.RunRaw(t, h, "job", nil).Outcome
+		got.Err = nil
+		if !reflect.DeepEqual(got, row.want) {
+			t.Errorf("%q, exit %s: got %+v, want %+v", row.says, row.exit, got, row.want)
+		}
 	}
 }
 

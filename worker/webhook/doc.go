@@ -15,7 +15,7 @@
 // The handler may have received those requests, so they have their usual outcome.
 //
 // For the health of a schedule, a run that gets 503 or one of Config.BusyStatus has not reached its handler. A run that gets 429 waits
-// for a limit.
+// for a limit. With Config.HoldKey, a 429 holds the task's fair key, and does not pause the worker.
 //
 // Errors omit the URL's path, query and password, and the values of configured headers.
 //

@@ -36,6 +36,8 @@ const (
 	drainBytes = 256 << 10
 	// maxIdle is the number of idle connections that are kept.
 	maxIdle = 100
+	// levelHolds is the feature level from which the servers hold fair keys.
+	levelHolds = 9
 )
 
 // Config configures the webhook.
@@ -56,6 +58,10 @@ type Config struct {
 	// PauseWorker pauses the whole worker while the endpoint is failing, and postpones tasks that cannot be sent. See the package
 	// documentation. Set it if the worker has no other handler.
 	PauseWorker bool
+	// HoldKey makes a 429 response hold the task's fair key for Retry-After, as worker.HoldKey does, instead of slowing the worker down.
+	// Set it if the endpoint responds with 429 for one customer at a time. It has no effect on a task without a fair key or older than
+	// Patience, or below feature level 9.
+	HoldKey bool
 	// MaxOutage is how long PauseWorker waits for the endpoint, after which all failures count again. The default is unlimited.
 	MaxOutage time.Duration
 	// Timeout limits each request. The default is the task's timeout, which always applies, or 5 min if the task has none.
@@ -194,6 +200,11 @@ func (e *endpoint) post(ctx context.Context, t *worker.RawTask) (observation, er
 	if err != nil {
 		return observation{}, fmt.Errorf("webhook: reading the answer: %w", err)
 	}
+	if e.holdsKey(ctx, t, resp.StatusCode) {
+		pause := e.retryAfter(resp.Header.Get("Retry-After"))
+		fmt.Fprintf(t.Output(), "the fair key is held for %s: the endpoint responded with 429\n", pause)
+		return observation{kind: working}, worker.HoldKey(pause, "the endpoint responded with 429")
+	}
 	hide := func(text string) string { return redact(text, e.url, e.Header, added) }
 	return e.observeStatus(resp.StatusCode), e.outcome(t, resp, body, hide)
 }
@@ -278,6 +289,15 @@ func (c Config) outcome(t *worker.RawTask, resp *http.Response, body []byte, hid
 		return worker.Permanent(err)
 	}
 	return err
+}
+
+// holdsKey reports whether a status code holds the task's fair key. If no hold protects the endpoint, the worker must slow down.
+func (c Config) holdsKey(ctx context.Context, t *worker.RawTask, code int) bool {
+	if !c.HoldKey || code != http.StatusTooManyRequests || t.FairKey == "" || !c.snoozes(t, code) {
+		return false
+	}
+	j := journal.From(ctx)
+	return j != nil && j.Task().GetFeatureLevel() >= levelHolds
 }
 
 // snoozes reports whether a status code postpones the task according to Retry-After.

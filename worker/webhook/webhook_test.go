@@ -96,6 +96,34 @@ func TestBusyResponseSnoozesUntilPatienceEnds(t *testing.T) {
 	}
 }
 
+func TestOnly429OfAKeyedTaskHoldsTheKey(t *testing.T) {
+	for _, row := range []struct {
+		option bool
+		status int
+		key    string
+		age    time.Duration
+		kind   worker.OutcomeKind
+		holds  bool
+	}{
+		{true, 429, "acme", 0, worker.Snoozed, true},
+		{false, 429, "acme", 0, worker.Snoozed, false},
+		{true, 429, "", 0, worker.Snoozed, false},
+		{true, 503, "acme", 0, worker.Snoozed, false},
+		{true, 429, "acme", 25 * time.Hour, worker.Failed, false},
+	} {
+		h := serve(t, webhook.Config{HoldKey: row.option}, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Retry-After", "0")
+			w.WriteHeader(row.status)
+		})
+		r := workertest.RunRaw(t, h, "job", nil, workertest.Task(func(t *worker.RawTask) {
+			t.FairKey, t.EnqueuedAt = row.key, time.Now().Add(-row.age)
+		}))
+		if r.Kind != row.kind || r.HoldsKey != row.holds || r.Kind == worker.Snoozed && r.Delay != time.Second {
+			t.Errorf("got %+v, want %+v", r.Outcome, row)
+		}
+	}
+}
+
 // TestRequestHasPayloadAndHeaders checks the request that an attempt sends.
 func TestRequestHasPayloadAndHeaders(t *testing.T) {
 	got := make(chan *http.Request, 1)

@@ -37,10 +37,13 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 		if c != (outbound.Credentials{}) {
 			return nil, cli.Usagef("--http-secret-file, --http-header-file, --http-ca-file and --http-client-cert require --http")
 		}
+		if f.holdKey {
+			return nil, cli.Usagef("--http-hold-key requires --http")
+		}
 		return nil, nil
 	}
 	config := webhook.Config{
-		URL: f.url, Snooze: f.snooze, Patience: f.busyFor, Timeout: unlimited,
+		URL: f.url, Snooze: f.snooze, Patience: f.busyFor, Timeout: unlimited, HoldKey: f.holdKey,
 		SecretFile: c.SecretFile, HeaderFile: c.HeaderFile, CAFile: c.CA, CertFile: c.Cert, KeyFile: c.Key,
 		// Probes would use up --max-tasks.
 		PauseWorker: f.maxTasks == 0,

@@ -54,10 +54,13 @@ To set the snooze time, write seconds, a duration or a date to ROWLOCK_SNOOZE_FI
 
   echo 2m >"$ROWLOCK_SNOOZE_FILE"; exit 75
 
+To also hold the other tasks of the task's fair key for that time, write "hold 2m". A second line is the reason.
+
 --http posts the payload to URL. A 2xx response completes the task. 429 and 503 snooze it according to
 Retry-After, for up to --busy-for. Other 4xx responses, except 408, fail permanently. Anything else is
 retried. While the endpoint cannot be reached, the worker pauses and uses no attempts. --http-secret-file
 signs requests according to the Standard Webhooks specification. Only the task's timeout limits a request.
+With --http-hold-key, a 429 holds the task's fair key, and the other keys' tasks continue at full speed.
 
 --crontab runs the commands that 'rowlock schedule import' converted, as cron would. --queues then defaults to
 cron, --concurrency to 256, and --grace-period to an hour. Anyone who can enqueue to these queues can run any
@@ -204,6 +207,7 @@ type workerFlags struct {
 	awaitHTTP   bool
 	credentials outbound.Credentials // for url
 	busyStatus  []string
+	holdKey     bool
 	pool        string
 	name        string
 	labels      map[string]string
@@ -219,7 +223,9 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.url, "http", "", "call this URL for each task")
 	flags.StringSliceVar(&f.busyStatus, "http-busy-status", nil,
 		"with --http, status codes such as 404,502 to treat like 503: the task is sent again without using an attempt")
-	cli.Settings(flags, "http-busy-status")
+	flags.BoolVar(&f.holdKey, "http-hold-key", false,
+		"with --http, a 429 holds the task's fair key for Retry-After, instead of slowing the whole worker down")
+	cli.Settings(flags, "http-busy-status", "http-hold-key")
 	addCredentialFlags(flags, &f.credentials, "http", "--http requests")
 	flags.BoolVar(&f.refusePlain, "refuse-plain-payloads", false, "with --payload-keys, dead-letter tasks that have unencrypted payloads")
 	flags.BoolVar(&f.stepAsRun, "step-as-run", false, "treat the deprecated 'rowlock step run' as 'rowlock step exec'")
