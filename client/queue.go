@@ -128,10 +128,13 @@ func (s QueueSettings) MarshalJSON() ([]byte, error) {
 }
 
 // Queues inspects and configures queues.
-type Queues struct{ service rowlockv1.QueueServiceClient }
+type Queues struct {
+	client  *Client
+	service rowlockv1.QueueServiceClient
+}
 
 // Queues returns the queue API.
-func (c *Client) Queues() Queues { return Queues{c.queues} }
+func (c *Client) Queues() Queues { return Queues{c, c.queues} }
 
 // Page returns up to limit queues (1 to 1,000; default 100), ordered by name, and the next cursor, which is empty on the last page.
 func (q Queues) Page(ctx context.Context, cursor string, limit int) ([]*QueueInfo, string, error) {
@@ -165,7 +168,7 @@ func (q Queues) Pause(ctx context.Context, name string) error {
 	return err
 }
 
-// Resume undoes Pause and Drain.
+// Resume undoes Pause and Drain. Holds remain; see Lift.
 func (q Queues) Resume(ctx context.Context, name string) error {
 	_, err := q.service.ResumeQueue(ctx, &rowlockv1.ResumeQueueRequest{Name: name, RequestId: requestID(ctx)})
 	return err

@@ -10,7 +10,7 @@ import (
 // rules are what package view needs to convert between the API's messages and this package's structs.
 var rules = view.NewRules(
 	view.Convert(at), view.Convert(stampOf), view.Convert(seconds), view.Convert(time.Duration.Seconds),
-	view.Convert(bounded), view.Convert(stateOf),
+	view.Convert(bounded), view.Convert(stateOf), view.Convert(holdTargetOf),
 	view.Convert(func(s *rowlockv1.Status) error { return fromPart(s, "") }),
 	view.Convert(eachValue(bounded)), view.Convert(eachValue(func(n uint32) int { return int(n) })),
 

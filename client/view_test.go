@@ -34,6 +34,7 @@ func TestNoFieldIsLost(t *testing.T) {
 	apifields.Check(t, convert[Event, pb.Event], nil)
 	apifields.Check(t, convert[Explanation, pb.ExplainTaskResponse], omitted{"Explain decodes it": "ExplainTaskResponse.task"})
 	apifields.Check(t, convert[Imported, pb.ImportResult], omitted{"Imported must stay comparable": "ImportResult.missing_parent_ids"})
+	apifields.Check(t, convert[KeyPage, pb.ListKeysResponse], omitted{"the caller chose a stale read": "ListKeysResponse.lag"})
 	apifields.Check(t, convert[OperationCount, pb.CountOperationResponse], omitted{
 		"it is checked above":          "CountOperationResponse.examples",
 		"only failed_only requests it": "CountOperationResponse.selection",
@@ -63,6 +64,7 @@ func TestNoFieldIsLost(t *testing.T) {
 // TestRequestsHaveEveryField fails when a request gains a field that its struct cannot set.
 func TestRequestsHaveEveryField(t *testing.T) {
 	type omitted = apifields.Omitted
+	apifields.Check(t, roundTrip[KeyQuery, pb.ListKeysRequest], omitted{"Keys sets it": "ListKeysRequest.name"})
 	apifields.Check(t, roundTrip[Query, pb.ListTasksRequest], nil)
 	apifields.Check(t, roundTrip[QueueSettings, pb.QueueSettings], nil)
 	apifields.Check(t, roundTrip[QuotaLimits, pb.QuotaLimits], nil)

@@ -1,0 +1,80 @@
+package client
+
+import (
+	"cmp"
+	"context"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// KeyLimits are the limits of one fair key. They replace the queue's KeyMaxRunning and KeyRate, whether they are higher or lower. If a
+// limit is zero, the queue's applies.
+type KeyLimits struct {
+	FairKey    string
+	MaxRunning int
+	Rate       RateLimit
+}
+
+// SetKeyLimits replaces both limits of up to 1,000 fair keys atomically, and leaves other keys unchanged. To clear a key's limits, set only
+// its FairKey. It creates the queue if necessary, and requires feature level 9.
+func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimits) error {
+	req := &rowlockv1.SetKeyLimitsRequest{Name: queue, RequestId: requestID(ctx)}
+	for _, k := range keys {
+		req.Keys = append(req.Keys, &rowlockv1.KeyLimits{FairKey: k.FairKey, MaxRunning: new(bounded(k.MaxRunning)), Rate: convert[rowlockv1.Rate](&k.Rate)})
+	}
+	if err := q.client.RequireFeatureLevel(ctx, levelHolds, "a limit for one fair key"); err != nil {
+		return err
+	}
+	_, err := q.service.SetKeyLimits(ctx, req)
+	return err
+}
+
+// KeyQuery selects fair keys. By default, it selects those that have pending or running tasks, a hold or their own limits, and orders them
+// by their pending tasks, most first.
+type KeyQuery struct {
+	// Only is held or limited, to select the keys that have a hold or their own limits, ordered by name.
+	Only string
+	// FairKey selects exactly this key, even if it is not in use.
+	FairKey string
+	// PageSize is 1 to 1,000. The default is 100.
+	PageSize int `api:"limit"`
+	// Cursor resumes after an earlier page.
+	Cursor string
+	Stale  bool
+}
+
+// KeyPage is a page of a queue's fair keys.
+type KeyPage struct {
+	Keys []KeyInfo `json:"keys"`
+	// Holds has, on the first page, the hold on the whole queue and the holds on kinds.
+	Holds []Hold `json:"holds,omitempty"`
+	// NextCursor is empty on the last page.
+	NextCursor string `json:"next_cursor,omitempty"`
+	// Approximate reports that a key was passed over. It has less than twice as many pending tasks as the last one listed.
+	Approximate bool `json:"approximate,omitempty"`
+}
+
+// KeyInfo is a fair key of a queue.
+type KeyInfo struct {
+	Key string `json:"key"` // empty for the tasks without a key
+	// Pending includes held tasks, but not scheduled or blocked ones.
+	Pending uint64 `json:"pending"`
+	Running uint64 `json:"running"`
+	// MaxRunning and Rate are the key's own limits; see KeyLimits.
+	MaxRunning int       `json:"max_running,omitzero"`
+	Rate       RateLimit `json:"rate,omitzero"`
+	Hold       *Hold     `json:"hold,omitempty"`
+}
+
+// Keys returns a page of a queue's fair keys with their limits and holds, or ErrNotFound.
+func (q Queues) Keys(ctx context.Context, queue string, query KeyQuery) (*KeyPage, error) {
+	req := convert[rowlockv1.ListKeysRequest](&query)
+	req.Name = queue
+	resp, err := q.service.ListKeys(ctx, req)
+	if err != nil && fromError(err).Code == codes.Unimplemented {
+		err = cmp.Or(q.client.RequireFeatureLevel(ctx, levelHolds, "a list of fair keys"), err)
+	}
+	return one[KeyPage](resp, err)
+}

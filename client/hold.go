@@ -1,0 +1,102 @@
+package client
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// levelHolds is the feature level that adds holds and the limits of single keys.
+const levelHolds = 9
+
+// UntilLifted is the duration of a hold that lasts until Queues.Lift ends it.
+const UntilLifted time.Duration = math.MaxInt64
+
+// HoldTarget selects the tasks of a queue that a hold covers, including those that are enqueued later. Exactly one field must be set, so an
+// empty FairKey or Kind is an error and never selects other tasks.
+type HoldTarget struct {
+	FairKey    string `json:"fair_key,omitempty"`
+	NoFairKey  bool   `json:"no_fair_key,omitempty"` // the tasks without a fair key
+	Kind       string `json:"kind,omitempty"`
+	NoKind     bool   `json:"no_kind,omitempty"` // the tasks without a kind
+	WholeQueue bool   `json:"whole_queue,omitempty"`
+}
+
+func holdTargetOf(p *rowlockv1.HoldTarget) HoldTarget {
+	switch t := p.GetTarget().(type) {
+	case *rowlockv1.HoldTarget_FairKey:
+		return HoldTarget{FairKey: t.FairKey, NoFairKey: t.FairKey == ""}
+	case *rowlockv1.HoldTarget_Kind:
+		return HoldTarget{Kind: t.Kind, NoKind: t.Kind == ""}
+	}
+	return HoldTarget{WholeQueue: p.GetWholeQueue()}
+}
+
+func (t HoldTarget) proto() (*rowlockv1.HoldTarget, error) {
+	p := &rowlockv1.HoldTarget{}
+	switch {
+	case t.FairKey != "" || t.NoFairKey:
+		p.Target = &rowlockv1.HoldTarget_FairKey{FairKey: t.FairKey}
+	case t.Kind != "" || t.NoKind:
+		p.Target = &rowlockv1.HoldTarget_Kind{Kind: t.Kind}
+	case t.WholeQueue:
+		p.Target = &rowlockv1.HoldTarget_WholeQueue{WholeQueue: true}
+	}
+	if p.Target == nil || holdTargetOf(p) != t {
+		return nil, refuse("a hold's target must have exactly one of FairKey, NoFairKey, Kind, NoKind and WholeQueue")
+	}
+	return p, nil
+}
+
+// Hold keeps tasks from starting.
+type Hold struct {
+	Target HoldTarget `json:"target"`
+	// Until is zero if the hold lasts until it is lifted.
+	Until  time.Time `json:"until,omitzero"`
+	Reason string    `json:"reason,omitempty"`
+	// SetBy is the caller or worker that set the hold, and TaskID the task whose handler did, if any.
+	SetBy  string    `json:"set_by,omitempty"`
+	SetAt  time.Time `json:"set_at,omitzero"`
+	TaskID string    `json:"task_id,omitempty"`
+}
+
+// Hold keeps the target's tasks from starting for d, which must be positive or UntilLifted. They are still accepted, keep their order and
+// use no attempt, but their time to live keeps running. Running tasks continue. The reason can have up to 256 bytes, and everyone who may
+// observe the queue can read it. Hold creates the queue if necessary, and requires feature level 9.
+//
+// It returns the hold that is now in force, which is an earlier one if that ends later. To shorten a hold, lift it first. The result is
+// zero if the hold has already ended.
+func (q Queues) Hold(ctx context.Context, queue string, target HoldTarget, d time.Duration, reason string) (*Hold, error) {
+	t, err := target.proto()
+	if err != nil {
+		return nil, err
+	}
+	if d <= 0 {
+		return nil, refuse("a hold's duration must be positive, or UntilLifted")
+	}
+	if err := q.client.RequireFeatureLevel(ctx, levelHolds, "a hold"); err != nil {
+		return nil, err
+	}
+	req := &rowlockv1.HoldTasksRequest{Name: queue, Target: t, Reason: reason, RequestId: requestID(ctx)}
+	if d != UntilLifted {
+		req.ForSeconds = new(d.Seconds())
+	}
+	resp, err := q.service.HoldTasks(ctx, req)
+	return one[Hold](resp.GetHold(), err)
+}
+
+// Lift ends the hold on a target, whoever set it, and reports whether there was one. Holds on other targets remain, even if they cover the
+// same tasks. It requires feature level 9.
+func (q Queues) Lift(ctx context.Context, queue string, target HoldTarget) (bool, error) {
+	t, err := target.proto()
+	if err != nil {
+		return false, err
+	}
+	if err := q.client.RequireFeatureLevel(ctx, levelHolds, "a hold"); err != nil {
+		return false, err
+	}
+	resp, err := q.service.LiftHold(ctx, &rowlockv1.LiftHoldRequest{Name: queue, Target: t, RequestId: requestID(ctx)})
+	return resp.GetLifted(), err
+}
