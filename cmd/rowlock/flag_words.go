@@ -23,7 +23,7 @@ var fieldFlags = map[string][]string{
 	"dependencies": {"depends-on-failure", "depends-on-end"}, "on_parent_failure": {"cancel-on-parent-failure"}, "batch_id": {"batch"},
 	"message_id": {"message-id"}, "grace_seconds": {"grace"}, "initial_seconds": {"backoff-initial"}, "backoff.delays_seconds": {"retry-delays"},
 	"rate.tasks": {"rate"}, "rate.per_seconds": {"rate"}, "key_rate.tasks": {"key-rate"}, "key_rate.per_seconds": {"key-rate"},
-	"fair_weights": {"fair-weight"},
+	"fair_weights": {"fair-weight"}, "for_seconds": {"for"}, "reason": {"reason"},
 	// Schedules.
 	"expression": {"cron", "every"}, "time_zone": {"zone"}, "jitter_seconds": {"jitter"}, "start_at": {"start"}, "end_at": {"end"},
 	"misfire.policy": {"misfire"}, "misfire.catch_up_ticks": {"catch-up"}, "misfire.grace_seconds": {"grace"}, "overlap": {"overlap"},
@@ -44,7 +44,7 @@ var fieldFlags = map[string][]string{
 const whenAny = "(when: any)"
 
 // fieldPrefixes are the names of enclosing messages, which are removed from a field path before it is looked up.
-var fieldPrefixes = []string{"tasks.", "task.", "spec.", "settings.", "selection.", "start."}
+var fieldPrefixes = []string{"tasks.", "task.", "spec.", "settings.", "selection.", "start.", "target.", "keys."}
 
 var (
 	fieldName  = regexp.MustCompile(`[a-z]+(?:_[a-z]+)*(?:\[\d+\])?(?:\.[a-z]+(?:_[a-z]+)*(?:\[\d+\])?)*`)

@@ -17,6 +17,8 @@ var commonFlags = map[string]string{
 	"rowlock worker":  "concurrency crontab exec grace-period http kinds max-running queues until-empty",
 	"rowlock enqueue": "at csv-field delay from-file kind max-attempts output payload priority request-id timeout unique-key wait",
 
+	"rowlock queue hold": "fair-key for kind no-fair-key no-kind output reason whole-queue",
+
 	"rowlock step spawn": "delay kind max-attempts payload priority timeout",
 
 	"rowlock task list":   "all kind limit output queue search since state where",

@@ -235,7 +235,7 @@ func flagError(cmd *cobra.Command, err error) error {
 var flagSynonyms = map[string][]string{
 	"payload-file": {"payload @FILE"}, "data": {"payload"}, "data-file": {"payload @FILE"}, "body": {"payload"}, "args": {"payload"}, "json": {"payload", "output json"},
 	"retries": {"max-attempts"}, "max-retries": {"max-attempts"}, "retry": {"max-attempts"}, "timezone": {"zone"}, "tz": {"zone"},
-	"concurrency": {"max-running"}, "port": {"api-addr HOST:PORT, --http-addr HOST:PORT or --raft-addr HOST:PORT", "addr HOST:PORT"}, "host": {"addr HOST:PORT"}, "server": {"addr HOST:PORT"},
+	"key": {"fair-key"}, "concurrency": {"max-running"}, "port": {"api-addr HOST:PORT, --http-addr HOST:PORT or --raft-addr HOST:PORT", "addr HOST:PORT"}, "host": {"addr HOST:PORT"}, "server": {"addr HOST:PORT"},
 	"interval": {"every"}, "schedule": {"cron"}, "file": {"from-file", "from"}, "command": {"exec"}, "cmd": {"exec"}, "url": {"http"},
 }
 

@@ -49,6 +49,12 @@ func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 	if code != cli.ExitRefused || !strings.Contains(stderr, "requires feature level 8") {
 		t.Errorf("a wait for a checkpoint: got exit code %d and %q, want a refusal", code, stderr)
 	}
+	for _, line := range []string{"queue hold q --fair-key a", "queue lift q --whole-queue", "queue limit q --fair-key a --max-running 1"} {
+		code, _, stderr := run(t, listener.Addr().String(), strings.Fields(line)...)
+		if code != cli.ExitRefused || !strings.Contains(stderr, "requires feature level 9") {
+			t.Errorf("%s: got exit code %d and %q, want a refusal", line, code, stderr)
+		}
+	}
 	code, _, stderr = run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run")
 	if code != 0 || !strings.Contains(stderr, "tasks early") || !strings.Contains(stderr, "away from this machine's") {
 		t.Errorf("rewind-time: got exit code %d and %q, want 0 and warnings about the level and the clocks", code, stderr)

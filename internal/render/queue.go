@@ -35,6 +35,10 @@ type Queue struct {
 	Settings            QueueSettings `json:"settings"`
 	Health              QueueHealth   `json:"health"`
 	Quotas              []Quota       `json:"quotas,omitempty" api:"-"` // set only by 'queue get'
+	// Holds has the holds on the whole queue, on kinds and on the first few keys. MoreHolds reports that further keys are held. A list of
+	// queues has neither.
+	Holds     []Hold `json:"holds,omitempty" api:"-"`
+	MoreHolds bool   `json:"more_holds,omitempty" api:"-"`
 }
 
 // QueueSettings holds a queue's limits and task defaults. An omitted field has its built-in default.
@@ -117,6 +121,9 @@ func Queues(now time.Time) func(*Table, []Queue) {
 			if q.Health.Verdict == "stuck" { // the other columns show the other verdicts, and 80 characters have no room for more
 				mode += ",stuck"
 			}
+			if q.Held != nil {
+				mode += ",holds"
+			}
 			t.Row(q.Name, mode, q.Pending, q.Running, q.Scheduled, q.Blocked, q.DeadLetter, q.CompletedTotal, q.Workers,
 				age(q.OldestPendingAt, now))
 		}
@@ -128,6 +135,7 @@ func (q Queue) Table(t *Table, now time.Time) {
 	t.Pair("name", q.Name)
 	t.Pair("mode", q.mode())
 	q.Health.table(t)
+	q.holdsTable(t, now)
 	for _, n := range []struct {
 		name  string
 		value uint64
@@ -156,6 +164,18 @@ func (q Queue) Table(t *Table, now time.Time) {
 		t.Pair("quota", q.Quotas[i].summary())
 	}
 	q.Settings.table(t)
+}
+
+func (q Queue) holdsTable(t *Table, now time.Time) {
+	for _, h := range q.Holds {
+		t.Pair("hold", h.Summary(now))
+	}
+	if q.MoreHolds {
+		t.Pair("hold", fmt.Sprintf("more keys; 'rowlock queue keys %s --held' lists them", q.Name))
+	}
+	if q.Held != nil {
+		t.Pair("held", Count(*q.Held, "pending task"))
+	}
 }
 
 // live returns the number of tasks that count towards the queue's MaxTasks limit.

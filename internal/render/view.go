@@ -16,6 +16,7 @@ var rules = view.NewRules(
 	view.Convert(func(b []byte) json.RawMessage { return Bytes(b).asJSON() }),
 	view.Convert(func(b []byte) Base64 { return Bytes(b).asBase64() }),
 	view.Convert(hex.EncodeToString), view.Convert(newDigest), view.Convert(Digest.number), view.Convert(NewStatus),
+	view.Convert(NewHoldTarget),
 
 	view.Complete((*Alert).complete), view.Complete((*GroupTask).complete), view.Complete((*MemberState).complete),
 	view.Complete((*QueueWeight).complete), view.Complete((*Schedule).complete), view.Complete((*Task).complete),

@@ -31,6 +31,7 @@ func TestNoFieldIsLost(t *testing.T) {
 	checkJSON(t, NewCaller, nil)
 	checkJSON(t, NewCluster, omitted{"members use them to form a cluster": "GetStatusResponse.founded GetStatusResponse.self"})
 	checkJSON(t, NewExplanation, omitted{"'task get' shows it": "ExplainTaskResponse.task"})
+	checkJSON(t, NewFairKey, nil)
 	checkJSON(t, NewQueue, nil)
 	checkJSON(t, NewQuota, nil)
 	checkJSON(t, NewSchedule, omitted{

@@ -24,14 +24,16 @@ func Command(p *cli.Program) *cobra.Command {
 	}
 	cmd.AddCommand(
 		listCommand(p), getCommand(p), setCommand(p), pauseCommand(p), resumeCommand(p),
-		drainCommand(p), purgeCommand(p), deleteCommand(p),
+		holdCommand(p), liftCommand(p), limitCommand(p), keysCommand(p), drainCommand(p), purgeCommand(p), deleteCommand(p),
 	)
 	return cmd
 }
 
-func printQueue(p *cli.Program, out *cli.Output, q *rowlockv1.Queue, quotas ...*rowlockv1.Quota) error {
-	queue := render.NewQueue(q)
-	queue.Quotas = render.NewQuotas(quotas)
+// printQueue prints a queue with its holds, which it reads unless the queue has none.
+func printQueue(ctx context.Context, p *cli.Program, c *cli.Connection, out *cli.Output, queue render.Queue, stale bool) error {
+	if err := addHolds(ctx, c, &queue, stale); err != nil {
+		return err
+	}
 	return out.Print(queue, func(table *render.Table) { queue.Table(table, p.Now()) })
 }
 
@@ -49,7 +51,10 @@ func modeCommand(p *cli.Program, cmd *cobra.Command, change func(ctx context.Con
 		if err != nil {
 			return err
 		}
-		return printQueue(p, out, resp.GetQueue())
+		if cmd.Name() == "resume" && resp.GetQueue().Held != nil {
+			fmt.Fprintf(p.Stderr, "Queue %s still has holds. To end one, use 'rowlock queue lift'.\n", args[0])
+		}
+		return printQueue(ctx, p, c, out, render.NewQueue(resp.GetQueue()), false)
 	})
 }
 
@@ -106,7 +111,9 @@ func getCommand(p *cli.Program) *cobra.Command {
 		if err != nil && status.Code(err) != codes.Unimplemented { // older servers have no quotas
 			return err
 		}
-		return printQueue(p, out, resp.GetQueue(), quotas.GetQuotas()...)
+		queue := render.NewQueue(resp.GetQueue())
+		queue.Quotas = render.NewQuotas(quotas.GetQuotas())
+		return printQueue(ctx, p, c, out, queue, *stale)
 	})
 }
 
@@ -124,7 +131,7 @@ func pauseCommand(p *cli.Program) *cobra.Command {
 func resumeCommand(p *cli.Program) *cobra.Command {
 	return modeCommand(p, &cobra.Command{
 		Use:     "resume QUEUE",
-		Short:   "Resume a paused or draining queue",
+		Short:   "Resume a paused or draining queue; to end a hold, use 'lift'",
 		Example: "  rowlock queue resume mail",
 	}, func(ctx context.Context, c *cli.Connection, name string) error {
 		_, err := c.QueueAPI.ResumeQueue(ctx, &rowlockv1.ResumeQueueRequest{Name: name, RequestId: cli.NewRequestID()})

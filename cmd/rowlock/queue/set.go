@@ -11,6 +11,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -48,7 +49,7 @@ within 30 in every minute, add --rate-burst 1.`,
 			warnCreated(p, created, args[0])
 			noteBurst(p, request.GetSettings().GetRate(), "--rate-burst")
 			noteBurst(p, request.GetSettings().GetKeyRate(), "--key-rate-burst")
-			return printQueue(p, out, resp.GetQueue())
+			return printQueue(ctx, p, c, out, render.NewQueue(resp.GetQueue()), false)
 		})
 	}
 	return cmd

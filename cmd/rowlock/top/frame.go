@@ -315,6 +315,9 @@ func (q *queue) title() string {
 	if q.Paused {
 		return q.Name + " (paused)"
 	}
+	if q.Held != nil {
+		return fmt.Sprintf("%s (%d held)", q.Name, *q.Held)
+	}
 	return q.Name
 }
 

@@ -44,6 +44,7 @@ type queue struct {
 	DeadLetters          uint64  `json:"dead_letters"`
 	Workers              uint32  `json:"workers"`
 	Paused               bool    `json:"paused,omitempty"`
+	Held                 *uint64 `json:"held,omitempty"` // nil if the queue has no holds
 }
 
 // newOverview computes the overview in the same way as the dashboard.
@@ -58,7 +59,7 @@ func newOverview(now time.Time, status *rowlockv1.GetStatusResponse, a *rowlockv
 	for _, q := range queues {
 		line := queue{
 			Name: q.GetName(), Pending: q.GetPending(), Running: q.GetRunning(), Scheduled: q.GetScheduled(), DeadLetters: q.GetDeadLetter(),
-			Workers: q.GetWorkers(), Paused: q.GetPaused(),
+			Workers: q.GetWorkers(), Paused: q.GetPaused(), Held: q.Held,
 		}
 		if at := q.GetOldestPendingAt(); at != nil {
 			line.OldestPendingSeconds = max(now.Sub(at.AsTime()).Truncate(time.Millisecond).Seconds(), 0)

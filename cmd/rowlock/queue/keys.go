@@ -1,0 +1,173 @@
+package queue
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/render"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// The values of ListKeysRequest.only.
+const (
+	onlyHeld    = "held"
+	onlyLimited = "limited"
+)
+
+// queueDefault is the flag value that clears a limit of one key. It is not noLimit, because the queue's limit for each key then applies.
+const queueDefault = "default"
+
+func keysCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "keys QUEUE",
+		Short: "List the fair keys with the most pending tasks, with their limits and holds",
+		Long: `List the fair keys with the most pending tasks, with their limits and holds.
+
+The limits are those that 'rowlock queue limit' gave the key. Where it has none, the queue's --key-max-running
+and --key-rate apply.`,
+		Example: "  rowlock queue keys sync --limit 10\n  rowlock queue keys sync --held --all -o json",
+		Args:    cli.Args(1, 1),
+	}
+	connect, out, page := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd), cli.NewListing(cmd)
+	held := cmd.Flags().Bool(onlyHeld, false, "list only the keys that have a hold, by name")
+	limited := cmd.Flags().Bool(onlyLimited, false, "list only the keys that have their own limits, by name")
+	var key single
+	cmd.Flags().Var(&key, "fair-key", "show only this key")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := cli.AtMostOne(cmd.Flags(), onlyHeld, onlyLimited, "fair-key"); err != nil {
+			return err
+		}
+		request := &rowlockv1.ListKeysRequest{Name: args[0], Stale: page.Stale}
+		switch {
+		case *held:
+			request.Only = onlyHeld
+		case *limited:
+			request.Only = onlyLimited
+		case key != "":
+			request.FairKey = new(string(key))
+		}
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return listKeys(ctx, p, c, page, out, request) })
+	}
+	return cmd
+}
+
+// listKeys prints the keys, and then notes the holds that cover tasks of every key.
+func listKeys(ctx context.Context, p *cli.Program, c *cli.Connection, page *cli.Listing, out *cli.Output, request *rowlockv1.ListKeysRequest) error {
+	var holds []*rowlockv1.Hold
+	approximate := false
+	err := cli.List(p, page, out, render.FairKeys(p.Now()), "No fair keys.", func(limit uint32, cursor string) ([]render.FairKey, cli.PageAnswer, error) {
+		request.Limit, request.Cursor = limit, cursor
+		resp, err := c.QueueAPI.ListKeys(ctx, request)
+		holds, approximate = append(holds, resp.GetHolds()...), approximate || resp.GetApproximate()
+		return render.NewFairKeys(resp.GetKeys()), resp, err
+	})
+	for _, h := range holds {
+		fmt.Fprintf(p.Stderr, "Also held: %s\n", render.NewHold(h).Summary(p.Now()))
+	}
+	if approximate {
+		fmt.Fprintln(p.Stderr, "The order is approximate, because many keys have similar numbers of pending tasks.")
+	}
+	return err
+}
+
+func readKey(ctx context.Context, c *cli.Connection, queue, key string) (render.FairKey, error) {
+	resp, err := c.QueueAPI.ListKeys(ctx, &rowlockv1.ListKeysRequest{Name: queue, FairKey: &key})
+	if len(resp.GetKeys()) == 0 {
+		return render.FairKey{Key: key}, err
+	}
+	return render.NewFairKey(resp.GetKeys()[0]), nil
+}
+
+func limitCommand(p *cli.Program) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "limit QUEUE --fair-key KEY",
+		Short: "Give one fair key its own concurrency and rate",
+		Long: `Give one fair key its own concurrency and rate.
+
+They replace the queue's --key-max-running and --key-rate for this key, whether they are higher or lower. The
+limits of the whole queue still apply. Only the specified limits change, and the value default clears one.`,
+		Example: "  rowlock queue limit sync --fair-key acme --max-running 20 --rate 30/m --rate-burst 1\n" +
+			"  rowlock queue limit sync --fair-key acme --max-running default --rate default",
+		Args: cli.Args(1, 1),
+	}
+	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
+	var flags keyLimitFlags
+	flags.add(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		limits, err := flags.limits(cmd.Flags())
+		if err != nil {
+			return err
+		}
+		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+			if err := c.RequireFeatureLevel(ctx, levelHolds, "a limit for one fair key"); err != nil {
+				return err
+			}
+			created := isNew(ctx, c, out, args[0])
+			request := &rowlockv1.SetKeyLimitsRequest{Name: args[0], Keys: []*rowlockv1.KeyLimits{limits}, RequestId: cli.NewRequestID()}
+			if _, err := c.QueueAPI.SetKeyLimits(ctx, request); err != nil {
+				return err
+			}
+			warnCreated(p, created, args[0])
+			noteBurst(p, limits.GetRate(), "--rate-burst")
+			key, err := readKey(ctx, c, args[0], limits.GetFairKey())
+			if err != nil {
+				return err
+			}
+			return out.Print(key, func(t *render.Table) { render.FairKeys(p.Now())(t, []render.FairKey{key}) })
+		})
+	}
+	return cmd
+}
+
+// keyLimitFlags are the flags of 'queue limit'.
+type keyLimitFlags struct {
+	key              single
+	maxRunning, rate string
+	burst            uint32
+}
+
+func (f *keyLimitFlags) add(flags *pflag.FlagSet) {
+	flags.Var(&f.key, "fair-key", "the fair key (required)")
+	flags.StringVar(&f.maxRunning, "max-running", "", "maximum concurrent tasks of the key, or default")
+	flags.StringVar(&f.rate, "rate", "", "maximum start rate of the key, such as 100/s or 5/m, or default")
+	flags.Uint32Var(&f.burst, "rate-burst", 0, "burst size for --rate (default: the number in --rate)")
+}
+
+// limits returns the change of the limits whose flags were set.
+func (f *keyLimitFlags) limits(flags *pflag.FlagSet) (*rowlockv1.KeyLimits, error) {
+	isDefault := func(text string) bool {
+		_, ok := input.Name(text, []string{queueDefault})
+		return ok
+	}
+	switch {
+	case f.key == "":
+		return nil, cli.Usagef("--fair-key is required; to limit every key or the whole queue, use 'rowlock queue set'")
+	case flags.Changed("rate-burst") && (f.rate == "" || isDefault(f.rate)):
+		return nil, cli.Usagef("--rate-burst requires a rate in --rate")
+	case f.maxRunning == "" && f.rate == "":
+		return nil, cli.Usagef("nothing to change: set --max-running or --rate")
+	}
+	limits := &rowlockv1.KeyLimits{FairKey: string(f.key)}
+	if f.maxRunning != "" {
+		n, _ := limit("max-running", f.maxRunning) // it is 0 for none, and for an invalid value
+		if n == 0 && !isDefault(f.maxRunning) {
+			return nil, cli.Usagef("--max-running %q: want a positive integer, or default for the queue's --key-max-running; "+
+				"to stop a key, use 'rowlock queue hold'", f.maxRunning)
+		}
+		limits.MaxRunning = &n
+	}
+	if isDefault(f.rate) {
+		limits.Rate = &rowlockv1.Rate{}
+	} else if f.rate != "" {
+		limits.Rate, _ = rate("rate", f.rate, f.burst) // it is nil for none, and for an invalid value
+		if limits.Rate == nil {
+			return nil, cli.Usagef("--rate %q: want a rate such as 100/s, 5/min or 3/10s, or default for the queue's --key-rate", f.rate)
+		}
+	}
+	return limits, nil
+}
