@@ -21,7 +21,7 @@ import (
 // <!-- setup: … --> holds hidden commands that prepare a block. <!-- with: 000000000009D=OP --> replaces an example ID with the variable OP
 // for the rest of the page. <!-- not executed: reason --> skips the next block.
 var guides = []string{
-	"backup", "batches", "command-line", "data-recovery", "filters", "maintenance", "operations", "payload-encryption", "producers",
+	"backup", "batches", "command-line", "customers", "data-recovery", "filters", "maintenance", "operations", "payload-encryption", "producers",
 	"queues", "quotas", "restore", "schedules", "servers", "sharing", "tls", "watch", "workers", "workflows", "../api/README",
 	"single-sign-on", "steps", "tokens", "../reference/export-format", "../reference/steps",
 }
