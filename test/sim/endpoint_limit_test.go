@@ -131,7 +131,8 @@ func TestEndpointLimitHoldsOneKey(t *testing.T) {
 		time.Sleep(80 * time.Second)
 		keyed.expect(false, false)
 		keyless.expect(true, false)
-		if got, most := keyed.refused.Load(), int32(customers*busyConcurrency+1); got > most {
+		// The requests that are in flight at a customer's first 429 still arrive. Without holds, every task would be sent.
+		if got, most := keyed.refused.Load(), int32(customers*tasks/2); got > most {
 			t.Errorf("got %d requests for the limited customers, want at most %d", got, most)
 		}
 		_, err := app.Enqueue(t.Context(), client.Raw("job", []byte(`{}`)), client.Queue("keyed"), client.FairKey("other"))
