@@ -86,6 +86,28 @@ func TestDueSecondsExcludeDelaysAndPauses(t *testing.T) {
 	})
 }
 
+// TestHeldTasksAreNeitherStuckNorDue holds the tasks of an application that is down, as an operator would during its repair.
+func TestHeldTasksAreNeitherStuckNorDue(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour))
+		acme := &pb.NewTask{Queue: "down", FairKey: "acme"}
+		m.enqueue(acme, acme, &pb.NewTask{Queue: "unserved", FairKey: "acme"})
+		m.postpone(m.leaseNext(m.session("down")), time.Hour, "the endpoint responded with 503")
+		time.Sleep(time.Minute)
+		m.hasVerdict("down", "stuck handler_unreached")
+		target := &pb.HoldTarget{Target: &pb.HoldTarget_FairKey{FairKey: "acme"}}
+		for _, queue := range []string{"down", "unserved"} {
+			m.must(m.queues.HoldTasks(m.ctx(), &pb.HoldTasksRequest{Name: queue, Target: target}))
+			m.hasVerdict(queue, "limited held")
+			if due := series(t, m.registry)["rowlock_queue_due_seconds "+queue]; due != 0 {
+				t.Errorf("the tasks of %s have been due for %v s, want 0", queue, due)
+			}
+		}
+		m.must(m.queues.LiftHold(m.ctx(), &pb.LiftHoldRequest{Name: "down", Target: target}))
+		m.hasVerdict("down", "stuck handler_unreached")
+	})
+}
+
 func TestStuckQueueGetsAMetricLabel(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := start(t, withTTL(time.Hour), func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 1 })
