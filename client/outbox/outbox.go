@@ -15,13 +15,16 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
 // Default is the table that 'rowlock outbox' relays by default.
@@ -48,7 +51,7 @@ type Tx interface {
 }
 
 // Enqueue inserts a task into the Default table. The relay enqueues it shortly after the transaction commits, and Delay and TTL count from
-// then.
+// then. If the servers would refuse the task as invalid, nothing is inserted, and the error matches [client.ErrInvalid].
 func Enqueue(ctx context.Context, tx Tx, args client.Args, options ...client.Option) error {
 	return Default.Enqueue(ctx, tx, args, options...)
 }
@@ -83,8 +86,12 @@ func (t Table) Statement(tasks ...client.NewTask) (query, argument string, err e
 }
 
 func statement(t AnyTable, tasks []client.NewTask) (query, argument string, err error) {
-	list, err := json.Marshal(tasks)
-	if err != nil {
+	checked, invalid := slices.Clone(tasks), make([]error, len(tasks))
+	for i := range checked { // The last option sees the complete task.
+		checked[i].Options = append(slices.Clip(tasks[i].Options), func(t *rowlockv1.NewTask) { invalid[i] = validate(t) })
+	}
+	list, err := json.Marshal(checked)
+	if err = cmp.Or(cmp.Or(invalid...), err); err != nil {
 		return "", "", fmt.Errorf("outbox: %w", err)
 	}
 	return t.insert(), string(list), nil

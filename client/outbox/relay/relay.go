@@ -1,5 +1,5 @@
 // Package relay runs the relay of 'rowlock outbox' in a Go program, with the program's own database and client. Each committed row of an
-// outbox table becomes exactly one task and is then deleted, even if the program is killed in between.
+// outbox table becomes exactly one task, in order for its key, and is then deleted, even if the program is killed in between.
 //
 //	r, err := relay.New(ctx, db, c, relay.Config{Table: outbox.SQLite})
 //	if err != nil {

@@ -21,11 +21,12 @@ from rowlock import errors, records, tasks
 from rowlock._attempt import Attempt
 from rowlock._control import control
 from rowlock._http import Line, Query
-from rowlock._memory_requests import SCHEDULE, check_fields, check_id, check_states, unsupported, validate, validate_schedule, zones
+from rowlock._memory_requests import SCHEDULE, check_fields, check_states, unsupported, validate_schedule, zones
 from rowlock._memory_steps import Journals
 from rowlock._plan import T
 from rowlock._steps.journal import journal_of
 from rowlock._steps.store import Store
+from rowlock._validation import check_id, validate
 from rowlock.client import Client
 from rowlock.outcome import Middleware, Outcome
 from rowlock.records import TaskInfo

@@ -4,6 +4,8 @@
         connection.execute("INSERT INTO orders (id) VALUES (%s)", [order])
         rowlock.outbox.enqueue(connection, send_receipt.new(order))
 
+A task that the servers would refuse as invalid raises InvalidError before anything is inserted.
+
 The client's codec is applied only to baggage: to encrypt payloads, give the keys to the relay.
 """
 
@@ -12,10 +14,12 @@ from __future__ import annotations
 import contextvars
 import json
 import logging
+import sys
 from collections.abc import Iterable
 from typing import Any
 
 from rowlock import _hooks, _switches, _trace
+from rowlock._validation import check_new_task
 from rowlock.client import default_client
 from rowlock.errors import InvalidError
 from rowlock.keyring import Keyring
@@ -40,20 +44,60 @@ def schema(table: str = TABLE) -> str:
 
 
 def enqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None:
-    """Insert tasks in the current transaction of a psycopg or Django connection. The caller commits."""
+    """Insert tasks in the current transaction of a psycopg, Django or SQLAlchemy connection, or a SQLAlchemy session.
+
+    The caller commits.
+    """
     if hasattr(connection, "on_commit") and _switches.is_on("ROWLOCK_EAGER"):
+        for task in tasks:
+            check_new_task(_checked(task).message(Keyring()))
         context = contextvars.copy_context()
         connection.on_commit(lambda: context.run(default_client().enqueue_many, tasks))
-        return
-    query, argument = statement(tasks, table=table)
-    with connection.cursor() as cursor:
-        cursor.execute(query, [argument])
+    elif _is(connection, "orm", "Session", "scoped_session"):
+        connection.connection().execute(_clause(tasks, table))
+    elif _is(connection, "engine", "Connection"):
+        connection.execute(_clause(tasks, table))
+    elif _is(connection, "ext.asyncio", "AsyncSession", "async_scoped_session", "AsyncConnection"):
+        raise TypeError(f"{type(connection).__name__} is asynchronous: use await outbox.aenqueue(…)")
+    else:
+        _refuse_engine(connection)
+        query, argument = statement(tasks, table=table)
+        with connection.cursor() as cursor:
+            cursor.execute(query, [argument])
 
 
 async def aenqueue(connection: Any, *tasks: NewTask, table: str = TABLE) -> None:
-    """Insert tasks in the current transaction of a psycopg `AsyncConnection`. The caller commits."""
-    query, argument = statement(tasks, table=table)
-    await connection.execute(query, [argument])
+    """Insert tasks in the current transaction of a psycopg or SQLAlchemy `AsyncConnection`, or an `AsyncSession`.
+
+    The caller commits.
+    """
+    if _is(connection, "ext.asyncio", "AsyncSession", "async_scoped_session"):
+        await (await connection.connection()).execute(_clause(tasks, table))
+    elif _is(connection, "ext.asyncio", "AsyncConnection"):
+        await connection.execute(_clause(tasks, table))
+    elif _is(connection, "orm", "Session", "scoped_session") or _is(connection, "engine", "Connection"):
+        raise TypeError(f"{type(connection).__name__} is synchronous: use outbox.enqueue(…)")
+    else:
+        _refuse_engine(connection)
+        query, argument = statement(tasks, table=table)
+        await connection.execute(query, [argument])
+
+
+def _is(value: Any, module: str, *classes: str) -> bool:
+    """Test for SQLAlchemy's classes without importing it: a program that has one of their objects has imported it."""
+    loaded = sys.modules.get(f"sqlalchemy.{module}")
+    return isinstance(value, tuple(getattr(loaded, name, ()) for name in classes))
+
+
+def _refuse_engine(value: Any) -> None:
+    if _is(value, "engine", "Engine") or _is(value, "ext.asyncio", "AsyncEngine"):
+        raise TypeError("an engine has no transaction: pass the session or connection that writes your rows")
+
+
+def _clause(tasks: Iterable[NewTask], table: str) -> Any:
+    """Return the statement in SQLAlchemy's form, which works with all of its drivers."""
+    query, argument = statement(tasks, table=table.replace(":", r"\:"), placeholder=":tasks")
+    return sys.modules["sqlalchemy"].text(query).bindparams(tasks=argument)
 
 
 def statement(tasks: Iterable[NewTask], *, table: str = TABLE, placeholder: str = "%s") -> tuple[str, str]:
@@ -65,14 +109,17 @@ def statement(tasks: Iterable[NewTask], *, table: str = TABLE, placeholder: str 
     return query, json.dumps([_row(task) for task in tasks])
 
 
-def _row(task: NewTask) -> dict[str, Any]:
+def _checked(task: NewTask) -> NewTask:
     if not isinstance(task, NewTask):
         raise InvalidError(f"the outbox takes the result of a task's new() method, not {type(task).__name__}")
-    task = _hooks.prepare(task, default_client().codec if _trace.headers() else None)
+    return task
+
+
+def _row(task: NewTask) -> dict[str, Any]:
+    task = _hooks.prepare(_checked(task), default_client().codec if _trace.headers() else None)
     _hooks.report_request_id(task, "in the outbox, where each row becomes one task")
     row = task.message(Keyring())
-    if any("ref" in dependency for dependency in row.get("dependencies", ())):
-        raise InvalidError("the options after, after_failure and after_end apply only in a graph: use depends_on")
+    check_new_task(row)
     if "payload" in row:
         row["payload_base64"] = row.pop("payload")  # jsonb would reorder keys, rewrite numbers and reject NUL
     return row

@@ -20,7 +20,7 @@ from rowlock import errors
 from rowlock._control import control
 from rowlock._memory import ENDED as ENDED
 from rowlock._memory import SUSPENDED, Cluster, Stored, handler_of
-from rowlock._memory_requests import validate
+from rowlock._validation import validate
 from rowlock.client import use_client
 from rowlock.options import NewTask
 from rowlock.outcome import Middleware, Outcome

@@ -9,16 +9,20 @@ from __future__ import annotations
 
 import copy
 import inspect
+import json
 import os
+import re
+import subprocess
 import threading
 from collections.abc import Mapping
 from concurrent.futures import Future, wait
 from contextlib import ExitStack
 from typing import Any
 
-from rowlock import _app, _dev_server, _kinds
+from rowlock import _app, _dev_server, _kinds, outbox
 from rowlock._runner import hosting
 from rowlock.client import Client, default_client, use_client
+from rowlock.errors import RowlockError
 from rowlock.tasks import Task, defined
 from rowlock.worker import Worker
 
@@ -50,7 +54,7 @@ class Server:
             self._connected: list[Client] = []
             self._workers = ExitStack()
             grpc, http = self._undo.enter_context(_dev_server.running(self._flags))
-            self.url = f"http://{http}"
+            self.url, self._address = f"http://{http}", grpc
             variables = {"URL": self.url, "ADDR": grpc, "EAGER": "0", **dict.fromkeys(_CREDENTIALS)}
             self._undo.callback(_set_environment, _set_environment({f"ROWLOCK_{k}": v for k, v in variables.items()}))
             before = use_client(None)
@@ -89,6 +93,19 @@ class Server:
         """Like `work`, but return when the workers have no task left to run. It does not wait for delays and retries."""
         for ended in [self._start(worker) for worker in self._copies(targets, until_empty=True)]:
             ended.result()
+
+    def deliver_outbox(self, dsn: str, *, table: str = outbox.TABLE) -> tuple[int, int]:
+        """Relay the committed rows of an outbox table to this server, and return how many were enqueued and rejected.
+
+        `dsn` is a PostgreSQL or SQLAlchemy URL, or a string of `key=value` pairs. A rejected row stays in the table with its error.
+        """
+        dsn = re.sub(r"^postgresql\+\w+:", "postgresql:", dsn)
+        command = [_dev_server.find_binary(), "outbox", "--once", "-o", "json", "--addr", self._address, "--table", table]
+        done = subprocess.run([*command, "--dsn", dsn], capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise RowlockError(f"cannot deliver the outbox: {done.stderr.strip()}")
+        counts = json.loads(done.stdout)
+        return counts["enqueued"], counts["refused"]
 
     def _connect_application(self) -> None:
         for client in (default_client(), *(_kinds.declared(task).client for task in list(defined.values()))):

@@ -74,7 +74,8 @@ def sent(call, *path):
 
 
 def outbox_row(new):
-    [row] = json.loads(outbox.statement([new])[1])
+    with mock.patch.object(outbox, "check_new_task"):  # most combinations of options are invalid
+        [row] = json.loads(outbox.statement([new])[1])
     row["payload"] = row.pop("payload_base64")
     return row
 
@@ -133,7 +134,7 @@ class Spellings(unittest.TestCase):
             self.assertEqual(list(Worker([defined])._weights()), [defined.new(7).message(client.codec)["queue"]])
             for name, send in spellings(client, defined, layers[3]).items():
                 with self.subTest(name, seed=seed):
-                    if (name == "outbox" and any("ref" in p for p in parents)) or (name == "batch" and "batch_id" in want):
+                    if name == "batch" and "batch_id" in want:
                         self.assertRaises(InvalidError, send)
                         continue
                     got = send()

@@ -1,21 +1,46 @@
 """The outbox helper, with real PostgreSQL, the relay and a server."""
 
 import asyncio
+import json
+import os
+import re
 import subprocess
 import unittest
 from datetime import datetime, timezone
+from unittest import mock
 
 import django.conf
 import psycopg
+import sqlalchemy
 from django.db import connection, transaction
+from sqlalchemy import orm
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-from rowlock import Client, InvalidError, NewTask, outbox, task
+from rowlock import Client, InvalidError, NewTask, RowlockError, outbox, task, testserver
 from tests.postgres import Postgres
 from tests.server import BINARY, ROOT, Server
 
 
 @task(queue="mail")
 def receipt(order: int, details: dict | None = None) -> None: ...
+
+
+def example_task(name, valid, kind="", payload_bytes=0, labels_count=0, require_count=0, parents_count=0, **options):
+    """Return the task of an element of sdk/conformance/new-tasks.json."""
+    for option, count in (("labels", labels_count), ("require", require_count)):
+        if count:
+            options[option] = {str(i): "" for i in range(count)}
+    if parents_count:
+        options["depends_on"] = [f"{1_000_000 + i:013}" for i in range(parents_count)]
+    return NewTask(kind, b"x" * payload_bytes, options)
+
+
+def is_valid(call, new):
+    try:
+        call(new)
+    except RowlockError as e:
+        return not isinstance(e, InvalidError)
+    return True
 
 
 class Outbox(unittest.TestCase):
@@ -88,6 +113,61 @@ class Outbox(unittest.TestCase):
                 outbox.enqueue(connection, receipt.new(order))
                 transaction.set_rollback(order == 7)
         self.assertEqual(self.orders(), [6])
+
+    def url(self):
+        return f"postgresql+psycopg://app@/postgres?host={self.database.dir}"
+
+    def test_sqlalchemy(self):
+        table = "a :name, 100%"
+        self.connection.execute(outbox.schema(table))
+        engine = sqlalchemy.create_engine(self.url())
+        self.addCleanup(engine.dispose)
+        for order, tx in enumerate((orm.Session(engine), orm.scoped_session(orm.sessionmaker(engine)), engine.connect())):
+            outbox.enqueue(tx, receipt.new(-1), table=table)
+            tx.rollback()
+            outbox.enqueue(tx, receipt.new(order), table=table)
+            with self.assertRaisesRegex(TypeError, "use outbox.enqueue"):
+                asyncio.run(outbox.aenqueue(tx, receipt.new(-2), table=table))
+            tx.commit()
+            tx.close()
+        self.assertRaisesRegex(TypeError, "no transaction", outbox.enqueue, engine, receipt.new(-3))
+        self.assertEqual(self.orders(table=table), [0, 1, 2])
+
+    def test_async_sqlalchemy(self):
+        async def place_orders():
+            engine = create_async_engine(self.url())
+            for order, tx in enumerate((AsyncSession(engine), await engine.connect())):
+                await outbox.aenqueue(tx, receipt.new(-1))
+                await tx.rollback()
+                await outbox.aenqueue(tx, receipt.new(order))
+                self.assertRaisesRegex(TypeError, "await outbox.aenqueue", outbox.enqueue, tx, receipt.new(-2))
+                await tx.commit()
+                await tx.close()
+            await engine.dispose()
+
+        asyncio.run(place_orders())
+        self.assertEqual(self.orders(), [0, 1])
+
+    def test_a_test_server_delivers_the_rows(self):
+        self.connection.execute(outbox.schema("delivered"))
+        outbox.enqueue(self.connection, *(receipt.options(unique="k").new(order) for order in (8, 9)), table="delivered")
+        with mock.patch.dict(os.environ, ROWLOCK_BINARY=str(BINARY)), testserver.Server() as server:
+            self.assertEqual(server.deliver_outbox(self.url(), table="delivered"), (1, 1))
+            self.assertEqual([server.client.get(t.id).decode_payload()["order"] for t in server.client.list(queue="mail")], [8])
+            self.assertRaisesRegex(RowlockError, "has no table", server.deliver_outbox, self.database.dsn, table="missing")
+
+    def test_exactly_the_tasks_that_a_server_refuses_as_invalid_are_refused(self):
+        table = (ROOT / "sdk/conformance/new-tasks.json").read_text(encoding="utf-8")
+        examples = json.loads(re.sub(r'"(.)\*(\d+)"', lambda m: f'"{m[1] * int(m[2])}"', table))
+        # Python can also pass values of the wrong type.
+        lenient = [{"priority": "5"}, {"max_attempts": "0"}, {"priority": 5.0}, {"unique": "case", "unique_mode": "RETURN"}]
+        wrong = [{"unique": 7}, {"fair_key": 0}, {"priority": 1.5}, {"priority": False}, {"priority": ""}, {"queue": 7}]
+        examples += [{"name": str(options), "valid": options in lenient, **options} for options in lenient + wrong]
+        for example in examples:
+            with self.subTest(example["name"]):
+                new = example_task(**example)
+                got = {"server": is_valid(self.client.enqueue, new), "outbox": is_valid(lambda t: outbox.statement([t]), new)}
+                self.assertEqual(got, dict.fromkeys(got, example["valid"]))
 
     def test_invalid_tasks_are_refused_before_the_insert(self):
         for invalid in (receipt, NewTask("x", None, {"after": "a"}), NewTask("x", None, {"dellay": 1})):

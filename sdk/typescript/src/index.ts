@@ -21,7 +21,13 @@ export { type ErrorCode, type ErrorDetails, PartialError, RowlockError } from ".
 export type { Progress, State, TaskError, TaskInfo } from "./info.js";
 export { type Keyring, keyringOf, openKeyring } from "./keyring.js";
 export type { Backoff, TaskOptions } from "./options.js";
-export { Outbox, type OutboxConfig, type Transaction } from "./outbox.js";
+export {
+  type DrizzleTransaction,
+  Outbox,
+  type OutboxConfig,
+  type PrismaTransaction,
+  type Transaction,
+} from "./outbox.js";
 export type { QueueInfo, QueueSettings, Rate } from "./queues.js";
 export {
   type Backfilled,

@@ -3,12 +3,25 @@ import { RowlockError } from "./errors.js";
 import { emptyKeyring } from "./keyring.js";
 import type { NewTask } from "./task.js";
 import { checkUnused, optionCheck, PER_TASK } from "./unknown-options.js";
+import { validateNewTask } from "./validation.js";
 import { type ValuePolicy, valuePolicy } from "./values/policy.js";
 
 /** A database transaction. The clients of `pg`, PGlite and TypeORM have this method; for other libraries, see `Outbox.statement`. */
 export interface Transaction {
   query(text: string, values: string[]): Promise<unknown>;
 }
+
+/** The argument of Drizzle's `db.transaction` callback. */
+export interface DrizzleTransaction {
+  execute(text: string): PromiseLike<unknown>;
+}
+
+/** The argument of Prisma's `$transaction` callback. */
+export interface PrismaTransaction {
+  $executeRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>;
+}
+
+type AnyTransaction = Transaction | DrizzleTransaction | PrismaTransaction;
 
 export interface OutboxConfig {
   /** The table, optionally with its schema, as in `shop.outbox`. Default: `rowlock_outbox`. */
@@ -51,12 +64,28 @@ export class Outbox {
 );`;
   }
 
-  /** Inserts tasks with one statement. They are enqueued shortly after the transaction commits; delays and TTLs start then. */
-  enqueue(tx: Transaction, tasks: NewTask | readonly NewTask[]): Promise<void>;
-  async enqueue(tx: Transaction, tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<void> {
+  /**
+   * Inserts tasks with one statement. They are enqueued shortly after the transaction commits; delays and TTLs start then. If the servers
+   * would refuse a task as invalid, it throws and inserts nothing.
+   */
+  enqueue(tx: AnyTransaction, tasks: NewTask | readonly NewTask[]): Promise<void>;
+  async enqueue(tx: AnyTransaction, tasks: NewTask | readonly NewTask[], unused?: unknown): Promise<void> {
     checkUnused(unused, "outbox.enqueue(tx, tasks, options)", PER_TASK, console);
     const { text, values } = await this.statement(tasks);
-    await tx.query(text, values);
+    const methods = tx as Partial<Transaction & DrizzleTransaction & PrismaTransaction> | undefined;
+    if (typeof methods?.query === "function") {
+      await methods.query(text, values);
+    } else if (typeof methods?.$executeRawUnsafe === "function") {
+      await methods.$executeRawUnsafe(text, ...values);
+    } else if (typeof methods?.execute === "function") {
+      // Drizzle takes parameters only in its own objects, which the SDK cannot create. No character of base64 can end the literal.
+      const literal = `convert_from(decode('${Buffer.from(values[0]).toString("base64")}', 'base64'), 'UTF8')`;
+      await methods.execute(this.#insert(literal));
+    } else {
+      throw new TypeError(
+        "outbox.enqueue takes a transaction of pg, Drizzle or Prisma: otherwise use outbox.statement",
+      );
+    }
   }
 
   /** Returns the statement that inserts tasks, and its only parameter. */
@@ -65,11 +94,13 @@ export class Outbox {
     checkUnused(unused, "outbox.statement(tasks, options)", PER_TASK, console);
     const encoding = { ...this.#policy, codec: emptyKeyring(), middleware: this.config.middleware ?? [] };
     const encoded = await Promise.all([tasks].flat().map((t) => encodeTask(encoding, t)));
+    for (const task of encoded) validateNewTask(task);
     // In base64, because jsonb reorders keys, rewrites numbers and rejects \u0000.
     const rows = encoded.map(({ payload, ...task }) => ({ ...task, payload_base64: payload }));
-    return {
-      text: `INSERT INTO ${this.#table} (task) SELECT jsonb_array_elements($1::text::jsonb)`,
-      values: [JSON.stringify(rows)],
-    };
+    return { text: this.#insert("$1::text"), values: [JSON.stringify(rows)] };
+  }
+
+  #insert(list: string): string {
+    return `INSERT INTO ${this.#table} (task) SELECT jsonb_array_elements(${list}::jsonb)`;
   }
 }

@@ -1,47 +1,17 @@
 // The outbox, on a real PostgreSQL server and with the real relay.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { it, type TestContext } from "node:test";
-import { Outbox, task } from "@rowlock/sdk";
+import { readFileSync } from "node:fs";
+import { afterEach, beforeEach, it } from "node:test";
+import { type NewTask, Outbox, RowlockError, task } from "@rowlock/sdk";
+import { useServer } from "@rowlock/sdk/testing";
 import pg from "pg";
-import { until } from "./programs.js";
-import { binary, Server } from "./server.js";
+import { startPostgres } from "./postgres.js";
+import { binary } from "./server.js";
 
-/** Starts a server that listens only on a socket in the returned directory. As root it runs as nobody, which PostgreSQL requires. */
-function startPostgres(t: TestContext): string {
-  const debian = "/usr/lib/postgresql";
-  const bin = existsSync(debian)
-    ? join(debian, readdirSync(debian).find((v) => existsSync(join(debian, v, "bin/initdb"))) ?? "", "bin")
-    : "";
-  const dir = mkdtempSync(join(tmpdir(), "rowlock-pg-"));
-  const user = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined;
-  if (user) chownSync(dir, user.uid, user.gid);
-  const run = (name: string, ...args: string[]) =>
-    execFileSync(join(bin, name), ["-D", join(dir, "data"), ...args], { cwd: dir, ...user });
-  run("initdb", "-U", "app", "-A", "trust", "--no-sync", "-E", "UTF8", "--locale", "C");
-  run(
-    "pg_ctl",
-    "-w",
-    "-l",
-    join(dir, "log"),
-    "-o",
-    `-c listen_addresses='' -c unix_socket_directories=${dir} -c fsync=off`,
-    "start",
-  );
-  t.after(() => {
-    run("pg_ctl", "-w", "-m", "immediate", "stop");
-    rmSync(dir, { recursive: true });
-  });
-  return dir;
-}
+process.env.ROWLOCK_BINARY = binary;
+const server = useServer({ beforeEach, afterEach });
 
 it("enqueues the tasks of committed transactions, with their values and options", { timeout: 120_000 }, async (t) => {
-  const server = await Server.start();
-  t.after(() => server.stop());
   const host = startPostgres(t);
   const db = new pg.Client({ host, user: "app", database: "postgres" }).on("error", () => {});
   await db.connect();
@@ -69,21 +39,65 @@ it("enqueues the tasks of committed transactions, with their values and options"
     receipt.of(undefined, { runAt: new Date(), fairKey: "acme", ordered: "o" }),
   ]);
   await assert.rejects(outbox.enqueue(db, receipt.of(new Map())), /instance of Map/);
+  await outbox.enqueue(
+    { execute: (text) => db.query(text) },
+    receipt.of("without parameters", { labels: { a: "'$1 é" } }),
+  );
   await db.query("COMMIT");
 
   const dsn = `host=${host} user=app dbname=postgres`;
-  const relay = spawn(binary, ["outbox", "--dsn", dsn, "--table", "public.Shop Outbox", "--addr", server.grpcAddr], {
-    stdio: "ignore",
+  assert.deepEqual(await server.deliverOutbox(dsn, { table: "public.Shop Outbox" }), { enqueued: 3, rejected: 0 });
+  await assert.rejects(server.deliverOutbox(dsn), /has no table rowlock_outbox/);
+  await db.end();
+  await server.client.work(receipt, { concurrency: 1, untilEmpty: true, stopOn: [] });
+  assert.deepEqual(new Set(received), new Set([payload, undefined, "without parameters"]));
+});
+
+/** Returns the task of an element of sdk/conformance/new-tasks.json. */
+// biome-ignore lint/suspicious/noExplicitAny: the table has invalid options on purpose
+function exampleTask({ name, valid, kind = "", payload_bytes = 0, ...given }: any): NewTask {
+  const { labels_count, require_count, parents_count, debounce_limit, ...rest } = given;
+  const numbers = (count: number) => Array.from({ length: count }, (_, i) => String(1_000_000 + i).padStart(13, "0"));
+  const labels = (count: number) => Object.fromEntries(numbers(count).map((key) => [key, ""]));
+  const converted = JSON.parse(JSON.stringify(rest), (key, value) => {
+    if (key === "run_at") return new Date(value);
+    const isDuration = /^(delay|timeout|ttl|unique_for|initial|maximum|\d+)$/.test(key) && typeof value === "number";
+    return isDuration ? value * 1000 : value;
   });
-  const exit = once(relay, "exit");
-  t.after(() => relay.kill("SIGKILL"));
-  await until(async () => {
-    const { rows } = await db.query('SELECT error FROM "Shop Outbox"');
-    assert.deepEqual([relay.exitCode, rows.filter((row) => row.error)], [null, []]);
-    return rows.length === 0;
-  });
-  relay.kill();
-  await Promise.all([exit, db.end()]);
-  await server.client().work(receipt, { concurrency: 1, untilEmpty: true, stopOn: [] });
-  assert.deepEqual(received, [payload, undefined]);
+  if (converted.unique_mode === "debounce") {
+    converted.debounce = {
+      key: converted.unique,
+      delay: converted.delay,
+      limit: debounce_limit && debounce_limit * 1000,
+    };
+    for (const field of ["unique", "unique_mode", "delay"]) delete converted[field];
+  }
+  if (labels_count) converted.labels = labels(labels_count);
+  if (require_count) converted.require = labels(require_count);
+  if (parents_count) converted.depends_on = numbers(parents_count);
+  const camel = (key: string) => key.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+  const options = Object.fromEntries(Object.entries(converted).map(([key, value]) => [camel(key), value]));
+  return task<unknown>(kind).of(payload_bytes ? "x".repeat(payload_bytes - 2) : undefined, options);
+}
+
+it("refuses exactly the tasks that a server refuses as invalid", async () => {
+  const table = readFileSync("../conformance/new-tasks.json", "utf8");
+  const examples = JSON.parse(table.replace(/"(.)\*(\d+)"/g, (_, text, times) => `"${text.repeat(Number(times))}"`));
+  // JavaScript can also pass values of the wrong type.
+  for (const options of [{ priority: "5" }, { unique: "case", unique_mode: "RETURN" }, { fair_key: null }])
+    examples.push({ name: JSON.stringify(options), valid: true, ...options });
+  for (const options of [{ unique: 7 }, { fair_key: 0 }, { priority: 1.5 }, { priority: false }, { labels: { a: 1 } }])
+    examples.push({ name: JSON.stringify(options), valid: false, ...options });
+  const isValid = (call: Promise<unknown>) =>
+    call.then(
+      () => true,
+      (e) => (e instanceof RowlockError ? e.code !== "invalid" : Promise.reject(e)),
+    );
+  const wrong: unknown[] = [];
+  for (const example of examples) {
+    const direct = await isValid(server.client.enqueue(exampleTask(example)));
+    const inOutbox = await isValid(new Outbox().statement(exampleTask(example)));
+    if (direct !== example.valid || inOutbox !== example.valid) wrong.push({ name: example.name, direct, inOutbox });
+  }
+  assert.deepEqual(wrong, []);
 });

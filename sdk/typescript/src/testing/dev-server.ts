@@ -32,7 +32,7 @@ export interface DevServer {
 }
 
 /** Returns ROWLOCK_BINARY, or else the binary of the package `@rowlock/server`, or else the one on the PATH. */
-function findBinary(): string {
+export function findBinary(): string {
   if (process.platform === "win32") throw new Error("the Rowlock server does not run on Windows: run the tests in WSL");
   const { ROWLOCK_BINARY: named, PATH = "" } = process.env;
   if (named) return named;

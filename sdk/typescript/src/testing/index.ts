@@ -25,7 +25,7 @@ import { aroundMatchers, hasMatcher, matches } from "./matching.js";
 import { Memory, type RunSettings } from "./memory.js";
 import type { Stored } from "./records.js";
 
-export { type TestServer, type TestServerConfig, useServer } from "./server.js";
+export { type Delivered, type TestServer, type TestServerConfig, useServer } from "./server.js";
 
 const MAX_RESUMES = 10_000;
 

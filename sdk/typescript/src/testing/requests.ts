@@ -1,7 +1,7 @@
 // What the test client accepts. A field that is not listed here is refused, so that a new option is never ignored silently.
 
-import { errorOf, RowlockError } from "../errors.js";
-import type { ApiNewTask } from "./records.js";
+import { RowlockError } from "../errors.js";
+import { enforce, validate } from "../validation.js";
 
 /**
  * The fields of the messages inside requests. The test client acts as one worker that has every label and never dies, so
@@ -49,61 +49,6 @@ export function checkFields(message: object, accepted: string, route: string): v
     const nested = NESTED[name];
     if (nested) for (const one of [value].flat()) checkFields(one, nested, route);
   }
-}
-
-/** A condition under which the servers refuse a request, and their message. */
-export type Rule = [isBroken: unknown, message: string];
-
-export function enforce(rules: Rule[]): void {
-  for (const [isBroken, message] of rules) if (isBroken) throw errorOf({ code: 3, message, reason: "invalid" });
-}
-
-export function nameRule(what: "queue" | "schedule", name: string): Rule {
-  const rule = "1 to 128 letters, digits, dots, underscores and hyphens, starting with a letter or digit";
-  return [!/^[A-Za-z0-9][\w.-]{0,127}$/.test(name), `${JSON.stringify(name)} is not a valid ${what} name: ${rule}`];
-}
-
-/** The limits in docs/limits.md. Those of texts are in bytes. */
-const LIMITS = {
-  payload: 1 << 20,
-  kind: 128,
-  unique_key: 256,
-  fair_key: 128,
-  singleton_key: 256,
-  sticky_key: 256,
-  max_attempts: 10_000,
-  max_worker_deaths: 100,
-};
-
-function limitRules(t: ApiNewTask): Rule[] {
-  return Object.entries(LIMITS).map(([field, limit]) => {
-    const value: string | number = Reflect.get(t, field) ?? 0;
-    const encoding = field === "payload" ? "base64" : "utf8";
-    const [size, unit] = typeof value === "string" ? [Buffer.byteLength(value, encoding), " bytes"] : [value, ""];
-    return [size > limit, `${field} must be at most ${limit}${unit}, not ${size}`];
-  });
-}
-
-/** Throws if the servers would refuse a task's options. */
-export function validate(t: ApiNewTask): void {
-  const { priority = 5, delay_seconds: delay = 0, debounce_max_seconds: limit = 0 } = t;
-  const debounced = t.unique_mode === "debounce";
-  enforce([
-    nameRule("queue", t.queue),
-    ...limitRules(t),
-    [!Number.isInteger(priority) || priority < 0 || priority > 9, `priority must be 0 to 9, not ${priority}`],
-    [delay && t.run_at, "delay_seconds and run_at are mutually exclusive"],
-    [debounced && !delay, "delay_seconds is required with unique_mode debounce"],
-    [debounced && t.unique_window_seconds, "unique_window_seconds cannot be combined with unique_mode debounce"],
-    [limit && !debounced, "debounce_max_seconds requires unique_mode debounce"],
-    [limit && limit < delay, "debounce_max_seconds must not be below delay_seconds"],
-    [
-      !t.unique_key && (t.unique_mode || t.unique_window_seconds),
-      "unique_key is required with unique_mode or unique_window_seconds",
-    ],
-    [t.ordered && !t.singleton_key, "singleton_key is required with ordered"],
-    [t.ordered && t.sticky_key, "ordered cannot be combined with sticky_key"],
-  ]);
 }
 
 /** Throws if the servers would refuse a queue's name, defaults or limits. */

@@ -1,7 +1,7 @@
 // The test client's rules for schedules. It does not parse their expressions, because it fires them only when they are triggered.
 
+import { enforce, nameRule, validate } from "../validation.js";
 import type { ApiNewTask } from "./records.js";
-import { enforce, nameRule, validate } from "./requests.js";
 
 /** The fields of a schedule that are interpreted, in the API's form. */
 export interface ApiSchedule {

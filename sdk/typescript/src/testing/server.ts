@@ -1,9 +1,11 @@
 // A real server for each test, with the application's own client and worker.
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
 import { Client } from "../client.js";
 import { type Caller, Link } from "../link.js";
 import { optionCheck } from "../unknown-options.js";
 import type { Worker } from "../worker/worker.js";
-import { startDevServer } from "./dev-server.js";
+import { findBinary, startDevServer } from "./dev-server.js";
 
 /** The options of `useServer`. */
 export interface TestServerConfig {
@@ -23,6 +25,17 @@ export interface TestServer {
   readonly client: Client;
   /** The address of the HTTP API and the dashboard. */
   readonly url: string;
+  /**
+   * Relays the committed rows of an outbox table to this server. `dsn` is a PostgreSQL URL, or a string of `key=value` pairs. A rejected
+   * row stays in the table with its error.
+   */
+  deliverOutbox(dsn: string, options?: { table?: string | undefined }): Promise<Delivered>;
+}
+
+/** The numbers of outbox rows that were relayed. */
+export interface Delivered {
+  enqueued: number;
+  rejected: number;
 }
 
 type Undo = () => unknown;
@@ -81,6 +94,7 @@ export function useServer(config: TestServerConfig): TestServer {
     get url() {
       return server().url;
     },
+    deliverOutbox: (dsn, options) => server().deliverOutbox(dsn, options),
   };
 }
 
@@ -108,7 +122,17 @@ async function start(config: TestServerConfig, undo: Undo[]): Promise<TestServer
       if (failure) throw failure;
     });
   }
-  return { client, url };
+  return { client, url, deliverOutbox: (dsn, options) => relay(api, dsn, options?.table ?? "rowlock_outbox") };
+}
+
+async function relay(address: string, dsn: string, table: string): Promise<Delivered> {
+  const plain = dsn.replace(/(?<=[?&])schema=[^&]*&?/, ""); // only Prisma knows this parameter
+  const flags = ["--once", "-o", "json", "--addr", address, "--table", table, "--dsn", plain];
+  const { stdout } = await promisify(execFile)(findBinary(), ["outbox", ...flags]).catch((e) => {
+    throw new Error(`cannot deliver the outbox: ${e.stderr || e.code}`); // its message would show the password
+  });
+  const { enqueued, refused } = JSON.parse(stdout);
+  return { enqueued, rejected: refused };
 }
 
 /** Reverses all steps, last first, even if one fails. */

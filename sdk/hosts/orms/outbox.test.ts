@@ -1,0 +1,68 @@
+// The outbox in the transactions of Drizzle and Prisma, on a real PostgreSQL server. Compiling this file checks that their types fit.
+import assert from "node:assert/strict";
+import { afterEach, beforeEach, it } from "node:test";
+import { PrismaPg } from "@prisma/adapter-pg";
+import { Outbox, task } from "@rowlock/sdk";
+import { useServer } from "@rowlock/sdk/testing";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { integer, pgTable } from "drizzle-orm/pg-core";
+import pg from "pg";
+import { PrismaClient } from "./generated/client.js";
+import { startPostgres } from "./postgres.js";
+
+const server = useServer({ beforeEach, afterEach });
+const outbox = new Outbox();
+const note = "it's $1 ? \\ \0 é";
+
+/** Inserts an order and calls `then` in the same transaction. */
+type Place = (id: number, then: (tx: Parameters<Outbox["enqueue"]>[0]) => Promise<void>) => Promise<unknown>;
+
+const libraries: Record<string, (pool: pg.Pool) => Place> = {
+  Drizzle(pool) {
+    const orders = pgTable("orders", { id: integer() });
+    const db = drizzle(pool, { schema: { orders } });
+    return (id, then) =>
+      db.transaction(async (tx) => {
+        await tx.insert(orders).values({ id });
+        await then(tx);
+      });
+  },
+  Prisma(pool) {
+    const prisma = new PrismaClient({ adapter: new PrismaPg(pool) });
+    return (id, then) =>
+      prisma.$transaction(
+        async (tx) => {
+          await tx.order.create({ data: { id } });
+          await then(tx);
+        },
+        { maxWait: 60_000, timeout: 60_000 },
+      );
+  },
+};
+
+for (const [name, connect] of Object.entries(libraries)) {
+  it(`commits and rolls back a task with a transaction of ${name}`, async (t) => {
+    const host = startPostgres(t);
+    const pool = new pg.Pool({ host, user: "app", database: "postgres" }).on("error", () => {});
+    await pool.query(`CREATE TABLE orders (id integer PRIMARY KEY); ${outbox.schema}`);
+    const received: unknown[] = [];
+    const receipt = task("receipt", (payload: unknown) => void received.push(payload));
+    const place = connect(pool);
+
+    await place(1, (tx) => outbox.enqueue(tx, receipt.of({ order: 1, note }, { ordered: "it's $1 ? é" })));
+    const rolledBack = place(2, async (tx) => {
+      await outbox.enqueue(tx, receipt.of({ order: 2 }));
+      throw new Error("out of stock");
+    });
+    await assert.rejects(rolledBack, /out of stock/);
+    const invalid = place(3, (tx) => outbox.enqueue(tx, receipt.of({ order: 3 }, { priority: 10 })));
+    await assert.rejects(invalid, /priority/);
+
+    assert.deepEqual((await pool.query("SELECT id FROM orders")).rows, [{ id: 1 }]);
+    const delivered = await server.deliverOutbox(`postgresql://app@/postgres?schema=public&host=${host}`);
+    assert.deepEqual(delivered, { enqueued: 1, rejected: 0 });
+    await server.client.work(receipt, { untilEmpty: true, stopOn: [] });
+    assert.deepEqual(received, [{ order: 1, note }]);
+    await pool.end();
+  });
+}
