@@ -25,8 +25,8 @@ func Command(p *cli.Program) *cobra.Command {
 		Long: `Relay tasks from a PostgreSQL outbox table.
 
 Applications insert tasks in the same transaction as their own data. The relay enqueues each row exactly once
-and deletes it. Several relays can share a table; if one stalls for --db-timeout, the others take over its
-rows. The schema is:
+and deletes it. Rows that share a singleton or unique key are sent in order. Several relays can share a table;
+if one stalls for --db-timeout, the others take over its rows. The schema is:
 
   ` + strings.ReplaceAll(library.Default.Schema(), "\n", "\n  ") + `
 
@@ -34,9 +34,9 @@ Tasks use the file fields listed in 'rowlock enqueue --help'. Go programs can us
 
   INSERT INTO rowlock_outbox (task) VALUES ('{"queue": "mail", "kind": "welcome", "payload": {"to": "ada@example.com"}}');
 
-A rejected row (invalid task, permission denied or full queue) stays in the table with its error and does not
-block other rows. It is retried at retry_at, with backoff from 10 seconds to 1 hour. Set its error to NULL to
-retry immediately.
+A rejected row (invalid task, permission denied or full queue) stays in the table with its error and is retried
+at retry_at, with backoff from 10 seconds to 1 hour. Set its error to NULL to retry immediately. If the reason
+is temporary, such as a full queue, later rows with the same key wait for it.
 
 Two kinds of rows are retried only when you clear the error: rows with a unique key conflict, and rows that
 were in flight when all relays stopped for a day or a million other requests. For the latter, first check
