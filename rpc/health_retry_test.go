@@ -20,6 +20,7 @@ func TestFirstFailedAttemptHasAMinute(t *testing.T) {
 		"busy workers":         {backoff: 20, script: "start fail 5m + start 35s + 10s -"},
 		"a long backoff":       {backoff: 70, script: "start fail 65s - 1m - start -"},
 		"a 429":                {backoff: 1, script: "start fail 2s start snooze 90s + 1m + start 55s + 10s -"},
+		"a hold":               {backoff: 1, script: "start fail 2s start hold 90s + 1m + start 55s + 10s -"},
 		"a second failure":     {backoff: 1, script: "start fail 5m start + fail - 5m -"},
 		"no worker":            {backoff: 1, script: "start fail disconnect 50s + 20s -"},
 		"a deadline":           {backoff: 1, deadline: 200, script: "start fail 190s + 20s -"},
@@ -43,8 +44,12 @@ func TestFirstFailedAttemptHasAMinute(t *testing.T) {
 						}
 					case action == "fail":
 						m.failWith(j.lease, "connection reset")
-					case action == "snooze":
-						m.must(m.workers.Snooze(m.ctx(), &pb.SnoozeRequest{TaskId: j.lease.GetId(), Token: j.lease.GetToken(), DelaySeconds: 120}))
+					case action == "snooze" || action == "hold":
+						snooze := &pb.SnoozeRequest{TaskId: j.lease.GetId(), Token: j.lease.GetToken(), DelaySeconds: 120}
+						if action == "hold" {
+							snooze.HoldKey = &pb.KeyHold{}
+						}
+						m.must(m.workers.Snooze(m.ctx(), snooze))
 					default:
 						j.do(action)
 					}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
@@ -95,6 +96,31 @@ func TestHoldsNameTheirAuthor(t *testing.T) {
 			return r.GetAction() == "hold tasks" && r.GetTarget() == "mail.out, fair key acme" && r.GetReason() == "outage"
 		}) {
 			t.Errorf("the queue's team sees %v, want the hold with its key and reason", page.GetRecords())
+		}
+	})
+}
+
+func TestSchedulePauseAndAcknowledgementNameTheCaller(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := start(t)
+		ann := c.grant("ann", "operator:mail.*")
+		c.do(c.root, "PutSchedule", `{"name":"s", "spec":{"expression":"0 0 29 2 *"}, "task":{"queue":"mail.out"}}`)
+		c.do(c.root, "TriggerSchedule", `{"name":"s"}`)
+		time.Sleep(2 * time.Minute) // no worker is connected
+		health := func(path ...any) string {
+			return c.do(ann, "GetSchedule", `{"name":"s"}`).at(append([]any{"schedule", "health"}, path...)...)
+		}
+		c.do(ann, "AcknowledgeSchedule", `{"name":"s", "reason":"known", "seen_at":%q}`, health("latest_problem_at"))
+		if got, want := health("reason"), "It was acknowledged by ann (known)."; !strings.HasSuffix(got, want) {
+			t.Errorf("got the reason %q, want it to end with %q", got, want)
+		}
+		c.do(ann, "PauseSchedule", `{"name":"s", "reason":"moving"}`)
+		if got, want := health("reason"), "The schedule is paused by ann (moving)."; got != want {
+			t.Errorf("got the reason %q, want %q", got, want)
+		}
+		want := []string{"bootstrap: put schedule", "bootstrap: trigger schedule", "ann: acknowledge schedule", "ann: pause schedule"}
+		if got := c.audit(ann); !slices.Equal(got, want) {
+			t.Errorf("got the audit records %q, want %q", got, want)
 		}
 	})
 }

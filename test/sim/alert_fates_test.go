@@ -80,6 +80,18 @@ var fates = []fate{
 			return failsFor(25*time.Second)(ctx, task)
 		})
 	}},
+	{name: "late-step-failure", every: daily, play: func(j *job) {
+		var failed atomic.Bool
+		j.handle(func(ctx context.Context, task *worker.RawTask) error {
+			_, err := steps.Run(ctx, "charge", func(ctx context.Context) (bool, error) {
+				if failed.Swap(true) {
+					return true, takes(20*time.Second)(ctx, task)
+				}
+				return false, errors.Join(takes(90*time.Second)(ctx, task), errors.New("declined"))
+			})
+			return err
+		}, 3*time.Minute)
+	}},
 	{name: "own-snooze", every: daily, play: func(j *job) {
 		j.once(func(context.Context, *worker.RawTask) error { return worker.Snooze(3 * time.Minute) })
 	}},
