@@ -172,13 +172,14 @@ func (o *queueSample) merge(q *queueSample) {
 		o.Live[state] += n
 	}
 	o.Bytes += q.Bytes
+	o.Held += q.Held
 	for verdict, n := range q.verdicts {
 		o.verdicts[verdict] += n
 	}
 	if q.dueSince != 0 && (o.dueSince == 0 || q.dueSince < o.dueSince) {
 		o.dueSince = q.dueSince
 	}
-	if q.Live[task.Pending] == 0 {
+	if q.Live[task.Pending] == q.Held {
 		return
 	}
 	if q.OldestAt != 0 && (o.OldestAt == 0 || q.OldestAt < o.OldestAt) { // 0 if all its pending tasks are held
@@ -203,8 +204,8 @@ func newQueueDescs() queueDescs {
 		return prometheus.NewDesc(name, help, append([]string{"queue"}, labels...), nil)
 	}
 	return queueDescs{
-		size:  desc("task_queue_size", "Pending tasks. Leader only."),
-		tasks: desc("rowlock_queue_tasks", "Live tasks by state. Leader only.", "state"),
+		size:  desc("task_queue_size", "Pending tasks that are not held. Leader only."),
+		tasks: desc("rowlock_queue_tasks", "Live tasks by state. Held tasks count as `held` instead of `pending`. Leader only.", "state"),
 		bytes: desc("rowlock_queue_live_bytes", "Payload bytes of live tasks, excluding dead letters. "+
 			"They count toward `max_bytes`. Leader only."),
 		oldest: desc("rowlock_queue_oldest_pending_seconds", "Time since the oldest pending task was enqueued, "+
@@ -239,7 +240,12 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now ti
 		ch <- prometheus.MustNewConstMetric(desc, kind, value, append([]string{q.Name}, labels...)...)
 	}
 	age := func(since task.Time) float64 { return seconds(max(now.UnixMicro()-cmp.Or(since, now.UnixMicro()), 0)) }
-	show(d.size, prometheus.GaugeValue, float64(q.Live[task.Pending]))
+	live := q.Live
+	if q.Held > 0 { // autoscalers take the pending tasks as demand
+		live[task.Pending] -= q.Held
+		show(d.tasks, prometheus.GaugeValue, float64(q.Held), "held")
+	}
+	show(d.size, prometheus.GaugeValue, float64(live[task.Pending]))
 	show(d.bytes, prometheus.GaugeValue, float64(q.Bytes))
 	show(d.oldest, prometheus.GaugeValue, age(q.OldestAt))
 	show(d.due, prometheus.GaugeValue, age(q.dueSince))
@@ -250,7 +256,7 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now ti
 		show(d.workers, prometheus.GaugeValue, float64(q.workers))
 	}
 	for _, st := range gaugeStates {
-		show(d.tasks, prometheus.GaugeValue, float64(q.Live[st]), st.String())
+		show(d.tasks, prometheus.GaugeValue, float64(live[st]), st.String())
 	}
 	show(d.enqueued, prometheus.CounterValue, float64(q.Enqueued))
 	show(d.completed, prometheus.CounterValue, float64(q.Completed))

@@ -60,6 +60,11 @@ func TestHeldTasksWaitUntilTheHoldEnds(t *testing.T) {
 			if q := q.GetQueue(); q.GetHeld() != 1 || q.GetOldestPendingAt() != nil || q.GetHealth().GetUnhealthy() {
 				t.Errorf("%s: got %v, want a healthy queue with one held task and no oldest task", target, q)
 			}
+			all := series(t, m.registry)
+			got := []float64{all["task_queue_size q"], all["rowlock_queue_tasks q pending"], all["rowlock_queue_tasks q held"]}
+			if want := []float64{0, 0, 1}; !slices.Equal(got, want) {
+				t.Errorf("%s: size, pending and held in the metrics: got %v, want %v", target, got, want)
+			}
 			w.until(func() bool { return len(w.tasks) == 1 })
 			if waited := time.Since(began); waited < 3*time.Second || waited > 3500*time.Millisecond || w.tasks[0].GetAttempt() != 1 {
 				t.Errorf("%s: attempt %d started after %v, want the first after 3s", target, w.tasks[0].GetAttempt(), waited)

@@ -176,6 +176,7 @@ type QueueMeter struct {
 	Number   uint32 // never reused
 	Name     string
 	Live     [stateCount]uint64 // by State
+	Held     uint64             // as in Queue
 	Bytes    uint64             // as in Queue
 	OldestAt Time               // as in Queue
 	Recent   uint64             // tasks in its history, a measure of recent activity
@@ -218,7 +219,7 @@ func (m *Machine) MeterQueues(to []QueueMeter, from uint32, limit int) ([]QueueM
 		to = append(to, QueueMeter{
 			Number: n, Name: q.name, Live: q.live, Bytes: q.bytes, OldestAt: m.oldest(q), Recent: q.history.next - q.history.first,
 			QueueTotals:  QueueTotals{Enqueued: q.enqueued, Completed: q.completed, Failures: q.failures},
-			HasUnreached: len(q.unreached.since) > 0,
+			HasUnreached: len(q.unreached.since) > 0, Held: q.heldCount(),
 		})
 		if t := q.timings; t != nil {
 			last := &to[len(to)-1]
