@@ -22,6 +22,9 @@ type KeyLimits struct {
 func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimits) error {
 	req := &rowlockv1.SetKeyLimitsRequest{Name: queue, RequestId: requestID(ctx)}
 	for _, k := range keys {
+		if k.MaxRunning < 0 { // the conversion would make it the largest limit
+			return refuse("MaxRunning of the fair key %q must not be negative", k.FairKey)
+		}
 		req.Keys = append(req.Keys, &rowlockv1.KeyLimits{FairKey: k.FairKey, MaxRunning: new(bounded(k.MaxRunning)), Rate: convert[rowlockv1.Rate](&k.Rate)})
 	}
 	if err := q.client.RequireFeatureLevel(ctx, levelHolds, "a limit for one fair key"); err != nil {

@@ -31,3 +31,9 @@ func TestHoldWithoutADurationIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestNegativeKeyLimitIsRefused(t *testing.T) {
+	if err := (Queues{}).SetKeyLimits(t.Context(), "q", KeyLimits{FairKey: "acme", MaxRunning: -1}); !errors.Is(err, ErrInvalid) {
+		t.Errorf("got %v, want ErrInvalid", err)
+	}
+}
