@@ -28,6 +28,8 @@ class Api(Protocol):
 
     def pages(self, path: str, name: str, query: Query | None = None) -> Iterator[Message]: ...
 
+    async def _arun(self, plan: _plan.Plan[_plan.T]) -> _plan.T: ...
+
     def _enqueue_prepared(self, prepared: Sequence[tuple[NewTask, Message]], request_id: str | None) -> _plan.Plan[Any]: ...
 
 
@@ -51,6 +53,12 @@ class Resource:
 
     def _path(self, name: str) -> str:
         return f"/v1/{self._collection}/{quote(name, safe='')}"
+
+    def _run(self, plan: _plan.Plan[_plan.T]) -> _plan.T:
+        return _plan.run(self._client._caller, plan)  # noqa: SLF001
+
+    async def _arun(self, plan: _plan.Plan[_plan.T]) -> _plan.T:
+        return await self._client._arun(plan)  # noqa: SLF001
 
     def _get(self, name: str, query: Query | None = None) -> Any:
         return self._client.call("GET", self._path(name), query=query)

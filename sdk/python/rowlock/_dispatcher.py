@@ -302,6 +302,17 @@ class Dispatcher:
         self.detach(lease)
         self._finished += 1
         self._send(lease, outcome)
+        if "hold_key" in outcome:
+            self._release_key(lease.key)
+
+    def _release_key(self, key: tuple[str, str]) -> None:
+        """Release the prefetched tasks of a key that is now held. The servers do not revoke their leases."""
+        queued, self._queued = self._queued, deque()
+        for lease in queued:
+            if lease.key == key:
+                self._finish(lease, released=True)
+            else:
+                self._queued.append(lease)
 
     def on_interrupted(self, lease: Lease) -> None:
         """Give a stuck handler that has got an exception time to clean up."""

@@ -116,6 +116,7 @@ class Exchange:
                 verb, body = "fail", {"failure": o["failed"]}
             elif "snoozed_seconds" in o:
                 verb, body = "snooze", {"delay_seconds": o["snoozed_seconds"]}
+                body |= {"hold_key": o["hold_key"]} if "hold_key" in o else {}
             elif "suspended" in o:
                 verb, body = "suspend", {"suspension": o["suspended"]}
             else:

@@ -9,7 +9,7 @@ import re
 import time
 from base64 import b64decode, b64encode
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from functools import partial
@@ -21,6 +21,7 @@ from rowlock import errors, records, tasks
 from rowlock._attempt import Attempt
 from rowlock._control import control
 from rowlock._http import Line, Query
+from rowlock._memory_holds import Holds
 from rowlock._memory_requests import SCHEDULE, check_fields, check_states, unsupported, validate_schedule, zones
 from rowlock._memory_steps import Journals
 from rowlock._plan import T
@@ -132,6 +133,7 @@ class Cluster:
         self._now = datetime.now(timezone.utc)
         self._handlers: dict[str, Task[..., Any, Any]] = {}
         self._journals = Journals(self._now, self._spawn, self._cancel_child)
+        self._holds = Holds(self._journals.clock)
         self._result_room = _REQUEST_RESULTS
         self._store = Store(self.client, step_as_run, clock=lambda: self._journals.clock.stamp()[:-1])
         self._finished = self._skips = 0
@@ -173,14 +175,16 @@ class Cluster:
         ran = False
         for t in _in_dispatch_order([t for t in among if t.state == "pending"]):
             self._expire()
-            if t.state == "pending" and self._first_of_key(t) is t:
+            if t.state == "pending" and not self._holds.end_for(t.message) and self._first_of_key(t) is t:
                 self._run(t)
                 self._finished += t.state in ENDED
                 ran = True
         if ran or not delayed:
             return ran
         waiting = [t for t in among if t.state == "scheduled" or t.reason in SUSPENDED]
-        deadline = min((self._journals.deadline(t.id) if t.reason in SUSPENDED else t.due for t in waiting), default=math.inf)
+        deadlines = [self._journals.deadline(t.id) if t.reason in SUSPENDED else t.due for t in waiting]
+        deadlines += filter(None, (self._holds.end_for(t.message) for t in among if t.state == "pending"))
+        deadline = min(deadlines, default=math.inf)
         if deadline == math.inf:
             return False
         self._skips += 1
@@ -271,6 +275,9 @@ class Cluster:
             self._complete(t, end.result)
         elif j.cancel_requested and end.state != "released" and (aware or exhausted) and not self._has_recorded(t):
             self._end(t, "cancelled", t.more.pop("cancel_reason"))
+        elif end.hold_key and end.delay > 0:
+            self._holds.hold_key_of(t.id, t.message, end.delay, end.hold_reason)
+            t.state, t.attempt = "pending", t.attempt - 1
         elif end.state in ("snoozed", "released"):
             t.state, t.attempt = "scheduled" if end.state == "snoozed" else "pending", t.attempt - 1
             t.due = self._journals.clock.now + end.delay
@@ -414,14 +421,17 @@ class Cluster:
         self._tasks[t.id] = t
         self._take_key(t)
         self._join(t, message)
-        t.due = self._journals.clock.now + message.get("delay_seconds", 0.0)
-        if "run_at" in message and (at := datetime.fromisoformat(message["run_at"])) > datetime.now(timezone.utc):
-            t.due = (at - self._now).total_seconds()
+        t.due = self._due(message)
         if ttl := message.get("ttl_seconds"):
             t.expires = t.enqueued + max(t.due - self._journals.clock.now, 0.0) + ttl
             self._next_expiry = min(self._next_expiry, t.expires)
         self._unblock(t)
         return t
+
+    def _due(self, message: dict[str, Any]) -> float:
+        if "run_at" in message and (at := datetime.fromisoformat(message["run_at"])) > datetime.now(timezone.utc):
+            return (at - self._now).total_seconds()
+        return self._journals.clock.now + float(message.get("delay_seconds", 0.0))
 
     def _join(self, t: Stored, message: dict[str, Any]) -> None:
         if (batch := self._batches.get(message.get("batch_id", ""))) and t.state not in ENDED:
@@ -496,6 +506,21 @@ class Cluster:
     def _get(self, ident: str, query: Query) -> Any:
         return {"task": self._find(ident).observe()}
 
+    def _key_holder(self, request: Mapping[str, Any]) -> Stored:
+        """Return the task that a request names by its unique key."""
+        queue, key = request["queue"], request["unique_key"]
+        last = self._holders.get((queue, key))
+        kept = last and last.state == "dead_letter" and self._journals.of(last.id).last
+        if not last or last.id not in self._tasks or not (kept or self._holder(dict(request))):
+            raise errors.NotFoundError(
+                f"no task in queue {queue} has the unique key {key!r}", status="NOT_FOUND", reason="not_found"
+            )
+        return last
+
+    def _get_by_key(self, query: Query) -> Any:
+        t = self._key_holder(query)
+        return {"task": t.view() | {"payload": "", "result": ""} if query.get("omit_payload") else t.observe()}
+
     def _wait(self, ident: str, query: Query) -> Any:
         self._skips = 0
         self._finish(t := self._find(ident))
@@ -506,6 +531,8 @@ class Cluster:
         while t.state not in ENDED:
             if t.reason in SUSPENDED:
                 if not self._progress(self._family(t), delayed=True):
+                    for member in self._family(t):
+                        self._check_not_held(member)
                     raise RuntimeError(f"task {t.id} is {t.reason} without a timeout: send the signal first, with client.signal")
             elif t.state == "blocked":
                 for d in t.message["dependencies"]:
@@ -514,9 +541,16 @@ class Cluster:
                 raise RuntimeError(f"task {t.id} waits for itself")
             elif (first := self._first_of_key(t)) is not t:
                 self._finish(first)
+            elif end := self._holds.end_for(t.message):
+                self._check_not_held(t)
+                self._set_clock(end)
             else:
                 self._run(t)
             self._expire()
+
+    def _check_not_held(self, t: Stored) -> None:
+        if t.state not in ENDED and self._holds.end_for(t.message) == math.inf:
+            raise RuntimeError(f"task {t.id} is held without a duration: end the hold first, with client.queues.lift")
 
     def _list(self, query: Query) -> Any:
         states: Any = query.get("states") or ["scheduled", "blocked", "pending", "running", "dead_letter"]
@@ -531,7 +565,7 @@ class Cluster:
 
     def _change(self, verb: str, body: Any) -> Any:
         results: list[dict[str, Any]] = []
-        for ident in body["ids"]:
+        for ident in [self._key_holder(body).id] if "unique_key" in body else body["ids"]:
             t = self._find(ident)
             ended = t.state in ("completed", "cancelled")
             if verb == "cancel" and not ended:
@@ -554,6 +588,23 @@ class Cluster:
                 continue
             results.append({"id": ident})
         return {"results": results}
+
+    def _reschedule(self, ident: str = "", *, body: Any) -> Any:
+        t = self._find(ident) if ident else self._key_holder(body)
+        if t.reason in SUSPENDED:
+            raise unsupported("rescheduling a suspended task")
+        if t.state not in ("scheduled", "pending"):
+            raise errors.from_status({"code": 9, "reason": "wrong_state", "message": f"task {t.id} is {t.state}"})
+        if body.get("delay_seconds") and "run_at" in body:
+            raise errors.from_status({"code": 3, "reason": "invalid", "message": "delay_seconds and run_at are mutually exclusive"})
+        before = max(t.due, self._journals.clock.now)
+        keeps_time = "priority" in body and not body.get("delay_seconds") and "run_at" not in body
+        self._place(t, t.due if keeps_time else self._due(body))
+        t.expires += t.due - before
+        self._next_expiry = min(self._next_expiry, t.expires)
+        if "priority" in body:
+            t.message["priority"] = body["priority"]
+        return {}
 
     def _retry(self, t: Stored) -> None:
         for child in self._journals.reopen(t.id) if t.state == "dead_letter" else ():
@@ -648,6 +699,21 @@ class Cluster:
                 self._end(child, child.state, child.reason)
         self._retry(self._tasks[ident])
         return {"task_id": ident}
+
+    def _change_keys(self, queue: str, verb: str, body: Any) -> Any:
+        validate({"queue": queue}, "queue")
+        if verb == "lift":
+            self._check_queue(queue)
+        return {"hold": self._holds.hold, "lift": self._holds.lift, "limit": self._holds.limit}[verb](queue, body)
+
+    def _list_keys(self, queue: str, query: Query) -> Any:
+        self._check_queue(queue)
+        tasks = Counter((t.message.get("fair_key", ""), t.state) for t in self._tasks.values() if t.message["queue"] == queue)
+        return self._holds.list_keys(queue, query, tasks)
+
+    def _check_queue(self, queue: str) -> None:
+        if queue not in self._holds.queues and not any(t.message["queue"] == queue for t in self._tasks.values()):
+            raise errors.NotFoundError(f"no queue {queue!r}", status="NOT_FOUND", reason="no_such_queue")
 
     def _graph(self, body: Any) -> Any:
         for holder in filter(None, map(self._admit, body["tasks"])):
@@ -782,7 +848,12 @@ class Cluster:
         r"GET /v1/tasks": (_list, "queue kind states batch_id waiting_for newest_first"),
         r"GET /v1/tasks/([^/:]+)": (_get, ""),
         r"GET /v1/tasks/([^/:]+):wait": (_wait, "wait_seconds"),
-        r"POST /v1/tasks:(cancel|retry|delete)": (_change, "ids grace_seconds"),
+        r"GET /v1/tasks:get": (_get_by_key, "queue unique_key omit_payload"),
+        r"POST /v1/tasks:(cancel|retry|delete)": (_change, "ids grace_seconds queue unique_key"),
+        r"POST /v1/tasks/([^/:]+):reschedule": (_reschedule, "delay_seconds run_at priority"),
+        r"POST /v1/tasks:reschedule": (_reschedule, "delay_seconds run_at priority queue unique_key"),
+        r"POST /v1/queues/([^/:]+):(hold|lift|limit)": (_change_keys, "target for_seconds reason keys"),
+        r"GET /v1/queues/([^/:]+)/keys": (_list_keys, "only fair_key"),
         r"POST /v1/journals:write": (_write_journals, "writes"),
         r"POST /v1/tasks/([^/:]+):suspend": (_suspend, "suspension token"),
         r"POST /v1/tasks:signal": (_signal, "task_id queue unique_key name payload message_id start"),

@@ -21,6 +21,8 @@ _NEW_TASK = """queue kind payload priority delay_seconds run_at max_attempts max
 _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *CALLBACKS), _NEW_TASK) | {
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",
     "dependencies": "task_id ref when",
+    "target": "fair_key kind whole_queue",
+    "keys": "fair_key max_running rate",
     "writes": """task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep
         backoff cancel confirm confirms_failures forget forget_prefix interrupt run stopped save_number""",
 }

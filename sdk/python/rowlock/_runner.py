@@ -34,6 +34,8 @@ Hook = Callable[[], object]
 """A function, sync or async, that runs once in each process that runs handlers."""
 
 MAX_PROGRESS = 1000  # bytes of a progress message
+MAX_HOLD_REASON = 256  # bytes
+HOLDS_LEVEL = 9  # below this feature level, a server may refuse an outcome with `hold_key`
 STOP_HOOK_TIMEOUT = 10.0  # seconds for an async stop hook, whose event loop a stuck handler may block
 
 
@@ -292,6 +294,10 @@ class Runner:
             raise ValueError(f"the delay must be finite, not {end.delay}")
         delay = max(end.delay, 0.0)
         if end.state == "snoozed":
-            unreached = control(running).unreached
-            return {"snoozed_seconds": delay} | ({"unreached": unreached} if unreached else {})
+            state, snooze = control(running), dict[str, Any](snoozed_seconds=delay)
+            if state.unreached:
+                snooze["unreached"] = state.unreached
+            if end.hold_key and delay and state.lease.get("feature_level", 0) >= HOLDS_LEVEL:
+                snooze["hold_key"] = {"reason": _text.truncate(end.hold_reason, MAX_HOLD_REASON)}
+            return snooze
         return {"failed": {"message": end.error, "permanent": end.state == "permanent", "retry_after_seconds": delay}}

@@ -63,12 +63,19 @@ class Lease:
         """Return an outcome message for this lease."""
         return {"task_id": self.task_id, "token": self.token, **result}
 
+    @property
+    def key(self) -> tuple[str, str]:
+        """The task's queue and fair key."""
+        return self.message.get("queue", ""), self.message.get("fair_key", "")
+
     def __str__(self) -> str:
         return f"task {self.task_id} ({self.message.get('kind', '')})"
 
 
 def _size(outcome: Message) -> int:
     size = 100 + len(outcome.get("unreached", "")) + sum(map(len, outcome.get("missed_steps", ())))
+    if "hold_key" in outcome:
+        return size + len(outcome["hold_key"]["reason"])
     if "suspended" in outcome:
         return size + 8 * len(outcome["suspended"]["entries"])
     return size + (len(outcome["failed"]["message"]) if "failed" in outcome else len(outcome.get("completed", "")))

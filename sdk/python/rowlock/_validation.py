@@ -18,7 +18,20 @@ from rowlock.errors import InvalidError
 
 CALLBACKS = ("on_success", "on_death", "on_complete")
 _NO_ID = "0" * 13
-_MESSAGES = ("workflow", "batch", "spec", "misfire", "tasks", "child", "task", "backoff", "dependencies", *CALLBACKS)
+_MESSAGES = (
+    "workflow",
+    "batch",
+    "spec",
+    "misfire",
+    "tasks",
+    "child",
+    "task",
+    "target",
+    "keys",
+    "backoff",
+    "dependencies",
+    *CALLBACKS,
+)
 
 # The values of a field in any message: a regular expression, or a type with the least and the largest size or number. A missing
 # or zero value selects the default.
@@ -26,7 +39,7 @@ _NAME, _YEARS = r"(?a)[^\W_][\w.-]{0,127}", 100 * 365 * 86400
 _VALUES: dict[str, str | tuple[type, int, int]] = {
     "queue": _NAME, "ref": _NAME, "schedule_name": _NAME, "unique_mode": "unique_default|reject|return|replace|debounce",
     "overlap": "skip|allow|queue_one|replace_waiting|terminate|cancel", "policy": "fire_once|skip|catch_up",
-    "request_id": (str, 0, 64),
+    "request_id": (str, 0, 64), "hold_reason": (str, 0, 256), "keys": (list, 1, 1000), "max_running": (int, 0, 2**32 - 1),
     "kind": (str, 0, 128), "unique_key": (str, 0, 256), "fair_key": (str, 0, 128), "singleton_key": (str, 0, 256),
     "sticky_key": (str, 0, 256), "trace_context": (str, 0, 512), "message_id": (str, 0, 256), "name": (str, 0, 128),
     "signal_name": (str, 1, 256), "label_key": (str, 1, 63), "label_value": (str, 0, 256), "payload": (bytes, 0, 1 << 20),
@@ -44,6 +57,7 @@ _INSIDE: dict[str, dict[str, str]] = {
     "POST /v1/tasks": {"ref": ""},
     "POST /v1/tasks:signal": {"name": "signal_name"},
     "PUT /v1/schedules": {"run_at": "", "batch_id": "", "task_id": ""},
+    "POST /v1/queues": {"reason": "hold_reason"},
     "task": _ALONE,
     "batch": {"dependencies": ""},
     "start": _ALONE | {"on_parent_failure": "start_on_parent_failure"},
@@ -90,7 +104,7 @@ def validate(message: Mapping[str, Any], place: str = "task_options", outer: Map
     """Raise InvalidError if the servers would refuse a message. `place` is its route, or the field that holds it."""
     inside = {**outer, **_INSIDE.get(place, {})}
     for name, value in message.items():
-        if not value and not (name in ("tasks", "ids") or inside.get(name) == "signal_name"):
+        if not value and not (name in ("tasks", "ids", "keys") or inside.get(name) == "signal_name"):
             continue
         enforce((not (field := inside.get(name, name)), f"{name} is not allowed in this request"))
         if field in _VALUES or name.endswith("_seconds"):

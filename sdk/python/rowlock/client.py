@@ -43,6 +43,7 @@ LONGEST_WAIT = 50.0  # seconds that one long poll lasts
 ASYNC_WAIT = 10.0  # shorter, because asyncio callers take turns with a limited number of connections
 SHORTEST_WAIT = 0.001  # a wait of 0 selects the server's default
 PATIENCE = 3.0  # seconds before logging that no worker can run the task
+_BY_KEY = "finding a task by its unique key"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -272,12 +273,19 @@ class Client:
                     changed[name] = plain
         return dataclasses.replace(task, **changed) if changed else task
 
-    def get(self, task_id: str) -> TaskInfo:
-        """Return a task, live or finished."""
+    def get(self, task_id: str | None = None, *, queue: str = "default", unique: str | None = None) -> TaskInfo:
+        """Return a task, live or finished, by its ID or by the key `unique` in `queue`.
+
+        A finished task has its key only until the end of `unique_for`. If no task has the key, it raises `NotFoundError`.
+        """
+        if unique is not None:
+            return self._task(_plan.run(self._caller, _get_by_key(_key(task_id, queue, unique)))["task"])
         return self._task(self.call("GET", f"/v1/tasks/{_part(task_id)}")["task"])
 
-    async def aget(self, task_id: str) -> TaskInfo:
+    async def aget(self, task_id: str | None = None, *, queue: str = "default", unique: str | None = None) -> TaskInfo:
         """Like `get`, for asyncio."""
+        if unique is not None:
+            return self._task((await self._arun(_get_by_key(_key(task_id, queue, unique))))["task"])
         return self._task((await self.acall("GET", f"/v1/tasks/{_part(task_id)}"))["task"])
 
     def list(
@@ -329,16 +337,38 @@ class Client:
         found = records.read(Explanation, self.call("GET", f"/v1/tasks/{_part(task_id)}:explain"))
         return dataclasses.replace(found, task=dataclasses.replace(found.task, values_omitted=True))
 
-    def wait(self, task_id: str, timeout: Duration | None = None) -> TaskInfo:
-        """Return the task when it has ended: completed, cancelled or a dead letter.
+    def wait(
+        self, task_id: str | None = None, timeout: Duration | None = None, *, queue: str = "default", unique: str | None = None
+    ) -> TaskInfo:
+        """Return the task when it has ended: completed, cancelled or a dead letter. Raises `TimeoutError` at the timeout.
 
-        Raises `TimeoutError` if it has not ended within the timeout.
+        With `unique`, as in `get`, it follows the task that has the key when the call begins, even if another takes the key later.
         """
+        if unique is not None:
+            task_id, timeout = _plan.run(self._caller, self._look_up(_key(task_id, queue, unique), timeout))
         return self._wait(functools.partial(self._poll_end, task_id), timeout)
 
-    async def await_task(self, task_id: str, timeout: Duration | None = None) -> TaskInfo:
+    async def await_task(
+        self, task_id: str | None = None, timeout: Duration | None = None, *, queue: str = "default", unique: str | None = None
+    ) -> TaskInfo:
         """Like `wait`, for asyncio."""
+        if unique is not None:
+            task_id, timeout = await self._arun(self._look_up(_key(task_id, queue, unique), timeout))
         return await self._await(functools.partial(self._poll_end, task_id), timeout)
+
+    def _look_up(self, key: dict[str, Any], timeout: Duration | None) -> Plan[tuple[str, float]]:
+        """Return the ID of a key's task, and the rest of the timeout. Polls by key could switch to the key's next task."""
+        limit, start = math.inf if timeout is None else errors.seconds(timeout), time.monotonic()
+        bounded = limit < self.retry_for
+        try:
+            response = yield from _get_by_key(key | {"omit_payload": True}, max(limit, SHORTEST_WAIT) if bounded else None)
+        except errors.UnavailableError as e:
+            if bounded and e.reason != "feature_level":
+                raise errors._WaitTimeoutError(
+                    f"the task with the key {key['unique_key']!r} is unknown at the timeout: {e}"
+                ) from None
+            raise
+        return response["task"]["id"], limit - (time.monotonic() - start)
 
     def wait_for_checkpoint(self, task_id: str, name: str, *, after: int = 0, timeout: Duration | None = None) -> StepInfo:
         """Return a task's checkpoint once it exists. To wait until it changes, pass the `number` of the previous result as `after`.
@@ -380,7 +410,7 @@ class Client:
 
         return await _aio.can_long_poll(self._caller)
 
-    def _poll_end(self, task_id: str, wait: float, until: float) -> Plan[TaskInfo | None]:
+    def _poll_end(self, task_id: str | None, wait: float, until: float) -> Plan[TaskInfo | None]:
         response = yield from self._poll(task_id, wait, until)
         return None if response is None else self._task(response["task"])
 
@@ -395,7 +425,7 @@ class Client:
             raise errors.StateError(text, reason="task_ended")
         return self._step(response["checkpoint"])
 
-    def _poll(self, task_id: str, wait: float, until: float, **awaited: Any) -> Plan[dict[str, Any] | None]:
+    def _poll(self, task_id: str | None, wait: float, until: float, **awaited: Any) -> Plan[dict[str, Any] | None]:
         """Make one long poll, and return the response if the wait is over."""
         path = f"/v1/tasks/{_part(task_id)}"
         left = max(until - time.monotonic(), SHORTEST_WAIT)
@@ -415,16 +445,26 @@ class Client:
         if wait == PATIENCE:
             with contextlib.suppress(errors.RowlockError):  # the explanation is only for the log
                 why = records.read(Explanation, (yield Request("GET", f"{path}:explain", retry_for=0.0)))
-                if {"no_worker", "no_worker_for_kind", "no_capable_worker", "queue_paused"} & {r.code for r in why.reasons}:
+                if {"no_worker", "no_worker_for_kind", "no_capable_worker", "queue_paused", "held"} & {r.code for r in why.reasons}:
                     log.warning("waiting: %s", why.summary)
         return None
 
-    def result(self, task_id: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
-        """Wait for a task and return its handler's result."""
+    def result(
+        self, task_id: str | None = None, timeout: Duration | None = None, *,
+        into: Any = Any, queue: str = "default", unique: str | None = None,
+    ) -> Any:  # fmt: skip
+        """Wait for a task as `wait` does, and return its handler's result."""
+        if unique is not None:
+            task_id, timeout = _plan.run(self._caller, self._look_up(_key(task_id, queue, unique), timeout))
         return self._result(self.wait(task_id, timeout), into)
 
-    async def aresult(self, task_id: str, timeout: Duration | None = None, *, into: Any = Any) -> Any:
+    async def aresult(
+        self, task_id: str | None = None, timeout: Duration | None = None, *,
+        into: Any = Any, queue: str = "default", unique: str | None = None,
+    ) -> Any:  # fmt: skip
         """Like `result`, for asyncio."""
+        if unique is not None:
+            task_id, timeout = await self._arun(self._look_up(_key(task_id, queue, unique), timeout))
         return self._result(await self.await_task(task_id, timeout), into)
 
     def _result(self, task: TaskInfo, into: Any) -> Any:
@@ -459,22 +499,33 @@ class Client:
     # Changing
 
     def _change(self, verb: str, ids: Sequence[str], **more: Any) -> Sequence[TaskChange]:
-        answer = self.call("POST", f"/v1/tasks:{verb}", {"ids": _list(ids), "request_id": uuid.uuid4().hex, **more})
-        changes = [
-            TaskChange(r["id"], r.get("new_id", ""), errors.from_status(r["error"]) if r.get("error") else None)
-            for r in answer["results"]
-        ]
-        if len(changes) == 1 and changes[0].error is not None:
-            raise changes[0].error
-        return changes
+        return _changes(self.call("POST", f"/v1/tasks:{verb}", {"ids": _list(ids), "request_id": uuid.uuid4().hex, **more}))
 
-    def cancel(self, *ids: str, grace: Duration | None = None) -> Sequence[TaskChange]:
-        """Cancel unfinished tasks. The workers of running tasks are notified.
+    def _send_change(self, path: str, body: dict[str, Any]) -> Any:
+        if "unique_key" in body:
+            return _plan.run(self._caller, _plan.recent(_BY_KEY, Request("POST", path, body)))
+        return self.call("POST", path, body)
+
+    async def _asend_change(self, path: str, body: dict[str, Any]) -> Any:
+        if "unique_key" in body:
+            return await self._arun(_plan.recent(_BY_KEY, Request("POST", path, body)))
+        return await self.acall("POST", path, body)
+
+    def cancel(
+        self, *ids: str, grace: Duration | None = None, queue: str = "default", unique: str | None = None
+    ) -> Sequence[TaskChange]:
+        """Cancel unfinished tasks, or the one that has the key `unique` in `queue`. The workers of running tasks are notified.
 
         With `grace`, a handler with durable steps gets `TaskCancelled`, and that long to compensate.
         Calls for several tasks return a result for each. With a single task, they raise its error.
         """
-        return self._change("cancel", ids, **({} if grace is None else {"grace_seconds": errors.seconds(grace)}))
+        return _changes(self._send_change(*_cancellation(ids, queue, unique, grace)))
+
+    async def acancel(
+        self, *ids: str, grace: Duration | None = None, queue: str = "default", unique: str | None = None
+    ) -> Sequence[TaskChange]:
+        """Like `cancel`, for asyncio."""
+        return _changes(await self._asend_change(*_cancellation(ids, queue, unique, grace)))
 
     def retry(self, *ids: str) -> Sequence[TaskChange]:
         """Make dead letters, scheduled tasks and the retries of steps due now. A finished task is enqueued again as `new_id`."""
@@ -493,17 +544,18 @@ class Client:
         return self._change("reset", ids)
 
     def reschedule(
-        self, task_id: str, *, delay: Duration | None = None, run_at: datetime | str | None = None, priority: int | None = None
-    ) -> None:
-        """Change when a waiting task runs, or its priority."""
-        body: dict[str, Any] = {"request_id": uuid.uuid4().hex}
-        if delay is not None:
-            body["delay_seconds"] = errors.seconds(delay)
-        if run_at is not None:
-            body["run_at"] = timestamp(run_at)
-        if priority is not None:
-            body["priority"] = priority
-        self.call("POST", f"/v1/tasks/{_part(task_id)}:reschedule", body)
+        self, task_id: str | None = None, *, delay: Duration | None = None, run_at: datetime | str | None = None,
+        priority: int | None = None, queue: str = "default", unique: str | None = None,
+    ) -> None:  # fmt: skip
+        """Change when a waiting task runs, or its priority. Instead of an ID, it takes the key `unique` in `queue`."""
+        self._send_change(*_rescheduling(task_id, queue, unique, delay, run_at, priority))
+
+    async def areschedule(
+        self, task_id: str | None = None, *, delay: Duration | None = None, run_at: datetime | str | None = None,
+        priority: int | None = None, queue: str = "default", unique: str | None = None,
+    ) -> None:  # fmt: skip
+        """Like `reschedule`, for asyncio."""
+        await self._asend_change(*_rescheduling(task_id, queue, unique, delay, run_at, priority))
 
     # Durable steps
 
@@ -658,7 +710,55 @@ def _sent(start: NewTask | None, response: dict[str, Any]) -> SignalReceipt:
     return receipt
 
 
-def _part(text: str) -> str:
+def _key(ids: object, queue: str, unique: str) -> dict[str, Any]:
+    """Return the fields that name a task by its unique key. `ids` is what the caller has passed as task IDs."""
+    if ids:
+        raise errors.InvalidError("pass either a task ID or a unique key, not both")
+    if not all(isinstance(part, str) and part for part in (queue, unique)):
+        raise errors.InvalidError(f"queue and unique must be strings that are not empty, not {queue!r} and {unique!r}")
+    return {"queue": queue, "unique_key": unique}
+
+
+def _get_by_key(query: dict[str, Any], retry_for: float | None = None) -> Plan[Any]:
+    return _plan.recent(_BY_KEY, Request("GET", "/v1/tasks:get", query=query, retry_for=retry_for))
+
+
+# A change carries the key together with its request ID, so that a retry cannot reach the key's next task.
+
+
+def _cancellation(ids: Sequence[str], queue: str, unique: str | None, grace: Duration | None) -> tuple[str, dict[str, Any]]:
+    body = {"ids": _list(ids)} if unique is None else _key(ids, queue, unique)
+    if grace is not None:
+        body["grace_seconds"] = errors.seconds(grace)
+    return "/v1/tasks:cancel", body | {"request_id": uuid.uuid4().hex}
+
+
+def _rescheduling(
+    task_id: str | None, queue: str, unique: str | None, delay: Duration | None, run_at: datetime | str | None, priority: int | None
+) -> tuple[str, dict[str, Any]]:
+    body: dict[str, Any] = {"request_id": uuid.uuid4().hex}
+    if delay is not None:
+        body["delay_seconds"] = errors.seconds(delay)
+    if run_at is not None:
+        body["run_at"] = timestamp(run_at)
+    if priority is not None:
+        body["priority"] = priority
+    if unique is not None:
+        return "/v1/tasks:reschedule", body | _key(task_id, queue, unique)
+    return f"/v1/tasks/{_part(task_id)}:reschedule", body
+
+
+def _changes(response: dict[str, Any]) -> Sequence[TaskChange]:
+    changes = [
+        TaskChange(r["id"], r.get("new_id", ""), errors.from_status(r["error"]) if r.get("error") else None)
+        for r in response["results"]
+    ]
+    if len(changes) == 1 and changes[0].error is not None:
+        raise changes[0].error
+    return changes
+
+
+def _part(text: str | None) -> str:
     """Quote a path segment."""
     if not isinstance(text, str):
         raise errors.InvalidError(f"{text!r} is not an ID or name: expected a string")

@@ -226,10 +226,19 @@ class RetryAfter(_Picklable):
 
 
 class Snooze(_Picklable):
-    """Raised by a handler: the task runs again after `delay`, without using an attempt."""
+    """Raised by a handler: the task runs again after `delay`, without using an attempt.
 
-    def __init__(self, delay: Duration) -> None:
+    With `hold_key`, no task with the same fair key starts in the queue until then, and `reason` is shown with that hold. For a task
+    without a key, it holds the queue's tasks without a key. Servers that do not support holds only snooze the task.
+    """
+
+    hold_key = False
+    hold_reason = ""
+
+    def __init__(self, delay: Duration, *, hold_key: bool = False, reason: str = "") -> None:
         self.delay = seconds(delay)
+        if hold_key:
+            self.hold_key, self.hold_reason = True, str(reason or "")
         super().__init__(f"snoozed for {self.delay:g} s")
 
 

@@ -66,6 +66,9 @@ class Outcome:
     """The journal entries that a suspended task waits for."""
     no_retry: str = field(default="", repr=False, compare=False)
     """Why a permanent failure is not retried."""
+    hold_key: bool = field(default=False, repr=False)
+    """The snooze also holds the task's fair key."""
+    hold_reason: str = field(default="", repr=False)
 
 
 _NO_RESULT = Outcome("completed")
@@ -258,7 +261,7 @@ def failed(running: RunningTask, e: BaseException) -> Outcome:
     if isinstance(e, JournalChanged):
         return Outcome("released", exception=e)
     if isinstance(e, Snooze):
-        return Outcome("snoozed", delay=e.delay)
+        return Outcome("snoozed", delay=e.delay, hold_key=e.hold_key, hold_reason=e.hold_reason)
     cause = running.stopped
     if cause and isinstance(e, (Stopped, Interrupted, asyncio.CancelledError)):
         if cause == "timeout":

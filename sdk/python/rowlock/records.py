@@ -283,6 +283,40 @@ class QueueInfo:
     history_bytes: int = 0
     workers: int = 0
     live_bytes: int = 0
+    held: int = 0
+    """How many of the pending tasks are held."""
+
+
+@dataclass(frozen=True)
+class Hold:
+    """A hold on some tasks of a queue. One of the first four fields is set, as in `Queues.hold`."""
+
+    fair_key: str | None = None
+    no_fair_key: bool = False
+    kind: str | None = None
+    whole_queue: bool = False
+    until: datetime | None = None
+    """None if the hold lasts until it is lifted."""
+    reason: str = ""
+    set_by: str = ""
+    set_at: datetime | None = None
+    task_id: str = ""
+    """The task whose handler set the hold."""
+
+
+@dataclass(frozen=True)
+class FairKey:
+    """A fair key of a queue. `key` is empty for the tasks without a key."""
+
+    key: str = ""
+    pending: int = 0
+    """Its pending tasks, held or not."""
+    running: int = 0
+    max_running: int = 0
+    """The key's own limit. With 0, the queue's `key_max_running` applies."""
+    rate: dict[str, Any] | None = None
+    """The key's own rate, with the field names of the API. With None, the queue's `key_rate` applies."""
+    hold: Hold | None = None
 
 
 @dataclass(frozen=True)

@@ -377,13 +377,17 @@ class Fields(unittest.TestCase):
                 probe(message, name, "POST", path, wrap({name: 1}))
         # A new field is refused, and so fails this test: model it, or add it here.
         want = {
+            "GET /v1/queues/x/keys": "limit cursor",
             "GET /v1/schedules": "limit cursor unhealthy paused",
             "PUT /v1/schedules/x": "schedule",
             "GET /v1/tasks": "limit cursor omit_payload older_than_seconds worker_id where",
-            "POST /v1/tasks": "acked_below producer_id sequence digest",
-            "GET /v1/tasks/x": "omit_payload",
-            "GET /v1/tasks/x:wait": "leaves_state omit_payload checkpoint after",
+            "POST /v1/tasks": "acked_below digest producer_id sequence",
+            "GET /v1/tasks:get": "id",
+            "GET /v1/tasks/x": "omit_payload queue unique_key",
+            "GET /v1/tasks/x:wait": "leaves_state omit_payload checkpoint after queue unique_key",
             "GET /v1/tasks/x/steps": "after",
+            "POST /v1/tasks/x:reschedule": "queue unique_key",
+            "POST /v1/tasks:reschedule": "id",
             "POST /v1/tasks/x:suspend": "missed_steps",
             "POST /v1/tasks:delete": "only_state",
             "POST /v1/tasks:signal": "payload_json",

@@ -17,3 +17,10 @@ export interface ApiClient {
 
 /** A task's ID, or the receipt that `enqueue` returned. */
 export type TaskRef<Result = unknown> = string | Receipt<Result>;
+
+/** Names the task that has a unique key. A finished task has its key only until the end of `uniqueFor`. */
+export interface TaskKey {
+  /** Default: `default`. */
+  queue?: string | undefined;
+  unique: string;
+}

@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { fromApi, part, query } from "./api.js";
-import type { TaskRef } from "./api-client.js";
+import type { TaskKey, TaskRef } from "./api-client.js";
 import { Batches } from "./batches.js";
 import type { CallOptions, Logger } from "./call.js";
 import { performance } from "./clock.js";
@@ -9,7 +9,8 @@ import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connectio
 import { type Duration, milliseconds, seconds, sleep } from "./duration.js";
 import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } from "./encode.js";
 import type { Receipt } from "./errors.js";
-import { type ApiError, errorOf, PartialError, RowlockError } from "./errors.js";
+import { type ApiError, errorOf, PartialError, RowlockError, requireSupport } from "./errors.js";
+import { requireName } from "./holds.js";
 import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
 import { withLease } from "./lease.js";
@@ -193,6 +194,7 @@ const DEFAULT_RETRY = 30_000;
 const DEFAULT_ATTEMPT = 10_000;
 /** The duration of one long poll of `wait`, in seconds. */
 const WAIT = 30;
+const BY_KEY = "finding a task by its unique key";
 const SILENT: Logger = { info: () => {}, warn: () => {} };
 
 /** The response to a long poll. */
@@ -294,15 +296,25 @@ export class Client {
     return receipts;
   }
 
-  /** Returns a live or finished task, or throws `not_found`. */
+  /** Returns a live or finished task by its ID or its unique key, or throws `not_found`. */
   async get<Result = unknown>(
-    id: TaskRef<Result>,
+    id: TaskRef<Result> | TaskKey,
     options: { omitPayload?: boolean; signal?: AbortSignal } = {},
   ): Promise<TaskInfo<Result>> {
     checkGet(options, this.link.logger);
-    const path = `/tasks/${part(idOf(id))}${query({ omit_payload: options.omitPayload })}`;
-    const { task } = await this.call<{ task: ApiTask }>("GET", path, undefined, callOptions(options));
-    return withTypedResult(id, await taskInfo(this.codec, task, options.omitPayload));
+    const omit_payload = options.omitPayload;
+    const read = (path: string) => this.call<{ task: ApiTask }>("GET", path, undefined, callOptions(options));
+    const { task } = await (isKey(id)
+      ? requireSupport(BY_KEY, read(`/tasks:get${query({ ...this.#key(id), omit_payload })}`))
+      : read(`/tasks/${part(idOf(id))}${query({ omit_payload })}`));
+    return withTypedResult(isKey(id) ? task.id : id, await taskInfo(this.codec, task, omit_payload));
+  }
+
+  /** Returns the fields that name a task by its unique key. */
+  #key(key: TaskKey): { queue: string; unique_key: string } {
+    checkKey(key, this.link.logger);
+    const { queue = "default", unique } = key;
+    return { queue: requireName("queue", queue), unique_key: requireName("unique", unique) };
   }
 
   /** Iterates over live tasks by ID, or over finished tasks in the order in which they finished. */
@@ -334,13 +346,15 @@ export class Client {
 
   /**
    * Waits until a task is completed, cancelled or dead-lettered. It continues through server restarts, until the signal is
-   * aborted or `timeout` expires.
+   * aborted or `timeout` expires. Given a unique key, it follows the task that has the key when the call begins, even if another takes
+   * the key later.
    */
   async wait<Result = unknown>(
-    id: TaskRef<Result>,
+    id: TaskRef<Result> | TaskKey,
     options: { signal?: AbortSignal; timeout?: Duration } = {},
   ): Promise<TaskInfo<Result>> {
-    return withTypedResult(id, await taskInfo(this.codec, (await this.#wait(idOf(id), {}, options)).task));
+    const { task } = await this.#wait(isKey(id) ? id : idOf(id), {}, options);
+    return withTypedResult(isKey(id) ? task.id : id, await taskInfo(this.codec, task));
   }
 
   /** Waits until a task leaves a state, even briefly: for example, until a pending task has been leased. */
@@ -371,7 +385,7 @@ export class Client {
   }
 
   async #wait(
-    id: string,
+    ref: string | TaskKey,
     awaited: { leaves_state?: State; checkpoint?: string; after?: number | undefined },
     options: { signal?: AbortSignal; timeout?: Duration },
     check = checkWait,
@@ -380,6 +394,7 @@ export class Client {
     const { signal, timeout } = options;
     const until =
       timeout === undefined ? Number.POSITIVE_INFINITY : performance.now() + milliseconds(timeout, "timeout");
+    const id = typeof ref === "string" ? ref : await this.#lookUp(ref, until, signal);
     for (;;) {
       const left = Math.max(until - performance.now(), 0) / 1000;
       const wait = Math.min(left, WAIT);
@@ -404,19 +419,28 @@ export class Client {
     }
   }
 
+  /** Returns the ID of a key's task, trying until a wait's deadline. Polls by key could switch to the key's next task. */
+  async #lookUp(key: TaskKey, until: number, signal: AbortSignal | undefined): Promise<string> {
+    const path = `/tasks:get${query({ ...this.#key(key), omit_payload: true })}`;
+    const retryFor = Math.max(until - performance.now(), 0);
+    const request = this.link.call<{ task: ApiTask }>({ method: "GET", path, signal, retryFor });
+    return (await requireSupport(BY_KEY, request)).task.id;
+  }
+
   /**
-   * Waits until a task finishes and returns its result. If it did not complete, this throws a `task_failed` error
+   * Waits as `wait` does, and returns the task's result. If it did not complete, this throws a `task_failed` error
    * whose cause is the `TaskInfo`.
    */
   async result<Result = unknown>(
-    id: TaskRef<Result>,
+    ref: TaskRef<Result> | TaskKey,
     options: {
       signal?: AbortSignal;
       timeout?: Duration;
       type?: { readonly result: StandardSchema<unknown, Result> | undefined };
     } = {},
   ): Promise<Result> {
-    const { task: ended } = await this.#wait(idOf(id), {}, options, checkResult);
+    const { task: ended } = await this.#wait(isKey(ref) ? ref : idOf(ref), {}, options, checkResult);
+    const id = isKey(ref) ? ended.id : ref;
     checkKind(id, ended.kind);
     if (ended.state !== "completed") {
       const t = await taskInfo(this.codec, ended);
@@ -469,7 +493,7 @@ export class Client {
    * the task has finished.
    */
   async signal(
-    to: TaskRef | { queue?: string | undefined; unique: string },
+    to: TaskRef | TaskKey,
     name: string,
     payload?: unknown,
     options: CallOptions = {},
@@ -523,19 +547,19 @@ export class Client {
   }
 
   /**
-   * Cancels unfinished tasks and tells running handlers to stop. With `grace`, a task that runs or uses steps gets that long to
-   * compensate: its current wait or next step throws `TaskCancelled`.
+   * Cancels unfinished tasks, or the one that has a unique key, and tells running handlers to stop. With `grace`, a task that runs or uses
+   * steps gets that long to compensate: its current wait or next step throws `TaskCancelled`.
    */
   cancel(
-    ids: TaskRef | readonly TaskRef[],
+    ids: TaskRef | readonly TaskRef[] | TaskKey,
     options: CallOptions & { grace?: Duration | undefined } = {},
   ): Promise<Change[]> {
     checkCancel(options, this.link.logger);
-    return this.#change(
-      "cancel",
-      { ids: idsOf(ids), grace_seconds: seconds(options.grace, "grace") },
-      callOptions(options),
-    );
+    // A key travels with the request ID, so that a retry cannot reach the key's next task.
+    const tasks = isKey(ids) ? this.#key(ids) : { ids: idsOf(ids) };
+    const body = { ...tasks, grace_seconds: seconds(options.grace, "grace") };
+    const request = this.#change("cancel", body, callOptions(options));
+    return isKey(ids) ? requireSupport(BY_KEY, request) : request;
   }
 
   /** Makes dead letters and scheduled tasks pending immediately, and ends the backoffs of steps. For a finished task, it creates a new one. */
@@ -580,16 +604,18 @@ export class Client {
     return this.#change("correct", { corrections: await Promise.all(list) }, options);
   }
 
-  /** Changes when a waiting task runs, or its priority. */
+  /** Changes when a waiting task runs, or its priority. It takes an ID or a unique key. */
   async reschedule(
-    id: TaskRef,
+    id: TaskRef | TaskKey,
     to: { delay?: Duration; runAt?: Date; priority?: number },
     options: CallOptions = {},
   ): Promise<void> {
     checkReschedule(to, this.link.logger);
     const delay = to.delay === undefined ? undefined : milliseconds(to.delay, "delay") / 1000;
     const body = { delay_seconds: delay, run_at: timestamp(to.runAt, "runAt"), priority: to.priority };
-    await this.change("POST", `/tasks/${part(idOf(id))}:reschedule`, body, options);
+    if (isKey(id))
+      await requireSupport(BY_KEY, this.change("POST", "/tasks:reschedule", { ...body, ...this.#key(id) }, options));
+    else await this.change("POST", `/tasks/${part(idOf(id))}:reschedule`, body, options);
   }
 
   async #change(verb: string, body: object, options: CallOptions): Promise<Change[]> {
@@ -721,6 +747,11 @@ export function idOf(ref: TaskRef): string {
   const id = typeof ref === "string" ? ref : ref?.id;
   if (typeof id === "string" && id !== "") return id;
   throw new RowlockError("invalid", `a task's ID is missing: ${JSON.stringify(ref) ?? "undefined"} was given`);
+}
+
+/** Reports whether a reference is a unique key. An object with an ID is not, whatever else it has. */
+function isKey(ref: unknown): ref is TaskKey {
+  return typeof ref === "object" && ref !== null && "unique" in ref && (ref as { id?: unknown }).id === undefined;
 }
 
 /** Returns the fields that identify the recipient of a signal. */

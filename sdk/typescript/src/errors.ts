@@ -189,6 +189,25 @@ export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
   });
 }
 
+/** An older server takes an unknown verb for part of a queue's name, and then refuses the first field of the request. */
+const NEW_FIELD = /unknown field "(queue|target|keys)"/;
+
+/**
+ * Awaits a request with a route or field that older servers lack, and names that cause. Their `not_found` must not pass for a missing
+ * task or queue.
+ */
+export async function requireSupport<T>(feature: string, request: Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (cause) {
+    if (!RowlockError.is(cause)) throw cause;
+    const lacksRoute = cause.reason === "no_such_path" || cause.reason === "no_such_method";
+    if (!lacksRoute && !NEW_FIELD.test(cause.message)) throw cause;
+    const message = `the servers do not support ${feature}: upgrade all members to Rowlock 0.7.0 or later`;
+    throw new RowlockError("unavailable", message, { reason: "feature_level", cause });
+  }
+}
+
 /** Reports whether a request was refused because the cluster lacks memory, space or time. */
 export function isOverload(e: RowlockError): boolean {
   return ["no_memory", "no_space", "overloaded"].includes(e.code) && e.reason !== "journal_full";

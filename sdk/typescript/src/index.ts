@@ -1,6 +1,6 @@
 /** The Rowlock SDK, for enqueueing and running tasks. See README.md. */
 
-export type { TaskRef } from "./api-client.js";
+export type { TaskKey, TaskRef } from "./api-client.js";
 export type { BatchCallback, BatchInfo, NewBatch } from "./batches.js";
 export type { CallOptions, Logger } from "./call.js";
 export {
@@ -18,6 +18,7 @@ export type { Duration } from "./duration.js";
 export type { EnqueueMiddleware } from "./encode.js";
 export type { Receipt } from "./errors.js";
 export { type ErrorCode, type ErrorDetails, PartialError, RowlockError } from "./errors.js";
+export type { Hold, HoldOptions, HoldTarget } from "./holds.js";
 export type { Progress, State, TaskError, TaskInfo } from "./info.js";
 export { type Keyring, keyringOf, openKeyring } from "./keyring.js";
 export type { Backoff, TaskOptions } from "./options.js";
@@ -28,7 +29,7 @@ export {
   type PrismaTransaction,
   type Transaction,
 } from "./outbox.js";
-export type { QueueInfo, QueueSettings, Rate } from "./queues.js";
+export type { FairKey, KeyLimits, KeyQuery, QueueInfo, QueueSettings, Rate } from "./queues.js";
 export {
   type Backfilled,
   type DeclaredSchedule,
@@ -50,7 +51,7 @@ export { type HandledTask, type Handler, handle, type NewTask, type TaskConfig, 
 export type { StandardSchema } from "./values/schema.js";
 export type { TaskEvent, WatchQuery } from "./watch.js";
 export type { WorkerMiddleware } from "./worker/attempt.js";
-export { Permanent, RetryAfter, Snooze, type StopCause, Stopped } from "./worker/outcome.js";
+export { Permanent, RetryAfter, Snooze, type SnoozeOptions, type StopCause, Stopped } from "./worker/outcome.js";
 export { currentTask, type Parent, type RunningTask, type TaskLog } from "./worker/running.js";
 export { type SandboxOptions, sandboxed } from "./worker/sandbox.js";
 export type { Worker, WorkerConfig, WorkerEnd, WorkerEvents, WorkerStats } from "./worker/worker.js";

@@ -1,9 +1,20 @@
-import { fromApi, part } from "./api.js";
+import { fromApi, part, query } from "./api.js";
 import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
+import { RowlockError, requireSupport } from "./errors.js";
+import {
+  type ApiHold,
+  apiTarget,
+  type Hold,
+  type HoldOptions,
+  type HoldTarget,
+  holdOf,
+  requireName,
+  requireOptions,
+} from "./holds.js";
 import { apiBackoff, type Backoff } from "./options.js";
-import { optionCheck } from "./unknown-options.js";
+import { callOptions, optionCheck } from "./unknown-options.js";
 
 /** A rate of `tasks` every `per`, with bursts of up to `burst`. */
 export interface Rate {
@@ -76,6 +87,8 @@ export interface QueueInfo {
   paused: boolean;
   draining: boolean;
   pending: number;
+  /** How many of the pending tasks are held. Absent if the queue has no holds. */
+  held?: number;
   scheduled: number;
   blocked: number;
   running: number;
@@ -92,7 +105,39 @@ export interface QueueInfo {
   settings: QueueSettings;
 }
 
-/** Inspects and configures queues. */
+/** The limits of one fair key. They replace the queue's `keyMaxRunning` and `keyRate`. */
+export interface KeyLimits {
+  maxRunning?: number | undefined;
+  rate?: Rate | undefined;
+}
+
+/** A fair key of a queue, with its own limits. */
+export interface FairKey extends KeyLimits {
+  /** Empty for the tasks without a key. */
+  key: string;
+  /** Its pending tasks, held or not. */
+  pending: number;
+  running: number;
+  hold?: Hold;
+}
+
+/** The criteria of `queues.keys`. */
+export interface KeyQuery {
+  /** Selects the keys with a hold or with their own limits, in name order. */
+  only?: "held" | "limited" | undefined;
+  /** Selects one key, even if it is unused. */
+  fairKey?: string | undefined;
+}
+
+interface KeyPage {
+  keys: { hold?: ApiHold | null; max_running?: number }[];
+  holds?: ApiHold[];
+  next_cursor: string;
+}
+
+const KEYS = "holds or limits for single fair keys";
+
+/** Inspects and configures queues, and holds or limits their fair keys. */
 export class Queues {
   constructor(private readonly client: ApiClient) {}
 
@@ -144,7 +189,7 @@ export class Queues {
     await this.client.change("POST", `/queues/${part(name)}:pause`, {}, options);
   }
 
-  /** Undoes `pause` and `drain`. */
+  /** Undoes `pause` and `drain`. Holds remain: see `lift`. */
   async resume(name: string, options: CallOptions = {}): Promise<void> {
     await this.client.change("POST", `/queues/${part(name)}:resume`, {}, options);
   }
@@ -165,6 +210,82 @@ export class Queues {
   async delete(name: string, options: CallOptions = {}): Promise<void> {
     await this.client.change("DELETE", `/queues/${part(name)}`, {}, options);
   }
+
+  /**
+   * Keeps tasks from starting, for a `duration` or until `lift`: `hold("sync", { fairKey: "acme" }, { duration: "20m" })`. A hold never
+   * shortens an earlier one on the same target. It returns the one that applies, unless that has already ended.
+   */
+  async hold(name: string, target: HoldTarget, options: HoldOptions = {}): Promise<Hold | undefined> {
+    requireOptions("hold", options, ["duration", "reason", "signal", "requestId"]);
+    const body = {
+      target: apiTarget(target),
+      for_seconds: seconds(options.duration, "duration"),
+      reason: options.reason,
+    };
+    const { hold } = await this.#changeKeys<{ hold?: ApiHold | null }>(name, "hold", body, callOptions(options));
+    return hold ? holdOf(hold) : undefined;
+  }
+
+  /** Ends the hold on one target, and reports whether it had one. Holds on other targets remain. */
+  async lift(name: string, target: HoldTarget, options: CallOptions = {}): Promise<boolean> {
+    return (await this.#changeKeys<{ lifted: boolean }>(name, "lift", { target: apiTarget(target) }, options)).lifted;
+  }
+
+  /** Returns the holds of a queue: that on the whole queue, those on kinds, and those on fair keys. */
+  async holds(name: string): Promise<Hold[]> {
+    const found: Hold[] = [];
+    for await (const { holds = [], keys } of this.#keyPages(name, { only: "held" }))
+      found.push(...[...holds, ...keys.flatMap((k) => k.hold ?? [])].map(holdOf));
+    return found;
+  }
+
+  /**
+   * Changes the given limits of a fair key, or of up to 1,000 keys. With `undefined`, the queue's limit for each key applies again. Other
+   * keys are unchanged.
+   */
+  async setKeyLimits(
+    name: string,
+    fairKey: string | readonly string[],
+    limits: KeyLimits,
+    options: CallOptions = {},
+  ): Promise<void> {
+    requireOptions("setKeyLimits", limits, ["maxRunning", "rate"]);
+    if (Object.keys(limits).length === 0) throw new RowlockError("invalid", "setKeyLimits needs maxRunning or rate");
+    if (limits.rate) requireOptions("a rate", limits.rate, ["tasks", "per", "burst"]);
+    const changes = {
+      ...("maxRunning" in limits && { max_running: limits.maxRunning ?? 0 }),
+      ...("rate" in limits && { rate: rate(limits.rate) ?? {} }),
+    };
+    const keys = [fairKey].flat().map((key) => ({ fair_key: requireName("fairKey", key), ...changes }));
+    await this.#changeKeys(name, "limit", { keys }, options);
+  }
+
+  /** Iterates over the fair keys that have pending or running tasks, a hold or their own limits, most pending tasks first. */
+  async *keys(name: string, q: KeyQuery = {}): AsyncGenerator<FairKey, void, undefined> {
+    for await (const page of this.#keyPages(name, q)) yield* page.keys.map(fairKeyOf);
+  }
+
+  async *#keyPages(name: string, q: KeyQuery): AsyncGenerator<KeyPage, void, undefined> {
+    requireOptions("keys", q, ["only", "fairKey"]);
+    const fair_key = q.fairKey === undefined ? undefined : requireName("fairKey", q.fairKey);
+    let cursor: string | undefined;
+    do {
+      const path = `/queues/${part(requireName("the queue", name))}/keys${query({ only: q.only, fair_key, cursor })}`;
+      const page: KeyPage = await requireSupport(KEYS, this.client.call<KeyPage>("GET", path));
+      yield page;
+      cursor = page.next_cursor || undefined;
+    } while (cursor);
+  }
+
+  #changeKeys<T>(name: string, verb: string, body: object, options: CallOptions): Promise<T> {
+    const path = `/queues/${part(requireName("the queue", name))}:${verb}`;
+    return requireSupport(KEYS, this.client.change<T>("POST", path, body, options));
+  }
+}
+
+function fairKeyOf({ hold, max_running, ...rest }: KeyPage["keys"][number]): FairKey {
+  const key = { key: "", ...fromApi(rest) } as FairKey;
+  return { ...key, ...(max_running && { maxRunning: max_running }), ...(hold && { hold: holdOf(hold) }) };
 }
 
 function queueInfo(q: object): QueueInfo {

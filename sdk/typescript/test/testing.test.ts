@@ -194,11 +194,16 @@ describe("the fields of the API", () => {
     }
     // A new field is refused, and so fails this test: model it, or add it here.
     assert.deepEqual(refused, {
+      "GET /queues/x/keys": "limit cursor",
       "GET /schedules": "limit cursor unhealthy paused",
       "PUT /schedules/x": "schedule",
       "POST /schedules/x:pause": "reason",
       "GET /tasks": "limit cursor older_than_seconds worker_id where",
-      "GET /tasks/x:wait": "omit_payload checkpoint after",
+      "GET /tasks:get": "id",
+      "GET /tasks/x": "queue unique_key",
+      "GET /tasks/x:wait": "omit_payload checkpoint after queue unique_key",
+      "POST /tasks/x:reschedule": "queue unique_key",
+      "POST /tasks:reschedule": "id",
       "GET /tasks/x/steps": "after",
       "POST /sessions": "ttl_seconds",
       "POST /tasks": "digest",

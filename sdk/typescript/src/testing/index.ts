@@ -122,7 +122,7 @@ export class TestClient extends Client {
     this.#memory.advance(milliseconds(by, "advance"));
   }
 
-  /** Removes all tasks, queue settings, schedules, workflows, batches and request IDs, and resets the clock. */
+  /** Removes all tasks, queue settings, holds, schedules, workflows, batches and request IDs, and resets the clock. */
   clear(): void {
     this.#memory.clear();
   }
@@ -138,6 +138,8 @@ export interface Attempt<Result> {
   error?: unknown;
   /** The delay of a `Snooze` or `RetryAfter`, in milliseconds. */
   delay?: number;
+  /** Present if a `Snooze` holds the task's fair key. */
+  keyHold?: { reason: string };
   progress: { percent: number; message: string }[];
   /** What it passed to `task.output`. */
   output: string[];
@@ -235,7 +237,8 @@ export async function runTask<Input, Payload, Result>(
   if (steps.length > 0) done.steps = steps;
   if (o.kind === "completed" && isDropped(o.bytes)) return done;
   if (o.kind === "completed") return { ...done, result: (await decodeResult(type.result, o.bytes)) as Result };
-  if (o.kind === "snoozed") return { ...done, outcome: "snoozed", delay: o.delay };
+  if (o.kind === "snoozed")
+    return { ...done, outcome: "snoozed", delay: o.delay, ...(o.keyHold && { keyHold: o.keyHold }) };
   if (o.kind === "released" || o.kind === "suspended") return { ...done, outcome: o.kind };
   return {
     ...done,

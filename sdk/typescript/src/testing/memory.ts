@@ -18,6 +18,7 @@ import { attempt, type Settled, type WorkerMiddleware, warnOfMissedSteps } from 
 import { type StopCause, Stopped } from "../worker/outcome.js";
 import { runningTask, type Surroundings } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
+import { type ApiKeyRequest, Holds } from "./holds.js";
 import { type ApiWrite, Journals } from "./journals.js";
 import type { ApiNewTask, Stored } from "./records.js";
 import { checkFields, SCHEDULE, unsupported, validateQueue } from "./requests.js";
@@ -101,6 +102,7 @@ export class Memory implements Caller {
   readonly tasks = new Map<string, Stored>();
   readonly schedules = new Map<string, Record<string, unknown>>();
   readonly #queues = new Map<string, ApiQueueSettings>();
+  readonly #holds = new Map<string, Holds>(); // by queue
   readonly #parents = new WeakMap<Stored, ParentLink[]>();
   #resultRoom = REQUEST_RESULTS;
   readonly #workflows = new Map<string, { name: string; ids: string[] }>();
@@ -178,6 +180,7 @@ export class Memory implements Caller {
     for (const map of [this.tasks, this.schedules, this.#workflows, this.#batches, this.#answers, this.#journals])
       map.clear();
     this.#queues.clear();
+    this.#holds.clear();
     this.#keys.clear();
     this.#dispatch.clear();
     this.#ahead = 0;
@@ -214,15 +217,32 @@ export class Memory implements Caller {
     ],
     ["GET /tasks/([^/:]+)", "omit_payload", ([id], _, query) => ({ task: shown(this.#task(id), query) })],
     [
+      "GET /tasks:get",
+      "queue unique_key omit_payload",
+      (_, __, query) => ({ task: shown(this.#keyHolder(Object.fromEntries(query)), query) }),
+    ],
+    [
       "GET /tasks/([^/:]+):wait",
       "wait_seconds leaves_state",
       ([id], _, query, call) => this.#wait(id, query.get("leaves_state"), call),
     ],
     [
       "POST /tasks:cancel",
-      "ids grace_seconds",
-      (_, { ids, grace_seconds = 0 }) =>
-        this.#each(ids, (t) => this.#journals.cancel(t, "cancelled", Number(grace_seconds) * 1000)),
+      "ids grace_seconds queue unique_key",
+      (_, { ids, grace_seconds = 0, ...key }) =>
+        this.#each(ids ?? [this.#keyHolder(key).id], (t) =>
+          this.#journals.cancel(t, "cancelled", Number(grace_seconds) * 1000),
+        ),
+    ],
+    [
+      "POST /tasks/([^/:]+):reschedule",
+      "delay_seconds run_at priority",
+      ([id], body) => this.#reschedule(this.#task(id), body),
+    ],
+    [
+      "POST /tasks:reschedule",
+      "delay_seconds run_at priority queue unique_key",
+      (_, body) => this.#reschedule(this.#keyHolder(body), body),
     ],
     ["POST /tasks:retry", "ids", (_, { ids }) => this.#each(ids, (t) => this.#retry(t))],
     ["POST /tasks:delete", "ids", (_, { ids }) => this.#each(ids, (t) => this.#delete(t))],
@@ -251,6 +271,17 @@ export class Memory implements Caller {
     ],
     ["GET /workers/([^/:]+)", "", ([id = ""]) => this.sessions.describe(id)],
     ["PUT /queues/([^/:]+)", "settings fields", ([name = ""], body) => this.#setQueue(name, body)],
+    [
+      "POST /queues/([^/:]+):(hold|lift|limit)",
+      "target for_seconds reason keys",
+      ([name = "", verb], body) =>
+        this.#holdsOf(name, verb !== "lift")[verb as "hold" | "lift" | "limit"](body as ApiKeyRequest),
+    ],
+    [
+      "GET /queues/([^/:]+)/keys",
+      "only fair_key",
+      ([name = ""], _, query) => this.#holdsOf(name, false).list(this.#tasksOf(name), query),
+    ],
     ["POST /workflows", "name tasks", (_, { name, tasks }) => this.#graph(name as string, tasks as ApiNewTask[])],
     ["GET /workflows/([^/:]+)", "with_tasks", ([id]) => this.#workflow(id)],
     [
@@ -328,7 +359,7 @@ export class Memory implements Caller {
     return true;
   }
 
-  /** Gives a waiting task a new payload and labels, and postpones it. Its remaining time to live counts from the new run time. */
+  /** Gives a waiting task a new payload and labels, and postpones it. */
   #debounce(t: Stored, { payload = "", labels = {}, delay_seconds = 0, debounce_max_seconds }: ApiNewTask): void {
     if (Object.keys(labels).length === 0)
       labels = Object.fromEntries(Object.entries(t.labels ?? {}).filter(([key]) => !key.startsWith("rowlock.types")));
@@ -337,12 +368,28 @@ export class Memory implements Caller {
     const limit = Date.parse(t.enqueued_at) + (debounce_max_seconds || Number.POSITIVE_INFINITY) * 1000;
     const at = Math.min(now + delay_seconds * 1000, limit);
     if ((t.retry_count > 0 && before > at) || (t.state === "pending" && at <= now)) return;
+    this.#moveTo(t, at);
+  }
+
+  #reschedule(t: Stored, to: Pick<ApiNewTask, "delay_seconds" | "run_at" | "priority">): object {
+    validate({ ...to, queue: t.queue, kind: t.kind, unique_key: "" });
+    if (this.#journals.isSuspended(t.id)) throw unsupported("rescheduling a suspended task");
+    if (t.state !== "scheduled" && t.state !== "pending") throw refuse(9, `task ${t.id} is ${t.state}`, "wrong_state");
+    const keepsTime = to.priority !== undefined && !to.delay_seconds && !to.run_at;
+    t.priority = to.priority ?? t.priority;
+    this.#moveTo(t, Date.parse(keepsTime ? t.run_at : this.#runAt(to)));
+    return {};
+  }
+
+  /** Changes a task's run time. Its remaining time to live counts from the new one. */
+  #moveTo(t: Stored, at: number): void {
+    const [now, before] = [this.now, Date.parse(t.run_at)];
     if (t.expires_at) t.expires_at = timeOf(Date.parse(t.expires_at) - Math.max(now, before) + Math.max(now, at));
     t.run_at = timeOf(at);
     this.#place(t);
   }
 
-  #runAt(given: ApiNewTask): string {
+  #runAt(given: Pick<ApiNewTask, "delay_seconds" | "run_at">): string {
     return given.run_at ?? new Date(this.now + (given.delay_seconds ?? 0) * 1000).toISOString();
   }
 
@@ -469,6 +516,13 @@ export class Memory implements Caller {
     const t = this.tasks.get(id);
     if (!t) throw refuse(5, `there is no task ${id}`, "not_found");
     return t;
+  }
+
+  /** Returns the task that a request names by its unique key. */
+  #keyHolder({ queue = "", unique_key = "" }: { queue?: string; unique_key?: string }): Stored {
+    const t = this.#keys.holder({ queue, unique_key }, this.now, (dead) => this.#journals.hasWork(dead));
+    if (!t) throw refuse(5, `no task in queue ${queue} has the unique key ${unique_key}`, "not_found");
+    return this.#task(t.id);
   }
 
   #list(query: URLSearchParams): Stored[] {
@@ -646,10 +700,27 @@ export class Memory implements Caller {
     const settings = { ...this.#queues.get(name), ...Object.fromEntries(changes) };
     validateQueue(name, settings);
     this.#queues.set(name, settings);
-    const tasks = [...this.tasks.values()].filter((t) => t.queue === name);
+    const tasks = this.#tasksOf(name);
     const states = ["pending", "scheduled", "blocked", "running", "dead_letter"];
     const counts = states.map((state) => [state, tasks.filter((t) => t.state === state).length]);
     return { queue: { name, settings, paused: false, draining: false, ...Object.fromEntries(counts) } };
+  }
+
+  #tasksOf(queue: string): Stored[] {
+    return [...this.tasks.values()].filter((t) => t.queue === queue);
+  }
+
+  #holdsOf(queue: string, mayCreate: boolean): Holds {
+    if (!(mayCreate || this.#holds.has(queue) || this.#queues.has(queue) || this.#tasksOf(queue).length > 0))
+      throw refuse(5, `there is no queue ${queue}`, "no_such_queue");
+    const holds = this.#holds.get(queue) ?? new Holds(queue, () => this.now);
+    this.#holds.set(queue, holds);
+    return holds;
+  }
+
+  /** Returns when the last hold on a task ends, or 0 if it is not held. */
+  #heldUntil(t: Stored): number {
+    return this.#holds.get(t.queue)?.endFor(t) ?? 0;
   }
 
   /** Reports whether the concurrency limits of a task's queue let it start. */
@@ -657,7 +728,8 @@ export class Memory implements Caller {
     const { max_running, key_max_running } = this.#queues.get(queue) ?? {};
     const running = [...this.#running.keys()].filter((t) => t.queue === queue && t.state === "running");
     if (max_running && running.length >= max_running) return false;
-    return !key_max_running || !fair_key || running.filter((t) => t.fair_key === fair_key).length < key_max_running;
+    const limit = fair_key && (this.#holds.get(queue)?.maxRunning(fair_key) ?? key_max_running);
+    return !limit || running.filter((t) => t.fair_key === fair_key).length < limit;
   }
 
   #backoffOf(t: Stored): ApiNewTask["backoff"] {
@@ -717,11 +789,14 @@ export class Memory implements Caller {
     this.#journals.expire();
     this.refresh();
     const admitted = this.#dispatch.admitted([...this.tasks.values()]).filter(accepts);
-    const next = this.#dispatch.next(admitted.filter((t) => t.state === "pending" && this.#hasRoom(t)));
+    const holdEnds = new Map(admitted.filter((t) => t.state === "pending").map((t) => [t, this.#heldUntil(t)]));
+    const next = this.#dispatch.next(admitted.filter((t) => holdEnds.get(t) === 0 && this.#hasRoom(t)));
     if (next || !later) return next;
     const at = admitted
       .filter((t) => t.state === "scheduled" && !this.#journals.isSuspended(t.id))
-      .reduce((first, t) => Math.min(first, Date.parse(t.run_at)), this.#journals.nextDeadline(accepts));
+      .map((t) => Date.parse(t.run_at))
+      .concat([...holdEnds.values()].filter(Boolean))
+      .reduce((first, time) => Math.min(first, time), this.#journals.nextDeadline(accepts));
     if (at === Number.POSITIVE_INFINITY) return undefined;
     this.advance(Math.max(at - this.now, 0));
     return this.#due(accepts, later);
@@ -846,7 +921,10 @@ export class Memory implements Caller {
     } else {
       t.attempt--;
       if (o.kind === "suspended") this.#journals.suspend(t, o);
-      else later(o.kind === "snoozed" ? o.delay : 0);
+      else if (o.kind === "snoozed" && o.keyHold && o.delay > 0) {
+        this.#holdsOf(t.queue, true).holdKeyOf(t, o.delay, o.keyHold.reason);
+        later(0);
+      } else later(o.kind === "snoozed" ? o.delay : 0);
     }
   }
 

@@ -131,9 +131,10 @@ function isServed(queue: string, pattern: string): boolean {
   return new RegExp(`^${pattern.replace(/[^\w*]/g, "\\$&").replaceAll("*", ".*")}$`).test(queue);
 }
 
-function settledOf({ completed, failed, snoozed_seconds, suspended }: ApiOutcome): Settled {
+function settledOf({ completed, failed, snoozed_seconds, hold_key, suspended }: ApiOutcome): Settled {
   if (completed !== undefined) return { kind: "completed", result: undefined, bytes: Buffer.from(completed, "base64") };
-  if (snoozed_seconds !== undefined) return { kind: "snoozed", delay: snoozed_seconds * 1000 };
+  if (snoozed_seconds !== undefined)
+    return { kind: "snoozed", delay: snoozed_seconds * 1000, ...(hold_key && { keyHold: hold_key }) };
   if (suspended) return { kind: "suspended", ...suspended };
   if (!failed) return { kind: "released" };
   const { message, permanent, retry_after_seconds } = failed;

@@ -190,11 +190,20 @@ export class Dispatcher {
     this.#active.delete(lease.given.id);
     if (this.running.has(lease)) this.abandon(lease, outcome);
     else if (this.stuck.delete(lease)) this.owner.stuck(lease, false);
+    if (lease.keyHold) this.#releaseKey(lease.given);
     // Part of the parked attempt's timeout is used up, so it is released and leased again.
     const parked = this.#parked.get(lease.given.id);
     if (parked) this.stop(parked, "superseded");
     if (sendFirst && this.#queue.length > 0) setImmediate(() => this.#dispatch());
     else this.#dispatch();
+  }
+
+  /** Releases the prefetched tasks of a key that is now held. The servers do not revoke their leases. */
+  #releaseKey({ queue, fair_key = "" }: Lease["given"]): void {
+    for (const lease of this.#queue.splice(0)) {
+      if (lease.given.queue !== queue || (lease.given.fair_key ?? "") !== fair_key) this.#queue.push(lease);
+      else if (!lease.outcome) lease.session.finish(lease, RELEASED);
+    }
   }
 
   #timeOut(lease: Lease): void {

@@ -4,6 +4,9 @@ import { type StopCause, Stopped } from "./outcome.js";
 import type { LeasedTask, RunningTask } from "./running.js";
 import type { Session } from "./session.js";
 
+/** Below this feature level, a server may refuse an outcome with `hold_key`. */
+const HOLDS_LEVEL = 9;
+
 /** A task that the worker holds, from its receipt until the server has acknowledged or refused its outcome. */
 export class Lease {
   readonly receivedAt = performance.now();
@@ -45,6 +48,13 @@ export class Lease {
   get isLastAttempt(): boolean {
     const { attempt = 0, max_attempts = 0 } = this.given;
     return (this.hasProgressed ? 1 : attempt) >= max_attempts;
+  }
+
+  /** The hold that its outcome puts on its fair key, if the servers support that. */
+  get keyHold(): { reason: string } | undefined {
+    const { outcome, given } = this;
+    const isSupported = (given.feature_level ?? 0) >= HOLDS_LEVEL;
+    return isSupported && outcome?.kind === "snoozed" && outcome.delay > 0 ? outcome.keyHold : undefined;
   }
 
   /** Created on first use: a signal costs more than a short handler. */

@@ -16,6 +16,8 @@ const MAX_MEMBERS = 10;
 /** The bounds of the snooze of a task whose payload key is missing. */
 const MIN_KEY_WAIT = 10_000;
 const MAX_KEY_WAIT = 300_000;
+/** The server keeps this many bytes of the reason for a hold. */
+export const MAX_HOLD_REASON = 256;
 
 /** Throw it if a retry is pointless: the task becomes a dead letter. */
 export class Permanent extends Error {
@@ -29,6 +31,17 @@ export class Permanent extends Error {
   }
 }
 
+/** The options of `Snooze`. */
+export interface SnoozeOptions {
+  /**
+   * No task with the same fair key starts in the queue until the delay has passed. For a task without a key, it holds the queue's tasks
+   * without a key. Servers that do not support holds only snooze the task.
+   */
+  holdKey?: boolean | undefined;
+  /** Shown with the hold. */
+  reason?: string | undefined;
+}
+
 /** Throw or return it to run the task again later, without counting an attempt. */
 export class Snooze extends Error {
   override readonly name: string = "Snooze";
@@ -36,10 +49,13 @@ export class Snooze extends Error {
   readonly [brand] = "snooze";
   /** In milliseconds. */
   readonly delay: number;
+  /** Present if it holds the task's fair key. */
+  declare readonly keyHold?: { reason: string };
 
-  constructor(delay: Duration) {
+  constructor(delay: Duration, options?: SnoozeOptions) {
     super(`snoozed for ${typeof delay === "number" ? `${delay} ms` : delay}`);
     this.delay = milliseconds(delay, "Snooze");
+    if (options?.holdKey) this.keyHold = { reason: String(options.reason ?? "") };
   }
 }
 
@@ -100,7 +116,13 @@ export interface Failure {
   retryAfter: number;
 }
 
-type Incomplete = Failure | { kind: "snoozed"; delay: number } | { kind: "released" };
+export interface Snoozed {
+  kind: "snoozed";
+  delay: number;
+  keyHold?: { reason: string };
+}
+
+type Incomplete = Failure | Snoozed | { kind: "released" };
 
 /** How an attempt ended. */
 export type Outcome = { kind: "completed"; result: unknown } | ({ kind: "suspended" } & Suspension) | Incomplete;
@@ -167,7 +189,7 @@ export function traceOf(error: unknown): string {
 export function failed(error: unknown, stopped?: StopCause, timeout = 0): Incomplete {
   const chain = chainOf(error);
   const snooze = find<Snooze>(chain, "snooze");
-  if (snooze) return { kind: "snoozed", delay: snooze.delay };
+  if (snooze) return { kind: "snoozed", delay: snooze.delay, ...(snooze.keyHold && { keyHold: snooze.keyHold }) };
   const permanent = find(chain, "permanent") !== undefined;
   if (stopped && stopped !== "cancelled" && stopped !== "timeout" && !permanent) return { kind: "released" };
   const message = chain

@@ -1,7 +1,7 @@
 // Messages between a worker and a sandbox process. They are sent by structured clone.
 
 import type { Hints } from "../values/hints.js";
-import type { Missed, StopCause, Suspension } from "./outcome.js";
+import type { Missed, Snoozed, StopCause, Suspension } from "./outcome.js";
 import type { TaskData, TaskLog } from "./running.js";
 import type { JournalData, JournalRequest, JournalResponse } from "./sandbox-journal.js";
 
@@ -21,7 +21,7 @@ export type SandboxOutcome = Missed &
     | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number }
     | ({ kind: "suspended" } & Suspension)
     | { kind: "released" }
-    | { kind: "snoozed"; delay: number }
+    | Snoozed
   );
 
 export type FromSandbox =

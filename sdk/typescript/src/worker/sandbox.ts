@@ -329,7 +329,7 @@ function errorOf([first, ...causes]: ErrorChain): Error {
 
 function resultOf(o: Exclude<SandboxOutcome, { kind: "suspended" | "released" }>): unknown {
   if (o.kind === "completed") return o.raw || isDropped(o.bytes) ? o.bytes : contentOf(o.bytes);
-  if (o.kind === "snoozed") throw new Snooze(o.delay);
+  if (o.kind === "snoozed") throw new Snooze(o.delay, o.keyHold && { holdKey: true, ...o.keyHold });
   const error = errorOf(o.chain);
   if (o.permanent) throw new Permanent(error);
   throw o.retryAfter > 0 ? new RetryAfter(error, o.retryAfter) : error;

@@ -13,7 +13,7 @@ import { type ApiOutcome, Exchange, type ExchangeRequest, type ExchangeResponse 
 import type { SessionHeartbeats } from "./heartbeats.js";
 import { Lease } from "./lease.js";
 import { FINISHED, type LeaseBoard } from "./lease-board.js";
-import { failed, Permanent, type StopCause } from "./outcome.js";
+import { failed, MAX_HOLD_REASON, Permanent, type StopCause } from "./outcome.js";
 import type { LeasedTask } from "./running.js";
 
 /** The worker, as its session sees it. */
@@ -320,6 +320,7 @@ function sizeOf(outcome: Settled): number {
   const missed = Math.min(outcome.missed?.length ?? 0, MAX_MISSED) * MAX_NAME;
   if (outcome.kind === "completed") return missed + (outcome.bytes.length * 4) / 3;
   if (outcome.kind === "suspended") return missed + outcome.entries.length * 6;
+  if (outcome.kind === "snoozed" && outcome.keyHold) return MAX_HOLD_REASON;
   return outcome.kind === "failed" ? MAX_MESSAGE : 0;
 }
 
@@ -327,6 +328,7 @@ function apiOutcome(lease: Lease): ApiOutcome {
   const outcome = apiResult(lease);
   const isReported = lease.outcome?.kind !== "completed" && (lease.given.feature_level ?? 0) >= ATTEMPTS_LEVEL;
   if (lease.hasStartedStep && isReported) outcome.used_steps = true;
+  if (lease.keyHold) outcome.hold_key = { reason: truncate(lease.keyHold.reason, MAX_HOLD_REASON) };
   const missed = lease.outcome?.missed;
   if (missed?.length && (lease.given.feature_level ?? 0) >= DEPLOYS_LEVEL)
     outcome.missed_steps = missed.slice(0, MAX_MISSED);

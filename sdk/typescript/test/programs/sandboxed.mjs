@@ -28,6 +28,7 @@ export default async function misbehave({ how, file, value }, t) {
   if (how === "unstorable") return () => {};
   if (how === "later") throw new RetryAfter("busy", "1h");
   if (how === "snooze") throw new Snooze("1h");
+  if (how === "hold") throw new Snooze("1h", { holdKey: true, reason: "429" });
   t.log.info("about to fail at 100%d");
   throw new TypeError("fetch failed", { cause: new Error("ECONNREFUSED") });
 }
