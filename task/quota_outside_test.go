@@ -26,6 +26,7 @@ func TestOutsideMarkSurvivesARestart(t *testing.T) {
 		create.Follow(lease)
 		d.do(&task.CloseBatch{ID: follow(create)}) // it is empty, so its callback is enqueued
 		member := task.NewTask{Queue: "b.inbox", Payload: make([]byte, 500), Batch: d.do(&task.CreateBatch{})[0].Items[0].ID}
+		member.Labels = []task.Label{{Key: "customer", Value: "acme"}}
 		member.Follow(lease)
 		follow(&task.Enqueue{Tasks: []task.NewTask{member}})
 
@@ -33,6 +34,9 @@ func TestOutsideMarkSurvivesARestart(t *testing.T) {
 		quota, _ := d.machine().Quota("b.*")
 		if full := quota.Describe(task.LimitPayloads); full.UsedForTicks() != want || full.Used != 1100 {
 			t.Errorf("level %d: got %d of %d bytes for ticks, want %d of 1100", level, full.UsedForTicks(), full.Used, want)
+		}
+		if labelled, _ := d.machine().Count(task.ListFilter{Label: member.Labels[0], Scan: 100}); labelled != 1 {
+			t.Errorf("level %d: got %d tasks with the label, want 1", level, labelled)
 		}
 		d.checkInvariants()
 	}

@@ -150,6 +150,7 @@ func (m *Machine) eachLabel(r *record, fn func(l Label) bool) {
 		switch rd.byte() { // in the order in which cold.append writes them
 		case coldBatch:
 			rd.uint()
+		case coldOutside:
 		case coldUnique:
 			rd.string()
 			rd.int()
