@@ -271,6 +271,17 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 		return c
 	}
 	exhaust(ErrTooManyHolds, func(i int) task.Command { return limit(i, 1) })
+	long, holds := strings.Repeat("x", task.MaxHoldReason), 0
+	for err := error(nil); !errors.Is(err, ErrTooManyHolds); holds++ {
+		if err != nil || holds == 5000 {
+			t.Fatalf("hold %d: %v, want %v", holds, err, ErrTooManyHolds)
+		}
+		err = g.proposalError(&task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldKey, Name: fmt.Sprint(long, holds)}, Reason: long, SetBy: long})
+	}
+	if holds < 100 {
+		t.Errorf("got room for %d holds beside the key limits, want at least 100", holds)
+	}
+	g.mustApply(&task.HoldTasks{Queue: "q", Target: task.HoldTarget{Scope: task.HoldQueue}})
 	for team, want := range map[task.Team]error{"q*": ErrTooManyHolds, "other": nil} {
 		c := &task.HoldTasks{Queue: "other", Target: task.HoldTarget{Scope: task.HoldKey, Name: string(team)}, Team: team}
 		if team == "q*" {
@@ -281,7 +292,9 @@ func TestSessionsAndWeightsHaveTheirOwnShare(t *testing.T) {
 		}
 	}
 	g.mustApply(limit(1, 2)) // a change needs no memory
-	g.mustApply(limit(0, 0))
+	for batch := range 6 {
+		g.mustApply(limit(batch, 0))
+	}
 	g.retry(limit(0, 1))
 }
 

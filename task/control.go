@@ -58,8 +58,15 @@ func (m *Machine) controlGrowth(c Command) (queue string, bytes int) {
 }
 
 // AdmitsControls reports whether a team may propose a HoldTasks or SetKeyLimits, given a limit on Footprint.Controls. A command that only
-// changes or removes controls is always admitted.
+// changes or removes controls is always admitted. Holds are needed in an incident, so key limits cannot use up their room: they may exceed
+// the limit by a quarter, and the one hold on a whole queue is always admitted.
 func (m *Machine) AdmitsControls(c Command, team Team, limit uint64) bool {
+	if h, ok := c.(*HoldTasks); ok {
+		if h.Target.Scope == HoldQueue {
+			return true
+		}
+		limit += limit / 4
+	}
 	if _, grows := m.controlGrowth(c); grows == 0 || uint64(m.controlBytes) < limit {
 		return true
 	}
