@@ -206,6 +206,8 @@ class NewTask:
                 by, when = _PARENTS[name]
                 dependencies += [{by: n, "when": when} for n in _names(cast("str | Sequence[str]", value))]
             elif name == "ordered":
+                if isinstance(value, bool):
+                    raise InvalidError(f"ordered takes a key, not {value}: use ordered='account-7', without singleton")
                 if self.options.get("singleton") not in (None, value):
                     report_ignored(self.kind, "singleton and ordered are the same key, so only the later of the two applies")
                 message |= {"singleton_key": value, "ordered": True}

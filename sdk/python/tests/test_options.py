@@ -181,6 +181,11 @@ class Spellings(unittest.TestCase):
                 with mock.patch.dict(os.environ, ROWLOCK_STRICT_VALUES="1"), self.assertRaisesRegex(InvalidError, problem):
                     call()
 
+    def test_ordered_as_a_flag_is_refused_with_an_example(self):
+        for options in ({"singleton": "a", "ordered": True}, {"ordered": False}):
+            with self.subTest(options), self.assertRaisesRegex(InvalidError, "ordered takes a key"):
+                outbox_row(task(kind="book")(lambda: None).options(**options).new())
+
     def test_exceptions_survive_pickling(self):
         refused = rowlock.Receipt("", error=rowlock.ConflictError("taken", existing_id="A"), _client=Client("127.0.0.1:1"))
         arguments = {"RetryAfter": [60, "later"], "Snooze": ["1m"], "PartialError": [[refused]]}
