@@ -38,6 +38,16 @@ describe("OpenTelemetry", () => {
       assert.equal(await client.result(receipt), span.traceId);
     });
 
+    it("leaves the trace out of a schedule, whose declaration would otherwise change at every start", async () => {
+      const client = new TestClient();
+      await context.with(trace.setSpanContext(context.active(), span), () =>
+        client.schedules.put("nightly", "@daily", where.of()),
+      );
+      const id = (await client.schedules.trigger("nightly")) as string;
+      await client.run(where);
+      assert.equal(await client.result(id), "nowhere");
+    });
+
     it("has a span for each step that runs, and passes the trace on to children", async (t) => {
       const spans: string[] = [];
       const startActiveSpan = (name: string, run: (span: object) => unknown) =>
