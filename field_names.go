@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The server's packages word their remedies for the flags of 'rowlock server'. An embedded server has no flags, so fieldNames rewrites
+// The server's packages name the flags of 'rowlock server' in their messages. An embedded server has no flags, so fieldNames rewrites
 // the text wherever it leaves the server: in the errors of Open and Close, in the API's errors, and in the log.
 
 // flagPhrases maps the phrases that name a flag to their replacements. The first match applies. TestMessagesNameNoFlags keeps it complete.

@@ -182,7 +182,8 @@ func (j *joiner) dialOnce(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", store.Dir(j.config.Dir).Socket())
 }
 
-// GetRequestMetadata implements gRPC's credentials.PerRPCCredentials. The socket needs no token, and grants the identity of the host's.
+// GetRequestMetadata implements gRPC's credentials.PerRPCCredentials. The socket needs no token, and grants the identity of the
+// host's token.
 func (j *joiner) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	if member := j.member.Load(); member != nil && member.Token() != "" {
 		return map[string]string{"authorization": "Bearer " + member.Token()}, nil

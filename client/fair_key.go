@@ -55,7 +55,7 @@ type KeyPage struct {
 	Holds []Hold `json:"holds,omitempty"`
 	// NextCursor is empty on the last page.
 	NextCursor string `json:"next_cursor,omitempty"`
-	// Approximate reports that a key was passed over. It has less than twice as many pending tasks as the last one listed.
+	// Approximate reports that a key was skipped. That key has fewer than twice as many pending tasks as the last one listed.
 	Approximate bool `json:"approximate,omitempty"`
 }
 

@@ -33,7 +33,8 @@ type ScheduleHealth struct {
 	Since time.Time `json:"since,omitzero"`
 	// LatestProblemAt is, for an unhealthy schedule, when its newest problem arose. Pass it to Schedules.Acknowledge.
 	LatestProblemAt time.Time `json:"latest_problem_at,omitzero"`
-	// Acknowledgement is set while all problems are acknowledged. Pause is set while the schedule is paused, if it is known by whom.
+	// Acknowledgement is set while all problems are acknowledged. Pause is set while the schedule is paused, if its author or reason
+	// is known.
 	Acknowledgement *OperatorNote `json:"acknowledgement,omitempty"`
 	Pause           *OperatorNote `json:"pause,omitempty"`
 }

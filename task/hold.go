@@ -170,7 +170,7 @@ func (m *Machine) placeReturned(r *record) {
 // heldOrder is below every order that placeFirst assigns.
 func heldOrder(id ID) int64 { return math.MinInt64 + int64(id) }
 
-// isOutlasted reports whether the target of a new hold has one that takes precedence. Of two that end together, a handler's yields.
+// isOutlasted reports whether the target of a new hold has one that takes precedence. If both end together, a handler's hold loses.
 func (q *queue) isOutlasted(next *ActiveHold) bool {
 	h := q.holds.get(next.Target)
 	return h != nil && (h.end() > next.end() || h.end() == next.end() && next.Task != 0)

@@ -118,7 +118,7 @@ func (m *Machine) LimitedKeys(queue, from string, limit int) (list []FairKey) {
 const maxKeysSeen = 16_384
 
 // BusiestKeys returns up to limit keys of a queue that have tasks or controls, by descending number of pending tasks and then by name. If
-// from is not nil, the list starts at its position. approximate reports that some keys were passed over, none of which has twice as many
+// from is not nil, the list starts at its position. approximate reports that some keys were skipped, none of which has twice as many
 // pending tasks as the last one in the list.
 func (m *Machine) BusiestKeys(queue string, from *FairKey, limit int) (list []FairKey, approximate bool) {
 	q := m.queueNames[queue]

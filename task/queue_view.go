@@ -110,7 +110,7 @@ func (m *Machine) OldestPending(queue string) (id ID, since Time) {
 	return 0, 0
 }
 
-// DueSince returns since when the task that has been pending for longest has been due, which excludes its delay or backoff. It returns 0
+// DueSince returns the earliest time at which a pending task became due, which is after its delay or backoff. It returns 0
 // if the queue has no pending task that is not held.
 func (m *Machine) DueSince(queue string) Time {
 	due := func(r *record) Time { return first(m.tasks.extra(r).ready, r.enqueued) }

@@ -38,7 +38,7 @@ func (m *Machine) isOutside(r *record) bool {
 }
 
 // UsedForTicks returns the part of a limit on memory or payloads that can make a schedule wait. It leaves out the marked tasks. It also
-// leaves out unique windows, workflows, batches and queues, which those tasks can bring along and which have no mark.
+// leaves out unique windows, workflows, batches and queues, which those tasks can create and which have no mark.
 func (e *QuotaError) UsedForTicks() uint64 {
 	other := e.parts[partOutsidePayloads]
 	if e.Limit == LimitMemory {

@@ -258,7 +258,7 @@ type RunTasks struct {
 	// Deferred is a scheduled task whose last lease did not reach its handler. Unreached describes that task, or else a pending one.
 	Deferred  ID
 	Unreached Unreached
-	// Retries has all tasks in the condition of Retrying. LastFailure is when one of them last failed, or a task became a dead letter.
+	// Retries lists every task that is being retried. LastFailure is when one of them last failed, or a task became a dead letter.
 	Retries     []RunRetry
 	LastFailure Time
 }

@@ -36,7 +36,7 @@ const UnreachedGrace = 60 * second
 
 // UnreachedTasks describes the tasks of a queue that cannot reach their handler. It is the zero value if there are none.
 type UnreachedTasks struct {
-	ID       ID   // the task that has been unable to for longest
+	ID       ID   // the task that has failed to reach it for the longest time
 	Since    Time // its Unreached.Since
 	OldestAt Time // the earliest enqueue time among the tasks
 }
@@ -45,7 +45,7 @@ type UnreachedTasks struct {
 // maxLanesSeen tasks; beyond that, the result describes an arbitrary sample. now may be later than the time of the last entry.
 //
 // A task keeps its Unreached until its next outcome, which may come long after the handler has recovered. So a pending task does not count
-// once a later lease has reached the handler, or while the queue runs tasks and has had none turned away within UnreachedGrace. A running
+// once a later lease has reached the handler, or while the queue runs tasks and no delivery has failed within UnreachedGrace. A running
 // task counts only at the start of its attempt, so that a retry does not interrupt an outage that has already outlasted UnreachedGrace.
 func (m *Machine) UnreachedTasks(queue string, now Time) (found UnreachedTasks) {
 	q, ok := m.queueNames[queue]

@@ -40,7 +40,7 @@ func nextBatch(entries []entry, state int64) []chain {
 			chainOf[k] = at
 		}
 	}
-	// Retries are cut between chains, not within them, because a rejection renews sent_at only for the rows that are in the batch.
+	// A batch of retries drops only whole chains, because a rejection renews sent_at only for the rows that are in the batch.
 	for rows > outboxBatch {
 		chains, rows = chains[:len(chains)-1], rows-len(chains[len(chains)-1])
 	}

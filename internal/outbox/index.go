@@ -28,7 +28,7 @@ type entry struct {
 	position int64
 	id       string
 	keys     []key
-	version  int64 // tries*states + the state, which increases with every change that a relay makes or time brings
+	version  int64 // tries*states + the state, which increases when a relay changes the row or its retry becomes due
 	hash     int64 // of the position
 	busy     bool  // another relay had the row when this one tried to claim it
 }

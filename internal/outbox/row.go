@@ -34,8 +34,8 @@ type outboxRow struct {
 	notApplied bool   // no request for this row had been applied when it was claimed
 }
 
-// claimedRow returns a row with the given sent_at, in Unix seconds. own means that this claim has set it, and forgotten that it is older
-// than outboxResendWindow.
+// claimedRow returns a row with the given sent_at, in Unix seconds. own means that this claim has set sent_at. forgotten means that
+// sent_at is older than outboxResendWindow.
 func claimedRow(id, task, sentAt string, own, forgotten bool) *outboxRow {
 	unix, err := strconv.ParseFloat(sentAt, 64)
 	l := &outboxRow{id: id, task: task, sentAt: time.UnixMicro(int64(unix * 1e6)), inDoubt: !own}

@@ -122,7 +122,7 @@ func (t retryingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	var until time.Time
 	for t.running.Err() == nil {
 		attempt := r.Clone(r.Context())
-		if r.Body != nil { // of a body that is too large, the host gets enough to refuse it
+		if r.Body != nil { // if the body is too large, the host gets enough of it to refuse it
 			attempt.Body, attempt.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 		}
 		response, err := t.next.RoundTrip(attempt)

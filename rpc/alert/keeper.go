@@ -187,7 +187,7 @@ func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time
 			case f == nil:
 			case c.Condition != omitted:
 				sent.Latest = f.Latest
-			case sent.New: // otherwise, the message need not have named the new members
+			case sent.New: // otherwise, the message may not have named the new members
 				sent.Latest, sent.Members, sent.Reason = now.UnixMicro(), f.Members, f.Reason
 			}
 			sent.New, sent.SentAt = false, now.UTC().Truncate(time.Second)

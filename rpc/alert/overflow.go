@@ -19,8 +19,8 @@ const (
 	maxCauses, maxGroups = 50, 25
 	// maxMembersNamed is how many members an aggregate names.
 	maxMembersNamed = 5
-	// groupEvery and summaryEvery are the least times between two notifications of an aggregate's new members. Those of a group have a known
-	// error, and those of the summary may have any.
+	// groupEvery and summaryEvery are the minimum intervals between notifications of an aggregate's new members. New members of a group
+	// have a known error, whereas those of the summary may have any error.
 	groupEvery, summaryEvery = 10 * time.Minute, ResolveDelay
 	// maxCauseBytes and maxGroupBytes are upper bounds for a stored cause and group without their reasons. reservedBytes is for the summaries,
 	// the causes that concern the cluster, and the record's other fields.

@@ -20,7 +20,7 @@ const levelHolds = 9
 // targetUsage ends the usage line of a command with targetFlags.
 const targetUsage = " QUEUE (--fair-key KEY | --kind KIND | --whole-queue)"
 
-// single is a string flag that cannot be repeated. Keeping only the last value would leave the other keys unchanged without a word.
+// single is a string flag that cannot be repeated. Keeping only the last value would silently leave the other keys unchanged.
 type single string
 
 func (s *single) String() string { return string(*s) }

@@ -95,7 +95,7 @@ func (e *Examiner) why(t *task.Task) *pb.Reason {
 	if _, suspended := e.Suspended(); suspended || t.State != task.Pending {
 		return e.explain(t)[0]
 	}
-	if held := e.holdReasons(t); len(held) > 0 { // held tasks are no demand, so their workers may have been scaled to zero
+	if held := e.holdReasons(t); len(held) > 0 { // autoscalers ignore held tasks, so there may be no workers
 		return held[0]
 	}
 	if none := e.noWorker(t); none != nil {

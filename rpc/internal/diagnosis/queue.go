@@ -7,7 +7,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// QueueHealth determines whether a queue is being worked off. The API, the doctor and the metrics all report this verdict.
+// QueueHealth determines whether a queue is making progress. The API, the doctor and the metrics all report this verdict.
 func (e *Examiner) QueueHealth(q *task.Queue) *pb.QueueHealth {
 	if _, suspended := e.Suspended(); suspended {
 		return &pb.QueueHealth{Verdict: verdictPaused, Reason: "The cluster is suspended.", Code: "cluster_suspended"}

@@ -4,7 +4,7 @@ import (
 	"github.com/rowlock/rowlock/task"
 )
 
-// overdueRetry returns a task whose failed attempts make an open run a problem, and since when they do. It returns 0 if there is none.
+// overdueRetry returns a task whose failed attempts make an open run a problem, and when that began. It returns 0 if there is none.
 func (x *scheduleExam) overdueRetry(run *period) (id task.ID, since task.Time) {
 	for i := range run.tasks.Retries {
 		r := &run.tasks.Retries[i]

@@ -60,7 +60,7 @@ type waitSample struct {
 	at   task.Time
 	led  task.Time             // since when the member has known a leader
 	held map[task.ID]task.Time // by run with an obstacle, the time of the last sample without one
-	// postponed has, by task whose retry has been postponed, the time of the failure.
+	// postponed maps each task whose retry has been postponed to the time of its failure.
 	postponed map[task.ID]task.Time
 }
 

@@ -14,7 +14,7 @@ from rowlock._http import Caller, Query
 
 T = TypeVar("T")
 
-# An older server takes an unknown verb for part of a queue's name, and then refuses the first field of the request.
+# An older server reads an unknown verb as part of a queue's name, and then refuses the first field of the request.
 _NEW_FIELD = re.compile(r'unknown field "(queue|target|keys)"')
 
 

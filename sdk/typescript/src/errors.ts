@@ -189,12 +189,12 @@ export function errorOf(e: ApiError, extra: ErrorDetails = {}): RowlockError {
   });
 }
 
-/** An older server takes an unknown verb for part of a queue's name, and then refuses the first field of the request. */
+/** An older server reads an unknown verb as part of a queue's name, and then refuses the first field of the request. */
 const NEW_FIELD = /unknown field "(queue|target|keys)"/;
 
 /**
- * Awaits a request with a route or field that older servers lack, and names that cause. Their `not_found` must not pass for a missing
- * task or queue.
+ * Awaits a request with a route or field that older servers lack, and names that cause. Their `not_found` must not be mistaken for a
+ * missing task or queue.
  */
 export async function requireSupport<T>(feature: string, request: Promise<T>): Promise<T> {
   try {
