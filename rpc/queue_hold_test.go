@@ -108,6 +108,20 @@ func TestHandlerHoldsItsKeyDespiteAFullQuota(t *testing.T) {
 	})
 }
 
+func TestHeldTaskDoesNotWaitForItsTurn(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		m.must(m.queues.HoldTasks(m.ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))
+		acme := &pb.NewTask{Queue: "q", FairKey: "acme"}
+		ids, w := m.enqueue(acme, acme, &pb.NewTask{Queue: "q", FairKey: "other"}), m.work(hello("q"), 1)
+		w.until(func() bool { return len(w.tasks) == 1 })
+		out, err := m.tasks.ExplainTask(m.ctx(), &pb.ExplainTaskRequest{Id: ids[1]})
+		m.check(err)
+		if got := out.GetReasons(); len(got) != 1 || got[0].GetCode() != "held" {
+			t.Errorf("got %v, want only the hold", got)
+		}
+	})
+}
+
 func TestTaskBehindAHeldOrderedTaskIsNotStuck(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		m.must(m.queues.HoldTasks(m.ctx(), &pb.HoldTasksRequest{Name: "q", Target: keyTarget("acme")}))

@@ -268,6 +268,9 @@ func (v explainer) pending(t *task.Task) []*pb.Reason {
 		return append(held, &pb.Reason{Code: workersBusy, Message: fmt.Sprintf(
 			"is waiting because the other workers of queue %s (%d) are at capacity", t.Queue, others)})
 	}
+	if len(held) > 0 && held[0].GetCode() == heldCode { // it takes no turns, so an estimate of its start would be wrong
+		return held
+	}
 	place, ok := v.Position(t.ID, maxPosition)
 	turn := ok && (place.Ahead > 0 || place.Keys > 1 && len(held) == 0)
 	out := held
