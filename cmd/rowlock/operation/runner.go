@@ -53,12 +53,16 @@ func (o *Runner) Add(cmd *cobra.Command) {
 	}
 }
 
-// OnlyIDs returns a usage error if an operation flag is set. Commands call it when the tasks are given by ID.
+// OnlyIDs returns a usage error if an operation flag is set. Commands call it when the tasks are given by ID or unique key.
 func (o *Runner) OnlyIDs(cmd *cobra.Command) error {
 	for _, name := range []string{"rate", "name", "dry-run", "wait", "no-wait", "canary", "canary-wait", "canary-max-failed"} {
-		if cmd.Flags().Changed(name) {
-			return cli.Usagef("--%s requires --where, --queue or --all: tasks specified by ID are changed immediately", name)
+		if !cmd.Flags().Changed(name) {
+			continue
 		}
+		if cmd.Flags().Changed("unique-key") {
+			return cli.Usagef("--%s cannot be combined with --unique-key, which changes one task immediately", name)
+		}
+		return cli.Usagef("--%s requires --where, --queue or --all: tasks specified by ID are changed immediately", name)
 	}
 	return nil
 }
