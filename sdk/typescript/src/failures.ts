@@ -107,7 +107,10 @@ const SETUP: [pattern: RegExp, advice: (member: Member, text: string) => string]
     /^\w*(CERT|SIGNATURE|SIGNED|ISSUER)/,
     (m, text) => `the certificate of ${m} is refused (${text}): name its authority with tls.ca or ROWLOCK_TLS_CA`,
   ],
-  [/^NOT_HTTP/, (m) => `${m} does not speak HTTP: is that the gRPC port? The HTTP port is 7302 by default`],
+  [
+    /^NOT_HTTP/,
+    (m) => `${m} does not speak HTTP: is that the gRPC port? Set the HTTP port, 7302 by default, in ROWLOCK_URL`,
+  ],
 ];
 
 /** Classifies an attempt that got no complete response. */
