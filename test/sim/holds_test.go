@@ -72,7 +72,7 @@ func (r *holdRun) hold(name string, target *pb.HoldTarget, d time.Duration, time
 		return r.queues.HoldTasks(ctx, req)
 	})
 	during()
-	time.Sleep(time.Until(placed.from.Add(d)))
+	time.Sleep(time.Until(placed.from.Add(d))) // fixed wait: the hold lasts for d
 	r.noteHold(name, period{placed.to, placed.from.Add(d)})
 	if !timed {
 		persist(r.t.Context(), r, func(ctx context.Context, id string) (*pb.LiftHoldResponse, error) {
@@ -107,7 +107,7 @@ func (r *holdRun) handle(ctx context.Context, t *pb.LeasedTask, leased period) {
 		if r.single.Add(1) > 1 {
 			r.t.Error("two tasks of a key with the limit 1 are running")
 		}
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(200 * time.Millisecond) // fixed wait: the task runs long enough for a second one to overlap
 		r.single.Add(-1)
 	}
 	_, sent, _ := persist(ctx, r, func(ctx context.Context, _ string) (any, error) {
@@ -212,7 +212,7 @@ func playHolds(t *testing.T, c *sim.Cluster, random *rand.Rand) {
 			enqueued, _, _ = persist(ctx, r, func(ctx context.Context, id string) (*pb.EnqueueResponse, error) {
 				return pb.NewTaskServiceClient(p.Conn()).Enqueue(ctx, &pb.EnqueueRequest{Tasks: tasks, RequestId: id})
 			})
-			time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
+			time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond) // fixed wait: the fault strikes at a random point of the hold
 			faults[(i+random.IntN(2))%len(faults)]()
 		})
 		ended := time.Now()
