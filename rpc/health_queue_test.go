@@ -148,3 +148,47 @@ func TestSchedulesWithoutALabelAreCountedByQueue(t *testing.T) {
 		}
 	})
 }
+
+// TestAlertingSchedulesKeepTheirLabels checks that the rules neither resolve a failing schedule nor fire for one that has recovered.
+func TestAlertingSchedulesKeepTheirLabels(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := start(t, withTTL(time.Hour), func(_ *raftfsm.Config, c *Config) { c.MetricQueues = 1 })
+		fail := func(name string) {
+			put := daily(name)
+			put.Task.Queue = name
+			m.must(m.schedules().PutSchedule(m.ctx(), put))
+			m.trigger(name)
+			m.kill(m.leaseNext(m.session(name)), "boom")
+		}
+		pause := func(name string) {
+			m.must(m.schedules().PauseSchedule(m.ctx(), &pb.PauseScheduleRequest{Name: name}))
+		}
+		expect := func(when string, want ...string) {
+			t.Helper()
+			values := series(t, m.registry)
+			var got []string
+			for _, name := range []string{"a", "b", "c", "_other"} {
+				if values["rowlock_schedule_alerting "+name] > 0 {
+					got = append(got, name)
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s: the alerting labels are %q, want %q", when, got, want)
+			}
+		}
+		fail("c")
+		expect("the first failure", "c")
+		fail("a")
+		fail("b")
+		expect("two more failures", "c", "_other")
+		pause("c")
+		time.Sleep(90 * time.Second)
+		expect("c has recovered recently", "c", "_other")
+		pause("a")
+		pause("b")
+		time.Sleep(time.Minute)
+		expect("a and b have recovered recently", "_other")
+		m.must(m.schedules().ResumeSchedule(m.ctx(), &pb.ResumeScheduleRequest{Name: "b"}))
+		expect("b fails while a label is free", "b", "_other")
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -17,9 +18,14 @@ const maxScheduleGroups = 1000
 // scheduleCollector exports the health of schedules on the leader. At most limit schedules get their own label, alerting ones first. The
 // other alerting ones are counted by queue, so that an outage in one queue does not hide a failure in another. The totals count all
 // schedules.
+//
+// The rules treat each label as an alert of its own. An alerting schedule therefore keeps its label, or its alert would resolve while it
+// fails. One that has recovered without a label gets none, or the end of an outage would fire new alerts.
 type scheduleCollector struct {
 	watch *diagnosis.Watch
 	limit int
+	// previous has the schedules that were alerting at the previous scrape, and whether each had a label. A stored map is never changed.
+	previous atomic.Pointer[map[task.ID]bool]
 
 	totals, unhealthy, alerting, grouped, verdict, lastRun, lastSuccess, duration, slow *prometheus.Desc
 }
@@ -53,6 +59,7 @@ func (c *scheduleCollector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 type namedHealth struct {
+	id          task.ID
 	name, queue string
 	*diagnosis.ScheduleReport
 	alerting bool
@@ -60,9 +67,15 @@ type namedHealth struct {
 
 func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	if !c.watch.Node.Status().Serving {
+		c.previous.Store(nil)
 		return
 	}
-	var unhealthy, ended, acknowledged, others []namedHealth
+	var previous map[task.ID]bool
+	if p := c.previous.Load(); p != nil {
+		previous = *p
+	}
+	current := map[task.ID]bool{}
+	var kept, unhealthy, ended, acknowledged, others []namedHealth
 	totals, one := map[string]int{}, map[bool]float64{true: 1}
 	var unlabelledUnhealthy, unlabelledAlerting float64
 	byQueue := map[string]float64{} // the alerting schedules without a label
@@ -76,17 +89,23 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 			}
 			unlabelledAlerting++
 			byQueue[queue]++
+			current[s.ID] = false
 		}
+		hadLabel, wasAlerting := previous[s.ID]
 		switch {
+		case alerting && hadLabel:
+			list = &kept
 		case alerting && h.GetUnhealthy():
 			list = &unhealthy
+		case alerting && wasAlerting:
+			return
 		case alerting:
 			list = &ended
 		case h.GetUnhealthy():
 			list = &acknowledged
 		}
 		if len(*list) < c.limit {
-			*list = append(*list, namedHealth{s.Name, queue, h, alerting})
+			*list = append(*list, namedHealth{s.ID, s.Name, queue, h, alerting})
 		}
 	})
 	if err != nil { // partial totals would look healthier than they are
@@ -98,8 +117,11 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 	for _, verdict := range diagnosis.ScheduleVerdicts {
 		gauge(c.totals, float64(totals[verdict]), verdict)
 	}
-	labelled := slices.Concat(unhealthy, ended, acknowledged, others)
+	labelled := slices.Concat(kept, unhealthy, ended, acknowledged, others)
 	for _, h := range labelled[:min(len(labelled), c.limit)] {
+		if h.alerting {
+			current[h.id] = true
+		}
 		unlabelledUnhealthy -= one[h.GetUnhealthy()]
 		unlabelledAlerting -= one[h.alerting]
 		byQueue[h.queue] -= one[h.alerting]
@@ -111,6 +133,7 @@ func (c *scheduleCollector) Collect(ch chan<- prometheus.Metric) {
 		gauge(c.duration, h.GetLastRun().GetDurationSeconds(), h.name)
 		gauge(c.slow, one[h.GetSlow()], h.name)
 	}
+	c.previous.Store(&current)
 	gauge(c.unhealthy, unlabelledUnhealthy, otherQueues)
 	gauge(c.alerting, unlabelledAlerting, otherQueues)
 	maps.DeleteFunc(byQueue, func(queue string, n float64) bool { return n == 0 || queue == otherQueues })

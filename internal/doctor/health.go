@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -86,7 +87,8 @@ func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth)
 // schedules reports the unhealthy schedules. They are warnings, because the cluster itself works. It also names healthy schedules whose
 // latest ticks created no run, for an operator who wonders why.
 func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
-	unhealthy, skipping := 0, 0
+	var unhealthy unhealthySchedules
+	skipping := 0
 	for request := (&rowlockv1.ListSchedulesRequest{Limit: 1000}); ; {
 		page, err := rowlockv1.NewScheduleServiceClient(conn).ListSchedules(ctx, request)
 		if err != nil {
@@ -98,13 +100,11 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 				d.add(Unknown, "schedule", "all", "upgrade the servers", "the leader does not report the health of schedules")
 				return nil
 			}
-			verdict, reason := strings.ReplaceAll(h.GetVerdict(), "_", " "), strings.TrimSuffix(h.GetReason(), ".")
 			if h.GetUnhealthy() {
-				if unhealthy++; unhealthy <= maxNamed {
-					d.add(Warning, "schedule", s.GetName(), "see its runs: rowlock schedule get "+s.GetName(), "%s: %s", verdict, reason)
-				}
+				unhealthy.add(s)
 			} else if h.GetLostTicks() > 0 && !s.GetPaused() && skipping < maxNamed {
 				skipping++
+				reason := strings.TrimSuffix(h.GetReason(), ".")
 				d.add(Good, "schedule", s.GetName(), "", "its latest tick created no run, but it is still healthy: %s", reason)
 			}
 		}
@@ -112,10 +112,47 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 			break
 		}
 	}
-	if unhealthy > maxNamed {
-		d.add(Warning, "schedule", "all", "list them: rowlock schedule list --unhealthy --all", "%d more are unhealthy", unhealthy-maxNamed)
-	}
+	unhealthy.report(d)
 	return nil
+}
+
+// unhealthySchedules chooses the schedules that get a finding of their own. Queues take turns, so that an outage of one queue's schedules
+// does not hide a failure in another queue.
+type unhealthySchedules struct {
+	total   int
+	byQueue map[string]int
+	named   []unhealthySchedule // up to maxNamed, by turn
+}
+
+type unhealthySchedule struct {
+	name   string
+	health *rowlockv1.ScheduleHealth
+	turn   int // its position among the unhealthy schedules of its queue
+}
+
+func (u *unhealthySchedules) add(s *rowlockv1.Schedule) {
+	queue := s.GetTask().GetQueue()
+	if tasks := slices.Concat(s.GetWorkflow().GetTasks(), s.GetBatch().GetTasks()); len(tasks) > 0 {
+		queue = tasks[0].GetQueue()
+	}
+	if u.byQueue == nil {
+		u.byQueue = map[string]int{}
+	}
+	u.total++
+	u.byQueue[queue]++
+	u.named = append(u.named, unhealthySchedule{s.GetName(), s.GetHealth(), u.byQueue[queue]})
+	slices.SortStableFunc(u.named, func(a, b unhealthySchedule) int { return cmp.Compare(a.turn, b.turn) })
+	u.named = u.named[:min(len(u.named), maxNamed)]
+}
+
+func (u *unhealthySchedules) report(d *Doctor) {
+	for _, s := range u.named {
+		d.add(Warning, "schedule", s.name, "see its runs: rowlock schedule get "+s.name,
+			"%s: %s", strings.ReplaceAll(s.health.GetVerdict(), "_", " "), strings.TrimSuffix(s.health.GetReason(), "."))
+	}
+	if more := u.total - len(u.named); more > 0 {
+		d.add(Warning, "schedule", "all", "list them: rowlock schedule list --unhealthy --all", "%d more are unhealthy", more)
+	}
 }
 
 // queues reports the unhealthy queues. They are warnings, because the cluster itself works, and workers may be scaled to zero on purpose.

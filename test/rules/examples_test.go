@@ -194,7 +194,9 @@ var taskExamples = []example{{
 	every: 3 * time.Minute, length: 26 * time.Hour,
 }, {
 	alert: "RowlockDeadLetters", after: 5*time.Minute + 30*time.Second, says: "Queue mail has 11 dead letters",
-	fires: `rowlock_queue_tasks{instance="n1", queue="mail", state="dead_letter"} 0+1x84`,
+	fires: `
+		rowlock_queue_tasks{instance="n1", queue="mail", state="dead_letter"} 0+1x20 stale
+		rowlock_queue_tasks{instance="n2", queue="mail", state="dead_letter"} _x23 20x60`,
 	quiet: []string{`
 		rowlock_queue_tasks{instance="n1", queue="mail", state="dead_letter"} 10x20 stale
 		rowlock_queue_tasks{instance="n2", queue="mail", state="dead_letter"} _x21 10x60

@@ -220,8 +220,9 @@ spec:
           annotations:
             summary: "Attempts of queue {{ $labels.queue }} take three times as long as yesterday: {{ $value | humanizeDuration }}"
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.7.0/docs/runbook/stuck-tasks.md
+        # Only the leader exports the count. The window covers a change of leader, which would otherwise resolve the alert and fire it again.
         - alert: RowlockDeadLetters
-          expr: sum by (cluster, namespace, queue) (rowlock_queue_tasks{state="dead_letter"}) > 10
+          expr: max by (cluster, namespace, queue) (last_over_time(rowlock_queue_tasks{state="dead_letter"}[2m])) > 10
           labels: {severity: warning}
           annotations:
             summary: "Queue {{ $labels.queue }} has {{ $value }} dead letters"
