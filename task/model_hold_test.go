@@ -271,7 +271,7 @@ func TestHoldsMatchModel(t *testing.T) {
 			r.setLimits, r.setMode, r.move, r.reschedule, r.cancel, r.createBatch, r.openSession, r.expireSessions,
 		}
 		for range r.number("entries", 10, 40) {
-			g.clock += some(r, "clock goes on", 0, 0, second, 3*second)
+			g.clock += some(r, "clock advances", 0, 0, second, 3*second)
 			g.apply(t, terms[0], some(r, "command", draws...)())
 			if saver := g.replicas[1]; r.number("restart", 0, 9) == 9 {
 				same(t, "checkpoint", saver.checkpoint(), nil)

@@ -16,7 +16,7 @@ type Summary struct {
 	// FirstLine and LastLine are the lines on which its first and last tasks start.
 	FirstLine, LastLine int
 	// Digest covers the tasks as the file describes them, in order. It does not depend on the file's encoding and layout, or on the
-	// defaults, which a script may compute anew for each run. It is never 0. Every version must compute the same digest, so that one can
+	// defaults, which a script may compute again for each run. It is never 0. Every version must compute the same digest, so that one can
 	// resume the load of another.
 	Digest uint64
 }

@@ -179,7 +179,7 @@ type AlertCause struct {
 	// Empty for a condition of the clocks or the backups.
 	Queue string `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	// failure_rate, age_seconds or dead_letters. An alert for all queues also has clock_offset_seconds, time_ahead_seconds, backup
-	// and archive. The condition omitted stands for as many causes beyond the limit of 50 as its value says: those of one queue and error,
+	// and archive. The condition omitted represents as many causes beyond the limit of 50 as its value says: those of one queue and error,
 	// or, without a queue, all others.
 	Condition string `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The value at the time the alert started firing.

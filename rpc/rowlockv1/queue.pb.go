@@ -1788,9 +1788,9 @@ type KeyLimits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required: tasks without a key cannot be limited.
 	FairKey string `protobuf:"bytes,1,opt,name=fair_key,json=fairKey,proto3" json:"fair_key,omitempty"`
-	// The maximum number of the key's running tasks. 0 returns to the queue's key_max_running.
+	// The maximum number of the key's running tasks. 0 restores the queue's key_max_running.
 	MaxRunning *uint32 `protobuf:"varint,2,opt,name=max_running,json=maxRunning,proto3,oneof" json:"max_running,omitempty"`
-	// The maximum rate at which the key's tasks start. An empty rate returns to the queue's key_rate.
+	// The maximum rate at which the key's tasks start. An empty rate restores the queue's key_rate.
 	Rate          *Rate `protobuf:"bytes,3,opt,name=rate,proto3" json:"rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2140,7 +2140,7 @@ type ListKeysResponse struct {
 	Lag *Lag `protobuf:"bytes,3,opt,name=lag,proto3" json:"lag,omitempty"`
 	// On the first page, the hold on the whole queue, and then the holds on kinds by name.
 	Holds []*Hold `protobuf:"bytes,4,rep,name=holds,proto3" json:"holds,omitempty"`
-	// Too many keys have similar numbers of pending tasks to compare them all. A key that was passed over has less than twice as many as
+	// Too many keys have similar numbers of pending tasks to compare them all. A key that was skipped has less than twice as many as
 	// the last one listed. It is never set with only or fair_key.
 	Approximate   bool `protobuf:"varint,5,opt,name=approximate,proto3" json:"approximate,omitempty"`
 	unknownFields protoimpl.UnknownFields
