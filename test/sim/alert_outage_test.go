@@ -57,12 +57,13 @@ func (l *incidentLog) state() (summaries string, opened int) {
 }
 
 // TestFailureIsReportedDuringASharedOutage has a schedule for each of 3,000 customers. All fail with the same error, an unrelated schedule
-// fails meanwhile, and then they recover in two waves. The cluster is disrupted at each stage.
+// fails meanwhile, and then they recover in two waves. The cluster is disrupted at each stage. The short mode has 200 customers.
 func TestFailureIsReportedDuringASharedOutage(t *testing.T) {
+	const named = 50
+	customers := 3000
 	if testing.Short() {
-		t.Skip("takes too long")
+		customers = 200
 	}
-	const customers, named = 3000, 50
 	scenario(t, func(t *testing.T, c *sim.Cluster) {
 		app, pager := c.Program("app"), &incidentLog{open: map[string]string{}}
 		url := c.Program("pager").Serve(pager.receive)
