@@ -147,7 +147,7 @@ class Shutdown(CommandTest):
 
 
 class Crashes(CommandTest):
-    server_flags = ("--session-ttl", "5s")
+    server_flags = ("--session-ttl", "10s")
 
     def assert_quarantined_alone(self, deaths, **environment):
         self.worker(*TRACK_ERRORS, **environment)
