@@ -81,7 +81,7 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 	t, err := taskfile.Parse([]byte(l.task))
 	if err != nil {
 		l.refuse(nil, &client.Error{Code: codes.InvalidArgument, Message: err.Error()})
-		return nil
+		return nil //nolint:nilerr // the error concerns only this row
 	}
 	req := &rowlockv1.EnqueueRequest{Tasks: []*rowlockv1.NewTask{t}, RequestId: "outbox/" + l.id}
 	if l.inDoubt {

@@ -76,7 +76,7 @@ func ChangeTask(ctx context.Context, n Writer, ref message.TaskRef, requestID st
 		}
 		item = res.Items[0]
 		if item.Code != task.NotLive { // otherwise, another task may have replaced it since the lookup
-			return item, nil
+			return item, nil //nolint:nilerr // the caller reports the code
 		}
 	}
 	return task.Item{}, fault.Unavailable("resolve_again", "the unique key keeps passing to new tasks: retry the request")
