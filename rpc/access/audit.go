@@ -75,9 +75,6 @@ func (g *Guard) auditOf(ctx context.Context, port Port, p *Principal, method str
 	if note.Who == "" {
 		note.Who = certificateName(ctx)
 	}
-	if hold, ok := m.Interface().(*pb.HoldTasksRequest); ok {
-		note.Reason = hold.GetReason()
-	}
 	if reason := metadata.ValueFromIncomingContext(ctx, ReasonHeader); len(reason) > 0 {
 		note.Reason = reason[0]
 	}
