@@ -87,8 +87,8 @@ func (q Queues) Hold(ctx context.Context, queue string, target HoldTarget, d tim
 	return one[Hold](resp.GetHold(), err)
 }
 
-// Lift ends the hold on a target, whoever set it, and reports whether there was one. Holds on other targets remain, even if they cover the
-// same tasks. It requires feature level 9.
+// Lift ends the hold on a target, regardless of who set it, and reports whether there was one. Holds on other targets remain, even if they
+// cover the same tasks. It requires feature level 9.
 func (q Queues) Lift(ctx context.Context, queue string, target HoldTarget) (bool, error) {
 	t, err := target.proto()
 	if err != nil {
