@@ -85,6 +85,8 @@ func (m *Machine) execute(c Command, want bool) Result {
 		return m.closeSession(c)
 	case *ExpireSessions:
 		return m.expireSessions(c)
+	case *RecordRenewer:
+		return m.recordRenewer(c)
 	case *RecordStarts:
 		return m.recordStarts(c)
 	case *MarkSilent:
@@ -250,7 +252,7 @@ func (m *Machine) Footprint(c Command) (ids uint64, exact bool) {
 			exact = exact && m.isIndependent(c.Outcomes[i].ID)
 		}
 		return 0, exact
-	case *Progress, *MarkSilent, *RecordStarts, *Checksum, *NoteArchived:
+	case *Progress, *MarkSilent, *RecordStarts, *RecordRenewer, *Checksum, *NoteArchived:
 		return 0, true
 	}
 	return 0, false

@@ -45,6 +45,7 @@ func sampleCommands() []task.Command {
 		&task.Finish{Outcomes: outcomes},
 		&task.Request{ID: "x", Command: &task.Lease{Session: 1, Max: 1}},
 		&task.ExpireSessions{Term: 1, Sessions: []task.Expiry{{Session: 9, Started: []uint64{1, 2}}}},
+		&task.RecordRenewer{Session: 9, Renewer: "abcdefghij billing:K3"},
 		&task.RecordStarts{Session: 9, Tokens: []uint64{3, 300}},
 		&task.OpenSession{Worker: "w", Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}, Kinds: []string{"k"}, TTL: hour, Local: true},
 		&task.MarkSilent{Term: 1, Silences: []task.Silence{{Session: 9, For: second}, {Session: 1}}},

@@ -53,6 +53,8 @@ func LevelOf(c Command) uint32 {
 		return max(LevelOf(c.Command), ownerLevel(c.Owner))
 	case *OpenProducer:
 		return ownerLevel(c.Owner)
+	case *RecordRenewer:
+		return LevelSessionRenewers
 	case *RecordStarts:
 		return LevelSessionTerms
 	case *OpenSession:

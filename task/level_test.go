@@ -95,6 +95,7 @@ func TestNewerFieldsRequireFeatureLevel(t *testing.T) {
 		{&task.EvictFinished{}, 5},
 		{&task.HoldTasks{}, 9},
 		{&task.LiftHold{}, 9},
+		{&task.RecordRenewer{}, 9},
 		{&task.SetKeyLimits{}, 9},
 		{&task.Finish{Outcomes: []task.Outcome{{Kind: task.OutcomeSnooze, Hold: &task.KeyHold{}}}}, 9},
 		{&task.CreateBatch{Owner: &task.BatchOwner{Name: "shop"}}, 5},

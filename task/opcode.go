@@ -69,6 +69,7 @@ const (
 	opHoldTasks
 	opLiftHold
 	opSetKeyLimits
+	opRecordRenewer
 )
 
 func (*Enqueue) opcode() opcode           { return opEnqueue }
@@ -130,6 +131,7 @@ func (*Signal) opcode() opcode            { return opSignal }
 func (*Rewind) opcode() opcode            { return opRewind }
 func (*AuditGroup) opcode() opcode        { return opAuditGroup }
 func (*NoteDelay) opcode() opcode         { return opNoteDelay }
+func (*RecordRenewer) opcode() opcode     { return opRecordRenewer }
 func (*RecordStarts) opcode() opcode      { return opRecordStarts }
 func (*CompleteStep) opcode() opcode      { return opCompleteStep }
 func (*HoldTasks) opcode() opcode         { return opHoldTasks }
@@ -257,6 +259,8 @@ func newCommand(op opcode) decodable {
 		return new(RewindTime)
 	case opStepRewindTime:
 		return new(StepRewindTime)
+	case opRecordRenewer:
+		return new(RecordRenewer)
 	case opRecordStarts:
 		return new(RecordStarts)
 	case opNoteDelay:

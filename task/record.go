@@ -323,11 +323,15 @@ const (
 	patternSession = 3
 	// termsSession is the record version of a session that is local or has its own TTL. It continues the record of a patternSession.
 	termsSession = 4
+	// renewerSession is the record version of a session with a recorded renewer. It continues the record of a termsSession.
+	renewerSession = 5
 )
 
 func (s *session) append(b []byte) []byte {
 	version := byte(recordVersion)
 	switch {
+	case s.renewer != "":
+		version = renewerSession
 	case s.ttl != 0 || s.local:
 		version = termsSession
 	case slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.wild || q.maxRunning > 0 }):
@@ -353,8 +357,11 @@ func (s *session) append(b []byte) []byte {
 		}
 		b = append(b, byte(b2i(s.draining)))
 	}
-	if version == termsSession {
+	if version >= termsSession {
 		b = appendTokens(appendBool(appendInt(b, s.ttl), s.local), s.started)
+	}
+	if version >= renewerSession {
+		b = appendBytes(b, s.renewer)
 	}
 	return b
 }
@@ -362,7 +369,7 @@ func (s *session) append(b []byte) []byte {
 func readSession(id uint64, b []byte) (*session, error) {
 	r := reader{b: b}
 	version := r.byte()
-	if version < recordVersion || version > termsSession {
+	if version < recordVersion || version > renewerSession {
 		return nil, errCorrupt
 	}
 	s := &session{
@@ -383,8 +390,11 @@ func readSession(id uint64, b []byte) (*session, error) {
 		}
 		s.draining = r.bool()
 	}
-	if version == termsSession {
+	if version >= termsSession {
 		s.ttl, s.local, s.started = r.int(), r.bool(), r.tokens()
+	}
+	if version >= renewerSession {
+		s.renewer = strings.Clone(r.string())
 	}
 	return s, r.done()
 }

@@ -22,6 +22,7 @@ type session struct {
 	ttl      Duration // see OpenSession
 	local    bool
 	started  []uint64 // see RecordStarts
+	renewer  string   // see RecordRenewer
 
 	head, tail  slot
 	running     uint32

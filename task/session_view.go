@@ -19,6 +19,7 @@ type Session struct {
 	Draining    bool     // it receives no new leases
 	TTL         Duration // see OpenSession
 	Local       bool
+	Renewer     string // see RecordRenewer
 	Running     uint32
 	Digest      uint64 // XOR of LeaseDigest over its leases
 }
@@ -54,6 +55,7 @@ func (m *Machine) Session(id uint64) (Session, bool) {
 	v := Session{
 		ID: s.id, Worker: s.worker, Pool: s.pool, Kinds: slices.Clone(s.kinds), Labels: slices.Clone(s.labels),
 		OpenedAt: s.openedAt, SilentSince: s.silent, Draining: s.draining, Running: s.running, Digest: s.digest, TTL: s.ttl, Local: s.local,
+		Renewer: s.renewer,
 	}
 	for _, q := range s.queues {
 		v.Queues = append(v.Queues, QueueWeight{Queue: strings.Clone(q.name), Weight: uint16(q.weight), MaxRunning: uint16(q.maxRunning)})

@@ -68,12 +68,15 @@ type Keeper struct {
 	lastCheck time.Time // time of the last check under a valid leader lease
 	all       map[uint64]*session
 
-	dispatcher Dispatcher // may be nil
+	dispatcher  Dispatcher  // may be nil
+	credentials Credentials // may be nil
 }
 
 // session is the leader's record of one worker session.
 type session struct {
-	ttl       time.Duration
+	ttl       time.Duration // fullTTL, unless renewer has been revoked
+	fullTTL   time.Duration
+	renewer   string    // see renewer.go
 	local     bool      // see local.go
 	hosted    bool      // its worker runs in this process
 	polls     int       // requests that are waiting; see Hold
@@ -159,7 +162,9 @@ func (s *Keeper) track(of *task.Session) {
 
 func (s *Keeper) fresh(of *task.Session, now time.Time) *session {
 	ttl := s.TTLOf(of)
-	return &session{ttl: ttl, local: of.Local, beat: now, deadline: now.Add(ttl), started: map[uint64]struct{}{}}
+	return &session{
+		ttl: ttl, fullTTL: ttl, renewer: of.Renewer, local: of.Local, beat: now, deadline: now.Add(ttl), started: map[uint64]struct{}{},
+	}
 }
 
 // MarkStarted records the tokens of leases whose tasks the worker has started. If the session expires, each of those tasks counts a worker
@@ -295,7 +300,7 @@ func (s *Keeper) check() time.Duration {
 	if !s.member.Valid() {
 		return step
 	}
-	marks := s.mayMark()
+	marks, revoked := s.mayMark(), s.revokedRenewers()
 	now := time.Now()
 	s.mu.Lock()
 	if !s.leading {
@@ -306,6 +311,7 @@ func (s *Keeper) check() time.Duration {
 		s.extendDeadlines(now, gap)
 	}
 	s.lastCheck = now
+	s.shorten(revoked, now.Add(-step)) // they were still valid at the previous check
 	wait, due := s.due(now, step)
 	var changed []task.Silence
 	if marks {

@@ -1,0 +1,35 @@
+package task
+
+import "strings"
+
+// LevelSessionRenewers is the feature level that introduces RecordRenewer.
+const LevelSessionRenewers = level9
+
+// maxRenewer is the limit on RecordRenewer.Renewer, in bytes.
+const maxRenewer = 1 << 10
+
+// RecordRenewer stores which credential last renewed a session, so that any later leader can end the session early if that credential is
+// revoked. The code is UnknownSession if the session has ended.
+type RecordRenewer struct {
+	Session uint64
+	Renewer string // opaque to the machine, and not secret; empty if the credential cannot be revoked
+}
+
+func (c *RecordRenewer) encode(b []byte) []byte {
+	return appendBytes(appendUint(b, c.Session), c.Renewer)
+}
+
+func (c *RecordRenewer) decode(r *reader) { c.Session, c.Renewer = r.uint(), r.string() }
+
+func (m *Machine) recordRenewer(c *RecordRenewer) Result {
+	s, ok := m.sessions.get(c.Session)
+	switch {
+	case !ok:
+		return Result{Code: UnknownSession}
+	case len(c.Renewer) > maxRenewer:
+		return Result{Code: Invalid}
+	}
+	s.renewer = strings.Clone(c.Renewer)
+	m.touchSession(s)
+	return Result{}
+}
