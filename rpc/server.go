@@ -82,6 +82,7 @@ func New(cfg Config) (*Server, error) {
 	if err := s.listen(); err != nil {
 		return nil, err
 	}
+	cfg.Node.Sessions().SetCredentials(s.guard)
 	s.workers = work.New(cfg.Node, cfg.Limits, cfg.concurrency.waiting, cfg.RequestMemory, cfg.Now, cfg.Logger)
 	s.metrics.workers, s.metrics.budget = s.workers.Collectors(), s.budget.Collectors()
 	s.watch = watch.New(cfg.Node, s.metrics.watch, cfg.concurrency.waiting)

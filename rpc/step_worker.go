@@ -84,7 +84,7 @@ func (s *stepService) WriteJournal(ctx context.Context, req *pb.WriteJournalRequ
 			group = &children
 		}
 		if refusals[i] == nil && (i == 0 || writes[i].ID != writes[i-1].ID) {
-			s.workers.Renew(s.workers.HolderOf(task.LeaseRef{ID: writes[i].ID, Token: writes[i].Token}))
+			s.workers.RenewAs(ctx, s.workers.HolderOf(task.LeaseRef{ID: writes[i].ID, Token: writes[i].Token}))
 		}
 		if refusals[i] == nil && writes[i].Kind != task.NoEntry {
 			var pause time.Duration

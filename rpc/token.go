@@ -73,15 +73,16 @@ func (s *accessService) CreateToken(ctx context.Context, req *pb.CreateTokenRequ
 	if err != nil {
 		return nil, err
 	}
-	secret, text, err := s.newSecret(req, req.GetTtlSeconds())
+	secret, text, err := s.newSecret(ctx, req, req.GetTtlSeconds())
 	if err != nil {
 		return nil, err
 	}
 	r := access.Record{
 		Name: req.GetName(), Description: req.GetDescription(), Grants: grants, Tokens: []access.Secret{secret},
-		CreatedAt: secret.CreatedAt, CreatedBy: access.From(ctx).Name, Rate: req.GetMaxRate(),
+		CreatedAt: secret.CreatedAt, CreatedBy: secret.CreatedBy, CreatedVia: secret.CreatedVia, Rate: req.GetMaxRate(),
 		Subject: req.GetSubject(), Group: req.GetGroup(),
 	}
+	r.NewEpoch()
 	if r.Subject != "" || r.Group != "" {
 		r.Tokens, r.ExpiresAt, text = nil, secret.ExpiresAt, ""
 		if err := s.checkOIDCGrant(&r); err != nil {
@@ -138,7 +139,7 @@ func (s *accessService) checkOIDCGrant(r *access.Record) error {
 }
 
 // newSecret generates a token, or accepts the hash of a token that the client generated.
-func (s *accessService) newSecret(req interface {
+func (s *accessService) newSecret(ctx context.Context, req interface {
 	GetHash() string
 	GetId() string
 }, ttlSeconds float64,
@@ -148,6 +149,7 @@ func (s *accessService) newSecret(req interface {
 		return secret, "", err
 	}
 	secret.CreatedAt = s.now().UTC().Truncate(time.Second)
+	secret.CreatedBy, secret.CreatedVia = access.From(ctx).Name, access.From(ctx).AdminGroups()
 	secret.Live(life)
 	if req.GetHash() == "" {
 		text, secret.ID = access.NewToken()
@@ -207,7 +209,7 @@ func (s *accessService) RotateToken(ctx context.Context, req *pb.RotateTokenRequ
 			return nil, err
 		}
 	}
-	secret, text, err := s.newSecret(req, req.GetTtlSeconds())
+	secret, text, err := s.newSecret(ctx, req, req.GetTtlSeconds())
 	if err != nil {
 		return nil, err
 	}
@@ -223,6 +225,9 @@ func (s *accessService) RotateToken(ctx context.Context, req *pb.RotateTokenRequ
 		out.Token = viewToken(r)
 		return nil
 	})
+	if err == nil && overlap == 0 {
+		out.StillValid = s.guard.IssuedBy(req.GetName(), secret.ID)
+	}
 	return out, s.notFoundError(req.GetName(), err)
 }
 
@@ -241,16 +246,24 @@ func (s *accessService) SetGrants(ctx context.Context, req *pb.SetGrantsRequest)
 }
 
 func (s *accessService) RevokeToken(ctx context.Context, req *pb.RevokeTokenRequest) (*pb.RevokeTokenResponse, error) {
-	out := &pb.RevokeTokenResponse{}
-	if req.GetId() != "" {
-		return out, s.notFoundError(req.GetName(), access.Change(ctx, s.node, req.GetName(), func(r *access.Record) error {
-			if !r.Drop(req.GetId()) {
-				return fault.NotFound("%s has no token %s", r.Name, message.Clip(req.GetId()))
-			}
-			return nil
-		}))
+	if err := s.revoke(ctx, req.GetName(), req.GetId()); err != nil {
+		return nil, s.notFoundError(req.GetName(), err)
 	}
-	return out, s.notFoundError(req.GetName(), access.Remove(ctx, s.node, req.GetName()))
+	return &pb.RevokeTokenResponse{StillValid: s.guard.IssuedBy(req.GetName(), "")}, nil
+}
+
+// revoke revokes one token of a name, or all of them if id is empty.
+func (s *accessService) revoke(ctx context.Context, name, id string) error {
+	if id == "" {
+		return access.Remove(ctx, s.node, name)
+	}
+	return access.Change(ctx, s.node, name, func(r *access.Record) error {
+		if !r.Drop(id) {
+			return fault.NotFound("%s has no token %s", r.Name, message.Clip(id))
+		}
+		r.NewEpoch()
+		return nil
+	})
 }
 
 // notFoundError converts access.ErrNone to a NotFound error that includes the name.
@@ -292,7 +305,7 @@ func viewToken(r *access.Record) *pb.Token {
 		t.Secrets = append(t.Secrets, &pb.TokenSecret{
 			Id: s.ID, CreatedAt: message.TimestampOf(s.CreatedAt), ExpiresAt: message.TimestampOf(s.ExpiresAt),
 			LastUsedAt: message.TimestampOf(s.LastUsedAt), Session: s.Session,
-			User: s.User,
+			User: s.User, CreatedBy: s.CreatedBy,
 		})
 	}
 	return t

@@ -23,6 +23,7 @@ type Secret struct {
 	LastUsedAt *time.Time `json:"last_used_at,omitempty"`
 	Session    bool       `json:"session,omitempty"`
 	User       string     `json:"user,omitempty"`
+	CreatedBy  string     `json:"created_by,omitempty"`
 }
 
 // Until describes when the token stops being valid, as text that follows the word "until".

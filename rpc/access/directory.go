@@ -20,6 +20,7 @@ type directory struct {
 	subjects map[string]*holder
 	groups   map[string][]*holder
 
+	records    map[string]*Record
 	principals map[*Principal]*holder
 	teams      *task.Teams
 	newest     []Secret // the newest token of each record or, without one, the times of its OIDC grant
@@ -128,7 +129,7 @@ func (g *Guard) rebuild() *directory {
 	known := g.cached.Load()
 	next := &directory{
 		holders: map[holderKey]*holder{}, tokens: map[Hash][]*holder{}, subjects: map[string]*holder{}, groups: map[string][]*holder{},
-		principals: map[*Principal]*holder{},
+		principals: map[*Principal]*holder{}, records: map[string]*Record{},
 	}
 	var records []task.Document
 	g.cfg.Node.Machine(func(m *task.Machine) {
@@ -152,6 +153,7 @@ func (g *Guard) rebuild() *directory {
 
 // add indexes a record. An unchanged holder keeps its principal from the previous directory, so that its streams continue.
 func (d *directory) add(r *Record, previous *directory) {
+	d.records[r.Name] = r
 	enter := func(s Secret) *holder {
 		key, h := holderKey{r.Name, s.Hash}, newHolder(r, s)
 		if old := previous.holders[key]; old != nil {

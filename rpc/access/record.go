@@ -22,6 +22,8 @@ type Record struct {
 	Subject     string    `json:"subject,omitempty"` // OIDC subject that has the grants
 	CreatedAt   time.Time `json:"created_at"`
 	CreatedBy   string    `json:"created_by,omitempty"`
+	CreatedVia  string    `json:"created_via,omitempty"` // see Principal.AdminGroups
+	Epoch       string    `json:"epoch,omitempty"`       // see NewEpoch
 
 	// These fields require task.LevelOIDCGrants.
 	Group     string    `json:"group,omitempty"`     // OIDC group whose members have the grants
@@ -37,6 +39,9 @@ type Secret struct {
 	CreatedAt  time.Time `json:"created_at"`
 	ExpiresAt  time.Time `json:"expires_at,omitzero"`   // zero means never
 	LastUsedAt time.Time `json:"last_used_at,omitzero"` // accurate to an hour
+
+	CreatedBy  string `json:"created_by,omitempty"`  // who created or rotated the record to get this token; empty up to 0.6.0
+	CreatedVia string `json:"created_via,omitempty"` // see Principal.AdminGroups
 
 	Life time.Duration `json:"life,omitempty"` // the requested lifetime; 0 means unlimited
 
@@ -106,6 +111,9 @@ func (r *Record) Rotate(next Secret, overlap time.Duration, keepLifetime bool) {
 			next.Live(s.Life)
 		}
 		s.ExpiresAt = earlier(s.ExpiresAt, next.CreatedAt.Add(overlap))
+	}
+	if overlap == 0 {
+		r.NewEpoch()
 	}
 	r.Prune(next.CreatedAt) // after the overlap is applied, so that an overlap of zero does not depend on the members' clocks
 	next.ExpiresAt = earlier(next.ExpiresAt, r.ExpiresAt)

@@ -212,7 +212,9 @@ type TokenSecret struct {
 	// Whether this is a session that SignIn created.
 	Session bool `protobuf:"varint,5,opt,name=session,proto3" json:"session,omitempty"`
 	// The user of a session that relies on group grants.
-	User          string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
+	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
+	// Who issued the token, by creating or rotating its name. Empty for sessions, and for tokens from 0.6.0 or earlier.
+	CreatedBy     string `protobuf:"bytes,7,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +287,13 @@ func (x *TokenSecret) GetSession() bool {
 func (x *TokenSecret) GetUser() string {
 	if x != nil {
 		return x.User
+	}
+	return ""
+}
+
+func (x *TokenSecret) GetCreatedBy() string {
+	if x != nil {
+		return x.CreatedBy
 	}
 	return ""
 }
@@ -935,9 +944,11 @@ func (x *RotateTokenRequest) GetId() string {
 }
 
 type RotateTokenResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         *Token                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	Secret        string                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Token  *Token                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	Secret string                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	// Set if the overlap is 0, which revokes the old tokens.
+	StillValid    *IssuedTokens `protobuf:"bytes,3,opt,name=still_valid,json=stillValid,proto3" json:"still_valid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -984,6 +995,13 @@ func (x *RotateTokenResponse) GetSecret() string {
 		return x.Secret
 	}
 	return ""
+}
+
+func (x *RotateTokenResponse) GetStillValid() *IssuedTokens {
+	if x != nil {
+		return x.StillValid
+	}
+	return nil
 }
 
 type SetGrantsRequest struct {
@@ -1136,7 +1154,9 @@ func (x *RevokeTokenRequest) GetId() string {
 }
 
 type RevokeTokenResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset if the leader runs 0.6.0 or earlier.
+	StillValid    *IssuedTokens `protobuf:"bytes,1,opt,name=still_valid,json=stillValid,proto3" json:"still_valid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1169,6 +1189,129 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
 	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RevokeTokenResponse) GetStillValid() *IssuedTokens {
+	if x != nil {
+		return x.StillValid
+	}
+	return nil
+}
+
+// IssuedTokens lists the valid tokens and OIDC grants that a name has issued, and those that their names have issued in turn.
+type IssuedTokens struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first 1,000. Those that were issued directly come first.
+	Tokens        []*IssuedToken `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Total         uint32         `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IssuedTokens) Reset() {
+	*x = IssuedTokens{}
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IssuedTokens) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IssuedTokens) ProtoMessage() {}
+
+func (x *IssuedTokens) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IssuedTokens.ProtoReflect.Descriptor instead.
+func (*IssuedTokens) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *IssuedTokens) GetTokens() []*IssuedToken {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *IssuedTokens) GetTotal() uint32 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+// IssuedToken identifies a token or an OIDC grant.
+type IssuedToken struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The public part of the token. Empty for an OIDC grant.
+	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	CreatedBy     string `protobuf:"bytes,3,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IssuedToken) Reset() {
+	*x = IssuedToken{}
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IssuedToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IssuedToken) ProtoMessage() {}
+
+func (x *IssuedToken) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IssuedToken.ProtoReflect.Descriptor instead.
+func (*IssuedToken) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *IssuedToken) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *IssuedToken) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *IssuedToken) GetCreatedBy() string {
+	if x != nil {
+		return x.CreatedBy
+	}
+	return ""
 }
 
 // AuditRecord describes one action. Records are in log order.
@@ -1207,7 +1350,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_rpc_rowlockv1_access_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1362,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_access_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1375,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AuditRecord) GetSequence() uint64 {
@@ -1355,7 +1498,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_rpc_rowlockv1_access_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1510,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_access_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1523,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListAuditRequest) GetLimit() uint32 {
@@ -1455,7 +1598,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_rpc_rowlockv1_access_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1610,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_access_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_access_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1623,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_access_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListAuditResponse) GetRecords() []*AuditRecord {
@@ -1541,7 +1684,7 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x05group\x18\t \x01(\tR\x05group\x129\n" +
 	"\n" +
 	"expires_at\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\xff\x01\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\x9e\x02\n" +
 	"\vTokenSecret\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\n" +
@@ -1551,7 +1694,9 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\flast_used_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"lastUsedAt\x12\x18\n" +
 	"\asession\x18\x05 \x01(\bR\asession\x12\x12\n" +
-	"\x04user\x18\x06 \x01(\tR\x04user\"\x0f\n" +
+	"\x04user\x18\x06 \x01(\tR\x04user\x12\x1d\n" +
+	"\n" +
+	"created_by\x18\a \x01(\tR\tcreatedBy\"\x0f\n" +
 	"\rSignInRequest\"w\n" +
 	"\x0eSignInResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
@@ -1597,10 +1742,12 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x04hash\x18\x04 \x01(\tR\x04hash\x12\x0e\n" +
 	"\x02id\x18\x05 \x01(\tR\x02idB\x12\n" +
 	"\x10_overlap_secondsB\x0e\n" +
-	"\f_ttl_seconds\"V\n" +
+	"\f_ttl_seconds\"\x91\x01\n" +
 	"\x13RotateTokenResponse\x12'\n" +
 	"\x05token\x18\x01 \x01(\v2\x11.rowlock.v1.TokenR\x05token\x12\x16\n" +
-	"\x06secret\x18\x02 \x01(\tR\x06secret\"Q\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret\x129\n" +
+	"\vstill_valid\x18\x03 \x01(\v2\x18.rowlock.v1.IssuedTokensR\n" +
+	"stillValid\"Q\n" +
 	"\x10SetGrantsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x06grants\x18\x02 \x03(\v2\x11.rowlock.v1.GrantR\x06grants\"<\n" +
@@ -1608,8 +1755,18 @@ const file_rpc_rowlockv1_access_proto_rawDesc = "" +
 	"\x05token\x18\x01 \x01(\v2\x11.rowlock.v1.TokenR\x05token\"8\n" +
 	"\x12RevokeTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\x15\n" +
-	"\x13RevokeTokenResponse\"\x8e\x03\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"P\n" +
+	"\x13RevokeTokenResponse\x129\n" +
+	"\vstill_valid\x18\x01 \x01(\v2\x18.rowlock.v1.IssuedTokensR\n" +
+	"stillValid\"U\n" +
+	"\fIssuedTokens\x12/\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x17.rowlock.v1.IssuedTokenR\x06tokens\x12\x14\n" +
+	"\x05total\x18\x02 \x01(\rR\x05total\"P\n" +
+	"\vIssuedToken\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1d\n" +
+	"\n" +
+	"created_by\x18\x03 \x01(\tR\tcreatedBy\"\x8e\x03\n" +
 	"\vAuditRecord\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1669,7 +1826,7 @@ func file_rpc_rowlockv1_access_proto_rawDescGZIP() []byte {
 	return file_rpc_rowlockv1_access_proto_rawDescData
 }
 
-var file_rpc_rowlockv1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_rpc_rowlockv1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_rpc_rowlockv1_access_proto_goTypes = []any{
 	(*Grant)(nil),                 // 0: rowlock.v1.Grant
 	(*Token)(nil),                 // 1: rowlock.v1.Token
@@ -1690,55 +1847,60 @@ var file_rpc_rowlockv1_access_proto_goTypes = []any{
 	(*SetGrantsResponse)(nil),     // 16: rowlock.v1.SetGrantsResponse
 	(*RevokeTokenRequest)(nil),    // 17: rowlock.v1.RevokeTokenRequest
 	(*RevokeTokenResponse)(nil),   // 18: rowlock.v1.RevokeTokenResponse
-	(*AuditRecord)(nil),           // 19: rowlock.v1.AuditRecord
-	(*ListAuditRequest)(nil),      // 20: rowlock.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),     // 21: rowlock.v1.ListAuditResponse
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
-	(*Lag)(nil),                   // 23: rowlock.v1.Lag
+	(*IssuedTokens)(nil),          // 19: rowlock.v1.IssuedTokens
+	(*IssuedToken)(nil),           // 20: rowlock.v1.IssuedToken
+	(*AuditRecord)(nil),           // 21: rowlock.v1.AuditRecord
+	(*ListAuditRequest)(nil),      // 22: rowlock.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),     // 23: rowlock.v1.ListAuditResponse
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*Lag)(nil),                   // 25: rowlock.v1.Lag
 }
 var file_rpc_rowlockv1_access_proto_depIdxs = []int32{
 	0,  // 0: rowlock.v1.Token.grants:type_name -> rowlock.v1.Grant
 	2,  // 1: rowlock.v1.Token.secrets:type_name -> rowlock.v1.TokenSecret
-	22, // 2: rowlock.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	22, // 3: rowlock.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	22, // 4: rowlock.v1.TokenSecret.created_at:type_name -> google.protobuf.Timestamp
-	22, // 5: rowlock.v1.TokenSecret.expires_at:type_name -> google.protobuf.Timestamp
-	22, // 6: rowlock.v1.TokenSecret.last_used_at:type_name -> google.protobuf.Timestamp
-	22, // 7: rowlock.v1.SignInResponse.expires_at:type_name -> google.protobuf.Timestamp
+	24, // 2: rowlock.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	24, // 3: rowlock.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	24, // 4: rowlock.v1.TokenSecret.created_at:type_name -> google.protobuf.Timestamp
+	24, // 5: rowlock.v1.TokenSecret.expires_at:type_name -> google.protobuf.Timestamp
+	24, // 6: rowlock.v1.TokenSecret.last_used_at:type_name -> google.protobuf.Timestamp
+	24, // 7: rowlock.v1.SignInResponse.expires_at:type_name -> google.protobuf.Timestamp
 	0,  // 8: rowlock.v1.WhoAmIResponse.grants:type_name -> rowlock.v1.Grant
 	0,  // 9: rowlock.v1.CreateTokenRequest.grants:type_name -> rowlock.v1.Grant
 	1,  // 10: rowlock.v1.CreateTokenResponse.token:type_name -> rowlock.v1.Token
 	1,  // 11: rowlock.v1.ListTokensResponse.tokens:type_name -> rowlock.v1.Token
-	23, // 12: rowlock.v1.ListTokensResponse.lag:type_name -> rowlock.v1.Lag
+	25, // 12: rowlock.v1.ListTokensResponse.lag:type_name -> rowlock.v1.Lag
 	1,  // 13: rowlock.v1.RotateTokenResponse.token:type_name -> rowlock.v1.Token
-	0,  // 14: rowlock.v1.SetGrantsRequest.grants:type_name -> rowlock.v1.Grant
-	1,  // 15: rowlock.v1.SetGrantsResponse.token:type_name -> rowlock.v1.Token
-	22, // 16: rowlock.v1.AuditRecord.at:type_name -> google.protobuf.Timestamp
-	22, // 17: rowlock.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	19, // 18: rowlock.v1.ListAuditResponse.records:type_name -> rowlock.v1.AuditRecord
-	7,  // 19: rowlock.v1.AccessService.WhoAmI:input_type -> rowlock.v1.WhoAmIRequest
-	9,  // 20: rowlock.v1.AccessService.CreateToken:input_type -> rowlock.v1.CreateTokenRequest
-	11, // 21: rowlock.v1.AccessService.ListTokens:input_type -> rowlock.v1.ListTokensRequest
-	13, // 22: rowlock.v1.AccessService.RotateToken:input_type -> rowlock.v1.RotateTokenRequest
-	15, // 23: rowlock.v1.AccessService.SetGrants:input_type -> rowlock.v1.SetGrantsRequest
-	17, // 24: rowlock.v1.AccessService.RevokeToken:input_type -> rowlock.v1.RevokeTokenRequest
-	3,  // 25: rowlock.v1.AccessService.SignIn:input_type -> rowlock.v1.SignInRequest
-	5,  // 26: rowlock.v1.AccessService.SignOut:input_type -> rowlock.v1.SignOutRequest
-	20, // 27: rowlock.v1.AccessService.ListAudit:input_type -> rowlock.v1.ListAuditRequest
-	8,  // 28: rowlock.v1.AccessService.WhoAmI:output_type -> rowlock.v1.WhoAmIResponse
-	10, // 29: rowlock.v1.AccessService.CreateToken:output_type -> rowlock.v1.CreateTokenResponse
-	12, // 30: rowlock.v1.AccessService.ListTokens:output_type -> rowlock.v1.ListTokensResponse
-	14, // 31: rowlock.v1.AccessService.RotateToken:output_type -> rowlock.v1.RotateTokenResponse
-	16, // 32: rowlock.v1.AccessService.SetGrants:output_type -> rowlock.v1.SetGrantsResponse
-	18, // 33: rowlock.v1.AccessService.RevokeToken:output_type -> rowlock.v1.RevokeTokenResponse
-	4,  // 34: rowlock.v1.AccessService.SignIn:output_type -> rowlock.v1.SignInResponse
-	6,  // 35: rowlock.v1.AccessService.SignOut:output_type -> rowlock.v1.SignOutResponse
-	21, // 36: rowlock.v1.AccessService.ListAudit:output_type -> rowlock.v1.ListAuditResponse
-	28, // [28:37] is the sub-list for method output_type
-	19, // [19:28] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	19, // 14: rowlock.v1.RotateTokenResponse.still_valid:type_name -> rowlock.v1.IssuedTokens
+	0,  // 15: rowlock.v1.SetGrantsRequest.grants:type_name -> rowlock.v1.Grant
+	1,  // 16: rowlock.v1.SetGrantsResponse.token:type_name -> rowlock.v1.Token
+	19, // 17: rowlock.v1.RevokeTokenResponse.still_valid:type_name -> rowlock.v1.IssuedTokens
+	20, // 18: rowlock.v1.IssuedTokens.tokens:type_name -> rowlock.v1.IssuedToken
+	24, // 19: rowlock.v1.AuditRecord.at:type_name -> google.protobuf.Timestamp
+	24, // 20: rowlock.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	21, // 21: rowlock.v1.ListAuditResponse.records:type_name -> rowlock.v1.AuditRecord
+	7,  // 22: rowlock.v1.AccessService.WhoAmI:input_type -> rowlock.v1.WhoAmIRequest
+	9,  // 23: rowlock.v1.AccessService.CreateToken:input_type -> rowlock.v1.CreateTokenRequest
+	11, // 24: rowlock.v1.AccessService.ListTokens:input_type -> rowlock.v1.ListTokensRequest
+	13, // 25: rowlock.v1.AccessService.RotateToken:input_type -> rowlock.v1.RotateTokenRequest
+	15, // 26: rowlock.v1.AccessService.SetGrants:input_type -> rowlock.v1.SetGrantsRequest
+	17, // 27: rowlock.v1.AccessService.RevokeToken:input_type -> rowlock.v1.RevokeTokenRequest
+	3,  // 28: rowlock.v1.AccessService.SignIn:input_type -> rowlock.v1.SignInRequest
+	5,  // 29: rowlock.v1.AccessService.SignOut:input_type -> rowlock.v1.SignOutRequest
+	22, // 30: rowlock.v1.AccessService.ListAudit:input_type -> rowlock.v1.ListAuditRequest
+	8,  // 31: rowlock.v1.AccessService.WhoAmI:output_type -> rowlock.v1.WhoAmIResponse
+	10, // 32: rowlock.v1.AccessService.CreateToken:output_type -> rowlock.v1.CreateTokenResponse
+	12, // 33: rowlock.v1.AccessService.ListTokens:output_type -> rowlock.v1.ListTokensResponse
+	14, // 34: rowlock.v1.AccessService.RotateToken:output_type -> rowlock.v1.RotateTokenResponse
+	16, // 35: rowlock.v1.AccessService.SetGrants:output_type -> rowlock.v1.SetGrantsResponse
+	18, // 36: rowlock.v1.AccessService.RevokeToken:output_type -> rowlock.v1.RevokeTokenResponse
+	4,  // 37: rowlock.v1.AccessService.SignIn:output_type -> rowlock.v1.SignInResponse
+	6,  // 38: rowlock.v1.AccessService.SignOut:output_type -> rowlock.v1.SignOutResponse
+	23, // 39: rowlock.v1.AccessService.ListAudit:output_type -> rowlock.v1.ListAuditResponse
+	31, // [31:40] is the sub-list for method output_type
+	22, // [22:31] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_access_proto_init() }
@@ -1748,16 +1910,16 @@ func file_rpc_rowlockv1_access_proto_init() {
 	}
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_access_proto_msgTypes[13].OneofWrappers = []any{}
-	file_rpc_rowlockv1_access_proto_msgTypes[19].OneofWrappers = []any{}
-	file_rpc_rowlockv1_access_proto_msgTypes[20].OneofWrappers = []any{}
 	file_rpc_rowlockv1_access_proto_msgTypes[21].OneofWrappers = []any{}
+	file_rpc_rowlockv1_access_proto_msgTypes[22].OneofWrappers = []any{}
+	file_rpc_rowlockv1_access_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_access_proto_rawDesc), len(file_rpc_rowlockv1_access_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -46,7 +46,8 @@ type AccessServiceClient interface {
 	RotateToken(ctx context.Context, in *RotateTokenRequest, opts ...grpc.CallOption) (*RotateTokenResponse, error)
 	// SetGrants replaces the grants of a name's tokens. The change takes effect immediately.
 	SetGrants(ctx context.Context, in *SetGrantsRequest, opts ...grpc.CallOption) (*SetGrantsResponse, error)
-	// RevokeToken immediately revokes one or all tokens of a name, and closes the streams that use them.
+	// RevokeToken immediately revokes one or all tokens of a name, and closes the streams that use them. Their worker sessions end within
+	// the default session TTL, unless a valid token renews them. The tokens that they issued stay valid, and are listed in the response.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
 	// SignIn exchanges a token from an --oidc-issuer for an expiring session token. The dashboard uses it to sign users in.
 	SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error)
@@ -171,7 +172,8 @@ type AccessServiceServer interface {
 	RotateToken(context.Context, *RotateTokenRequest) (*RotateTokenResponse, error)
 	// SetGrants replaces the grants of a name's tokens. The change takes effect immediately.
 	SetGrants(context.Context, *SetGrantsRequest) (*SetGrantsResponse, error)
-	// RevokeToken immediately revokes one or all tokens of a name, and closes the streams that use them.
+	// RevokeToken immediately revokes one or all tokens of a name, and closes the streams that use them. Their worker sessions end within
+	// the default session TTL, unless a valid token renews them. The tokens that they issued stay valid, and are listed in the response.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
 	// SignIn exchanges a token from an --oidc-issuer for an expiring session token. The dashboard uses it to sign users in.
 	SignIn(context.Context, *SignInRequest) (*SignInResponse, error)

@@ -191,6 +191,9 @@ func (w *workStream) beat(ctx context.Context, b *pb.Beat) error {
 	if err := s.node.Sessions().Renew(w.session); err != nil {
 		return s.renewalError(err)
 	}
+	if err := s.node.Sessions().SetRenewer(ctx, w.session); err != nil {
+		return err
+	}
 	ack := &pb.BeatAck{Sequence: b.GetSequence()}
 	if b.GetHasList() {
 		held, err := heldLeases(b.GetHeld())

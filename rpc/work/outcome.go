@@ -254,7 +254,7 @@ func (s *Service) finish(ctx context.Context, o task.Outcome) (task.State, error
 	if err != nil {
 		return task.None, err
 	}
-	s.Renew(holder)
+	s.RenewAs(ctx, holder)
 	return s.stateAfter(ctx, &o, &res.Items[0])
 }
 

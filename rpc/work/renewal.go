@@ -26,7 +26,7 @@ func (s *Service) renew(id uint64) error {
 	return nil
 }
 
-// HolderOf returns the session that holds a lease, or 0. Pass it to Renew once the request that names the lease has been authorized.
+// HolderOf returns the session that holds a lease, or 0. Pass it to RenewAs once the request that names the lease has been authorized.
 func (s *Service) HolderOf(l task.LeaseRef) (id uint64) {
 	s.node.Machine(func(m *task.Machine) {
 		if holder, token, ok := m.LeaseOf(l.ID); ok && token == l.Token {
@@ -41,6 +41,12 @@ func (s *Service) Renew(id uint64) {
 	if id != 0 {
 		_ = s.renew(id) // the request has its own result
 	}
+}
+
+// RenewAs is like Renew, and also records the caller of ctx as the session's renewer.
+func (s *Service) RenewAs(ctx context.Context, id uint64) {
+	_ = s.node.Sessions().SetRenewer(ctx, id) // the session's next request tries again
+	s.Renew(id)
 }
 
 // poller returns the session of a request that may lease tasks, and renews it. Only a heartbeat reveals a lease whose response was lost,

@@ -85,6 +85,7 @@ func (s *Service) OpenSession(ctx context.Context, req *pb.OpenSessionRequest) (
 	if len(res.Items) != 1 {
 		return nil, fault.ErrMixedUp
 	}
+	s.RenewAs(ctx, uint64(res.Items[0].ID))
 	return &pb.OpenSessionResponse{
 		SessionId: uint64(res.Items[0].ID), TtlSeconds: s.node.Sessions().TTLOf(&task.Session{TTL: open.TTL}).Seconds(),
 	}, nil
@@ -105,7 +106,7 @@ func checkSession(id uint64) error {
 	return nil
 }
 
-// session returns an open session that the caller may use.
+// session returns an open session that the caller may use, and is about to renew.
 func (s *Service) session(ctx context.Context, id uint64) (session task.Session, err error) {
 	known := false
 	s.node.Machine(func(m *task.Machine) { session, known = m.Session(id) })
@@ -115,7 +116,10 @@ func (s *Service) session(ctx context.Context, id uint64) (session task.Session,
 	case !known:
 		return session, task.UnknownSession
 	}
-	return session, permit.From(ctx).Session(&session)
+	if err := permit.From(ctx).Session(&session); err != nil {
+		return session, err
+	}
+	return session, s.node.Sessions().SetRenewer(ctx, id)
 }
 
 func (s *Service) close(ctx context.Context, session uint64) error {

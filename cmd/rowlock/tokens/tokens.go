@@ -149,11 +149,16 @@ the new token automatically. If the new token cannot be written, nothing is rota
 			req.TtlSeconds = proto.Float64(time.Duration(life).Seconds())
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			return output.issue(ctx, p, c, out, func(hash, id string) (*rowlockv1.Token, error) {
+			var response *rowlockv1.RotateTokenResponse
+			err := output.issue(ctx, p, c, out, func(hash, id string) (_ *rowlockv1.Token, err error) {
 				req.Hash, req.Id = hash, id
-				response, err := c.AccessAPI.RotateToken(ctx, req)
+				response, err = c.AccessAPI.RotateToken(ctx, req)
 				return response.GetToken(), err
 			})
+			if response != nil && overlap == 0 {
+				reportStillValid(p.Stderr, args[0], response.GetStillValid())
+			}
+			return err
 		})
 	}
 	return cmd
@@ -208,6 +213,8 @@ func revokeCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke NAME",
 		Short: "Revoke a token and close its open streams",
+		Long: `Revoke a token and close its open streams. Its worker sessions end within the servers' --session-ttl, unless a
+valid token renews them. The tokens that NAME created stay valid, and the command lists them.`,
 		Example: `  rowlock token revoke billing --yes
   rowlock token revoke billing --id abcdefghij`,
 		Args: cli.Args(1, 1),
@@ -226,10 +233,12 @@ func revokeCommand(p *cli.Program) *cobra.Command {
 			if err := confirm.Ask(false, "revoke %s", what); err != nil {
 				return err
 			}
-			if _, err := c.AccessAPI.RevokeToken(ctx, &rowlockv1.RevokeTokenRequest{Name: args[0], Id: *id}); err != nil {
+			response, err := c.AccessAPI.RevokeToken(ctx, &rowlockv1.RevokeTokenRequest{Name: args[0], Id: *id})
+			if err != nil {
 				return err
 			}
 			fmt.Fprintf(p.Stderr, "Revoked: %s.\n", what)
+			reportStillValid(p.Stderr, args[0], response.GetStillValid())
 			return nil
 		})
 	}

@@ -1,0 +1,30 @@
+package tokens
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// reportStillValid lists the tokens that outlive the revocation of their creator, each as the command that revokes it.
+func reportStillValid(w io.Writer, name string, issued *rowlockv1.IssuedTokens) {
+	if issued == nil {
+		fmt.Fprintf(w, "The leader is too old to list the tokens that %s created: see 'rowlock audit list --who %[1]s --action token'.\n", name)
+		return
+	}
+	if issued.GetTotal() == 0 {
+		return
+	}
+	fmt.Fprintf(w, "Still valid: the tokens that %s created, directly or indirectly. Revoke any that you don't trust:\n", name)
+	for _, t := range issued.GetTokens() {
+		args := t.GetName()
+		if t.GetId() != "" {
+			args += " --id " + t.GetId()
+		}
+		fmt.Fprintf(w, "  rowlock token revoke %s  # created by %q\n", args, t.GetCreatedBy())
+	}
+	if more := int(issued.GetTotal()) - len(issued.GetTokens()); more > 0 {
+		fmt.Fprintf(w, "For the other %d, see created_by in 'rowlock token list --all -o json'.\n", more)
+	}
+}

@@ -1,0 +1,118 @@
+package rpc
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/rowlock/rowlock/raftfsm"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/task"
+)
+
+// longSession is a session with a TTL of an hour, which has leased a task with the first token of the name "w".
+type longSession struct {
+	*member       // the leader
+	group         []*member
+	root, firstID string
+	session       uint64
+}
+
+func startLongSession(t *testing.T, size int, options ...memberOption) *longSession {
+	t.Helper()
+	group, root := startGuarded(t, size, append(options, withTTL(30*time.Second))...)
+	s := &longSession{member: group[0], group: group, root: root}
+	made := s.create("w")
+	ctx, workers := withToken(s.ctx(), made.GetSecret()), pb.NewWorkerServiceClient(s.conn)
+	s.must(s.tasks.Enqueue(s.admin(), &pb.EnqueueRequest{Tasks: []*pb.NewTask{{Queue: "q"}}}))
+	opened, err := workers.OpenSession(ctx, &pb.OpenSessionRequest{
+		Worker: &pb.WorkerInfo{WorkerId: "w", Queues: []*pb.QueueWeight{{Queue: "q"}}}, TtlSeconds: 3600,
+	})
+	s.check(err)
+	s.session, s.firstID = opened.GetSessionId(), made.GetToken().GetSecrets()[0].GetId()
+	s.renew(made.GetSecret())
+	return s
+}
+
+func (s *longSession) admin() context.Context { return withToken(s.ctx(), s.root) }
+
+func (s *longSession) create(name string) *pb.CreateTokenResponse {
+	made, err := pb.NewAccessServiceClient(s.conn).CreateToken(s.admin(), &pb.CreateTokenRequest{Name: name, Grants: []*pb.Grant{{Role: "worker"}}})
+	s.check(err)
+	return made
+}
+
+func (s *longSession) rotate(overlapSeconds float64) *pb.RotateTokenResponse {
+	made, err := pb.NewAccessServiceClient(s.conn).RotateToken(s.admin(), &pb.RotateTokenRequest{Name: "w", OverlapSeconds: &overlapSeconds})
+	s.check(err)
+	return made
+}
+
+func (s *longSession) revoke(name, id string) {
+	s.must(pb.NewAccessServiceClient(s.conn).RevokeToken(s.admin(), &pb.RevokeTokenRequest{Name: name, Id: id}))
+}
+
+func (s *longSession) renew(token string) {
+	s.must(pb.NewWorkerServiceClient(s.conn).Lease(withToken(s.ctx(), token), &pb.LeaseRequest{SessionId: s.session, MaxTasks: 1}))
+}
+
+// expect checks whether the session still holds its task after the default TTL.
+func (s *longSession) expect(holds bool) {
+	s.t.Helper()
+	time.Sleep(30*time.Second + 100*time.Millisecond)
+	var got task.Session
+	s.node.Machine(func(m *task.Machine) { got, _ = m.Session(s.session) })
+	if (got.Running == 1) != holds {
+		s.t.Errorf("the session has %d leases; want a lease: %t", got.Running, holds)
+	}
+}
+
+func TestRevocationEndsLongSessions(t *testing.T) {
+	for name, c := range map[string]struct {
+		holds bool
+		do    func(*longSession)
+	}{
+		"name revoked":            {false, func(s *longSession) { s.revoke("w", "") }},
+		"name created again":      {false, func(s *longSession) { s.revoke("w", ""); s.create("w") }},
+		"ID revoked":              {false, func(s *longSession) { s.rotate(600); s.revoke("w", s.firstID) }},
+		"rotated without overlap": {false, func(s *longSession) { s.rotate(0) }},
+		"later renewer revoked":   {false, func(s *longSession) { s.renew(s.create("x").GetSecret()); s.revoke("x", "") }},
+		"other name revoked":      {true, func(s *longSession) { s.create("x"); s.revoke("x", "") }},
+		"other ID revoked":        {true, func(s *longSession) { s.revoke("w", s.rotate(600).GetToken().GetSecrets()[1].GetId()) }},
+		"renewed as bootstrap":    {true, func(s *longSession) { s.revoke("w", ""); s.renew(s.root) }},
+		"expired and pruned":      {true, func(s *longSession) { s.rotate(1); time.Sleep(2 * time.Second); s.rotate(1) }},
+		"renewed in time": {true, func(s *longSession) {
+			next := s.rotate(0)
+			time.Sleep(25 * time.Second)
+			s.renew(next.GetSecret())
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				s := startLongSession(t, 1)
+				c.do(s)
+				s.expect(c.holds)
+			})
+		})
+	}
+}
+
+func TestNewLeaderKnowsTheLastRenewer(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startLongSession(t, 2)
+		s.renew(s.create("x").GetSecret())
+		s.member = s.handOver(s.group)
+		s.revoke("w", "")
+		s.expect(true)
+		s.revoke("x", "")
+		s.expect(false)
+	})
+}
+
+func TestRevocationEndsLongSessionsDuringAnUpgrade(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := startLongSession(t, 1, func(c *raftfsm.Config, _ *Config) { c.SupportedLevel = task.LevelSessionRenewers - 1 })
+		s.revoke("w", "")
+		s.expect(false)
+	})
+}
