@@ -6,8 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"google.golang.org/grpc/experimental"
 
@@ -19,10 +17,7 @@ import (
 func main() {
 	// The protobuf codec only uses the process-wide pool, which must be set before any goroutine uses gRPC.
 	experimental.SetDefaultBufferPool(grpcBuffers())
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// The first signal starts a graceful shutdown and restores the default signal handling, so a second signal ends the process at once.
-	context.AfterFunc(ctx, stop)
-	os.Exit(Main(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ()))
+	os.Exit(Main(untilSignal(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Environ()))
 }
 
 // Main runs one command and returns the exit code. When ctx is cancelled, a server or worker shuts down gracefully, and any other command

@@ -69,6 +69,24 @@ func (s *spawned) signal(t *testing.T, signals ...os.Signal) {
 	}
 }
 
+// signalUntilExit repeats a signal until the process exits, and returns the result of Wait.
+func (s *spawned) signalUntilExit(t *testing.T, sig os.Signal) error {
+	t.Helper()
+	exited, late := make(chan error, 1), time.After(time.Minute)
+	go func() { exited <- s.Wait() }()
+	for {
+		_ = s.Process.Signal(sig) // It may have just exited.
+		select {
+		case err := <-exited:
+			return err
+		case <-late:
+			t.Errorf("the process ignored %s for a minute", sig)
+			sig = os.Kill
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+}
+
 // ready returns the status code of the readiness probe.
 func (s *spawned) ready(t *testing.T) int {
 	t.Helper()
@@ -106,14 +124,22 @@ func TestServerOutlivesSignals(t *testing.T) {
 	if code, _, stderr := run(t, s.api, "enqueue", "q"); code != cli.ExitDone {
 		t.Errorf("enqueue during the shutdown delay: exit code %d: %s", code, stderr)
 	}
-	s.signal(t, syscall.SIGTERM) // A second signal ends the process at once.
-	if err := s.Wait(); err == nil {
+	if err := s.signalUntilExit(t, syscall.SIGTERM); err == nil {
 		t.Error("got a clean exit, want termination by the second SIGTERM")
 	}
 	s = startAndSignal("100ms")
 	s.signal(t, syscall.SIGTERM)
 	if err := s.Wait(); err != nil { // Logging the shutdown must not kill it with SIGPIPE.
 		t.Errorf("got %v, want a clean exit", err)
+	}
+}
+
+func TestRepeatedSignalIsIgnoredForASecond(t *testing.T) {
+	t.Parallel()
+	s := spawn(t, "server", "--data-dir", t.TempDir(), "--bootstrap-expect", "1", "--shutdown-delay", "1h")
+	first := time.Now()
+	if err := s.signalUntilExit(t, syscall.SIGTERM); err == nil || time.Since(first) < time.Second {
+		t.Errorf("exit after %s with %v, want termination by a signal after at least a second", time.Since(first), err)
 	}
 }
 

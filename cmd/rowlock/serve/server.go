@@ -30,7 +30,8 @@ To form a cluster on addresses other than loopback, configure TLS and authentica
 'rowlock token new'), or pass --insecure on a trusted network.
 
 On SIGTERM, the server reports not ready, transfers leadership, releases its embedded worker's tasks and
-finishes in-flight requests. A second signal stops it immediately. SIGHUP reloads certificates.`,
+finishes in-flight requests. A second signal stops it immediately, unless it repeats the first within a
+second. SIGHUP reloads certificates.`,
 		Example: `  rowlock server --data-dir /var/lib/rowlock --bootstrap-expect 1
   rowlock server --data-dir /var/lib/rowlock --advertise-host n1.example.com --api-addr :7300 --raft-addr :7301 \
       --tls-cert server.pem --tls-key server.key --tls-ca ca/ca.pem --bootstrap-token-file bootstrap.token \
