@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -44,8 +46,9 @@ type Event struct {
 
 // WatchQuery selects events. Zero fields match all events.
 type WatchQuery struct {
-	IDs   []string // up to 1,000 task IDs
-	Queue string   // a move between queues matches both
+	// IDs selects tasks. An empty list is no filter. With more than 1,000, the client receives the events of all tasks and filters them.
+	IDs   []string
+	Queue string // a move between queues matches both
 	Kind  string
 	// States selects transitions to these states.
 	States []State
@@ -69,6 +72,10 @@ func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[*Event, erro
 	q.IDs, q.States = slices.Clone(q.IDs), slices.Clone(q.States)
 	return func(yield func(*Event, error) bool) {
 		w := &watcher{client: c, query: q, request: convert[rowlockv1.WatchRequest](&q)}
+		if err := w.filterLocally(); err != nil {
+			yield(nil, err)
+			return
+		}
 		for {
 			again, err := w.once(ctx, yield)
 			switch {
@@ -87,8 +94,34 @@ type watcher struct {
 	client  *Client
 	query   WatchQuery
 	request *rowlockv1.WatchRequest // After advances with each event
+	ids     map[string]bool         // the selected tasks, if there are too many for the request
 	retry   retrier
 	lost    int // consecutive members that refused for a reason local to them
+}
+
+// maxWatchIDs is the maximum number of task IDs in a watch request.
+const maxWatchIDs = 1_000
+
+// Task IDs are in Crockford's base32, which also accepts lower case and look-alike letters. Events have the canonical form.
+var (
+	canonicalID = regexp.MustCompile(`^[0-9A-F][0-9A-HJKMNP-TV-Z]{12}$`)
+	lookAlikes  = strings.NewReplacer("O", "0", "I", "1", "L", "1")
+)
+
+// filterLocally moves the IDs out of the request if they exceed its limit. Splitting them among streams would lose the order of events.
+func (w *watcher) filterLocally() error {
+	if len(w.query.IDs) <= maxWatchIDs {
+		return nil
+	}
+	w.request.Ids, w.ids = nil, make(map[string]bool, len(w.query.IDs))
+	for i, given := range w.query.IDs {
+		id := lookAlikes.Replace(strings.ToUpper(given))
+		if !canonicalID.MatchString(id) {
+			return refuse("IDs[%d] is not a task ID: %.40q", i, given)
+		}
+		w.ids[id] = true
+	}
+	return nil
 }
 
 // once reads one stream to its end. It reports whether to open another, or returns the final error.
@@ -108,6 +141,9 @@ func (w *watcher) once(ctx context.Context, yield func(*Event, error) bool) (aga
 		}
 		for _, e := range m.GetEvents() {
 			w.request.After = e.GetPosition()
+			if w.ids != nil && !w.ids[e.GetTaskId()] {
+				continue
+			}
 			if !yield(convert[Event](e), nil) {
 				return false, nil
 			}

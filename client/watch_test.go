@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -174,5 +175,18 @@ func TestWaitSurvivesTimeoutsAndFailover(t *testing.T) {
 	f.waits = []error{refusal(codes.NotFound, "not_found")}
 	if _, err := c.Wait(t.Context(), "t"); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("%v", err)
+	}
+}
+
+func TestWatchValidatesALongListOfIDs(t *testing.T) {
+	c, err := client.New(client.Config{Addrs: []string{startFakeWatch(t).addr}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	ids := append(slices.Repeat([]string{"oooooooooooia"}, 1200), "all")
+	_, err = watchUntil(t.Context(), c, client.WatchQuery{IDs: ids}, "1")
+	if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "IDs[1200]") {
+		t.Errorf("got %v, want ErrInvalid for the last ID", err)
 	}
 }

@@ -72,6 +72,7 @@ func (p *parser) parse(text []byte, t *rowlockv1.NewTask) error {
 			t.DelaySeconds = 0
 		}
 	}
+	t.DelaySeconds = max(t.GetDelaySeconds(), 0) // A negative delay means now, but the API refuses it.
 	if t.GetQueue() == "" {
 		t.Queue = p.queue
 	}

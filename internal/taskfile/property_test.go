@@ -67,6 +67,7 @@ func modelParse(text string, defaults *rowlockv1.NewTask) (*rowlockv1.NewTask, e
 			t.DelaySeconds = 0
 		}
 	}
+	t.DelaySeconds = max(t.GetDelaySeconds(), 0)
 	return t, Check(t)
 }
 

@@ -57,7 +57,7 @@ func TestBadLines(t *testing.T) {
 		{`{"priority":10}`, "line 2: priority 10: want 0 to 9"},
 		{`{"priority":-1}`, "line 2: priority -1: must not be negative"},
 		{`{"priority":4294967296}`, "line 2: priority 4294967296: out of range"},
-		{`{"delay_seconds":-1}`, "line 2: delay of -1 s: want 0 or more"},
+		{`{"ttl_seconds":-1}`, "line 2: ttl of -1 s: want 0 or more"},
 		{`{"delay_seconds":1,"run_at":"2030-01-01T00:00:00Z"}`, "line 2: a delay and a run time are mutually exclusive"},
 		{`{"payload":1,"payload_base64":"eA=="}`, "line 2: payload and payload_base64 are mutually exclusive"},
 		{`{"unique_mode":"return"}`, "line 2: a unique mode or window needs a unique key (--unique-key, unique_key)"},

@@ -161,7 +161,7 @@ func TestCLIRejectsInvalidInput(t *testing.T) {
 		{"a queue name that is too long", []string{"enqueue", strings.Repeat("q", 129), "--payload", "1"}, 2, "QUEUE"},
 		{"a payload that is no JSON", []string{"enqueue", "q", "--payload", "{"}, 2, "JSON"},
 		{"a payload of 1 GiB", []string{"enqueue", "q", "--raw", "--payload", "@" + huge}, 2, "1 MiB"},
-		{"a negative delay", []string{"enqueue", "q", "--delay", "-1s"}, 2, "delay"},
+		{"a negative TTL", []string{"enqueue", "q", "--ttl", "-1s"}, 2, "ttl"},
 		{"a priority out of range", []string{"enqueue", "q", "--priority", "10"}, 2, "priority"},
 		{"an unknown flag", []string{"enqueue", "q", "--pirority", "1"}, 2, "pirority"},
 		{"an unknown command", []string{"enqeue", "q"}, 2, "enqueue"},

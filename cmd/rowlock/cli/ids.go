@@ -71,6 +71,7 @@ func AboutTask(id string, err error) error {
 }
 
 // TaskIDs validates the task IDs in args. The argument "-" reads more IDs from stdin, one per line.
+// Stdin may be empty, so an empty result means no tasks, and never all of them.
 func (p *Program) TaskIDs(args []string) ([]string, error) {
 	var ids []string
 	for _, arg := range args {
@@ -98,7 +99,7 @@ func (p *Program) TaskIDs(args []string) ([]string, error) {
 			return nil, fmt.Errorf("reading IDs from stdin: %w", err)
 		}
 	}
-	if len(ids) == 0 {
+	if len(args) == 0 {
 		return nil, Usagef("no task IDs were given")
 	}
 	return ids, nil

@@ -128,7 +128,7 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	if flags.Changed("priority") {
 		t.new.Priority = &t.priority
 	}
-	t.new.DelaySeconds, t.new.TimeoutSeconds = t.delay.Seconds(), t.timeout.Seconds()
+	t.new.DelaySeconds, t.new.TimeoutSeconds = max(t.delay, 0).Seconds(), t.timeout.Seconds()
 	t.new.TtlSeconds, t.new.UniqueWindowSeconds = t.ttl.Seconds(), t.window.Seconds()
 	t.new.DebounceMaxSeconds = t.debounce.Seconds()
 	if t.new.Payload, err = ReadPayload(p, t.payload, t.raw); err != nil {

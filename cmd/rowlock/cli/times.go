@@ -37,11 +37,8 @@ func PastTime(flag, text string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// RunTime reads --at and checks --delay. Both may be at most 100 years ahead.
-func (p *Program) RunTime(at string, delay time.Duration) (*timestamppb.Timestamp, error) {
-	if delay < 0 {
-		return nil, Usagef("--delay %s: want 0s or more", delay)
-	}
+// RunTime reads --at, which may be at most 100 years ahead. It accepts any delay, because a negative one means now.
+func (p *Program) RunTime(at string, _ time.Duration) (*timestamppb.Timestamp, error) {
 	t, err := TimeFlag("at", at)
 	if t != nil && t.AsTime().Sub(p.Now()) > maxDays {
 		return nil, Usagef("--at %q is more than 100 years from now: check the year", at)

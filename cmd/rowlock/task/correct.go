@@ -110,7 +110,7 @@ func (e *edit) runE(cmd *cobra.Command, connect *cli.ClientFlags, out *cli.Outpu
 		}
 	}
 	e.dryRun = cmd.Flags().Lookup("dry-run").Value.String() == "true"
-	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return e.run(ctx, c, out, ids) })
+	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return e.run(ctx, c, out, ids, len(args) == 0) })
 }
 
 func (e *edit) compile() error {
@@ -172,10 +172,9 @@ func (e *edit) result(ctx context.Context, value any) (any, error) {
 	return first, nil
 }
 
-// run edits and retries the dead letters with the given IDs. Without IDs, it first lists the selected dead letters, so that a task that
-// fails again during the run is not edited twice.
-func (e *edit) run(ctx context.Context, c *cli.Connection, out *cli.Output, ids []string) error {
-	selected := len(ids) == 0
+// run edits and retries the dead letters with the given IDs. If selected is set, it first lists the selected dead letters, so that a task
+// that fails again during the run is not edited twice.
+func (e *edit) run(ctx context.Context, c *cli.Connection, out *cli.Output, ids []string, selected bool) error {
 	if selected {
 		var err error
 		if ids, err = e.selected(ctx, c); err != nil {

@@ -285,8 +285,8 @@ func rescheduleCommand(p *cli.Program) *cobra.Command {
 			return err
 		}
 		if flags.Changed("delay") {
-			request.DelaySeconds = delay.Seconds()
-			if *delay == 0 {
+			request.DelaySeconds = max(*delay, 0).Seconds()
+			if *delay <= 0 {
 				request.RunAt = timestamppb.New(p.Now())
 			}
 		}

@@ -50,6 +50,9 @@ the oldest event that the member has retained.`,
 			if query.IDs, err = p.TaskIDs(args); err != nil {
 				return err
 			}
+			if len(query.IDs) == 0 { // A query without IDs would match all tasks.
+				return nil
+			}
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error { return watchTasks(ctx, p, c, out, query, count) })
 	}
