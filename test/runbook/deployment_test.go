@@ -28,6 +28,8 @@ type deployment struct {
 	names   *strings.Replacer // replaces the addresses and paths of the pages with the real ones
 	real    *strings.Replacer // the reverse of names
 	workers map[string]*process.Process
+
+	credentials []string // environment variables; see issueCredentials
 }
 
 func newDeployment(t *testing.T) *deployment {
@@ -57,20 +59,11 @@ func (d *deployment) start(flags []string, members ...int) error {
 func (d *deployment) productionFlags() []string {
 	in := func(name string) string { return filepath.Join(d.dir, name) }
 	return []string{
-		"--tls-cert", in("server.pem"), "--tls-key", in("server.key"), "--tls-ca", in("ca.pem"), "--bootstrap-token-file", in("bootstrap.token"),
+		"--tls-cert", in("server.pem"), "--tls-key", in("server.key"), "--tls-ca", in("ca/ca.pem"), "--bootstrap-token-file", in("bootstrap.token"),
 		"--backup-to", in("backups"), "--archive-to", in("backups"), "--archive-every", "500ms",
 		"--backup-recipients-file", in("keys/backup.agepub"), "--backup-sign-key", in("keys/backup-sign.key"),
 		"--backup-identity", in("keys/backup.agekey"), "--backup-verify-key", in("keys/backup-sign.pub"),
 	}
-}
-
-// issueCredentials creates the CA, the members' certificate, the bootstrap token and the backup keys.
-func (d *deployment) issueCredentials() {
-	const commands = `set -e; rowlock cert init --dir ca; rowlock cert issue --ca ca --member --name server --host n1.example.com
-cp ca/ca.pem ca.pem; rowlock token new --out bootstrap.token; rowlock backup keygen --dir keys`
-	ctx, cancel := context.WithTimeout(d.t.Context(), waitTimeout)
-	defer cancel()
-	runBash(ctx, d.t, d.dir, commands)
 }
 
 // shortDir returns a temporary directory with a short path, because rowlock truncates long paths in its output.
@@ -91,9 +84,6 @@ func shortDir(t *testing.T) string {
 // translate builds the mapping between the addresses and paths in the pages and the real ones.
 func (d *deployment) translate() {
 	backups := filepath.Join(d.dir, "backups")
-	if err := os.Mkdir(backups, 0o700); err != nil {
-		d.t.Fatal(err)
-	}
 	pairs := []string{"/var/backups/rowlock", backups}
 	for i := len(d.Members) - 1; i >= 0; i-- { // longer paths come first
 		host := fmt.Sprintf("rowlock-%d.rowlock-members:", i)
@@ -185,12 +175,9 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 // environment returns the variables for commands and workers, which provide rowlock, jq, the cluster's addresses and an admin's
 // credentials, as in the runbook's README.
 func (d *deployment) environment() []string {
-	return []string{
+	return append([]string{
 		"PATH=" + tools + ":" + os.Getenv("PATH"), "ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir,
-		"ROWLOCK_TLS_CA=" + filepath.Join(d.dir, "ca.pem"), "ROWLOCK_TOKEN_FILE=" + filepath.Join(d.dir, "ada.token"),
-		"ROWLOCK_RECIPIENTS_FILE=" + filepath.Join(d.dir, "keys/backup.agepub"), "ROWLOCK_SIGN_KEY=" + filepath.Join(d.dir, "keys/backup-sign.key"),
-		"ROWLOCK_IDENTITY=" + filepath.Join(d.dir, "keys/backup.agekey"), "ROWLOCK_VERIFY_KEY=" + filepath.Join(d.dir, "keys/backup-sign.pub"),
-	}
+	}, d.credentials...)
 }
 
 func stop(p *process.Process) error {

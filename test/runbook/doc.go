@@ -1,6 +1,7 @@
 // Package runbook executes every command block in docs/runbook against a real cluster with real workers, and compares the output with the
 // page. Every page gets the same production-like cluster: three members with TLS, tokens, a quota, and encrypted and signed backups and
-// log archives. Commands run with the token of the admin ada.
+// log archives. Commands run with the token of the admin ada. A page starts with only the files that the guides' own commands create, and
+// with the variables of the runbook's README. A setup may stage an incident, but must not do a step that the reader would need.
 //
 // A page is Markdown with blocks like this:
 //

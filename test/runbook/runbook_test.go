@@ -18,7 +18,7 @@ await sh -c 'rowlock cluster members -o json | jq -e "length == 3 and all(.[]; .
 for addr in rowlock-0.rowlock-members:7300 rowlock-1.rowlock-members:7300 rowlock-2.rowlock-members:7300; do
   await sh -c "rowlock cluster status --addr $addr -o json | jq -e '.feature_level == .supported_level and .leader_id != null'"
 done
-rowlock token create ada --role admin --ttl 30d --out ada.token
+bash -ec "$CREATE_ADMIN"
 rowlock quota set 'mail*' --max-payloads 1GiB
 archived`
 

@@ -35,7 +35,9 @@ put_secret rowlock-tls --from-file=tls.crt=server.pem --from-file=tls.key=server
 doc docs/runbook/kubernetes.md#the-certificate
 test "$(secret rowlock-tls tls.crt)" != "$(cat server.pem)"
 
+secret rowlock-token token | tee old.token >bootstrap.token # An installation from the manifests leaves this file.
 doc docs/runbook/kubernetes.md#the-bootstrap-token
+test "$(secret rowlock-token token)" != "$(cat old.token)"
 voters 3
 runs
 
