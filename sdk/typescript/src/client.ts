@@ -6,7 +6,7 @@ import type { CallOptions, Logger } from "./call.js";
 import { performance } from "./clock.js";
 import { type Codec, outputSubject } from "./codec.js";
 import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
-import { type Duration, milliseconds, seconds, sleep } from "./duration.js";
+import { type Duration, delayOf, isNegative, milliseconds, seconds, sleep } from "./duration.js";
 import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } from "./encode.js";
 import type { Receipt } from "./errors.js";
 import { type ApiError, errorOf, PartialError, RowlockError, requireSupport } from "./errors.js";
@@ -611,7 +611,9 @@ export class Client {
     options: CallOptions = {},
   ): Promise<void> {
     checkReschedule(to, this.link.logger);
-    const delay = to.delay === undefined ? undefined : milliseconds(to.delay, "delay") / 1000;
+    // Together with a priority, a delay of zero would keep the task's time.
+    const least = isNegative(to.delay) && to.priority !== undefined ? 1 : 0;
+    const delay = to.delay === undefined ? undefined : Math.max(delayOf(to.delay, "delay"), least) / 1000;
     const body = { delay_seconds: delay, run_at: timestamp(to.runAt, "runAt"), priority: to.priority };
     if (isKey(id))
       await requireSupport(BY_KEY, this.change("POST", "/tasks:reschedule", { ...body, ...this.#key(id) }, options));

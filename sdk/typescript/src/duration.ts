@@ -9,20 +9,32 @@ export type Duration = number | `${number}${Unit}` | `${number} ${Unit}`;
 
 const UNITS: Record<string, number> = { ms: 1, s: 1e3, m: 6e4, min: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
 
+/** Returns the milliseconds of a duration with any sign, or NaN. */
+function parse(d: unknown): number {
+  if (typeof d !== "string") return Number.isFinite(d) ? (d as number) : Number.NaN;
+  const [, count, unit = ""] = /^\s*(-?\d+(?:\.\d+)?)\s*([a-z]+)\s*$/.exec(d) ?? [];
+  return Number(count) * Number(UNITS[unit]);
+}
+
 /** Parses a duration. `name` is the option's name, for errors. */
 export function milliseconds(d: Duration, name: string): number {
-  if (typeof d === "number") {
-    if (Number.isFinite(d) && d >= 0) return d;
-  } else if (typeof d === "string") {
-    const parts = /^\s*(\d+(?:\.\d+)?)\s*([a-z]+)\s*$/.exec(d);
-    const unit = UNITS[parts?.[2] ?? ""];
-    if (parts && unit) return Number(parts[1]) * unit;
-  }
+  const ms = parse(d);
+  if (ms >= 0) return ms;
   const shown = typeof d === "string" ? JSON.stringify(d) : String(d);
   throw new RowlockError(
     "invalid",
     `${name}: ${shown} is not a duration: use milliseconds, or a string such as "90s" or "1h"`,
   );
+}
+
+/** Reports whether a value is a well-formed duration below zero. */
+export function isNegative(d: Duration | undefined): boolean {
+  return parse(d) < 0;
+}
+
+/** Parses a delay. A negative one means now, like a time in the past. */
+export function delayOf(d: Duration, name: string): number {
+  return isNegative(d) ? 0 : milliseconds(d, name);
 }
 
 /** Converts an optional duration to the API's seconds. */

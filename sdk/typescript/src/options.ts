@@ -1,5 +1,5 @@
 import { types } from "node:util";
-import { type Duration, seconds } from "./duration.js";
+import { type Duration, delayOf, seconds } from "./duration.js";
 import { RowlockError } from "./errors.js";
 import { checkShape, optionCheck, warnOnce } from "./unknown-options.js";
 
@@ -17,7 +17,7 @@ export interface TaskOptions {
   queue?: string | undefined;
   /** 0 to 9, where 9 is leased first. Default: 5. */
   priority?: number | undefined;
-  /** Runs the task after this delay. */
+  /** Runs the task after this delay. A negative delay means now. */
   delay?: Duration | undefined;
   /** Runs the task at this time or later. */
   runAt?: Date | undefined;
@@ -214,10 +214,11 @@ export function apiOptions(o: TaskOptions): Record<string, unknown> {
     ...on("ref", "failure", o.afterFailure),
     ...on("ref", "any", o.afterEnd),
   ];
+  const delay = o.delay === undefined ? undefined : delayOf(o.delay, "delay") / 1000;
   return {
     queue: o.queue ?? "default",
     priority: o.priority,
-    delay_seconds: o.debounce ? seconds(o.debounce.delay, "debounce.delay") : seconds(o.delay, "delay"),
+    delay_seconds: o.debounce ? seconds(o.debounce.delay, "debounce.delay") : delay,
     run_at: timestamp(o.runAt, "runAt"),
     max_attempts: o.maxAttempts,
     max_worker_deaths: o.maxWorkerDeaths,

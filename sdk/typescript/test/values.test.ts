@@ -111,7 +111,7 @@ describe("options", () => {
     const refused = (options: object, message: RegExp) =>
       assert.rejects(client.enqueue("x", undefined, options), message);
     await refused({ delay: "5" }, /delay: "5" is not a duration/);
-    await refused({ delay: -1 }, /delay: -1/);
+    await refused({ ttl: -1 }, /ttl: -1/);
     await refused({ timeout: "soon" }, /timeout: "soon"/);
     await refused({ maxAttemps: 3 }, /no option "maxAttemps".*maxAttempts/);
     await refused({ runAt: new Date("x") }, /runAt is not a valid Date/);

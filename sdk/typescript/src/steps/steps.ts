@@ -1,5 +1,5 @@
 import { types } from "node:util";
-import { type Duration, milliseconds } from "../duration.js";
+import { type Duration, isNegative, milliseconds } from "../duration.js";
 import { RowlockError } from "../errors.js";
 import { mergeOptions, type TaskOptions } from "../options.js";
 import { type AnyTaskType, type NewTask, type PayloadArgs, type TaskType, task } from "../task.js";
@@ -152,7 +152,7 @@ function secondsOf(duration: Duration, what: string): number {
 async function timer(flow: Flow, name: string, end: Duration | Date): Promise<EntryHandle> {
   const fields = (): Write => {
     if (!types.isDate(end))
-      return { seconds: secondsOf(typeof end === "number" ? Math.max(end, 0) : end, `sleep "${name}"`) };
+      return { seconds: secondsOf(isNegative(end) || end === -Infinity ? 0 : end, `sleep "${name}"`) };
     if (Number.isNaN(end.getTime())) throw new Permanent(`sleep "${name}" needs a valid Date`);
     if (flow.journal.hasRules) return { until: new Date(Math.max(end.getTime(), 1)).toISOString() };
     return { seconds: Math.max(end.getTime() - Date.now(), 0) / 1000 };

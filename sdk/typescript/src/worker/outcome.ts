@@ -1,4 +1,4 @@
-import { type Duration, milliseconds } from "../duration.js";
+import { type Duration, delayOf } from "../duration.js";
 import { isError, messageOf } from "../errors.js";
 
 // Unlike instanceof, a brand also identifies errors from another copy of this package.
@@ -54,7 +54,7 @@ export class Snooze extends Error {
 
   constructor(delay: Duration, options?: SnoozeOptions) {
     super(`snoozed for ${typeof delay === "number" ? `${delay} ms` : delay}`);
-    this.delay = milliseconds(delay, "Snooze");
+    this.delay = delayOf(delay, "Snooze");
     if (options?.holdKey) this.keyHold = { reason: String(options.reason ?? "") };
   }
 }
@@ -69,7 +69,7 @@ export class RetryAfter extends Error {
 
   constructor(error: unknown, delay: Duration) {
     super(messageOf(error), typeof error === "string" ? undefined : { cause: error });
-    this.delay = milliseconds(delay, "RetryAfter");
+    this.delay = delayOf(delay, "RetryAfter");
   }
 }
 
