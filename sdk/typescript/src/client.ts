@@ -3,13 +3,14 @@ import { fromApi, part, query } from "./api.js";
 import type { TaskKey, TaskRef } from "./api-client.js";
 import { Batches } from "./batches.js";
 import type { CallOptions, Logger } from "./call.js";
+import { type Change, changeList, changeTasks } from "./changes.js";
 import { performance } from "./clock.js";
 import { type Codec, outputSubject } from "./codec.js";
 import { type ConnectionConfig, connectionOf, type TlsConfig } from "./connection.js";
 import { type Duration, delayOf, isNegative, milliseconds, seconds, sleep } from "./duration.js";
 import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } from "./encode.js";
 import type { Receipt } from "./errors.js";
-import { type ApiError, errorOf, PartialError, RowlockError, requireSupport } from "./errors.js";
+import { PartialError, RowlockError, requireSupport } from "./errors.js";
 import { requireName } from "./holds.js";
 import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
@@ -143,14 +144,6 @@ const checkQuery = optionCheck<Query>(
   { state: "use states", status: "use states", types: "use states" },
 );
 
-/** The result for one task of a request that changes several. */
-export interface Change {
-  id: string;
-  /** The ID of the new task, if a retry created one. */
-  newId?: string;
-  error?: RowlockError;
-}
-
 /** Changes to apply to a task before it is retried. */
 export interface Correction {
   id: string;
@@ -194,6 +187,8 @@ const DEFAULT_RETRY = 30_000;
 const DEFAULT_ATTEMPT = 10_000;
 /** The duration of one long poll of `wait`, in seconds. */
 const WAIT = 30;
+/** How many tasks `correct` reads at once. Each read needs a connection. */
+const MAX_READS = 32;
 const BY_KEY = "finding a task by its unique key";
 const SILENT: Logger = { info: () => {}, warn: () => {} };
 
@@ -555,42 +550,46 @@ export class Client {
     options: CallOptions & { grace?: Duration | undefined } = {},
   ): Promise<Change[]> {
     checkCancel(options, this.link.logger);
+    const fields = { grace_seconds: seconds(options.grace, "grace") };
+    if (!isKey(ids)) return this.#change("cancel", ids, callOptions(options), fields);
     // A key travels with the request ID, so that a retry cannot reach the key's next task.
-    const tasks = isKey(ids) ? this.#key(ids) : { ids: idsOf(ids) };
-    const body = { ...tasks, grace_seconds: seconds(options.grace, "grace") };
-    const request = this.#change("cancel", body, callOptions(options));
-    return isKey(ids) ? requireSupport(BY_KEY, request) : request;
+    return requireSupport(BY_KEY, changeTasks(this, "cancel", { ...this.#key(ids), ...fields }, callOptions(options)));
   }
 
   /** Makes dead letters and scheduled tasks pending immediately, and ends the backoffs of steps. For a finished task, it creates a new one. */
   retry(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
-    return this.#change("retry", { ids: idsOf(ids) }, options);
+    return this.#change("retry", ids, options);
   }
 
   /** Permanently deletes tasks that are not running, including finished ones. */
   delete(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
-    return this.#change("delete", { ids: idsOf(ids) }, options);
+    return this.#change("delete", ids, options);
   }
 
   /** Revokes the leases of running tasks, without counting the attempt. */
   reset(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
-    return this.#change("reset", { ids: idsOf(ids) }, options);
+    return this.#change("reset", ids, options);
   }
 
   /** Moves waiting tasks and dead letters to another queue. */
   move(queue: string, ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
-    return this.#change("move", { ids: idsOf(ids), queue }, options);
+    return this.#change("move", ids, options, { queue });
   }
 
   /** Changes tasks and retries them. A live task keeps its ID; a finished task is enqueued again as `newId`. */
   async correct(corrections: readonly Correction[], options: CallOptions = {}): Promise<Change[]> {
     for (const correction of corrections) checkCorrection(correction, this.link.logger);
+    const reads: Promise<{ task: ApiTask }>[] = [];
     const list = corrections.map(async ({ id, payload, queue, priority, timeout }) => {
       let encoded: string | undefined;
       if (payload !== undefined) {
         const next = snapshot(this.encoding, payload, `the payload of task ${id}`, "correction");
         const path = `/tasks/${part(idOf(id))}${query({ omit_payload: true })}`;
-        const { task } = await this.call<{ task: ApiTask }>("GET", path, undefined, { signal: options.signal });
+        const read = Promise.resolve(reads.at(-MAX_READS)).then(() =>
+          this.call<{ task: ApiTask }>("GET", path, undefined, { signal: options.signal }),
+        );
+        reads.push(read);
+        const { task } = await read;
         encoded = await encodeReplacement(this.encoding, task.kind, splitLabels(task.labels).hints, next);
       }
       return {
@@ -601,7 +600,7 @@ export class Client {
         timeout_seconds: timeout === undefined ? undefined : milliseconds(timeout, "timeout") / 1000,
       };
     });
-    return this.#change("correct", { corrections: await Promise.all(list) }, options);
+    return changeList(this, "correct", await Promise.all(list), (corrections) => ({ corrections }), options);
   }
 
   /** Changes when a waiting task runs, or its priority. It takes an ID or a unique key. */
@@ -620,18 +619,13 @@ export class Client {
     else await this.change("POST", `/tasks/${part(idOf(id))}:reschedule`, body, options);
   }
 
-  async #change(verb: string, body: object, options: CallOptions): Promise<Change[]> {
-    const answer = await this.change<{ results: { id: string; new_id: string; error: ApiError | null }[] }>(
-      "POST",
-      `/tasks:${verb}`,
-      body,
-      options,
-    );
-    return answer.results.map((r) => ({
-      id: r.id,
-      ...(r.new_id && { newId: r.new_id }),
-      ...(r.error?.code && { error: errorOf(r.error) }),
-    }));
+  #change(
+    verb: string,
+    refs: TaskRef | readonly TaskRef[],
+    options: CallOptions,
+    fields: object = {},
+  ): Promise<Change[]> {
+    return changeList(this, verb, idsOf(refs), (ids) => ({ ids, ...fields }), options);
   }
 
   /** Creates a worker for task types that have handlers. */

@@ -3,8 +3,8 @@
 export type { TaskKey, TaskRef } from "./api-client.js";
 export type { BatchCallback, BatchInfo, NewBatch } from "./batches.js";
 export type { CallOptions, Logger } from "./call.js";
+export type { Change } from "./changes.js";
 export {
-  type Change,
   Client,
   type ClientConfig,
   type Correction,

@@ -217,14 +217,14 @@ function blamesATask(e: RowlockError, requestId = ""): boolean {
 }
 
 /** Returns the ID for a part of a request. */
-function derived(id: string | undefined, suffix: string): string | undefined {
+export function derived(id: string | undefined, suffix: string): string | undefined {
   if (id === undefined) return undefined;
   if (Buffer.byteLength(id + suffix) <= MAX_REQUEST_ID) return id + suffix;
   return createHash("sha256").update(id).digest("hex").slice(0, 32) + suffix;
 }
 
 /** Returns the end of the chunk that starts at an index. A chunk has at least one item. */
-function chunkEnd<T>(list: readonly T[], from: number, size: (item: T) => number, maxBytes: number): number {
+export function chunkEnd<T>(list: readonly T[], from: number, size: (item: T) => number, maxBytes: number): number {
   let bytes = 0;
   let to = from;
   while (to < list.length && to - from < MAX_TASKS) {

@@ -123,6 +123,11 @@ export function validate(t: Options): void {
   ]);
 }
 
+/** Returns an ID as the servers write it. */
+export function canonical(id: string): string {
+  return id.toUpperCase().replaceAll("O", "0").replace(/[IL]/g, "1");
+}
+
 /** Throws if the servers would refuse to enqueue a task outside a workflow, whatever their state. */
 export function validateNewTask(task: object): void {
   const t: Options = JSON.parse(JSON.stringify(task)); // as the servers see it, where NaN is null
@@ -140,7 +145,6 @@ export function validateNewTask(task: object): void {
       ],
     ),
   ]);
-  const canonical = (id: string): string => id.toUpperCase().replaceAll("O", "0").replace(/[IL]/g, "1");
   const listed = new Set(["0".repeat(13), ...plain.map(canonical)]); // only depends_on may repeat an ID
   for (const id of ids) {
     enforce([[listed.has(canonical(id)), `the parent ${id} is zero or is listed twice`]]);

@@ -5,6 +5,7 @@ import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import type { State } from "./info.js";
 import type { Caller } from "./link.js";
 import { onAbort } from "./signals.js";
+import { canonical } from "./validation.js";
 
 /** Something that happened to a task. */
 export interface TaskEvent {
@@ -28,7 +29,7 @@ export interface TaskEvent {
 
 /** Selects events. Every given field must match. */
 export interface WatchQuery {
-  /** Up to 1,000 tasks. */
+  /** Any number of tasks. With an empty list, the watch ends immediately. */
   ids?: readonly string[] | undefined;
   queue?: string | undefined;
   kind?: string | undefined;
@@ -44,6 +45,8 @@ export interface WatchQuery {
 
 /** A stream that is silent for this long is abandoned. Servers write at least every 5 s. */
 const SILENCE = 16_000;
+/** The servers filter by this many IDs. The client applies a longer list itself. */
+const MAX_IDS = 1_000;
 
 /** Yields events, reconnecting when a stream ends. */
 export async function* watch(
@@ -51,7 +54,10 @@ export async function* watch(
   q: WatchQuery,
   signal?: AbortSignal,
 ): AsyncGenerator<TaskEvent, void, undefined> {
-  const { onPosition, states, ids, queue, kind, progress } = q;
+  const { onPosition, states, queue, kind, progress } = q;
+  if (q.ids?.length === 0) return;
+  const wanted = q.ids && q.ids.length > MAX_IDS ? new Set(q.ids.map(canonical)) : undefined;
+  const ids = wanted ? undefined : q.ids;
   let after = q.after;
   let refusals = 0; // consecutive; another member may still accept the watch
   let troubled = 0;
@@ -69,10 +75,11 @@ export async function* watch(
         accepted = true;
         troubled = refusals = attempt = 0;
         busy = true;
-        if (e.event) yield e.event;
+        const event = e.event && (!wanted || wanted.has(e.event.taskId)) ? e.event : undefined;
+        if (event) yield event;
         busy = false;
         after = e.position;
-        if (!e.event) onPosition?.(after);
+        if (!event) onPosition?.(after);
       }
     } catch (e) {
       if (signal?.aborted) return;

@@ -1,0 +1,60 @@
+// Calls that change a list of tasks.
+import type { ApiClient } from "./api-client.js";
+import type { CallOptions } from "./call.js";
+import { type ApiError, errorOf, messageOf, RowlockError } from "./errors.js";
+import { chunkEnd, derived } from "./producer.js";
+import { checkRequest } from "./unknown-options.js";
+
+/** The result for one task of a request that changes several. */
+export interface Change {
+  id: string;
+  /** The ID of the new task, if a retry created one. */
+  newId?: string;
+  error?: RowlockError;
+}
+
+/** A retry under the same request ID must be divided in the same way, so this limit cannot change. */
+const MAX_BYTES = (8 << 20) - (4 << 10);
+
+/** Sends one request. */
+export async function changeTasks(
+  client: ApiClient,
+  verb: string,
+  body: object,
+  options: CallOptions,
+): Promise<Change[]> {
+  type Answer = { results: { id: string; new_id: string; error: ApiError | null }[] };
+  const { results } = await client.change<Answer>("POST", `/tasks:${verb}`, body, options);
+  return results.map((r) => ({
+    id: r.id,
+    ...(r.new_id && { newId: r.new_id }),
+    ...(r.error?.code && { error: errorOf(r.error) }),
+  }));
+}
+
+/** Sends a list in as many requests as it needs, one after another. An empty list needs none. */
+export async function changeList<T>(
+  client: ApiClient,
+  verb: string,
+  list: readonly T[],
+  bodyOf: (part: T[]) => object,
+  options: CallOptions,
+): Promise<Change[]> {
+  checkRequest(options, client.link.logger);
+  const changes: Change[] = [];
+  for (let from = 0, to = 0; from < list.length; from = to) {
+    to = chunkEnd(list, from, (item) => JSON.stringify(item).length, MAX_BYTES);
+    const requestId = from === 0 ? options.requestId : derived(options.requestId, `/${from}`);
+    try {
+      changes.push(
+        ...(await changeTasks(client, verb, bodyOf(list.slice(from, to)), { requestId, signal: options.signal })),
+      );
+    } catch (cause) {
+      if (from === 0) throw cause;
+      // Any other code would promise that nothing was applied.
+      const message = `${verb} failed after the first ${from} of ${list.length} tasks: ${messageOf(cause)}`;
+      throw new RowlockError("unknown_outcome", message, { cause });
+    }
+  }
+  return changes;
+}
