@@ -51,6 +51,8 @@ const URGENT_PROBE_TIMEOUT = 450;
 /** It waits that many times as long as the slowest recent probe took. */
 const SLOW_FACTOR = 4;
 const SLOW_HALF_LIFE = 10_000;
+/** A server that took longer to answer a probe was frozen, not slow, so that time does not lengthen later waits. */
+const FROZEN_AFTER = 3_000;
 /** How often TLS files are checked for a renewal. */
 const FRESH = 10_000;
 
@@ -216,7 +218,7 @@ export class Member implements Pool {
       const timedOut = failure?.cause.code === "ETIMEDOUT";
       if (!failure) {
         const at = performance.now();
-        this.#slowest = { took: Math.max(at - start, this.#slowestProbe(at)), at };
+        if (at - start <= FROZEN_AFTER) this.#slowest = { took: Math.max(at - start, this.#slowestProbe(at)), at };
         this.#probeTimeout = Math.max(PROBE_TIMEOUT, this.#probeTimeout * 0.9);
       } else if (this.heardAt < start && (timedOut || --attempts === 0)) {
         // The server may only be slow: wait longer next time.
