@@ -6,6 +6,7 @@ import type { DeclaredSchedule } from "../schedules.js";
 import type { AnyHandledTask } from "../task.js";
 import { optionCheck } from "../unknown-options.js";
 import type { WorkerMiddleware } from "./attempt.js";
+import { healthAddress, type ListenAddress } from "./health.js";
 import { MAX_PREFETCH } from "./pace.js";
 
 /** A worker's options. */
@@ -36,6 +37,8 @@ export interface WorkerConfig {
   maxStuck?: number | undefined;
   /** How long timed-out handlers may block the event loop before the process is killed. Default: 20 s; `Infinity` disables it. */
   maxBlocked?: Duration | undefined;
+  /** Serves `/healthz` and `/readyz` at this address, such as `":7303"`, while the worker runs. Default: disabled. */
+  healthAddr?: string | undefined;
   /** Functions that wrap every handler. The first is the outermost. */
   middleware?: readonly WorkerMiddleware[] | undefined;
   /** Schedules to create or update when the worker starts. See `schedule`. */
@@ -78,6 +81,7 @@ const checkOptions = optionCheck<WorkerConfig>(
     maxTasks: true,
     maxStuck: true,
     maxBlocked: true,
+    healthAddr: true,
     middleware: true,
     schedules: true,
     captureConsole: true,
@@ -107,6 +111,7 @@ export interface Settings {
   maxTasks: number;
   maxStuck: number;
   blockLimit: number;
+  health: ListenAddress | undefined;
   exitTimeout: number | undefined;
   stopOn: readonly NodeJS.Signals[] | undefined;
 }
@@ -147,6 +152,7 @@ export function settingsOf(c: WorkerConfig, tasks: readonly AnyHandledTask[], lo
     maxStuck: integer("maxStuck", c.maxStuck, 0, MAX_CONCURRENCY) ?? Math.max(concurrency, 16),
     blockLimit: limit("maxBlocked", c.maxBlocked ?? 20_000),
     exitTimeout: c.exitTimeout === undefined ? undefined : limit("exitTimeout", c.exitTimeout),
+    health: c.healthAddr ? healthAddress(c.healthAddr) : undefined,
     stopOn: stopSignals(c.stopOn),
   };
 }

@@ -8,6 +8,7 @@ import type { AnyHandledTask } from "../task.js";
 import { type Settings, settingsOf, type WorkerConfig } from "./config.js";
 import { Dispatcher } from "./dispatcher.js";
 import { Executor } from "./executor.js";
+import { serveHealth } from "./health.js";
 import type { Lease } from "./lease.js";
 import { LeaseBoard } from "./lease-board.js";
 import { Stopped, traceOf } from "./outcome.js";
@@ -144,7 +145,17 @@ export class Worker extends EventEmitter<WorkerEvents> {
    * recorded. Use it in a liveness probe.
    */
   get healthy(): boolean {
-    return this.#dispatcher.stuck.size === 0 && !this.#isBroken;
+    return this.#whyUnhealthy() === undefined;
+  }
+
+  #whyUnhealthy(): string | undefined {
+    const { size } = this.#dispatcher.stuck;
+    if (size > 0) return `handlers ignore their timeout: ${size} still running`;
+    return this.#isBroken ? "the heartbeat thread has crashed" : undefined;
+  }
+
+  #whyUnready(): string | undefined {
+    return this.#session ? this.#whyUnhealthy() : "the worker has not registered with the servers";
   }
 
   /** Resolves when the worker has registered with the cluster. Rejects if it is refused or stopped before that. */
@@ -206,7 +217,15 @@ export class Worker extends EventEmitter<WorkerEvents> {
     const pulse = setInterval(() => this.#pulse(), PULSE); // also keeps the process alive
     const restoreConsole = this.config.captureConsole ? captureConsole() : undefined;
     this.client.workers.add(this);
+    let closeHealth: (() => void) | undefined;
     try {
+      const { health } = this.#settings;
+      if (health)
+        closeHealth = await serveHealth(
+          health,
+          () => this.#whyUnhealthy(),
+          () => this.#whyUnready(),
+        );
       const stopped = new Promise<void>((resolve) => onAbort(this.#ending.signal, resolve));
       if (!this.#ending.signal.aborted) await Promise.race([this.#executor.start(), stopped]);
       await this.#serve();
@@ -214,6 +233,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     } finally {
       this.#dispatcher.close();
       await Promise.all([this.#session?.close(), this.#executor.close(), ...this.#crashReports]);
+      closeHealth?.();
       restoreConsole?.();
       clearInterval(pulse);
       forget();
