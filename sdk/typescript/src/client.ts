@@ -44,6 +44,7 @@ import { splitLabels } from "./values/hints.js";
 import { snapshot, valuePolicy } from "./values/policy.js";
 import { decodeResult, type StandardSchema, validateDecoded } from "./values/schema.js";
 import { type TaskEvent, type WatchQuery, watch } from "./watch.js";
+import { errorTypeIn } from "./worker/error-type.js";
 import { type HeartbeatListener, Heartbeats, type SessionHeartbeats } from "./worker/heartbeats.js";
 import type { ThreadData } from "./worker/messages.js";
 import { Worker, type WorkerConfig, type WorkerEnd } from "./worker/worker.js";
@@ -143,6 +144,12 @@ const checkQuery = optionCheck<Query>(
   },
   { state: "use states", status: "use states", types: "use states" },
 );
+
+/** A receipt that knows its client. `state` is not enumerable, so the receipt is copied and serialized as plain data. */
+export interface TaskReceipt<Result = unknown> extends Receipt<Result> {
+  /** Returns the task's current state without waiting for it to finish, or throws `not_found`. */
+  state(options?: { signal?: AbortSignal }): Promise<State>;
+}
 
 /** Changes to apply to a task before it is retried. */
 export interface Correction {
@@ -246,15 +253,15 @@ export class Client {
    *
    * After an `unknown_outcome` error the task may or may not be enqueued. After any other error it is not.
    */
-  enqueue<Result>(task: NewTask<Result>, options?: CallOptions): Promise<Receipt<Result>>;
+  enqueue<Result>(task: NewTask<Result>, options?: CallOptions): Promise<TaskReceipt<Result>>;
   enqueue<Input, Payload, Result>(
     type: TaskType<Input, Payload, Result>,
     ...args: undefined extends Input
       ? [payload?: Input, options?: TaskOptions & CallOptions]
       : [payload: Input, options?: TaskOptions & CallOptions]
-  ): Promise<Receipt<Result>>;
-  enqueue(kind: string, payload?: unknown, options?: TaskOptions & CallOptions): Promise<Receipt>;
-  async enqueue(what: NewTask | AnyTaskType | string, ...args: unknown[]): Promise<Receipt> {
+  ): Promise<TaskReceipt<Result>>;
+  enqueue(kind: string, payload?: unknown, options?: TaskOptions & CallOptions): Promise<TaskReceipt>;
+  async enqueue(what: NewTask | AnyTaskType | string, ...args: unknown[]): Promise<TaskReceipt> {
     const isNew = typeof what === "object" && "type" in what;
     const given = args[isNew ? 0 : 1] ?? {};
     const { logger } = this.link;
@@ -268,16 +275,19 @@ export class Client {
     const receipt = await this.#producer.one(withLease(encoded), { signal, requestId });
     if (receipt.existing) wantedKinds.set(receipt, encoded.kind as string);
     if (added.type.result) resultSchemas.set(receipt, added.type.result);
-    return receipt;
+    return this.#withState(receipt);
   }
 
   /**
    * Enqueues any number of tasks, in as many requests as needed. It is not atomic: if some are refused, the others are still
    * enqueued, and the `PartialError` has a receipt for each task.
    */
-  enqueueMany<Result>(tasks: readonly NewTask<Result>[], options?: CallOptions): Promise<Receipt<Result>[]>;
-  enqueueMany(tasks: readonly NewTask[], options?: CallOptions): Promise<Receipt[]>;
-  async enqueueMany<Result>(tasks: readonly NewTask<Result>[], options: CallOptions = {}): Promise<Receipt<Result>[]> {
+  enqueueMany<Result>(tasks: readonly NewTask<Result>[], options?: CallOptions): Promise<TaskReceipt<Result>[]>;
+  enqueueMany(tasks: readonly NewTask[], options?: CallOptions): Promise<TaskReceipt[]>;
+  async enqueueMany<Result>(
+    tasks: readonly NewTask<Result>[],
+    options: CallOptions = {},
+  ): Promise<TaskReceipt<Result>[]> {
     checkCallOptions(options, this.link.logger);
     const schemas = tasks.map((t) => t?.type?.result);
     const list = await Promise.all(
@@ -288,7 +298,25 @@ export class Client {
     for (const [i, r] of receipts.entries()) if (r.existing) wantedKinds.set(r, JSON.parse(list[i] as string).kind);
     const refused = receipts.flatMap((r) => r.error ?? []);
     if (refused[0]) throw new PartialError(receipts, refused.length, refused[0]);
-    return receipts;
+    return receipts.map((r) => this.#withState(r));
+  }
+
+  /** Returns a receipt for a stored ID, without a request. With the task's definition, its result is typed as after `enqueue`. */
+  receipt<Input, Payload, Result = unknown>(id: string, type?: TaskType<Input, Payload, Result>): TaskReceipt<Result> {
+    const receipt = this.#withState<Result>({ id: idOf(id), existing: false });
+    if (type?.kind) wantedKinds.set(receipt, type.kind);
+    if (type?.result) resultSchemas.set(receipt, type.result);
+    return receipt;
+  }
+
+  #withState<Result>(receipt: Receipt<Result>): TaskReceipt<Result> {
+    const value: TaskReceipt["state"] = async (options) =>
+      (await this.get(receipt.id, { ...options, omitPayload: true })).state;
+    return Object.defineProperty(receipt, "state", {
+      value,
+      writable: true,
+      configurable: true,
+    }) as TaskReceipt<Result>;
   }
 
   /** Returns a live or finished task by its ID or its unique key, or throws `not_found`. */
@@ -443,6 +471,7 @@ export class Client {
       const why = last ? `: ${last}` : "";
       throw new RowlockError("task_failed", `task ${t.id} is ${t.state} (${t.reason ?? "no reason"})${why}`, {
         reason: t.reason,
+        errorType: t.reason === "failed" || t.reason === "attempts_exhausted" ? errorTypeIn(last) : undefined,
         cause: t,
       });
     }
@@ -711,7 +740,8 @@ function otherKind(ref: TaskRef, kind: string): string | undefined {
 function checkKind(ref: TaskRef, kind: string): void {
   const wanted = otherKind(ref, kind);
   if (wanted === undefined) return;
-  const advice = "give each kind its own unique keys, or ask for the result by ID";
+  const remedy = (ref as Receipt).existing ? "give each kind its own unique keys" : "pass the definition of that kind";
+  const advice = `${remedy}, or ask for the result by ID`;
   throw new RowlockError("conflict", `task ${idOf(ref)} is of kind "${kind}", not "${wanted}": ${advice}`, {
     existingId: idOf(ref),
   });

@@ -58,6 +58,8 @@ export interface ErrorDetails {
   existingId?: string | undefined;
   /** The delay in milliseconds that the server suggests before a retry. */
   retryAfter?: number | undefined;
+  /** The class name of the handler's error, for `task_failed`. It requires the worker option `recordErrorTypes`. */
+  errorType?: string | undefined;
   cause?: unknown;
 }
 
@@ -78,14 +80,20 @@ export class RowlockError extends Error {
   declare readonly reason?: string;
   declare readonly existingId?: string;
   declare readonly retryAfter?: number;
+  declare readonly errorType?: string;
 
-  constructor(code: ErrorCode, message: string, { reason, existingId, retryAfter, cause }: ErrorDetails = {}) {
+  constructor(
+    code: ErrorCode,
+    message: string,
+    { reason, existingId, retryAfter, errorType, cause }: ErrorDetails = {},
+  ) {
     super(message, cause === undefined ? undefined : { cause });
     this.code = code;
     // Unset fields stay out of the printed error.
     if (reason !== undefined) this.reason = reason;
     if (existingId !== undefined) this.existingId = existingId;
     if (retryAfter !== undefined) this.retryAfter = retryAfter;
+    if (errorType !== undefined) this.errorType = errorType;
   }
 
   /**

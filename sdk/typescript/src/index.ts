@@ -11,6 +11,7 @@ export {
   type Explanation,
   type Query,
   type TaskOutput,
+  type TaskReceipt,
 } from "./client.js";
 export type { Codec } from "./codec.js";
 export type { ConnectionConfig, TlsConfig } from "./connection.js";

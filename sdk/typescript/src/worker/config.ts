@@ -45,6 +45,8 @@ export interface WorkerConfig {
   schedules?: readonly DeclaredSchedule[] | undefined;
   /** Copies the `console` output of handlers to their tasks' output, for `rowlock task logs`. */
   captureConsole?: boolean | undefined;
+  /** Appends the class of an error to the failure's message, so that the error of `client.result` has an `errorType`. */
+  recordErrorTypes?: boolean | undefined;
   /** Dead-letters tasks whose payload is not encrypted. */
   refusePlain?: boolean | undefined;
   /** Treats every call of the deprecated `steps.step` as `steps.run`. */
@@ -85,6 +87,7 @@ const checkOptions = optionCheck<WorkerConfig>(
     middleware: true,
     schedules: true,
     captureConsole: true,
+    recordErrorTypes: true,
     refusePlain: true,
     stepAsRun: true,
     throwSuspended: true,

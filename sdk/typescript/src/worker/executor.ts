@@ -13,6 +13,7 @@ import { encodePayload } from "../values/payload.js";
 import { truncate } from "../values/text.js";
 import { attempt, type Settled, warnOfMissedSteps } from "./attempt.js";
 import type { WorkerConfig } from "./config.js";
+import { withErrorType } from "./error-type.js";
 import type { Lease } from "./lease.js";
 import { type Failure, failed, traceOf, waitForKey } from "./outcome.js";
 import { aside, type RunningTask, runningTask, type Surroundings, type TaskLog } from "./running.js";
@@ -121,7 +122,7 @@ export class Executor {
     const what = outcome.crashed ? "crashed its sandbox" : `${lease.stopped ? "timed out" : "failed"} and ${fate}`;
     surroundings.output(`${trace}\n`);
     this.client.link.logger.warn(`rowlock: ${lease} ${what}: ${trace}`);
-    return outcome;
+    return this.config.recordErrorTypes ? withErrorType(outcome) : outcome;
   }
 }
 

@@ -157,6 +157,11 @@ function find<T>(chain: unknown[], kind: string): T | undefined {
   return chain.find((e) => (e as { [brand]?: string } | undefined)?.[brand] === kind) as T | undefined;
 }
 
+/** Reports whether an error is a `Permanent` or `RetryAfter`, which tell the worker what to do about their cause. */
+export function isWrapper(error: unknown): boolean {
+  return (find([error], "permanent") ?? find([error], "retry")) !== undefined;
+}
+
 /** Like `messageOf`, but it includes the members of an AggregateError, and tolerates properties that throw. */
 export function textOf(error: unknown, property: "message" | "stack"): string {
   try {

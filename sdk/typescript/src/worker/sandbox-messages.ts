@@ -13,7 +13,7 @@ export type ToSandbox =
   | { stop: StopCause };
 
 /** An error's essentials, outermost first. Structured clone would drop the name of a custom error. */
-export type ErrorChain = { name: string; message: string; stack: string }[];
+export type ErrorChain = { name: string; message: string; stack: string; type: string }[];
 
 export type SandboxOutcome = Missed &
   (

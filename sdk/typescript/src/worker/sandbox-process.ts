@@ -6,6 +6,7 @@ import { isError } from "../errors.js";
 import { noteCancelling } from "../steps/store.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt } from "./attempt.js";
+import { errorTypeOf } from "./error-type.js";
 import { chainOf, failed, Stopped, textOf } from "./outcome.js";
 import { captureConsole, connect } from "./running.js";
 import { SandboxStore } from "./sandbox-journal.js";
@@ -34,6 +35,7 @@ function describe(error: unknown): ErrorChain {
     name: isError(e) ? String(e.name) : "Error",
     message: textOf(e, "message"),
     stack: textOf(e, "stack"),
+    type: errorTypeOf(e),
   }));
 }
 

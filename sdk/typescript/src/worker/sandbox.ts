@@ -5,6 +5,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { clearTimeout, setImmediate, setTimeout } from "../clock.js";
 import { isError, RowlockError } from "../errors.js";
 import { onAbort } from "../signals.js";
+import { CLASSES } from "../steps/errors.js";
 import { scopeOf } from "../steps/scope.js";
 import type { JournalStore } from "../steps/store.js";
 import type { AnyHandledTask, HandledTask, TaskType } from "../task.js";
@@ -324,7 +325,9 @@ function inheritedFlags(): string[] {
 }
 
 function errorOf([first, ...causes]: ErrorChain): Error {
-  return Object.assign(new Error(first?.message, causes.length > 0 ? { cause: errorOf(causes) } : undefined), first);
+  const { type, ...fields } = { ...first };
+  const error = new Error(first?.message, causes.length > 0 ? { cause: errorOf(causes) } : undefined);
+  return Object.defineProperty(Object.assign(error, fields), CLASSES, { value: [type] });
 }
 
 function resultOf(o: Exclude<SandboxOutcome, { kind: "suspended" | "released" }>): unknown {
