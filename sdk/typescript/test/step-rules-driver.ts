@@ -33,7 +33,7 @@ async function change(client: TestClient, id: string, request: Request): Promise
     case "enqueue":
       return client.enqueue(job, request.job, options);
     case "run":
-      return void (await client.run(job));
+      return void (await client.run(job, { throwErrors: false }));
     case "advance":
       return void client.advance(ms);
     case "signal":

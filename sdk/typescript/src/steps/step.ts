@@ -1,7 +1,8 @@
 import { afterHandlerTime, performance } from "../clock.js";
 import { decodeRecorded } from "../values/recorded.js";
 import { MAX_MESSAGE, truncate } from "../values/text.js";
-import { chainOf, failed, Permanent, traceOf } from "../worker/outcome.js";
+import { chainOf, failed, isUnexpected, Permanent, traceOf } from "../worker/outcome.js";
+import { surroundingsOf } from "../worker/running.js";
 import { isAbort } from "./deprecated.js";
 import { decodeError, encodeError } from "./error-detail.js";
 import { decodeFailure, encodeFailure, finalFailure, StepFailed, StepTimeout, TaskCancelled } from "./errors.js";
@@ -276,6 +277,7 @@ class StepCall {
     if (retries && !isAborted) {
       const what = `step ${JSON.stringify(name)} failed, attempt ${attempt} of ${retries.maxAttempts}`;
       flow.owner.task.log.warn("%s: %s", what, traceOf(error));
+      if (!isListed && isUnexpected(error)) surroundingsOf(flow.owner.task)?.unexpected?.(error);
     }
     if (retries && !failure.permanent && !isListed && !isAborted && attempt < retries.maxAttempts) {
       // A cancellation that was delivered between the two writes would miss the sleep.

@@ -15,9 +15,10 @@ import { JournalWriter } from "../steps/writer.js";
 import type { AnyHandledTask } from "../task.js";
 import { validate } from "../validation.js";
 import { attempt, type Settled, type WorkerMiddleware, warnOfMissedSteps } from "../worker/attempt.js";
-import { type StopCause, Stopped } from "../worker/outcome.js";
+import { isUnexpected, type StopCause, Stopped } from "../worker/outcome.js";
 import { runningTask, type Surroundings } from "../worker/running.js";
 import { Dispatch } from "./dispatch.js";
+import { HandlerErrors } from "./handler-errors.js";
 import { type ApiKeyRequest, Holds } from "./holds.js";
 import { type ApiWrite, Journals } from "./journals.js";
 import type { ApiNewTask, Stored } from "./records.js";
@@ -71,6 +72,8 @@ interface Batch {
 /** How `TestClient.run` runs tasks. */
 export interface RunSettings {
   scheduled?: boolean;
+  /** If true, `run` rejects after unexpected errors of handlers and steps. If false, it ignores them. Default: it prints them. */
+  throwErrors?: boolean | undefined;
   middleware?: readonly WorkerMiddleware[];
   /** As in `WorkerConfig`. */
   stepAsRun?: boolean | undefined;
@@ -867,13 +870,14 @@ export class Memory implements Caller {
   async run(
     encoding: Encoding,
     types: readonly AnyHandledTask[],
-    { scheduled: later = false, middleware, stepAsRun, throwSuspended }: RunSettings,
+    { scheduled: later = false, middleware, stepAsRun, throwSuspended, throwErrors }: RunSettings,
     until?: Stored,
   ): Promise<string[]> {
     const { codec } = encoding;
     const type = (kind: string): AnyHandledTask | undefined =>
       types.find((t) => t.kind === kind) ?? types.find((t) => t.kind === "");
     const ran: string[] = [];
+    const errors = new HandlerErrors();
     const hasHandler = (t: Stored): boolean => type(t.kind) !== undefined;
     for (let t = this.#due(hasHandler, later); t && t !== until; t = this.#due(hasHandler, later)) {
       if (ran.length >= 10_000)
@@ -884,6 +888,7 @@ export class Memory implements Caller {
         signal: stop.signal,
         log: (level, message) => this.logger[level === "debug" || level === "info" ? "info" : "warn"](message),
         output: () => {},
+        unexpected: (error) => errors.add(task, error),
         journal: () => journal,
         progress: (percent, message) => Object.assign(t, { progress: { percent, message } }),
       };
@@ -893,8 +898,11 @@ export class Memory implements Caller {
       const outcome = await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware);
       cancel?.();
       warnOfMissedSteps(task, outcome);
+      if (outcome.kind === "failed" && t.state === "running" && isUnexpected(outcome.error))
+        errors.add(task, outcome.error);
       this.settle(t, outcome);
     }
+    errors.report(throwErrors);
     return ran;
   }
 

@@ -1,11 +1,14 @@
 // A real server for each test, with the application's own client and worker.
 import { execFile } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { promisify } from "node:util";
 import { Client } from "../client.js";
 import { type Caller, Link } from "../link.js";
 import { optionCheck } from "../unknown-options.js";
+import { type UnexpectedError, unexpectedErrors } from "../worker/unexpected.js";
 import type { Worker } from "../worker/worker.js";
 import { findBinary, startDevServer } from "./dev-server.js";
+import { HandlerErrors } from "./handler-errors.js";
 
 /** The options of `useServer`. */
 export interface TestServerConfig {
@@ -16,6 +19,8 @@ export interface TestServerConfig {
   client?: Client | undefined;
   /** Creates the application's worker, which runs during each test. */
   worker?: ((client: Client) => Worker | Promise<Worker>) | undefined;
+  /** If true, unexpected errors of handlers and steps fail the test. If false, they are ignored. Default: they are printed. */
+  throwErrors?: boolean | undefined;
   /** Flags of `rowlock dev`. */
   flags?: readonly string[] | undefined;
 }
@@ -47,6 +52,7 @@ const checkConfig = optionCheck<TestServerConfig>("useServer", {
   afterEach: true,
   client: true,
   worker: true,
+  throwErrors: true,
   flags: true,
 });
 
@@ -103,6 +109,7 @@ async function start(config: TestServerConfig, undo: Undo[]): Promise<TestServer
   const { api, http, stop } = await startDevServer(config.flags ?? []);
   undo.push(stop);
   const url = `http://${http}`;
+  undo.push(collectErrors(url, config.throwErrors));
   undo.push(setVariable("ROWLOCK_URL", url), setVariable("ROWLOCK_ADDR", api));
   undo.push(...CREDENTIALS.map((name) => setVariable(`ROWLOCK_${name}`, undefined)));
   const client = config.client ?? new Client();
@@ -123,6 +130,20 @@ async function start(config: TestServerConfig, undo: Undo[]): Promise<TestServer
     });
   }
   return { client, url, deliverOutbox: (dsn, options) => relay(api, dsn, options?.table ?? "rowlock_outbox") };
+}
+
+/** Collects the unexpected errors of this process's workers on a server, and reports them at the end. */
+function collectErrors(url: string, throwErrors: boolean | undefined): Undo {
+  const errors = new HandlerErrors();
+  const collect = (message: unknown): void => {
+    const { task, error, urls } = message as UnexpectedError;
+    if (urls.includes(url)) errors.add(task, error);
+  };
+  subscribe(unexpectedErrors.name, collect);
+  return () => {
+    unsubscribe(unexpectedErrors.name, collect);
+    errors.report(throwErrors);
+  };
 }
 
 async function relay(address: string, dsn: string, table: string): Promise<Delivered> {

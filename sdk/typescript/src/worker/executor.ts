@@ -15,7 +15,7 @@ import { attempt, type Settled, warnOfMissedSteps } from "./attempt.js";
 import type { WorkerConfig } from "./config.js";
 import { withErrorType } from "./error-type.js";
 import type { Lease } from "./lease.js";
-import { type Failure, failed, traceOf, waitForKey } from "./outcome.js";
+import { type Failure, failed, isUnexpected, traceOf, waitForKey } from "./outcome.js";
 import { aside, type RunningTask, runningTask, type Surroundings, type TaskLog } from "./running.js";
 import { CLEANUP_TIME, SandboxPool, sandboxOf } from "./sandbox.js";
 
@@ -27,6 +27,7 @@ const MAX_PROGRESS = 1 << 10;
 export interface ExecutorListener {
   active(task: RunningTask): void;
   progress(task: RunningTask, percent: number, message: string): void;
+  unexpected(task: RunningTask, error: unknown): void;
 }
 
 /** Runs one attempt: it decodes the task, calls the middleware and the handler, and logs a failure. */
@@ -120,6 +121,7 @@ export class Executor {
     const trace = traceOf(outcome.error);
     const fate = outcome.permanent || lease.isLastAttempt ? "is a dead letter" : "will be retried";
     const what = outcome.crashed ? "crashed its sandbox" : `${lease.stopped ? "timed out" : "failed"} and ${fate}`;
+    if (isUnexpected(outcome.error)) surroundings.unexpected?.(outcome.error);
     surroundings.output(`${trace}\n`);
     this.client.link.logger.warn(`rowlock: ${lease} ${what}: ${trace}`);
     return this.config.recordErrorTypes ? withErrorType(outcome) : outcome;
@@ -153,6 +155,11 @@ class LeaseSurroundings implements Surroundings {
     const message = truncate(text, MAX_PROGRESS);
     session.heartbeats.post({ progress: { task_id: given.id, token: given.token, percent, message } });
     if (task) this.listener.progress(task, percent, message);
+  }
+
+  unexpected(error: unknown): void {
+    const { task } = this.lease;
+    if (task) aside(() => this.listener.unexpected(task, error));
   }
 
   log(level: keyof TaskLog, message: string): void {

@@ -162,6 +162,11 @@ export function isWrapper(error: unknown): boolean {
   return (find([error], "permanent") ?? find([error], "retry")) !== undefined;
 }
 
+/** Reports whether an error is not deliberate: neither it nor one of its causes is a `Permanent` or `RetryAfter`. */
+export function isUnexpected(error: unknown): boolean {
+  return !chainOf(error).some(isWrapper);
+}
+
 /** Like `messageOf`, but it includes the members of an AggregateError, and tolerates properties that throw. */
 export function textOf(error: unknown, property: "message" | "stack"): string {
   try {

@@ -164,6 +164,8 @@ export interface Surroundings {
   log(level: keyof TaskLog, message: string): void;
   output(text: string | Uint8Array): void;
   progress(percent: number, message: string): void;
+  /** Reports an unexpected error of the handler or of a step. */
+  unexpected?(error: unknown): void;
   /** Opens the task's journal. */
   journal(): JournalStore;
 }
@@ -258,7 +260,8 @@ export function connect(data: TaskData, hints: Hints | undefined, surroundings: 
   return Object.defineProperty(task, "signal", LAZY_SIGNAL);
 }
 
-const SURROUNDINGS = Symbol("surroundings");
+// Shared by all copies of this package in a process, because a handler's steps may come from another copy.
+const SURROUNDINGS = Symbol.for("rowlock.surroundings");
 
 interface Connected {
   [HINTS]: Hints | undefined;

@@ -18,7 +18,7 @@ export type ErrorChain = { name: string; message: string; stack: string; type: s
 export type SandboxOutcome = Missed &
   (
     | { kind: "completed"; bytes: Uint8Array; raw: boolean }
-    | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number }
+    | { kind: "failed"; chain: ErrorChain; permanent: boolean; retryAfter: number | undefined }
     | ({ kind: "suspended" } & Suspension)
     | { kind: "released" }
     | Snoozed
@@ -31,6 +31,8 @@ export type FromSandbox =
   | { log: keyof TaskLog; message: string }
   /** The handler has taken its task's signal, so it can react to a stop. */
   | { listens: true }
+  /** The error of a step. */
+  | { unexpected: ErrorChain }
   | { request: JournalRequest }
   | { output: string | Uint8Array }
   | { percent: number; message: string }

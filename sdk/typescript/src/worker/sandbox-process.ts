@@ -7,7 +7,7 @@ import { noteCancelling } from "../steps/store.js";
 import type { AnyHandledTask } from "../task.js";
 import { attempt } from "./attempt.js";
 import { errorTypeOf } from "./error-type.js";
-import { chainOf, failed, Stopped, textOf } from "./outcome.js";
+import { chainOf, failed, isUnexpected, Stopped, textOf } from "./outcome.js";
 import { captureConsole, connect } from "./running.js";
 import { SandboxStore } from "./sandbox-journal.js";
 import type { ErrorChain, FromSandbox, SandboxOutcome, ToSandbox } from "./sandbox-messages.js";
@@ -59,6 +59,7 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
       return own.signal;
     },
     log: (log, message) => report({ log, message }),
+    unexpected: (error) => report({ unexpected: describe(error) }),
     output: (output) => report({ output }),
     progress: (percent, message) => report({ percent, message }),
   });
@@ -70,7 +71,12 @@ async function run({ run: data, hints, journal }: Extract<ToSandbox, { run: unkn
   else if (o.kind !== "failed") outcome = o;
   else {
     const { error, permanent, retryAfter } = o;
-    outcome = { kind: "failed", chain: describe(error), permanent, retryAfter };
+    outcome = {
+      kind: "failed",
+      chain: describe(error),
+      permanent,
+      retryAfter: isUnexpected(error) ? undefined : retryAfter,
+    };
   }
   controller = store = undefined;
   send({ outcome, memory: process.memoryUsage.rss() });

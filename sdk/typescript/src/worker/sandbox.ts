@@ -297,6 +297,7 @@ class Sandbox {
     const { task, store, resolve } = this.#current;
     if ("log" in m) task.log[m.log]("%s", m.message);
     else if ("request" in m) void serveJournal(store, m.request).then((response) => this.#send({ response }));
+    else if ("unexpected" in m) surroundingsOf(task).unexpected?.(errorOf(m.unexpected));
     else if ("listens" in m) this.#listens = true;
     else if ("output" in m) task.output(m.output);
     else if ("percent" in m) task.progress(m.percent, m.message);
@@ -335,5 +336,5 @@ function resultOf(o: Exclude<SandboxOutcome, { kind: "suspended" | "released" }>
   if (o.kind === "snoozed") throw new Snooze(o.delay, o.keyHold && { holdKey: true, ...o.keyHold });
   const error = errorOf(o.chain);
   if (o.permanent) throw new Permanent(error);
-  throw o.retryAfter > 0 ? new RetryAfter(error, o.retryAfter) : error;
+  throw o.retryAfter !== undefined ? new RetryAfter(error, o.retryAfter) : error;
 }

@@ -15,6 +15,7 @@ import { Stopped, traceOf } from "./outcome.js";
 import { captureConsole, currentTask, type RunningTask } from "./running.js";
 import { Session, type SessionOwner } from "./session.js";
 import { onAwait, shutdown } from "./shutdown.js";
+import { FailedTasks, type UnexpectedError, unexpectedErrors } from "./unexpected.js";
 
 export type { WorkerConfig };
 
@@ -43,6 +44,8 @@ export interface WorkerEvents {
   completed: [task: RunningTask, result: unknown];
   /** An attempt failed or timed out. `final` is true if it was the last one. */
   failed: [task: RunningTask, error: unknown, final: boolean];
+  /** A handler or a step threw something other than `Permanent` or `RetryAfter`. `first` is true once per task and worker. */
+  unexpected: [task: RunningTask, error: unknown, first: boolean];
   /** `delay` is in milliseconds. */
   snoozed: [task: RunningTask, delay: number];
   /** The task waits for a sleep, a signal or children. */
@@ -56,6 +59,7 @@ const EVENTS: Record<keyof WorkerEvents, true> = {
   progress: true,
   completed: true,
   failed: true,
+  unexpected: true,
   snoozed: true,
   suspended: true,
   stuck: true,
@@ -86,6 +90,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
   /** Aborted when the grace period starts. A drained worker has none, unless it is stopped as well. */
   readonly #stopping = new AbortController();
   readonly #crashReports = new Set<Promise<void>>();
+  readonly #failedTasks = new FailedTasks();
   readonly #ready: Promise<void>;
   #resolveReady = (): void => {};
   #rejectReady = (_: unknown): void => {};
@@ -113,6 +118,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     this.#executor = new Executor(client, list, config, {
       active: (task) => this.#notify("active", task),
       progress: (task, percent, message) => this.#notify("progress", task, percent, message),
+      unexpected: (task, error) => this.#unexpected(task, error),
     });
     this.#dispatcher = new Dispatcher(this.#settings, this.#board, {
       execute: (lease) => this.#executor.execute(lease),
@@ -426,6 +432,11 @@ export class Worker extends EventEmitter<WorkerEvents> {
     const final = now?.state === "dead_letter" && now.attempt === attempt;
     if (final) this.#warn(`task ${task.id} (${task.kind}) is a dead letter, because it crashed its sandbox`);
     this.#notify("failed", task, error, final);
+  }
+
+  #unexpected(task: RunningTask, error: unknown): void {
+    unexpectedErrors.publish({ task, error, urls: this.client.link.connection.urls } satisfies UnexpectedError);
+    this.#notify("unexpected", task, error, this.#failedTasks.add(task.id));
   }
 
   #stuck(lease: Lease, isStuck: boolean): void {
