@@ -81,6 +81,8 @@ it("restores the application and stops its handlers", { timeout }, async (t) => 
   assert.equal(await listens(url), false);
   assert.deepEqual(readdirSync(scratch), []);
   assert.deepEqual({ ...process.env }, before);
+  await assert.rejects(client.get(FIRST_ID), { reason: "no_test_server" });
+  server.release();
   await assert.rejects(client.get(FIRST_ID), (e: Error) => e.message.includes(elsewhere));
   assert.throws(() => server.client, /only during a test/);
 });

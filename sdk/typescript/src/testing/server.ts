@@ -3,19 +3,22 @@ import { execFile } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { promisify } from "node:util";
 import { Client } from "../client.js";
-import { type Caller, Link } from "../link.js";
 import { optionCheck } from "../unknown-options.js";
 import { type UnexpectedError, unexpectedErrors } from "../worker/unexpected.js";
 import type { Worker } from "../worker/worker.js";
 import { findBinary, startDevServer } from "./dev-server.js";
 import { HandlerErrors } from "./handler-errors.js";
+import { Redirect } from "./redirect.js";
 
 /** The options of `useServer`. */
 export interface TestServerConfig {
   /** The hooks of Vitest, Jest or `node:test`. */
   beforeEach: (hook: () => Promise<void>) => unknown;
   afterEach: (hook: () => Promise<void>) => unknown;
-  /** The application's client. During a test it uses the test's server, with its own middleware and codec. Default: a new client. */
+  /**
+   * The application's client. During a test it uses the test's server, with its own middleware and codec. At other times its calls throw,
+   * until `release`. Default: a new client.
+   */
   client?: Client | undefined;
   /** Creates the application's worker, which runs during each test. */
   worker?: ((client: Client) => Worker | Promise<Worker>) | undefined;
@@ -35,6 +38,8 @@ export interface TestServer {
    * row stays in the table with its error.
    */
   deliverOutbox(dsn: string, options?: { table?: string | undefined }): Promise<Delivered>;
+  /** Gives the application's client its own servers back, from the end of the current test until the next one starts. */
+  release(): void;
 }
 
 /** The numbers of outbox rows that were relayed. */
@@ -44,6 +49,7 @@ export interface Delivered {
 }
 
 type Undo = () => unknown;
+type RunningServer = Omit<TestServer, "release">;
 
 const CREDENTIALS = ["TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "CREDENTIALS_DIR"];
 
@@ -65,14 +71,21 @@ export function useServer(config: TestServerConfig): TestServer {
     throw new TypeError("useServer needs the test runner's hooks: useServer({ beforeEach, afterEach })");
   checkConfig(config, console);
   const undo: Undo[] = [];
-  let current: TestServer | undefined;
+  const held = new Set<Redirect>();
+  const hold = (client: Client): Redirect => {
+    const redirect = Redirect.hold(client, held);
+    held.add(redirect);
+    return redirect;
+  };
+  if (config.client) hold(config.client);
+  let current: RunningServer | undefined;
   let tests = 0;
   let last = Promise.resolve();
   const inTurn = (action: () => Promise<void>): Promise<void> => (last = last.then(action, action));
 
   const enter = async (): Promise<void> => {
     tests++;
-    current ??= await start(config, undo);
+    current ??= await start(config, hold, undo);
   };
   const leave = async (): Promise<void> => {
     tests = Math.max(tests - 1, 0); // after an earlier hook has failed, a runner skips `enter`
@@ -89,7 +102,7 @@ export function useServer(config: TestServerConfig): TestServer {
   });
   config.afterEach(async () => (hasContext ? undefined : inTurn(leave)));
 
-  const server = (): TestServer => {
+  const server = (): RunningServer => {
     if (!current) throw new Error("the server of useServer exists only during a test");
     return current;
   };
@@ -101,11 +114,19 @@ export function useServer(config: TestServerConfig): TestServer {
       return server().url;
     },
     deliverOutbox: (dsn, options) => server().deliverOutbox(dsn, options),
+    release() {
+      for (const redirect of held) redirect.release(held);
+      held.clear();
+    },
   };
 }
 
 /** Starts a server and the application. It adds what reverses each step to `undo`, also if a later step fails. */
-async function start(config: TestServerConfig, undo: Undo[]): Promise<TestServer> {
+async function start(
+  config: TestServerConfig,
+  hold: (client: Client) => Redirect,
+  undo: Undo[],
+): Promise<RunningServer> {
   const { api, http, stop } = await startDevServer(config.flags ?? []);
   undo.push(stop);
   const url = `http://${http}`;
@@ -113,12 +134,12 @@ async function start(config: TestServerConfig, undo: Undo[]): Promise<TestServer
   undo.push(setVariable("ROWLOCK_URL", url), setVariable("ROWLOCK_ADDR", api));
   undo.push(...CREDENTIALS.map((name) => setVariable(`ROWLOCK_${name}`, undefined)));
   const client = config.client ?? new Client();
-  undo.push(connect(client, url));
+  undo.push(hold(client).connect(url));
   if (config.worker) {
     const worker = await config.worker(client);
     if (typeof worker?.run !== "function") throw new TypeError("the worker option must return client.worker(…)");
     const { client: own } = worker as unknown as { client: Client };
-    if (own !== client) undo.push(connect(own, url));
+    if (own !== client) undo.push(hold(own).connect(url));
     let failure: Error | undefined;
     worker.run().catch((e: Error) => {
       failure = e;
@@ -163,30 +184,6 @@ async function unwind(undo: Undo[]): Promise<void> {
   } finally {
     if (undo.length > 0) await unwind(undo);
   }
-}
-
-/** Makes a client use another server. The parts of a client all hold its link, so the link's members are replaced. */
-function connect(client: Client, url: string): Undo {
-  const { link } = client;
-  const { connection, call, stream, next, close } = link;
-  const other = new Link(
-    { urls: [url], token: undefined, tokenFile: undefined, tls: undefined },
-    link.patience,
-    link.logger,
-  );
-  Object.assign(link, {
-    connection: other.connection,
-    call: other.call.bind(other),
-    stream: other.stream.bind(other),
-    next: other.next.bind(other),
-    close: other.close.bind(other),
-  } satisfies Omit<Caller, "patience" | "logger">);
-  return async () => {
-    // Otherwise they would take tasks from the application's usual servers.
-    await Promise.all([...client.workers].map((worker) => worker.interrupt()));
-    other.close();
-    Object.assign(link, { connection, call, stream, next, close });
-  };
 }
 
 function setVariable(name: string, value: string | undefined): Undo {
