@@ -13,8 +13,11 @@ export interface Change {
   error?: RowlockError;
 }
 
-/** A retry under the same request ID must be divided in the same way, so this limit cannot change. */
-const MAX_BYTES = (8 << 20) - (4 << 10);
+/**
+ * The JSON of one request, whose base64 then stays within the servers' 5 MiB. A retry under the same request ID must be divided in the
+ * same way, so this limit cannot change.
+ */
+const MAX_BYTES = 6 << 20;
 
 /** Sends one request. */
 export async function changeTasks(
