@@ -121,6 +121,40 @@ describe("a call", { timeout: 60_000 }, () => {
     });
   }
 
+  for (const [took, verdict, leaves] of [
+    [2_000, "slow", false],
+    [4_000, "frozen", true],
+  ] as const) {
+    it(`takes a server that answered a probe after ${took} ms for ${verdict}`, async (t) => {
+      const internal = (name: string) => import(new URL(`../../dist/esm/${name}.js`, import.meta.url).href);
+      const [{ Member }, clock] = await Promise.all(["member", "clock"].map(internal));
+      let now = 0;
+      t.mock.method(clock.performance, "now", () => now);
+      const member = new Member((await serve(() => {})).url);
+      const send = member.send.bind(member);
+      const request = { method: "POST", path: "/", body: "", timeout: 60_000 };
+      let ticker: NodeJS.Timeout | undefined;
+      t.after(() => {
+        clearInterval(ticker);
+        member.close();
+      });
+      // Only the first probe is answered.
+      await new Promise<void>((answered) => {
+        member.send = async () => {
+          member.send = () => new Promise(() => {});
+          now += took;
+          member.heard();
+          answered();
+        };
+        member.heard();
+        send({ ...request, urgent: true }).catch(() => {});
+        ticker = setInterval(() => (now += 200), 100); // it alternates with the member's checks
+      });
+      const failure = await send({ ...request, urgent: true, timeout: 2_000 }).catch((e: Error) => e);
+      assert.match(failure.cause.message, leaves ? /health checks/ : /timed out/);
+    });
+  }
+
   it("that may have been executed says so, and any other that it wasn't", async () => {
     const outcome = async (answer: (res: ServerResponse) => void): Promise<Client> =>
       new Client({ addrs: (await serve(answer)).url, logger: null, retryFor: "50ms" });

@@ -5,11 +5,12 @@ import { once } from "node:events";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { text as readAll } from "node:stream/consumers";
 import { after, afterEach, beforeEach, describe, it, type TestContext } from "node:test";
 import { Client, type Stopped, task } from "@rowlock/sdk";
 import { type TestServerConfig, useServer } from "@rowlock/sdk/testing";
 import { until } from "./programs.js";
-import { binary, freePort } from "./server.js";
+import { binary, freePort, Server } from "./server.js";
 
 const timeout = 120_000;
 const FIRST_ID = "0000000000001";
@@ -85,6 +86,58 @@ it("restores the application and stops its handlers", { timeout }, async (t) => 
   server.release();
   await assert.rejects(client.get(FIRST_ID), (e: Error) => e.message.includes(elsewhere));
   assert.throws(() => server.client, /only during a test/);
+});
+
+it("keeps the client from its own server until every suite has released it", { timeout }, async (t) => {
+  const real = await Server.start();
+  t.after(() => real.stop());
+  const client = real.client();
+  const receipt = await client.enqueue(echo, "precious");
+  const worker = client.worker(echo, { queues: "other" });
+  const ended = worker.run();
+  await worker.ready;
+  const isRefused = async (): Promise<void> => {
+    await assert.rejects(client.queues.purge("default"), { reason: "no_test_server" });
+    await assert.rejects(client.enqueue(echo, "stray"), { reason: "no_test_server" });
+    await assert.rejects(client.watch().next(), { reason: "no_test_server" });
+  };
+  const [outer, inner] = [hooksOf({ client }), hooksOf({ client })];
+  await isRefused();
+  assert.equal(await ended, "stopped");
+  for (const hook of [outer.enter, inner.enter, outer.leave]) await hook();
+  await assert.rejects(client.get(receipt), { code: "not_found" });
+  await inner.leave();
+  outer.server.release();
+  await isRefused();
+  inner.server.release();
+  assert.equal((await client.get(receipt)).state, "pending");
+
+  const { server } = hooksOf({ client });
+  client.close();
+  server.release();
+  await assert.rejects(client.get(receipt), /the client is closed/);
+});
+
+it("prints a handler's crash, and fails only that test with throwErrors", { timeout }, async (t) => {
+  const program = `
+    import { afterEach, beforeEach, describe, it } from "node:test";
+    import { Client, task } from "@rowlock/sdk";
+    import { useServer } from "@rowlock/sdk/testing";
+    for (const throwErrors of [undefined, true]) describe("suite", () => {
+      useServer({ beforeEach, afterEach, throwErrors });
+      it("crashes " + throwErrors, async () => {
+        const client = new Client({ logger: null });
+        await client.enqueue("bug");
+        await client.work(task("bug", () => null.length), { maxTasks: 1 });
+      });
+      if (throwErrors) it("follows", () => {});
+    });`;
+  const { NODE_TEST_CONTEXT: _, ...env } = process.env;
+  const child = spawn(process.execPath, ["--test-reporter=tap", "--input-type=module", "-e", program], { env });
+  t.after(() => child.kill("SIGKILL"));
+  const [report, printed] = await Promise.all([readAll(child.stdout), readAll(child.stderr)]);
+  assert.match(report, / {2}ok 1 - crashes undefined.*not ok 1 - crashes true.*TypeError.* {2}ok 2 - follows/s);
+  assert.equal(printed.match(/\(bug\) failed unexpectedly: TypeError/g)?.length, 1);
 });
 
 it("keeps the producer session of one server from the next", { timeout }, async () => {
