@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after } from "node:test";
@@ -20,8 +20,9 @@ after(async () => {
 });
 
 /** Starts a program in its own process group. `ended` resolves with its exit code or signal when the whole group has ended. */
-export function start([command, ...args], env = {}) {
+export function start([command, ...args], env = {}, cwd = undefined) {
   const child = spawn(command, args, {
+    cwd,
     env: { ...process.env, ...env },
     stdio: ["ignore", "pipe", "pipe"],
     detached: true,
@@ -68,6 +69,14 @@ export async function within(program, promise) {
   const value = await Promise.race([promise, pause(WAIT_LIMIT, late, { ref: false })]);
   assert.ok(value !== late, `timed out:\n${program.output}`);
   return value;
+}
+
+/** Starts Redis, and returns BullMQ's `connection` option. */
+export async function startRedis() {
+  const path = join(scratch, "redis");
+  const redis = start(["redis-server", "--port", "0", "--unixsocket", path, "--save", "", "--dir", scratch]);
+  await until(redis, () => existsSync(path));
+  return { path };
 }
 
 /** Starts a Rowlock server, and returns its URL. */

@@ -15,7 +15,7 @@ const rowlock = new TestClient();
 await signUp(rowlock, "ada@example.com");
 await rowlock.assertEnqueued(mail, { to: "ada@example.com" }, { queue: "mail" });
 rowlock.advance("1h");
-const [sent] = await rowlock.run(mail);
+const [sent] = await rowlock.run(mail, { throwErrors: true });
 console.log(sent?.result);
 
 assert.equal((await runTask(mail, { to: "ada" })).outcome, "permanent");

@@ -73,10 +73,12 @@ module.exports = function suite({ describe, test, beforeEach, afterEach, expect,
   });
 
   describe("useServer", () => {
+    const rowlock = new Client({ logger: null });
     const double = task("double", (n) => 2 * n);
     const middleware = [async (_payload, _t, next) => (await next()) + 1];
     const worker = () => rowlock.worker(double, { middleware });
-    testing.useServer({ beforeEach, afterEach, client: rowlock, worker });
+    beforeEach(() => expect(rowlock.queues.purge(queue)).rejects.toThrow(/no test server/));
+    testing.useServer({ beforeEach, afterEach, client: rowlock, worker, throwErrors: true });
 
     test.each([1, 2])("test %i has an empty server and the application's worker", async (n) => {
       const receipt = await rowlock.enqueue(double, n);
