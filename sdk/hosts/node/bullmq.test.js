@@ -1,19 +1,16 @@
 // Executes the code of docs/guides/bullmq.md with BullMQ and Redis.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { existsSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { Client, task } from "@rowlock/sdk";
 import { FlowProducer, Job, Queue, Worker } from "bullmq";
-import { scratch, start, startRowlock, until } from "./support.js";
+import { startRedis, startRowlock } from "./support.js";
 
 const DAY = 86_400_000;
 process.env.ROWLOCK_URL = await startRowlock();
 const rowlock = new Client();
-const connection = { path: join(scratch, "redis") };
-const redis = start(["redis-server", "--port", "0", "--unixsocket", connection.path, "--save", "", "--dir", scratch]);
-await until(redis, () => existsSync(connection.path));
+const connection = await startRedis();
 
 const guide = readFileSync(process.env.BULLMQ_GUIDE, "utf8");
 const [withBullMQ, withRowlock, migration, ...untested] = [...guide.matchAll(/^```ts\n(.*?)^```$/gms)].map((m) => m[1]);
