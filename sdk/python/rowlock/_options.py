@@ -1,10 +1,10 @@
-"""The internal parts of `rowlock.options`: the encoding of a backoff, and the equivalents of Celery's names."""
+"""The internal parts of `rowlock.options`: the encoding of delays and backoffs, and the equivalents of Celery's names."""
 
 import difflib
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from rowlock.errors import InvalidError, seconds
+from rowlock.errors import Duration, InvalidError, seconds
 
 _EQUIVALENTS = {
     "delay": "enqueue(…)", "apply_async": "options(…).enqueue(…)", "delay_on_commit": "rowlock.django.enqueue_on_commit",
@@ -19,6 +19,12 @@ _EQUIVALENTS = {
 def celery_advice(name: str) -> str:
     """Return the end of an error message for an unknown name, or an empty string if Celery does not have it either."""
     return f": instead of Celery's {name}, use {_EQUIVALENTS[name]}" if name in _EQUIVALENTS else ""
+
+
+def delay_seconds(delay: Duration) -> float:
+    """Convert a delay to seconds. A negative one means now, like a time in the past."""
+    signed = -seconds(delay[1:]) if isinstance(delay, str) and delay.startswith("-") else seconds(delay)
+    return 0.0 if signed <= 0 else signed
 
 
 def backoff_message(value: Any) -> dict[str, Any]:

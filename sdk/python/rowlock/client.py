@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from urllib.parse import quote
 
 from rowlock import _api, _config, _fork, _hooks, _http, _plan, _switches, _threads, _values, errors, records
+from rowlock._changes import Changes
+from rowlock._options import delay_seconds
 from rowlock._plan import Plan, Request, T
 from rowlock._producer import Producer, derived
 from rowlock.batches import Batches
@@ -492,14 +494,17 @@ class Client:
         progress: bool = False,
         after: str = "",
     ) -> Watch:
-        """Stream task events from now on, or from the position `after`. See `Watch`."""
+        """Stream task events from now on, or from the position `after`. An empty filter matches every task. See `Watch`."""
         query: dict[str, Any] = {"ids": _list(ids), "queue": queue, "kind": kind, "states": _list(states), "progress": progress}
         return Watch(self._caller, query, after, self.retry_for)
 
     # Changing
 
-    def _change(self, verb: str, ids: Sequence[str], **more: Any) -> Sequence[TaskChange]:
-        return _changes(self.call("POST", f"/v1/tasks:{verb}", {"ids": _list(ids), "request_id": uuid.uuid4().hex, **more}))
+    def _change(self, verb: str, **body: Any) -> Sequence[TaskChange]:
+        with Changes(body) as changes:
+            for request in changes.requests():
+                changes.add(self._send_change(f"/v1/tasks:{verb}", request))
+        return changes.results
 
     def _send_change(self, path: str, body: dict[str, Any]) -> Any:
         if "unique_key" in body:
@@ -519,29 +524,32 @@ class Client:
         With `grace`, a handler with durable steps gets `TaskCancelled`, and that long to compensate.
         Calls for several tasks return a result for each. With a single task, they raise its error.
         """
-        return _changes(self._send_change(*_cancellation(ids, queue, unique, grace)))
+        return self._change("cancel", **_cancellation(ids, queue, unique, grace))
 
     async def acancel(
         self, *ids: str, grace: Duration | None = None, queue: str = "default", unique: str | None = None
     ) -> Sequence[TaskChange]:
         """Like `cancel`, for asyncio."""
-        return _changes(await self._asend_change(*_cancellation(ids, queue, unique, grace)))
+        with Changes(_cancellation(ids, queue, unique, grace)) as changes:
+            for request in changes.requests():
+                changes.add(await self._asend_change("/v1/tasks:cancel", request))
+        return changes.results
 
     def retry(self, *ids: str) -> Sequence[TaskChange]:
         """Make dead letters, scheduled tasks and the retries of steps due now. A finished task is enqueued again as `new_id`."""
-        return self._change("retry", ids)
+        return self._change("retry", ids=_list(ids))
 
     def delete(self, *ids: str) -> Sequence[TaskChange]:
         """Permanently delete tasks that are not running."""
-        return self._change("delete", ids)
+        return self._change("delete", ids=_list(ids))
 
     def move(self, queue: str, *ids: str) -> Sequence[TaskChange]:
         """Put waiting tasks and dead letters into another queue."""
-        return self._change("move", ids, queue=queue)
+        return self._change("move", ids=_list(ids), queue=queue)
 
     def reset(self, *ids: str) -> Sequence[TaskChange]:
         """Take running tasks from their workers and put them back; no attempt is used up."""
-        return self._change("reset", ids)
+        return self._change("reset", ids=_list(ids))
 
     def reschedule(
         self, task_id: str | None = None, *, delay: Duration | None = None, run_at: datetime | str | None = None,
@@ -726,11 +734,13 @@ def _get_by_key(query: dict[str, Any], retry_for: float | None = None) -> Plan[A
 # A change carries the key together with its request ID, so that a retry cannot reach the key's next task.
 
 
-def _cancellation(ids: Sequence[str], queue: str, unique: str | None, grace: Duration | None) -> tuple[str, dict[str, Any]]:
+def _cancellation(ids: Sequence[str], queue: str, unique: str | None, grace: Duration | None) -> dict[str, Any]:
+    if not ids and unique is None and queue != "default":
+        raise errors.InvalidError("cancel does not take a whole queue: pass task IDs, or a unique key with the queue")
     body = {"ids": _list(ids)} if unique is None else _key(ids, queue, unique)
     if grace is not None:
         body["grace_seconds"] = errors.seconds(grace)
-    return "/v1/tasks:cancel", body | {"request_id": uuid.uuid4().hex}
+    return body
 
 
 def _rescheduling(
@@ -738,7 +748,7 @@ def _rescheduling(
 ) -> tuple[str, dict[str, Any]]:
     body: dict[str, Any] = {"request_id": uuid.uuid4().hex}
     if delay is not None:
-        body["delay_seconds"] = errors.seconds(delay)
+        body["delay_seconds"] = delay_seconds(delay)
     if run_at is not None:
         body["run_at"] = timestamp(run_at)
     if priority is not None:
@@ -746,16 +756,6 @@ def _rescheduling(
     if unique is not None:
         return "/v1/tasks:reschedule", body | _key(task_id, queue, unique)
     return f"/v1/tasks/{_part(task_id)}:reschedule", body
-
-
-def _changes(response: dict[str, Any]) -> Sequence[TaskChange]:
-    changes = [
-        TaskChange(r["id"], r.get("new_id", ""), errors.from_status(r["error"]) if r.get("error") else None)
-        for r in response["results"]
-    ]
-    if len(changes) == 1 and changes[0].error is not None:
-        raise changes[0].error
-    return changes
 
 
 def _part(text: str | None) -> str:

@@ -132,7 +132,10 @@ class TaskFailedError(RowlockError):
 
 
 class PartialError(RowlockError):
-    """Some tasks of `enqueue_many` failed. `receipts` has a `Receipt`, with an ID or an error, for every task."""
+    """Some tasks of `enqueue_many` failed. `receipts` has a `Receipt`, with an ID or an error, for every task.
+
+    A call such as `retry` raises it if a request after the first fails. `receipts` then has a `TaskChange` for every ID.
+    """
 
     def __init__(self, receipts: list[Any]) -> None:
         refused = [r.error for r in receipts if r.error]

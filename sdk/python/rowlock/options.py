@@ -42,7 +42,7 @@ class TaskOptions(TypedDict, total=False):
     priority: int
     """0 to 9; 9 runs first. The default is 5."""
     delay: Duration
-    """Run the task after this delay."""
+    """Run the task after this delay. A negative delay means now."""
     run_at: datetime | str
     """Run the task at this time, which must have a time zone."""
     max_attempts: int
@@ -144,7 +144,7 @@ _NAMES = frozenset(TaskOptions.__annotations__)
 _SAME = ("queue", "priority", "max_attempts", "max_worker_deaths", "unique_mode", "fair_key", "trace_context")
 _RENAMED = {"unique": "unique_key", "singleton": "singleton_key", "sticky": "sticky_key", "in_batch": "batch_id"}
 _SECONDS = {
-    "delay": "delay_seconds", "timeout": "timeout_seconds", "ttl": "ttl_seconds",
+    "timeout": "timeout_seconds", "ttl": "ttl_seconds",
     "unique_for": "unique_window_seconds", "debounce_limit": "debounce_max_seconds",
 }  # fmt: skip
 _PARENTS = {
@@ -200,6 +200,8 @@ class NewTask:
                 message[name] = value
             elif name in _RENAMED:
                 message[_RENAMED[name]] = value.id if isinstance(value, BatchInfo) else value
+            elif name == "delay":
+                message["delay_seconds"] = _options.delay_seconds(cast("Duration", value))
             elif name in _SECONDS:
                 message[_SECONDS[name]] = seconds(cast("Duration", value))
             elif name in _PARENTS:

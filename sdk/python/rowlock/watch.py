@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from rowlock import _http, errors, records
+from rowlock._changes import MAX_IDS
 from rowlock._failures import is_retryable
 from rowlock._retry import LONGEST_PROXY_PAUSE, backoff
 from rowlock.records import Event
@@ -24,6 +25,9 @@ class Watch(Iterator[Event]):
         self.position = after
         """Where to resume: after the last returned event and any that did not match."""
         self._caller, self._query, self._retry_for = caller, query, retry_for
+        self._ids: set[str] = set()  # filtered here, if there are too many for the servers
+        if len(query.get("ids") or ()) > MAX_IDS:
+            self._ids, self._query = set(query["ids"]), query | {"ids": []}
         self._line = _http.Line()
         self._ready: list[tuple[str, Event]] = []
         self._stream = self._open()
@@ -62,7 +66,7 @@ class Watch(Iterator[Event]):
         while True:
             while self._ready:
                 self.position, event = self._ready.pop(0)
-                if event.type:
+                if event.type and (not self._ids or event.task_id in self._ids):
                     return event
             if self._line.closed:
                 raise StopIteration

@@ -11,7 +11,7 @@ PACKAGE = Path(__file__).parents[1] / "rowlock"
 
 LAYERS = {
     "values": "_fork _options _switches _text _threads _validation _values* _version errors keyring options records",
-    "transport": "_aio _api _config _failures _http _lease _member _plan _producer _retry _wire",
+    "transport": "_aio _api _changes _config _failures _http _lease _member _plan _producer _retry _wire",
     "attempt": "_control _django _hooks _interrupt _steps* _trace hooks logs running",
     "client": "batches client outbox queues schedules watch workflows",
     "tasks": "_attempt _kinds discovery outcome periodic steps tasks",
