@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import re
+
+_ERROR_TYPE = re.compile(r"""(?:step ['"].*?['"] failed: )?(?:[\w<>]+\.)*(_*[A-Z]\w*|\w+error)(?:: |\n|$)""")
+
 
 def truncate(text: str, max_bytes: int) -> str:
     """Cut text to at most `max_bytes` of UTF-8 without splitting a character. Lone surrogates become question marks."""
@@ -14,3 +18,8 @@ def character_boundary(data: bytes | bytearray, limit: int) -> int:
     while 0 < end < len(data) and data[end] & 0xC0 == 0x80:
         end -= 1
     return end
+
+
+def error_type(message: str) -> str:
+    """Return the class name that starts the message of a failure, without its module, or an empty string."""
+    return match[1] if (match := _ERROR_TYPE.match(message)) else ""

@@ -73,6 +73,14 @@ class Receipt(Generic[R]):
             raise self.error
         return self._client or default_client()
 
+    def state(self) -> State:
+        """Return the task's current state, without waiting for it to end."""
+        return cast("State", self._of().get(self.id).state)
+
+    async def astate(self) -> State:
+        """Like `state`, for asyncio."""
+        return cast("State", (await self._of().aget(self.id)).state)
+
     def wait(self, timeout: Duration | None = None) -> TaskInfo:
         """Return the task when it has ended."""
         return self._of().wait(self.id, timeout)
@@ -274,6 +282,11 @@ class Client:
                 if plain is not data:
                     changed[name] = plain
         return dataclasses.replace(task, **changed) if changed else task
+
+    def receipt(self, task_id: str, *, into: Any = Any) -> Receipt[Any]:
+        """Return a receipt for a task's ID, whose result has the type `into`. It sends no request."""
+        _part(task_id)  # validates it
+        return Receipt(task_id, _client=self, _returns=into)
 
     def get(self, task_id: str | None = None, *, queue: str = "default", unique: str | None = None) -> TaskInfo:
         """Return a task, live or finished, by its ID or by the key `unique` in `queue`.

@@ -9,6 +9,8 @@ import re
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+from rowlock import _text
+
 if TYPE_CHECKING:
     from rowlock.records import TaskInfo
 
@@ -126,6 +128,8 @@ class TaskFailedError(RowlockError):
             text += f": {task.errors[-1].message}"
         super().__init__(text)
         self.task = task
+        self.error_type = _text.error_type(task.errors[-1].message) if task.errors and task.state == "dead_letter" else ""
+        """The class name that starts a dead letter's last error, such as `KeyError`, or an empty string."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return (TaskFailedError, (self.task,))

@@ -96,6 +96,10 @@ class Task(Generic[P, C, R]):
         client = self._declaration.client or default_client()
         return self._typed(await client.aenqueue(self.new(*args, **kwargs)), client)
 
+    def receipt(self, task_id: str) -> Receipt[R]:
+        """Return a receipt for the ID of an earlier `enqueue`, with this function's result type. It sends no request."""
+        return (self._declaration.client or default_client()).receipt(task_id, into=self._signature.receipt_hint)
+
     def _typed(self, receipt: Receipt[Any], client: Client) -> Receipt[R]:
         return Receipt(receipt.id, receipt.existing, None, client, self._signature.receipt_hint, receipt._kind)  # noqa: SLF001
 
