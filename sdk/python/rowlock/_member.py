@@ -19,6 +19,7 @@ PROBE_TIMEOUT, LONGEST_PROBE_TIMEOUT = 2.0, 8.0
 # A write that can be retried at another address has shorter limits, so that it arrives there when a new leader has been elected.
 URGENT_SUSPECT_AFTER, URGENT_PROBE_TIMEOUT = 0.2, 0.45
 SLOW_FACTOR, SLOW_HALF_LIFE = 4, 10.0  # it waits that many times as long as the slowest recent probe took
+FROZEN_AFTER = 3.0  # a server whose response took longer was frozen instead of slow, which must not delay the next failover
 
 
 class Member:
@@ -117,7 +118,8 @@ class Member:
             idle = self.take()
             if (idle is not None and self._responds(idle, start)) or self._responds(None, start):
                 now = self.heard_at = time.monotonic()
-                self._slowest = (max(now - start, self._slowest_probe()), now)
+                if now - start <= FROZEN_AFTER:
+                    self._slowest = (max(now - start, self._slowest_probe()), now)
                 self._probe_timeout = max(PROBE_TIMEOUT, self._probe_timeout * 0.9)
             elif self.heard_at < start:
                 self.silent_at = time.monotonic()

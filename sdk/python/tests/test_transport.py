@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import random
 import socket
@@ -13,7 +14,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from rowlock import Client, InvalidError, NewTask, PartialError, UnavailableError, UnknownOutcomeError, _wire
+from rowlock import Client, InvalidError, NewTask, PartialError, UnavailableError, UnknownOutcomeError, _member, _wire
 from rowlock._config import parse_address, proxy_for
 from tests.server import Server
 
@@ -51,6 +52,17 @@ class Proxies(unittest.TestCase):
         with self.assertLogs("rowlock") as logs:
             self.assertIsNone(self.proxy("n1", HTTP_PROXY="socks5://ada:secret@p"))
         self.assertNotIn("secret", logs.output[0])
+
+
+class Probes(unittest.TestCase):
+    def test_a_slow_server_extends_the_timeout_and_a_frozen_one_does_not(self):
+        for took, timeout in ((1.5, 6), (3.5, _member.URGENT_PROBE_TIMEOUT)):
+            member = _member.Member(parse_address("127.0.0.1", "http"), None)
+            with mock.patch.object(_member, "time") as clock, mock.patch.object(member, "_responds", return_value=True):
+                clock.monotonic.side_effect = itertools.chain([0], itertools.repeat(took))
+                member._probing.get().acquire()
+                member._probe()
+                self.assertEqual((member.heard_at, member.urgent_timeout()), (took, timeout))
 
 
 @contextlib.contextmanager
