@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, Literal
 
-from rowlock import _app, _launch, _supervisor, errors
+from rowlock import _app, _health, _launch, _supervisor, errors
 from rowlock._pool import StartupError
 from rowlock._version import __version__
 from rowlock.worker import default_name
@@ -71,6 +71,14 @@ def level(text: str) -> int:
     if not isinstance(number, int):
         raise argparse.ArgumentTypeError(f"{text!r}: expected debug, info, warning or error")
     return number
+
+
+def address(text: str) -> tuple[str, int]:
+    """Parse a listen address: :7303, 127.0.0.1:7303 or [::1]:7303."""
+    match = re.fullmatch(r"(\[.+\]|[^:]*):(\d{1,5})", text, re.ASCII)
+    if match is None or not 0 < int(match[2]) < 65536:
+        raise argparse.ArgumentTypeError(f"{text!r} is not an address such as :7303 or 127.0.0.1:7303")
+    return match[1].strip("[]"), int(match[2])
 
 
 def words(text: str) -> list[str]:
@@ -149,6 +157,7 @@ COMMAND_OPTIONS: list[tuple[Option, str | None]] = [
     (("middleware", words, "MODULE:NAME,…", "functions that return a context manager to wrap each handler"), ""),
     (("on_start", words, "MODULE:NAME,…", "functions that each process calls before its first task"), ""),
     (("on_stop", words, "MODULE:NAME,…", "functions that each process calls after its last task"), ""),
+    (("health_addr", address, "[HOST]:PORT", "listen address for /healthz and /readyz (default: disabled)"), None),
     (("log_level", level, "LEVEL", "debug, info, warning or error (default info)"), "info"),
 ]
 
@@ -178,6 +187,7 @@ def parser() -> argparse.ArgumentParser:
     )
     worker.add_argument("targets", nargs="+", metavar="TARGET", help="MODULE or MODULE:NAME")
     add_worker_options(worker)
+    worker.add_argument("--h", "--he", action="help", help=argparse.SUPPRESS)  # unambiguous before --health-addr
     return top
 
 
@@ -248,6 +258,8 @@ def _run(options: argparse.Namespace, arguments: Sequence[str]) -> int:
             obstacle = str(e)
     if options.max_tasks_per_child or options.max_memory_per_child:
         raise _app.UsageError(f"--max-tasks-per-child and --max-memory-per-child need supervised processes, but {obstacle}")
+    if options.health_addr and (options.multiprocess or options.reload):
+        raise _app.UsageError(f"--health-addr with several processes or --reload needs supervised processes, but {obstacle}")
     worker = None if options.multiprocess or options.reload else _app.load(options)
     _app.start_logging(options.log_level)
     if options.processes:
@@ -255,7 +267,8 @@ def _run(options: argparse.Namespace, arguments: Sequence[str]) -> int:
     if worker is None:
         return _supervisor.run(options, arguments)
     _launch.require_hooks(options.required_hooks, _launch.hooks())
-    worker.run()
+    with _health.serving(options.health_addr, lambda: "" if worker.healthy else "a handler is stuck", worker.ready.is_set):
+        worker.run()
     if worker.drained:
         log.info("an operator drained this worker")
     return 0

@@ -147,6 +147,7 @@ class ProcessPool:
         self._want_isolated = 0  # tasks that found no isolated process since the last flush
         self._spawn_at = self._restart_delay = 0.0
         self._startup_error: StartupError | None = None
+        self._cannot_start = False  # the latest start of a child has failed
 
     def open(self, cancelled: Callable[[], object]) -> Hello | None:
         """Start the children and wait for all of them, so that the first tasks are spread evenly. One is enough if others fail."""
@@ -178,6 +179,15 @@ class ProcessPool:
             self._template.close(EXIT_TIMEOUT)
         for lease, error, serious in self._reports:
             report_failure(lease.message, lease.cause, error, serious)
+
+    def problem(self) -> str:
+        """Return why no task can run, or an empty string. Safe in any thread."""
+        working = any(c.state in ("ready", "retiring") for c in list(self._children))
+        return "no worker process is running, and a new one fails to start" if self._cannot_start and not working else ""
+
+    def is_announced(self) -> bool:
+        """Report whether the worker has registered with the servers. Safe in any thread."""
+        return self._announced
 
     # Executor
 
@@ -321,6 +331,7 @@ class ProcessPool:
             child = _Child(isolated, self._template.fork if self._template else partial(_launch.start, self._command))
         except OSError as e:
             log.error("could not start a worker process: %s", e)
+            self._cannot_start = True
             self._delay_restart()
             return
         self._children.append(child)
@@ -380,6 +391,7 @@ class ProcessPool:
         leases = list(child.leases.values())
         if state == "starting":
             self._startup_error = StartupError(status, child.in_launcher)
+            self._cannot_start = True
             self._delay_restart()
             if self._dispatcher is not None and not self._stopping:
                 log.error("%s: retrying in %g s", self._startup_error, self._restart_delay)
@@ -449,7 +461,7 @@ class ProcessPool:
 
     def _on_ready(self, child: _Child, hello: Hello) -> None:
         self._hello = self._hello or hello
-        self._restart_delay = 0.0
+        self._restart_delay, self._cannot_start = 0.0, False
         if child.state == "starting":
             child.state, child.idle_since = "ready", now()
             if self._announced:

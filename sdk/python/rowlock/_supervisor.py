@@ -10,11 +10,11 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 
-from rowlock import _launch, _subprocesses, errors
+from rowlock import _health, _launch, _subprocesses, errors
 from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._loop import Loop
 from rowlock._pool import ProcessPool, StartupError
@@ -42,8 +42,9 @@ def run(options: argparse.Namespace, arguments: Sequence[str] | None = None) -> 
 
 def _run_pool(options: argparse.Namespace, stop_requests: Callable[[], int]) -> int:
     drained = False
-    with closing(Loop()) as loop:
+    with closing(Loop()) as loop, ExitStack() as stack:
         pool = ProcessPool(loop, options.processes, options.max_tasks_per_child, options.child_command, options, options.fork)
+        stack.enter_context(_health.serving(options.health_addr, pool.problem, pool.is_announced))
         try:
             if (hello := pool.open(stop_requests)) is None:
                 return 0
