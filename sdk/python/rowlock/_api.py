@@ -16,6 +16,9 @@ from rowlock.records import TaskInfo
 eager_caller: Callable[[], tuple[Caller, Codec]]
 """Creates the caller of an eager client. The package sets it, because eager mode is built on the client."""
 
+client_observers: list[Callable[[Any], None]] = []
+"""Functions that get each new client that takes its address from the environment."""
+
 
 class Api(Protocol):
     """The part of `Client` that makes calls."""

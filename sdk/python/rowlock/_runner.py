@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol
 
-from rowlock import _text, _trace, errors, outcome, records
+from rowlock import _django, _text, _trace, errors, outcome, records
 from rowlock._attempt import Attempt
 from rowlock._control import control, is_last_attempt, wait_for_worker
 from rowlock._dispatcher import Settings
@@ -37,6 +37,7 @@ MAX_PROGRESS = 1000  # bytes of a progress message
 MAX_HOLD_REASON = 256  # bytes
 HOLDS_LEVEL = 9  # below this feature level, a server may refuse an outcome with `hold_key`
 STOP_HOOK_TIMEOUT = 10.0  # seconds for an async stop hook, whose event loop a stuck handler may block
+THREAD_EXIT_TIMEOUT = 5.0  # seconds for threads to close their database connections
 
 
 @dataclass(frozen=True)
@@ -122,7 +123,7 @@ class Runner:
         self, app: Application, on_outcome: Callable[[Message], None], on_progress: Callable[[str, int, str], None]
     ) -> None:
         self._app, self._on_outcome, self._on_progress = app, on_outcome, on_progress
-        self._threads = ThreadPool("rowlock")
+        self._threads = ThreadPool("rowlock", _django.in_own_thread)
         self._async = AsyncThread()
         self._attempts: dict[str, Attempt] = {}
         self._new: list[Attempt] = []
@@ -154,6 +155,7 @@ class Runner:
         self._store.close()
         self._threads.close()
         self._async.close()
+        self._threads.join(THREAD_EXIT_TIMEOUT)
 
     def _call_hook(self, hook: Hook, timeout: float | None) -> None:
         async def wait(value: Awaitable[object]) -> None:

@@ -8,8 +8,10 @@ import os
 import queue
 import sys
 import threading
+import time
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -28,10 +30,12 @@ class ThreadPool:
     """Starts threads on demand and reuses them, so that per-thread connections are reused too.
 
     Unlike those of `ThreadPoolExecutor` they are daemon threads: a stuck handler must not keep the process from exiting.
+    Each thread calls `around` with the function that runs its jobs.
     """
 
-    def __init__(self, name: str) -> None:
-        self._name = name
+    def __init__(self, name: str, around: Callable[[Callable[[], None]], object] = lambda work: work()) -> None:
+        self._name, self._around = name, around
+        self._ending: queue.SimpleQueue[threading.Thread] = queue.SimpleQueue()
         self._process = os.getpid()
         self._jobs: queue.SimpleQueue[tuple[Any, ...] | None] = queue.SimpleQueue()
         self._lock = threading.Lock()
@@ -47,7 +51,7 @@ class ThreadPool:
                 self._idle -= 1
             else:
                 self._threads += 1
-                threading.Thread(target=self._work, name=f"{self._name}-{self._threads}", daemon=True).start()
+                threading.Thread(target=self._around, args=[self._work], name=f"{self._name}-{self._threads}", daemon=True).start()
         self._jobs.put((function, arguments, then))
 
     def lend_thread(self, feed: Callable[[], object]) -> None:
@@ -71,6 +75,7 @@ class ThreadPool:
         while (job := self._jobs.get()) is not None:
             self._call(*job)
             del job  # an idle thread must not keep a payload alive
+        self._ending.put(threading.current_thread())
 
     def _call(self, function: Callable[..., T], arguments: tuple[Any, ...], then: Callable[[T], object] | None) -> None:
         result = function(*arguments)
@@ -84,6 +89,14 @@ class ThreadPool:
         with self._lock:
             for _ in range(self._threads):
                 self._jobs.put(None)
+
+    def join(self, timeout: float) -> None:
+        """After `close`, wait until the idle threads have exited. A busy one may be stuck."""
+        deadline = time.monotonic() + timeout
+        with suppress(queue.Empty):
+            for _ in range(self._idle):
+                if (thread := self._ending.get(timeout=max(deadline - time.monotonic(), 0))) is not threading.current_thread():
+                    thread.join(max(deadline - time.monotonic(), 0))
 
 
 class AsyncThread:

@@ -150,6 +150,9 @@ class Client:
         self.schedules = Schedules(self)
         self.batches = Batches(self)
         self.workflows = Workflows(self)
+        if addrs is None and caller is None:
+            for observe in _api.client_observers:
+                observe(self)
 
     @property
     def _producer(self) -> Producer:

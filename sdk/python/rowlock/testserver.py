@@ -8,6 +8,7 @@ with rowlock.testserver.Server() as server:
 from __future__ import annotations
 
 import copy
+import functools
 import inspect
 import json
 import os
@@ -16,10 +17,11 @@ import subprocess
 import threading
 from collections.abc import Mapping
 from concurrent.futures import Future, wait
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any
+from weakref import WeakValueDictionary
 
-from rowlock import _app, _dev_server, _kinds, outbox
+from rowlock import _api, _app, _dev_server, _django, _kinds, outbox
 from rowlock._runner import hosting
 from rowlock.client import Client, default_client, use_client
 from rowlock.errors import RowlockError
@@ -33,12 +35,17 @@ Target = str | Worker | Task[..., Any, Any]
 
 _CREDENTIALS = ("TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "CREDENTIALS_DIR")
 
+# A module that a test imports may keep a client for all later tests.
+_lasting_client = functools.cache(Client)  # the default client of every block that finds none
+_earlier_clients: WeakValueDictionary[int, Client] = WeakValueDictionary()  # created in blocks that have ended
+
 
 class Server:
     """An empty server for the duration of a `with` block. `flags` are those of `rowlock dev`.
 
     Within the block, the default client and the clients of tasks use this server. So do new clients and subprocesses, through
-    ROWLOCK_URL and ROWLOCK_ADDR. For any other client, call `connect`.
+    ROWLOCK_URL and ROWLOCK_ADDR, and the clients that found an earlier test server in that way.
+    For any other client, call `connect`.
     """
 
     url: str
@@ -56,12 +63,20 @@ class Server:
             grpc, http = self._undo.enter_context(_dev_server.running(self._flags))
             self.url, self._address = f"http://{http}", grpc
             variables = {"URL": self.url, "ADDR": grpc, "EAGER": "0", **dict.fromkeys(_CREDENTIALS)}
+            in_usual_environment = self._undo.enter_context(ExitStack())
             self._undo.callback(_set_environment, _set_environment({f"ROWLOCK_{k}": v for k, v in variables.items()}))
+            self._remember_new_clients()
             before = use_client(None)
             self._undo.callback(use_client, before)
-            self.client = before or self._undo.enter_context(Client())
+            self.client = before or _lasting_client()
+            if before is None:
+                Client.__init__(self.client)  # this test may have other payload keys
+                in_usual_environment.callback(_follow_environment, self.client)
             use_client(self.client)
             self._connect_application()
+            for client in list(_earlier_clients.values()):
+                if not ((transport := _api.transport_of(client)) and transport.closed):
+                    self.connect(client)
             self._undo = self._undo.pop_all()
         return self
 
@@ -107,6 +122,17 @@ class Server:
         counts = json.loads(done.stdout)
         return counts["enqueued"], counts["refused"]
 
+    def _remember_new_clients(self) -> None:
+        created: WeakValueDictionary[int, Client] = WeakValueDictionary()
+
+        def observe(client: Client) -> None:
+            if os.environ.get("ROWLOCK_URL") == self.url:
+                created[id(client)] = client
+
+        self._undo.callback(_earlier_clients.update, created)
+        _api.client_observers.append(observe)
+        self._undo.callback(_api.client_observers.remove, observe)
+
     def _connect_application(self) -> None:
         for client in (default_client(), *(_kinds.declared(task).client for task in list(defined.values()))):
             if client is not None:
@@ -135,7 +161,7 @@ class Server:
 
         def run() -> None:
             try:
-                worker.run()
+                _django.in_own_thread(worker.run)  # the start and stop hooks run here
             except BaseException as e:
                 ended.set_exception(e)
             else:
@@ -159,6 +185,12 @@ def _copy(worker: Worker, **changes: Any) -> Worker:
     Worker.__init__(new, worker.handlers.values(), **settings | changes)
     hosting(new).in_test = True
     return new
+
+
+def _follow_environment(client: Client) -> None:
+    """Configure a client as if it had been created outside the block."""
+    with suppress(RowlockError, OSError):  # the usual settings may name files that only production has
+        Client.__init__(client)
 
 
 def _set_environment(values: Mapping[str, str | None]) -> dict[str, str | None]:

@@ -93,6 +93,44 @@ class TestServer(unittest.TestCase):
         for client in clients:
             self.assertIn(self.elsewhere, str(client._caller.config.endpoints[0]))
 
+    def test_clients_that_a_module_keeps_reach_later_servers(self):
+        with Server():
+            default, own, fixed = rowlock.default_client(), Client(), Client(self.elsewhere)
+        for _ in range(2):
+            with Server() as server:
+                for client in (default, own):
+                    client.enqueue("mail")
+                self.assertEqual(len(list(server.client.list())), 2)
+                self.assertIn(self.elsewhere, str(fixed._caller.config.endpoints[0]))
+            self.assertFalse(default._caller.closed)
+            self.assertIn(self.elsewhere, str(default._caller.config.endpoints[0]))
+            rowlock.default_client()  # as a test without the fixture may
+
+    def test_the_usual_settings_need_not_be_valid(self):
+        os.environ["ROWLOCK_TLS_CA"] = "missing.pem"
+        with Server() as server:
+            server.client.enqueue("mail")
+
+    def test_threads_close_their_database_connections(self):
+        program = """if True:
+            import rowlock.testserver
+            from django.conf import settings
+            from django.db import connections
+
+            settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db", "CONN_MAX_AGE": None}})
+            used = []
+
+            @rowlock.task
+            def query():
+                used.append(connections["default"])
+                used[-1].ensure_connection()
+
+            with rowlock.testserver.Server() as server:
+                server.work(rowlock.Worker([query], on_start=[query]))
+                query.enqueue().result(60)
+            print([c.connection for c in used])"""
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", program], cwd=self.dir, timeout=120), b"[None, None]\n")
+
     def test_a_running_handler_is_stopped_at_the_end(self):
         started, causes = threading.Event(), []
 
