@@ -57,6 +57,8 @@ class Control:
         self.retry_test: Callable[[BaseException], bool] | None = None  # from `retry_on`, once the handler has started
         self.expects_deploys = False  # a worker with newer code may take the task, which never happens in a test
         self.unreached = ""  # why the task is postponed without reaching its function
+        # These get the error of a step that will be retried, and whether its class differs from that of the step's previous error.
+        self.on_step_retry: tuple[Callable[[Exception, bool], object], ...] = ()
         self._changed: threading.Condition | None = None  # created by `wait`, because most handlers never need it
 
     def retries(self, error: BaseException) -> bool:
@@ -104,6 +106,7 @@ class Control:
     def disconnect(self) -> None:
         """Drop the references to the worker, after the attempt."""
         self.out = self.note = self.tell_stop = self.store = self.journal = self.branches = None
+        self.on_step_retry = ()
 
 
 class Controlled(Protocol):

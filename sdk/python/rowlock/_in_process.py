@@ -9,7 +9,7 @@ from rowlock import errors
 from rowlock._dispatcher import Dispatcher, Settings
 from rowlock._http import Message
 from rowlock._loop import Loop
-from rowlock._runner import Application, Runner, report_failure
+from rowlock._runner import Application, Runner, read_task, report_failure
 from rowlock._session import Lease
 
 log = logging.getLogger("rowlock.worker")
@@ -27,7 +27,7 @@ class InProcessExecutor:
         self.stuck: set[Lease] = set()
         self.announce = announce
         self.flush = self.runner.flush
-        self._settings, self._max_stuck = settings, max_stuck
+        self._settings, self._max_stuck, self._on_failure = settings, max_stuck, app.on_failure
         self._leases: dict[str, Lease] = {}
 
     def attach(self, dispatcher: Dispatcher) -> None:
@@ -69,6 +69,8 @@ class InProcessExecutor:
             self._dispatcher.on_error(errors.RowlockError(text, reason="stuck_handlers"))
 
     def report(self, lease: Lease, error: Exception, serious: bool) -> None:
+        if self._on_failure is not None:
+            self._on_failure(read_task(lease.message), error)
         report_failure(lease.message, lease.cause, error, serious)
 
     def tick(self, stopping: bool) -> None:

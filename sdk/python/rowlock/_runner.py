@@ -33,6 +33,9 @@ log = logging.getLogger("rowlock.worker")
 Hook = Callable[[], object]
 """A function, sync or async, that runs once in each process that runs handlers."""
 
+OnFailure = Callable[[RunningTask, BaseException], None]
+"""Gets the errors of attempts, and of steps that will be retried, before the servers do."""
+
 MAX_PROGRESS = 1000  # bytes of a progress message
 MAX_HOLD_REASON = 256  # bytes
 HOLDS_LEVEL = 9  # below this feature level, a server may refuse an outcome with `hold_key`
@@ -53,6 +56,7 @@ class Application:
     send_output: bool
     step_as_run: bool
     expects_deploys: bool
+    on_failure: OnFailure | None = None
 
 
 @dataclass
@@ -69,6 +73,7 @@ class Hosting:
     """Replaces the body of `run` in a supervised process."""
     in_test: bool = False
     """No worker with newer code will follow."""
+    on_failure: OnFailure | None = None
 
 
 class Hosted(Protocol):
@@ -172,6 +177,8 @@ class Runner:
         state.note, state.expects_deploys = partial(self._progress, token), self._app.expects_deploys
         if self._output is not None:
             state.out = partial(self._output.write, running)
+        if (report := self._app.on_failure) is not None:
+            state.on_step_retry += (lambda error, _: report(running, error),)
         self._new.append(attempt)
 
     def flush(self) -> None:
@@ -268,7 +275,10 @@ class Runner:
             if end.state in ("failed", "permanent") and not state.abandoned:
                 if end.exception is not None:
                     running.write("".join(traceback.format_exception(end.exception)))
-                log_failure(running, end.exception or RuntimeError(end.error), end.state == "permanent", end.no_retry)
+                error = end.exception or RuntimeError(end.error)
+                if self._app.on_failure is not None:
+                    self._app.on_failure(running, error)
+                log_failure(running, error, end.state == "permanent", end.no_retry)
             elif "unreached" in result:
                 text = "task %s (%s) is postponed without using an attempt, for a worker with newer code: %s"
                 log.warning(text, running.id, running.kind, state.unreached, extra=context_of(running))

@@ -1,7 +1,7 @@
 """A real server for a test, with the application's own worker. In pytest, it is the fixture `rowlock_server`.
 
 with rowlock.testserver.Server() as server:
-    server.work("app:worker")
+    server.work("app:worker", raise_errors=True)
     assert greet.enqueue("Ada").result(timeout=10) == "Hello Ada"
 """
 
@@ -22,6 +22,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from rowlock import _api, _app, _dev_server, _django, _kinds, outbox
+from rowlock._handler_errors import HandlerErrors
 from rowlock._runner import hosting
 from rowlock.client import Client, default_client, use_client
 from rowlock.errors import RowlockError
@@ -53,12 +54,15 @@ class Server:
     client: Client
     """The default client."""
 
-    def __init__(self, *flags: str) -> None:
+    def __init__(self, *flags: str, raise_errors: bool = False) -> None:
         self._flags = flags
+        self.raise_errors = raise_errors
+        """The default for `work` and `run`."""
 
     def __enter__(self) -> Server:
         with ExitStack() as self._undo:
             self._connected: list[Client] = []
+            self._errors: list[HandlerErrors] = []
             self._workers = ExitStack()
             grpc, http = self._undo.enter_context(_dev_server.running(self._flags))
             self.url, self._address = f"http://{http}", grpc
@@ -80,8 +84,10 @@ class Server:
             self._undo = self._undo.pop_all()
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, failing: object = None, *_: object) -> None:
         with self._undo:
+            for errors in self._errors:
+                self._undo.callback(errors.check, failing)
             self._workers.close()  # first, or their handlers would reach the application's usual servers
 
     def connect(self, client: Client) -> None:
@@ -92,22 +98,28 @@ class Server:
             Client.__init__(client, self.url, codec=client.codec, retry_for=client.retry_for, eager=False)
             self._undo.callback(client.close)
 
-    def work(self, *targets: Target) -> None:
+    def work(self, *targets: Target, raise_errors: bool | None = None) -> None:
         """Run workers in the background until the block ends. They are ready when the call returns.
 
         A `Worker` is copied with its middleware, hooks and settings, so every test can use the same one.
+        A handler's unexpected exception is printed. With `raise_errors`, it causes an `AssertionError` when the block ends.
         """
-        for worker in self._copies(targets, until_empty=False):
+        for worker in self._copies(targets, self._collect(raise_errors), until_empty=False):
             ended = self._start(worker)
             while not worker.ready.wait(0.05):
                 if ended.done():
                     ended.result()
                     break
 
-    def run(self, *targets: Target) -> None:
-        """Like `work`, but return when the workers have no task left to run. It does not wait for delays and retries."""
-        for ended in [self._start(worker) for worker in self._copies(targets, until_empty=True)]:
+    def run(self, *targets: Target, raise_errors: bool | None = None) -> None:
+        """Like `work`, but return when the workers have no task left to run. It does not wait for delays and retries.
+
+        With `raise_errors`, this call raises the `AssertionError`.
+        """
+        errors = self._collect(raise_errors)
+        for ended in [self._start(worker) for worker in self._copies(targets, errors, until_empty=True)]:
             ended.result()
+        errors.check()
 
     def deliver_outbox(self, dsn: str, *, table: str = outbox.TABLE) -> tuple[int, int]:
         """Relay the committed rows of an outbox table to this server, and return how many were enqueued and rejected.
@@ -121,6 +133,10 @@ class Server:
             raise RowlockError(f"cannot deliver the outbox: {done.stderr.strip()}")
         counts = json.loads(done.stdout)
         return counts["enqueued"], counts["refused"]
+
+    def _collect(self, raise_errors: bool | None) -> HandlerErrors:
+        self._errors.append(errors := HandlerErrors(self.raise_errors if raise_errors is None else raise_errors))
+        return errors
 
     def _remember_new_clients(self) -> None:
         created: WeakValueDictionary[int, Client] = WeakValueDictionary()
@@ -138,7 +154,7 @@ class Server:
             if client is not None:
                 self.connect(client)
 
-    def _copies(self, targets: tuple[Target, ...], until_empty: bool) -> list[Worker]:
+    def _copies(self, targets: tuple[Target, ...], errors: HandlerErrors, until_empty: bool) -> list[Worker]:
         """Return a new worker for each worker among the targets, and one for all their tasks."""
         workers, tasks = [], []
         for target in targets:
@@ -154,7 +170,7 @@ class Server:
         self._connect_application()  # the imports may have added clients
         for worker in workers:
             self.connect(worker.client or default_client())
-        return [_copy(worker, until_empty=until_empty, grace_period=0, heartbeat_process=False) for worker in workers]
+        return [_copy(worker, errors, until_empty=until_empty, grace_period=0, heartbeat_process=False) for worker in workers]
 
     def _start(self, worker: Worker) -> Future[None]:
         ended: Future[None] = Future()
@@ -178,12 +194,12 @@ class Server:
         return ended
 
 
-def _copy(worker: Worker, **changes: Any) -> Worker:
+def _copy(worker: Worker, errors: HandlerErrors, **changes: Any) -> Worker:
     """Return a worker with the same settings that has not run yet."""
     settings = {name: getattr(worker, name) for name in inspect.signature(Worker).parameters if name != "tasks"}
     new = copy.copy(worker)
     Worker.__init__(new, worker.handlers.values(), **settings | changes)
-    hosting(new).in_test = True
+    hosting(new).in_test, hosting(new).on_failure = True, errors.add
     return new
 
 

@@ -137,7 +137,7 @@ class Worker:
         """Run tasks until the worker is stopped and the servers have the outcomes."""
         app = Application(
             self.handlers, self.client or default_client(), self.middleware, self.on_start, self.on_stop,
-            self.refuse_plain, self.send_output, self.step_as_run, not self._hosting.in_test,
+            self.refuse_plain, self.send_output, self.step_as_run, not self._hosting.in_test, self._hosting.on_failure,
         )  # fmt: skip
         if self._hosting.serve is not None:
             self._hosting.serve(app)

@@ -16,10 +16,27 @@ from unittest import mock
 import rowlock
 from rowlock import Client, Worker, current_task, task
 from rowlock.testserver import Server
+from tests.application import throw
 from tests.conformance import eventually
 from tests.server import BINARY, free_address
 
 SDK = Path(__file__).parents[1]
+
+CRASHING = """
+import rowlock
+
+@rowlock.task(max_attempts=1)
+def crash(key):
+    return {}[key]
+
+def test_shown(rowlock_server):
+    crash.enqueue("shown")
+    rowlock_server.run(crash)
+
+def test_raised(rowlock_server):
+    rowlock_server.work(crash, raise_errors=True)
+    crash.enqueue("raised").wait(60)
+"""
 
 
 def listens(url):
@@ -49,10 +66,39 @@ class TestServer(unittest.TestCase):
     def test_the_fixture_runs_the_test_of_the_readme(self):
         for name, code in re.findall(r"(?s)<!-- file: (\S+) -->\n```python\n(.*?)```", (SDK / "README.md").read_text()):
             (self.dir / name).write_text(code)
+        self.assertIn("1 passed", self.pytest())
+
+    def pytest(self):
         os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
-        command = [sys.executable, "-m", "pytest", "-p", "rowlock.pytest_plugin"]
+        command = [sys.executable, "-m", "pytest", "-p", "rowlock.pytest_plugin", "-W", "error::UserWarning"]
         done = subprocess.run(command, cwd=self.dir, capture_output=True, text=True, timeout=120)
-        self.assertIn("1 passed", done.stdout, done.stderr)
+        return done.stdout + done.stderr
+
+    def test_pytest_shows_a_crash_or_fails_the_test(self):
+        (self.dir / "test_crash.py").write_text(CRASHING)
+        output = self.pytest()
+        self.assertRegex(output, r"(?s)= errors in Rowlock handlers =+\ntest_crash.py::test_shown: .*in crash.*KeyError: 'shown'")
+        self.assertRegex(output, r"(?s)KeyError: 'raised'.*FAILED test_crash.py::test_raised.*1 failed, 1 passed(?!.*error)")
+
+    def test_raise_errors(self):
+        @task(backoff=["1d"])
+        def misbehave(how):
+            if how == "permanent":
+                raise rowlock.Permanent("deliberately")
+            if how == "in a step":
+                rowlock.steps.run("crash", throw, "other")
+            throw(how)
+
+        with self.assertRaisesRegex(AssertionError, "raised ConnectionResetError"), Server(raise_errors=True) as server:
+            for how, attempts, name in (("other", 2, "KeyError"), ("in a step", 2, "KeyError"), ("in a step", 1, "FinalFailure")):
+                misbehave.options(max_attempts=attempts).enqueue(how)
+                self.assertRaisesRegex(AssertionError, f"raised {name}", server.run, misbehave)
+            misbehave.enqueue("permanent")
+            misbehave.enqueue("after")
+            server.run(misbehave)
+            server.work(misbehave)
+            misbehave.options(max_attempts=1).enqueue("listed").wait(60)
+        self.assertFalse(listens(server.url))
 
     def test_each_server_is_empty_and_runs_the_same_worker(self):
         calls = []

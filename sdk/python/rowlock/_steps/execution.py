@@ -312,6 +312,9 @@ class Step:
         if (delay := policy.delay(number, error)) is None or self._is_final(error):
             write = yield from journal.with_codec(partial(journal.failures.describe, failure, "by_operator"))
             return (yield from journal.write_result(write))
+        previous = journal.entries.get(("step", name), {}).get("error", "").removeprefix(retries.prefix(number - 1))
+        for report in journal.control.on_step_retry:
+            report(error, previous.partition(":")[0] != failures.path_of(type(error)))
         journal.waits.expect()
         # The sleep comes first, because a failure without it is final.
         sleep = {"kind": "sleep", "name": name + retries.SUFFIX, "seconds": delay}
