@@ -59,6 +59,8 @@ class Control:
         self.unreached = ""  # why the task is postponed without reaching its function
         # These get the error of a step that will be retried, and whether its class differs from that of the step's previous error.
         self.on_step_retry: tuple[Callable[[Exception, bool], object], ...] = ()
+        # After a failure, a worker calls this with the task's earlier errors, in a thread that may block.
+        self.on_earlier_errors: Callable[[list[str]], object] | None = None
         self._changed: threading.Condition | None = None  # created by `wait`, because most handlers never need it
 
     def retries(self, error: BaseException) -> bool:
@@ -106,7 +108,7 @@ class Control:
     def disconnect(self) -> None:
         """Drop the references to the worker, after the attempt."""
         self.out = self.note = self.tell_stop = self.store = self.journal = self.branches = None
-        self.on_step_retry = ()
+        self.on_step_retry, self.on_earlier_errors = (), None
 
 
 class Controlled(Protocol):

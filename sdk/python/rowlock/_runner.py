@@ -9,6 +9,7 @@ import threading
 import traceback
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Protocol
@@ -279,6 +280,7 @@ class Runner:
                 if self._app.on_failure is not None:
                     self._app.on_failure(running, error)
                 log_failure(running, error, end.state == "permanent", end.no_retry)
+                self._pass_earlier_errors(running)
             elif "unreached" in result:
                 text = "task %s (%s) is postponed without using an attempt, for a worker with newer code: %s"
                 log.warning(text, running.id, running.kind, state.unreached, extra=context_of(running))
@@ -293,6 +295,13 @@ class Runner:
             self._output.end(running)
         del self._attempts[str(running.token)]
         return {"task_id": running.id, "token": str(running.token), **result}
+
+    def _pass_earlier_errors(self, running: RunningTask) -> None:
+        if (receive := control(running).on_earlier_errors) is not None:
+            with suppress(errors.RowlockError):  # the worker's token may not read tasks
+                task = self._app.client.call("GET", f"/v1/tasks/{running.id}", query={"omit_payload": True}, retry_for=0.0)["task"]
+                if not task.get("redacted"):
+                    receive([error.get("message", "") for error in task.get("errors", ())])
 
     def _encode(self, running: RunningTask, end: Outcome) -> Message:
         if end.state == "completed":

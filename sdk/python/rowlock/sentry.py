@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from contextvars import copy_context
 
 import sentry_sdk
 from sentry_sdk.integrations import Integration
 from sentry_sdk.tracing import Transaction
-from sentry_sdk.utils import event_from_exception
+from sentry_sdk.utils import capture_internal_exceptions, event_from_exception
 
-from rowlock import _trace
+from rowlock import _text, _trace
 from rowlock._control import control, is_last_attempt
 from rowlock._trace import Outcome
+from rowlock.errors import RetryAfter
 from rowlock.running import RunningTask
 
 _TRACE, _BAGGAGE = "sentry-trace", _trace.SENTRY_BAGGAGE
@@ -22,13 +24,15 @@ _TRACE, _BAGGAGE = "sentry-trace", _trace.SENTRY_BAGGAGE
 class RowlockIntegration(Integration):
     """Makes each attempt a transaction that is named after the task's kind, and reports final failures within it.
 
-    With `propagate_traces`, the tasks that this process enqueues continue its trace.
+    With `propagate_traces`, the tasks that this process enqueues continue its trace. With `report_first_failure`, an
+    unexpected exception is also reported when a task or step first raises it, although a retry follows.
     """
 
     identifier = "rowlock"
 
-    def __init__(self, *, propagate_traces: bool = True) -> None:
+    def __init__(self, *, propagate_traces: bool = True, report_first_failure: bool = True) -> None:
         self.propagate_traces = propagate_traces
+        self.report_first_failure = report_first_failure
 
     @staticmethod
     def setup_once() -> None:
@@ -67,8 +71,7 @@ def _report_scope(task: RunningTask) -> Iterator[None]:
 
 @contextmanager
 def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
-    client = sentry_sdk.get_client()
-    if client.get_integration(RowlockIntegration) is None:
+    if (integration := sentry_sdk.get_client().get_integration(RowlockIntegration)) is None:
         yield lambda _: None
         return
 
@@ -78,13 +81,20 @@ def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
             transaction.set_status("aborted" if outcome.state == "released" else "ok")
             return
         transaction.set_status("deadline_exceeded" if task.stopped == "timeout" else "internal_error")
-        if control(task).abandoned:  # the worker has reported it as stuck
+        if control(task).abandoned or outcome.exception is None:  # the worker reports a stuck handler
             return
-        if outcome.exception is not None and (outcome.state == "permanent" or is_last_attempt(task)):
+        if outcome.state == "permanent" or is_last_attempt(task):
             # The worker logs the same exception later, outside the trace. Sentry drops that event as a duplicate.
-            event, hint = event_from_exception(outcome.exception, client.options, {"type": "rowlock", "handled": False})
-            sentry_sdk.capture_event(event, hint=hint)
+            _capture(outcome.exception, final=True)
+        elif integration.report_first_failure and _is_unexpected(task, outcome.exception):
+            _capture_if_first(task, outcome.exception, _text.error_type(outcome.error))
 
+    def report_step(error: Exception, is_new: bool) -> None:
+        if integration.report_first_failure and is_new and _is_unexpected(task, error):
+            with capture_internal_exceptions():
+                _capture(error, final=False)
+
+    control(task).on_step_retry += (report_step,)
     with _task_scope(task) as transaction:
         transaction.set_data("messaging.system", "rowlock")
         transaction.set_data("messaging.destination.name", task.queue)
@@ -95,3 +105,31 @@ def _transaction(task: RunningTask) -> Iterator[Callable[[Outcome], None]]:
             transaction.set_data("messaging.message.receive.latency", max(time.time() - task.enqueued_at.timestamp(), 0) * 1000)
         with sentry_sdk.start_transaction(transaction, custom_sampling_context={"rowlock_task": task}):
             yield report
+
+
+def _is_unexpected(task: RunningTask, error: BaseException) -> bool:
+    """Report whether the handler has not asked for a retry of this error, with `RetryAfter` or `retry_on`."""
+    with suppress(Exception):  # the worker logs a `retry_on` that fails
+        if control(task).retry_test is not None:
+            return not control(task).retries(error)
+    return not isinstance(error, RetryAfter)
+
+
+def _capture_if_first(task: RunningTask, error: BaseException, error_type: str) -> None:
+    """Report an error unless an earlier attempt, on any worker, has failed with its class."""
+    context = copy_context()  # it has the handler's scopes
+
+    def compare(earlier: list[str]) -> None:
+        if error_type not in map(_text.error_type, earlier):
+            context.run(_capture, error, final=False)
+
+    if task.attempt - task.worker_deaths <= 1:
+        _capture(error, final=False)
+    else:
+        control(task).on_earlier_errors = compare
+
+
+def _capture(error: BaseException, final: bool) -> None:
+    event, hint = event_from_exception(error, sentry_sdk.get_client().options, {"type": "rowlock", "handled": False})
+    event["tags"] = {"rowlock.failure": "final" if final else "first"}
+    sentry_sdk.capture_event(event, hint=hint)

@@ -177,17 +177,42 @@ class Sentry(Case):
         self.start(*tasks)
         for t, receipt in zip(tasks, receipts, strict=True):
             receipt.wait(60)
-            transactions, [error] = self.events("transaction", t.kind), self.events("event", t.kind)
+            transactions, [first, error] = self.events("transaction", t.kind), self.events("event", t.kind)
             for attempt, event in enumerate(transactions):
                 span = event["contexts"]["trace"]
                 self.assertEqual((span["trace_id"], span["parent_span_id"]), (producer.trace_id, producer.span_id))
                 self.assertEqual((span["op"], span["status"], event["spans"][0]["op"]), ("queue.process", "internal_error", "work"))
                 self.assertEqual(span["data"]["messaging.message.retry.count"], attempt)
             self.assertEqual(len(transactions), 2)
+            self.assertEqual(first["contexts"]["trace"]["span_id"], transactions[0]["contexts"]["trace"]["span_id"])
             self.assertEqual(error["contexts"]["trace"]["span_id"], transactions[1]["contexts"]["trace"]["span_id"])
             self.assertEqual((error["tags"]["kind"], error["contexts"]["rowlock"]["id"]), (t.kind, receipt.id))
-        self.assertEqual([kind for kind, _, _ in self.items].count("event"), 2)
+        self.assertEqual([kind for kind, _, _ in self.items].count("event"), 4)
         self.assertEqual({sampling["transaction"] for _, _, sampling in self.items}, {"checkout"})
+
+    def reported(self, *errors, in_step=False, **options):
+        """Run a task whose attempts raise these errors, and return its events."""
+        names = iter(errors)
+
+        @self.task(kind=uuid.uuid4().hex, max_attempts=len(errors), **options)
+        def fail():
+            return steps.run("step", lambda: throw(next(names))) if in_step else throw(next(names))
+
+        self.start(fail)
+        fail.enqueue().wait(60)
+        return [f"{e['tags']['rowlock.failure']} {e['exception']['values'][-1]['type']}" for e in self.events("event", fail.kind)]
+
+    def test_the_first_unexpected_failure_is_reported(self):
+        for errors in (["other"] * 3, ["after", "other", "other", "other"]):
+            self.assertEqual(self.reported(*errors), ["first KeyError", "final KeyError"])
+            self.assertEqual(self.reported(*errors, in_step=True), ["first KeyError", "final FinalFailure"])
+        self.assertEqual(self.reported("other"), ["final KeyError"])
+        self.assertEqual(self.reported("other", "other", retry_on=KeyError), ["final KeyError"])
+
+    def test_first_failures_can_be_turned_off(self):
+        sentry_sdk.get_client().integrations["rowlock"] = RowlockIntegration(report_first_failure=False)
+        self.assertEqual(self.reported("other", "other"), ["final KeyError"])
+        self.assertEqual(self.reported("other", "other", in_step=True), ["final FinalFailure"])
 
     def test_a_stuck_handler_is_one_event_of_its_task(self):
         @self.task(timeout=1, max_attempts=1)
