@@ -124,6 +124,15 @@ class _Decorator(Protocol):
     def __call__(self, fn: Callable[P, R], /) -> Task[P, R, R]: ...
 
 
+class _SupplyingDecorator(Protocol):
+    """Leaves the arguments unchecked, because a type cannot remove parameters by name."""
+
+    @overload
+    def __call__(self, fn: Callable[..., Coroutine[Any, Any, R]], /) -> Task[..., Coroutine[Any, Any, R], R]: ...
+    @overload
+    def __call__(self, fn: Callable[..., R], /) -> Task[..., R, R]: ...
+
+
 @overload
 def task(fn: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, Coroutine[Any, Any, R], R]: ...
 @overload
@@ -131,9 +140,13 @@ def task(fn: Callable[P, R], /) -> Task[P, R, R]: ...
 @overload
 def task(
     *, kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
-    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, supplied: str | Sequence[str] = (),
-    **options: Unpack[TaskOptions],
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[TaskOptions],
 ) -> _Decorator: ...  # fmt: skip
+@overload
+def task(
+    *, supplied: str | Sequence[str], kind: str = "", client: Client | None = None, retry_on: RetryOn | None = None,
+    qualified: bool | None = None, aliases: str | Sequence[str] | None = None, **options: Unpack[TaskOptions],
+) -> _SupplyingDecorator: ...  # fmt: skip
 
 
 def task(
