@@ -29,7 +29,9 @@ class Changes:
     def add(self, response: Message) -> None:
         """Record the response to a request."""
         for r in response["results"]:
-            self.results.append(TaskChange(r["id"], r.get("new_id", ""), errors.from_status(r["error"]) if r.get("error") else None))
+            self.results.append(
+                TaskChange(r["id"], r.get("new_id", ""), errors.from_status(r["error"]) if r.get("error") else None)
+            )
 
     def __enter__(self) -> Changes:
         return self

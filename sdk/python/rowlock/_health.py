@@ -23,7 +23,7 @@ def serving(address: tuple[str, int] | None, problem: Callable[[], str], registe
     from http.server import BaseHTTPRequestHandler
     from socketserver import ThreadingTCPServer
 
-    checks = {
+    checks: dict[str, Callable[[], str]] = {
         "/healthz": problem,
         "/readyz": lambda: problem() if registered() else "the worker has not registered with the servers",
     }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 _ERROR_TYPE = re.compile(r"""(?:step ['"].*?['"] failed: )?(?:[\w<>]+\.)*(_*[A-Z]\w*|\w+error)(?:: |\n|$)""")
+_TYPESCRIPT_ERROR_TYPE = re.compile(r" \[error type: ([^\s\[\]]{1,256})\]$")
 
 
 def truncate(text: str, max_bytes: int) -> str:
@@ -21,5 +22,5 @@ def character_boundary(data: bytes | bytearray, limit: int) -> int:
 
 
 def error_type(message: str) -> str:
-    """Return the class name that starts the message of a failure, without its module, or an empty string."""
-    return match[1] if (match := _ERROR_TYPE.match(message)) else ""
+    """Return the class name in the message of a failure, without its module, or an empty string."""
+    return match[1] if (match := _TYPESCRIPT_ERROR_TYPE.search(message) or _ERROR_TYPE.match(message)) else ""

@@ -61,7 +61,9 @@ class Health(CommandTest):
         self.assert_exits(worker)
 
     def test_a_stuck_handler_without_a_supervisor(self):
-        self.worker("--processes", "0", "--stop-timeout", "0", "--grace-period", "0", target="app", ROWLOCK_HEALTH_ADDR=self.address)
+        self.worker(
+            "--processes", "0", "--stop-timeout", "0", "--grace-period", "0", target="app", ROWLOCK_HEALTH_ADDR=self.address
+        )
         self.expect(200, 200)
         receipt = self.client.enqueue("block", queue=self.queue)
         self.wait_for("running")

@@ -40,6 +40,9 @@ class Receipts(Case):
                 fail.enqueue(name).result(60)
             self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).error_type, name)
 
+    def test_the_error_type_of_a_typescript_worker(self):
+        self.assertEqual(_text.error_type("Visa: declined [error type: CardError]"), "CardError")
+
     def test_class_names_round_trip(self):
         rng = random.Random(1)
         for _ in range(500):
