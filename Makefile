@@ -328,6 +328,7 @@ transport-test: build ## Test the transport policy of all SDKs behind nginx
 
 .PHONY: hosts-test
 hosts-test: build ## Test the SDKs under gunicorn, uWSGI, NestJS, Next.js and other hosts
+	@.ci/sdk-guides-python $(TOOLS)
 	@.ci/sdk-hosts-python $(TOOLS)
 	@.ci/sdk-hosts-node
 
