@@ -74,6 +74,7 @@ class Server:
             self._undo.callback(use_client, before)
             self.client = before or _lasting_client()
             if before is None:
+                vars(self.client).clear()  # an earlier test may have replaced methods
                 Client.__init__(self.client)  # this test may have other payload keys
                 in_usual_environment.callback(_follow_environment, self.client)
             use_client(self.client)

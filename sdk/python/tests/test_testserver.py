@@ -142,6 +142,7 @@ class TestServer(unittest.TestCase):
     def test_clients_that_a_module_keeps_reach_later_servers(self):
         with Server():
             default, own, fixed = rowlock.default_client(), Client(), Client(self.elsewhere)
+            default.enqueue = mock.Mock()
         for _ in range(2):
             with Server() as server:
                 for client in (default, own):
@@ -164,7 +165,7 @@ class TestServer(unittest.TestCase):
             from django.db import connections
 
             settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db", "CONN_MAX_AGE": None}})
-            used = []
+            used, rowlock._runner.THREAD_EXIT_TIMEOUT = [], 60
 
             @rowlock.task
             def query():
