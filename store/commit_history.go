@@ -88,7 +88,7 @@ func (w *writer) writeIndex(places []location) error {
 	return nil
 }
 
-// writeDeleted writes a tombstone for each deleted task of the history. The task stays in its chunk until the chunk is trimmed.
+// writeDeleted writes a tombstone for each deleted task of the history. Its data stays in its chunk until a trim or a scrub.
 func (w *writer) writeDeleted(refs []task.FinishedRef) error {
 	for _, r := range refs {
 		key, id := historyKey(r.Queue, r.Sequence), taskKey(r.ID)

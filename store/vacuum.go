@@ -25,6 +25,8 @@ type VacuumOptions struct {
 	MinFree uint64
 	// Progress is called at most five times per second. It may be nil.
 	Progress func(VacuumProgress)
+	// Erase makes the vacuum fail instead of keeping deleted data, such as a deleted task in a damaged chunk.
+	Erase bool
 }
 
 // DefaultVacuumRate is the default copy rate of a vacuum in bytes per second.
@@ -57,12 +59,13 @@ const (
 	vacuumRounds = 12
 )
 
-// Vacuum replaces the state file with a copy that has no free pages. Commits continue during the copy and record the keys that they change.
-// Those keys are copied again, the last of them with commits blocked. Views of the old file remain valid.
+// Vacuum replaces the state file with a copy that has no free pages, and no data of the tasks that earlier commits have deleted or
+// trimmed. Commits continue during the copy and record the keys that they change. Those keys are copied again, the last of them with
+// commits blocked. Views of the old file remain valid.
 //
 // A crash leaves either the complete old file or the complete new one. An error before the rename, such as ErrNoSpace, ErrVacuumRuns,
-// ErrVacuumBehind, ErrVacuumReplaced, ErrCorrupt or the context's error, leaves the store unchanged. If the directory cannot be synced
-// after the rename, all later commits fail, and the process must exit.
+// ErrVacuumBehind, ErrVacuumReplaced, ErrCorrupt or the context's error, leaves the state unchanged. If the state file cannot be written,
+// or the directory cannot be synced after the rename, all later commits fail, and the process must exit.
 func (s *Store) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	if !s.vacuum.TryLock() {
 		return VacuumResult{}, ErrVacuumRuns
@@ -77,7 +80,10 @@ func (s *Store) Vacuum(ctx context.Context, o VacuumOptions) (VacuumResult, erro
 
 func (s *Store) vacuumFile(ctx context.Context, o VacuumOptions) (VacuumResult, error) {
 	before := int64(s.Bytes())
-	live := before - int64(s.Stats().FreeAlloc)
+	if err := s.scrub(ctx, o); err != nil {
+		return VacuumResult{}, err
+	}
+	live := int64(s.Bytes()) - int64(s.Stats().FreeAlloc)
 	if err := checkSpaceForCopy(string(s.dir), live, o.MinFree); err != nil {
 		return VacuumResult{}, err
 	}

@@ -80,6 +80,9 @@ func TestVacuumModel(t *testing.T) {
 		for range rapid.IntRange(0, 4).Draw(t, "before") {
 			commit()
 		}
+		if err := s.scrub(t.Context(), unthrottled(nil)); err != nil {
+			t.Fatal(err)
+		}
 		v := &vacuum{store: s, path: filepath.Join(dir, "incoming", "copy"), pace: newPace(unthrottled(nil), 1)}
 		v.pace.step = func() {
 			if rapid.IntRange(0, 2).Draw(t, "commit meanwhile") == 0 {

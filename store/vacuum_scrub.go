@@ -1,0 +1,147 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"math"
+
+	"github.com/rowlock/rowlock/store/disk"
+)
+
+const (
+	// scrubChunks is the most chunks that a scrub examines per transaction.
+	scrubChunks = 1024
+	// scrubPinned is how many bytes of replaced pages open views may keep from reuse before a scrub checks the free space.
+	scrubPinned = 16 << 20
+)
+
+// scrub is the first phase of a vacuum. It removes the records and payloads of the finished tasks that readers skip: those that have a
+// tombstone or are below their queue's watermark.
+//
+// Invariant: a scrubbed task keeps its ID and its place in its chunk, and its tombstone stays. Reads, the index, the file format and the
+// state hash are therefore unchanged, and each member can scrub whenever it likes.
+type scrub struct {
+	store   *Store
+	next    []byte // key of the next chunk to examine, or nil at the end
+	read    int64  // bytes of chunks that the current step has read
+	damaged error  // about the last chunk that could not be scrubbed
+}
+
+// scrub rewrites the chunks in small transactions, between which commits continue.
+func (s *Store) scrub(ctx context.Context, o VacuumOptions) error {
+	x, pace := &scrub{store: s, next: []byte{0}}, newPace(VacuumOptions{BytesPerSecond: o.BytesPerSecond}, 0)
+	for x.next != nil {
+		if s.Stats().PendingPageN*statePage > scrubPinned { // each step grows the file
+			if err := checkSpaceForCopy(string(s.dir), scrubPinned, o.MinFree); err != nil {
+				return err
+			}
+		}
+		start := pace.now()
+		if err := x.step(); err != nil {
+			return err
+		}
+		if err := pace.pause(ctx, x.read, pace.now().Sub(start)); err != nil {
+			return err
+		}
+	}
+	if x.damaged == nil || o.Erase {
+		return x.damaged
+	}
+	s.options.Logger.Warn("a damaged part of the history may still contain deleted tasks", "error", x.damaged)
+	return nil
+}
+
+// step runs one transaction. As in Commit, any write error other than ErrNoSpace is permanent.
+func (x *scrub) step() error {
+	s := x.store
+	s.commit.Lock()
+	defer s.commit.Unlock()
+	if s.failed != nil {
+		return s.failed
+	}
+	h, err := s.use()
+	if err != nil {
+		return err
+	}
+	defer h.release()
+	defer s.scratch.reset()
+	watched := s.options.Watchdog.Watch("vacuum state file")
+	defer s.boltLogger.stopOnError(watched.Stop)()
+	w := s.newWriter(watched.Progress)
+	err = guard(func() error { return w.run(h.db, func() error { return x.write(w) }) })
+	if err != nil && !errors.Is(err, ErrNoSpace) {
+		s.failed = err
+	}
+	return err
+}
+
+func (x *scrub) write(w *writer) error {
+	if err := w.sweep(); err != nil { // garbage that a full disk has left can include deleted payloads
+		return err
+	}
+	x.read = 0
+	view, c, changed := &View{tx: w.tx}, w.history.Cursor(), false
+	for i := 0; i < scrubChunks && x.next != nil && x.read < vacuumStep && !w.cost.full(); i++ {
+		w.progress()
+		key, old := c.Seek(x.next) // a put invalidates the cursor
+		next, _ := c.Next()
+		x.next = bytes.Clone(next)
+		value, err := x.chunk(view, &w.arena, key, old)
+		if err != nil {
+			x.damaged = err
+		} else if value != nil {
+			if err := w.history.put(key, old, value); err != nil {
+				return err
+			}
+			changed = true
+		}
+	}
+	if !changed {
+		return nil
+	}
+	if err := w.putDigests(); err != nil {
+		return err
+	}
+	return disk.NoSpace(w.tx.Commit())
+}
+
+// chunk returns the scrubbed value of the chunk that precedes x.next, or nil if there is nothing to remove.
+func (x *scrub) chunk(v *View, a *arena, key, value []byte) ([]byte, error) {
+	if len(key) != 12 {
+		return nil, nil
+	}
+	queue, first, end := binary.BigEndian.Uint32(key), binary.BigEndian.Uint64(key[4:]), uint64(math.MaxUint64)
+	if belowMark(x.next, queue, end) {
+		end = binary.BigEndian.Uint64(x.next[4:])
+	}
+	mark, err := v.mark(queue)
+	if err != nil || first >= mark && !v.someDeleted(queue, first, end) {
+		return nil, err
+	}
+	x.read += int64(len(value))
+	c, err := decodeChunk(key, value)
+	if err != nil {
+		return nil, err
+	}
+	tasks, removed := make([]chunkTask, c.count()), 0
+	for i := range tasks {
+		sequence := first + uint64(i)
+		gone, err := v.deleted(queue, sequence)
+		if err != nil {
+			return nil, err
+		}
+		t := chunkTask{id: c.id(i), record: c.record(i), payload: c.unverifiedPayload(i), payloadCRC: c.payloadCRC(i)}
+		if gone || sequence < mark {
+			removed += len(t.record) + len(t.payload)
+			id := taskKey(t.id)
+			t = chunkTask{id: t.id, payloadCRC: checksum(id[:], nil)}
+		}
+		tasks[i] = t
+	}
+	if removed == 0 {
+		return nil, nil
+	}
+	return encodeChunk(a, key, c.run, tasks), nil
+}
