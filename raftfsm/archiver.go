@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/bucket"
@@ -50,6 +51,7 @@ type archiver struct {
 	calls          *boundedCall
 	condition      archiveCondition
 	flushes        chan chan struct{} // requests an immediate attempt, after which the sent channel is closed
+	erased         atomic.Bool        // the log was erased since the last call of ship
 
 	// The fields below are used only by run, and by finish after run has returned.
 	timeline  string
@@ -301,6 +303,9 @@ func (a *archiver) currentTimeline() (name string) {
 func (a *archiver) ship(ctx context.Context) (more bool, err error) {
 	if a.log.applied() <= a.end.Index {
 		return false, nil
+	}
+	if a.erased.Swap(false) { // a merge would write erased entries again, even after their archives have been pruned
+		a.pieces = logarchive.Pieces{}
 	}
 	b, err := a.pieces.Collect(ctx, &a.shipper, *a.end)
 	if err != nil || b.Last() <= a.end.Index {

@@ -92,14 +92,21 @@ func (c *compactor) compact(durable store.Position) {
 	if end < first+minCompaction {
 		return
 	}
+	if err := c.deleteRange(first, end); err != nil {
+		c.logger.Warn("cannot compact the raft log", "error", err)
+	}
+}
+
+// deleteRange deletes the entries in [first, end) in steps.
+func (c *compactor) deleteRange(first, end uint64) error {
 	for first < end {
 		to := min(first+compactStep, end) - 1
 		if err := c.log.DeleteRange(first, to); err != nil {
-			c.logger.Warn("cannot compact the raft log", "error", err)
-			return
+			return err
 		}
 		first = to + 1
 	}
+	return nil
 }
 
 // end returns the first index to keep.

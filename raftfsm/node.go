@@ -37,6 +37,7 @@ type Node struct {
 	replica      *replica
 	proposer     *proposer
 	checkpoints  *checkpointer
+	compactor    *compactor
 	payloads     *hydrator
 	leadership   *leadership
 	failover     *failover

@@ -132,7 +132,7 @@ func (n *Node) assemble(r *atomic.Pointer[raft.Raft], alone func() bool) error {
 	n.checkpoints = newCheckpointer(c.Checkpoints, n.replica, n.store)
 	n.appliedLog = &appliedLog{log: n.log, applied: n.replica.applied.index.Load}
 	compactor := &compactor{log: n.log, config: c.Raft, logger: c.Logger, now: time.Now, pins: map[*pin]struct{}{}}
-	n.checkpoints.compact = compactor.compact
+	n.compactor, n.checkpoints.compact = compactor, compactor.compact
 	n.checkpoints.fatal, n.checkpoints.logger, n.checkpoints.metrics = n.fatal, c.Logger, n.metrics
 	n.leaderHealth = newLeaderHealth(n)
 	snaps := &snapshots{sending: &n.leaderHealth.sending, store: n.store, checkpoints: n.checkpoints, compactor: compactor, metrics: n.metrics, dir: c.DataDir}

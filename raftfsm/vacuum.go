@@ -45,6 +45,8 @@ type VacuumConfig struct {
 }
 
 // Vacuum returns the free pages of StateFile or LogFile to the file system while the member keeps running. See store.Store.Vacuum.
+//
+// With o.Erase, a vacuum of StateFile also erases the output of deleted tasks, and a vacuum of LogFile first deletes all current entries.
 func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (VacuumResult, error) {
 	o.MinFree = n.config.MinFree
 	vacuum := n.store.Vacuum
@@ -52,8 +54,12 @@ func (n *Node) Vacuum(ctx context.Context, file string, o VacuumOptions) (Vacuum
 		vacuum = n.log.Vacuum
 	}
 	n.config.Logger.Info("vacuum started", "file", file)
-	r, err := vacuum(ctx, o)
-	if errors.Is(err, store.ErrNoSpace) && file == StateFile { // Reclaim needs no space for a copy
+	var r VacuumResult
+	err := n.prepareVacuum(ctx, file, o.Erase)
+	if err == nil {
+		r, err = vacuum(ctx, o)
+	}
+	if errors.Is(err, store.ErrNoSpace) && file == StateFile && !o.Erase { // Reclaim needs no space for a copy
 		before := n.store.Allocated()
 		if reclaimed, failed := n.store.Reclaim(ctx); failed == nil && reclaimed > 0 {
 			r, err = VacuumResult{Before: before, After: before - reclaimed}, nil

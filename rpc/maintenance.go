@@ -56,7 +56,7 @@ func (s *maintenanceService) VacuumMember(req *pb.VacuumMemberRequest, stream pb
 		}
 	}
 	for _, f := range files {
-		if err := s.vacuum(stream.Context(), f, req.GetBytesPerSecond(), stream.Send); err != nil {
+		if err := s.vacuum(stream.Context(), f, req, stream.Send); err != nil {
 			return err
 		}
 	}
@@ -64,11 +64,12 @@ func (s *maintenanceService) VacuumMember(req *pb.VacuumMemberRequest, stream pb
 }
 
 // vacuum vacuums one file. It stops if the client disconnects.
-func (s *maintenanceService) vacuum(ctx context.Context, file string, rate int64, send func(*pb.VacuumMemberResponse) error) error {
+func (s *maintenanceService) vacuum(ctx context.Context, file string, req *pb.VacuumMemberRequest, send func(*pb.VacuumMemberResponse) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r, err := s.node.Vacuum(ctx, file, raftfsm.VacuumOptions{
-		BytesPerSecond: rate,
+		BytesPerSecond: req.GetBytesPerSecond(),
+		Erase:          req.GetErase(),
 		Progress: func(p raftfsm.VacuumProgress) {
 			if err := send(&pb.VacuumMemberResponse{File: file, CopiedBytes: p.Copied, TotalBytes: p.Total}); err != nil {
 				cancel(err)
@@ -80,6 +81,7 @@ func (s *maintenanceService) vacuum(ctx context.Context, file string, rate int64
 	}
 	return send(&pb.VacuumMemberResponse{
 		File: file, Done: true, BeforeBytes: r.Before, AfterBytes: r.After, HeldSeconds: r.Held.Seconds(), Member: s.node.Status().NodeID,
+		Erased: req.GetErase(),
 	})
 }
 

@@ -101,6 +101,14 @@ func decodeRecord(index uint64, b []byte, log *raft.Log) error {
 	return nil
 }
 
+// Seal separates the log's current entries from later ones. Once they are deleted, Vacuum leaves none of their bytes in any file.
+func (l *LogStore) Seal() error {
+	if l.segments == nil { // a vacuum of raft.db copies only the remaining entries
+		return nil
+	}
+	return l.change("vacuum", l.segments.Seal)
+}
+
 // trimSegments implements Vacuum for LogWAL. Segments need no compaction, so it only removes the files that hold no entries.
 func (l *LogStore) trimSegments() (VacuumResult, error) {
 	start := l.options.Now()

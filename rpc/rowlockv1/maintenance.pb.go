@@ -30,8 +30,11 @@ type VacuumMemberRequest struct {
 	Files []string `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`
 	// The maximum number of bytes to copy per second; 0 means 32 MiB.
 	BytesPerSecond int64 `protobuf:"varint,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether to leave no deleted data, or else fail. A vacuum of state then also erases the output of deleted tasks. A vacuum of log
+	// deletes all current entries, once they are archived and the running members have them.
+	Erase         bool `protobuf:"varint,4,opt,name=erase,proto3" json:"erase,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VacuumMemberRequest) Reset() {
@@ -85,6 +88,13 @@ func (x *VacuumMemberRequest) GetBytesPerSecond() int64 {
 	return 0
 }
 
+func (x *VacuumMemberRequest) GetErase() bool {
+	if x != nil {
+		return x.Erase
+	}
+	return false
+}
+
 type VacuumMemberResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// state or log.
@@ -99,7 +109,9 @@ type VacuumMemberResponse struct {
 	AfterBytes  int64   `protobuf:"varint,6,opt,name=after_bytes,json=afterBytes,proto3" json:"after_bytes,omitempty"`
 	HeldSeconds float64 `protobuf:"fixed64,7,opt,name=held_seconds,json=heldSeconds,proto3" json:"held_seconds,omitempty"`
 	// The node ID of the member that owns the file.
-	Member        string `protobuf:"bytes,8,opt,name=member,proto3" json:"member,omitempty"`
+	Member string `protobuf:"bytes,8,opt,name=member,proto3" json:"member,omitempty"`
+	// Confirms the request's erase, which versions up to 0.6.0 ignore.
+	Erased        bool `protobuf:"varint,9,opt,name=erased,proto3" json:"erased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -188,6 +200,13 @@ func (x *VacuumMemberResponse) GetMember() string {
 		return x.Member
 	}
 	return ""
+}
+
+func (x *VacuumMemberResponse) GetErased() bool {
+	if x != nil {
+		return x.Erased
+	}
+	return false
 }
 
 type CheckMemberRequest struct {
@@ -898,11 +917,12 @@ var File_rpc_rowlockv1_maintenance_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_maintenance_proto_rawDesc = "" +
 	"\n" +
 	"\x1frpc/rowlockv1/maintenance.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"m\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x83\x01\n" +
 	"\x13VacuumMemberRequest\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x14\n" +
 	"\x05files\x18\x02 \x03(\tR\x05files\x12(\n" +
-	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\"\x81\x02\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x03R\x0ebytesPerSecond\x12\x14\n" +
+	"\x05erase\x18\x04 \x01(\bR\x05erase\"\x99\x02\n" +
 	"\x14VacuumMemberResponse\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12!\n" +
 	"\fcopied_bytes\x18\x02 \x01(\x03R\vcopiedBytes\x12\x1f\n" +
@@ -913,7 +933,8 @@ const file_rpc_rowlockv1_maintenance_proto_rawDesc = "" +
 	"\vafter_bytes\x18\x06 \x01(\x03R\n" +
 	"afterBytes\x12!\n" +
 	"\fheld_seconds\x18\a \x01(\x01R\vheldSeconds\x12\x16\n" +
-	"\x06member\x18\b \x01(\tR\x06member\",\n" +
+	"\x06member\x18\b \x01(\tR\x06member\x12\x16\n" +
+	"\x06erased\x18\t \x01(\bR\x06erased\",\n" +
 	"\x12CheckMemberRequest\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\x93\x01\n" +
 	"\x13CheckMemberResponse\x12\x14\n" +

@@ -66,6 +66,7 @@ type segment struct {
 	size      int64 // current file size in bytes
 	prepareAt int64 // value of end at which to start preparing the next segment
 	live      int   // number of entries in the segment that have not been deleted
+	noReuse   bool  // whether the file must not be recycled; see Seal
 }
 
 // location is the position of an entry on disk. It contains no pointers, so the garbage collector need not scan the millions that a log can

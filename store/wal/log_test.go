@@ -51,8 +51,10 @@ func (m *model) compare(l *Log) error {
 
 // change draws a random change and applies it to both m and l.
 func (m *model) change(t *rapid.T, l *Log) error {
-	kind := rapid.SampledFrom([]string{"append", "append", "append", "append", "replace", "front", "front", "back", "clear"}).Draw(t, "change")
+	kind := rapid.SampledFrom([]string{"append", "append", "append", "append", "replace", "front", "front", "back", "clear", "seal"}).Draw(t, "change")
 	switch n := len(m.versions); {
+	case kind == "seal":
+		return l.Seal()
 	case kind == "append" || n == 0:
 		if n == 0 {
 			m.first = rapid.Uint64Range(1, 500).Draw(t, "first")

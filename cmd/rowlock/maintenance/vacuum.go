@@ -29,6 +29,7 @@ type vacuumed struct {
 type vacuumFlags struct {
 	members    memberSelector
 	state, log bool
+	erase      bool
 	rate       cli.ByteSize
 	dataDir    string
 }
@@ -54,9 +55,13 @@ The member replaces its state and log files with compacted copies while it serve
 few milliseconds at the end. If there is no space for a copy, free pages in the state file are released in
 place.
 
+A vacuum removes the data of deleted tasks from the state file, and thus from later backups. With --erase, it
+also removes them from the log and from the stored task output, and fails if it cannot.
+
 The default target is the member at --addr. Use --data-dir for a stopped member. Members also vacuum
 automatically when half of a file is free (see the server's --vacuum-free).`,
 		Example: `  rowlock vacuum --all
+  rowlock vacuum --all --erase
   rowlock vacuum --member rowlock-1 --state --rate 8MiB
   rowlock vacuum --data-dir /var/lib/rowlock`,
 		Args: cli.Args(0, 0),
@@ -66,6 +71,7 @@ automatically when half of a file is free (see the server's --vacuum-free).`,
 	v.members.add(cmd, "vacuum")
 	flags.BoolVar(&v.state, "state", false, "vacuum only the state file")
 	flags.BoolVar(&v.log, "log", false, "vacuum only the log")
+	flags.BoolVar(&v.erase, "erase", false, "also remove deleted tasks from the log and from task output")
 	flags.Var(&v.rate, "rate", "maximum bytes to copy per second (default: 32MiB)")
 	flags.StringVar(&v.dataDir, "data-dir", "", "data directory of a stopped member")
 	connect, out := p.ClientFlags(flags), p.OutputFlag(cmd)
@@ -101,6 +107,9 @@ func vacuum(p *cli.Program, cmd *cobra.Command, v *vacuumFlags, connect *cli.Cli
 		if v.members.all || v.members.member != "" {
 			return cli.Usagef("--data-dir selects a stopped member: omit --member and --all")
 		}
+		if v.erase {
+			return cli.Usagef("--erase needs a running member: start it, and omit --data-dir")
+		}
 		return vacuumStopped(cmd.Context(), p, v, note)
 	}
 	return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
@@ -112,7 +121,7 @@ func vacuum(p *cli.Program, cmd *cobra.Command, v *vacuumFlags, connect *cli.Cli
 
 // vacuumMember vacuums a running member.
 func vacuumMember(ctx context.Context, p *cli.Program, v *vacuumFlags, id string, s rowlockv1.MaintenanceServiceClient, note func(vacuumed)) error {
-	stream, err := s.VacuumMember(ctx, &rowlockv1.VacuumMemberRequest{Member: id, Files: v.files(), BytesPerSecond: int64(v.rate)})
+	stream, err := s.VacuumMember(ctx, &rowlockv1.VacuumMemberRequest{Member: id, Files: v.files(), BytesPerSecond: int64(v.rate), Erase: v.erase})
 	if err != nil {
 		return err
 	}
@@ -127,6 +136,9 @@ func vacuumMember(ctx context.Context, p *cli.Program, v *vacuumFlags, id string
 			return err
 		}
 		if m.GetDone() {
+			if v.erase && !m.GetErased() {
+				return errors.New("the member's version does not support --erase: upgrade it, and run the command again")
+			}
 			if id == "" { // No member was named, so use the ID of the member that responded.
 				id = m.GetMember()
 			}
