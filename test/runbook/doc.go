@@ -22,7 +22,8 @@
 // and is hidden from readers. Setups and checks can use await COMMAND, archived, which waits for the log archive,
 // member start|stop|kill|wipe N, member start all [FLAGS], which
 // bootstraps a cluster from empty members, and worker start|stop|kill|wait NAME [FLAGS]. "member crashed any TEXT" succeeds if a member has
-// exited after printing TEXT; a task of the kind injected-panic causes such a crash.
+// exited after printing TEXT; a task of the kind injected-panic causes such a crash. files-with TEXT DIR… lists the files and backups
+// that contain a text.
 //
 // The pages use the names and paths of a real installation, and the test substitutes its own: rowlock-0.rowlock-members:7300 (7301, 7302)
 // and so on; /var/lib/rowlock, the data directory of rowlock-0 (/var/lib/rowlock-1 and so on for the others); and /var/backups/rowlock.

@@ -2,6 +2,7 @@ package runbook
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,6 +30,9 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "jq" {
 		os.Exit(jq(os.Args[1:]))
 	}
+	if filepath.Base(os.Args[0]) == "files-with" {
+		os.Exit(filesWith(os.Args[1], os.Args[2:]))
+	}
 	os.Exit(run(m))
 }
 
@@ -43,7 +47,7 @@ func run(m *testing.M) int {
 	if binary, err = process.Build(context.Background(), dir, "faultinject"); err == nil {
 		var self string
 		if self, err = os.Executable(); err == nil {
-			err = os.Symlink(self, filepath.Join(dir, "jq"))
+			err = errors.Join(os.Symlink(self, filepath.Join(dir, "jq")), os.Symlink(self, filepath.Join(dir, "files-with")))
 		}
 	}
 	if err != nil {

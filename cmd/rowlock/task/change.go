@@ -301,7 +301,9 @@ func deleteCommand(p *cli.Program) *cobra.Command {
 Specify task IDs, or select tasks with flags. A selection starts a bulk operation, which continues if this
 command is interrupted (see 'rowlock operation'). Use --dry-run to preview it.
 
-By default, a selection covers live tasks. Use --state completed,cancelled for finished tasks.`,
+By default, a selection covers live tasks. Use --state completed,cancelled for finished tasks.
+
+The data of a deleted task stays on disk and in new backups until 'rowlock vacuum --all'.`,
 		Example: `  rowlock task delete 000000000001A --yes
   rowlock task delete --state completed --where 'labels.customer == "42"' --yes`,
 		Args: cli.Args(0, -1),
