@@ -206,6 +206,29 @@ func TestSignIn(t *testing.T) {
 	b.quiet(t, "status of 401", "status of 403")
 }
 
+func TestRevocationShowsWhatIsStillValid(t *testing.T) {
+	t.Parallel()
+	address, root := secured(t)
+	deploy := call(t, http.MethodPost, address+"v1/tokens", root, `{"name": "deploy", "grants": [{"role": "admin"}]}`, "secret")
+	call(t, http.MethodPost, address+"v1/tokens", deploy, `{"name": "extra", "grants": [{"role": "reader"}]}`, "")
+	b := open(t)
+	b.do(t, chromedp.Navigate(address))
+	b.fill(t, "Token", root+kb.Enter)
+	b.click(t, "Access")
+	b.click(t, "Rotate deploy")
+	b.until(t, "the overlap", `document.querySelector("dialog[open] select")`)
+	ask[bool](t, b, `Object.assign(document.querySelector("dialog select"), {value: "0"}).dispatchEvent(new Event("change"))`)
+	b.confirm(t, "Rotate")
+	b.confirm(t, "Done")
+	b.see(t, "extra, created by deploy")
+	b.confirm(t, "Close")
+	b.until(t, "no dialog", `!document.querySelector("dialog")`)
+	b.click(t, "Revoke deploy")
+	b.confirm(t, "Revoke")
+	b.see(t, "extra, created by deploy")
+	b.accessible(t)
+}
+
 // TestTokenAdministration creates, changes and revokes tokens as an admin, and reads the audit log.
 func TestTokenAdministration(t *testing.T) {
 	t.Parallel()

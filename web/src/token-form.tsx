@@ -3,7 +3,8 @@
 import { Plus, X } from "lucide";
 import { useRef, useState } from "preact/hooks";
 import { get, post, put } from "./api";
-import type { Grant } from "./schema";
+import type { Grant, RotateTokenResponse } from "./schema";
+import { showStillValid } from "./still-valid";
 import { Button } from "./ui/basics";
 import { Command } from "./ui/command";
 import { Form, show } from "./ui/dialog";
@@ -34,14 +35,26 @@ const overlaps: [seconds: number, name: string][] = [
   [7 * day, "After a week"],
 ];
 
-/** Closes a form, or replaces it with the secret that it created. */
+type Made = Pick<RotateTokenResponse, "secret"> & Partial<RotateTokenResponse>;
+
+/** Closes a form, or replaces it with the secret that it created, and then with the tokens that a revocation left valid. */
 function useSecret(name: string, close: () => void) {
-  const secret = useRef("");
+  const made = useRef<Made>({ secret: "" });
+  const once = (done: () => void) => (
+    <Once
+      name={name}
+      secret={made.current.secret}
+      close={() => {
+        done();
+        showStillValid(name, made.current.still_valid);
+      }}
+    />
+  );
   return {
-    keep: (response: { secret: string }) => {
-      secret.current = response.secret;
+    keep: (response: Made) => {
+      made.current = response;
     },
-    close: () => (secret.current ? show((done) => <Once name={name} secret={secret.current} close={done} />, true) : close()),
+    close: () => (made.current.secret ? show(once, true) : close()),
   };
 }
 

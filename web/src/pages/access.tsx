@@ -6,6 +6,7 @@ import { count, plural } from "../format";
 import { useGet } from "../query";
 import { go, href, type Route } from "../route";
 import type { Grant, Token, TokenSecret } from "../schema";
+import { showStillValid } from "../still-valid";
 import { unix, useNow } from "../time";
 import { changeGrants, newToken, rotateToken } from "../token-form";
 import { Button, Empty, Page, Panel, Pending, Tag, When } from "../ui/basics";
@@ -172,6 +173,6 @@ const revoke = (t: Token, own: boolean) =>
     ),
     action: "Revoke",
     danger: true,
-    run: () => del("tokens/{name}", { name: t.name }),
+    run: async () => showStillValid(t.name, (await del("tokens/{name}", { name: t.name })).still_valid),
     done: `Revoked ${t.name}`,
   });
