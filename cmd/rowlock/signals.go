@@ -16,7 +16,7 @@ const signalCopyWindow = time.Second
 // process at once, unless it is a copy of the first.
 func untilSignal() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	for _, sig := range []os.Signal{os.Interrupt, syscall.SIGTERM} {
+	catch := func(sig os.Signal) {
 		received, restore := signal.NotifyContext(context.Background(), sig)
 		go func() {
 			select {
@@ -28,5 +28,7 @@ func untilSignal() context.Context {
 			}
 		}()
 	}
+	catch(os.Interrupt)
+	catch(syscall.SIGTERM)
 	return ctx
 }
