@@ -77,6 +77,8 @@ class Server:
                 vars(self.client).clear()  # an earlier test may have replaced methods
                 Client.__init__(self.client)  # this test may have other payload keys
                 in_usual_environment.callback(_follow_environment, self.client)
+                # A late clean-up through this server must not reach the application's usual servers.
+                self._undo.callback(setattr, self, "client", self._undo.enter_context(Client()))
             use_client(self.client)
             self._connect_application()
             for client in list(_earlier_clients.values()):

@@ -153,6 +153,11 @@ class TestServer(unittest.TestCase):
             self.assertIn(self.elsewhere, str(default._caller.config.endpoints[0]))
             rowlock.default_client()  # as a test without the fixture may
 
+    def test_a_late_clean_up_does_not_reach_the_usual_servers(self):
+        with Server() as server:
+            pass
+        self.assertRaises(rowlock.errors.ClosedError, server.client.queues.purge, "mail")
+
     def test_the_usual_settings_need_not_be_valid(self):
         os.environ["ROWLOCK_TLS_CA"] = "missing.pem"
         with Server() as server:
