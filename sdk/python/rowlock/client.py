@@ -503,17 +503,15 @@ class Client:
     def watch(
         self,
         *,
-        ids: Sequence[str] | None = None,
+        ids: Sequence[str] = (),
         queue: str = "",
         kind: str = "",
         states: State | Sequence[State] = (),
         progress: bool = False,
         after: str = "",
     ) -> Watch:
-        """Stream task events from now on, or from the position `after`. An empty list of `ids` has none. See `Watch`."""
-        query: dict[str, Any] = {"queue": queue, "kind": kind, "states": _list(states), "progress": progress}
-        if ids is not None and ids != "":
-            query["ids"] = _list(ids)
+        """Stream task events from now on, or from the position `after`. See `Watch`."""
+        query: dict[str, Any] = {"ids": _list(ids), "queue": queue, "kind": kind, "states": _list(states), "progress": progress}
         return Watch(self._caller, query, after, self.retry_for)
 
     # Changing

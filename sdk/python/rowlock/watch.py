@@ -30,10 +30,7 @@ class Watch(Iterator[Event]):
             self._ids, self._query = set(query["ids"]), query | {"ids": []}
         self._line = _http.Line()
         self._ready: list[tuple[str, Event]] = []
-        if query.get("ids") == []:  # the servers would send the events of all tasks
-            self.close()
-        else:
-            self._stream = self._open()
+        self._stream = self._open()
 
     def _open(self) -> Iterator[tuple[str, str, str]]:
         """Connect and wait for the first message, after which no event is missed."""

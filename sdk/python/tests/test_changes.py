@@ -17,9 +17,11 @@ class Changes(CommandTest):
         self.assertEqual([c.retry(), c.cancel(), c.delete(), c.reset(), c.move("other"), asyncio.run(c.acancel())], [[]] * 6)
         self.assertRaises(rowlock.InvalidError, c.cancel, queue=self.queue)
         self.assertEqual(c.get(waiting).state, "scheduled")
-        with c.watch(ids=[]) as events:
-            c.cancel(waiting)
-            self.assertIsNone(next(events, None))
+
+    def test_a_watch_takes_an_empty_list_for_no_filter(self):
+        with self.client.watch(ids=[], queue=self.queue) as events:
+            [waiting] = self.scheduled(1)
+            self.assertEqual(next(events).task_id, waiting)
 
     def test_more_ids_than_one_request_takes(self):
         other, *ids = self.scheduled(1002)

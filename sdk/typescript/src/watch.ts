@@ -29,7 +29,7 @@ export interface TaskEvent {
 
 /** Selects events. Every given field must match. */
 export interface WatchQuery {
-  /** Any number of tasks. With an empty list, the watch ends immediately. */
+  /** Any number of tasks. An empty list is no filter. */
   ids?: readonly string[] | undefined;
   queue?: string | undefined;
   kind?: string | undefined;
@@ -55,7 +55,6 @@ export async function* watch(
   signal?: AbortSignal,
 ): AsyncGenerator<TaskEvent, void, undefined> {
   const { onPosition, states, queue, kind, progress } = q;
-  if (q.ids?.length === 0) return;
   const wanted = q.ids && q.ids.length > MAX_IDS ? new Set(q.ids.map(canonical)) : undefined;
   const ids = wanted ? undefined : q.ids;
   let after = q.after;

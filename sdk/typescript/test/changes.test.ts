@@ -36,7 +36,13 @@ it("does nothing with an empty list", { timeout }, async () => {
     client.correct([]),
   ];
   assert.deepEqual((await Promise.all(calls)).flat(), []);
-  assert.ok((await client.watch({ ids: [], after: "oldest" }).next()).done);
+});
+
+it("takes an empty list for no filter in a watch", { timeout }, async () => {
+  const [id] = await enqueue("unfiltered", 1);
+  const events = client.watch({ ids: [], queue: "unfiltered", after: "oldest" });
+  assert.equal((await events.next()).value?.taskId, id);
+  await events.return();
 });
 
 it("changes 1,200 tasks, and repeats nothing under the same request ID", { timeout }, async () => {
