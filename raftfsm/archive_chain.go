@@ -33,15 +33,15 @@ func (a *archiver) locate(ctx context.Context) error {
 	if f.gap != nil {
 		return a.startOver(ctx, 0, f.gap)
 	}
-	if err := a.coverNewRecipients(ctx, f); err != nil {
+	if err := a.coverNewKeys(ctx, f); err != nil {
 		return err
 	}
 	return a.resume(ctx, f.end)
 }
 
-// coverNewRecipients saves a full backup if this member's recipients cannot restore the end of the chain, because the log archives that it
+// coverNewKeys saves a full backup if this member's keys alone cannot restore the end of the chain, because the log archives that it
 // is about to add would be useless to them. The chain still continues from its end, so that a holder of both keys finds no gap.
-func (a *archiver) coverNewRecipients(ctx context.Context, f chainStatus) error {
+func (a *archiver) coverNewKeys(ctx context.Context, f chainStatus) error {
 	if a.checkContinuity(*f.end) != nil { // resume starts a new chain or fails
 		return nil //nolint:nilerr // see above
 	}

@@ -15,8 +15,8 @@ import (
 type ArchiveConfig struct {
 	// Bucket is the destination of the archives. Required.
 	Bucket bucket.Bucket
-	// Options configures encryption and signing. If archives are signed, existing archives without that signature are skipped. A change of
-	// recipients starts a full backup.
+	// Options configures encryption and signing. If archives are signed, existing archives without that signature or a trusted one are
+	// skipped. A change of recipients or of the signer starts a full backup.
 	Options archive.Options
 	// NoMerge disables the merging of small archives, which deletes them. Set it if the credentials cannot delete objects.
 	NoMerge bool

@@ -160,7 +160,7 @@ func TestSignedDestination(t *testing.T) {
 
 	// A wrong key is a failure, not a lack of backups.
 	wrong := "--verify-key=" + other + "/backup-sign.pub"
-	d.want(1, "isn't signed", append(restore, wrong)...)
+	d.want(1, "isn't signed", "backup", "restore", "--from", d.dir, "--dry-run", "--identity", keys+"/backup.agekey", wrong)
 	d.want(1, "isn't signed", "backup", "coverage", "--from", d.dir, wrong)
 
 	// A backup for another recipient does not prevent a restore.

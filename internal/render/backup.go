@@ -34,6 +34,9 @@ type Backup struct {
 	BodySHA256   string     `json:"body_sha256,omitempty"`
 	Verified     *time.Time `json:"verified,omitempty"`
 	Problem      string     `json:"problem,omitempty"`
+
+	UnknownSigner bool `json:"unknown_signer,omitempty"` // SignedBy is not one of the verification keys
+	Unread        bool `json:"-"`                        // the manifest could not be read, so Encrypted and SignedBy are unknown
 }
 
 // NewBackup converts an archive's manifest.

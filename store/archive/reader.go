@@ -7,16 +7,33 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 
 	"filippo.io/age"
 	"github.com/klauspost/compress/zstd"
 )
 
-// Keys holds the keys for reading an archive.
+// Keys holds the keys for reading an archive. The manifest must be signed by Verify or by one of Trusted. If there is no such key, any
+// signer or none is accepted.
 type Keys struct {
-	Identities []age.Identity    // tried in turn to decrypt the body
-	Verify     ed25519.PublicKey // required signer of the manifest; if nil, any signer or none is accepted
+	Identities []age.Identity // tried in turn to decrypt the body
+	Verify     ed25519.PublicKey
+	Trusted    []ed25519.PublicKey
+}
+
+// checkSigner returns ErrSignature unless k accepts the signer, which is nil for an unsigned archive.
+func (k Keys) checkSigner(signer ed25519.PublicKey) error {
+	matches := func(key ed25519.PublicKey) bool { return key.Equal(signer) }
+	switch {
+	case k.Verify == nil && len(k.Trusted) == 0:
+		return nil
+	case signer == nil:
+		return fmt.Errorf("%w: it has no signature", ErrSignature)
+	case !matches(k.Verify) && !slices.ContainsFunc(k.Trusted, matches):
+		return fmt.Errorf("%w: it is signed by %s, an unknown key", ErrSignature, KeyText(signer))
+	}
+	return nil
 }
 
 // Reader is an archive whose manifest has been checked.
@@ -54,7 +71,7 @@ func Open(r io.ReaderAt, size int64, k Keys) (*Reader, error) {
 	if err := readAt(r, b, start); err != nil {
 		return nil, err
 	}
-	if err := t.verify(b, k.Verify); err != nil {
+	if err := t.verify(b, k); err != nil {
 		return nil, err
 	}
 	m, err := decodeManifest(b)

@@ -73,23 +73,15 @@ func decodeTrailer(b []byte) (trailer, error) {
 	return t, nil
 }
 
-// verify checks the manifest against the trailer's digest and signature. If must is not nil, the manifest must be signed by that key.
-func (t trailer) verify(manifest []byte, must ed25519.PublicKey) error {
+// verify checks the manifest against the trailer's digest and signature, and that k accepts the signer.
+func (t trailer) verify(manifest []byte, k Keys) error {
 	if sha256.Sum256(manifest) != t.digest {
 		return damaged("the manifest's digest doesn't match")
 	}
 	if t.key != nil && !ed25519.Verify(t.key, signedData(manifest), t.signature) {
 		return damaged("the manifest does not match its signature")
 	}
-	switch {
-	case must == nil:
-		return nil
-	case t.key == nil:
-		return fmt.Errorf("%w: it has no signature", ErrSignature)
-	case !t.key.Equal(must):
-		return fmt.Errorf("%w: it is signed by %s", ErrSignature, KeyText(t.key))
-	}
-	return nil
+	return k.checkSigner(t.key)
 }
 
 // KeyText formats a public key as base64.

@@ -20,12 +20,16 @@ type Options struct {
 	Recipients []age.Recipient    // who can decrypt the body; if empty, it is not encrypted
 	Signer     ed25519.PrivateKey // signs the manifest; may be nil
 	Level      int                // zstd level, from 1 (fastest, the default) to 4 (smallest)
+	// Trusted lists the other keys that may have signed the existing archives, such as the one that Signer replaces. A writer with a Signer
+	// continues an archived log only if it accepts the log's signatures.
+	Trusted []ed25519.PublicKey
 }
 
-// Keys returns Keys that require the signature of o.Signer, if there is one. They contain no identities.
+// Keys returns Keys that require the signature of o.Signer or of one of o.Trusted, if there is a Signer. They contain no identities.
 func (o Options) Keys() (k Keys) {
 	if o.Signer != nil {
 		k.Verify, _ = o.Signer.Public().(ed25519.PublicKey)
+		k.Trusted = o.Trusted
 	}
 	return k
 }

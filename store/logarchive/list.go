@@ -169,10 +169,11 @@ func (l *Line) CheckBase(ctx context.Context, b bucket.Bucket, keys archive.Keys
 }
 
 // EncryptedTo reports whether the recipients of o can restore the state at the index end: whether the archive that ends there and a full
-// backup that leads to it have exactly those recipients. Without recipients, it reports whether both are unencrypted.
+// backup that leads to it have exactly those recipients. Without recipients, it reports whether both are unencrypted. If o has a
+// signer, both must also have its signature.
 func (l *Line) EncryptedTo(ctx context.Context, b bucket.Bucket, o archive.Options, end uint64) (bool, error) {
 	matches := func(name string) (bool, error) {
-		m, err := ReadManifest(ctx, b, name, o.Keys())
+		m, err := ReadManifest(ctx, b, name, archive.Keys{Verify: o.Keys().Verify})
 		if Unusable(err) {
 			return false, nil
 		}

@@ -102,7 +102,7 @@ func (d *drill) run(ctx context.Context, cmd *cobra.Command, c *cli.Connection) 
 		defer temp.Remove() //nolint:errcheck // A later run removes any leftovers.
 		to = temp.Path()
 		if d.seal.Signer == nil { // ROWLOCK_VERIFY_KEY may be set for the real destination.
-			d.keys.Verify = nil
+			d.keys.Trusted = nil
 		}
 	}
 	dest, name, err := backup.Target(ctx, bucket.Open, to)

@@ -24,7 +24,8 @@ type sealFlags struct {
 	recipients     []string
 	recipientsFile string
 	signKey        string
-	defaults       *sealFlags // supplies each kind of key that these flags lack; may be nil
+	defaults       *sealFlags  // supplies each kind of key that these flags lack; may be nil
+	trusted        *verifyFlag // the other signers of a log that the writer continues; may be nil
 }
 
 func (s *sealFlags) add(flags *pflag.FlagSet, prefix string) {
@@ -65,6 +66,9 @@ func (s *sealFlags) options() (o archive.Options, err error) {
 		return o, err
 	}
 	o.Signer, err = signing.loadSigner()
+	if o.Signer != nil && s.trusted != nil {
+		o.Trusted, err = s.trusted.load()
+	}
 	return o, err
 }
 
@@ -94,7 +98,7 @@ func (s *sealFlags) loadSigner() (ed25519.PrivateKey, error) {
 	if s.signKey == "" {
 		return nil, nil
 	}
-	key, err := readPEM(s.signKey, "PRIVATE KEY", x509.ParsePKCS8PrivateKey)
+	key, err := readPrivateKey(s.signKey)
 	if err != nil {
 		return nil, cli.Usagef("--%ssign-key %s: %s", s.prefix, s.signKey, err)
 	}
@@ -122,19 +126,18 @@ func refusal(err error) error {
 type readFlags struct {
 	prefix     string
 	identities []string
-	verifyKey  string
+	verify     verifyFlag
 }
 
 func (r *readFlags) add(flags *pflag.FlagSet, prefix string) {
 	r.prefix = prefix
 	flags.StringSliceVar(&r.identities, prefix+"identity", nil, "age identity file for decryption; repeatable")
-	flags.StringVar(&r.verifyKey, prefix+"verify-key", "", "require a signature by the Ed25519 public key in this PEM file")
-	cli.Settings(flags, prefix+"identity", prefix+"verify-key")
+	cli.Settings(flags, prefix+"identity")
+	r.verify.add(flags, prefix)
 }
 
 // keys loads the decryption and verification keys.
-func (r *readFlags) keys() (archive.Keys, error) {
-	var k archive.Keys
+func (r *readFlags) keys() (k archive.Keys, err error) {
 	for _, path := range r.identities {
 		text, err := cli.ReadText(path)
 		if err != nil {
@@ -146,22 +149,13 @@ func (r *readFlags) keys() (archive.Keys, error) {
 		}
 		k.Identities = append(k.Identities, list...)
 	}
-	if r.verifyKey == "" {
-		return k, nil
-	}
-	key, err := readPEM(r.verifyKey, "PUBLIC KEY", x509.ParsePKIXPublicKey)
-	if err != nil {
-		return k, cli.Usagef("--%sverify-key %s: %s", r.prefix, r.verifyKey, err)
-	}
-	var ok bool
-	if k.Verify, ok = key.(ed25519.PublicKey); !ok {
-		return k, cli.Usagef("--%sverify-key %s: the key isn't an Ed25519 key", r.prefix, r.verifyKey)
-	}
-	return k, nil
+	k.Trusted, err = r.verify.load()
+	return k, err
 }
 
-// readPEM parses the first block of a PEM file, which must have the type kind.
-func readPEM(path, kind string, parse func([]byte) (any, error)) (any, error) {
+// readPrivateKey parses the first block of a PEM file.
+func readPrivateKey(path string) (any, error) {
+	const kind = "PRIVATE KEY"
 	text, err := cli.ReadText(path)
 	if err != nil {
 		return nil, err
@@ -170,7 +164,7 @@ func readPEM(path, kind string, parse func([]byte) (any, error)) (any, error) {
 	if block == nil || block.Type != kind {
 		return nil, fmt.Errorf("want a PEM file with a %s", kind)
 	}
-	key, err := parse(block.Bytes)
+	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the %s: %w", kind, err)
 	}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"path"
@@ -22,6 +23,7 @@ func listCommand(p *cli.Program) *cobra.Command {
 		Long: `List the backups at a destination, oldest first.
 
   AGREED    whether a majority of members had the same state
+  SIGNED    yes, no, or 'unknown key' if the signer is not a --verify-key
   VERIFIED  last successful test restore, by 'rowlock backup verify' or a server
   PROBLEM   why the backup cannot be used
   CLUSTER   the cluster's ID, if several share the destination
@@ -43,14 +45,22 @@ Log archives are summarized by timeline unless you pass --logs.`,
 		if err != nil {
 			return err
 		}
-		var shown []render.Backup
+		var listed []*backup.Entry
 		var spans logSpans
 		for i := range found {
 			if found[i].Kind != archive.Log || *logs {
-				shown = append(shown, viewEntry(&found[i]))
+				listed = append(listed, &found[i])
 			} else {
 				spans.add(&found[i])
 			}
+		}
+		seals, err := backup.Seals(cmd.Context(), b, listed, keys)
+		if err != nil {
+			return err
+		}
+		var shown []render.Backup
+		for i, e := range listed {
+			shown = append(shown, viewEntry(e, seals[i]))
 		}
 		table := func(t *render.Table, page []render.Backup) { backupTable(t, page, p.Now()) }
 		if err := cli.PrintList(out, table, shown, fmt.Sprintf("no backups at %s", b)); err != nil {
@@ -65,15 +75,16 @@ Log archives are summarized by timeline unless you pass --logs.`,
 }
 
 // viewEntry converts an archive at a destination to its output form.
-func viewEntry(e *backup.Entry) render.Backup {
+func viewEntry(e *backup.Entry, seal backup.Seal) render.Backup {
 	m := e.Manifest
 	if m.Kind == "" { // The manifest was not read, or is unreadable.
 		m = archive.Manifest{Kind: e.Kind, ClusterID: e.ClusterID, Timeline: e.Timeline, FirstIndex: e.First, Index: e.Index, Created: e.Modified}
 	}
-	v := render.NewBackup(e.Name, e.Size, m, e.Signer)
-	v.Verified = render.When(e.Verified)
-	if e.Err != nil {
-		v.Problem, v.LiveTasks, v.Queues = cli.OneLine(e.Err.Error()), nil, nil
+	v := render.NewBackup(e.Name, e.Size, m, seal.Signer)
+	v.Verified, v.Encrypted, v.Unread = render.When(e.Verified), seal.Encrypted, !seal.Known
+	v.UnknownSigner = seal.Signer != "" && errors.Is(seal.Err, archive.ErrSignature)
+	if seal.Err != nil {
+		v.Problem, v.LiveTasks, v.Queues = cli.OneLine(seal.Err.Error()), nil, nil
 	}
 	return v
 }
@@ -96,6 +107,12 @@ func backupTable(t *render.Table, page []render.Backup, now time.Time) {
 		if b.LiveTasks != nil {
 			tasks, agreed = fmt.Sprint(*b.LiveTasks), yes(b.Agreed)
 		}
+		encrypted, signed := yes(b.Encrypted), yes(b.SignedBy != "")
+		if b.Unread {
+			encrypted, signed = "-", "-"
+		} else if b.UnknownSigner {
+			signed = "unknown key"
+		}
 		verified := "-"
 		if b.Verified != nil && b.Verified.After(now) { // a clock was wrong
 			verified = render.Clock(b.Verified, now)
@@ -104,7 +121,7 @@ func backupTable(t *render.Table, page []render.Backup, now time.Time) {
 		}
 		cells := []any{
 			path.Base(b.Name), b.Kind, render.Clock(b.Created, now), render.Size(uint64(b.SizeBytes)), tasks, agreed,
-			yes(b.Encrypted), yes(b.SignedBy != ""), verified, b.Problem, b.ClusterID,
+			encrypted, signed, verified, b.Problem, b.ClusterID,
 		}
 		t.Row(cells[:len(columns)]...)
 	}

@@ -47,16 +47,19 @@ backup.
 Members retain unarchived entries for 25 hours, up to the server's --archive-log-keep (default 1GiB), so run
 this command about hourly. Servers started with --archive-to archive automatically every few seconds.
 
+With --sign-key, the command continues only archives that are signed by that key or by a --verify-key.
+
 DESTINATION is a directory or s3://bucket/prefix.`,
 		Example: `  rowlock backup log --to /backup/rowlock
   rowlock backup log --to 's3://backups/rowlock?region=eu-central-1' -o json`,
 		Args: cli.Args(0, 0),
 	}
 	var to string
-	var seal sealFlags
+	seal := sealFlags{trusted: &verifyFlag{}}
 	cmd.Flags().StringVar(&to, "to", "", "backup destination: a directory or s3://bucket/prefix")
 	refuseDash(cmd.Flags(), "to")
 	seal.add(cmd.Flags(), "")
+	seal.trusted.add(cmd.Flags(), "")
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if to == "" {

@@ -33,10 +33,11 @@ const keepPrefix = "backup-keep-"
 // retentionFlags are the names of the server's flags that control what pruning keeps.
 var retentionFlags = []string{keepPrefix + "last", keepPrefix + "hourly", keepPrefix + "daily", keepPrefix + "weekly", keepPrefix + "monthly", archiveKeep}
 
-// Add registers the flags, and links them to those of the log archive: each one's keys default to the other's, and --backup-prune applies
-// to both.
+// Add registers the flags, and links them to those of the log archive: each one's keys default to the other's, and --backup-prune and
+// --backup-verify-key apply to both.
 func (s *ScheduleFlags) Add(flags *pflag.FlagSet, log *ArchiveFlags) {
 	s.seal.defaults, log.seal.defaults, log.prune = &log.seal, &s.seal, &s.prune
+	log.seal.trusted = &s.read.verify
 	s.flags, s.policy = flags, backup.Policy{Daily: 7, Weekly: 8}
 	flags.StringVar(&s.to, "backup-to", "", "directory or bucket for scheduled backups; use the same value on all members")
 	flags.DurationVar(&s.every, "backup-every", 24*time.Hour, "interval between backups, at least 1m")
@@ -125,6 +126,9 @@ func (a *ArchiveFlags) Add(flags *pflag.FlagSet) {
 	cli.Settings(flags, "archive-to", "archive-every", "archive-log-keep")
 	a.seal.add(flags, "archive-")
 }
+
+// Disable turns log archiving off, whatever the flags say.
+func (a *ArchiveFlags) Disable() { a.to = "" }
 
 // Check validates the flags.
 func (a *ArchiveFlags) Check() error {
