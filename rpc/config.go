@@ -82,6 +82,8 @@ type Config struct {
 	AlertCredentials alert.Credentials
 	// AlertNetwork carries the requests to those webhooks. The default is TCP, with the proxy of the environment.
 	AlertNetwork network.Network
+	// AlertRefusal, if set, keeps this member from calling webhooks. Every notification fails with this error.
+	AlertRefusal error
 	// DashboardURL is the address at which people open the dashboard. If it is set, notifications link to it.
 	DashboardURL string
 	// Reword, if set, rewrites the text of each error that a client receives. An embedded server replaces the names of flags with it.

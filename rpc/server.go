@@ -96,6 +96,7 @@ func New(cfg Config) (*Server, error) {
 	s.alerts = alert.New(cfg.Node, cfg.AgreedNow, cfg.Logger)
 	s.alerts.UseCredentials(cfg.AlertCredentials)
 	s.alerts.UseNetwork(cfg.AlertNetwork)
+	s.alerts.Refuse(cfg.AlertRefusal)
 	s.alerts.LinkTo(cfg.DashboardURL)
 	health.Output = s.output
 	s.alerts.WatchSchedules(health)

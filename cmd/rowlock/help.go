@@ -34,6 +34,7 @@ var commonFlags = map[string]string{
 
 	"rowlock backup extract": "from id identity kind output queue state to to-time verify-key where",
 	"rowlock backup import":  "dry-run from id identity on-conflict output queue state verify-key where yes",
+	"rowlock backup prune":   "all archive-keep cluster-id dry-run from identity keep-daily keep-last keep-weekly output verify-key yes",
 	"rowlock backup restore": "advertise-raft data-dir dry-run from identity member node-id output to-time verify-key yes",
 }
 

@@ -63,11 +63,16 @@ func (k *Keeper) UseCredentials(c Credentials) { k.sender = newSender(c, k.sende
 // UseNetwork sends notifications over n. Nil selects TCP, with the proxy of the environment. It must be called before Run.
 func (k *Keeper) UseNetwork(n network.Network) { k.sender = newSender(k.sender.credentials, n) }
 
+// Refuse makes every notification fail with err, without a request. Nil allows them. It must be called after UseCredentials and
+// UseNetwork, and before Run.
+func (k *Keeper) Refuse(err error) { k.sender.refusal = err }
+
 // sender sends requests with or without the credentials, depending on their URL.
 type sender struct {
 	credentials              Credentials
 	network                  network.Network
 	anonymous, authenticated *http.Client
+	refusal                  error // see Keeper.Refuse
 }
 
 func newSender(c Credentials, n network.Network) *sender {
@@ -75,6 +80,9 @@ func newSender(c Credentials, n network.Network) *sender {
 }
 
 func (s *sender) do(r *http.Request, id string, body []byte) (*http.Response, error) {
+	if s.refusal != nil {
+		return nil, s.refusal
+	}
 	if !s.credentials.covers(r.URL) {
 		return s.anonymous.Do(r)
 	}

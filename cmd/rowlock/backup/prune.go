@@ -38,7 +38,10 @@ timestamp. Pruning also keeps:
 Any point in the last 7 days remains restorable. --archive-keep changes this window and deletes older log
 archives, even if older full backups are kept.
 
-At a shared destination, only one cluster is pruned: --cluster-id, or else the cluster at --addr.`,
+At a shared destination, only one cluster is pruned: --cluster-id, or else the cluster at --addr.
+
+--all deletes every backup and log archive of --cluster-id, such as the cluster that a restore replaced. The
+cluster at --addr must be another one, and have a valid backup at the same destination.`,
 		Example: "  rowlock backup prune --from /var/backups/rowlock --keep-daily 7 --keep-weekly 8 --dry-run\n" +
 			"  rowlock backup prune --from s3://backups/rowlock --keep-daily 7 --keep-weekly 8 --yes",
 		Args: cli.Args(0, 0),
@@ -46,12 +49,23 @@ At a shared destination, only one cluster is pruned: --cluster-id, or else the c
 	var w backupSelector
 	w.addDestination(cmd.Flags())
 	dryRun := cmd.Flags().Bool("dry-run", false, "list the files that would be deleted")
+	all := cmd.Flags().Bool("all", false, "delete all files of --cluster-id, a cluster that no longer runs")
 	var policy backup.Policy
 	addPolicy(cmd.Flags(), "keep-", &policy)
 	var moments recoveryWindowFlag
 	moments.add(cmd.Flags())
 	connect, confirm, out := p.ClientFlags(cmd.Flags()), p.YesFlag(cmd), p.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *all {
+			if policy != (backup.Policy{}) || moments.given() {
+				return cli.Usagef("--all keeps nothing: omit the --keep flags and --%s", archiveKeep)
+			}
+			view, err := pruneAll(p, cmd, &w, connect, confirm, *dryRun)
+			if err != nil {
+				return err
+			}
+			return out.Print(view, view.table)
+		}
 		b, keys, err := w.destination(cmd)
 		if err != nil {
 			return err
@@ -82,8 +96,7 @@ At a shared destination, only one cluster is pruned: --cluster-id, or else the c
 				return err
 			}
 			if n, err := backup.Remove(cmd.Context(), b, plan); err != nil {
-				return fmt.Errorf("%d of %s were removed; "+
-					"run the command again to continue: %w", n, render.Count(view.Removed, "archive"), err)
+				return view.interrupted(n, err)
 			}
 		}
 		return out.Print(view, view.table)
@@ -102,18 +115,23 @@ func selectCluster(p *cli.Program, cmd *cobra.Command, connect *cli.ClientFlags,
 	if len(clusters) < 2 {
 		return found, nil
 	}
-	var id string
-	err := connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
-		id = status.GetClusterId()
-		return err
-	})
+	id, err := runningCluster(cmd, connect)
 	if err != nil || !slices.Contains(clusters, id) {
 		return found, cli.Usagef("the destination has backups of %d clusters (%s), and none of them responds at --addr: select one with --cluster-id",
 			len(clusters), strings.Join(clusters, ", "))
 	}
 	fmt.Fprintf(p.Stderr, "Pruning only cluster %s, which runs at --addr. Select another with --cluster-id.\n", id)
 	return slices.DeleteFunc(found, func(e backup.Entry) bool { return e.ClusterID != id }), nil
+}
+
+// runningCluster returns the ID of the cluster at --addr.
+func runningCluster(cmd *cobra.Command, connect *cli.ClientFlags) (id string, err error) {
+	err = connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
+		status, err := c.ClusterAPI.GetStatus(ctx, &rowlockv1.GetStatusRequest{})
+		id = status.GetClusterId()
+		return err
+	})
+	return id, err
 }
 
 // addPolicy registers the flags of the retention policy.
@@ -188,6 +206,11 @@ func newPruneView(plan []backup.Decision, dryRun bool) pruneView {
 		v.Archives = append(v.Archives, prunedEntry{d.Name, d.Remove, d.Why})
 	}
 	return v
+}
+
+// interrupted describes a removal that failed after n archives.
+func (v pruneView) interrupted(n int, err error) error {
+	return fmt.Errorf("%d of %s were removed; run the command again to continue: %w", n, render.Count(v.Removed, "archive"), err)
 }
 
 func (v pruneView) table(t *render.Table) {

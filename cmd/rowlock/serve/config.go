@@ -57,7 +57,7 @@ func (s *serveFlags) config(
 		API: rpc.Config{
 			APIAddr: s.apiAddr, HTTPAddr: s.httpAddr, Pprof: s.pprof, MetricQueues: s.metrics, AllowedHosts: s.httpHosts,
 			Bootstrap: bootstrap, Anonymous: s.access.anonymous, Issuers: issuers, AlertCredentials: s.alerts.Credentials,
-			DashboardURL: s.alerts.dashboard,
+			DashboardURL: s.alerts.dashboard, AlertRefusal: s.alerts.refusal,
 			Surroundings: func() *rowlockv1.GetSecurityResponse { return s.securityReport(embedded) },
 		},
 		Membership: server.MembershipConfig{

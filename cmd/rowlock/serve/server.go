@@ -46,10 +46,14 @@ second. SIGHUP reloads certificates.`,
 	var workers workerFlags
 	workers.addEmbedded(cmd.Flags())
 	withWorker := cmd.Flags().Bool("with-worker", false, "run an embedded worker for --queues; --exec and --http are ignored without it")
-	cli.Settings(cmd.Flags(), "with-worker")
+	drill := cmd.Flags().Bool("drill", false, "run a restored copy that writes no backups, sends no alerts, runs no worker and ignores --join")
+	cli.Settings(cmd.Flags(), "with-worker", "drill")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if serve.dataDir == "" {
 			return cli.Usagef("--data-dir is required")
+		}
+		if *drill {
+			return runDrill(cmd.Context(), p, serve, member)
 		}
 		if err := member.complete(); err != nil {
 			return err

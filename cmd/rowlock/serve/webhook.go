@@ -69,6 +69,7 @@ func (f *workerFlags) httpHandler() (worker.HandlerFunc, error) {
 type alertFlags struct {
 	alert.Credentials
 	dashboard string
+	refusal   error // see rpc.Config.AlertRefusal
 }
 
 func (a *alertFlags) add(flags *pflag.FlagSet) {
