@@ -93,6 +93,8 @@ func (d *deployment) translate() {
 		}
 	}
 	pairs = append(pairs, "/var/lib/rowlock", d.Members[0].DataDir)
+	spare := d.Members[members] // also serves as the copy in a drill
+	pairs = append(pairs, "/srv/drill", spare.DataDir, "127.0.0.1:7400", spare.API, "127.0.0.1:7401", spare.Raft)
 	back := make([]string, len(pairs))
 	for i := 0; i < len(pairs); i += 2 {
 		back[i], back[i+1] = pairs[i+1], pairs[i]
