@@ -140,8 +140,10 @@ backup:
   existingSecret: ""
   # -- Secret with backup.agepub and backup-sign.key, which encrypt and sign both the backups and the log
   keysSecret: ""
-  # -- Also mount backup.agekey from keysSecret, so that the members can test-restore encrypted backups
+  # -- Also mount backup.agekey from keysSecret, so that the members can restore and test-restore encrypted backups
   decrypt: false
+  # -- Also mount backup-sign.pub from keysSecret, so that the members accept only backups that one of its keys signed
+  verify: false
   # -- Delete old backups; set to false if the bucket's credentials cannot delete
   prune: true
 

@@ -159,8 +159,13 @@ spec:
             {{- if .decrypt }}
             - --backup-identity=/etc/rowlock/backup-keys/backup.agekey
             {{- end }}
+            {{- if .verify }}
+            - --backup-verify-key=/etc/rowlock/backup-keys/backup-sign.pub
+            {{- end }}
             {{- else if .decrypt }}
             {{- fail "backup.decrypt requires backup.keysSecret" }}
+            {{- else if .verify }}
+            {{- fail "backup.verify requires backup.keysSecret" }}
             {{- end }}
             {{- /* The value is missing after an upgrade with --reuse-values. */}}
             {{- if eq (toString .prune) "false" }}
@@ -193,6 +198,10 @@ spec:
             {{- if .Values.backup.decrypt }}
             - name: ROWLOCK_IDENTITY
               value: /etc/rowlock/backup-keys/backup.agekey
+            {{- end }}
+            {{- if .Values.backup.verify }}
+            - name: ROWLOCK_VERIFY_KEY
+              value: /etc/rowlock/backup-keys/backup-sign.pub
             {{- end }}
             {{- end }}
             {{- with .Values.extraEnv }}
@@ -285,6 +294,9 @@ spec:
               - {key: backup-sign.key, path: backup-sign.key}
               {{- if .Values.backup.decrypt }}
               - {key: backup.agekey, path: backup.agekey}
+              {{- end }}
+              {{- if .Values.backup.verify }}
+              - {key: backup-sign.pub, path: backup-sign.pub}
               {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}

@@ -26,9 +26,13 @@ func (p *pod) volumeDir(name string) string {
 	return filepath.Join(p.dir, "volumes", name)
 }
 
-// project writes or updates the files of the projected volumes.
+// project writes or updates the files of the Secret and projected volumes.
 func (p *pod) project() error {
 	for _, v := range p.Spec.Volumes {
+		if s := v.Secret; s != nil {
+			secret := &corev1.SecretProjection{LocalObjectReference: corev1.LocalObjectReference{Name: s.SecretName}, Items: s.Items}
+			v.Projected = &corev1.ProjectedVolumeSource{DefaultMode: s.DefaultMode, Sources: []corev1.VolumeProjection{{Secret: secret}}}
+		}
 		if v.Projected == nil {
 			if v.EmptyDir == nil && v.PersistentVolumeClaim == nil {
 				return fmt.Errorf("the source of volume %s is not supported", v.Name)

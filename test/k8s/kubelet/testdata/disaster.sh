@@ -1,14 +1,11 @@
 # An upgrade from chart 0.4.0 that enables backups, the loss of quorum, and the loss of the whole namespace.
-export AWS_ACCESS_KEY_ID=rowlock AWS_SECRET_ACCESS_KEY=rowlock-secret AWS_ENDPOINT_URL=http://$NODE:9000
-env | grep ^AWS_ >bucket.env
-mkdir -p s3/backups
-MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
-  minio server --quiet --address "$NODE:9000" s3 >../../minio.log 2>&1 &
+start_bucket 9000
 released 0.4.0
 helm install rowlock released/deploy/helm -n rowlock --create-namespace >/dev/null
-await bash -c ": >/dev/tcp/$NODE/9000"
 voters 3
 doc deploy/helm/README.md#backups
+helm get notes rowlock -n rowlock | grep -A1 -F "image is $(kubectl get pod rowlock-0 -n rowlock -o jsonpath='{.spec.containers[0].image}')." |
+  grep 'keeps the image'
 voters 3
 is 'pod rowlock-0' '.spec.terminationGracePeriodSeconds == 40'
 member token create shop --role producer >shop.token
@@ -25,7 +22,8 @@ kubectl delete namespace rowlock
 
 doc docs/runbook/kubernetes.md#rebuild 1
 doc docs/runbook/kubernetes.md#rebuild 2
-doc docs/runbook/kubernetes.md#rebuild 3
+doc docs/runbook/kubernetes.md#rebuild 4
+doc docs/runbook/kubernetes.md#rebuild 5
 member task get "$first"
 member task get "$last"
 test "$ca" = "$(secret rowlock-tls ca.crt)"

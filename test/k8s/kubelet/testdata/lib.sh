@@ -50,6 +50,16 @@ runs() { timeout 300 kubectl exec -n rowlock rowlock-0 -- rowlock enqueue "${1:-
 
 install() { helm install rowlock deploy/helm -n rowlock --create-namespace "$@" >/dev/null; }
 
+# start_bucket PORT: runs MinIO with the bucket "backups", and writes its variables to the environment and to bucket.env.
+start_bucket() {
+  export AWS_ACCESS_KEY_ID=rowlock AWS_SECRET_ACCESS_KEY=rowlock-secret AWS_ENDPOINT_URL=http://$NODE:$1
+  env | grep ^AWS_ >bucket.env
+  mkdir -p s3/backups
+  MINIO_UPDATE=off MINIO_BROWSER=off MINIO_ROOT_USER=$AWS_ACCESS_KEY_ID MINIO_ROOT_PASSWORD=$AWS_SECRET_ACCESS_KEY \
+    minio server --quiet --address "$NODE:$1" s3 >"../../minio-$1.log" 2>&1 &
+  await bash -c ": >/dev/tcp/$NODE/$1"
+}
+
 # released VERSION: extracts that version's chart to released/deploy/helm.
 released() {
   mkdir released
