@@ -51,6 +51,9 @@ type Schedule struct {
 	// Log is set if the servers archive the log at the same destination. The log is then also verified after each backup. LogEncrypted is
 	// set if the servers encrypt it.
 	Log, LogEncrypted bool
+	// LogStarting reports whether the archiver has yet to find or save the full backup from which its log starts. The schedule waits for
+	// that, because an earlier backup would be followed by a gap. It may be nil.
+	LogStarting func() bool
 	// Pace throttles test restores and test replays. It may be nil.
 	Pace *disk.Pacer
 	// Failures passes the current failure on to the next leader. It may be nil.
@@ -62,6 +65,7 @@ type Schedule struct {
 	holdoff    logarchive.Holdoff
 	listed     bool             // the destination has been listed during this leadership
 	listedAt   time.Time        // when it was last listed
+	awaitsLog  bool             // the log was starting, so the listing may lack the archiver's backup
 	last       time.Time        // when the newest good backup was taken; zero if it has other keys
 	failed     time.Time        // when the last attempt failed; zero if it succeeded
 	unverified *Entry           // the newest good backup, if it still needs verification
@@ -120,11 +124,16 @@ func (s *Schedule) step(ctx context.Context) {
 	if unused {
 		return
 	}
-	if age := now.Sub(s.listedAt); !s.listed || age < 0 || age >= refreshInterval {
+	starting := s.LogStarting != nil && s.LogStarting()
+	if age := now.Sub(s.listedAt); !s.listed || age < 0 || age >= refreshInterval || s.awaitsLog && !starting {
 		if err := s.refresh(ctx); err != nil {
 			s.fail(ctx, stepLook, err)
 			return
 		}
+	}
+	s.awaitsLog = starting
+	if starting {
+		return
 	}
 	step, err := s.due(ctx, now)
 	if err != nil {

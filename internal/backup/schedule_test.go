@@ -66,6 +66,26 @@ func saves(t *testing.T, b bucket.Bucket) []Entry {
 	return list
 }
 
+// TestScheduleWaitsForTheLogToStart checks that the schedule adopts the archiver's backup, and saves none before or after it.
+func TestScheduleWaitsForTheLogToStart(t *testing.T) {
+	n, b, c := startNode(t), directory(t), &clock{}
+	c.at.Store(time.Now().Unix())
+	m, starting := newMember(t, n, b, c), true
+	m.LogStarting = func() bool { return starting }
+	m.step(t.Context())
+	if list := saves(t, b); len(list) > 0 || m.Status().Checked {
+		t.Fatalf("got %d backups and %+v before the log has started", len(list), m.Status())
+	}
+	first, err := Save(t.Context(), source(n), b, SaveOptions{Now: c.now})
+	must(t, err)
+	enqueue(t, n, "mail", 1)
+	starting = false
+	m.step(t.Context())
+	if list := saves(t, b); len(list) != 1 || list[0].Name != first.Name || list[0].Verified.IsZero() {
+		t.Errorf("got %+v, want only %s, verified", list, first.Name)
+	}
+}
+
 // TestScheduleBacksUpDailyAcrossLeaders checks that one backup is taken per day regardless of leader changes, that each is verified, and
 // that old ones are pruned.
 func TestScheduleBacksUpDailyAcrossLeaders(t *testing.T) {

@@ -49,6 +49,10 @@ func attachBackups(c *Config, n *raftfsm.Node, r prometheus.Registerer) error {
 	s.Now, s.Logger = n.Now, c.Logger
 	if log != nil && bucket.Same(log.Bucket, s.To) {
 		s.Log, s.LogEncrypted = true, len(log.Options.Recipients) > 0
+		s.LogStarting = func() bool {
+			a, _ := n.Archive()
+			return !a.Active || a.Index == 0 && a.Problem == "" // a failing archive must not stop the backups
+		}
 	}
 	return s.Register(r)
 }
