@@ -156,7 +156,7 @@ class TestServer(unittest.TestCase):
     def test_a_late_clean_up_does_not_reach_the_usual_servers(self):
         with Server() as server:
             pass
-        self.assertRaises(rowlock.errors.ClosedError, server.client.queues.purge, "mail")
+        self.assertRaises(rowlock.errors.ClosedError, server.client.delete, "0000000000001")
 
     def test_the_usual_settings_need_not_be_valid(self):
         os.environ["ROWLOCK_TLS_CA"] = "missing.pem"
