@@ -131,9 +131,10 @@ func (r *report) showUnfinished(pkg string) []string {
 const maxExcerpt = 15
 
 // excerpt returns the most relevant lines of a failure: those that begin at a panic, fatal error or race report, or else the last lines.
+// It omits the logs of servers, which stop after the test has reported its error and would displace it.
 func excerpt(output []string) []string {
 	output = slices.DeleteFunc(slices.Clone(output), func(line string) bool {
-		return strings.HasPrefix(line, "=== ") || strings.TrimSpace(line) == ""
+		return strings.HasPrefix(line, "=== ") || strings.TrimSpace(line) == "" || strings.HasPrefix(strings.TrimSpace(line), "time=")
 	})
 	for i, line := range output {
 		if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || strings.HasPrefix(line, "WARNING: DATA RACE") {
