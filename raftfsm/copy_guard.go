@@ -90,10 +90,11 @@ func (n *Node) watchOwnAddress(ctx context.Context) {
 	}
 }
 
-// wasContacted reports whether a leader or a candidate has reached this process. They call only registered addresses.
+// wasContacted reports whether a leader or a candidate has reached this process. They call only registered addresses. raft's last contact
+// is not enough, because raft also sets it when this server stops leading.
 func (r *receiver) wasContacted() bool {
 	node := r.raft.Load()
-	return node != nil && !node.LastContact().IsZero()
+	return node != nil && r.targeted.Load() && !node.LastContact().IsZero()
 }
 
 // checkOwnAddress returns an error while this server must neither campaign nor replicate, because it may be a copy.

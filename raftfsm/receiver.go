@@ -31,6 +31,7 @@ type receiver struct {
 	processID      string        // see Description.ProcessID
 	addressChecked chan struct{} // see Node.AddressChecked
 	addressSettled atomic.Bool   // watchOwnAddress has ruled out that this server is a copy
+	targeted       atomic.Bool   // a request from a leader or a candidate has passed checkTarget
 	notifiedOf     atomic.Uint64 // index of this member's removal if the leader has notified it, and otherwise 0; see notifyRemoved
 
 	failover atomic.Pointer[failover] // nil until raft has started
@@ -220,6 +221,7 @@ func (r *receiver) checkTarget(request any) error {
 	case !ok && r.replica.level() >= task.LevelAddressedRaft:
 		return errNoTarget
 	}
+	r.targeted.Store(true)
 	return nil
 }
 
