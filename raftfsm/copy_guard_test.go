@@ -10,7 +10,7 @@ func TestUncheckedServerSendsNothingAfterItStopsLeading(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := startReady(t, testConfig(t, t.TempDir()))
 		unchecked := &receiver{raft: m.transport.receiver.raft, addressChecked: make(chan struct{})}
-		m.stop()
+		m.close(t)
 		if m.raft.LastContact().IsZero() {
 			t.Fatal("raft has no last contact, want the time at which it stopped leading")
 		}
