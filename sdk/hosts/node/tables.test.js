@@ -1,5 +1,6 @@
 // Checks each row of the tables in docs/guides/bullmq.md, first with BullMQ and then with Rowlock.
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +12,8 @@ import { scratch, startRedis, startRowlock } from "./support.js";
 
 process.env.TZ = "Asia/Tokyo";
 const HOUR = 3_600_000;
-const rowlock = new Client({ addrs: await startRowlock(), logger: null });
+const addrs = await startRowlock();
+const rowlock = new Client({ addrs, logger: null });
 const connection = await startRedis();
 const same = assert.deepEqual;
 const crash = join(scratch, "crash.cjs");
@@ -67,6 +69,13 @@ function fixture(t, name) {
       return worker;
     },
   };
+}
+
+/** Returns a failed job and a dead letter. */
+async function failBoth({ add, bullWorker, reach, enqueue, work }) {
+  bullWorker(decline);
+  work(decline);
+  return [await reach(await add(), "failed"), await rowlock.wait(await enqueue({ maxAttempts: 1 }))];
 }
 
 /** Returns the delay before the first retry in each system. */
@@ -378,6 +387,51 @@ const rows = {
     const [, refused] = await rowlock.retry([dead.id, "0000000099999"]);
     await rowlock.wait(dead.id);
     same([dead.payload, runs, refused.error.code], [1, 2, "not_found"]);
+  },
+  async "job.data"({ add, bullWorker, enqueue, work }) {
+    const [[job]] = await Promise.all([once(bullWorker(decline), "failed"), add({}, { n: 7 })]);
+    const [[t]] = await Promise.all([once(work(decline), "failed"), enqueue({}, { n: 7 })]);
+    same([t.payload, (await rowlock.get(t.id)).payload], [undefined, job.data]);
+  },
+  async "job.name, failedReason, processedOn, finishedOn"(f) {
+    const [job, dead] = await failBoth(f);
+    same([dead.kind, dead.errors.at(-1).message], [job.name, job.failedReason]);
+    assert.ok([job.processedOn, job.finishedOn].every(Number.isInteger));
+    assert.ok([dead.startedAt, dead.finishedAt].every((time) => time instanceof Date));
+  },
+  async 'worker.on("failed")'({ name, add, take, bullWorker, enqueue, work }) {
+    await add();
+    await take({ lockDuration: 100, skipStalledCheck: true });
+    const [, error] = await once(bullWorker(decline, { stalledInterval: 100, maxStalledCount: 0 }), "failed");
+    assert.match(error.message, /stalled/);
+    const { id } = await enqueue({ maxWorkerDeaths: 1 });
+    const program = `const { Client, task } = require("@rowlock/sdk");
+      new Client({ addrs: "${addrs}" }).work(task("job", { queue: "${name}" }, () => process.kill(process.pid, "SIGKILL")));`;
+    await once(spawn(process.execPath, ["-e", program], { stdio: "ignore" }), "exit");
+    const failed = [];
+    const survivor = work(decline).on("failed", (t) => failed.push(t.id));
+    same((await rowlock.wait(id)).reason, "poison");
+    await survivor.stop();
+    same(failed, []);
+  },
+  async "queue.getJobCounts(), isPaused()"({ name, queue, add, enqueue }) {
+    same((await queue.getJobCounts()).waiting, 0);
+    await assert.rejects(rowlock.queues.get(name), { code: "not_found" });
+    for (const delay of [0, HOUR, HOUR]) await Promise.all([add({ delay }), enqueue({ delay })]);
+    const [theirs, ours] = [await queue.getJobCounts(), await rowlock.queues.get(name)];
+    same(
+      [ours.pending, ours.scheduled, ours.running, ours.deadLetter, ours.completedTotal, ours.paused],
+      [theirs.waiting, theirs.delayed, theirs.active, theirs.failed, theirs.completed, await queue.isPaused()],
+    );
+  },
+  async 'removeOnFail, queue.clean(age, 0, "failed")'(f) {
+    const [job, { id }] = await failBoth(f);
+    same(await f.queue.clean(0, 0, "failed"), [job.id]);
+    await f.enqueue({ delay: HOUR });
+    same(await rowlock.queues.purge(f.name, { states: ["dead_letter"] }), 1);
+    same((await rowlock.get(id)).state, "dead_letter");
+    await rowlock.delete([id]);
+    same((await rowlock.queues.get(f.name)).deadLetter, 0);
   },
   async "queue.pause()"({ name, queue, add, take, enqueue, work, isHeldBy }) {
     await queue.pause();

@@ -48,6 +48,10 @@ it("records only the message by default", { timeout }, async () => {
   assert.deepEqual([error.cause.errors[0].message, error.errorType], ["declined", undefined]);
 });
 
+it("advises deleting dead letters instead of BullMQ's removeOnFail", async () => {
+  await assert.rejects(client.enqueue(charge, "plain", { removeOnFail: true } as never), /use client\.delete/);
+});
+
 it("reads the class back from any message", async () => {
   const { withErrorType, errorTypeIn } = await import(
     new URL("../../dist/esm/worker/error-type.js", import.meta.url).href
