@@ -168,6 +168,21 @@ class FromCelery(Guide):
         self.check(names)
         self.assertEqual(names["send_mail"].kind, "shop.tasks.send_mail")
 
+    def test_an_explicit_retry_records_its_cause(self):
+        [statement] = re.findall(r"`(raise RetryAfter[^`]* from e)`", (Path(__file__).parents[1] / "docs/celery.md").read_text())
+
+        @rowlock.task(retry_on=(), max_attempts=2, backoff=[0.01])
+        def post(retry: bool) -> None:
+            if retry:
+                exec(statement.replace("60", "0"), {"RetryAfter": rowlock.RetryAfter, "e": ConnectionError("refused")})
+            raise KeyError
+
+        self.start(post)
+        for retry, want in ((True, ("ConnectionError", 2)), (False, ("KeyError", 1))):
+            with self.assertRaises(rowlock.TaskFailedError) as caught:
+                post.enqueue(retry).result(60)
+            self.assertEqual((caught.exception.error_type, len(caught.exception.task.errors)), want)
+
     def test_a_cut_over_runs_messages_that_are_already_queued(self):
         waiting = self.app.send_task("shop.tasks.send_mail", ["queued"], queue="mail")
         names = self.load("Rowlock", lambda: None)

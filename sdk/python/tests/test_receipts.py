@@ -4,6 +4,7 @@ import asyncio
 import pickle
 import random
 import socket
+import uuid
 from datetime import date
 
 import rowlock
@@ -25,6 +26,7 @@ class Receipts(Case):
         self.assertEqual(asyncio.run(receipt.astate()), "completed")
         self.assertRaises(rowlock.NotFoundError, self.client.receipt("0000000099999").state)
         self.assertRaises(rowlock.InvalidError, leap_day.receipt, None)
+        self.assertRaises(rowlock.InvalidError, leap_day.receipt(str(uuid.uuid4())).state)
 
     def test_error_type(self):
         @self.task(max_attempts=1)
