@@ -2,6 +2,7 @@ package logarchive
 
 import (
 	"bytes"
+	"crypto/ed25519"
 	"errors"
 	"io"
 	"os"
@@ -276,6 +277,19 @@ func TestSpansAndPlans(t *testing.T) {
 	s.full("d", archive.Timeline0, 1)
 	if _, err := MakePlan(t.Context(), s, Request{}, archive.Keys{}); err == nil || !strings.Contains(err.Error(), "c, d") {
 		t.Errorf("two clusters: %v", err)
+	}
+}
+
+// TestPlanWithWrongKey checks that a backup that the keys reject is not reported as a backup that does not exist.
+func TestPlanWithWrongKey(t *testing.T) {
+	s := newTestBucket(t)
+	s.full("c", archive.Timeline0, 10)
+	keys := archive.Keys{Trusted: []ed25519.PublicKey{make([]byte, ed25519.PublicKeySize)}}
+	for _, target := range []Target{{}, {Index: 10}, {Time: at(10)}} {
+		_, err := MakePlan(t.Context(), s, Request{Target: target}, keys)
+		if !errors.Is(err, ErrNotCovered) || !strings.Contains(err.Error(), "no usable full backup") || !strings.Contains(err.Error(), "isn't signed") {
+			t.Errorf("%s: %v", target, err)
+		}
 	}
 }
 

@@ -87,7 +87,10 @@ func makePlan(ctx context.Context, b bucket.Bucket, r Request, keys archive.Keys
 	if err != nil {
 		return Plan{}, err
 	}
-	return Plan{}, errors.Join(fmt.Errorf("%w: %s is before the first full backup at %s, which covers %s", ErrNotCovered, r.Target, b, describe(spans)), unread)
+	if unread != nil {
+		return Plan{}, fmt.Errorf("%w: no usable full backup precedes %s: %w; %s covers %s", ErrNotCovered, r.Target, unread, b, describe(spans))
+	}
+	return Plan{}, fmt.Errorf("%w: %s is before the first full backup at %s, which covers %s", ErrNotCovered, r.Target, b, describe(spans))
 }
 
 // Earlier returns a plan that reaches the same state from an earlier full backup, for use if p's backup turns out to be damaged. It returns
