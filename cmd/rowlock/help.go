@@ -11,7 +11,7 @@ import (
 // commonFlags names the flags that --help shows for the commands that have many. For any other command, it shows the command's own flags,
 // but not those for logs and credentials. 'rowlock help COMMAND' shows all flags.
 var commonFlags = map[string]string{
-	"rowlock dev": "api-addr concurrency data-dir exec http http-addr log-level queues",
+	"rowlock dev": "api-addr concurrency data-dir exec http http-addr log-level queues raft-addr",
 	"rowlock server": "advertise-host api-addr bootstrap-expect bootstrap-token-file config data-dir http-addr join node-id raft-addr " +
 		"tls-ca tls-cert tls-key",
 	"rowlock worker":  "concurrency crontab exec grace-period http kinds max-running queues until-empty",

@@ -170,6 +170,6 @@ class Call:
             return last
         text = str(last)
         if last.reason == "unreachable":
-            text += ": start a server with 'rowlock dev', or set ROWLOCK_ADDR"
+            text += ": start a server with 'rowlock dev', or set ROWLOCK_ADDR (ROWLOCK_URL overrides it)"
         kind = errors.UnknownOutcomeError if self._uncertain else type(last)
         return kind(text, status=last.status, reason=last.reason, retry_after=last.retry_after)

@@ -18,6 +18,9 @@ class Changes(CommandTest):
         self.assertRaises(rowlock.InvalidError, c.cancel, queue=self.queue)
         self.assertEqual(c.get(waiting).state, "scheduled")
 
+    def test_a_list_in_place_of_an_id_is_explained(self):
+        self.assertRaisesRegex(rowlock.InvalidError, "its own argument", self.client.retry, self.scheduled(2))
+
     def test_a_watch_takes_an_empty_list_for_no_filter(self):
         with self.client.watch(ids=[], queue=self.queue) as events:
             [waiting] = self.scheduled(1)

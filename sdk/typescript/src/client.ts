@@ -788,5 +788,7 @@ function targetOf(to: Exclude<Recipient, NewTask>, logger: Logger): Record<strin
 }
 
 function idsOf(refs: TaskRef | readonly TaskRef[]): string[] {
+  if (Symbol.asyncIterator in Object(refs))
+    throw new RowlockError("invalid", "an iterator was given instead of tasks: collect them in an array first");
   return (Array.isArray(refs) ? refs : [refs]).map(idOf);
 }

@@ -38,6 +38,10 @@ it("does nothing with an empty list", { timeout }, async () => {
   assert.deepEqual((await Promise.all(calls)).flat(), []);
 });
 
+it("explains an iterator in place of a list", { timeout }, async () => {
+  await assert.rejects(async () => client.retry(client.list() as never), /collect them in an array/);
+});
+
 it("takes an empty list for no filter in a watch", { timeout }, async () => {
   const [id] = await enqueue("unfiltered", 1);
   const events = client.watch({ ids: [], queue: "unfiltered", after: "oldest" });
