@@ -1,7 +1,7 @@
 package raftfsm
 
 import (
-	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,28 +12,28 @@ import (
 func TestVacuumWhileWriting(t *testing.T) {
 	c := testConfig(t, t.TempDir())
 	m := startReady(t, c)
-	ctx, stop := context.WithCancel(t.Context())
-	written := make(chan int)
-	go func() {
-		n := 0
-		for ; ctx.Err() == nil; n += 50 {
-			if _, err := m.Propose(context.Background(), enqueue("mail", 50)); err != nil {
+	var n uint64
+	// The writes are limited, because on one thread an endless writer outruns the copy, which pauses between its steps.
+	write := func() {
+		for range 20 {
+			if _, err := m.Propose(t.Context(), enqueue("mail", 50)); err != nil {
 				t.Error(err)
-				break
+				return
 			}
+			n += 50
 		}
-		written <- n
-	}()
+	}
 	for range 3 {
 		for _, file := range []string{StateFile, LogFile} {
+			var writing sync.WaitGroup
+			writing.Go(write)
 			r, err := m.Vacuum(t.Context(), file, VacuumOptions{BytesPerSecond: 1 << 40})
 			if err != nil || r.After == 0 || r.Held == 0 {
 				t.Errorf("vacuum of the %s: %+v, %v", file, r, err)
 			}
+			writing.Wait()
 		}
 	}
-	stop()
-	n := uint64(take(t, written))
 	m.close(t)
 	m = startReady(t, c)
 	if live := m.liveTasks(); n == 0 || live != n {
