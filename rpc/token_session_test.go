@@ -59,7 +59,7 @@ func (s *longSession) renew(token string) {
 // expect checks whether the session still holds its task after the default TTL.
 func (s *longSession) expect(holds bool) {
 	s.t.Helper()
-	time.Sleep(30*time.Second + 100*time.Millisecond)
+	time.Sleep(30*time.Second + 100*time.Millisecond) // fixed wait: the default TTL, in fake time
 	var got task.Session
 	s.node.Machine(func(m *task.Machine) { got, _ = m.Session(s.session) })
 	if (got.Running == 1) != holds {
