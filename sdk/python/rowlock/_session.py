@@ -364,7 +364,7 @@ class Session:
             if due or self._held or now() - last >= self._ttl / 4:
                 last = now()
                 with self._changed:
-                    only_crashed = self._crashed and self._held.keys() <= self._crashed
+                    only_crashed = bool(self._crashed) and self._held.keys() <= self._crashed  # the set can change
                 if self._try_heartbeat() and only_crashed:
                     self._end()
                 time.sleep(MIN_HEARTBEAT)
