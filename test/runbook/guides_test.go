@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,10 +21,22 @@ import (
 //
 // <!-- setup: … --> holds hidden commands that prepare a block. <!-- with: 000000000009D=OP --> replaces an example ID with the variable OP
 // for the rest of the page. <!-- not executed: reason --> skips the next block.
-var guides = []string{
-	"backup", "batches", "command-line", "customers", "data-recovery", "filters", "maintenance", "operations", "payload-encryption", "producers",
-	"queues", "quotas", "restore", "schedules", "servers", "sharing", "tls", "watch", "workers", "workflows", "../api/README",
-	"single-sign-on", "steps", "tokens", "../reference/export-format", "../reference/steps",
+func guides(t *testing.T) []string {
+	t.Helper()
+	// Other tests run these pages, which need programs, other services or several servers.
+	elsewhere := []string{"embedding", "first-task", "getting-started", "http", "install", "load-balancer", "moving", "outbox"}
+	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "guides", "*.md"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no guides: %v", err)
+	}
+	names := []string{"../api/README", "../api/steps", "../reference/export-format", "../reference/steps"}
+	for _, file := range files {
+		name := strings.TrimSuffix(filepath.Base(file), ".md")
+		if !slices.Contains(elsewhere, name) && strings.Contains(read(t, file), "```sh\n") {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // guidePrelude replaces what a reader would do by hand: it runs long commands in the background and confirms prompts.
@@ -104,7 +117,7 @@ func script(text string) (string, error) {
 
 // TestGuides executes the guides.
 func TestGuides(t *testing.T) {
-	for _, name := range guides {
+	for _, name := range guides(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			runGuide(t, name)
