@@ -28,18 +28,19 @@ func guideBlocks(t *testing.T, guide, title string, want int) []string {
 	return blocks
 }
 
-// runClusterExample runs commands with free loopback addresses for three servers: ${api[i]}, ${raft[i]} and ${http[i]} for i from 1
-// to 3, and $apis, the list of API addresses.
+// runClusterExample runs commands with free loopback addresses for four servers: ${api[i]}, ${raft[i]} and ${http[i]} for i from 1
+// to 4, and $apis, the list of the first three API addresses.
 func runClusterExample(t *testing.T, commands string) {
 	t.Helper()
-	ports, err := process.Reserve(3 * members)
+	const servers = members + 1
+	ports, err := process.Reserve(3 * servers)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ports.Release()
-	api, raft, http := ports.Addrs[:members], ports.Addrs[members:2*members], ports.Addrs[2*members:]
+	api, raft, http := ports.Addrs[:servers], ports.Addrs[servers:2*servers], ports.Addrs[2*servers:]
 	setup := fmt.Sprintf("set -e -o pipefail; api=(- %s); raft=(- %s); http=(- %s); apis=%s\n",
-		strings.Join(api, " "), strings.Join(raft, " "), strings.Join(http, " "), strings.Join(api, ","))
+		strings.Join(api, " "), strings.Join(raft, " "), strings.Join(http, " "), strings.Join(api[:members], ","))
 	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout)
 	defer cancel()
 	dir := t.TempDir()
@@ -71,11 +72,11 @@ status=$(curl -sS --cacert ca/ca.pem -o /dev/null -w '%{http_code}' "https://${h
 kill $(jobs -p); wait`)
 }
 
-// TestLocalCluster runs the single-machine example, which enqueues a task after stopping one of three servers.
+// TestLocalCluster runs the single-machine example, which adds and removes a member, and enqueues a task after stopping another.
 func TestLocalCluster(t *testing.T) {
 	t.Parallel()
 	runClusterExample(t, strings.NewReplacer(
 		"127.0.0.1:7310,127.0.0.1:7320,127.0.0.1:7330", "$apis",
 		"127.0.0.1:73${i}0", "${api[i]}", "127.0.0.1:73${i}1", "${raft[i]}", "127.0.0.1:73${i}2", "${http[i]}",
-	).Replace(guideBlocks(t, "servers", "Three servers on one machine", 1)[0]))
+	).Replace(strings.Join(guideBlocks(t, "servers", "Three servers on one machine", 2), "")))
 }
