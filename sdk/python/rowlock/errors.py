@@ -129,7 +129,10 @@ class TaskFailedError(RowlockError):
         super().__init__(text)
         self.task = task
         self.error_type = _text.error_type(task.errors[-1].message) if task.errors and task.state == "dead_letter" else ""
-        """The class name in a dead letter's last error, such as `KeyError`, or an empty string."""
+        """The class name in a dead letter's last error, such as `KeyError`, or an empty string, as after a timeout.
+
+        `Permanent("text")`, its subclasses and `RetryAfter` record only their text. To record a class, write `raise Permanent from error`.
+        """
 
     def __reduce__(self) -> tuple[Any, ...]:
         return (TaskFailedError, (self.task,))

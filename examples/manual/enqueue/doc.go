@@ -1,0 +1,2 @@
+// Package enqueue tests the manual's examples of enqueueing tasks and following them.
+package enqueue
