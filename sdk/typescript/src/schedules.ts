@@ -128,7 +128,7 @@ export interface ScheduleInfo {
 
 /** Whether a schedule's runs succeed. Durations are in milliseconds. */
 export interface ScheduleHealth {
-  /** Such as `ok`, `new`, `failing`, `overdue` or `no_worker`; see docs/guides/schedules.md. */
+  /** Such as `ok`, `new`, `failing`, `overdue` or `no_worker`; see docs/reference/schedules.md. */
   verdict: string;
   /** One sentence that explains the verdict. */
   reason?: string;

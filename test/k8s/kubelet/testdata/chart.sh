@@ -29,7 +29,7 @@ fails rowlock enqueue shop --token-file shop.token
 # The chart's CronJob can be imported.
 (
   kubectl() { command kubectl -n rowlock "$@"; }
-  doc docs/guides/schedules.md#import-crontabs-and-cronjobs
+  doc docs/guides/cron.md#import-kubernetes-cronjobs
 )
 grep rowlock-renew schedules.json
 

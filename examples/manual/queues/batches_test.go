@@ -1,0 +1,62 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
+	"github.com/rowlock/rowlock/worker"
+)
+
+// #region batch
+
+type Load struct{ File string }
+type Summarize struct{}
+
+func (Load) Kind() string      { return "load" }
+func (Summarize) Kind() string { return "summarize" }
+
+// #endregion
+
+func loadFiles(ctx context.Context, c *client.Client) (*client.BatchInfo, error) {
+	// #region batch
+	batch, err := c.Batches().Create(ctx, client.NewBatch{OnSuccess: &client.NewTask{Args: Summarize{}}})
+	if err != nil {
+		return nil, err
+	}
+	for _, file := range []string{"a.csv", "b.csv"} {
+		if _, err := c.Enqueue(ctx, Load{File: file}, client.InBatch(batch.ID)); err != nil {
+			return nil, err
+		}
+	}
+	return c.Batches().Close(ctx, batch.ID)
+	// #endregion
+}
+
+func TestCallbackReadsResults(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	batch, err := loadFiles(ctx, c)
+	fixture.Check(t, err)
+	results := make(chan string, 1)
+	w := newWorker(t, c)
+	worker.Handle(w, func(_ context.Context, t *worker.Task[Load]) error { return t.SetResult(100) })
+	worker.Handle(w, func(ctx context.Context, t *worker.Task[Summarize]) error {
+		// #region results
+		var loaded [][]byte
+		query := client.Query{BatchID: t.CallbackOf, States: []client.State{client.Completed}}
+		for task, err := range c.List(ctx, query) {
+			if err != nil {
+				return err
+			}
+			loaded = append(loaded, task.Result)
+		}
+		// #endregion
+		results <- fmt.Sprintf("%s %s", t.CallbackOf, loaded)
+		return nil
+	})
+	fixture.Run(t, w)
+	equal(t, "batch and results", <-results, batch.ID+" [100 100]")
+}

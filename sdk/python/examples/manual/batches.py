@@ -1,0 +1,29 @@
+"""A callback that adds up the results of a batch."""
+
+from rowlock import NewBatch, current_task, default_client, task
+
+
+# region batch
+@task
+def load(file: str) -> int:
+    return 100
+
+
+@task
+def summarize() -> int:
+    # region results
+    tasks = default_client().list(batch_id=current_task().callback_of, states="completed")
+    return sum(t.decode_result() for t in tasks)
+    # endregion
+
+
+if __name__ == "__main__":
+    batches = default_client().batches
+    batch = batches.create(NewBatch("nightly", on_success=summarize.new()))
+    for file in ("a.csv", "b.csv"):
+        load.options(in_batch=batch.id).enqueue(file)
+    batches.close(batch.id)
+    # endregion
+    callback = batches.wait(batch.id).on_success
+    assert callback is not None
+    assert default_client().result(callback.task_id) == 200

@@ -1,0 +1,17 @@
+"""Concurrency and rate limits across all workers."""
+
+from rowlock import default_client
+
+# region running
+default_client().queues.set("mail", max_running=5)
+# endregion
+# region rate
+default_client().queues.set("mail", rate={"tasks": 30, "per_seconds": 60, "burst": 1})
+# endregion
+# region key
+default_client().queues.set("mail", key_max_running=2, key_rate={"tasks": 10, "per_seconds": 60})
+# endregion
+settings = default_client().queues.get("mail").settings
+assert (settings["max_running"], settings["key_max_running"]) == (5, 2)
+assert settings["rate"] == {"tasks": 30, "per_seconds": 60, "burst": 1}
+assert settings["key_rate"]["tasks"] == 10
