@@ -1,0 +1,1 @@
+../../client/outbox/example_test.go

@@ -1,0 +1,1 @@
+../../../client/outbox/relay/example_test.go
