@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -119,46 +117,6 @@ func TestOutboxStalls(t *testing.T) {
 		if code, _, stderr := rowlock(t, n, append(args, "--dsn", db.DSN())...); code == 0 || !strings.Contains(stderr, "(--db-timeout)") {
 			t.Errorf("%s: exit code %d, %s", args[0], code, stderr)
 		}
-	}
-}
-
-// TestOutboxGuide runs the program from the outbox guide and checks the task that it produces.
-func TestOutboxGuide(t *testing.T) {
-	db := postgres.Start(t)
-	text, err := os.ReadFile("../../docs/guides/outbox.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, program, _ := strings.Cut(string(text), "```go\npackage main")
-	program, _, ok := strings.Cut(program, "```")
-	if !ok {
-		t.Fatal("the guide has no program")
-	}
-	file := filepath.Join(t.TempDir(), "main.go")
-	if err := os.WriteFile(file, []byte("package main"+program), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), "go", "run", file)
-	cmd.Env = append(os.Environ(), "DATABASE_URL="+db.DSN())
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	if order := db.Query("SELECT id, customer FROM orders"); order != "1|ada@example.com" {
-		t.Errorf("the orders are %q", order)
-	}
-	n := serve(t, t.TempDir(), nil)
-	if out := must(t, n, "outbox", "--dsn", db.DSN(), "--once", "-o", "json"); !strings.Contains(out, `"enqueued": 1`) {
-		t.Errorf("got output %s", out)
-	}
-	tasks, _, err := connect(t, n).Page(limited(t), client.Query{Queue: "mail"})
-	if err != nil || len(tasks) != 1 || tasks[0].Kind != "receipt" || tasks[0].MaxAttempts != 5 {
-		t.Fatalf("the tasks are %+v, %v", tasks, err)
-	}
-	if string(tasks[0].Payload) != `{"order": 1}` {
-		t.Errorf("the payload is %s", tasks[0].Payload)
-	}
-	if _, schema, _ := strings.Cut(string(text), "```sql\n"); !strings.HasPrefix(schema, strings.NewReplacer(`"`, "", " IF NOT EXISTS", "").Replace(outbox.Default.Schema())) {
-		t.Error("the guide has another table than the program makes")
 	}
 }
 

@@ -2,7 +2,6 @@ package runbook
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -70,10 +69,6 @@ func TestEmbeddedApplicationGrows(t *testing.T) {
 	const s3Method = "minio-go/v7.(*Client)."
 	if strings.Contains(read(t, app), s3Method) || !strings.Contains(read(t, binary), s3Method) {
 		t.Error("want the S3 client in the rowlock command, but not in the application")
-	}
-	excerpt := regexp.MustCompile("(?s)```go\n(.*?)```").FindStringSubmatch(read(t, "../../docs/guides/embedding.md"))[1]
-	if !strings.Contains(strings.ReplaceAll(read(t, "../../examples/go/embedded/main.go"), "\n\t", "\n"), excerpt) {
-		t.Errorf("the example lacks the guide's code:\n%s", excerpt)
 	}
 	credentials, move := guideBlocks(t, "servers", "Form a cluster", 3)[0], guideBlocks(t, "embedding", "Move to a cluster", 2)
 	connect, restore := guideBlocks(t, "embedding", "Connect from another process", 1)[0], guideBlocks(t, "embedding", "Restore a backup", 2)

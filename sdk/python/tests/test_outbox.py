@@ -21,8 +21,12 @@ from tests.postgres import Postgres
 from tests.server import BINARY, ROOT, Server
 
 
+# region insert
 @task(queue="mail")
 def receipt(order: int, details: dict | None = None) -> None: ...
+
+
+# endregion
 
 
 def example_task(name, valid, kind="", payload_bytes=0, labels_count=0, require_count=0, parents_count=0, **options):
@@ -116,6 +120,17 @@ class Outbox(unittest.TestCase):
 
     def url(self):
         return f"postgresql+psycopg://app@/postgres?host={self.database.dir}"
+
+    def test_example_in_the_guide(self):
+        self.connection.execute("CREATE TABLE orders (id bigint)")
+        self.addCleanup(self.connection.execute, "DROP TABLE orders")
+        database_url = self.database.dsn
+        # region insert
+        with psycopg.connect(database_url) as db, db.transaction():
+            db.execute("INSERT INTO orders (id) VALUES (4711)")
+            outbox.enqueue(db, receipt.new(4711))
+        # endregion
+        self.assertEqual(self.orders(), [4711])
 
     def test_sqlalchemy(self):
         table = "a :name, 100%"

@@ -53,6 +53,25 @@ it("enqueues the tasks of committed transactions, with their values and options"
   assert.deepEqual(new Set(received), new Set([payload, undefined, "without parameters"]));
 });
 
+it("enqueues the task of the guide's example", { timeout: 120_000 }, async (t) => {
+  const host = startPostgres(t);
+  const db = new pg.Client({ host, user: "app", database: "postgres" }).on("error", () => {});
+  await db.connect();
+  await db.query(`CREATE TABLE orders (id bigint); ${new Outbox().schema}`);
+
+  // #region insert
+  const sendReceipt = task<{ order: number }>("receipt", { queue: "mail" });
+
+  await db.query("BEGIN"); // db is a node-postgres client
+  await db.query("INSERT INTO orders (id) VALUES (4711)");
+  await new Outbox().enqueue(db, sendReceipt.of({ order: 4711 }));
+  await db.query("COMMIT");
+  // #endregion
+
+  await db.end();
+  assert.deepEqual(await server.deliverOutbox(`host=${host} user=app dbname=postgres`), { enqueued: 1, rejected: 0 });
+});
+
 /** Returns the task of an element of sdk/conformance/new-tasks.json. */
 // biome-ignore lint/suspicious/noExplicitAny: the table has invalid options on purpose
 function exampleTask({ name, valid, kind = "", payload_bytes = 0, ...given }: any): NewTask {
