@@ -1,0 +1,46 @@
+package handlers
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
+	"github.com/rowlock/rowlock/worker"
+)
+
+func TestPermanentFailureCanBeListedAndRetried(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	receipt, err := c.Enqueue(ctx, Charge{}, client.Queue("mail"))
+	fixture.Check(t, err)
+	w, err := worker.New(c, worker.Config{Queues: map[string]int{"mail": 1}, MaxTasks: 1})
+	fixture.Check(t, err)
+	worker.Handle(w, charge)
+	fixture.Check(t, w.Run(ctx))
+	waitFor(t, c, receipt.ID, client.DeadLetter)
+	fixture.Check(t, retryDeadLetters(ctx, c))
+	task, err := c.Get(ctx, receipt.ID)
+	fixture.Check(t, err)
+	if task.State != client.Pending || task.Attempt != 0 || len(task.Errors) != 1 {
+		t.Errorf("got %+v, want a pending task with no attempts and one error", task)
+	}
+}
+
+func retryDeadLetters(ctx context.Context, c *client.Client) error {
+	// #region retry
+	query := client.Query{Queue: "mail", States: []client.State{client.DeadLetter}}
+	for task, err := range c.List(ctx, query) {
+		if err != nil {
+			return err
+		}
+		fmt.Println(task.ID, task.Reason, task.Errors)
+		_, err = c.Retry(ctx, task.ID)
+		if err != nil {
+			return err
+		}
+	}
+	// #endregion
+	return nil
+}

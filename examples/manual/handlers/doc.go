@@ -1,0 +1,2 @@
+// Package handlers tests the manual's examples of workers, retries, timeouts, cancellation, middleware and tests.
+package handlers

@@ -1,0 +1,21 @@
+"""Examples of docs/guides/dead-letters.md."""
+
+# No worker command: the retried task must stay pending.
+from rowlock import Permanent, Worker, default_client, task
+
+
+@task(queue="mail")
+def send_email() -> None:
+    raise Permanent("no such mailbox")
+
+
+receipt = send_email.enqueue()
+Worker([send_email], max_tasks=1).run()
+assert receipt.state() == "dead_letter"
+# region retry
+client = default_client()
+for dead in client.list(queue="mail", states="dead_letter"):
+    print(dead.id, dead.reason, dead.errors)
+    client.retry(dead.id)
+# endregion
+assert receipt.state() == "pending"
