@@ -70,21 +70,21 @@ func TestDocumentedChangesRepeatNoRecordedStep(t *testing.T) {
 	})
 }
 
-func TestGuideShowsTheDeployedCode(t *testing.T) {
+func TestGuideShowsTheDeployedScript(t *testing.T) {
 	read := func(path string) string {
 		text, err := os.ReadFile(path)
 		check(t, err)
 		return string(text)
 	}
 	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
-	sources := map[string]string{"go": "order_test.go", "bash": "testdata/order.sh"}
-	examples := regexp.MustCompile("(?s)```(go|bash)\n(.*?)```").FindAllStringSubmatch(read("../../docs/guides/changing-steps.md"), -1)
-	if len(examples) != 5 {
-		t.Fatalf("got %d examples, want 5", len(examples))
+	const source = "testdata/order.sh"
+	examples := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(read("../../docs/guides/changing-steps.md"), -1)
+	if len(examples) != 2 {
+		t.Fatalf("got %d examples, want 2", len(examples))
 	}
 	for _, example := range examples {
-		if source := sources[example[1]]; !strings.Contains(words(read(source)), words(example[2])) {
-			t.Errorf("%s lacks this example of the guide:\n%s", source, example[2])
+		if !strings.Contains(words(read(source)), words(example[1])) {
+			t.Errorf("%s lacks this example of the guide:\n%s", source, example[1])
 		}
 	}
 }

@@ -90,10 +90,12 @@ func (o *order) screen(ctx context.Context) error {
 		return nil
 	}
 	checkFraud := o.action("fraud-check", "")
+	// #region add
 	patched, err := steps.Patched(ctx, "fraud-check")
 	if err == nil && patched {
 		err = steps.Exec(ctx, "fraud-check", checkFraud)
 	}
+	// #endregion
 	return err
 }
 
@@ -122,6 +124,7 @@ func (o *order) pay(ctx context.Context) (string, error) {
 
 func (o *order) payRenamed(ctx context.Context) (string, error) {
 	charge, payment := o.charge("charge"), o.charge("payment")
+	// #region rename
 	patched, err := steps.Patched(ctx, "payment")
 	if err != nil {
 		return "", err
@@ -130,6 +133,7 @@ func (o *order) payRenamed(ctx context.Context) (string, error) {
 		return steps.Run(ctx, "payment", payment, steps.KeyName("charge"))
 	}
 	return steps.Run(ctx, "charge", charge)
+	// #endregion
 }
 
 func (o *order) payRetyped(ctx context.Context) (receipt, error) {

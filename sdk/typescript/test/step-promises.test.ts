@@ -1,28 +1,17 @@
 // What becomes of a handler's promises: late awaits, shared limiters and lost races. It also runs the guide's examples of them.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { describe, it } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Duration, Permanent, Suspended, steps, TaskCancelled, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
-import { transformSync } from "esbuild";
 import { until } from "./programs.js";
+import { example } from "./step-guides.js";
 import { limiter } from "./step-rules-handler.js";
 
 // The test runner fails a test that causes an unhandled rejection.
 const turns = async (): Promise<void> => {
   for (let i = 0; i < 20; i++) await nextTurn();
 };
-
-/** Returns the example of the guide that follows a text, as a handler that returns an expression. */
-function example(after: string, given: Record<string, unknown>, result = "undefined"): () => Promise<unknown> {
-  const guide = readFileSync(new URL("../../../../docs/guides/steps.md", import.meta.url), "utf8");
-  assert.ok(guide.includes(after), after);
-  const code = /```ts\n(.*?)```/s.exec(guide.slice(guide.indexOf(after)))?.[1];
-  const source = transformSync(`async () => { ${code} return ${result} }`, { loader: "ts", treeShaking: false }).code;
-  const names = { steps, TaskCancelled, ...given };
-  return new Function(...Object.keys(names), `return ${source}`)(...Object.values(names));
-}
 
 /** Returns a limiter that, like p-limit, resolves the promise of a call with the promise of its function. */
 function resolvingLimiter(slots: number): <T>(call: () => Promise<T>) => Promise<T> {
@@ -163,11 +152,14 @@ describe("the guide", { timeout: 60_000 }, () => {
     const bought: unknown[] = [];
     const quote = (carrier: string, signal: AbortSignal) =>
       signals.push(signal) && carrier === "ups" ? 7 : new Promise(() => {});
-    const buy = (carrier: string, price: number) => assert.ok(bought.push(`${carrier} ${price}`) > 1);
-    const { run } = await begin(example("## Races", { quote, buy }));
+    const choose = example("steps-races", "choose", { quote });
+    const { run } = await begin(async () => {
+      const carrier = await choose();
+      await steps.run("buy", () => assert.ok(bought.push(carrier) > 1));
+    });
     assert.deepEqual(
       [(await run(true)).state, bought, signals.length, signals[0]?.aborted],
-      ["completed", ["ups 7", "ups 7"], 2, true],
+      ["completed", ["ups", "ups"], 2, true],
     );
   });
 
@@ -177,7 +169,21 @@ describe("the guide", { timeout: 60_000 }, () => {
     const mail = async (user: string): Promise<void> => {
       if (mailed.push(user) === 2) await job.client.cancel(job.id, { grace: "1h" });
     };
-    const job = await begin(example("A cancellation is delivered once", { users, mail, limit: limiter(1) }));
+    const job = await begin(async () => {
+      const limit = limiter(1);
+      let cancelled: TaskCancelled | undefined;
+      const send = async (user: string) => {
+        if (cancelled) throw cancelled;
+        try {
+          await steps.run(`mail/${user}`, () => mail(user));
+        } catch (e) {
+          if (e instanceof TaskCancelled) cancelled = e;
+          throw e;
+        }
+      };
+      await Promise.allSettled(users.map((user) => limit(() => send(user))));
+      if (cancelled) throw cancelled;
+    });
     assert.deepEqual([(await job.run()).state, mailed], ["cancelled", ["ada", "bob"]]);
   });
 
@@ -185,7 +191,10 @@ describe("the guide", { timeout: 60_000 }, () => {
     const users = ["ada", "bob", "eve"];
     const tried: string[] = [];
     const mail = async (user: string) => assert.ok(tried.push(user) > users.length);
-    const { run, warnings } = await begin(example("## Limiters", { users, mail, limit: resolvingLimiter(1) }), "6s");
+    const { run, warnings } = await begin(
+      example("steps-limiters", "newsletter", { mail, pLimit: () => resolvingLimiter(1) }, users),
+      "6s",
+    );
     assert.deepEqual([(await run()).reason, tried], ["sleeping", users]);
     assert.doesNotMatch(warnings.join(), /a suspension was delayed/);
     assert.equal((await run(true)).state, "completed");
@@ -200,22 +209,31 @@ describe("the guide", { timeout: 60_000 }, () => {
       await job.client.cancel(job.id, { grace: "1h" });
       await until(() => signal.aborted);
     };
-    const job = await begin(example("## Limiters", { users: ["ada", "bob"], mail, limit: resolvingLimiter(1) }));
+    const job = await begin(
+      example("steps-limiters", "newsletter", { mail, pLimit: () => resolvingLimiter(1) }, ["ada", "bob"]),
+    );
     assert.deepEqual([(await job.run()).state, mailed], ["cancelled", ["ada"]]);
   });
 
   it("counts each message once only if the checkpoint forgets it", async () => {
-    const carts = {
-      "a checkpoint holds its latest value": "tea,tea,milk,tea,milk,checkout",
-      "delete the recorded message": "tea,milk,checkout",
+    const withoutForget = async () => {
+      const cart = await steps.checkpoint<string[]>("cart", []);
+      for (let i = 0; !cart.value.includes("checkout"); i++) {
+        const item = await steps.receive<string>(`item/${i}`, "items");
+        await cart.save([...cart.value, item]);
+      }
     };
-    for (const [after, cart] of Object.entries(carts)) {
-      const { client, id, run } = await begin(example(after, {}, "cart.value.join()"));
+    const carts = {
+      "tea,tea,milk,tea,milk,checkout": withoutForget,
+      "tea,milk,checkout": example("steps-signals", "shop", {}),
+    };
+    for (const [cart, handler] of Object.entries(carts)) {
+      const { client, id, run } = await begin(handler);
       for (const item of ["tea", "milk", "checkout"]) {
         await client.send(id, "items", item);
         await run();
       }
-      assert.equal((await client.get(id)).result, cart);
+      assert.equal(String((await client.steps(id)).find(({ name }) => name === "cart")?.value), cart);
     }
   });
 });

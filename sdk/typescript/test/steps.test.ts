@@ -1,7 +1,6 @@
 // The parts of durable steps that step-modes.test.ts does not cover: requests, faults, hooks, the client and runTask.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { describe, it, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import {
@@ -12,7 +11,6 @@ import {
   RowlockError,
   SignalTimeout,
   Snooze,
-  StepFailed,
   Stopped,
   Suspended,
   steps,
@@ -21,11 +19,11 @@ import {
   type WorkerConfig,
 } from "@rowlock/sdk";
 import { runTask, TestClient } from "@rowlock/sdk/testing";
-import { transformSync } from "esbuild";
 import fc from "fast-check";
 import { until } from "./programs.js";
 import { throughProxy } from "./proxy.js";
 import { serverForFile } from "./server.js";
+import { example } from "./step-guides.js";
 
 const { server, client } = await serverForFile();
 
@@ -447,15 +445,10 @@ describe("steps in tests", () => {
   });
 
   it("compensate as in the guide, and ship again only after a retry from that step", async () => {
-    const guide = readFileSync(new URL("../../../../docs/guides/steps.md", import.meta.url), "utf8");
-    const code = /### Retries and compensation.*?```ts\n(.*?)```/s.exec(guide)?.[1] ?? assert.fail("no example");
     const calls: string[] = [];
     const ship = () => assert.ok(calls.push("ship") > 6, "no carrier");
     const refund = () => calls.push("refund");
-    const given = { steps, StepFailed, NoSuchAddress: RangeError, order: 7, charge: () => {}, ship, refund };
-    const source = transformSync(`async () => { ${code} }`, { loader: "ts", treeShaking: false }).code;
-    const example = new Function(...Object.keys(given), `return ${source}`)(...Object.values(given));
-    const order = task("order", example as () => Promise<void>);
+    const order = task("order", example("steps-cancel", "purchase", { charge: () => {}, ship, refund }, 7));
     const client = new TestClient();
     const { id } = await client.enqueue(order);
     const run = async () => {

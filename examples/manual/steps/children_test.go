@@ -1,0 +1,42 @@
+package steps_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
+	"github.com/rowlock/rowlock/worker/workertest"
+)
+
+// #region spawn
+type Resize struct{ Width int }
+
+func (Resize) Kind() string { return "resize" }
+
+func thumbnails(ctx context.Context, t *worker.Task[Order]) error {
+	children, err := steps.SpawnAll[string](ctx, []steps.Child{
+		{Name: "resize/100", Args: Resize{100}},
+		{Name: "resize/800", Args: Resize{800}},
+	})
+	if err != nil {
+		return err
+	}
+	files, err := steps.All(ctx, children...)
+	if err != nil {
+		return err
+	}
+	return t.SetResult(files)
+}
+
+// #endregion
+
+func TestParentCollectsResults(t *testing.T) {
+	t.Parallel()
+	resize := func(_ context.Context, t *worker.Task[Resize]) error {
+		return t.SetResult(fmt.Sprintf("%d.png", t.Args.Width))
+	}
+	r := workertest.Run(t, thumbnails, Order{}, workertest.Child(resize))
+	equal(t, "result", string(r.Result), `["100.png","800.png"]`)
+}

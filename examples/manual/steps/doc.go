@@ -1,0 +1,2 @@
+// Package steps tests the examples of the guides to durable steps.
+package steps

@@ -1,0 +1,40 @@
+package steps_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/rowlock/rowlock/worker"
+	"github.com/rowlock/rowlock/worker/steps"
+	"github.com/rowlock/rowlock/worker/workertest"
+)
+
+var users = []string{"ada", "bob", "eve", "joe", "kim", "lee"}
+
+// #region limit
+func newsletter(ctx context.Context, _ *worker.Task[Order]) error {
+	slots := make(chan struct{}, 5)
+	var branches []func(context.Context) error
+	for _, user := range users {
+		branches = append(branches, func(ctx context.Context) error {
+			return steps.Exec(ctx, "mail/"+user, func(ctx context.Context) error {
+				slots <- struct{}{}
+				defer func() { <-slots }()
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				return mail(ctx, user)
+			})
+		})
+	}
+	return steps.Parallel(ctx, branches...)
+}
+
+// #endregion
+
+func TestMoreStepsThanSlotsComplete(t *testing.T) {
+	t.Parallel()
+	r := workertest.Run(t, newsletter, Order{})
+	equal(t, "outcome", r.Kind, worker.Completed)
+	equal(t, "steps", len(r.Steps), len(users))
+}

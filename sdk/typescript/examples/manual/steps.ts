@@ -1,0 +1,25 @@
+// The examples of docs/guides/steps.md.
+import assert from "node:assert/strict";
+import { Client, steps, task } from "@rowlock/sdk";
+
+const quote = (order: number) => order * 6;
+const pay = (amount: number, key: string) => `${amount} ${key}`;
+
+// #region run
+const checkout = task("checkout", async (order: number) => {
+  const amount = await steps.run("quote", () => quote(order));
+  return steps.run("pay", (idempotencyKey) => pay(amount, idempotencyKey));
+});
+// #endregion
+
+const fixedName = task("fixed-name", async () => {
+  for (const order of [1, 2]) await steps.run("quote", () => quote(order));
+});
+
+const rowlock = new Client();
+const working = rowlock.work([checkout, fixedName]);
+const receipt = await rowlock.enqueue(checkout, 7);
+assert.equal(await rowlock.result(receipt), `42 ${receipt.id}/pay`);
+assert.equal((await rowlock.wait(await rowlock.enqueue(fixedName))).state, "dead_letter");
+rowlock.close();
+await working;
