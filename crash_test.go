@@ -10,6 +10,7 @@ import (
 
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -52,7 +53,7 @@ func TestCrashingTaskIsQuarantined(t *testing.T) {
 	}
 	s = must(rowlock.Open(t.Context(), rowlock.Config{Dir: dir}))
 	defer s.Close()
-	eventually(t, "the lease has ended", func() bool { return must(s.Client().Get(t.Context(), id)).State != client.Running })
+	eventually.True(t, "the lease has ended", func() bool { return must(s.Client().Get(t.Context(), id)).State != client.Running })
 	if task := must(s.Client().Get(t.Context(), id)); task.State != client.DeadLetter || task.Reason != "poison" || task.WorkerDeaths != 2 {
 		t.Errorf("got %+v, want a dead letter after two worker deaths", task)
 	}
@@ -72,7 +73,7 @@ func TestCloseWithARunningTaskCountsNoDeath(t *testing.T) {
 	check(t, s.Close())
 	again := must(rowlock.Open(t.Context(), rowlock.Config{Dir: dir}))
 	defer again.Close()
-	eventually(t, "the lease has ended", func() bool { return must(again.Client().Get(t.Context(), id)).State != client.Running })
+	eventually.True(t, "the lease has ended", func() bool { return must(again.Client().Get(t.Context(), id)).State != client.Running })
 	if task := must(again.Client().Get(t.Context(), id)); task.State != client.Pending || task.WorkerDeaths != 0 {
 		t.Errorf("got %+v, want a pending task without a worker death", task)
 	}

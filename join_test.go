@@ -20,6 +20,7 @@ import (
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 	"github.com/rowlock/rowlock/worker"
 )
@@ -107,7 +108,7 @@ func TestJoinedServerKeepsWorkingThroughTakeovers(t *testing.T) {
 		for _, other := range others {
 			check(t, other.Close())
 			before := sent.Load()
-			eventually(t, "more tasks are accepted", func() bool { return sent.Load() > before+4 })
+			eventually.True(t, "more tasks are accepted", func() bool { return sent.Load() > before+4 })
 		}
 		stop()
 		callers.Wait()
@@ -209,7 +210,7 @@ func TestCrashingTaskIsQuarantinedInAnyProcess(t *testing.T) {
 			if role == "a later host" {
 				check(t, first.Close())
 			}
-			eventually(t, "a process hosts the server", func() bool { return store.InUse(config.Dir) })
+			eventually.True(t, "a process hosts the server", func() bool { return store.InUse(config.Dir) })
 			s := open(t, config)
 			complete := holdTask(t, s)
 			id := must(s.Client().Enqueue(t.Context(), bomb{}, client.MaxWorkerDeaths(1))).ID

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -24,7 +25,7 @@ func TestRootCreatesFilesForTheDirectorysOwner(t *testing.T) {
 	s := open(t, rowlock.Config{Dir: dir, BackupDir: dir + "/backups", Logger: slog.New(slog.DiscardHandler)})
 	work(t, s, func(context.Context, *worker.Task[nap]) error { return nil })
 	must(s.Client().Wait(t.Context(), must(s.Client().Enqueue(t.Context(), nap{})).ID))
-	eventually(t, "a backup has begun", func() bool { return len(must(filepath.Glob(dir+"/backups/*/*"))) > 0 })
+	eventually.True(t, "a backup has begun", func() bool { return len(must(filepath.Glob(dir+"/backups/*/*"))) > 0 })
 	for _, name := range []string{"rowlock.sock", "rowlock.dash"} {
 		if got := must(os.Lstat(filepath.Join(dir, name))).Sys().(*syscall.Stat_t).Uid; got != uid {
 			t.Errorf("%s belongs to the user %d, want %d", name, got, uid)

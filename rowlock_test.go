@@ -35,6 +35,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
@@ -62,16 +63,6 @@ func wantError(t *testing.T, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
 		t.Errorf("got error %v, want %q", err, text)
-	}
-}
-
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !condition(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			stacks := make([]byte, 1<<16)
-			t.Fatalf("timed out waiting until %s\n%s", what, stacks[:runtime.Stack(stacks, true)])
-		}
 	}
 }
 
@@ -143,7 +134,7 @@ func TestSchedulesStepsAndBackupsLeaveTheProcessUnchanged(t *testing.T) {
 		return t.SetResult("awake")
 	})
 	check(t, w.Run(working))
-	eventually(t, "a backup is verified", func() bool {
+	eventually.True(t, "a backup is verified", func() bool {
 		return slices.ContainsFunc(must(backup.List(ctx, must(bucket.Open(ctx, config.BackupDir)), "", archive.Keys{})), func(e backup.Entry) bool { return !e.Verified.IsZero() })
 	})
 	must(c.Enqueue(ctx, nap{})) // the host's heap exceeds MemoryLimit
@@ -162,7 +153,7 @@ func TestSchedulesStepsAndBackupsLeaveTheProcessUnchanged(t *testing.T) {
 		t.Errorf("got the result %q after a restart, want awake", got)
 	}
 	check(t, r.Close())
-	eventually(t, "all goroutines have ended", func() bool { return runtime.NumGoroutine() <= goroutines })
+	eventually.True(t, "all goroutines have ended", func() bool { return runtime.NumGoroutine() <= goroutines })
 }
 
 // TestOnlyLibrariesAddGlobalRoutes lists the routes that the package comment names. Prometheus imports expvar, and gRPC x/net/trace.
@@ -382,7 +373,7 @@ func TestDashboardUnderAPrefix(t *testing.T) {
 			live = follow() // as the page does when a stream has reached its age limit
 		}
 		check(t, r.Close())
-		eventually(t, "the stream has ended", func() bool { return !live.Scan() })
+		eventually.True(t, "the stream has ended", func() bool { return !live.Scan() })
 		send(503, "GET", "/v1/queues", "")
 	}
 }

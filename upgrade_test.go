@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -50,7 +51,7 @@ func TestUpgradeAndRollbackWithTheReleasedProgram(t *testing.T) {
 		return p
 	}
 	signUp := func(email string) {
-		eventually(t, "the released program accepts a signup", func() bool {
+		eventually.True(t, "the released program accepts a signup", func() bool {
 			response, err := http.PostForm("http://"+port.Addrs[0]+"/signup", url.Values{"email": {email}})
 			return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 		})

@@ -14,6 +14,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/keyring"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // keys writes a key file with n new keys, and returns its path and the keys.
@@ -102,7 +103,7 @@ func TestCodecEncryptsEveryPayload(t *testing.T) {
 	if batch, err = c.Batches().Wait(ctx, batch.ID); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the batch enqueues its callback", func() bool {
+	eventually.True(t, "the batch enqueues its callback", func() bool {
 		if batch, err = c.Batches().Get(ctx, batch.ID); err != nil {
 			t.Fatal(err)
 		}

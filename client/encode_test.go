@@ -14,6 +14,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 const odd = "caf\xe9"
@@ -140,7 +141,7 @@ func TestBuffersAreCopied(t *testing.T) {
 		_, err := c.Enqueue(ctx, args)
 		result <- err
 	}()
-	eventually(t, "the request has left", func() bool { return len(lost) == 1 })
+	eventually.True(t, "the request has left", func() bool { return len(lost) == 1 })
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the context's error", err)

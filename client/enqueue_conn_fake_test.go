@@ -17,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // connFault handles a request on an enqueue connection, and reports whether the connection stays open.
@@ -143,7 +144,7 @@ func (f *connFake) connectTo(t *testing.T, config client.Config) *client.Client 
 func (f *connFake) warm(t *testing.T, c *client.Client) {
 	t.Helper()
 	before := f.carried.Load()
-	eventually(t, "an enqueue connection is used", func() bool {
+	eventually.True(t, "an enqueue connection is used", func() bool {
 		_, _ = c.Enqueue(t.Context(), client.Raw("warm", nil))
 		return f.carried.Load() > before
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/enqueuewire"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // enqueueWays send one task of the kind "k", with each of the two methods.
@@ -66,7 +67,7 @@ func TestEnqueueConnFaults(t *testing.T) {
 					return c.fault(conn, req)
 				})))
 				err := enqueue(t.Context(), producer)
-				eventually(t, "the server handles the request", func() bool { return f.fault.Load() == nil && f.count("k") >= c.tasks })
+				eventually.True(t, "the server handles the request", func() bool { return f.fault.Load() == nil && f.count("k") >= c.tasks })
 				for _, want := range c.want {
 					if !errors.Is(err, want) {
 						t.Errorf("got %v, want %v", err, want)
@@ -75,7 +76,7 @@ func TestEnqueueConnFaults(t *testing.T) {
 				if (err == nil) != (c.want == nil) || f.count("k") != c.tasks {
 					t.Errorf("error %v, %d tasks, want %d", err, f.count("k"), c.tasks)
 				}
-				eventually(t, "the next request ends within AttemptTimeout", func() bool {
+				eventually.True(t, "the next request ends within AttemptTimeout", func() bool {
 					began := time.Now()
 					_, err = producer.Enqueue(t.Context(), client.Raw("next", nil))
 					return err == nil || c.config.AttemptTimeout == 0 || time.Since(began) < c.config.AttemptTimeout
@@ -111,7 +112,7 @@ func TestEnqueueConnInterrupted(t *testing.T) {
 					t.Errorf("got %v, want %v with an unknown outcome", err, want)
 				}
 				c.Close()
-				eventually(t, "the connection is closed", func() bool { return f.open.Load() == 0 })
+				eventually.True(t, "the connection is closed", func() bool { return f.open.Load() == 0 })
 			})
 		}
 	}
@@ -170,7 +171,7 @@ func TestCallersQueueBehindABusyConnection(t *testing.T) {
 	if _, err := c.Enqueue(t.Context(), client.Raw("k", nil)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the other tasks are sent", func() bool { return f.count("other") == 8 })
+	eventually.True(t, "the other tasks are sent", func() bool { return f.count("other") == 8 })
 	others.Wait()
 }
 
@@ -201,7 +202,7 @@ func TestEnqueueConnIsDroppedWithItsServer(t *testing.T) {
 	c := f.connectTo(t, client.Config{RetryFor: -1})
 	f.warm(t, c)
 	f.grpc.Stop()
-	eventually(t, "a request fails without having been sent", func() bool {
+	eventually.True(t, "a request fails without having been sent", func() bool {
 		_, err := c.Enqueue(t.Context(), client.Raw("k", nil))
 		return errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrUnknownOutcome)
 	})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 func raw(kind string) client.Args { return client.Raw(kind, []byte("{}")) }
@@ -72,7 +73,7 @@ func TestEnqueueCoalesces(t *testing.T) {
 	for i := range callers {
 		calls.Go(func() { enqueue(fmt.Sprint("k", i)) })
 	}
-	eventually(t, "the calls wait in a batch", func() bool { return client.Waiting(c) == callers })
+	eventually.True(t, "the calls wait in a batch", func() bool { return client.Waiting(c) == callers })
 	close(release)
 	calls.Wait()
 	if n := len(f.requests()); n != 2 {
@@ -325,7 +326,7 @@ func TestCancelWithdrawsUnsentTask(t *testing.T) {
 	receive(t, arrived)
 	cancelWaiting, waiting := enqueue("waiting")
 	_, other := enqueue("other")
-	eventually(t, "two calls wait", func() bool { return client.Waiting(c) == 2 })
+	eventually.True(t, "two calls wait", func() bool { return client.Waiting(c) == 2 })
 	cancelSent()
 	cancelWaiting()
 	if err := receive(t, sent); !errors.Is(err, client.ErrUnknownOutcome) || !errors.Is(err, context.Canceled) {

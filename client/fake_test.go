@@ -161,15 +161,3 @@ func receive[T any](t *testing.T, c <-chan T) (v T) {
 	}
 	return v
 }
-
-// eventually waits for a condition. It fails the test after a minute.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !condition() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for: %s", what)
-		}
-		<-time.After(time.Millisecond)
-	}
-}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // logBuffer collects log output for a test to read.
@@ -39,9 +40,9 @@ func TestUnreachableClusterIsLoggedOnce(t *testing.T) {
 	var calls sync.WaitGroup
 	calls.Go(func() { _, _ = c.Get(ctx, "0000000000001") })
 	calls.Go(func() { _, _ = c.Enqueue(t.Context(), client.Raw("k", nil)) })
-	eventually(t, "the warning is logged", func() bool { return log.count("no Rowlock server is reachable") == 1 && log.count(addr) > 0 })
+	eventually.True(t, "the warning is logged", func() bool { return log.count("no Rowlock server is reachable") == 1 && log.count(addr) > 0 })
 	server := startFakeAt(t, addr)
-	eventually(t, "the task arrives", func() bool { return server.count("k") == 1 })
+	eventually.True(t, "the task arrives", func() bool { return server.count("k") == 1 })
 	cancel()
 	calls.Wait()
 	if n := log.count("no Rowlock server is reachable"); n != 1 {

@@ -15,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/logarchive"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // copyDataDir copies a stopped member's data directory, as a disk snapshot would.
@@ -30,7 +31,7 @@ func copyDataDir(t *testing.T, dir string) string {
 // awaitArchived waits until a member has archived all applied entries.
 func awaitArchived(t *testing.T, m *member) (index, hash uint64) {
 	t.Helper()
-	eventually(t, "all entries are archived", func() bool {
+	eventually.True(t, "all entries are archived", func() bool {
 		index, hash = stateOf(m.Node)
 		a, _ := m.Archive()
 		return a.Active && a.Problem == "" && a.Index >= index
@@ -42,7 +43,7 @@ func awaitArchived(t *testing.T, m *member) (index, hash uint64) {
 func closeArchiving(t *testing.T, m *member) {
 	t.Helper()
 	m.close(t)
-	eventually(t, "no archive request is pending", func() bool { return len(m.leadership.archiver.calls.busy) == 0 })
+	eventually.True(t, "no archive request is pending", func() bool { return len(m.leadership.archiver.calls.busy) == 0 })
 }
 
 func refusesHistory(m *member) func() bool {
@@ -86,11 +87,11 @@ func TestArchiveRejectsDivergedCopy(t *testing.T) {
 
 		m = startReady(t, copied)
 		before := s.objects(t, "") // the copy has not reached the original's last index yet
-		eventually(t, "the copy passes its original's end", func() bool {
+		eventually.True(t, "the copy passes its original's end", func() bool {
 			propose(t, m.Node, enqueue("new", 1))
 			return m.Applied() > index+5
 		})
-		eventually(t, "the archive is rejected", refusesHistory(m))
+		eventually.True(t, "the archive is rejected", refusesHistory(m))
 		if err := m.SameHistory(t.Context(), s, archive.Keys{}); !errors.Is(err, ErrOtherHistory) {
 			t.Errorf("scheduled backups: got %v, want ErrOtherHistory", err)
 		}
@@ -153,7 +154,7 @@ func TestConcurrentCopyWithdrawsItsArchives(t *testing.T) {
 		copied.DataDir = copyDataDir(t, c.DataDir)
 		copied.Network, copied.RaftAddr = newHost(t)
 		refused, other := startReady(t, c), startReady(t, copied)
-		eventually(t, "one cluster detects the other history", func() bool {
+		eventually.True(t, "one cluster detects the other history", func() bool {
 			propose(t, refused.Node, enqueue("old", 1))
 			propose(t, other.Node, enqueue("new", 1))
 			if refusesHistory(other)() {
@@ -164,7 +165,7 @@ func TestConcurrentCopyWithdrawsItsArchives(t *testing.T) {
 		closeArchiving(t, refused)
 		propose(t, other.Node, enqueue("q", 1))
 		index, hash := stateOf(other.Node)
-		eventually(t, "the archive is the other's", func() bool { // the other cluster may have withdrawn its own archives too
+		eventually.True(t, "the archive is the other's", func() bool { // the other cluster may have withdrawn its own archives too
 			r, err := s.replay(t, logarchive.Target{Index: index})
 			return err == nil && r.Hash == hash
 		})
@@ -242,7 +243,7 @@ func TestRefusedCopyArchivesNothingWhenItStops(t *testing.T) {
 		}}
 		m = startReady(t, copied)
 		propose(t, m.Node, enqueue("new", 1))
-		eventually(t, "the archive is rejected", refusesHistory(m))
+		eventually.True(t, "the archive is rejected", refusesHistory(m))
 		running.Store(m)
 		closeArchiving(t, m)
 		withdraw()

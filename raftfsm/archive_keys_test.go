@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestNewRecipientStartsFullBackup checks that a new key restores the latest state, that the chain has no gap, and that a restart with
@@ -37,7 +38,7 @@ func TestNewRecipientStartsFullBackup(t *testing.T) {
 			g.leader().close(t)
 			s.fail(errors.New("down"))
 			restart()
-			eventually(t, "the backup fails", func() bool {
+			eventually.True(t, "the backup fails", func() bool {
 				a, _ := g.leader().Archive()
 				return a.Problem != ""
 			})

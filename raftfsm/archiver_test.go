@@ -19,6 +19,7 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // testBucket is a directory bucket with fault injection.
@@ -78,7 +79,7 @@ func (s *testBucket) configOften(c *Config) {
 func (s *testBucket) archived(g *testCluster) {
 	g.t.Helper()
 	at, _ := stateOf(g.leader().Node)
-	eventually(g.t, "all entries are archived", func() bool {
+	eventually.True(g.t, "all entries are archived", func() bool {
 		a, ok := g.leader().Archive()
 		return ok && a.Active && a.Index >= at
 	})
@@ -130,7 +131,7 @@ func TestArchiveFollowsLog(t *testing.T) {
 			g.mustApply(enqueue("q", 10))
 		}
 		s.archived(g)
-		eventually(t, "all members know the archive's position", func() bool {
+		eventually.True(t, "all members know the archive's position", func() bool {
 			for _, m := range g.running() {
 				if a, ok := m.Archive(); !ok || a.Index < 20 {
 					return false
@@ -147,7 +148,7 @@ func TestArchiveFollowsLog(t *testing.T) {
 		}
 		s.archived(g)
 		small := s.line(t).Segments[0].Name
-		eventually(t, "the first small archive is merged", func() bool {
+		eventually.True(t, "the first small archive is merged", func() bool {
 			g.mustApply(&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Payload: make([]byte, 100<<10)}}})
 			s.archived(g)
 			return s.line(t).Segments[0].Name != small
@@ -172,7 +173,7 @@ func TestArchiveSurvivesDestinationOutage(t *testing.T) {
 		for range 300 {
 			g.mustApply(enqueue("q", 2))
 		}
-		eventually(t, "the status reports the failure", failing)
+		eventually.True(t, "the status reports the failure", failing)
 		s.fail(nil)
 		s.archived(g)
 		hang := make(chan struct{})
@@ -180,7 +181,7 @@ func TestArchiveSurvivesDestinationOutage(t *testing.T) {
 		defer release()
 		s.stall(hang)
 		g.mustApply(enqueue("q", 1))
-		eventually(t, "the status reports the timeout", failing)
+		eventually.True(t, "the status reports the timeout", failing)
 		g.transfer(nil)
 		for range 300 {
 			g.mustApply(enqueue("q", 2))
@@ -206,7 +207,7 @@ func TestArchiveLagOutlivesLeader(t *testing.T) {
 		g := newCluster(t, 3, s.config)
 		g.mustApply(enqueue("q", 1))
 		s.archived(g)
-		eventually(t, "all members know the archive's position", func() bool {
+		eventually.True(t, "all members know the archive's position", func() bool {
 			return !slices.ContainsFunc(g.running(), func(m *member) bool { a, _ := m.Archive(); return a.Index == 0 })
 		})
 		pass(0)
@@ -216,11 +217,11 @@ func TestArchiveLagOutlivesLeader(t *testing.T) {
 		}
 		g.mustApply(enqueue("q", 1))
 		failing := func() bool { a, _ := g.leader().Archive(); return a.Active && a.Problem != "" }
-		eventually(t, "archiving fails", failing)
+		eventually.True(t, "archiving fails", failing)
 		failed := time.Now()
 		pass(time.Second)
 		g.transfer(nil)
-		eventually(t, "archiving fails on the next leader", failing)
+		eventually.True(t, "archiving fails on the next leader", failing)
 		want := time.Since(failed) - time.Second/2
 		if a, _ := g.leader().Archive(); a.Lag < want {
 			t.Errorf("got a lag of %v, want at least %v", a.Lag, want)
@@ -243,7 +244,7 @@ func TestArchiveRestartsAfterGap(t *testing.T) {
 		end, _ := n.Archive()
 		pass(pinLinger) // the full backup pins the log
 		s.fail(errors.New("the bucket is on fire"))
-		eventually(t, "the log is compacted", func() bool {
+		eventually.True(t, "the log is compacted", func() bool {
 			fill(t, n, 50)
 			return firstIndex(t, n) > end.Index+1
 		})
@@ -276,7 +277,7 @@ func TestArchiveRejectsOtherHistory(t *testing.T) {
 		s.archived(g)
 		before := s.line(t)
 		h := newCluster(t, 1, s.config) // same cluster ID, like a copied data directory
-		eventually(t, "the archive is rejected", func() bool {
+		eventually.True(t, "the archive is rejected", func() bool {
 			a, _ := h.leader().Archive()
 			return a.Problem != ""
 		})
@@ -395,7 +396,7 @@ func TestArchiveRestartsAfterFullBackupIsRemoved(t *testing.T) {
 			}
 		}
 		g.mustApply(enqueue("q", 10))
-		eventually(t, "there is a full backup again", func() bool {
+		eventually.True(t, "there is a full backup again", func() bool {
 			lines, err := logarchive.List(t.Context(), s.Bucket, "")
 			return err == nil && len(lines) == 1 && len(lines[0].Fulls) > 0
 		})
@@ -446,7 +447,7 @@ func TestArchiveAcrossRestore(t *testing.T) {
 			s.config(c)
 			c.Archive.Every, c.Archive.NoteEvery = time.Hour, time.Hour // disable periodic archiving
 		})
-		eventually(t, "a full backup", func() bool {
+		eventually.True(t, "a full backup", func() bool {
 			a, _ := g.leader().Archive()
 			return a.Active && a.Index > 0
 		})
@@ -465,7 +466,7 @@ func TestArchiveAcrossRestore(t *testing.T) {
 			t.Errorf("the suspended cluster archives timeline %s", l.Timeline)
 		}
 		g.mustApply(&task.ResumeCluster{})
-		eventually(t, "the new timeline begins", func() bool {
+		eventually.True(t, "the new timeline begins", func() bool {
 			lines, err := logarchive.List(t.Context(), s.Bucket, "")
 			return err == nil && len(lines) == 2 && len(lines[1].Fulls) == 1
 		})
@@ -478,7 +479,7 @@ func TestArchiveAcrossRestore(t *testing.T) {
 func TestStopCompletesArchive(t *testing.T) {
 	simulateArchive(t, func(t *testing.T, s *testBucket) {
 		g := newCluster(t, 3, func(c *Config) { s.config(c); c.Archive.Every = time.Hour })
-		eventually(t, "the first attempt has ended", func() bool { a, _ := g.leader().Archive(); return !a.Success.IsZero() })
+		eventually.True(t, "the first attempt has ended", func() bool { a, _ := g.leader().Archive(); return !a.Success.IsZero() })
 		g.mustApply(enqueue("q", 100))
 		g.converge()
 		g.follower().close(t)
@@ -517,7 +518,7 @@ func TestArchiveSkipsForeignFiles(t *testing.T) {
 		g.restart(g.members[0])
 		g.mustApply(enqueue("q", 1))
 		applied := g.leader().Applied()
-		eventually(t, "the original chain continues", func() bool {
+		eventually.True(t, "the original chain continues", func() bool {
 			l := s.line(t)
 			reach, _ := l.Reach(l.Fulls[0].Index)
 			return reach >= applied && len(l.Fulls) == 3
@@ -568,9 +569,9 @@ func TestArchiveSurvivesKill(t *testing.T) {
 				return a.Active && a.Index >= index
 			}
 		}
-		eventually(t, "there is a full backup", archived(1)) // a process that was killed early has written none
+		eventually.True(t, "there is a full backup", archived(1)) // a process that was killed early has written none
 		index, hash := stateOf(m.Node)
-		eventually(t, "all entries are archived", archived(index))
+		eventually.True(t, "all entries are archived", archived(index))
 		m.close(t)
 		r, err := s.replay(t, logarchive.Target{Index: index})
 		if err != nil || r.Hash != hash {

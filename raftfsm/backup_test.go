@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // loadBackup verifies the checksums of a backup's image and loads its state.
@@ -167,7 +168,7 @@ func TestTriggeredHashCheckIsImmediate(t *testing.T) {
 			if err != nil || verdict != (Checksum{Index: 2, Hash: 102}) {
 				t.Errorf("%d voters: %+v, %v", voters, verdict, err)
 			}
-			eventually(t, "the verdict is published", func() bool { return x.own.last() == 3 })
+			eventually.True(t, "the verdict is published", func() bool { return x.own.last() == 3 })
 			cancel()
 			runs.Wait()
 			if len(x.verdicts) != 2 || x.verdicts[1] != (task.Checksum{Agreed: 2, Hash: 102}) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // drive calls fn b.N times from concurrent callers. It reports the throughput, where each call counts as carries items, and the median and
@@ -167,7 +168,7 @@ func BenchmarkRaw(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer func() { _ = r.Shutdown().Error() }()
-			eventually(b, "leader", func() bool { return r.State() == raft.Leader })
+			eventually.True(b, "leader", func() bool { return r.State() == raft.Leader })
 			drive(b, callers, 1, func() error { return r.Apply(make([]byte, 300), 0).Error() })
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 const month = 30 * 24 * time.Hour
@@ -62,13 +63,13 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 		var clocks wrongClocks
 		g := newCluster(t, 3, clocks.configure)
 		for _, m := range g.running() {
-			eventually(t, "the agreed time", m.clockMonitor.agreement.Known)
+			eventually.True(t, "the agreed time", m.clockMonitor.agreement.Known)
 		}
 		clocks.setAll(month)
 		if lead := g.lead(); lead != month {
 			t.Errorf("the first entry after the jump is %s ahead, want %s", lead, month)
 		}
-		eventually(t, "the time follows the majority", func() bool { return g.lead() == month })
+		eventually.True(t, "the time follows the majority", func() bool { return g.lead() == month })
 		g.mustApply(putSchedule("s", "@every 1s", time.Now().Add(month), task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: 60 * usecond}))
 		delayed := enqueue("delayed", 10_000)
 		for i := range delayed.Tasks {
@@ -77,12 +78,12 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 		last := g.mustApply(delayed).Items[9999].ID
 
 		clocks.setAll(0)
-		eventually(t, "the leader reports the lead", func() bool {
+		eventually.True(t, "the leader reports the lead", func() bool {
 			l, err := g.leader().TimeLead()
 			return err == nil && l.Ahead && strings.Contains(g.leader().Status().Degraded, "the cluster's time is 7")
 		})
 		for _, m := range g.running() { // a next leader with readings from before the correction would advance the time again
-			eventually(t, "each member has the corrected time", func() bool { return time.Until(m.Now()) < time.Hour })
+			eventually.True(t, "each member has the corrected time", func() bool { return time.Until(m.Now()) < time.Hour })
 		}
 		old := g.leader()
 		old.proposer.pause(time.Second) // the next entry has both commands, and no step follows it
@@ -95,7 +96,7 @@ func TestRewindTimeSurvivesLeaderChange(t *testing.T) {
 		}
 		next := g.transfer(nil)
 		old.proposer.resume()
-		eventually(t, "a tick at the real time", func() bool {
+		eventually.True(t, "a tick at the real time", func() bool {
 			ticks := fired(next, "s")
 			return len(ticks) > 0 && ticks[len(ticks)-1].Nominal <= time.Now().UnixMicro()
 		})

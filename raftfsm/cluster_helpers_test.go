@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // testCluster is a cluster whose members run in this process. Their Discoverer requests bypass the network.
@@ -100,7 +101,7 @@ func newCluster(t testing.TB, n int, change func(c *Config)) *testCluster {
 	t.Helper()
 	g := &testCluster{t: t}
 	first := g.add(true, change)
-	eventually(t, "the feature level rises", func() bool { return first.replica.level() == first.config.allowedLevel() })
+	eventually.True(t, "the feature level rises", func() bool { return first.replica.level() == first.config.allowedLevel() })
 	for i := 1; i < n; i++ {
 		g.join(g.add(false, change), true)
 	}
@@ -181,7 +182,7 @@ func (g *testCluster) leader() *member {
 // successor waits until a member other than old serves as leader, and returns it. It ignores a leader that has yet to learn of a later one.
 func (g *testCluster) successor(old *member) (l *member) {
 	g.t.Helper()
-	eventually(g.t, "a leader", func() bool {
+	eventually.True(g.t, "a leader", func() bool {
 		leaders := slices.DeleteFunc(g.running(), func(m *member) bool { return m == old || m.raft.State() != raft.Leader })
 		if len(leaders) == 0 {
 			return false
@@ -227,7 +228,7 @@ func (g *testCluster) transfer(to *member) *member {
 func (g *testCluster) converge() {
 	g.t.Helper()
 	g.mustApply(&task.Tick{})
-	eventually(g.t, "all members have applied the same entries", func() bool {
+	eventually.True(g.t, "all members have applied the same entries", func() bool {
 		index, want := stateOf(g.leader().Node)
 		for _, m := range g.running() {
 			at, hash := stateOf(m.Node)
@@ -258,7 +259,7 @@ func (g *testCluster) retry(c task.Command) (r task.Result) {
 	if e, ok := c.(*task.Enqueue); !ok || e.Producer == 0 {
 		c = &task.Request{ID: rand.Text(), Command: c}
 	}
-	eventually(g.t, "the command is applied", func() bool {
+	eventually.True(g.t, "the command is applied", func() bool {
 		var err error
 		r, err = g.leader().Propose(g.t.Context(), c)
 		return err == nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 func TestClusterReplicates(t *testing.T) {
@@ -88,7 +89,7 @@ func TestFailoverLosesAndDuplicatesNothing(t *testing.T) {
 		}
 		progress := func() {
 			before := acked.Load()
-			eventually(t, "some progress", func() bool { return acked.Load() > before+50 })
+			eventually.True(t, "some progress", func() bool { return acked.Load() > before+50 })
 		}
 		progress()
 		old := g.leader()
@@ -98,7 +99,7 @@ func TestFailoverLosesAndDuplicatesNothing(t *testing.T) {
 		progress()
 		old = g.leader()
 		old.network.Close() // disconnect the leader
-		eventually(t, "a leader without a majority steps down", func() bool { return old.raft.State() != raft.Leader })
+		eventually.True(t, "a leader without a majority steps down", func() bool { return old.raft.State() != raft.Leader })
 		progress()
 		close(stop)
 		wg.Wait()
@@ -167,7 +168,7 @@ func TestInstallSnapshot(t *testing.T) {
 		}
 		fill(400)
 		first := uint64(0)
-		eventually(t, "a compacted log", func() bool {
+		eventually.True(t, "a compacted log", func() bool {
 			fill(1)
 			var err error
 			first, err = l.log.FirstIndex()
@@ -310,7 +311,7 @@ func clusterWithStaleMember(t *testing.T, beyond int) (g *testCluster, m *member
 	}
 	l := g.leader()
 	var junkFrom uint64
-	eventually(t, "the log is compacted and the state file is up to date", func() bool {
+	eventually.True(t, "the log is compacted and the state file is up to date", func() bool {
 		first, _ := l.log.FirstIndex()
 		return first > 100 && l.store.Position().Index == l.replica.at().Index
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // compactEagerly configures a member to compact its log as early as possible.
@@ -22,7 +23,7 @@ func fill(t *testing.T, n *Node, entries int) {
 	for range entries {
 		propose(t, n, enqueue("q", 4))
 	}
-	eventually(t, "the applied index catches up", func() bool { return n.Applied() >= n.replica.at().Index })
+	eventually.True(t, "the applied index catches up", func() bool { return n.Applied() >= n.replica.at().Index })
 }
 
 // firstIndex returns the index of the oldest entry in a member's log.
@@ -42,7 +43,7 @@ func TestCompactionWaitsForArchive(t *testing.T) {
 		g.mustApply(&task.NoteArchived{Index: n.Applied()})
 		archived := n.Applied()
 		fill(t, n, 600)
-		eventually(t, "all entries are checkpointed", func() bool { return n.store.Position().Index >= n.Applied()-1 })
+		eventually.True(t, "all entries are checkpointed", func() bool { return n.store.Position().Index >= n.Applied()-1 })
 		var seen uint64
 		end := n.Applied()
 		last, err := n.ReadLog(archived, 1<<30, func(e LogEntry) error {
@@ -56,7 +57,7 @@ func TestCompactionWaitsForArchive(t *testing.T) {
 			t.Fatalf("read up to %d: %v", last, err)
 		}
 		g.mustApply(&task.NoteArchived{Index: last})
-		eventually(t, "the archived entries are compacted", func() bool {
+		eventually.True(t, "the archived entries are compacted", func() bool {
 			fill(t, n, 1)
 			return firstIndex(t, n) > archived+1
 		})
@@ -100,11 +101,11 @@ func TestUnarchivedLogIsBounded(t *testing.T) {
 		if first := firstIndex(t, n); first > archived+1 {
 			t.Fatalf("the log begins at %d, want all entries after %d", first, archived)
 		}
-		eventually(t, "the bound is kept", func() bool {
+		eventually.True(t, "the bound is kept", func() bool {
 			fill(t, n, 50)
 			return firstIndex(t, n) > archived+1
 		})
-		eventually(t, "the log is short again", func() bool {
+		eventually.True(t, "the log is short again", func() bool {
 			fill(t, n, 1)
 			return n.log.Entries() < 4*minTrailing
 		})

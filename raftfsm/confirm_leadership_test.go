@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestStandbysDoNotConfirmLeadership checks that a leader that cannot reach the only other voter fails to confirm its leadership, although
@@ -55,7 +57,7 @@ func TestConfirmationUsesCurrentVoters(t *testing.T) {
 		l.members.Store(&[]raft.Server{self, gone})
 		confirmed := make(chan error, 1)
 		go func() { confirmed <- tr.confirmLeadership(&l) }()
-		eventually(t, "the configuration is read again", func() bool { return l.asked.Load() > 1 })
+		eventually.True(t, "the configuration is read again", func() bool { return l.asked.Load() > 1 })
 		if len(confirmed) > 0 {
 			t.Fatalf("confirmed by 1 of 2: %v", <-confirmed)
 		}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // suffrage returns a member's suffrage in the leader's configuration, or -1 if it is not a member.
@@ -28,7 +30,7 @@ func TestReplacedVoterIsRemoved(t *testing.T) {
 		}
 		next := g.add(false, nil)
 		g.join(next, false)
-		eventually(t, "the new member replaces the dead voter", func() bool { return g.suffrage(next.id) == raft.Voter && g.suffrage(dead.id) == -1 })
+		eventually.True(t, "the new member replaces the dead voter", func() bool { return g.suffrage(next.id) == raft.Voter && g.suffrage(dead.id) == -1 })
 		g.mustApply(enqueue("q", 1))
 	})
 }
@@ -42,7 +44,7 @@ func TestStandbyOfIdleClusterIsPromoted(t *testing.T) {
 			g.mustApply(enqueue("q", 1))
 		}
 		l := g.leader()
-		eventually(t, "the log is compacted", func() bool { first, _ := l.log.FirstIndex(); return first > minCompaction })
+		eventually.True(t, "the log is compacted", func() bool { first, _ := l.log.FirstIndex(); return first > minCompaction })
 		m := g.add(false, short)
 		m.close(t) // the standby is unreachable when it is added, and the cluster becomes idle
 		g.join(m, false)
@@ -51,7 +53,7 @@ func TestStandbyOfIdleClusterIsPromoted(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.restart(m)
-		eventually(t, "the standby becomes a voter", func() bool { return g.suffrage(m.id) == raft.Voter })
+		eventually.True(t, "the standby becomes a voter", func() bool { return g.suffrage(m.id) == raft.Voter })
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestSnapshotAtBarrier takes a Raft snapshot whose index is that of a barrier. The state file must record that index, although the state
@@ -160,7 +161,7 @@ func TestCorruptPayloadIsNotDelivered(t *testing.T) {
 	if len(leased) != 1 || string(leased[0].Payload) != "fine" {
 		t.Fatalf("delivered: %+v", leased)
 	}
-	eventually(t, "the lease is given back", func() bool {
+	eventually.True(t, "the lease is given back", func() bool {
 		var x task.Task
 		m.Machine(func(s *task.Machine) { x, _ = s.Task(id) })
 		return x.State == task.Scheduled && x.Attempt == 0 && x.Failures == 0
@@ -212,7 +213,7 @@ func TestOpenRejectsMissingStateFile(t *testing.T) {
 	c.Raft.TrailingLogs = minTrailing
 	c.Checkpoints.Interval = 10 * time.Millisecond
 	m := startReady(t, c)
-	eventually(t, "a compacted log", func() bool {
+	eventually.True(t, "a compacted log", func() bool {
 		propose(t, m.Node, enqueue("q", 1))
 		first, _ := m.log.FirstIndex()
 		return first > 1
@@ -262,13 +263,13 @@ func TestRecoversFromFullDisk(t *testing.T) {
 		}
 
 		remove := fillDisk(t, dir, 16<<20)
-		eventually(t, "new tasks are refused", func() bool {
+		eventually.True(t, "new tasks are refused", func() bool {
 			_, err := m.Propose(t.Context(), enqueue("q", 1))
 			return errors.Is(err, ErrNoSpace)
 		})
 		complete(100)
 		remove()
-		eventually(t, "new tasks are accepted", func() bool {
+		eventually.True(t, "new tasks are accepted", func() bool {
 			_, err := m.Propose(t.Context(), enqueue("q", 1))
 			return err == nil
 		})
@@ -276,7 +277,7 @@ func TestRecoversFromFullDisk(t *testing.T) {
 		remove = fillDisk(t, dir, 0)
 		// Each command uses a little space, until a write blocks.
 		var sent, executed atomic.Int32
-		eventually(t, "the node says that it is degraded", func() bool {
+		eventually.True(t, "the node says that it is degraded", func() bool {
 			sent.Add(1)
 			m.Submit([]task.Command{&task.OpenProducer{Name: strings.Repeat("n", 200)}}, true, func(_ []task.Result, err error) {
 				if err != nil {
@@ -290,8 +291,8 @@ func TestRecoversFromFullDisk(t *testing.T) {
 			t.Errorf("read on a full disk: %v", err)
 		}
 		remove()
-		eventually(t, "the waiting commands are applied", func() bool { return executed.Load() == sent.Load() })
-		eventually(t, "the node recovers", func() bool { return m.Status().Degraded == "" })
+		eventually.True(t, "the waiting commands are applied", func() bool { return executed.Load() == sent.Load() })
+		eventually.True(t, "the node recovers", func() bool { return m.Status().Degraded == "" })
 		complete(100)
 		m.restartWithSameState(t, c)
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // newHashingCluster returns a cluster whose members compare their state hashes frequently. A quarter of the interval is still
@@ -51,7 +52,7 @@ func (g *testCluster) awaitHashes(n int) {
 	for range n {
 		before := g.leader().replica.checksums.last()
 		g.mustApply(enqueue("q", 1))
-		eventually(g.t, "all members have a new hash", func() bool {
+		eventually.True(g.t, "all members have a new hash", func() bool {
 			for _, m := range g.running() {
 				if m.replica.checksums.last() <= before {
 					return false
@@ -211,7 +212,7 @@ func TestMismatchWithoutMajorityStopsNoMember(t *testing.T) {
 		}
 		x.awaitHashes(2)
 		x.unreachable.Store(false)
-		eventually(t, "several mismatches are counted", func() bool {
+		eventually.True(t, "several mismatches are counted", func() bool {
 			x.mustApply(enqueue("q", 1))
 			return x.mismatches() > 2
 		})

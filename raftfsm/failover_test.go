@@ -4,6 +4,8 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // earlyElection is the longest time that an early election takes after the leader's process has ended. raft's timers take longer.
@@ -68,7 +70,7 @@ func TestEarlyElectionPrefersTheLongestLog(t *testing.T) {
 		term, began := old.raft.CurrentTerm(), time.Now()
 		old.host().Reject()
 		accept := short.host().Reject()
-		eventually(t, "the isolated follower suspects the leader", short.suspects)
+		eventually.True(t, "the isolated follower suspects the leader", short.suspects)
 		g.mustApply(enqueue("q", 1))
 		old.network.Close()
 		accept()
@@ -89,10 +91,10 @@ func TestNoEarlyElectionByOneFollower(t *testing.T) {
 		term := leader.raft.CurrentTerm()
 		leader.host().Reject()
 		accept := isolated.host().Reject()
-		eventually(t, "the isolated follower suspects the leader", isolated.suspects)
+		eventually.True(t, "the isolated follower suspects the leader", isolated.suspects)
 		expectTerm(t, term, g.members...)
 		accept()
-		eventually(t, "the suspicion ends", func() bool { return !isolated.suspects() })
+		eventually.True(t, "the suspicion ends", func() bool { return !isolated.suspects() })
 		expectTerm(t, term, g.members...)
 	})
 }
@@ -161,7 +163,7 @@ func TestEarlyElectionAfterSilence(t *testing.T) {
 		old, deaf, _ := g.roles()
 		term := old.raft.CurrentTerm()
 		g.link(old, deaf).Cut()
-		eventually(t, "one follower suspects the leader", deaf.suspects)
+		eventually.True(t, "one follower suspects the leader", deaf.suspects)
 		expectTerm(t, term, g.members...)
 		g.link(old, deaf).Heal()
 		g.mute()

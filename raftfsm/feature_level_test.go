@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // supporting returns a config change that simulates a version that supports the given feature level.
@@ -48,7 +49,7 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 			m.close(t)
 			if i == 2 {
 				l := g.leader()
-				eventually(t, "the leader sees that only the member that is down is old", func() bool {
+				eventually.True(t, "the leader sees that only the member that is down is old", func() bool {
 					status := func(m *member) peerStatus { return l.peerMonitor.status(m.id) }
 					outdated := func(m *member) bool { return m != l && (status(m).err != nil || status(m).FeatureLevel < 2) }
 					return status(g.members[2]).err != nil && !slices.ContainsFunc(g.members[:2], outdated)
@@ -61,7 +62,7 @@ func TestLevelRisesWhenAllMembersSupportIt(t *testing.T) {
 			}
 		}
 		for _, m := range g.members {
-			eventually(t, "the level rises", func() bool { return m.replica.level() == 2 })
+			eventually.True(t, "the level rises", func() bool { return m.replica.level() == 2 })
 		}
 		g.converge()
 		if st := g.leader().Status(); st.FeatureLevel != 2 || st.SupportedLevel != 2 {

@@ -15,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestFollowerRecoversFromFullDisk checks that a follower resumes replication when space is freed, so that the cluster again tolerates the
@@ -44,10 +45,10 @@ func TestFollowerRecoversFromFullDisk(t *testing.T) {
 		for range 8 { // repeat, because a hang depends on timing
 			before := refused.n.Load()
 			remove := fillDisk(t, dir, 0)
-			eventually(t, "the follower rejects entries", func() bool { return refused.n.Load() > before })
+			eventually.True(t, "the follower rejects entries", func() bool { return refused.n.Load() > before })
 			remove()
 			now := g.leader().raft.LastIndex()
-			eventually(t, "the follower catches up", func() bool { return full.raft.LastIndex() >= now })
+			eventually.True(t, "the follower catches up", func() bool { return full.raft.LastIndex() >= now })
 		}
 		cancel()
 		load.Wait()

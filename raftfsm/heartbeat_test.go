@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestNewerTermHeartbeatIsQueued checks that a heartbeat of a newer term goes through raft's main goroutine. If it were handled
@@ -54,7 +55,7 @@ func TestNewerTermHeartbeatIsQueued(t *testing.T) {
 // long read or a large entry may hold.
 func TestHeartbeatDoesNotWaitForStateLock(t *testing.T) {
 	m := startReady(t, testConfig(t, t.TempDir()))
-	eventually(t, "the latest level", func() bool { return m.replica.level() == task.SupportedLevel })
+	eventually.True(t, "the latest level", func() bool { return m.replica.level() == task.SupportedLevel })
 	m.replica.mu.Lock()
 	defer m.replica.mu.Unlock()
 	judged := make(chan struct{})

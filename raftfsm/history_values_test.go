@@ -7,6 +7,7 @@ import (
 
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 var savedStatus = bytes.Repeat([]byte("shipping "), 8000)
@@ -15,7 +16,7 @@ var savedStatus = bytes.Repeat([]byte("shipping "), 8000)
 func stopWithCheckpoint(t *testing.T, c Config) task.ID {
 	t.Helper()
 	m := startReady(t, c)
-	eventually(t, "the feature level rises", func() (ok bool) {
+	eventually.True(t, "the feature level rises", func() (ok bool) {
 		m.Machine(func(x *task.Machine) { ok = x.FeatureLevel() == task.SupportedLevel })
 		return ok
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestHungDiskStopsMember checks that a member stops if its disk hangs. raft would otherwise keep sending the leader's heartbeats and block
@@ -49,7 +50,7 @@ func TestOnlyMemberSurvivesHungDisk(t *testing.T) {
 		_, err := m.Propose(t.Context(), enqueue("q", 1))
 		accepted <- err
 	}()
-	eventually(t, "the stall is logged", func() bool { return log.n.Load() > 0 })
+	eventually.True(t, "the stall is logged", func() bool { return log.n.Load() > 0 })
 	thaw()
 	if err := take(t, accepted); err != nil || m.enqueued("q") != 1 {
 		t.Errorf("after the disk recovered: got %v and %d tasks, want no error and 1", err, m.enqueued("q"))
@@ -75,6 +76,6 @@ func TestLeaderWithHungDiskIsReplaced(t *testing.T) {
 			t.Errorf("a heartbeat while the disk hangs: got %v, want errDiskStalled", err)
 		}
 		thaw()
-		eventually(t, "the old leader follows", func() bool { return hung.raft.State() == raft.Follower && hung.Status().Follows })
+		eventually.True(t, "the old leader follows", func() bool { return hung.raft.State() == raft.Follower && hung.Status().Follows })
 	})
 }

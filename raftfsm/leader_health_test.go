@@ -15,6 +15,7 @@ import (
 
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // nearlyFull configures a member to consider its disk nearly full.
@@ -51,7 +52,7 @@ func TestLeaderWithoutSpaceTransfersLeadership(t *testing.T) {
 
 		away := g.members[3-slices.Index(g.members, l)]
 		away.close(t)
-		eventually(t, "the leader refuses new tasks", func() bool {
+		eventually.True(t, "the leader refuses new tasks", func() bool {
 			_, err := g.leader().Propose(t.Context(), enqueue("q", 1))
 			return errors.Is(err, ErrNoSpace) && strings.Contains(err.Error(), "n1") && g.leader() != full
 		})
@@ -64,7 +65,7 @@ func TestLeaderWithoutSpaceTransfersLeadership(t *testing.T) {
 // TestLeaderStaysIfNoMemberHasSpace checks that leadership does not move if all disks are nearly full, and that only new tasks are refused.
 func TestLeaderStaysIfNoMemberHasSpace(t *testing.T) {
 	simulateCluster(t, 3, nearlyFull, func(t *testing.T, g *testCluster) {
-		eventually(t, "all members are healthy", func() bool {
+		eventually.True(t, "all members are healthy", func() bool {
 			list, err := g.leader().Members()
 			return err == nil && len(list) == 3 && list[0].Healthy && list[1].Healthy && list[2].Healthy
 		})
@@ -158,7 +159,7 @@ func TestFullLeaderRecovers(t *testing.T) {
 		if err := os.Remove(ballast); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the member is up to date and fit to lead", func() bool {
+		eventually.True(t, "the member is up to date and fit to lead", func() bool {
 			c := m.Status().Condition
 			return c.Follows && c.Behind == 0 && c.Unfit == "" && c.Degraded == ""
 		})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // issue makes the cluster issue one identifier of each kind, and returns them. The task is left running.
@@ -87,7 +88,7 @@ func TestNewClusterServesWithoutAFounder(t *testing.T) {
 		g.members[0].close(t)
 		first := g.issue()
 		g.restart(g.members[0])
-		eventually(t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
+		eventually.True(t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
 		pass(time.Second)
 		if got := g.issue(); got.NextID < first.NextID+task.SpareIDs || got.LastToken != first.LastToken+1 {
 			t.Errorf("got %+v after %+v, want IDs that follow the clock, and the next token", got, first)
@@ -156,7 +157,7 @@ func TestRollingUpgradeRaisesIDsButNotTokens(t *testing.T) {
 			}
 			wait(t, g.restart(m, supporting(task.SupportedLevel)).Ready())
 		}
-		eventually(t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
+		eventually.True(t, "the feature level rises", func() bool { return g.leader().replica.level() == task.SupportedLevel })
 		pass(time.Millisecond)
 		if got := g.issue(); got.NextID < before.NextID+task.SpareIDs || got.LastToken != before.LastToken+4 {
 			t.Errorf("got %+v after %+v, want IDs that follow the clock, and consecutive tokens", got, before)

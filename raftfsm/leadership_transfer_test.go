@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/raftfsm/identity"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // healthyIn reports whether a leader lists the member m as healthy.
@@ -29,7 +30,7 @@ func (g *testCluster) lag(m *member) *member {
 	g.writeLarge(8)
 	g.link(g.leader(), m).SetRate(100 << 10)
 	m, restarted := g.restart(m), time.Now()
-	eventually(g.t, "the leader has polled the follower", func() bool {
+	eventually.True(g.t, "the leader has polled the follower", func() bool {
 		status := g.leader().peerMonitor.status(m.id)
 		return status.at.After(restarted) && status.LastContact >= 0
 	})
@@ -73,7 +74,7 @@ func TestLaggingVoterIsNotReliedOn(t *testing.T) {
 			t.Error("the lagging voter leads")
 		}
 		g.link(leader, late).SetRate(0)
-		eventually(t, "the member is healthy", func() bool { return healthyIn(g.leader(), late) })
+		eventually.True(t, "the member is healthy", func() bool { return healthyIn(g.leader(), late) })
 		if n := late.enqueued("large"); n != 8 {
 			t.Errorf("a healthy member has %d of 8 tasks", n)
 		}

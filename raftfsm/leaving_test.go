@@ -4,12 +4,14 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // release calls Release on the current leader until holds returns true.
 func (g *testCluster) release(what string, going []string, holds func() bool) {
 	g.t.Helper()
-	eventually(g.t, what, func() bool {
+	eventually.True(g.t, what, func() bool {
 		err := g.leader().Release(g.t.Context(), going)
 		if _, other := errors.AsType[*NotLeaderError](err); err != nil && !other { // a leader that is released transfers leadership
 			g.t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/store/disk/disktest"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestEntryIsNotAppliedBeforeLeaderWritesIt freezes the leader's disk. An entry must still reach the followers, but no member may apply it
@@ -79,7 +80,7 @@ func TestTailOnFullDisk(t *testing.T) {
 			for err == nil { // the file may have spare space
 				taken++
 				err = l.StoreLog(entry(taken))
-				eventually(t, "the entry is written or the disk is full", func() bool { return l.tail.lastUnwritten() == 0 || l.full.Load() })
+				eventually.True(t, "the entry is written or the disk is full", func() bool { return l.tail.lastUnwritten() == 0 || l.full.Load() })
 			}
 			taken--
 			if !errors.Is(err, store.ErrNoSpace) {

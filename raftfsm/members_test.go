@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/stream"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // admit adds a member with Join.
@@ -50,7 +51,7 @@ func (g *testCluster) remove(name string) {
 
 func (g *testCluster) awaitVoters(want ...string) {
 	g.t.Helper()
-	eventually(g.t, "other voters", func() bool { return slices.Equal(g.voters(), want) })
+	eventually.True(g.t, "other voters", func() bool { return slices.Equal(g.voters(), want) })
 }
 
 // TestGrowAndShrink grows a cluster from one member to three voters and a standby, and shrinks it again, with writes in between.
@@ -95,7 +96,7 @@ func TestRemovalKeepsMajority(t *testing.T) {
 	simulateCluster(t, 3, nil, func(t *testing.T, g *testCluster) {
 		m := g.follower()
 		m.close(t)
-		eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
+		eventually.True(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
 		for _, other := range g.running() {
 			for what, change := range map[string]func(*Node) error{
 				"remove": func(n *Node) error { return n.Remove(t.Context(), other.identity.NodeID) },
@@ -123,7 +124,7 @@ func TestConcurrentRemovalsKeepMajority(t *testing.T) {
 	simulateCluster(t, 4, nil, func(t *testing.T, g *testCluster) {
 		m := g.follower()
 		m.close(t)
-		eventually(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
+		eventually.True(t, "the leader sees that the member is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
 		l := g.leader()
 		var wg sync.WaitGroup
 		for _, other := range g.running() {
@@ -204,9 +205,9 @@ func TestWipedServerRejoinsAsNewMember(t *testing.T) {
 		if fresh.identity.Incarnation == m.identity.Incarnation {
 			t.Fatal("the same incarnation")
 		}
-		eventually(t, "the leader sees that the old incarnation is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
+		eventually.True(t, "the leader sees that the old incarnation is down", func() bool { return g.leader().peerMonitor.status(m.id).err != nil })
 		g.admit(fresh)
-		eventually(t, "the new incarnation is a voter", func() bool { return g.suffrage(m.id) == -1 && g.suffrage(fresh.id) == raft.Voter })
+		eventually.True(t, "the new incarnation is a voter", func() bool { return g.suffrage(m.id) == -1 && g.suffrage(fresh.id) == raft.Voter })
 		g.converge()
 	})
 }
@@ -353,7 +354,7 @@ func withoutCheckpoint(t *testing.T) (c Config, last task.ID) {
 	c = testConfig(t, t.TempDir())
 	c.Checkpoints.Interval = time.Hour
 	m := startReady(t, c)
-	eventually(t, "the feature level", func() bool { return m.replica.level() >= task.LevelFeatures })
+	eventually.True(t, "the feature level", func() bool { return m.replica.level() >= task.LevelFeatures })
 	last = propose(t, m.Node, enqueue("q", 7)).Items[6].ID
 	c.DataDir = filepath.Join(t.TempDir(), "died")
 	if err := os.CopyFS(c.DataDir, os.DirFS(m.config.DataDir)); err != nil {

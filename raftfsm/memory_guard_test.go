@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 func smallMemory(c *Config) { c.Memory.Limit = MinMemoryLimit }
@@ -27,7 +28,7 @@ func heavyTasks() *task.Enqueue {
 // proposalError proposes to the leader and retries while earlier proposals have yet to release their reservations.
 func (g *testCluster) proposalError(c task.Command) (err error) {
 	g.t.Helper()
-	eventually(g.t, "a definite response", func() bool {
+	eventually.True(g.t, "a definite response", func() bool {
 		_, err = g.leader().Propose(g.t.Context(), c)
 		return !errors.Is(err, ErrOverloaded)
 	})
@@ -76,7 +77,7 @@ func TestFullMemoryRefusesOnlyGrowth(t *testing.T) {
 		}
 	}
 	g.retry(heavyTasks())
-	eventually(t, "all reservations are released", func() bool { return g.leader().memory.reserved.Load() == 0 })
+	eventually.True(t, "all reservations are released", func() bool { return g.leader().memory.reserved.Load() == 0 })
 }
 
 // TestSessionOpenedWithFullMemoryHasDeadline checks that the leader tracks a session whose entry begins with a limit on error detail.
@@ -123,7 +124,7 @@ func TestSmallestMemberLimitsTheCluster(t *testing.T) {
 			}
 		})
 		for _, m := range g.members {
-			eventually(t, "all members know the smallest", func() bool { return m.Status().Memory.LimitedBy == "n3" })
+			eventually.True(t, "all members know the smallest", func() bool { return m.Status().Memory.LimitedBy == "n3" })
 		}
 		g.fillMemory()
 		g.members[2].close(t)
@@ -148,7 +149,7 @@ func TestFullHeapOfAFollowerRefusesTasks(t *testing.T) {
 			}
 		})
 		full.Store(true)
-		eventually(t, "tasks are refused", func() bool {
+		eventually.True(t, "tasks are refused", func() bool {
 			err := g.proposalError(enqueue("q", 1))
 			return errors.Is(err, ErrNoMemory) && strings.Contains(err.Error(), "heap of member n2")
 		})
@@ -209,7 +210,7 @@ func TestFinishedWorkDoesNotFillMemory(t *testing.T) {
 			}
 			wg.Wait()
 		}
-		eventually(t, "finished batches are evicted", func() bool { return n.Status().Memory.Used < budget/100*evictPercent })
+		eventually.True(t, "finished batches are evicted", func() bool { return n.Status().Memory.Used < budget/100*evictPercent })
 		var finished int
 		if n.Machine(func(m *task.Machine) { _, finished = m.GroupBytes() }); uint64(finished) < budget/100*(keepPercent-1) {
 			t.Errorf("only %d bytes of finished batches are kept", finished)
@@ -307,7 +308,7 @@ func TestRecentRequestIDsDoNotOutgrowMemory(t *testing.T) {
 			cancel.IDs[0] = item.ID // a request that changes nothing is not recorded
 			g.mustApply(&task.Request{ID: fmt.Sprint(i), Command: cancel})
 		}
-		eventually(t, "request IDs are evicted", func() bool {
+		eventually.True(t, "request IDs are evicted", func() bool {
 			s := g.leader().Status().Memory
 			return s.Used > s.Budget && s.Used < s.Budget/100*(requestsPercent+5)
 		})

@@ -8,6 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // scrape returns the value of each gauge and counter, and the sample count of each histogram.
@@ -59,7 +61,7 @@ func between(t *testing.T, values map[string]float64, name string, low, high flo
 // awaitMetrics waits until the metrics include all completed proposals. Callers receive their results before the metrics are updated.
 func awaitMetrics(t *testing.T, n *Node) {
 	t.Helper()
-	eventually(t, "the metrics include all proposals", func() bool {
+	eventually.True(t, "the metrics include all proposals", func() bool {
 		return n.proposer.idle() && n.raft.CommitIndex() == n.Applied()
 	})
 }
@@ -148,7 +150,7 @@ func TestMetricsOfCluster(t *testing.T) {
 		}
 
 		g.join(g.add(false, change), false)
-		eventually(t, "all know the standby", func() bool {
+		eventually.True(t, "all know the standby", func() bool {
 			return !slices.ContainsFunc(scrapes(), func(m map[string]float64) bool {
 				return m["rowlock_raft_voters"] != 3 || m["rowlock_raft_standbys"] != 1
 			})
@@ -156,12 +158,12 @@ func TestMetricsOfCluster(t *testing.T) {
 
 		// The leader reports the standby even if the scraper cannot reach it.
 		leader := func() map[string]float64 { return scrapes()[slices.Index(g.members, g.leader())] }
-		eventually(t, "all members are healthy", func() bool {
+		eventually.True(t, "all members are healthy", func() bool {
 			m := leader()
 			return m["rowlock_member_healthy"] == 4 && m["rowlock_member_silent_seconds"] == 0
 		})
 		g.members[3].close(t)
-		eventually(t, "the leader misses the standby", func() bool {
+		eventually.True(t, "the leader misses the standby", func() bool {
 			m := leader()
 			return m["rowlock_member_healthy"] == 3 && m["rowlock_member_silent_seconds"] > 0
 		})
@@ -169,7 +171,7 @@ func TestMetricsOfCluster(t *testing.T) {
 		// Disconnect a follower.
 		i := (slices.Index(g.members, g.leader()) + 1) % 3
 		g.members[i].network.Close()
-		eventually(t, "the time since the last contact grows", func() bool { return scrapes()[i]["rowlock_raft_last_contact_seconds"] > 0.5 })
+		eventually.True(t, "the time since the last contact grows", func() bool { return scrapes()[i]["rowlock_raft_last_contact_seconds"] > 0.5 })
 		if s := g.members[i].raft.State(); s == raft.Leader {
 			t.Errorf("the disconnected member is %s", s)
 		}
@@ -184,7 +186,7 @@ func TestMetricsOfSnapshotInstall(t *testing.T) {
 		})
 		g := newCluster(t, 1, change)
 		l := g.leader()
-		eventually(t, "a compacted log", func() bool {
+		eventually.True(t, "a compacted log", func() bool {
 			propose(t, l.Node, enqueue("q", 1))
 			first, err := l.log.FirstIndex()
 			return err == nil && first > 10

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestCheckQuorumWithoutSelf checks that both the leader and a follower are needed exactly while the third voter is down.
@@ -12,7 +14,7 @@ func TestCheckQuorumWithoutSelf(t *testing.T) {
 		noneNeeded := func() bool {
 			return !slices.ContainsFunc(g.running(), func(m *member) bool { return m.CheckQuorumWithoutSelf(t.Context()) != nil })
 		}
-		eventually(t, "any member can stop", noneNeeded)
+		eventually.True(t, "any member can stop", noneNeeded)
 		g.members[0].close(t)
 		g.mustApply(enqueue("q", 1))
 		for _, m := range g.members[1:] {
@@ -21,7 +23,7 @@ func TestCheckQuorumWithoutSelf(t *testing.T) {
 			}
 		}
 		g.restart(g.members[0])
-		eventually(t, "any member can stop again", noneNeeded)
+		eventually.True(t, "any member can stop again", noneNeeded)
 	})
 }
 

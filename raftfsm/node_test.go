@@ -7,8 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"runtime/pprof"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // testLogger returns a logger that writes to the test's output if ROWLOCK_TEST_LOG is set, and discards otherwise.
@@ -53,7 +52,7 @@ func (m *member) close(t testing.TB) {
 // exit.
 func (m *member) awaitUnlocked(t testing.TB) {
 	t.Helper()
-	eventually(t, "the data directory is unlocked", func() bool {
+	eventually.True(t, "the data directory is unlocked", func() bool {
 		release, err := store.Hold(m.config.DataDir)
 		if err == nil {
 			err = release()
@@ -96,7 +95,7 @@ func start(t testing.TB, c Config, prepare ...func(*Node)) *member {
 		cancel()
 		wait(t, m.done)
 		if a := n.leadership.archiver; a != nil { // finish archive requests before their directory is removed
-			eventually(t, "no archive request is pending", func() bool { return len(a.calls.busy) == 0 })
+			eventually.True(t, "no archive request is pending", func() bool { return len(a.calls.busy) == 0 })
 		}
 		if _, err := os.Stat(c.DataDir); err == nil { // the node may still write after Run, and the directory is about to be removed
 			m.awaitUnlocked(t)
@@ -146,20 +145,6 @@ func take[T any](t testing.TB, c <-chan T) (x T) {
 		t.Fatalf("received nothing in %s", testTimeout)
 	}
 	return x
-}
-
-// eventually polls until the condition holds, at intervals that grow from 1 ms to 16 ms.
-func eventually(t testing.TB, what string, condition func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(testTimeout)
-	for polls := 0; !condition(); polls++ {
-		if time.Now().After(deadline) {
-			var stacks strings.Builder
-			_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // writes to a strings.Builder cannot fail
-			t.Fatalf("goroutines:\n%s\ntimed out after %s waiting for: %s", stacks.String(), testTimeout, what)
-		}
-		time.Sleep(time.Millisecond << min(polls/4, 4))
-	}
 }
 
 func enqueue(queue string, n int) *task.Enqueue {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/filter"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // failingWorker is a worker that permanently fails every task that it leases.
@@ -62,7 +63,7 @@ func (g *testCluster) operation(id task.ID) (op task.Operation) {
 
 func (g *testCluster) ended(id task.ID) task.Operation {
 	g.t.Helper()
-	eventually(g.t, "the operation ends", func() bool { return g.operation(id).State.Ended() })
+	eventually.True(g.t, "the operation ends", func() bool { return g.operation(id).State.Ended() })
 	return g.operation(id)
 }
 
@@ -102,7 +103,7 @@ func TestOperationSurvivesFailover(t *testing.T) {
 				}
 			}
 		})
-		eventually(t, "a part is done", func() bool { return g.operation(op).Changed > uint64(n/10) })
+		eventually.True(t, "a part is done", func() bool { return g.operation(op).Changed > uint64(n/10) })
 		if x := g.operation(op); x.State.Ended() {
 			t.Fatalf("the operation ended before the leader was killed: %+v", x)
 		}
@@ -165,7 +166,7 @@ func TestOperationCanary(t *testing.T) {
 		op := g.mustApply(plan(task.OperationPlan{
 			Action: task.OperationRetry, Queue: "q", Expected: 500, CanaryWait: time.Hour.Microseconds(), CanaryFailures: 100,
 		})).Items[0].ID
-		eventually(t, "the wait begins", func() bool { return g.operation(op).State == task.OperationWaiting })
+		eventually.True(t, "the wait begins", func() bool { return g.operation(op).State == task.OperationWaiting })
 		if x := g.operation(op); x.Changed != 1 {
 			t.Errorf("%+v", x)
 		}
@@ -178,7 +179,7 @@ func TestOperationCanary(t *testing.T) {
 			Action: task.OperationRetry, Queue: "q", Expected: 500, CanaryWait: time.Hour.Microseconds(), CanaryFailures: 100,
 		})).Items[0].ID
 		for _, want := range []int{1, 5, 494} { // one task, one percent, the rest
-			eventually(t, "the stage's tasks are retried", func() bool {
+			eventually.True(t, "the stage's tasks are retried", func() bool {
 				n := 0
 				g.leader().Machine(func(m *task.Machine) {
 					q, _ := m.Queue("q")
@@ -237,7 +238,7 @@ func TestOperationOnHistory(t *testing.T) {
 		}
 		cancelAll("q", 700)
 		cancelAll("r", 10)
-		eventually(t, "a checkpoint", func() bool { return g.leader().store.Position().Index >= g.leader().replica.at().Index })
+		eventually.True(t, "a checkpoint", func() bool { return g.leader().store.Position().Index >= g.leader().replica.at().Index })
 		cancelAll("q", 700)
 		op := g.mustApply(plan(task.OperationPlan{
 			Action: task.OperationDelete, Queue: "q", States: []task.State{task.Cancelled}, Filter: `payload_bytes == 9`, // payload 0 to payload 9

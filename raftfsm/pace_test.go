@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestBackupIsPaced checks that reading a backup waits for the pacer, and fails when the context is cancelled.
@@ -47,7 +48,7 @@ func TestCheckIsPaced(t *testing.T) {
 		_, err := m.Check(ctx, func(string) {})
 		done <- err
 	}()
-	eventually(t, "the wait begins", func() bool {
+	eventually.True(t, "the wait begins", func() bool {
 		if len(done) > 0 {
 			t.Fatalf("Check returned without waiting: %v", <-done)
 		}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestLagTrackerMeasuresTime checks that lag is the time for which an entry has been missing, not the number of missing entries.
@@ -60,7 +62,7 @@ func TestIdleMembersReportNoLag(t *testing.T) {
 		g.mustApply(enqueue("q", 3))
 		follow := func() {
 			t.Helper()
-			eventually(t, "all follow", func() bool {
+			eventually.True(t, "all follow", func() bool {
 				for _, m := range g.running() {
 					if c := m.Status().Condition; !c.Follows || c.Behind != 0 {
 						return false
@@ -132,14 +134,14 @@ func TestOutageIsLoggedOnce(t *testing.T) {
 		address := string(away.addr)
 		before := len(log.matching(slog.LevelWarn, address))
 		away.close(t)
-		eventually(t, "the leader logs the outage and raft retries", func() bool {
+		eventually.True(t, "the leader logs the outage and raft retries", func() bool {
 			return len(log.matching(slog.LevelWarn, "a member is not responding")) > 0 && len(log.matching(slog.LevelDebug, "failed to heartbeat to")) > 5
 		})
 		if warnings := log.matching(slog.LevelWarn, address)[before:]; len(warnings) != 1 {
 			t.Errorf("got %d warnings, want 1: %q", len(warnings), warnings)
 		}
 		g.restart(away)
-		eventually(t, "the leader logs the recovery", func() bool {
+		eventually.True(t, "the leader logs the recovery", func() bool {
 			return len(log.matching(slog.LevelInfo, "a member has recovered")) == 1
 		})
 	})
@@ -190,6 +192,6 @@ func TestLagIsNoProblemWithoutALeader(t *testing.T) {
 			t.Errorf("got the problems %q with a leader, want the lag", got)
 		}
 		g.members[0].network.Close()
-		eventually(t, "the lag is no longer reported", func() bool { return survivor.degraded(time.Hour, nil) == "" })
+		eventually.True(t, "the lag is no longer reported", func() bool { return survivor.degraded(time.Hour, nil) == "" })
 	})
 }

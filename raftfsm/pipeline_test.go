@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // scriptedFollower starts a server that responds to each AppendEntries request with the result of respond.
@@ -203,7 +204,7 @@ func TestEntriesOverlapOnASlowNetwork(t *testing.T) {
 		leader, follower, _ := g.roles()
 		const entries = 4
 		g.link(follower, leader).SetDelay(50*time.Millisecond, 0)
-		eventually(t, "the limit rises", func() bool {
+		eventually.True(t, "the limit rises", func() bool {
 			return leader.leadership.lease.confirm(t.Context()) == nil && leader.transport.inFlight.Load() >= entries
 		})
 		g.converge()

@@ -12,6 +12,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/clock"
 	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // fakeLog stands in for raft. It holds each entry until the test resolves it.
@@ -333,7 +334,7 @@ func TestRaftErrorsMapToOutcomes(t *testing.T) {
 			t.Errorf("%v: %v", x.raft, err)
 		}
 	}
-	eventually(t, "idle", p.idle) // a slot is freed after its callbacks have run
+	eventually.True(t, "idle", p.idle) // a slot is freed after its callbacks have run
 }
 
 // TestCloseRefusesQueuedProposals checks that unsealed proposals get a definite rejection when leadership ends.
@@ -354,7 +355,7 @@ func TestCloseRefusesQueuedProposals(t *testing.T) {
 	if a := take(t, flying); !errors.Is(a.err, ErrUnknownOutcome) {
 		t.Fatalf("%v", a.err)
 	}
-	eventually(t, "idle", p.idle) // a slot is freed after its callbacks have run
+	eventually.True(t, "idle", p.idle) // a slot is freed after its callbacks have run
 }
 
 // TestFlusherYieldsOnlyToConcurrentCallers checks that the flusher yields only while entries are shared, so that a single caller is not

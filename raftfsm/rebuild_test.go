@@ -10,6 +10,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestRebuildResetsMember checks that Rebuild moves the files aside and leaves an empty member with the same node ID and cluster but a new
@@ -122,7 +123,7 @@ func TestRepairedMemberServes(t *testing.T) {
 	}
 	c.Bootstrap = false
 	m = startReady(t, c)
-	eventually(t, "the member leads", func() bool { return m.Serving() })
+	eventually.True(t, "the member leads", func() bool { return m.Serving() })
 	if st := m.Status(); st.ClusterID != r.NewClusterID || m.liveTasks() != 199 {
 		t.Errorf("%+v", st)
 	}

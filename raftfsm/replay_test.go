@@ -19,6 +19,7 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // stateSample is the state's time and hash after an entry.
@@ -71,7 +72,7 @@ func recordHistory(t *testing.T, s *testBucket) []stateSample {
 	watching.Go(func() { moments = watchStates(g, stop) })
 	advance := func(entries uint64) {
 		from := g.leader().Applied()
-		eventually(t, "the cluster applies entries", func() bool { return g.leader().Applied() > from+entries })
+		eventually.True(t, "the cluster applies entries", func() bool { return g.leader().Applied() > from+entries })
 	}
 	advance(200)
 	g.transfer(nil)
@@ -171,7 +172,7 @@ func TestReplayDetectsHashMismatch(t *testing.T) {
 			g.mustApply(enqueue("q", 1))
 		}
 		changed, _ := stateOf(g.leader().Node)
-		eventually(t, "a verdict in the archives on a later state", func() bool {
+		eventually.True(t, "a verdict in the archives on a later state", func() bool {
 			g.mustApply(enqueue("q", 1))
 			s.archived(g)
 			r, err := s.replay(t, logarchive.Target{})

@@ -11,6 +11,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/offline"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // gate is a dispatcher that, once armed, blocks the applying goroutine after the next entry.
@@ -78,7 +79,7 @@ func (g *testCluster) restoreAheadOf(b backup, commands []task.Command) {
 		}
 		stop.armed.Store(true)
 		l.Submit([]task.Command{&task.Tick{}}, true, func([]task.Result, error) {})
-		eventually(t, "an entry is applied", func() bool { return !stop.armed.Load() })
+		eventually.True(t, "an entry is applied", func() bool { return !stop.armed.Load() })
 	}
 	restored := make(chan error, 1)
 	path := b.upload(t, l)
@@ -86,13 +87,13 @@ func (g *testCluster) restoreAheadOf(b backup, commands []task.Command) {
 		_, err := l.Restore(t.Context(), OnlineRestore{Path: path})
 		restored <- err
 	}()
-	eventually(t, "the restore is in flight", func() bool { return l.hasInFlight(&task.InstallImage{}) })
+	eventually.True(t, "the restore is in flight", func() bool { return l.hasInFlight(&task.InstallImage{}) })
 	done := make(chan error, len(commands))
 	for _, c := range commands {
 		l.Submit([]task.Command{c}, true, func(_ []task.Result, err error) { done <- err })
 	}
 	for _, c := range commands {
-		eventually(t, "the command is in flight after the restore", func() bool { return l.hasInFlight(c) })
+		eventually.True(t, "the command is in flight after the restore", func() bool { return l.hasInFlight(c) })
 	}
 	stop.release()
 	for range commands {
@@ -185,7 +186,7 @@ func TestReplaySkipsEntryFromOldTimeline(t *testing.T) {
 		name := logarchive.TimelineName(1)
 		archived := func(what string, enough func(line logarchive.Line) bool) {
 			t.Helper()
-			eventually(t, what, func() bool {
+			eventually.True(t, what, func() bool {
 				lines, err := logarchive.List(t.Context(), s.Bucket, "")
 				return err == nil && slices.ContainsFunc(lines, func(line logarchive.Line) bool { return line.Timeline == name && enough(line) })
 			})

@@ -18,6 +18,7 @@ import (
 	"github.com/rowlock/rowlock/raftfsm/session"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // backup is a copy of a state file, with its hash and number of live tasks.
@@ -30,7 +31,7 @@ type backup struct {
 // save copies a member's state file, as a backup does.
 func save(t *testing.T, m *member) (b backup) {
 	t.Helper()
-	eventually(t, "the state file is up to date", func() bool {
+	eventually.True(t, "the state file is up to date", func() bool {
 		m.takeCheckpoint(t)
 		v, err := m.store.View()
 		if err != nil {
@@ -103,7 +104,7 @@ func (g *testCluster) suspended(m *member) (is bool, timeline uint64) {
 // awaitTimeline waits until all running members are in a timeline.
 func (g *testCluster) awaitTimeline(id uint64) {
 	g.t.Helper()
-	eventually(g.t, "all members are in the timeline", func() bool {
+	eventually.True(g.t, "all members are in the timeline", func() bool {
 		for _, m := range g.running() {
 			if _, at := g.suspended(m); at != id {
 				return false

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/task"
 	"github.com/rowlock/rowlock/task/cron"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 const usecond = task.Duration(1_000_000)
@@ -66,7 +67,7 @@ func TestSchedulesSurviveFailover(t *testing.T) {
 		atLeast := func(entries int) {
 			t.Helper()
 			for i := range n {
-				eventually(t, "ticks fire", func() bool { return len(fired(g.leader(), fmt.Sprintf("s%d", i))) >= entries })
+				eventually.True(t, "ticks fire", func() bool { return len(fired(g.leader(), fmt.Sprintf("s%d", i))) >= entries })
 			}
 		}
 		atLeast(seconds / 2)
@@ -127,17 +128,17 @@ func TestSchedulesWithWrongClock(t *testing.T) {
 		propose(t, m.Node, putSchedule("s", "@every 1s", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000}))
 		hourly := putSchedule("hourly", "@every 1h", now, task.SchedulePolicy{Overlap: task.OverlapAllow, Grace: grace, Ledger: 1000})
 		propose(t, m.Node, hourly)
-		eventually(t, "ticks", func() bool { return len(fired(m, "s")) >= 2 })
+		eventually.True(t, "ticks", func() bool { return len(fired(m, "s")) >= 2 })
 		m.close(t)
 
 		m = boot(-time.Hour)
 		before := len(fired(m, "s"))
-		eventually(t, "ticks under a clock that is behind", func() bool { return len(fired(m, "s")) >= before+2 })
+		eventually.True(t, "ticks under a clock that is behind", func() bool { return len(fired(m, "s")) >= before+2 })
 		m.close(t)
 
 		last := time.UnixMicro(hourly.Next).Add(24 * time.Hour)
 		m = boot(time.Until(last) + 30*time.Minute)
-		eventually(t, "ticks under a clock that is ahead", func() bool {
+		eventually.True(t, "ticks under a clock that is ahead", func() bool {
 			entries := fired(m, "s")
 			return entries[len(entries)-1].Late < usecond && entries[len(entries)-1].Nominal > now.Add(23*time.Hour).UnixMicro()
 		})

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 func shortLog(c *Config) { c.Raft.TrailingLogs = minTrailing }
@@ -32,7 +33,7 @@ func (g *testCluster) writeLarge(n int) {
 // compactAway writes entries until the leader's log no longer holds the given index.
 func (g *testCluster) compactAway(index uint64) {
 	g.t.Helper()
-	eventually(g.t, "the log is compacted", func() bool {
+	eventually.True(g.t, "the log is compacted", func() bool {
 		for range minCompaction {
 			g.mustApply(enqueue("q", 1))
 		}
@@ -58,7 +59,7 @@ func TestFollowerCatchesUpOnSlowLink(t *testing.T) {
 			}
 			g.link(leader, f).SetRate(60 << 10)
 			follower := g.restart(f)
-			eventually(t, "the follower catches up", func() bool { return follower.enqueued("large") == 6 })
+			eventually.True(t, "the follower catches up", func() bool { return follower.enqueued("large") == 6 })
 			g.converge()
 			if got := counterValue(follower.metrics.installs); got != snapshots || !leader.leads(term) {
 				t.Errorf("installed %v snapshots, want %v; the leader has stayed: %t", got, snapshots, leader.leads(term))
@@ -77,7 +78,7 @@ func TestLeaderWaitsForCatchingUpQuorum(t *testing.T) {
 		}
 		g.link(leader, f).SetRate(100 << 10)
 		f = g.restart(f)
-		eventually(t, "the follower responds", func() bool { return f.raft.LastIndex() > maxAppendEntries })
+		eventually.True(t, "the follower responds", func() bool { return f.raft.LastIndex() > maxAppendEntries })
 		other.close(t)
 		g.mustApply(enqueue("q", 1))
 		if got := leader.handovers(t, reasonStall); got != 0 {
@@ -122,12 +123,12 @@ func TestFollowerVotesDuringSnapshot(t *testing.T) {
 			}
 			_ = old.InstallSnapshot(f.id, f.addr, q, &raft.InstallSnapshotResponse{}, io.MultiReader(bytes.NewReader(make([]byte, 1<<20)), rest))
 		}()
-		eventually(t, "the snapshot is being received", partial)
+		eventually.True(t, "the snapshot is being received", partial)
 		if granted, err := vote(sender(t, "test"), "n9~sender", f, f.id, 6); err != nil || !granted {
 			t.Errorf("a vote during the snapshot: got %t, %v; want it granted", granted, err)
 		}
 		_ = rest.Close() // the sender disconnects
-		eventually(t, "the partial snapshot is deleted", func() bool { return !partial() })
+		eventually.True(t, "the partial snapshot is deleted", func() bool { return !partial() })
 	})
 }
 
@@ -141,9 +142,9 @@ func TestLeaderAbandonsSnapshotOfFrozenFollower(t *testing.T) {
 		link := g.link(leader, f)
 		link.SetRate(20 << 10)
 		g.restart(f)
-		eventually(t, "the snapshot is being sent", func() bool { return leader.leaderHealth.sending.Load() > 0 })
+		eventually.True(t, "the snapshot is being sent", func() bool { return leader.leaderHealth.sending.Load() > 0 })
 		link.Cut()
-		eventually(t, "the leader gives up", func() bool { return leader.leaderHealth.sending.Load() == 0 })
+		eventually.True(t, "the leader gives up", func() bool { return leader.leaderHealth.sending.Load() == 0 })
 		link.SetRate(0)
 		link.Heal()
 		g.converge()

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // scriptedLeader lets a test send a follower the requests that a leader would send.
@@ -106,7 +107,7 @@ func TestRepeatedRequestsAfterSnapshot(t *testing.T) {
 				t.Error("the entries after the snapshot were rejected")
 			}
 		}
-		eventually(t, "the command is applied", func() bool { return f.replica.at().Index == last.Index })
+		eventually.True(t, "the command is applied", func() bool { return f.replica.at().Index == last.Index })
 		if !p.send(store.Position{}, second.Index, last.Index) || !p.send(first, first.Index, last.Index) || !p.send(second, second.Index, last.Index) {
 			t.Error("a request with no new entries was rejected")
 		}
@@ -137,7 +138,7 @@ func TestRepeatedRequestsAfterSnapshot(t *testing.T) {
 		if !p.send(first, last.Index, last.Index) {
 			t.Error("refused after a restart")
 		}
-		eventually(t, "the entries are applied again", func() bool { return f.replica.at().Index == last.Index })
+		eventually.True(t, "the entries are applied again", func() bool { return f.replica.at().Index == last.Index })
 		sameState(t, lead, f)
 	})
 }
@@ -158,7 +159,7 @@ func TestCommitIndexIsLimitedToRequest(t *testing.T) {
 		if !p.send(store.Position{}, lost.Index, at.Index) {
 			t.Fatal("refused")
 		}
-		eventually(t, "the command is applied", func() bool { return f.replica.at().Index == at.Index })
+		eventually.True(t, "the command is applied", func() bool { return f.replica.at().Index == at.Index })
 		p.term++
 		if !p.send(at, at.Index, lost.Index) {
 			t.Error("refused")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm/stream"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // voteTransport is the interface that the current and the legacy transport share.
@@ -159,7 +160,7 @@ func TestVotesForUnaddressedRequests(t *testing.T) {
 		c = testConfig(t, t.TempDir())
 		c.ClusterID = "test"
 		m = startReady(t, c)
-		eventually(t, "the level rises", func() bool { return m.replica.level() >= task.LevelCorrected })
+		eventually.True(t, "the level rises", func() bool { return m.replica.level() >= task.LevelCorrected })
 		_, err := vote(tr, "n1~founder", m, "any", m.raft.CurrentTerm()+1)
 		if err == nil || !strings.Contains(err.Error(), errNoTarget.Error()) {
 			t.Errorf("unaddressed request at a high feature level: got %v, want errNoTarget", err)
@@ -176,11 +177,11 @@ func TestLeaderTracksFollowerIndexes(t *testing.T) {
 			return m == l || ok && index == l.raft.LastIndex() && time.Since(at) < 2*repeatInterval
 		}
 		g.mustApply(enqueue("q", 1))
-		eventually(t, "all follow", func() bool { return follows(g.members[0]) && follows(g.members[1]) && follows(g.members[2]) })
+		eventually.True(t, "all follow", func() bool { return follows(g.members[0]) && follows(g.members[1]) && follows(g.members[2]) })
 		_, b, c := g.roles()
 		b.close(t)
 		g.mustApply(enqueue("q", 1))
-		eventually(t, "the other follows", func() bool { return follows(c) })
+		eventually.True(t, "the other follows", func() bool { return follows(c) })
 		if follows(b) {
 			t.Error("a member that is gone follows")
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestReplicationWaitsForAnUnreachableFollower checks that a request to an unreachable follower does not fail until a retry can succeed,
@@ -52,7 +53,7 @@ func TestReplicationWaitsForAnUnreachableFollower(t *testing.T) {
 			// The leader may read the follower's last responses at any time after the follower has stopped.
 			late := &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ID: []byte(id)}}
 			enough := leader.transport.failures.Load() + 12
-			eventually(t, "several probes fail", func() bool {
+			eventually.True(t, "several probes fail", func() bool {
 				if err := leader.transport.incoming(id, &raft.AppendEntriesRequest{}, late, running); err != nil {
 					t.Fatal(err)
 				}

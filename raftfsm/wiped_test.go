@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm/identity"
 	"github.com/rowlock/rowlock/store"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // logCounter counts the log lines that contain text.
@@ -45,7 +46,7 @@ func TestWipedMemberDoesNotVote(t *testing.T) {
 		g.restart(b, func(c *Config) { c.DataDir = t.TempDir() })
 		refused := &logCounter{text: errOtherServer.Error()}
 		m := g.restart(c, func(c *Config) { c.Logger = refused.logger() })
-		eventually(t, "C's vote requests fail, or C leads", func() bool { return refused.n.Load() >= 2 || m.raft.State() == raft.Leader })
+		eventually.True(t, "C's vote requests fail, or C leads", func() bool { return refused.n.Load() >= 2 || m.raft.State() == raft.Leader })
 		if m.raft.State() == raft.Leader {
 			t.Error("C was elected with a vote that was meant for B's previous incarnation")
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/keyring"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -141,7 +142,7 @@ func TestMissingKeySnoozesTask(t *testing.T) {
 	serve(t, file.connect(), worker.Config{Queues: map[string]int{"missing-key": 1}})
 	id := post(t, producer, "missing-key", "hello", client.MaxAttempts(1))
 	var info *client.TaskInfo
-	eventually(t, "the task is snoozed with a progress message", func() bool {
+	eventually.True(t, "the task is snoozed with a progress message", func() bool {
 		var err error
 		if info, err = producer.Get(t.Context(), id); err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/memnet"
 	"github.com/rowlock/rowlock/worker"
 )
@@ -294,7 +295,7 @@ func (r *running) awaitBegun(s *fakeStream, tokens ...uint64) {
 	s.t.Helper()
 	for _, token := range tokens {
 		s.await("started", func(seen *seen) bool { return seen.started[token] })
-		eventually(s.t, "the handler begins", func() bool {
+		eventually.True(s.t, "the handler begins", func() bool {
 			_, ok := r.begun.Load(token)
 			return ok
 		})

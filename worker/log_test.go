@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -81,13 +82,13 @@ func TestFailuresAreLogged(t *testing.T) {
 			{`msg="a task failed"`, "for_good=true", "task=last", "attempt=5"},
 			{`msg="an outcome was refused"`, "task=task-1", "kind=broken", "too late"},
 		} {
-			eventually(t, "a line with "+strings.Join(parts, " "), func() bool { return j.line(parts...) != "" })
+			eventually.True(t, "a line with "+strings.Join(parts, " "), func() bool { return j.line(parts...) != "" })
 		}
 		if line := j.line("second"); line != "" {
 			t.Errorf("more than the first line of an error: %s", line)
 		}
 		s.end <- status.Error(codes.Unavailable, "broken")
-		eventually(t, "the lost connection", func() bool { return j.line("lost=true") != "" })
+		eventually.True(t, "the lost connection", func() bool { return j.line("lost=true") != "" })
 	})
 }
 
@@ -112,7 +113,7 @@ func TestDefaultLoggerIsUsed(t *testing.T) {
 			{"INFO trying", "worker=w1", "task=task-1", "to=ada"},
 			{`WARN a task failed`, "worker=w1", "task=task-1", `error="no such host"`},
 		} {
-			eventually(t, "a line with "+strings.Join(parts, " "), func() bool { return j.line(parts...) != "" })
+			eventually.True(t, "a line with "+strings.Join(parts, " "), func() bool { return j.line(parts...) != "" })
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -40,7 +41,7 @@ func TestStuckHandler(t *testing.T) {
 		release := make(chan struct{})
 		w, s := runHanging(t, release, &calls)
 		giveHanging(s, "x", 1)
-		eventually(t, "the worker is unhealthy", func() bool { return errors.Is(w.Healthy(), worker.ErrStuck) && calls.Load() == 1 })
+		eventually.True(t, "the worker is unhealthy", func() bool { return errors.Is(w.Healthy(), worker.ErrStuck) && calls.Load() == 1 })
 
 		giveHanging(s, "x", 2)
 		if o := s.outcome(2); o.GetSnoozedSeconds() < 1 || calls.Load() != 1 {
@@ -51,7 +52,7 @@ func TestStuckHandler(t *testing.T) {
 		s.await("the slot is offered again", func(seen *seen) bool { return seen.capacity >= 1 })
 
 		close(release)
-		eventually(t, "the worker is healthy", func() bool { return w.Healthy() == nil })
+		eventually.True(t, "the worker is healthy", func() bool { return w.Healthy() == nil })
 		s.send(&rowlockv1.WorkResponse{Tasks: []*rowlockv1.LeasedTask{{Id: "x", Token: 4, Kind: "hang"}}})
 		if o := s.outcome(4); o.GetSnoozedSeconds() != 0 || calls.Load() != 2 {
 			t.Errorf("the next retry ended with %v after %d calls", o, calls.Load())
@@ -68,7 +69,7 @@ func TestTooManyStuckHandlers(t *testing.T) {
 		w, s := runHanging(t, release, &calls)
 		for i := range 16 {
 			giveHanging(s, fmt.Sprint(i), uint64(i+1))
-			eventually(t, "the handler is stuck", func() bool { return w.Stats().Stuck == i+1 })
+			eventually.True(t, "the handler is stuck", func() bool { return w.Stats().Stuck == i+1 })
 		}
 		s.await("goodbye", func(seen *seen) bool { return seen.goodbye })
 		if err := receive(t, w.result); !errors.Is(err, worker.ErrStuck) {

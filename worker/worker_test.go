@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/exec"
 )
@@ -159,7 +160,7 @@ func TestOutcomeResent(t *testing.T) {
 		s.welcome(session, time.Minute, false)
 		s.outcome(1)
 		s.ack(1)
-		eventually(t, "the outcome is acknowledged", func() bool { return w.Stats().Unacknowledged == 0 })
+		eventually.True(t, "the outcome is acknowledged", func() bool { return w.Stats().Unacknowledged == 0 })
 		if n := runs.Load(); n != 1 {
 			t.Errorf("the task ran %d times", n)
 		}
@@ -202,7 +203,7 @@ func TestFreshSessionLosesLeases(t *testing.T) {
 		s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{
 			Token: 1, Status: &rowlockv1.Status{Code: int32(codes.FailedPrecondition), Reason: "stale_token"},
 		}}})
-		eventually(t, "both outcomes are counted as refused", func() bool { return w.Stats().Refused == 2 })
+		eventually.True(t, "both outcomes are counted as refused", func() bool { return w.Stats().Refused == 2 })
 		s.await("nothing was sent for the lost lease", func(seen *seen) bool { return seen.outcomes[2] == nil })
 		if stats := w.Stats(); stats.Lost != 1 || stats.Connects != 2 {
 			t.Errorf("stats: %+v", stats)
@@ -242,7 +243,7 @@ func TestSilentServerExpiresLeases(t *testing.T) {
 		s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{
 			Token: 1, Status: &rowlockv1.Status{Code: int32(codes.FailedPrecondition), Reason: "stale_token"},
 		}}})
-		eventually(t, "the outcome is refused", func() bool { return w.Stats().Refused == 1 && w.Stats().Lost == 1 })
+		eventually.True(t, "the outcome is refused", func() bool { return w.Stats().Refused == 1 && w.Stats().Lost == 1 })
 	})
 }
 
@@ -268,13 +269,13 @@ func TestCrontabJobOutlivesItsSession(t *testing.T) {
 	s.give("job", 1)
 	s.give("other", 2)
 	w.awaitBegun(s, 2)
-	eventually(t, "the job starts", func() bool { _, err := os.Stat(started); return err == nil })
+	eventually.True(t, "the job starts", func() bool { _, err := os.Stat(started); return err == nil })
 	s.end <- status.Error(codes.Unavailable, "broken")
 	s = f.accept(t)
 	s.silence()
 	s.welcome(session, 200*time.Millisecond, false)
 	s = f.accept(t)
-	eventually(t, "the other handler is cancelled", func() bool { return w.Stats().Completed > 0 })
+	eventually.True(t, "the other handler is cancelled", func() bool { return w.Stats().Completed > 0 })
 	s.welcome(session+1, time.Minute, true)
 	s.outcome(2)
 	s.send(&rowlockv1.WorkResponse{Refused: []*rowlockv1.Refusal{{Token: 2}}})
@@ -505,16 +506,4 @@ func TestWorkerFailsOverToNextAddress(t *testing.T) {
 		s.welcome(session, time.Minute, false)
 		s.outcome(1)
 	})
-}
-
-// eventually waits for a condition. It fails the test after a minute.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !condition() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for: %s", what)
-		}
-		<-time.After(time.Millisecond)
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/rowlock/rowlock/store/bucket"
 	"github.com/rowlock/rowlock/store/logarchive"
 	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // shelf is a destination that holds the archives of a stopped cluster.
@@ -31,23 +32,10 @@ func (s *shelf) line() *logarchive.Line {
 	return &lines[0]
 }
 
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	end := time.After(30 * time.Second)
-	for !ok() {
-		select {
-		case <-end:
-			t.Fatalf("not within 30 s: %s", what)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
-}
-
 // reach waits until the log is archived up to index.
 func (s *shelf) reach(index uint64) {
 	s.t.Helper()
-	eventually(s.t, "the log is archived", func() bool {
+	eventually.True(s.t, "the log is archived", func() bool {
 		lines, err := logarchive.List(s.t.Context(), s, "")
 		must(s.t, err)
 		if len(lines) == 0 || len(lines[0].Fulls) == 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -136,7 +137,7 @@ func TestActivity(t *testing.T) {
 		place := ask[string](t, s.browser, "location.hash")
 		s.cli(t, "dlq", "retry", "--queue", "invoices", "--yes")
 		for _, id := range failed {
-			eventually(t, "a second failure", func() bool {
+			eventually.Within(t, waitTimeout, "a second failure", func() bool {
 				info, err := s.client.Get(t.Context(), id)
 				return err == nil && len(info.Errors) == 2
 			})

@@ -21,6 +21,7 @@ import (
 	"github.com/rowlock/rowlock/cert"
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -44,7 +45,7 @@ func TestLoadBalancers(t *testing.T) {
 		for i := range c.Members {
 			member := c.Node(i)
 			must(t, member.Signal(syscall.SIGTERM))
-			eventually(t, "the member exits", func() bool { return exited(member.Process) })
+			eventually.Within(t, waitTimeout, "the member exits", func() bool { return exited(member.Process) })
 			for _, b := range balancers {
 				c.connect(t, b) // a TCP balancer tries the stopped member only for a new connection
 			}
@@ -68,7 +69,7 @@ func TestLoadBalancers(t *testing.T) {
 			must(t, c.Node(i).Signal(syscall.SIGSTOP))
 			defer func() { must(t, c.Node(i).Signal(syscall.SIGCONT)) }()
 			closed := regexp.MustCompile(fmt.Sprintf(`rowlock/n%d \S+ \d+ D`, i+1)) // termination state D: the server was marked down
-			eventually(t, "HAProxy closes the frozen member's connections", func() bool { return closed.MatchString(haproxy.Stderr.String()) })
+			eventually.Within(t, waitTimeout, "HAProxy closes the frozen member's connections", func() bool { return closed.MatchString(haproxy.Stderr.String()) })
 			load.advance(t)
 		})
 	}
@@ -162,7 +163,7 @@ func (c *tlsCluster) haproxy(t *testing.T) *balancer {
 	p := runProxy(t, addr, "haproxy", "-db", "-f", file)
 	for i := range c.Members { // until its first successful check, a single failure marks a member down
 		passed := fmt.Sprintf("rowlock/n%d succeeded", i+1)
-		eventually(t, "the health check of "+passed, func() bool { return strings.Contains(p.Stderr.String(), passed) })
+		eventually.Within(t, waitTimeout, "the health check of "+passed, func() bool { return strings.Contains(p.Stderr.String(), passed) })
 	}
 	return &balancer{p, "HAProxy", addr, "ca/ca.pem"}
 }
@@ -268,6 +269,6 @@ func (load producers) advance(t *testing.T) {
 		goals[i] = count.Load() + 10
 	}
 	for i, count := range load {
-		eventually(t, "every producer makes progress", func() bool { return count.Load() >= goals[i] })
+		eventually.Within(t, waitTimeout, "every producer makes progress", func() bool { return count.Load() >= goals[i] })
 	}
 }

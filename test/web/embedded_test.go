@@ -7,6 +7,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -22,7 +23,7 @@ func TestEmbeddedDashboard(t *testing.T) {
 	app, err := process.Start(program, process.Options{Dir: t.TempDir(), Env: []string{"LISTEN=" + addr, "ADMIN_PASSWORD=secret"}})
 	must(t, err)
 	t.Cleanup(func() { must(t, app.Kill()) })
-	eventually(t, "the application takes a signup", func() bool {
+	eventually.Within(t, waitTimeout, "the application takes a signup", func() bool {
 		response, err := http.PostForm("http://"+addr+"/signup", url.Values{"email": {"ada@example.com"}})
 		return err == nil && response.Body.Close() == nil
 	})

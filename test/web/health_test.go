@@ -19,6 +19,7 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/test/cluster"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 )
 
@@ -106,7 +107,7 @@ func fillSchedules(t *testing.T, c *client.Client) (hung string) {
 
 func awaitVerdict(t *testing.T, c *client.Client, name, want string) {
 	t.Helper()
-	eventually(t, name+" is "+want, func() bool {
+	eventually.Within(t, waitTimeout, name+" is "+want, func() bool {
 		s, err := c.Schedules().Get(t.Context(), name)
 		return err == nil && s.Health.Verdict == want
 	})
@@ -330,7 +331,7 @@ func TestAcknowledgeSchedule(t *testing.T) {
 	fail := func() {
 		id, err := s.client.Schedules().Trigger(t.Context(), "payroll")
 		must(t, err)
-		eventually(t, "the run has failed", func() bool {
+		eventually.Within(t, waitTimeout, "the run has failed", func() bool {
 			info, err := s.client.Schedules().Get(t.Context(), "payroll")
 			return err == nil && info.Health.Unhealthy && info.Health.TaskID == id
 		})

@@ -2,12 +2,14 @@ package web
 
 import (
 	"testing"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 func TestKeysAreHeldAndLimitedFromTheQueuePage(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	eventually(t, "the cluster supports holds", func() bool { return s.client.RequireFeatureLevel(t.Context(), 9, "holds") == nil })
+	eventually.Within(t, waitTimeout, "the cluster supports holds", func() bool { return s.client.RequireFeatureLevel(t.Context(), 9, "holds") == nil })
 	for _, key := range []string{"<b>small</b>", "large", "large"} {
 		s.cli(t, "enqueue", "sync", "--kind", "export", "--fair-key", key)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 )
@@ -76,7 +77,7 @@ func TestMailboxesAndRepairs(t *testing.T) {
 	s.see(t, "permanently removes 1 entry: “quote”.")
 	s.uncut(t, "retry-only")
 	s.confirm(t, "Retry")
-	eventually(t, "the step runs again", func() bool { return a.quotes.Load() == 2 })
+	eventually.Within(t, waitTimeout, "the step runs again", func() bool { return a.quotes.Load() == 2 })
 	s.until(t, "the wait", `document.querySelector("h1 .state")?.textContent === "Waiting for signal"`)
 
 	cancel := func(seconds string) {

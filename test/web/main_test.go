@@ -1,7 +1,6 @@
 package web
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"os"
@@ -110,14 +109,6 @@ func awaitHealthy(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	_, err := c.AwaitVoters(t.Context(), c.AddrList(), len(c.Members))
 	must(t, err)
-}
-
-// eventually is like cluster.Eventually, but its timeout can be overridden.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	if err := cluster.Until(t.Context(), waitTimeout, func(context.Context) (bool, error) { return cond(), nil }); err != nil {
-		t.Fatalf("waiting for %q: %v", what, err)
-	}
 }
 
 // inspect checks the page's width and accessibility in each window size and color scheme, and takes screenshots.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -107,7 +108,7 @@ func runProxy(t *testing.T, addr, name string, args ...string) *process.Process 
 	p, err := process.Start(findProxy(t, name), process.Options{Args: args})
 	must(t, err)
 	t.Cleanup(func() { must(t, p.Kill()) })
-	eventually(t, name+" listens", func() bool {
+	eventually.Within(t, waitTimeout, name+" listens", func() bool {
 		if exited(p) {
 			t.Fatalf("%s did not start:\n%s", name, p.Stderr)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // seeHealth waits for text in the overview's summary.
@@ -20,7 +21,7 @@ func (b *browser) seeHealth(t *testing.T, text string) {
 func TestQuotas(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	eventually(t, "the cluster supports quotas", func() bool { return s.client.RequireFeatureLevel(t.Context(), 6, "quotas") == nil })
+	eventually.Within(t, waitTimeout, "the cluster supports quotas", func() bool { return s.client.RequireFeatureLevel(t.Context(), 6, "quotas") == nil })
 	s.visit(t, "#/quotas")
 	s.see(t, "No quotas")
 	s.click(t, "New quota")

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/hibiken/asynq"
+
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // redisCLI runs redis-cli against one server and returns its output.
@@ -35,7 +37,7 @@ func startCluster(t *testing.T) (nodes [3]string) {
 		redisCLI(t, nodes[0], "CLUSTER", "MEET", host, port, bus)
 	}
 	for _, addr := range nodes {
-		eventually(t, "the cluster is ready", func() bool { return strings.Contains(redisCLI(t, addr, "CLUSTER", "INFO"), "cluster_state:ok") })
+		eventually.True(t, "the cluster is ready", func() bool { return strings.Contains(redisCLI(t, addr, "CLUSTER", "INFO"), "cluster_state:ok") })
 	}
 	return nodes
 }
@@ -90,7 +92,7 @@ func TestImportAsynqNamesTheMaster(t *testing.T) {
 	fill(t, master, 3)
 	host, port, _ := net.SplitHostPort(master)
 	replica := startRedis(t, "--replicaof", host+" "+port)
-	eventually(t, "the replica has the tasks", func() bool { return redisCLI(t, replica, "LLEN", "asynq:{mail}:pending") == "3" })
+	eventually.True(t, "the replica has the tasks", func() bool { return redisCLI(t, replica, "LLEN", "asynq:{mail}:pending") == "3" })
 	conf := filepath.Join(t.TempDir(), "sentinel.conf")
 	if err := os.WriteFile(conf, []byte("sentinel monitor main "+host+" "+port+" 1\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -105,7 +107,7 @@ func TestImportAsynqNamesTheMaster(t *testing.T) {
 		_ = watcher.Process.Kill()
 		_ = watcher.Wait()
 	}()
-	eventually(t, "the Sentinel accepts connections", func() bool {
+	eventually.True(t, "the Sentinel accepts connections", func() bool {
 		conn, err := net.Dial("tcp", sentinel)
 		if err == nil {
 			_ = conn.Close()

@@ -15,6 +15,7 @@ import (
 	"github.com/hibiken/asynq"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
 )
 
@@ -43,7 +44,7 @@ func startRedis(t *testing.T, settings ...string) string {
 		_ = server.Process.Kill()
 		_ = server.Wait()
 	})
-	eventually(t, "Redis accepts connections", func() bool {
+	eventually.True(t, "Redis accepts connections", func() bool {
 		conn, err := net.Dial("tcp", addr)
 		if err == nil {
 			_ = conn.Close()
@@ -101,7 +102,7 @@ func TestImportAsynqCopiesEveryState(t *testing.T) {
 		}
 		return errors.New("try later")
 	})
-	eventually(t, "the tasks have failed", func() bool {
+	eventually.True(t, "the tasks have failed", func() bool {
 		q, err := inspector.GetQueueInfo("mail")
 		return err == nil && q.Retry == 1 && q.Archived == 1
 	})
@@ -178,7 +179,7 @@ func TestImportAsynqWhileWorkersRun(t *testing.T) {
 		}
 		ended := make(chan struct{})
 		go func() { _ = cmd.Wait(); close(ended) }()
-		eventually(t, "tasks arrive", func() bool {
+		eventually.True(t, "tasks arrive", func() bool {
 			select {
 			case <-ended:
 				return true
@@ -192,7 +193,7 @@ func TestImportAsynqWhileWorkersRun(t *testing.T) {
 	}
 	inspector := asynq.NewInspector(asynq.RedisClientOpt{Addr: addr})
 	defer inspector.Close()
-	eventually(t, "asynq has nothing left", func() bool {
+	eventually.True(t, "asynq has nothing left", func() bool {
 		if code, _, stderr := run(t, s, move...); code != 0 {
 			t.Fatalf("exit code %d, %s", code, stderr)
 		}

@@ -2,7 +2,6 @@ package migration
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/client/clienttest"
-	"github.com/rowlock/rowlock/test/cluster"
 )
 
 // binary is the path of the rowlock executable.
@@ -95,10 +93,4 @@ func tasks(t *testing.T, c *client.Client) map[string]*client.TaskInfo {
 		}
 		query.Cursor = next
 	}
-}
-
-// eventually fails the test unless holds returns true within a minute.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	cluster.Eventually(t, what, func(context.Context) (bool, error) { return holds(), nil })
 }

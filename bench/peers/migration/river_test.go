@@ -14,6 +14,7 @@ import (
 	"github.com/riverqueue/river/rivermigrate"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/postgres"
 )
 
@@ -81,7 +82,7 @@ func TestImportRiverWithTheGuidesQuery(t *testing.T) {
 	if err := r.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "River has run them", func() bool {
+	eventually.True(t, "River has run them", func() bool {
 		var ran int
 		err := db.QueryRow(t.Context(), "SELECT count(*) FROM river_job WHERE state IN ('completed', 'retryable', 'discarded')").Scan(&ran)
 		return err == nil && ran == 3
