@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -27,7 +28,7 @@ func (q Queues) SetKeyLimits(ctx context.Context, queue string, keys ...KeyLimit
 		}
 		req.Keys = append(req.Keys, &rowlockv1.KeyLimits{FairKey: k.FairKey, MaxRunning: new(bounded(k.MaxRunning)), Rate: convert[rowlockv1.Rate](&k.Rate)})
 	}
-	if err := q.client.RequireFeatureLevel(ctx, levelHolds, "a limit for one fair key"); err != nil {
+	if err := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a limit for one fair key"); err != nil {
 		return err
 	}
 	_, err := q.service.SetKeyLimits(ctx, req)
@@ -77,7 +78,7 @@ func (q Queues) Keys(ctx context.Context, queue string, query KeyQuery) (*KeyPag
 	req.Name = queue
 	resp, err := q.service.ListKeys(ctx, req)
 	if err != nil && fromError(err).Code == codes.Unimplemented {
-		err = cmp.Or(q.client.RequireFeatureLevel(ctx, levelHolds, "a list of fair keys"), err)
+		err = cmp.Or(q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a list of fair keys"), err)
 	}
 	return one[KeyPage](resp, err)
 }

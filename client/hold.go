@@ -5,11 +5,9 @@ import (
 	"math"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// levelHolds is the feature level that adds holds and the limits of single keys.
-const levelHolds = 9
 
 // UntilLifted is the duration of a hold that lasts until Queues.Lift ends it.
 const UntilLifted time.Duration = math.MaxInt64
@@ -76,7 +74,7 @@ func (q Queues) Hold(ctx context.Context, queue string, target HoldTarget, d tim
 	if d <= 0 {
 		return nil, refuse("a hold's duration must be positive, or UntilLifted")
 	}
-	if err := q.client.RequireFeatureLevel(ctx, levelHolds, "a hold"); err != nil {
+	if err := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
 		return nil, err
 	}
 	req := &rowlockv1.HoldTasksRequest{Name: queue, Target: t, Reason: reason, RequestId: requestID(ctx)}
@@ -94,7 +92,7 @@ func (q Queues) Lift(ctx context.Context, queue string, target HoldTarget) (bool
 	if err != nil {
 		return false, err
 	}
-	if err := q.client.RequireFeatureLevel(ctx, levelHolds, "a hold"); err != nil {
+	if err := q.client.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
 		return false, err
 	}
 	resp, err := q.service.LiftHold(ctx, &rowlockv1.LiftHoldRequest{Name: queue, Target: t, RequestId: requestID(ctx)})

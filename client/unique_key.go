@@ -4,17 +4,15 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// levelByKey is the feature level from which all servers find tasks by their unique keys. An older server would report a missing ID.
-const levelByKey = 9
 
 func (c *Client) checkKey(ctx context.Context, queue, uniqueKey string) error {
 	if queue == "" || uniqueKey == "" {
 		return refuse("a queue and a unique key are required")
 	}
-	return c.RequireFeatureLevel(ctx, levelByKey, "finding a task by its unique key")
+	return c.RequireFeatureLevel(ctx, protocol.LevelByKey, "finding a task by its unique key")
 }
 
 // GetByKey is like Get, for the task that holds a unique key in a queue. A task that has finished or is a dead letter holds its key until

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -102,12 +101,6 @@ type watcher struct {
 // maxWatchIDs is the maximum number of task IDs in a watch request.
 const maxWatchIDs = 1_000
 
-// Task IDs are in Crockford's base32, which also accepts lower case and look-alike letters. Events have the canonical form.
-var (
-	canonicalID = regexp.MustCompile(`^[0-9A-F][0-9A-HJKMNP-TV-Z]{12}$`)
-	lookAlikes  = strings.NewReplacer("O", "0", "I", "1", "L", "1")
-)
-
 // filterLocally moves the IDs out of the request if they exceed its limit. Splitting them among streams would lose the order of events.
 func (w *watcher) filterLocally() error {
 	if len(w.query.IDs) <= maxWatchIDs {
@@ -115,11 +108,11 @@ func (w *watcher) filterLocally() error {
 	}
 	w.request.Ids, w.ids = nil, make(map[string]bool, len(w.query.IDs))
 	for i, given := range w.query.IDs {
-		id := lookAlikes.Replace(strings.ToUpper(given))
-		if !canonicalID.MatchString(id) {
+		id, ok := protocol.ParseID(given)
+		if !ok {
 			return refuse("IDs[%d] is not a task ID: %.40q", i, given)
 		}
-		w.ids[id] = true
+		w.ids[protocol.FormatID(id)] = true // events have the canonical form
 	}
 	return nil
 }

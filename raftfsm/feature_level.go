@@ -59,43 +59,43 @@ func (l *leveler) run(ctx context.Context) {
 	}
 }
 
-// raise proposes the level that all members support, if it is higher than the cluster's.
-func (l *leveler) raise() {
-	if !l.deciding.TryLock() { // a member is being added, and the next attempt will include it
+// decide calls propose with the level that all members support, if it is higher than current. No member can join meanwhile.
+func (l *leveler) decide(current func() uint32, propose func(to uint32)) {
+	if !l.deciding.TryLock() { // a member is being added or a restore is running, so a later attempt decides
 		return
 	}
 	defer l.deciding.Unlock()
 	to := l.common()
-	if to <= l.highest() {
-		return
+	if to > current() {
+		propose(to)
 	}
-	from := l.level()
-	l.proposed.Store(to)
-	l.submit([]task.Command{&task.RaiseFeatureLevel{Level: to}}, true, func(rs []task.Result, err error) {
-		l.proposed.Store(0)
-		if err == nil && rs[0].Code == task.OK {
-			l.logRaised(to)
-			l.rose(from, to)
-		}
+}
+
+// raise proposes a higher level if it can, and does not wait for the result.
+func (l *leveler) raise() {
+	l.decide(l.highest, func(to uint32) {
+		from := l.level()
+		l.proposed.Store(to)
+		l.submit([]task.Command{&task.RaiseFeatureLevel{Level: to}}, true, func(rs []task.Result, err error) {
+			l.proposed.Store(0)
+			if err == nil && rs[0].Code == task.OK {
+				l.logRaised(to)
+				l.rose(from, to)
+			}
+		})
 	})
 }
 
 // raiseWith is like raise, for a leader that does not serve yet. propose must return when the command has been applied.
-func (l *leveler) raiseWith(propose func(task.Command) error) error {
-	if !l.deciding.TryLock() { // a restore of an earlier term has not ended yet
-		return nil
-	}
-	defer l.deciding.Unlock()
-	to := l.common()
-	if to <= l.level() {
-		return nil
-	}
-	err := propose(&task.RaiseFeatureLevel{Level: to})
+func (l *leveler) raiseWith(propose func(task.Command) error) (err error) {
+	l.decide(l.level, func(to uint32) {
+		err = propose(&task.RaiseFeatureLevel{Level: to})
+		if err == nil {
+			l.logRaised(to)
+		}
+	})
 	if errors.Is(err, errRewinding) { // only a serving leader completes the rewind
 		return nil
-	}
-	if err == nil {
-		l.logRaised(to)
 	}
 	return err
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+
+	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
 // A step that waits for its retry has two entries: its failure, and a sleep named "NAME (retry)", which is its backoff. The write that
@@ -13,20 +15,17 @@ import (
 // CompleteStep, JournalWrite.PlainSleep, JournalWrite.SaveNumber and Outcome.MissedSteps.
 const LevelStepRepairs = level9
 
-// retrySuffix ends the name of a backoff.
-const retrySuffix = " (retry)"
-
 // plainSleep is the extension of a sleep that is named like a backoff, but is not one.
 const plainSleep = "p"
 
 // NamesBackoff reports whether an entry with this kind and name is a step's backoff, unless it is marked as a plain sleep.
 func NamesBackoff(kind EntryKind, name string) bool {
-	return kind == EntrySleep && strings.HasSuffix(name, retrySuffix)
+	return kind == EntrySleep && strings.HasSuffix(name, protocol.RetrySuffix)
 }
 
 // BackoffOf reports whether the entry is the backoff of a step.
 func (e *JournalEntry) BackoffOf(step string) bool {
-	return e.Kind == EntrySleep && !e.PlainSleep && e.Name == step+retrySuffix
+	return e.Kind == EntrySleep && !e.PlainSleep && e.Name == step+protocol.RetrySuffix
 }
 
 // delayedStep returns the name of the step whose backoff e is, or false if e is not a backoff.
@@ -34,7 +33,7 @@ func (e entry) delayedStep() (name []byte, ok bool) {
 	if e.kind() != EntrySleep || e.has(entryExtended) {
 		return nil, false
 	}
-	return bytes.CutSuffix(e.name(), []byte(retrySuffix))
+	return bytes.CutSuffix(e.name(), []byte(protocol.RetrySuffix))
 }
 
 func (e entry) isBackoff() bool {
@@ -44,7 +43,7 @@ func (e entry) isBackoff() bool {
 
 // backoffOf returns the backoff of a step, or nil.
 func (j journal) backoffOf(step string) entry {
-	if _, e := j.named(EntrySleep, step+retrySuffix); e != nil && e.isBackoff() {
+	if _, e := j.named(EntrySleep, step+protocol.RetrySuffix); e != nil && e.isBackoff() {
 		return e
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
 // unmarkedFailures returns the sorted numbers of the failed steps that an operator's retry repeats although their worker did not say so:
@@ -215,7 +217,7 @@ func (j journal) rewound(name string, only bool) (removed []uint32, from uint32)
 		from = math.MaxUint32
 	}
 	losers := map[Time][]uint32{} // cancelled entries, by cancellation time, which is when the step that records the winner ended
-	backoff, raced := name+retrySuffix, j.raced()
+	backoff, raced := name+protocol.RetrySuffix, j.raced()
 	for _, e := range j.all() {
 		named := string(e.name()) == name && e.kind() != EntryMessage || e.isBackoff() && string(e.name()) == backoff
 		remove := named || e.lastReached() >= from && (e.kind() != EntrySignal || e.state() != EntryDone)

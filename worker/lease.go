@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
@@ -61,7 +62,7 @@ func (l *lease) end(o Outcome) {
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}
 	case Snoozed:
 		l.outcome.Result = &rowlockv1.Outcome_SnoozedSeconds{SnoozedSeconds: o.Delay.Seconds()}
-		if o.HoldsKey && l.given.GetFeatureLevel() >= levelHolds {
+		if o.HoldsKey && l.given.GetFeatureLevel() >= protocol.LevelHolds {
 			l.outcome.HoldKey = &rowlockv1.KeyHold{Reason: o.HoldReason}
 		}
 	case Suspended:

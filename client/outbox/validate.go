@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -20,11 +21,7 @@ import (
 
 const maxSeconds = 100 * 365 * 24 * 3600
 
-var (
-	queueName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,127}$`)
-	taskID    = regexp.MustCompile(`^[0-9A-FILOa-filo][0-9A-TV-Za-tv-z]{12}$`)
-	idDigits  = strings.NewReplacer("O", "0", "I", "1", "L", "1")
-)
+var queueName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]{0,127}$`)
 
 // require returns the error of a direct enqueue unless ok is true.
 func require(ok bool, format string, args ...any) error {
@@ -50,7 +47,7 @@ func validate(t *rowlockv1.NewTask) error {
 		require(t.GetRunAt() == nil || t.GetDelaySeconds() == 0, "delay_seconds and run_at are mutually exclusive"),
 		require(!t.GetOrdered() || t.GetSingletonKey() != "", "singleton_key is required with ordered"),
 		require(!t.GetOrdered() || t.GetStickyKey() == "", "ordered cannot be combined with sticky_key"),
-		require(t.GetBatchId() == "" || taskID.MatchString(t.GetBatchId()), "batch_id %.80q is not a batch ID", t.GetBatchId()),
+		require(t.GetBatchId() == "" || isID(t.GetBatchId()), "batch_id %.80q is not a batch ID", t.GetBatchId()),
 		require(t.GetRef() == "", "ref is only allowed in a graph"),
 		unique(t), backoff(t.GetBackoff()), parents(t),
 	)
@@ -109,10 +106,10 @@ func backoff(b *rowlockv1.Backoff) error {
 
 func parents(t *rowlockv1.NewTask) error {
 	err := atMost("the number of parents", len(t.GetDependsOn())+len(t.GetDependencies()), 100)
-	listed := map[string]bool{"0000000000000": true}
-	add := func(id string) (isNew bool) {
-		err = cmp.Or(err, require(taskID.MatchString(id), "the parent %.80q is not a task ID", id))
-		id = idDigits.Replace(strings.ToUpper(id))
+	listed := map[uint64]bool{0: true}
+	add := func(text string) (isNew bool) {
+		id, ok := protocol.ParseID(text)
+		err = cmp.Or(err, require(ok, "the parent %.80q is not a task ID", text))
 		isNew, listed[id] = !listed[id], true
 		return isNew
 	}
@@ -125,4 +122,9 @@ func parents(t *rowlockv1.NewTask) error {
 		err = cmp.Or(err, require(isNew, "the parent %.80q is zero or is listed twice", d.GetTaskId()))
 	}
 	return err
+}
+
+func isID(text string) bool {
+	_, ok := protocol.ParseID(text)
+	return ok
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -133,7 +134,7 @@ func Steps(now time.Time) func(*Table, []Step) {
 
 // delayedStep returns the name of the step whose backoff the entry is, or false if it is not a backoff. Older servers send no mark.
 func (s Step) delayedStep() (name string, ok bool) {
-	name, ok = strings.CutSuffix(s.Name, " (retry)")
+	name, ok = strings.CutSuffix(s.Name, protocol.RetrySuffix)
 	return name, ok && s.Kind == rowlockv1.JournalEntry_sleep.String() && (s.Backoff == nil || *s.Backoff)
 }
 

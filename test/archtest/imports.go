@@ -12,7 +12,8 @@ const everything = "*"
 
 // allowedImports lists the components that each component may import. See component for how packages are assigned.
 var allowedImports = map[string][]string{
-	"task":      {},
+	"task":      {"protocol"},
+	"protocol":  {},
 	"cert":      {"input", "socket"},
 	"rowlockv1": {},
 	"input":     {},
@@ -26,10 +27,10 @@ var allowedImports = map[string][]string{
 	"raftfsm":   {"store", "task", "cert", "timing", "inprocess", "longlock", "nodeerror"},
 	"rpc":       {"raftfsm", "task", "cert", "rowlockv1", "input", "outbound", "timing", "inprocess", "longlock", "nodeerror", "socket"},
 	"web":       {"rowlockv1"},
-	"client":    {"rowlockv1", "cert", "input", "longlock", "socket"},
-	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "socket"},
-	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket"},
+	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol"},
+	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock", "protocol"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "socket", "protocol"},
+	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol"},
 	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket"},
 	"examples":  {".", "client", "worker"},
 	"test":      {everything},
@@ -38,7 +39,7 @@ var allowedImports = map[string][]string{
 }
 
 // testTools are the packages that the test files of any package may import. They import no other package of the project.
-var testTools = []string{"test/apifields", "test/faultproxy", "test/memnet", "test/process"}
+var testTools = []string{"test/apifields", "test/eventually", "test/faultproxy", "test/memnet", "test/process"}
 
 // validation lists the packages with which clienttest checks requests as the servers do. Only tests link it.
 var validation = []string{"rpc/message", "rpc/fault", "task"}
@@ -71,6 +72,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/aligned" || rel == "internal/base/cpuquota" { // leaves that the server's packages share
 		return "timing"
+	}
+	if rel == "internal/base/protocol" { // a leaf that the state machine and the SDK share
+		return "protocol"
 	}
 	if rel == "internal/base/longlock" { // a leaf that the server and the SDK share
 		return "longlock"

@@ -64,7 +64,7 @@ func Purity(packages []Package) ([]string, error) {
 	for i := range packages {
 		p := &packages[i]
 		rel, _ := p.rel(p.ImportPath)
-		if component(rel) != "task" {
+		if component(rel) != "task" && component(rel) != "protocol" {
 			continue
 		}
 		for _, path := range p.Imports {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/outbound"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/internal/journal"
 )
@@ -36,8 +37,6 @@ const (
 	drainBytes = 256 << 10
 	// maxIdle is the number of idle connections that are kept.
 	maxIdle = 100
-	// levelHolds is the feature level from which the servers hold fair keys.
-	levelHolds = 9
 )
 
 // Config configures the webhook.
@@ -297,7 +296,7 @@ func (c Config) holdsKey(ctx context.Context, t *worker.RawTask, code int) bool 
 		return false
 	}
 	j := journal.From(ctx)
-	return j != nil && j.Task().GetFeatureLevel() >= levelHolds
+	return j != nil && j.Task().GetFeatureLevel() >= protocol.LevelHolds
 }
 
 // snoozes reports whether a status code postpones the task according to Retry-After.

@@ -10,12 +10,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// levelHolds is the feature level that adds holds and the limits of single keys.
-const levelHolds = 9
 
 // targetUsage ends the usage line of a command with targetFlags.
 const targetUsage = " QUEUE (--fair-key KEY | --kind KIND | --whole-queue)"
@@ -94,7 +92,7 @@ an earlier hold on the same tasks.`,
 			request.ForSeconds = new(length.Seconds())
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if err := c.RequireFeatureLevel(ctx, levelHolds, "a hold"); err != nil {
+			if err := c.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
 				return err
 			}
 			created := isNew(ctx, c, out, args[0])
@@ -153,7 +151,7 @@ does a pause. It is not an error if there is no such hold.`,
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if err := c.RequireFeatureLevel(ctx, levelHolds, "a hold"); err != nil {
+			if err := c.RequireFeatureLevel(ctx, protocol.LevelHolds, "a hold"); err != nil {
 				return err
 			}
 			resp, err := c.QueueAPI.LiftHold(ctx, &rowlockv1.LiftHoldRequest{Name: args[0], Target: target, RequestId: cli.NewRequestID()})

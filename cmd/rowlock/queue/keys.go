@@ -9,6 +9,7 @@ import (
 
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/input"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
@@ -104,7 +105,7 @@ limits of the whole queue still apply. Only the specified limits change, and the
 			return err
 		}
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
-			if err := c.RequireFeatureLevel(ctx, levelHolds, "a limit for one fair key"); err != nil {
+			if err := c.RequireFeatureLevel(ctx, protocol.LevelHolds, "a limit for one fair key"); err != nil {
 				return err
 			}
 			created := isNew(ctx, c, out, args[0])

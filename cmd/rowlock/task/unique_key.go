@@ -7,11 +7,9 @@ import (
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
-
-// levelByKey is the feature level from which all servers find tasks by their unique keys.
-const levelByKey = 9
 
 // keyFlags name a task by its unique key instead of its ID.
 type keyFlags struct{ queue, uniqueKey string }
@@ -66,7 +64,7 @@ func (k *keyFlags) requireSupport(ctx context.Context, c *cli.Connection) error 
 	if k.uniqueKey == "" {
 		return nil
 	}
-	return c.RequireFeatureLevel(ctx, levelByKey, "--unique-key")
+	return c.RequireFeatureLevel(ctx, protocol.LevelByKey, "--unique-key")
 }
 
 // resolve returns ids, or the ID of the key's holder if the task is named by its key.

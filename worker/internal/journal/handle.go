@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -30,7 +31,7 @@ func (h Handle) Entry() *pb.JournalEntry { return h.slot.entry() }
 // Timer returns the handle of a sleep that ends after d or, if it is not zero, at until.
 func Timer(ctx context.Context, name string, d time.Duration, until time.Time) (Handle, error) {
 	return start(ctx, key{pb.JournalEntry_sleep, name}, func(j *Journal, w *pb.JournalWrite) error {
-		if strings.HasSuffix(name, RetrySuffix) {
+		if strings.HasSuffix(name, protocol.RetrySuffix) {
 			w.Backoff = new(false)
 		}
 		if !until.IsZero() {

@@ -11,19 +11,16 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/worker/internal/errorrecord"
 )
 
 // While a step waits for a retry, its entry is failed and has the number of the attempt, and there is a sleep that is marked as a
-// backoff, and whose name ends in RetrySuffix. Older workers and servers know only the name. The write that records the value or the
+// backoff, and whose name ends in protocol.RetrySuffix. Older workers and servers know only the name. The write that records the value or the
 // final failure removes the sleep. All SDKs use this form.
-const (
-	// attemptPrefix starts the error below feature level 8, where an entry has no field for the number.
-	attemptPrefix = "attempt %d failed: "
-	// RetrySuffix ends the name of the sleep between the attempts of a step.
-	RetrySuffix = " (retry)"
-)
+// attemptPrefix starts the error below feature level 8, where an entry has no field for the number.
+const attemptPrefix = "attempt %d failed: "
 
 // levelAttempts is the feature level from which a write has the number of the attempt.
 const levelAttempts = 8
@@ -37,7 +34,7 @@ type FailureLog interface {
 // Policy decides whether a step runs again after an attempt fails, and after what delay. Attempts are numbered from 1.
 type Policy func(attempt int, err error) (retry bool, delay time.Duration)
 
-func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + RetrySuffix} }
+func retryKey(step string) key { return key{pb.JournalEntry_sleep, step + protocol.RetrySuffix} }
 
 // backoffOf returns the sleep before a step's next attempt, or nil. A sleep without a mark is a backoff if its name says so. The caller
 // holds mu.

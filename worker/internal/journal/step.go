@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -107,7 +108,7 @@ func (c *stepCall) reopen() error {
 // admit returns nil if the step's function may start with the given context.
 func (c *stepCall) admit(inner context.Context) error {
 	j, k := c.journal, c.slot.key
-	switch limit := maxNameBytes - len(RetrySuffix); {
+	switch limit := maxNameBytes - len(protocol.RetrySuffix); {
 	case c.Invalid != nil:
 		return j.fail(permanentf("%s: %w", k, c.Invalid))
 	case c.KeyName != nil && !validName(*c.KeyName):

@@ -1,0 +1,14 @@
+// Package protocol has the conventions on which the state machine and the SDK must agree, and which the proto files cannot express. The SDK
+// does not link the state machine, so both import this package. Like the state machine, it must be pure.
+package protocol
+
+// RetrySuffix ends the name of a backoff, which is the sleep between the attempts of a step.
+const RetrySuffix = " (retry)"
+
+// The feature levels that clients check before they use a feature.
+const (
+	// LevelHolds adds holds and the limits of single fair keys.
+	LevelHolds = 9
+	// LevelByKey is the level from which all servers find tasks by their unique keys. An older server would report a missing ID.
+	LevelByKey = 9
+)
