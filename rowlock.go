@@ -12,6 +12,8 @@
 // The server does not exit the process, handle signals, configure the Go runtime or register global metrics. The Prometheus and gRPC
 // libraries add /debug/vars, /debug/requests and /debug/events to [http.DefaultServeMux], so serve the public from your own mux.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // To use servers in other processes, import only the packages client and worker. See docs/guides/embedding.md.
 package rowlock
 

@@ -6,5 +6,7 @@
 //   - Identity is the holder of a certificate: a cluster member or a named client. It is stored in a URI and compared exactly, because
 //     names parsed from a subject are a known source of bypasses.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // The package does not authorize requests.
 package cert

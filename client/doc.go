@@ -1,5 +1,7 @@
 // Package client is the SDK for enqueueing, inspecting and changing tasks.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // A task's arguments are a struct with a Kind method, encoded as JSON:
 //
 //	type SendEmail struct {

@@ -1,6 +1,8 @@
 // Package raftfsm implements a cluster member on top of Raft. It replicates commands with group commit, applies the log to the state
 // machine, checkpoints the state file, and runs the leader's duties.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // The proposer, the FSM adapter, the checkpointer, leadership and the consistencyChecker share locks, and so share this package. Components
 // that need none of those locks are separate packages that take functions and values, never the Node: identity, stream, offline, and the
 // leader's clock, calendar and session. Package store defines the file formats.

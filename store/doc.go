@@ -1,6 +1,8 @@
 // Package store persists a member's state file, Raft log and identity in one data directory (Dir), which one process locks at a time. It
 // builds on package disk.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // # The state file
 //
 // state.db is a bbolt file that holds the state as of one log entry (Position). The Raft log is the write-ahead log. Store.Commit advances

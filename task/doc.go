@@ -2,6 +2,8 @@
 // states. It is pure: it uses no clock, I/O, randomness, goroutines or locks, and no result depends on map order. The same commands produce
 // the same state and results on every member.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // Commands are grouped into entries (AppendHeader, AppendCommand), one per Raft log entry. Apply applies an entry and returns its results
 // and effects as values. The entry carries the time, jitter seeds and all other nondeterministic input.
 //

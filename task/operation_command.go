@@ -115,9 +115,25 @@ func (p *OperationPlan) level() uint32 {
 // Finished reports whether the plan selects finished tasks.
 func (p *OperationPlan) Finished() bool { return len(p.States) > 0 && p.States[0].Finished() }
 
-// OperationCursor is the progress of an operation. For live tasks, A is the last ID visited. For finished tasks, A is a queue number and B
-// is the next sequence in that queue's history.
-type OperationCursor struct{ A, B uint64 }
+// OperationCursor is the position of an operation in its scan. Live tasks are ordered by ID, and finished tasks by queue and then by their
+// sequence in the queue's history. The cursor does not say which order it refers to; OperationPlan.Finished does. For example:
+//
+//	live      {A: 70, B: 0}   the tasks with IDs above 70 remain, oldest first
+//	live      {A: 70, B: 1}   the tasks with IDs below 70 remain, newest first
+//	finished  {A: 3, B: 12}   queue 3 remains from sequence 12, and then the queues with higher numbers
+//
+// The zero value starts a forward scan. A backward scan starts at the operation's own ID, which is above those of all its tasks. A cursor
+// is a bound, so it stays valid if the task at that position is deleted.
+//
+// Invariant: the cursor of an operation moves only in the StepOperation that changes the tasks that it passes, and only if the step's From
+// equals it. A step that is proposed twice, as after a change of leader, therefore changes its tasks once.
+type OperationCursor struct {
+	// A is the ID of the last live task that was visited, or the number of the queue whose finished tasks are being visited.
+	A uint64
+	// B is the direction for live tasks, 0 or cursorBackwards, which is fixed for the whole scan. For finished tasks, it is the first
+	// sequence of queue A that has not been visited.
+	B uint64
+}
 
 // cursorBackwards is the value of B when live tasks are visited from newest to oldest. Cancellations and deletions use this order to remove
 // a task before its parents, so that the task neither dies nor starts because a parent was removed first. Retries go forwards, so that a

@@ -6,4 +6,6 @@
 //	src/ui            shared components
 //	src/live.ts       requests that refresh while a page is visible
 //	src/api.ts        requests, errors and the token
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package web

@@ -14,6 +14,8 @@
 // holds the other tasks of its fair key. A panic is a failure.
 // With package steps, a handler can also record its progress and suspend the task until a time, a signal or the end of its children.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // # Leases
 //
 // A dispatched task is leased to the worker's session, which stays alive while the worker's heartbeats reach the servers. When the lease

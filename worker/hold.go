@@ -6,12 +6,8 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-const (
-	// levelHolds is the feature level from which the servers hold fair keys.
-	levelHolds = 9
-	// maxHoldReason is the servers' limit on the reason of a hold, in bytes.
-	maxHoldReason = 256
-)
+// maxHoldReason is the servers' limit on the reason of a hold, in bytes.
+const maxHoldReason = 256
 
 // HoldKey is like Snooze, but also holds the task's fair key for d: none of the queue's tasks with that key starts, on any worker. For a
 // task without a key, it holds the queue's tasks without a key. Return it when a third party limits one customer.

@@ -1,5 +1,7 @@
 // Package clienttest helps test programs that enqueue tasks.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // Memory records enqueued tasks for a test to inspect:
 //
 //	m := clienttest.NewMemory(t)

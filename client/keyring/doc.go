@@ -7,6 +7,8 @@
 // Use 'rowlock key' to create and change key files. The first key in a file encrypts and any key decrypts, so keys can be rotated without
 // downtime.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // # Format
 //
 // Encrypted data starts with the byte 0xF5, which never occurs in UTF-8 and so distinguishes it from JSON and other text:

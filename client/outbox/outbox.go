@@ -12,6 +12,8 @@
 //
 // For SQLite, call the methods of [SQLite] instead. Schema returns the SQL that creates the table. To use a library other than
 // database/sql, execute the SQL that Statement returns.
+//
+// This package is for applications; docs/reference/go-packages.md lists the others.
 package outbox
 
 import (

@@ -4,6 +4,8 @@
 //	c, err := client.New(client.Config{Middleware: []client.Middleware{tracing.Middleware(nil)}})
 //
 // Attributes follow OpenTelemetry's semantic conventions for messaging.
+//
+// This package is for applications; docs/reference/go-packages.md lists the others.
 package tracing
 
 import (

@@ -1,6 +1,8 @@
 // Package table reads CSV and TSV files as spreadsheets save them. It detects the delimiter and the header, skips titles and empty rows,
 // and returns every value as text, so leading zeros and long numbers survive.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // A file whose layout is ambiguous is rejected with an error that names the line; Options resolve the ambiguity.
 package table
 

@@ -1,4 +1,6 @@
 // Package identity defines and generates the IDs of clusters and members. Package store persists a member's identity.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package identity
 
 import (

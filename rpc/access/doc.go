@@ -8,4 +8,6 @@
 //   - The Guard wraps every handler on the member that responds. It checks the caller's role and, if the caller is restricted to some
 //     queues, gives the handler a permit (package permit) that authorizes commands, reads and responses. Nothing is authorized when the log
 //     is applied.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package access

@@ -1,5 +1,7 @@
 // Package live refreshes the responses that dashboards subscribe to. Each distinct request is evaluated once, regardless of the number of
 // subscribers, and subscribers are notified when its response changes. The package is independent of HTTP; rpc serves it as POST /v1/live.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package live
 
 import (

@@ -1,6 +1,8 @@
 // Package work serves worker sessions and leases, over the Work stream or unary requests, and contains the dispatcher that assigns tasks to
 // workers.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // A worker's session is replicated; its stream is not. A workStream is one Work stream, served by two goroutines: one receives and
 // proposes, and the other sends from the outbox. A leaseRequester is the dispatcher's record of a stream: how many leases it wants, holds
 // and has requested. A Lease or Exchange request also has one. Requesters, streams and the dispatcher share the dispatcher's mutex;

@@ -12,5 +12,7 @@
 // truncated, modified or unfinished object is therefore rejected with a reason. A modified object with recomputed digests is rejected if
 // the reader requires a signing key.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // The manifest is not encrypted. Anyone who can read the object can read its sizes, counts, times and digests.
 package archive

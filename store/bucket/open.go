@@ -1,5 +1,7 @@
 // Package bucket opens a destination for archives: a directory or an S3-compatible bucket. Importing it links the S3 client. The names that
 // do not depend on S3 are defined and documented in internal/base/bucket.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package bucket
 
 import (

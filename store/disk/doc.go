@@ -2,5 +2,7 @@
 // (ErrNoSpace, NoSpace), creation with the right owner (OpenFile, Mkdir), removal (RemoveNamed), atomic and durable writes (WriteDurably,
 // MoveDurably), detection of stalled I/O (Watchdog), and rate limiting for bulk copies (Pacer).
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // Package store defines file names and formats.
 package disk

@@ -1,6 +1,8 @@
 // Package logarchive archives the Raft log. Together with a full backup, the archives can reconstruct the state at any point that they
 // cover.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // A log archive is an archive of the kind "log". Its body has one record per applied log entry, including Raft's own entries, so the
 // indexes are consecutive:
 //

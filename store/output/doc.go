@@ -1,5 +1,7 @@
 // Package output stores the output of task attempts outside the replicated state. Each member stores what workers send to it.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // Storage is best effort. Records are appended to segment files without fsync. The oldest segment is removed when the total size or its age
 // exceeds the limit, and whenever disk space is low, well before the log or the state is affected. Corruption loses only the damaged
 // records.

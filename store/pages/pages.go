@@ -1,5 +1,7 @@
 // Package pages reads the pages of a bbolt file directly, to validate the file before bbolt opens it (Check) and to recover readable data
 // from a damaged file (Salvage). It knows only bbolt's format; the Visitor interprets checksums, keys and values.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package pages
 
 import (

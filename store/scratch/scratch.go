@@ -1,5 +1,7 @@
 // Package scratch creates temporary directories for large data, such as the state of a test restore. A directory left by a killed process
 // is removed when the next one is created in the same parent.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package scratch
 
 import (

@@ -1,5 +1,7 @@
 // Package wal is a write-ahead log of numbered, opaque entries. An append is one write and one fdatasync into preallocated space.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // # Files
 //
 // A log is a directory of consecutively numbered segments, NNNNNNNNNNNNNNNN.wal. Only the newest segment is written, and only at its end.

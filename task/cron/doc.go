@@ -1,6 +1,8 @@
 // Package cron parses cron expressions and computes their next times. Only code that proposes commands may use it, never package task: time
 // zone data can differ between members, so computed times are carried in commands.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // An expression has five fields (minute, hour, day of month, month, day of week) and an optional leading seconds field. Fields accept *,
 // numbers, month and day names, ranges, lists and steps. If both day fields are restricted, a day matches when either does. The shorthands
 // are @hourly, @daily, @weekly, @monthly, @yearly, and @every with a duration in whole seconds. @every fires at multiples of its duration

@@ -1,4 +1,6 @@
 // Package apifields finds the fields of an API message that a view of it loses.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package apifields
 
 import (

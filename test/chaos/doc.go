@@ -11,6 +11,8 @@
 // vacuum, check, purges followed by imports, worker evictions, and operator actions on queues and dead letters. Many steps also kill, pause
 // or depose a member.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // The invariants are:
 //
 //   - Every acknowledged task and completion exists. This is checked during audits, and in full at the end. After a restore, it covers

@@ -1,5 +1,7 @@
 // Package faultproxy is a TCP proxy for tests and benchmarks. It can delay, throttle, pause, cut and block the connections that pass
 // through it.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package faultproxy
 
 import (

@@ -1,6 +1,8 @@
 // Package history checks that the responses about single tasks are linearizable (Herlihy and Wing, 1990): each request must appear to take
 // effect at one instant between its start and its response. A request without a response may take effect at any later time, or never.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // Clients record their requests in a History. Check passes each task's requests to porcupine, with the model in model.go.
 package history
 

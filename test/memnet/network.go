@@ -1,6 +1,8 @@
 // Package memnet is a network in memory that behaves like TCP, with faults. It blocks only on channels and timers, so it works in a
 // testing/synctest bubble.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // Unlike a kernel, it has no keepalives and never gives up on a connection: a link that is cut holds its data until it heals.
 package memnet
 

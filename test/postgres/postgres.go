@@ -1,4 +1,6 @@
 // Package postgres starts PostgreSQL servers for tests.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package postgres
 
 import (

@@ -3,6 +3,8 @@
 // log archives. Commands run with the token of the admin ada. A page starts with only the files that the guides' own commands create, and
 // with the variables of the runbook's README. A setup may stage an incident, but must not do a step that the reader would need.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // A page is Markdown with blocks like this:
 //
 //	```console

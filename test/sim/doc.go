@@ -1,6 +1,8 @@
 // Package sim runs whole clusters in a testing/synctest bubble: the real server, Raft, bbolt, gRPC, client and workers, on a network in
 // memory and in fake time. A test can therefore use the real timeouts, and time.Sleep costs only the work that the cluster does meanwhile.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // A scenario scripts its faults:
 //
 //	sim.Run(t, sim.Config{}, func(t *testing.T, c *sim.Cluster) {

@@ -6,6 +6,8 @@
 // A region is the lines between the comments "#region fixed" and "#endregion". In Python, these are "# region fixed" and "# endregion".
 // Regions can nest, and parts with the same name are joined. The block starts with those imports of the file that the region uses.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // If a test instead extracts a block from the page and runs it, the marker names that test:
 //
 //	<!-- run by: sdk/python/tests/test_guides.py -->

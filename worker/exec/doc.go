@@ -1,5 +1,7 @@
 // Package exec runs a program for each task, so that any executable can be a handler.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // The program reads the payload from standard input. It inherits the worker's user and entire environment, including any credentials
 // there, and these variables are added:
 //

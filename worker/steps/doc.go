@@ -15,6 +15,8 @@
 // value. Code outside steps runs again every time. Entries are found by kind and name, so use [Patched] to add or rename a step.
 // Using a name twice in one attempt is a permanent error. All functions need the handler's context, and servers at feature level 5.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // # Values
 //
 // Values are encoded as JSON, except that a []byte is stored unchanged, and are limited to 1 MiB. An empty value decodes to the zero

@@ -1,6 +1,8 @@
 // Package tracing creates an OpenTelemetry span for each attempt, as part of the trace in which the task was enqueued. Package
 // client/tracing is the counterpart for producers. It is a separate package so that programs that do not use OpenTelemetry do not link it.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // Attributes follow OpenTelemetry's semantic conventions for messaging.
 package tracing
 

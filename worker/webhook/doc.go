@@ -1,5 +1,7 @@
 // Package webhook runs tasks over HTTP, so that any URL can be a handler.
 //
+// This package is for applications; docs/reference/go-packages.md lists the others.
+//
 // Each attempt is a POST request with the payload as its body and these headers: X-Rowlock-Task-Id, X-Rowlock-Queue, X-Rowlock-Kind,
 // X-Rowlock-Attempt and X-Rowlock-Token (the fencing token). A schedule's task also has X-Rowlock-Schedule and X-Rowlock-Nominal-Time, and
 // a task with a trace context has traceparent. The response status determines the outcome:

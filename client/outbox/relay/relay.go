@@ -8,6 +8,8 @@
 //	go r.Run(ctx)
 //
 // The package works with any database/sql driver for PostgreSQL or SQLite, and links none. See docs/guides/outbox.md.
+//
+// This package is for applications; docs/reference/go-packages.md lists the others.
 package relay
 
 import (

@@ -1,4 +1,6 @@
 // Package alert implements 'rowlock alert', which manages webhook alerts for queues.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package alert
 
 import (

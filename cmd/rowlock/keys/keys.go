@@ -1,4 +1,6 @@
 // Package keys implements 'rowlock key', which manages payload encryption keys. The keys are never sent to a server.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package keys
 
 import (

@@ -1,4 +1,6 @@
 // Package quota implements 'rowlock quota', which limits what the queues of a team may use.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package quota
 
 import (

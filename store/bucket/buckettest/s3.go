@@ -1,4 +1,6 @@
 // Package buckettest serves S3 in memory, over HTTP, for tests.
+//
+// This package is not for applications; see docs/reference/go-packages.md.
 package buckettest
 
 import (

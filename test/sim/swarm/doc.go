@@ -2,6 +2,8 @@
 // other fault hides their effect (Groce et al., "Swarm Testing", 2012). It also chooses the cluster's size, each member's timeouts and
 // the number of workers. The load is light, and is dense only around faults.
 //
+// This package is not for applications; see docs/reference/go-packages.md.
+//
 // Computation takes no fake time, so the checks compare exact times. A run ends at the first violation of these rules:
 //
 //   - Identifiers (ledger.go). No task, session or producer ID is issued twice, even by a cluster that replaces another.
