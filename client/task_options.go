@@ -80,7 +80,7 @@ const (
 	Reject = rowlockv1.UniqueMode_reject
 	// Return returns the existing task, with Receipt.Existing set.
 	Return = rowlockv1.UniqueMode_return
-	// Replace cancels the existing task unless it is running, and accepts the new task.
+	// Replace cancels the existing task and accepts the new one, unless the existing task is running, is suspended or has recorded steps.
 	Replace = rowlockv1.UniqueMode_replace
 	// Debounced is set by Debounce.
 	Debounced = rowlockv1.UniqueMode_debounce
@@ -93,8 +93,8 @@ func UniqueMode(m Mode) Option {
 
 // Debounce merges calls with the same unique key into one task. The task runs with the latest arguments once there has been no call for
 // delay, and at most limit after the first call (0 is unlimited). Later calls replace only the arguments, the labels and the run
-// time, and their Receipts have Existing set. A task that is running or of another kind is not changed: the call creates a new task, which
-// takes over the key.
+// time, and their Receipts have Existing set. A task that is running, is suspended, has recorded steps or is of another kind is not
+// changed: the call creates a new task, which takes over the key.
 func Debounce(key string, delay, limit time.Duration) Option {
 	return func(t *rowlockv1.NewTask) {
 		t.UniqueKey, t.UniqueMode = key, rowlockv1.UniqueMode_debounce

@@ -21,8 +21,8 @@ const tourQueue = "tour"
 const next = `
 What to look at next:
   bin/rowlock dev                  a server to play with; it names a worker and a task to try
-  docs/guides/producers.md         enqueue tasks: delays, priorities, unique keys
-  docs/guides/workers.md           run programs, call URLs, or write a worker in Go
+  docs/guides/first-task.md        a first task in Go, Python or TypeScript
+  docs/README.md                   the manual: retries, timeouts, schedules and more
   make demo-cluster                the same on three servers, with the leader killed in the middle
   make demo DEMO_MAX=20000         more files`
 
