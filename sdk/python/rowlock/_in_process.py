@@ -1,4 +1,9 @@
-"""The executor of `Worker.run`, whose handlers run in the worker's process and cannot be killed."""
+"""The executor of `Worker.run`, whose handlers run in the worker's process and cannot be killed.
+
+While a stuck handler's thread stays blocked, the worker postpones the task's retries without using up an attempt. After the stop
+timeout, the grace period and 5 s more, it fails each retry that it receives. If the thread is blocked inside a step, the worker
+postpones nothing.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """A template is a process that has imported the application and runs no task. Forking it costs far less than another import.
 
 The supervisor sends one byte with the descriptors for a copy. The template sends ("forked", pid) and later ("exited", pid, status),
-or ("failed", error).
+or ("failed", error). Every copy runs the `atexit` functions that the application registered at import.
 """
 
 from __future__ import annotations

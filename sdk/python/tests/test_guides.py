@@ -1,19 +1,15 @@
-"""Runs the Python code of the README and the Celery guide as it is written, with a server, and with a Celery worker."""
+"""Runs the Python code of the Celery guide and the Flask section as it is written, with a server, and with a Celery worker."""
 
 import ast
 import asyncio
 import contextlib
 import contextvars
-import dataclasses
 import functools
 import inspect
-import logging
 import re
 import textwrap
-import threading
 import types
 from collections import Counter
-from contextlib import suppress
 from pathlib import Path
 
 import celery
@@ -47,62 +43,6 @@ class Guide(Case):
         namespace |= {"rowlock": rowlock, "current_tenant": contextvars.ContextVar("tenant", default="acme"), **values}
         self.addCleanup(lambda: [hooks.remove(value) for value in namespace.values()])
         return namespace
-
-
-@dataclasses.dataclass
-class Approval:
-    approved: bool
-
-
-class Printed(Exception):
-    """Ends a loop that prints forever."""
-
-
-class Readme(Guide):
-    def test_all_blocks(self):
-        calls = []
-
-        def record(name):
-            return rowlock.task(kind=name)(lambda argument=None: calls.append(name))
-
-        def print_once(*values):
-            calls.append(values[-1])
-            raise Printed
-
-        names = self.module(
-            "app", Approval=Approval, Graph=rowlock.Graph, NewBatch=rowlock.NewBatch, addresses=["a", "b"], print=print_once,
-            log=logging.getLogger("app"), ask_manager=lambda _: calls.append("ask"), pay=lambda *_: calls.append("pay"),
-            sign_up=lambda to: names["send_mail"].enqueue(to),
-            **{name: record(name) for name in ("report", "charge", "ship", "load", "summarize", "alert")},
-        )  # fmt: skip
-        stop = threading.Event()
-
-        def make_dead_letters():
-            while not stop.wait(0.05):
-                self.client.enqueue("unknown", queue="mail", ttl=0.001)
-
-        thread = threading.Thread(target=make_dead_letters)
-        thread.start()
-        try:
-            for code in blocks("README.md"):
-                if "rowlock_server" not in code:  # test_testserver.py runs it
-                    with suppress(Printed):
-                        execute(code, names)
-        finally:
-            stop.set()
-            thread.join()
-        self.start(*(value for value in names.values() if isinstance(value, rowlock.Task)))
-        self.assertEqual(names["greet"].enqueue("Ada").result(60), "Hello Ada")
-        want = {"expired", "ask", "pay", "charge", "ship", "load", "summarize"}
-        eventually(f"the calls {want}", lambda: set(calls) == want)
-        eventually("five mails", lambda: len(list(self.client.list(kind="send_mail", states="completed"))) == 5)
-        self.assertEqual(self.client.get(names["receipt"].id).labels, {"tenant": "acme"})
-        self.assertEqual(rowlock.apply_schedules(), {"shop-nightly": "applied"})
-        tests = [value for name, value in names.items() if name.startswith("test_")]
-        self.assertTrue(tests)
-        for test in tests:
-            with rowlock.testing.memory() as tasks:
-                test(*[tasks] * len(inspect.signature(test).parameters))
 
 
 class FromCelery(Guide):

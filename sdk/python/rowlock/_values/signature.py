@@ -1,4 +1,12 @@
-"""Converts between the arguments of a function and a payload."""
+"""Converts between the arguments of a function and a payload.
+
+A payload has arguments by name if the parameter's key holds an object and the model declares none of the payload's keys, as a field
+or an alias. After a second parameter is added, an old worker can mistake the arguments for the model itself in these cases:
+
+- A parameter has the name of one of the model's fields.
+- The model has no fields and accepts any key, such as `RootModel[dict]`.
+- The model's parameter has a default, and a call passes only the new argument.
+"""
 
 from __future__ import annotations
 
