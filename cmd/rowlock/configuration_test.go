@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 )
 
-var update = flag.Bool("update", false, "regenerate the tables of docs/configuration.md and docs/METRICS.md")
+var update = flag.Bool("update", false, "regenerate the reference pages")
 
 // generated marks the start of the generated tables. The text above it is written by hand.
 const generated = "<!-- Below, everything is generated from the program's flags: make generate. -->\n"
@@ -64,7 +64,7 @@ func firstDifference(have, want string) string {
 			return fmt.Sprintf("it has %q\nwant   %q", strings.Join(old[min(i, len(old)):min(i+1, len(old))], ""), line)
 		}
 	}
-	return "it has more lines than there are settings"
+	return "it has additional lines"
 }
 
 // reference returns the generated part of the page, with the settings of the server, the worker and the other commands.
@@ -109,8 +109,7 @@ func reference(root *cobra.Command) string {
 }
 
 func row(flag *pflag.Flag) string {
-	meaning := strings.TrimSuffix(flag.Usage, " (env "+cli.EnvName(flag.Name)+")")
-	return fmt.Sprintf("| `--%s` | `%s` | %s | %s |\n", flag.Name, cli.EnvName(flag.Name), defaultText(flag), strings.NewReplacer("|", `\|`, "<", "&lt;").Replace(meaning))
+	return fmt.Sprintf("| `--%s` | `%s` | %s | %s |\n", flag.Name, cli.EnvName(flag.Name), defaultText(flag), meaningOf(flag))
 }
 
 // defaultText formats a flag's default as a user would type it. It returns "" for a zero value.
