@@ -91,9 +91,15 @@ STEADY_FLAGS ?=
 # Flags of `bench/run recovery` under `make bench-recovery`.
 RECOVERY_FLAGS ?= -tasks 1000000
 
+# The targets that `make` lists first.
+EVERYDAY := build demo demo-cluster test test-all lint generate python-test typescript-test web docs clean
+
 .PHONY: help
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { all[++n] = $$1; line[$$1] = sprintf("  make %-18s %s\n", $$1, $$2) } \
+	  END { print "Everyday targets:"; count = split("$(EVERYDAY)", first, " "); \
+	        for (i = 1; i <= count; i++) { printf "%s", line[first[i]]; delete line[first[i]] } \
+	        print "\nOther targets:"; for (i = 1; i <= n; i++) printf "%s", line[all[i]] }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Build bin/rowlock
@@ -217,13 +223,14 @@ tidy: ## Run go mod tidy in every module
 	for module in . $(NESTED_MODULES); do (cd $$module && go mod tidy); done
 
 .PHONY: generate
-generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the proto files for Java, the dashboard's list of task options and the reference pages
+generate: $(addprefix $(TOOLS)/,buf protoc-gen-go protoc-gen-go-grpc protoc-gen-grpc-gateway protoc-gen-openapiv2) ## Generate the API code, the reference pages and the manual's examples
 	PATH="$(TOOLS):$$PATH" $(TOOLS)/buf generate
-	go test ./cmd/rowlock -run '^Test(Configuration|Metrics)Page$$' -update
+	go test ./cmd/rowlock -run '^Test(Commands|Configuration|Metrics|TaskOptions)Page$$' -update
 	go test ./web -run '^TestTypesFile$$' -update
 	go test ./rpc/access -run '^Test(SecurityPage|DashboardRoles)$$' -update
-	go test ./rpc/gateway -run '^Test(OpenAPI3|RouteTable)File$$' -update
+	go test ./rpc/gateway -run '^Test(OpenAPI3File|RouteTableFile|RoutesPage)$$' -update
 	go test ./test/clients -run '^TestJavaProtosAreCurrent$$' -update
+	go test ./test/snippets -run '^TestPages$$' -update
 
 .PHONY: web
 web: web/node_modules ## Rebuild the dashboard (web/dist); needs Node.js 20.19 or later
