@@ -52,6 +52,10 @@ func attributes(t *testing.T, b *browser, selector, name string) []string {
 func TestManualSearch(t *testing.T) {
 	b := openManual(t, filepath.Join("..", ".."), "/")
 	for _, search := range []struct{ words, want string }{
+		{"retry", "/docs/guides/retries.html#retry-a-failed-task"},
+		{"timeout", "/docs/guides/timeouts.html#set-a-timeout"},
+		{"unique job", "/docs/guides/unique.html#unique-tasks-prevent-duplicates"},
+		{"cancel task", "/docs/guides/cancel.html#cancel-a-task"},
 		{"grow the volume", "/docs/runbook/disk-full.html#grow-the-volume"},
 		{"start scripts", "/sdk/python/docs/workers.html#start-scripts"},
 		{"ROWLOCK_VACUUM_RATE", "/docs/configuration.html#server-memory-and-disk"},
@@ -84,6 +88,44 @@ func TestManualSearch(t *testing.T) {
 	b.quiet(t)
 }
 
+func TestManualSearchOmitsInternals(t *testing.T) {
+	b := openManual(t, filepath.Join("..", ".."), "/")
+	b.click(t, "Search")
+	b.until(t, "the search field", `document.activeElement.id === "localsearch-input"`)
+	b.press(t, "consequences of state machine rules")
+	b.until(t, "results", `document.querySelector(".result")`)
+	for _, link := range attributes(t, b, ".result", "href") {
+		if strings.Contains(link, "/adr/") || strings.Contains(link, "INTERNALS") {
+			t.Errorf("got the result %s, want only pages for users", link)
+		}
+	}
+}
+
+func TestManualKeepsTheChosenLanguage(t *testing.T) {
+	b := openManual(t, filepath.Join("..", ".."), "/docs/guides/retries.html")
+	const shown = `[...new Set([...document.querySelectorAll(".vp-code-group .active .lang")].map((e) => e.textContent))].join()`
+	b.until(t, "only Go", shown+` === "go"`)
+	b.clickOn(t, "the Python tab", `document.querySelector(".tabs label:nth-of-type(2)")`)
+	b.until(t, "only Python", shown+` === "python"`)
+	b.picture(t, "manual-tabs")
+	b.clickOn(t, "the next guide", `document.querySelector("main a[href*=timeouts]")`)
+	b.until(t, "only Python in the next guide", `document.getElementById("set-a-timeout") && `+shown+` === "python"`)
+	b.quiet(t)
+}
+
+func TestManualReferenceTablesFit(t *testing.T) {
+	b := openManual(t, filepath.Join("..", ".."), "/")
+	origin := ask[string](t, b, "origin")
+	for _, page := range []string{"configuration", "METRICS", "reference/commands", "reference/task-options", "api/routes"} {
+		b.do(t, chromedp.EmulateViewport(1280, 900), chromedp.Navigate(origin+"/docs/"+page+".html"))
+		b.until(t, "a table", `document.querySelector("main table")`)
+		hidden := ask[int](t, b, `Math.max(...[...document.querySelectorAll("main table")].map((e) => e.scrollWidth - e.clientWidth))`)
+		if hidden > 0 {
+			t.Errorf("%s: got a table with %d hidden pixels, want none", page, hidden)
+		}
+	}
+}
+
 func TestManualNavigationHasEveryPage(t *testing.T) {
 	root := filepath.Join("..", "..")
 	links := attributes(t, openManual(t, root, "/docs/"), ".VPSidebar a, .VPNavBarMenu a", "href")
@@ -93,6 +135,11 @@ func TestManualNavigationHasEveryPage(t *testing.T) {
 			t.Fatalf("%s: got %d pages and error %v", pattern, len(pages), err)
 		}
 		for _, page := range pages {
+			text, err := os.ReadFile(page)
+			must(t, err)
+			if strings.HasPrefix(string(text), "# Moved\n") {
+				continue
+			}
 			if want := strings.NewReplacer(root, "", "README.md", "", ".md", ".html").Replace(page); !slices.Contains(links, want) {
 				t.Errorf("the navigation lacks %s: link to it in docs/README.md or in the README.md of its directory", want)
 			}

@@ -6,7 +6,8 @@ import { slug } from "github-slugger";
 import { defineConfig } from "vitepress";
 import { checkAnchors, repository, resolveLinks, rewrite } from "./links.js";
 import { navigation } from "./navigation.js";
-import { terms } from "./search.js";
+import { renderForSearch, terms } from "./search.js";
+import { tabs } from "./tabs.js";
 import { keepText } from "./text.js";
 
 const here = (path) => fileURLToPath(new URL(path, import.meta.url));
@@ -15,8 +16,15 @@ const here = (path) => fileURLToPath(new URL(path, import.meta.url));
 const root = process.env.ROWLOCK_TEST_MANUAL ?? here("../../..");
 const version = repository.split("/").at(-1);
 
-// The pages have wide examples and tables, and a flag that names a row must not break at its hyphens.
-const style = `#app .content-container { max-width: none } .vp-doc td:first-child code { white-space: nowrap }`;
+// The pages have wide examples and tables. A long name in a table breaks, so that it does not push the last column out of sight.
+const style = `
+#app .content-container { max-width: none }
+#app .vp-doc :is(td, th) { padding: 8px }
+.vp-doc td code { display: inline-block; width: max-content; max-width: 26ch; padding-block: 0; overflow-wrap: anywhere }
+.vp-doc table:has(th:nth-child(4)) td code { max-width: 21ch }
+.vp-doc table:not(:has(th:nth-child(3))) td:last-child code { display: inline }
+.vp-doc td:last-child { min-width: 20ch; overflow-wrap: anywhere }
+`;
 
 // A page is compiled to a module that imports Vue. The pages are outside this directory, so they would not find its node_modules.
 const resolveVue = {
@@ -45,7 +53,7 @@ export default defineConfig({
     anchor: { slugify: slug },
     attrs: { disable: true }, // It would take text in braces for attributes.
     languageAlias: { "sh-session": "shellsession", alloy: "hcl", haproxy: "ini" },
-    config: (md) => md.use(resolveLinks, root).use(keepText),
+    config: (md) => md.use(resolveLinks, root).use(keepText).use(tabs),
   },
   themeConfig: {
     nav: [
@@ -54,7 +62,7 @@ export default defineConfig({
     ],
     sidebar: navigation(root),
     outline: [2, 3],
-    search: { provider: "local", options: { detailedView: true, miniSearch: { options: terms } } },
+    search: { provider: "local", options: { detailedView: true, _render: renderForSearch, miniSearch: { options: terms } } },
     version: version.slice(1), // theme/index.js ranks this version's part of the changelog above the others.
   },
   vite: {

@@ -23,11 +23,17 @@ function processTerm(word) {
 /** The options that decide which terms a section or a query has. */
 export const terms = { tokenize, processTerm };
 
-/** Returns the factor for a section's score. Guides come first; pages for contributors and the changes of other versions come last. */
+/** Renders a page for the index, unless it is for contributors or has moved. */
+export function renderForSearch(text, env, md) {
+  const internal = /^(CONTRIBUTING|docs\/(adr|ARCHITECTURE|INTERNALS)|sdk\/(conformance|hosts))\b/.test(env.relativePath);
+  return internal || text.startsWith("# Moved\n") ? "" : md.render(text, env);
+}
+
+/** Returns the factor for a section's score. Guides come first, led by their first sections. The changes of other versions come last. */
 function weight(id, headings, version) {
-  if (id.startsWith("/docs/guides/")) return 1.5;
-  if (id.startsWith("/CHANGELOG.")) return headings.some((heading) => heading.startsWith(`${version} `)) ? 1 : 0.3;
-  return /^\/(CONTRIBUTING|bench|docs\/(adr|INTERNALS)|sdk\/(conformance|hosts))\b/.test(id) ? 0.5 : 1;
+  if (id.startsWith("/docs/guides/")) return headings.length === 1 ? 2.5 : 1.5;
+  if (id.startsWith("/CHANGELOG.")) return headings.some((heading) => heading.startsWith(`${version} `)) ? 0.5 : 0.2;
+  return /^\/(bench|docs\/(reference\/commands|api\/routes))\b/.test(id) ? 0.5 : 1;
 }
 
 /** Returns the options that rank the results in the manual of a version. */

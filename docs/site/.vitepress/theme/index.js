@@ -1,10 +1,12 @@
-// The default theme, with the manual's search options.
+// The default theme, with the manual's search options and tabs.
 
 import DefaultTheme from "vitepress/theme";
 import { ranking, terms } from "../search.js";
+import { rememberLanguage } from "./language.js";
 
 export default {
   extends: DefaultTheme,
+  setup: rememberLanguage,
   // VitePress sends the functions of its configuration to the browser as text, so they lose their imports. These replace them.
   enhanceApp({ siteData }) {
     const site = siteData.value;
