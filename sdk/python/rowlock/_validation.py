@@ -78,6 +78,11 @@ def check_id(text: str) -> None:
     enforce((not re.fullmatch(r"(?ai)[0-9A-FILO][0-9A-TV-Z]{12}", text), f"{text!r} is not an ID"))
 
 
+def canonical_id(text: str) -> str:
+    """Return an ID as the servers write it. They also accept lower case, O for 0, and I or L for 1."""
+    return text.upper().translate(str.maketrans("OIL", "011"))
+
+
 def check_value(field: str, value: Any) -> None:
     """Raise InvalidError if a value has the wrong type or size for its field."""
     rule = _VALUES.get(field, (float, 0, _YEARS))
@@ -175,7 +180,7 @@ def check_new_task(task: Mapping[str, Any]) -> None:
     ids = [p["task_id"] for p in parents]
     for text in (*ids, task.get("batch_id") or _NO_ID):
         check_id(str(text))
-    different = {text.upper().translate(str.maketrans("OIL", "011")) for text in ids} - {_NO_ID}
+    different = {canonical_id(text) for text in ids} - {_NO_ID}
     enforce((len(different) < len(ids), "dependencies must name different tasks"))
 
 

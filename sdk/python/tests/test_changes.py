@@ -28,7 +28,7 @@ class Changes(CommandTest):
 
     def test_more_ids_than_one_request_takes(self):
         other, *ids = self.scheduled(1002)
-        with self.client.watch(ids=ids) as events:
+        with self.client.watch(ids=[text.lower().replace("0", "o") for text in ids]) as events:
             self.client.retry(other)
             retried = self.client.retry(*ids)
             self.assertEqual({next(events).task_id for _ in ids}, set(ids))
