@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -50,8 +51,9 @@ func TestRoutesPage(t *testing.T) {
 					fields = append(fields, "`"+name+"`")
 				}
 			}
-			service, _, _ := strings.Cut(operation.OperationID, "_")
-			rows[service] += fmt.Sprintf("| `%s %s` | %s | %s |\n", strings.ToUpper(method), route, cell.Replace(operation.Summary), strings.Join(fields, ", "))
+			service, name, _ := strings.Cut(operation.OperationID, "_")
+			summary := cell.Replace(cmp.Or(operation.Summary, name))
+			rows[service] += fmt.Sprintf("| `%s %s` | %s | %s |\n", strings.ToUpper(method), route, summary, strings.Join(fields, ", "))
 		}
 	}
 	page := []byte(routesIntroduction)

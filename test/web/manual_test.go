@@ -60,7 +60,7 @@ func TestManualSearch(t *testing.T) {
 		{"start scripts", "/sdk/python/docs/workers.html#start-scripts"},
 		{"ROWLOCK_VACUUM_RATE", "/docs/configuration.html#server-memory-and-disk"},
 		{"rolling upgrade", "/docs/guides/servers.html#upgrade"},
-		{"how do I take a backup", "/docs/guides/backup.html#schedule-backups"},           // stop words
+		{"how do I take a backup", "/docs/guides/backup.html#back-up-a-cluster"},          // stop words
 		{"bounding queues", "/docs/guides/queues.html#bound-a-queue"},                     // stems
 		{"queue depth xyzzyplugh", "/docs/guides/queues.html#count-the-tasks-in-a-queue"}, // a word that the manual lacks
 		{"before you upgrade", "/CHANGELOG.html#before-you-upgrade"},                      // the newest version
