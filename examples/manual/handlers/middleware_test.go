@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -57,7 +57,7 @@ func TestMiddlewareAddsLabelsAndSeesPanics(t *testing.T) {
 	// #endregion
 	worker.Handle(w, func(_ context.Context, t *worker.Task[Greet]) error { panic(t.Labels["app"]) })
 	fixture.Check(t, w.Run(t.Context()))
-	if got := log.String(); !strings.Contains(got, "msg=ended") || !strings.Contains(got, "shop") {
-		t.Errorf("got log %q, want the middleware's line and the label", got)
+	if got := log.String(); !regexp.MustCompile(`msg=ended .*error=.*shop`).MatchString(got) {
+		t.Errorf("got log %q, want the middleware's line with the label as its error", got)
 	}
 }
