@@ -2,12 +2,25 @@ package steps_test
 
 import (
 	"context"
+	"errors"
+	"strconv"
 	"testing"
 
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
 )
+
+var triedPages string
+
+// exportPage fails once, at page 3.
+func exportPage(page int) error {
+	triedPages += strconv.Itoa(page)
+	if triedPages == "0123" {
+		return errors.New("disk full")
+	}
+	return nil
+}
 
 // #region loop
 func export(ctx context.Context, _ *worker.Task[Order]) error {
@@ -22,7 +35,12 @@ func export(ctx context.Context, _ *worker.Task[Order]) error {
 
 // #endregion
 
-func TestCheckpointHasTheLastPage(t *testing.T) {
+func TestRetryRepeatsOnlyOnePage(t *testing.T) {
 	t.Parallel()
-	equal(t, "page", string(workertest.Run(t, export, Order{}).Steps[0].Value), "10")
+	triedPages = ""
+	var journal workertest.Journal
+	for range 2 {
+		workertest.Run(t, export, Order{}, workertest.UseJournal(&journal))
+	}
+	equal(t, "pages", triedPages, "01233456789")
 }

@@ -17,8 +17,6 @@ func charge(context.Context) error       { return nil }
 func refund(context.Context) error       { return nil }
 func remind(context.Context) error       { return nil }
 func ship(context.Context) error         { return errors.New("no carrier") }
-func mail(context.Context, string) error { return nil }
-func exportPage(int) error               { return nil }
 
 func equal[T comparable](t *testing.T, what string, got, want T) {
 	t.Helper()

@@ -2,7 +2,10 @@ package steps_test
 
 import (
 	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
@@ -10,6 +13,17 @@ import (
 )
 
 var users = []string{"ada", "bob", "eve", "joe", "kim", "lee"}
+
+var sending atomic.Int32
+
+func mail(context.Context, string) error {
+	defer sending.Add(-1)
+	if sending.Add(1) > 5 {
+		return worker.Permanent(errors.New("more than five at once"))
+	}
+	time.Sleep(20 * time.Millisecond) // lets the calls overlap
+	return nil
+}
 
 // #region limit
 func newsletter(ctx context.Context, _ *worker.Task[Order]) error {
@@ -32,7 +46,7 @@ func newsletter(ctx context.Context, _ *worker.Task[Order]) error {
 
 // #endregion
 
-func TestMoreStepsThanSlotsComplete(t *testing.T) {
+func TestAtMostFiveMailsAtOnce(t *testing.T) {
 	t.Parallel()
 	r := workertest.Run(t, newsletter, Order{})
 	equal(t, "outcome", r.Kind, worker.Completed)
