@@ -39,7 +39,7 @@ appears more than once, the last line is used. Completed and cancelled tasks are
 finished; --label-origin records the origin in labels.
 
 IDs are not unique across clusters. If an ID belongs to a task with a different enqueue time, the imported
-task and its dependents get new IDs. Import parents and children together.
+task gets a new ID, and its imported dependents refer to that ID. Import parents and children together.
 
 A task conflicts if it already exists, live or in the history, or if its unique key is in use. Repeating an
 import, even after a crash, therefore creates no duplicates. --on-conflict selects the behavior:
