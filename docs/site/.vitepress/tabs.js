@@ -3,7 +3,10 @@
 const labels = { go: "Go", python: "Python", ts: "TypeScript", sh: "Shell", bash: "Shell" };
 const order = Object.values(labels);
 
-/** Returns the adjacent blocks from tokens[start] on whose languages are in the order of the tabs. Comments may be between them. */
+/**
+ * Returns the consecutive code blocks that begin at tokens[start], skipping HTML comments. The languages must appear in the order Go, Python,
+ * TypeScript, shell, each at most once. Any other block or content ends the sequence.
+ */
 function versions(tokens, start) {
   const blocks = [];
   let last = -1;
@@ -17,7 +20,10 @@ function versions(tokens, start) {
   return blocks;
 }
 
-/** A markdown-it plugin that groups such blocks if they are for at least two SDKs. One program and the command that runs it stay apart. */
+/**
+ * A markdown-it plugin that turns consecutive code blocks into tabs. A group needs at least two of Go, Python and TypeScript, so a single
+ * program and the shell command that runs it remain separate blocks.
+ */
 export function tabs(md) {
   md.core.ruler.push("tabs", ({ tokens, Token }) => {
     for (let i = 0; i < tokens.length; i++) {
