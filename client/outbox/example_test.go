@@ -14,7 +14,9 @@ import (
 
 // #region insert
 
-type SendReceipt struct{ Order int }
+type SendReceipt struct {
+	Order int `json:"order"`
+}
 
 func (SendReceipt) Kind() string { return "receipt" }
 
@@ -57,5 +59,5 @@ func ExampleTable_Statement() {
 	fmt.Println(argument)
 	// Output:
 	// INSERT INTO "rowlock_outbox" (task) SELECT jsonb_array_elements($1::text::jsonb)
-	// [{"kind":"receipt","payload":{"Order":4711},"queue":"default"}]
+	// [{"kind":"receipt","payload":{"order":4711},"queue":"default"}]
 }

@@ -46,7 +46,7 @@ func TestExampleCommitsAnOrderAndItsTask(t *testing.T) {
 	if _, _, err := r.Drain(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	tasks, _, err := c.Page(t.Context(), client.Query{Queue: "mail", Kind: "receipt", Where: "payload.Order == 4711"})
+	tasks, _, err := c.Page(t.Context(), client.Query{Queue: "mail", Kind: "receipt", Where: "payload.order == 4711"})
 	if err != nil || len(tasks) != 1 {
 		t.Errorf("got the tasks %+v and error %v, want one receipt", tasks, err)
 	}

@@ -23,8 +23,8 @@ import (
 // for the rest of the page. <!-- not executed: reason --> skips the next block.
 func guides(t *testing.T) []string {
 	t.Helper()
-	// Other tests run these pages, which need programs, other services or several servers.
-	elsewhere := []string{"embedding", "first-task", "getting-started", "http", "install", "load-balancer", "moving", "outbox"}
+	// Other tests run these pages, to check their output or to provide the programs and servers that they need.
+	elsewhere := []string{"embedding", "first-task", "getting-started", "http", "install", "load-balancer"}
 	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "guides", "*.md"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no guides: %v", err)
@@ -122,6 +122,13 @@ func TestGuides(t *testing.T) {
 			t.Parallel()
 			runGuide(t, name)
 		})
+	}
+}
+
+func TestFirstTaskPrintsTheGreeting(t *testing.T) {
+	t.Parallel()
+	if out := runGuide(t, "first-task"); !strings.Contains(out, "Hello Ada") {
+		t.Errorf("the output lacks the greeting:\n%s", out)
 	}
 }
 

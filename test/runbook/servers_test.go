@@ -76,7 +76,9 @@ kill $(jobs -p); wait`)
 func TestLocalCluster(t *testing.T) {
 	t.Parallel()
 	runClusterExample(t, strings.NewReplacer(
+		"# lists four members", "| tee members",
 		"127.0.0.1:7310,127.0.0.1:7320,127.0.0.1:7330", "$apis",
 		"127.0.0.1:73${i}0", "${api[i]}", "127.0.0.1:73${i}1", "${raft[i]}", "127.0.0.1:73${i}2", "${http[i]}",
-	).Replace(strings.Join(guideBlocks(t, "servers", "Three servers on one machine", 2), "")))
+	).Replace(strings.Join(guideBlocks(t, "servers", "Three servers on one machine", 2), ""))+
+		`[ "$(grep -c '^n[1-4] ' members)" = 4 ] || { echo "want four members"; exit 1; }`)
 }

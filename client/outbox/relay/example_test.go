@@ -17,7 +17,9 @@ import (
 	"github.com/rowlock/rowlock/worker"
 )
 
-type SendReceipt struct{ Order int }
+type SendReceipt struct {
+	Order int `json:"order"`
+}
 
 func (SendReceipt) Kind() string { return "receipt" }
 
@@ -55,9 +57,11 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+	relayCtx, stopRelay := context.WithCancel(ctx)
 	var relaying sync.WaitGroup
-	relaying.Go(func() { r.Run(ctx) }) // until ctx is cancelled
-	defer relaying.Wait()              // before the client and the database are closed
+	relaying.Go(func() { r.Run(relayCtx) })
+	defer relaying.Wait() // before the client and the database are closed
+	defer stopRelay()     // runs first, so that Wait returns
 	// #endregion
 
 	w, err := worker.New(c, worker.Config{})

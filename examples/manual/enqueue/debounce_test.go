@@ -22,6 +22,9 @@ func TestDebounceKeepsTheLastPayload(t *testing.T) {
 	c, ctx := fixture.Client(t), t.Context()
 	first, err := c.Enqueue(ctx, Reindex{Rev: 7}, client.Debounce("page-7", 10*time.Second, 5*time.Minute))
 	fixture.Check(t, err)
+	before := stored(t, c, first.ID)
+	equal(t, "delay", before.RunAt.Sub(before.EnqueuedAt), 10*time.Second)
+	time.Sleep(10 * time.Millisecond) // lets the server's clock advance
 	// #region debounce
 	receipt, err := c.Enqueue(ctx, Reindex{Rev: 8},
 		client.Debounce("page-7", 10*time.Second, 5*time.Minute))
@@ -29,6 +32,7 @@ func TestDebounceKeepsTheLastPayload(t *testing.T) {
 	fixture.Check(t, err)
 	equal(t, "receipt", receipt, client.Receipt{ID: first.ID, Existing: true})
 	equal(t, "payload", string(stored(t, c, first.ID).Payload), `{"rev":8}`)
+	equal(t, "postponed", stored(t, c, first.ID).RunAt.After(before.RunAt), true)
 }
 
 func TestThrottleOutlastsTheTask(t *testing.T) {

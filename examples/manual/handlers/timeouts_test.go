@@ -2,6 +2,7 @@ package handlers
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -39,11 +40,24 @@ func TestTimeoutFailsEachAttempt(t *testing.T) {
 		t.Errorf("got timeout %v, want 30s", got)
 	}
 	w := newWorker(t, c)
-	worker.Handle(w, report)
+	stopped := make(chan error, 2)
+	worker.Handle(w, func(ctx context.Context, task *worker.Task[Report]) error {
+		err := report(ctx, task)
+		stopped <- err
+		return err
+	})
 	fixture.Run(t, w)
-	receipt, err = c.Enqueue(ctx, Report{}, client.Timeout(50*time.Millisecond), client.MaxAttempts(2))
+	receipt, err = c.Enqueue(ctx, Report{}, client.Timeout(500*time.Millisecond), client.MaxAttempts(2))
 	fixture.Check(t, err)
 	if got := waitFor(t, c, receipt.ID, client.DeadLetter).Attempt; got != 2 {
 		t.Errorf("got %d attempts, want 2", got)
+	}
+	select {
+	case err := <-stopped:
+		if !errors.Is(err, worker.ErrTimeout) {
+			t.Errorf("the handler returned %v, want ErrTimeout", err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("the handler did not stop")
 	}
 }

@@ -19,7 +19,7 @@ func (SendEmail) Kind() string { return "send_email" }
 
 func sendEmail(ctx context.Context, t *worker.Task[SendEmail]) error {
 	fmt.Println("task", t.ID, "attempt", t.Attempt)
-	return t.SetResult("sent to " + t.Args.To) // or nil, for no result
+	return t.SetResult("sent to " + t.Args.To) // or return nil
 }
 
 func runWorker(ctx context.Context) error {

@@ -22,6 +22,7 @@ func TestQueueLacksWorkersWithinTheDeadline(t *testing.T) {
 	fixture.Check(t, err)
 	schedule, err = c.Schedules().Get(ctx, "nightly")
 	fixture.Check(t, err)
+	equal(t, "stored deadline", schedule.Deadline, 2*time.Hour)
 	equal(t, "schedule is unhealthy", schedule.Health.Unhealthy, false)
 	queue, err := c.Queues().Get(ctx, "default")
 	fixture.Check(t, err)

@@ -4,6 +4,7 @@ import { describe, it } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Duration, Permanent, Suspended, steps, TaskCancelled, task } from "@rowlock/sdk";
 import { TestClient } from "@rowlock/sdk/testing";
+import pLimit from "p-limit";
 import { until } from "./programs.js";
 import { example } from "./step-guides.js";
 import { limiter } from "./step-rules-handler.js";
@@ -192,7 +193,7 @@ describe("the guide", { timeout: 60_000 }, () => {
     const tried: string[] = [];
     const mail = async (user: string) => assert.ok(tried.push(user) > users.length);
     const { run, warnings } = await begin(
-      example("steps-limiters", "newsletter", { mail, pLimit: () => resolvingLimiter(1) }, users),
+      example("steps-limiters", "newsletter", { mail, pLimit: () => pLimit(1) }, users),
       "6s",
     );
     assert.deepEqual([(await run()).reason, tried], ["sleeping", users]);
@@ -209,9 +210,7 @@ describe("the guide", { timeout: 60_000 }, () => {
       await job.client.cancel(job.id, { grace: "1h" });
       await until(() => signal.aborted);
     };
-    const job = await begin(
-      example("steps-limiters", "newsletter", { mail, pLimit: () => resolvingLimiter(1) }, ["ada", "bob"]),
-    );
+    const job = await begin(example("steps-limiters", "newsletter", { mail, pLimit: () => pLimit(1) }, ["ada", "bob"]));
     assert.deepEqual([(await job.run()).state, mailed], ["cancelled", ["ada"]]);
   });
 

@@ -3,6 +3,7 @@
 # No worker: the tasks must keep waiting.
 
 import json
+from datetime import timedelta
 
 from rowlock import Client, task
 
@@ -14,6 +15,9 @@ def reindex(rev: int) -> None: ...
 
 receipt = reindex.options(unique="page-7").enqueue(8)
 # endregion
+info = Client().get(receipt.id)
+assert info.enqueued_at
+assert info.run_at == info.enqueued_at + timedelta(seconds=10)
 assert reindex.options(unique="page-7").enqueue(9).id == receipt.id
 assert json.loads(Client().get(receipt.id).payload) == {"rev": 9}
 

@@ -1,8 +1,15 @@
 """The examples of docs/guides/steps-checkpoints.md."""
 
-from rowlock import default_client, steps, task
+# No worker command: the script runs a worker itself, to see which pages the handler exports.
+from rowlock import Worker, default_client, steps, task
 
-export_page = print
+tried: list[int] = []
+
+
+def export_page(page: int) -> None:
+    tried.append(page)
+    if len(tried) == 4:
+        raise ConnectionError("the first attempt fails")
 
 
 # region loop
@@ -15,5 +22,7 @@ def export() -> None:
 
 
 # endregion
-if __name__ == "__main__":
-    assert default_client().wait_for_checkpoint(export.enqueue().wait().id, "page").decode() == 10
+receipt = export.enqueue()
+Worker([export], max_tasks=2).run()
+assert tried == [0, 1, 2, 3, 3, 4, 5, 6, 7, 8, 9], tried
+assert default_client().wait_for_checkpoint(receipt.id, "page").decode() == 10

@@ -1,6 +1,10 @@
 """Examples of docs/guides/timeouts.md."""
 
-from rowlock import current_task, default_client, task
+# No worker command: the script runs a worker itself, to see why the handler stops.
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from rowlock import RunningTask, Stopped, Worker, current_task, default_client, task
 
 
 # region timeout
@@ -11,8 +15,21 @@ def report() -> None:
 
 # endregion
 
-if __name__ == "__main__":
-    client = default_client()
-    assert client.wait(report.options(timeout=0.1, max_attempts=1).enqueue().id).reason == "attempts_exhausted"
-    receipt = report.options(delay="1h").enqueue()
-    assert client.call("GET", f"/v1/tasks/{receipt.id}")["task"]["timeout_seconds"] == 30
+causes: list[str] = []
+
+
+@contextmanager
+def record_stop(_: RunningTask) -> Iterator[None]:
+    try:
+        yield
+    except Stopped as stopped:
+        causes.append(stopped.cause)
+        raise
+
+
+client = default_client()
+receipt = report.options(timeout=1, max_attempts=1).enqueue()
+Worker([report], middleware=[record_stop], max_tasks=1).run()
+assert causes == ["timeout"], causes
+assert client.wait(receipt.id).reason == "attempts_exhausted"
+assert client.call("GET", f"/v1/tasks/{report.enqueue().id}")["task"]["timeout_seconds"] == 30

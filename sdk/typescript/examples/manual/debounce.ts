@@ -8,6 +8,8 @@ const reindex = task<{ rev: number }>("reindex");
 const debounce = { key: "page-7", delay: "10s", limit: "5m" } as const;
 const receipt = await client.enqueue(reindex, { rev: 8 }, { debounce });
 // #endregion
+const info = await client.get(receipt.id);
+assert.equal(Number(info.runAt) - Number(info.enqueuedAt), 10_000);
 await client.enqueue(reindex, { rev: 9 }, { debounce });
 assert.deepEqual((await client.get(receipt.id)).payload, { rev: 9 });
 
