@@ -28,7 +28,8 @@ func runWorker(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	w, err := worker.New(c, worker.Config{Queues: map[string]int{"mail": 1}, Concurrency: 8})
+	queues := map[string]int{"mail": 1} // names and weights
+	w, err := worker.New(c, worker.Config{Queues: queues, Concurrency: 8})
 	if err != nil {
 		return err
 	}

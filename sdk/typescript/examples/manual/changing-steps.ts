@@ -16,9 +16,9 @@ const checkout = task("checkout", async (order: number) => {
   // #endregion
 });
 
-const rowlock = new Client();
-const working = rowlock.work(checkout);
-const receipt = await rowlock.enqueue(checkout, 7);
-assert.deepEqual([await rowlock.result(receipt), checked], [`7 ${receipt.id}/charge`, [7]]);
-rowlock.close();
+const client = new Client();
+const working = client.work(checkout);
+const receipt = await client.enqueue(checkout, 7);
+assert.deepEqual([await client.result(receipt), checked], [`7 ${receipt.id}/charge`, [7]]);
+client.close();
 await working;

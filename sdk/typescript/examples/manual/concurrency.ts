@@ -3,15 +3,15 @@ import assert from "node:assert/strict";
 import { Client } from "@rowlock/sdk";
 
 // #region running
-const rowlock = new Client();
-await rowlock.queues.set("mail", { maxRunning: 5 });
+const client = new Client();
+await client.queues.set("mail", { maxRunning: 5 });
 // #endregion
 // #region rate
-await rowlock.queues.set("mail", { rate: { tasks: 30, per: "1m", burst: 1 } });
+await client.queues.set("mail", { rate: { tasks: 30, per: "1m", burst: 1 } });
 // #endregion
 // #region key
-await rowlock.queues.set("mail", { keyMaxRunning: 2, keyRate: { tasks: 10, per: "1m" } });
+await client.queues.set("mail", { keyMaxRunning: 2, keyRate: { tasks: 10, per: "1m" } });
 // #endregion
-const { settings } = await rowlock.queues.get("mail");
+const { settings } = await client.queues.get("mail");
 assert.deepEqual([settings.maxRunning, settings.keyMaxRunning, settings.keyRate?.tasks], [5, 2, 10]);
 assert.deepEqual(settings.rate, { tasks: 30, per: 60_000, burst: 1 });

@@ -4,9 +4,9 @@ import { Client, task } from "@rowlock/sdk";
 // #region program
 const greet = task("greet", ({ name }: { name: string }) => `Hello ${name}`);
 
-const rowlock = new Client();
-const receipt = await rowlock.enqueue(greet, { name: "Ada" });
-await rowlock.work(greet, { untilEmpty: true });
-console.log(await rowlock.result(receipt));
+const client = new Client();
+const receipt = await client.enqueue(greet, { name: "Ada" });
+await client.work(greet, { untilEmpty: true });
+console.log(await client.result(receipt));
 // #endregion
-assert.equal(await rowlock.result(receipt), "Hello Ada");
+assert.equal(await client.result(receipt), "Hello Ada");

@@ -4,12 +4,12 @@ import { Client, task } from "@rowlock/sdk";
 
 // #region ordered
 const book = task<{ cents: number }>("book");
-const rowlock = new Client();
-await rowlock.enqueue(book, { cents: 1250 }, { ordered: "account-4711" });
+const client = new Client();
+await client.enqueue(book, { cents: 1250 }, { ordered: "account-4711" });
 // #endregion
 // #region singleton
-await rowlock.enqueue(book, { cents: 300 }, { singleton: "account-42" });
+await client.enqueue(book, { cents: 300 }, { singleton: "account-42" });
 // #endregion
 const stored = [];
-for await (const t of rowlock.list()) stored.push(`${t.singletonKey} ${Boolean(t.ordered)}`);
+for await (const t of client.list()) stored.push(`${t.singletonKey} ${Boolean(t.ordered)}`);
 assert.deepEqual(stored, ["account-4711 true", "account-42 false"]);

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { Client, task } from "@rowlock/sdk";
 
 const report = task("report", () => {});
-const rowlock = new Client();
+const client = new Client();
 // #region deadline
-await rowlock.schedules.put("nightly", "30 2 * * *", report.of(), { deadline: "2h" });
+await client.schedules.put("nightly", "30 2 * * *", report.of(), { deadline: "2h" });
 // #endregion
-assert.equal((await rowlock.schedules.get("nightly")).deadline, 7_200_000);
+assert.equal((await client.schedules.get("nightly")).deadline, 7_200_000);

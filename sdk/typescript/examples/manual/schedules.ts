@@ -4,19 +4,19 @@ import { Client, schedule, task } from "@rowlock/sdk";
 
 // #region put
 const report = task<{ day: string }>("report", { queue: "reports" });
-const rowlock = new Client();
-await rowlock.schedules.put("morning", "0 9 * * mon-fri", report.of({ day: "{{nominal_date}}" }), {
+const client = new Client();
+await client.schedules.put("morning", "0 9 * * mon-fri", report.of({ day: "{{nominal_date}}" }), {
   zone: "Europe/Berlin",
 });
 // #endregion
-const { nextAt } = await rowlock.schedules.get("morning");
+const { nextAt } = await client.schedules.get("morning");
 assert.equal(nextAt?.toLocaleTimeString("en-GB", { timeZone: "Europe/Berlin" }), "09:00:00");
-await rowlock.schedules.put("shop-old", "@yearly", report.of({ day: "" }));
+await client.schedules.put("shop-old", "@yearly", report.of({ day: "" }));
 
 // #region sync
 const daily = schedule("shop-report", "@daily", report.of({ day: "{{nominal_date}}" }));
-await rowlock.schedules.sync([daily], { prune: "shop-" });
+await client.schedules.sync([daily], { prune: "shop-" });
 // #endregion
 const names = [];
-for await (const { name } of rowlock.schedules.list()) names.push(name);
+for await (const { name } of client.schedules.list()) names.push(name);
 assert.deepEqual(names, ["morning", "shop-report"]);

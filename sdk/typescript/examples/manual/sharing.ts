@@ -4,7 +4,7 @@ import { Client, task } from "@rowlock/sdk";
 
 // #region fair
 const exportMonth = task<{ month: string }>("export");
-const rowlock = new Client();
-const receipt = await rowlock.enqueue(exportMonth, { month: "2026-10" }, { fairKey: "acme" });
+const client = new Client();
+const receipt = await client.enqueue(exportMonth, { month: "2026-10" }, { fairKey: "acme" });
 // #endregion
-assert.equal((await rowlock.get(receipt.id)).fairKey, "acme");
+assert.equal((await client.get(receipt.id)).fairKey, "acme");

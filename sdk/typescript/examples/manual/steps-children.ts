@@ -11,8 +11,8 @@ const thumbnails = task("thumbnails", async () => {
 });
 // #endregion
 
-const rowlock = new Client();
-const working = rowlock.work([resize, thumbnails]);
-assert.deepEqual(await rowlock.result(await rowlock.enqueue(thumbnails)), ["100.png", "800.png"]);
-rowlock.close();
+const client = new Client();
+const working = client.work([resize, thumbnails]);
+assert.deepEqual(await client.result(await client.enqueue(thumbnails)), ["100.png", "800.png"]);
+client.close();
 await working;

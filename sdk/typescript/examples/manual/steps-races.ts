@@ -15,8 +15,8 @@ const choose = task("choose", async () => {
 });
 // #endregion
 
-const rowlock = new Client();
-const working = rowlock.work(choose);
-assert.equal(await rowlock.result(await rowlock.enqueue(choose)), "ups");
-rowlock.close();
+const client = new Client();
+const working = client.work(choose);
+assert.equal(await client.result(await client.enqueue(choose)), "ups");
+client.close();
 await working;

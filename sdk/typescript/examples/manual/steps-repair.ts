@@ -5,19 +5,19 @@ import { Client, Permanent, steps, task } from "@rowlock/sdk";
 const checkout = task("checkout", () => steps.run("pay", () => Promise.reject(new Permanent("declined"))));
 
 // #region repair
-const rowlock = new Client();
+const client = new Client();
 // #endregion
-const working = rowlock.work(checkout);
-const { id } = await rowlock.wait(await rowlock.enqueue(checkout));
+const working = client.work(checkout);
+const { id } = await client.wait(await client.enqueue(checkout));
 // #region repair
-const journal = await rowlock.steps(id);
-await rowlock.retryFromStep(id, "pay"); // or retryOnlyStep
+const journal = await client.steps(id);
+await client.retryFromStep(id, "pay"); // or retryOnlyStep
 // #endregion
 assert.equal(journal[0]?.name, "pay");
-await rowlock.wait(id);
+await client.wait(id);
 // #region complete
-await rowlock.completeStep(id, "pay", "ch_1");
+await client.completeStep(id, "pay", "ch_1");
 // #endregion
-assert.equal(await rowlock.result(id), "ch_1");
-rowlock.close();
+assert.equal(await client.result(id), "ch_1");
+client.close();
 await working;

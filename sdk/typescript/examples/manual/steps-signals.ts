@@ -12,9 +12,9 @@ const review = task("review", async () => {
   }
 });
 
-const rowlock = new Client(); // in the sender
-const receipt = await rowlock.enqueue(review);
-await rowlock.signal(receipt.id, "approval", true);
+const client = new Client(); // in the sender
+const receipt = await client.enqueue(review);
+await client.signal(receipt.id, "approval", true);
 // #endregion
 
 // #region receive
@@ -26,13 +26,13 @@ const shop = task("shop", async () => {
   }
 });
 
-await rowlock.send(shop.of(undefined, { unique: "ada" }), "items", "tea", { messageId: "m1" });
+await client.send(shop.of(undefined, { unique: "ada" }), "items", "tea", { messageId: "m1" });
 // #endregion
 
-const { id } = await rowlock.send({ queue: "default", unique: "ada" }, "items", "checkout");
-const working = rowlock.work([review, shop]);
-assert.equal(await rowlock.result(receipt), true);
-await rowlock.wait(id);
-assert.deepEqual((await rowlock.waitForCheckpoint(id, "cart")).value, ["tea", "checkout"]);
-rowlock.close();
+const { id } = await client.send({ queue: "default", unique: "ada" }, "items", "checkout");
+const working = client.work([review, shop]);
+assert.equal(await client.result(receipt), true);
+await client.wait(id);
+assert.deepEqual((await client.waitForCheckpoint(id, "cart")).value, ["tea", "checkout"]);
+client.close();
 await working;

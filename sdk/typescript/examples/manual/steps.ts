@@ -16,10 +16,10 @@ const fixedName = task("fixed-name", async () => {
   for (const order of [1, 2]) await steps.run("quote", () => quote(order));
 });
 
-const rowlock = new Client();
-const working = rowlock.work([checkout, fixedName]);
-const receipt = await rowlock.enqueue(checkout, 7);
-assert.equal(await rowlock.result(receipt), `42 ${receipt.id}/pay`);
-assert.equal((await rowlock.wait(await rowlock.enqueue(fixedName))).state, "dead_letter");
-rowlock.close();
+const client = new Client();
+const working = client.work([checkout, fixedName]);
+const receipt = await client.enqueue(checkout, 7);
+assert.equal(await client.result(receipt), `42 ${receipt.id}/pay`);
+assert.equal((await client.wait(await client.enqueue(fixedName))).state, "dead_letter");
+client.close();
 await working;

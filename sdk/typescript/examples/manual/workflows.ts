@@ -8,13 +8,13 @@ const total = task("total", (_: undefined, t) => {
   return Number(t.parent("a")?.result) + Number(t.parent("b")?.result);
 });
 
-const rowlock = new Client();
-const { taskIds } = await rowlock.workflows.enqueue("squares", {
+const client = new Client();
+const { taskIds } = await client.workflows.enqueue("squares", {
   a: square.of({ n: 3 }),
   b: square.of({ n: 4 }),
   total: total.of(undefined, { after: ["a", "b"] }),
 });
-await rowlock.work([square, total], { maxTasks: 3 });
-const result = await rowlock.result(taskIds.total); // 25
+await client.work([square, total], { maxTasks: 3 });
+const result = await client.result(taskIds.total); // 25
 // #endregion
 assert.equal(result, 25);
