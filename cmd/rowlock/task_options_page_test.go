@@ -67,24 +67,26 @@ func TestTaskOptionsPage(t *testing.T) {
 		if row[0] != guide {
 			guide = row[0]
 			title := declaredNames(t, "docs/guides/"+guide+".md", "", `^# (.+)`)[0]
-			page += fmt.Sprintf("\n**[%s](../guides/%s.md)**\n\n| Flag | %s | Meaning |\n|---|---|---|---|---|---|\n", title, guide, strings.Join(languages, " | "))
+			page += fmt.Sprintf("\n**[%s](../guides/%s.md)**\n\n| Meaning | Names |\n|---|---|\n", title, guide)
 		}
-		spelled, meaning := "", strings.Join(row[6:], " ")
+		var spellings []string
+		for i, language := range languages {
+			spellings = append(spellings, language+": `"+strings.ReplaceAll(row[2+i], ",", "`, `")+"`")
+			names, _, _ := strings.Cut(row[2+i], ".")
+			listed[language] = append(listed[language], strings.Split(names, ",")...)
+		}
+		meaning := strings.Join(row[6:], " ")
 		if row[1] != "-" {
 			flag := flags.Lookup(row[1])
 			if flag == nil {
 				t.Fatalf("enqueue has no flag --%s", row[1])
 			}
-			spelled, meaning = "`--"+flag.Name+"`", meaningOf(flag)
+			spellings, meaning = append(spellings, "Shell: `--"+flag.Name+"`"), meaningOf(flag)
 			if defaultText(flag) != "" {
 				meaning += " (default: " + defaultText(flag) + ")"
 			}
 		}
-		page += fmt.Sprintf("| %s | `%s` | %s |\n", spelled, strings.ReplaceAll(strings.Join(row[2:6], "` | `"), ",", "`, `"), meaning)
-		for i, language := range languages {
-			names, _, _ := strings.Cut(row[2+i], ".")
-			listed[language] = append(listed[language], strings.Split(names, ",")...)
-		}
+		page += fmt.Sprintf("| %s | %s |\n", meaning, strings.Join(spellings, " <br> "))
 	}
 	for language, want := range declaredOptions(t) {
 		got := slices.Compact(slices.Sorted(slices.Values(listed[language])))

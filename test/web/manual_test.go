@@ -119,6 +119,7 @@ func TestManualReferenceTablesFit(t *testing.T) {
 	for _, page := range []string{"configuration", "METRICS", "reference/commands", "reference/task-options", "api/routes"} {
 		b.do(t, chromedp.EmulateViewport(1280, 900), chromedp.Navigate(origin+"/docs/"+page+".html"))
 		b.until(t, "a table", `document.querySelector("main table")`)
+		b.picture(t, "manual-"+filepath.Base(page))
 		hidden := ask[int](t, b, `Math.max(...[...document.querySelectorAll("main table")].map((e) => e.scrollWidth - e.clientWidth))`)
 		if hidden > 0 {
 			t.Errorf("%s: got a table with %d hidden pixels, want none", page, hidden)

@@ -21,9 +21,10 @@ const style = `
 #app .content-container { max-width: none }
 #app .vp-doc :is(td, th) { padding: 8px }
 .vp-doc td code { display: inline-block; width: max-content; max-width: 26ch; padding-block: 0; overflow-wrap: anywhere }
-.vp-doc table:has(th:nth-child(4)) td code { max-width: 21ch }
+.vp-doc table:has(th:nth-child(4)) td code { max-width: 20ch }
 .vp-doc table:not(:has(th:nth-child(3))) td:last-child code { display: inline }
-.vp-doc td:last-child { min-width: 20ch; overflow-wrap: anywhere }
+.vp-doc td:last-child { min-width: 18ch; overflow-wrap: anywhere }
+.vp-doc td:has(br) { white-space: nowrap }
 `;
 
 // A page is compiled to a module that imports Vue. The pages are outside this directory, so they would not find its node_modules.
