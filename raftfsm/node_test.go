@@ -230,6 +230,27 @@ func TestProposeReadRestart(t *testing.T) {
 	}
 }
 
+// TestRestartAppliesNoEntryTwice ends the log with an enqueue, because most other entries have no effect when they are repeated.
+func TestRestartAppliesNoEntryTwice(t *testing.T) {
+	t.Parallel()
+	c := testConfig(t, t.TempDir())
+	m := startReady(t, c)
+	for enqueued := 1; enqueued <= 3; enqueued++ {
+		propose(t, m.Node, enqueue("q", 1))
+		m = m.restartWithSameState(t, c)
+		err := m.Read(t.Context(), false, func(v *View) error {
+			q, _ := v.Queue("q")
+			if got := int(q.Live[task.Pending]); got != enqueued {
+				t.Errorf("got %d tasks after the restart, want %d", got, enqueued)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestAppliedIncludesAcknowledgedEntries protects watches that start "now", which must not repeat a change that was already acknowledged.
 func TestAppliedIncludesAcknowledgedEntries(t *testing.T) {
 	t.Parallel()
