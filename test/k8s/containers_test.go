@@ -32,7 +32,8 @@ var secretCommands = map[string][]string{
 // documentedSecrets returns the secret files that the docs' commands put in the working tree.
 func documentedSecrets(t *testing.T) (files []string) {
 	t.Helper()
-	pages, err := exec.Command("git", "-c", "safe.directory=*", "-C", repository, "ls-files", "*.md", "deploy/compose.yaml").Output()
+	const withoutHelp = ":!docs/reference/commands.md" // its sentences have flags without quotes, and would be taken for commands
+	pages, err := exec.Command("git", "-c", "safe.directory=*", "-C", repository, "ls-files", "*.md", withoutHelp, "deploy/compose.yaml").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

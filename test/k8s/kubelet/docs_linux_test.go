@@ -52,7 +52,8 @@ func TestEveryBlockRuns(t *testing.T) {
 			used[key] = true
 		}
 	}
-	pages, err := exec.Command("git", "-c", "safe.directory=*", "-C", repository, "ls-files", "*.md").Output()
+	const withoutHelp = ":!docs/reference/commands.md" // its blocks are usage texts, not procedures
+	pages, err := exec.Command("git", "-c", "safe.directory=*", "-C", repository, "ls-files", "*.md", withoutHelp).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
