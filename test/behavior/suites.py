@@ -18,18 +18,21 @@ from jobs import ROOT, Difference, Entry, Job, execute, extract
 
 TEST_FILES = ("sdk/python/tests/test_*.py", "sdk/python/tests/conformance.py", "sdk/typescript/test/*.test.ts")
 RELEASED = ("sdk/conformance", "sdk/python/tests", "sdk/python/examples", "sdk/typescript/test", "sdk/typescript/examples")
+PAGES = ("docs/guides", "sdk/python/README.md")
+"""Released tests run the examples of these pages, which users have copied."""
 GO_SDK = ("client", "worker")
 DEFINITION = re.compile(r"\n\n+(?=\S| *(?:@|def |async def |it\())|\n(?=    \{\n)")
 """Precedes a top-level statement, a method, a test, or a scenario of scenarios.json."""
 
 
 def assemble(version: str, tree: Path) -> None:
-    """Create a view of the checkout in which the SDKs' tests, examples and scenarios are those of a release."""
+    """Create a view of the checkout in which the SDKs' tests, examples, guides and scenarios are those of a release."""
     extract(version, tree, *RELEASED, *GO_SDK)
     # The tests of the Python package need files, not links.
     shutil.copytree(
         ROOT / "sdk/python", tree / "sdk/python", ignore=shutil.ignore_patterns("tests", "examples"), dirs_exist_ok=True
     )
+    extract(version, tree, *PAGES)
     (tree / "sdk/typescript").mkdir(exist_ok=True)
     # Of the Go SDK, only the tests are the release's. Tests of private code are omitted.
     public = set(go_files(tree))
