@@ -131,7 +131,8 @@ class TaskFailedError(RowlockError):
         self.error_type = _text.error_type(task.errors[-1].message) if task.errors and task.state == "dead_letter" else ""
         """The class name in a dead letter's last error, such as `KeyError`, or an empty string, as after a timeout.
 
-        `Permanent("text")`, its subclasses and `RetryAfter` record only their text. To record a class, write `raise Permanent from error`.
+        `Permanent("text")`, its subclasses and `RetryAfter` record only their text.
+        To record a class, write `raise Permanent from error`.
         """
 
     def __reduce__(self) -> tuple[Any, ...]:

@@ -1,6 +1,7 @@
 """Runs each file of examples/manual against its own server. The files assert what the manual says about them.
 
-A file that defines tasks gets a worker, unless it has a line that starts with "# No worker". Files named test_*.py run under pytest.
+A file that defines tasks gets a worker, unless it has a line that starts with "# No worker".
+Files named test_*.py run under pytest.
 """
 
 from __future__ import annotations

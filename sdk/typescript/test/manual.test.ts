@@ -19,7 +19,11 @@ describe("the manual's examples", { concurrency: 2 }, () => {
       t.after(() => server.stop());
       // With NODE_TEST_CONTEXT, an example that uses node:test would act as a part of this run.
       const env = { ...process.env, ROWLOCK_URL: server.url, NODE_OPTIONS: "", NODE_TEST_CONTEXT: undefined };
-      await promisify(execFile)(process.execPath, [join(programs, file)], { env, timeout: 90_000, killSignal: "SIGKILL" });
+      await promisify(execFile)(process.execPath, [join(programs, file)], {
+        env,
+        timeout: 90_000,
+        killSignal: "SIGKILL",
+      });
     });
   }
 });
