@@ -115,8 +115,8 @@ def execute(command: list[str], directory: Path, **variables: str) -> tuple[int,
 
 
 def extract(version: str, tree: Path, *paths: str) -> None:
-    """Write the files of a release to a new directory: those of the paths that it has, or else all."""
+    """Write the files of a release to a directory: those of the paths that it has, or else all."""
     names = subprocess.check_output(["git", "ls-tree", "--name-only", RELEASES[version], *paths], cwd=ROOT, text=True).split()
     archive = subprocess.check_output(["git", "archive", RELEASES[version], *names], cwd=ROOT)
-    tree.mkdir()
+    tree.mkdir(exist_ok=True)
     subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
