@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rowlock/rowlock"
+	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/client/clienttest"
 	"github.com/rowlock/rowlock/client/outbox"
 	"github.com/rowlock/rowlock/client/outbox/relay"
-	"github.com/rowlock/rowlock/worker"
 )
 
 type SendReceipt struct {
@@ -23,21 +23,22 @@ type SendReceipt struct {
 
 func (SendReceipt) Kind() string { return "receipt" }
 
-// A row in SQLite becomes a task of an embedded server. The program must also import the driver modernc.org/sqlite.
+// A row in SQLite becomes a task. The program must also import the driver modernc.org/sqlite.
 func Example() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "shop")
 	if err != nil {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	server, err := rowlock.Open(ctx, rowlock.Config{Dir: filepath.Join(dir, "jobs")})
+	var server clienttest.Shared
+	defer server.Stop()
+	c, err := server.Connect(client.Config{}) // a real program calls client.FromEnv
 	if err != nil {
 		panic(err)
 	}
-	defer server.Close()
-	c := server.Client()
+	defer c.Close()
 
 	db, err := sql.Open("sqlite", filepath.Join(dir, "shop.db")+"?_pragma=busy_timeout(5000)&_txlock=immediate")
 	if err != nil {
@@ -64,16 +65,14 @@ func Example() {
 	defer stopRelay()     // runs first, so that Wait returns
 	// #endregion
 
-	w, err := worker.New(c, worker.Config{})
-	if err != nil {
-		panic(err)
-	}
-	worker.Handle(w, func(_ context.Context, t *worker.Task[SendReceipt]) error {
-		fmt.Println("receipt for order", t.Args.Order)
-		cancel() // end the example after one task
-		return nil
-	})
-	if err := w.Run(ctx); err != nil {
-		panic(err)
+	for range time.Tick(10 * time.Millisecond) { // until the task arrives
+		tasks, _, err := c.Page(ctx, client.Query{Kind: "receipt"})
+		if err != nil {
+			panic(err)
+		}
+		if len(tasks) > 0 {
+			fmt.Println(tasks[0].Kind, string(tasks[0].Payload))
+			return
+		}
 	}
 }

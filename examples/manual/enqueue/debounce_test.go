@@ -24,7 +24,7 @@ func TestDebounceKeepsTheLastPayload(t *testing.T) {
 	fixture.Check(t, err)
 	before := stored(t, c, first.ID)
 	equal(t, "delay", before.RunAt.Sub(before.EnqueuedAt), 10*time.Second)
-	time.Sleep(10 * time.Millisecond) // lets the server's clock advance
+	time.Sleep(10 * time.Millisecond) // fixed wait: lets the server's clock advance
 	// #region debounce
 	receipt, err := c.Enqueue(ctx, Reindex{Rev: 8},
 		client.Debounce("page-7", 10*time.Second, 5*time.Minute))

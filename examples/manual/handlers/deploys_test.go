@@ -37,7 +37,7 @@ func TestRunningTaskFinishesDuringShutdown(t *testing.T) {
 	fixture.Check(t, err)
 	err = runUntilSignal(ctx, c, func(ctx context.Context, _ *worker.Task[SendEmail]) error {
 		stop()
-		time.Sleep(50 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond) // fixed wait: the context must not end meanwhile
 		return ctx.Err()
 	})
 	fixture.Check(t, err)

@@ -21,7 +21,7 @@ func mail(context.Context, string) error {
 	if sending.Add(1) > 5 {
 		return worker.Permanent(errors.New("more than five at once"))
 	}
-	time.Sleep(20 * time.Millisecond) // lets the calls overlap
+	time.Sleep(20 * time.Millisecond) // fixed wait: lets the calls overlap
 	return nil
 }
 

@@ -4,5 +4,5 @@ import _ "modernc.org/sqlite"
 
 func Example_withDriver() {
 	Example()
-	// Output: receipt for order 4711
+	// Output: receipt {"order":4711}
 }
