@@ -7,6 +7,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -297,7 +298,10 @@ func TestFailedAttemptRecordsRunningSteps(t *testing.T) {
 	expect(t, r, worker.Failed, "slow:done")
 }
 
-func TestStepTimeout(t *testing.T) {
+// TestStepTimeout runs in fake time, because the handler has only a tenth of its timeout left for the compensation.
+func TestStepTimeout(t *testing.T) { synctest.Test(t, testStepTimeout) }
+
+func testStepTimeout(t *testing.T) {
 	var tr trace
 	hung, runs := make(chan struct{}), make(chan struct{}, 9)
 	defer close(hung)
