@@ -89,7 +89,7 @@ second.`,
 	cmd.Flags().BoolVar(&flags.untilEmpty, "until-empty", false,
 		"exit when no eligible task is pending, ignoring delayed tasks and retries")
 	cmd.Flags().IntVar(&flags.maxTasks, "max-tasks", 0, "exit after running this many tasks (default: never)")
-	cmd.Flags().BoolVar(&flags.crontab, "crontab", false, "run the commands of imported crontabs; whoever can enqueue can then run any command")
+	cmd.Flags().BoolVar(&flags.crontab, "crontab", false, "run the commands of imported crontabs; any client that can enqueue can then run any command")
 	cmd.Flags().BoolVar(&flags.awaitHTTP, "await-http", false, "lease no task until the --http endpoint accepts connections")
 	metricsAddr := cmd.Flags().String("metrics-addr", "",
 		"listen address for /metrics, /healthz and /readyz, such as 127.0.0.1:7303 (default: disabled)")
