@@ -206,9 +206,9 @@ without running it now, use 'rowlock task edit'. To correct many dead letters, u
 
 A dead letter keeps its recorded steps, and repeats the failed steps, children and waits that no later work
 depends on. A cancelled task keeps its steps too, and continues an unfinished compensation. A completed task runs
-all steps again. Idempotency keys stay the same. 'rowlock task steps' shows which failures stand.
+all steps again. Idempotency keys stay the same. 'rowlock task steps' shows which failures are kept.
 
---only-step repeats the named entry, even if its failure stands, and keeps all others. --from-step also repeats
+--only-step repeats the named entry, even if work depends on it, and keeps all others. --from-step also repeats
 all that the handler reached after it, and cancels their children, even dead letters. Received signals are kept,
 except the named one, which must be sent again.`,
 		Example: `  rowlock task retry 000000000001A
