@@ -208,6 +208,8 @@ func (lt *leaseTable) finish(l *lease, o Outcome, took time.Duration) {
 		attempt, limit := l.given.GetAttempt(), l.given.GetMaxAttempts()
 		if l.journal.Restarted() {
 			attempt = 1
+		} else if l.given.GetJournal() == nil { // with a journal, the limit may already allow for the deaths
+			attempt -= min(attempt, l.given.GetWorkerDeaths())
 		}
 		permanent := o.Kind == FailedForGood || (limit > 0 && attempt >= limit && (attempt == 1 || !l.journal.Progressed()))
 		lt.taskLogger(l, o.Err.Error()).Warn("a task failed", "for_good", permanent)

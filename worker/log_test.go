@@ -70,7 +70,10 @@ func TestFailuresAreLogged(t *testing.T) {
 		s.outcome(1)
 		s.outcome(2)
 		s.send(&rowlockv1.WorkResponse{
-			Tasks: []*rowlockv1.LeasedTask{{Id: "last", Token: 3, Kind: "broken", Attempt: 5, MaxAttempts: 5}},
+			Tasks: []*rowlockv1.LeasedTask{
+				{Id: "last", Token: 3, Kind: "broken", Attempt: 5, MaxAttempts: 5},
+				{Id: "after-death", Token: 4, Kind: "broken", Attempt: 5, MaxAttempts: 5, WorkerDeaths: 1},
+			},
 			Refused: []*rowlockv1.Refusal{{
 				Token: 1, Status: &rowlockv1.Status{Code: int32(codes.FailedPrecondition), Message: "too late"},
 			}},
@@ -80,6 +83,7 @@ func TestFailuresAreLogged(t *testing.T) {
 			{`msg="a task failed"`, "worker=w1", "task=task-1", "kind=broken", "attempt=1", "error=first"},
 			{`msg="a task failed"`, "for_good=true", "task=task-2", "kind=hopeless", "error=bad"},
 			{`msg="a task failed"`, "for_good=true", "task=last", "attempt=5"},
+			{`msg="a task failed"`, "for_good=false", "task=after-death"},
 			{`msg="an outcome was refused"`, "task=task-1", "kind=broken", "too late"},
 		} {
 			eventually.True(t, "a line with "+strings.Join(parts, " "), func() bool { return j.line(parts...) != "" })
