@@ -44,7 +44,7 @@ func TestConfigurationPage(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	want := reference(root)
+	want := reference(t, root)
 	if *update {
 		write(t, page, written+generated+want)
 	} else if listed != want {
@@ -68,7 +68,8 @@ func firstDifference(have, want string) string {
 }
 
 // reference returns the generated part of the page, with the settings of the server, the worker and the other commands.
-func reference(root *cobra.Command) string {
+func reference(t *testing.T, root *cobra.Command) string {
+	t.Helper()
 	var b strings.Builder
 	listed := map[string]bool{}
 	table := func(title string, sets ...*pflag.FlagSet) {
@@ -84,13 +85,7 @@ func reference(root *cobra.Command) string {
 		slices.SortFunc(rows, cmp.Compare[string])
 		fmt.Fprintf(&b, "\n## %s\n\n| flag | environment | default | meaning |\n|---|---|---|---|\n%s", title, strings.Join(rows, ""))
 	}
-	groups := func(name string) []cli.FlagGroup {
-		cmd, _, err := root.Find([]string{name})
-		if err != nil {
-			panic(err)
-		}
-		return cli.FlagGroups(cmd)
-	}
+	groups := func(name string) []cli.FlagGroup { return cli.FlagGroups(findCommand(t, root, name)) }
 	for i, g := range groups("server") {
 		switch {
 		case i == 0:

@@ -23,16 +23,16 @@ func TestDebounceKeepsTheLastPayload(t *testing.T) {
 	first, err := c.Enqueue(ctx, Reindex{Rev: 7}, client.Debounce("page-7", 10*time.Second, 5*time.Minute))
 	fixture.Check(t, err)
 	before := stored(t, c, first.ID)
-	equal(t, "delay", before.RunAt.Sub(before.EnqueuedAt), 10*time.Second)
+	fixture.Equal(t, "delay", before.RunAt.Sub(before.EnqueuedAt), 10*time.Second)
 	time.Sleep(10 * time.Millisecond) // fixed wait: lets the server's clock advance
 	// #region debounce
 	receipt, err := c.Enqueue(ctx, Reindex{Rev: 8},
 		client.Debounce("page-7", 10*time.Second, 5*time.Minute))
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "receipt", receipt, client.Receipt{ID: first.ID, Existing: true})
-	equal(t, "payload", string(stored(t, c, first.ID).Payload), `{"rev":8}`)
-	equal(t, "postponed", stored(t, c, first.ID).RunAt.After(before.RunAt), true)
+	fixture.Equal(t, "receipt", receipt, client.Receipt{ID: first.ID, Existing: true})
+	fixture.Equal(t, "payload", string(stored(t, c, first.ID).Payload), `{"rev":8}`)
+	fixture.Equal(t, "postponed", stored(t, c, first.ID).RunAt.After(before.RunAt), true)
 }
 
 func TestThrottleOutlastsTheTask(t *testing.T) {
@@ -44,7 +44,7 @@ func TestThrottleOutlastsTheTask(t *testing.T) {
 			client.Unique("page-9"), client.UniqueMode(client.Return), client.UniqueFor(time.Minute))
 		// #endregion
 		fixture.Check(t, err)
-		equal(t, "existing", receipt.Existing, existing)
+		fixture.Equal(t, "existing", receipt.Existing, existing)
 		if !existing {
 			_, err = c.Delete(ctx, receipt.ID)
 			fixture.Check(t, err)

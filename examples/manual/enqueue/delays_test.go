@@ -25,7 +25,7 @@ func TestDelayStartTimeAndTimeToLive(t *testing.T) {
 	// #endregion
 	fixture.Check(t, err)
 	info := stored(t, c, receipt.ID)
-	equal(t, "delay", info.RunAt.Sub(info.EnqueuedAt), 10*time.Minute)
+	fixture.Equal(t, "delay", info.RunAt.Sub(info.EnqueuedAt), 10*time.Minute)
 
 	// #region at
 	at := time.Date(2030, time.January, 31, 8, 0, 0, 0, time.UTC)
@@ -33,19 +33,19 @@ func TestDelayStartTimeAndTimeToLive(t *testing.T) {
 	// #endregion
 	fixture.Check(t, err)
 	if info = stored(t, c, receipt.ID); at.After(info.EnqueuedAt) {
-		equal(t, "start time", info.RunAt.UTC(), at)
+		fixture.Equal(t, "start time", info.RunAt.UTC(), at)
 	}
 
 	// #region reschedule
 	err = c.Reschedule(ctx, receipt.ID, client.Schedule{Delay: time.Hour})
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "new delay", time.Until(stored(t, c, receipt.ID).RunAt).Round(time.Hour), time.Hour)
+	fixture.Equal(t, "new delay", time.Until(stored(t, c, receipt.ID).RunAt).Round(time.Hour), time.Hour)
 
 	// #region ttl
 	receipt, err = c.Enqueue(ctx, Remind{User: 7}, client.TTL(5*time.Minute))
 	// #endregion
 	fixture.Check(t, err)
 	info = stored(t, c, receipt.ID)
-	equal(t, "time to live", info.ExpiresAt.Sub(info.EnqueuedAt), 5*time.Minute)
+	fixture.Equal(t, "time to live", info.ExpiresAt.Sub(info.EnqueuedAt), 5*time.Minute)
 }

@@ -24,17 +24,17 @@ func TestPriorityAndAgingAreStored(t *testing.T) {
 	receipt, err := c.Enqueue(ctx, ResetPassword{User: 7}, client.Queue("mail"), client.Priority(9))
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "priority", stored(t, c, receipt.ID).Priority, 9)
+	fixture.Equal(t, "priority", stored(t, c, receipt.ID).Priority, 9)
 
 	// #region change
 	err = c.Reschedule(ctx, receipt.ID, client.Schedule{Priority: new(2)})
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "new priority", stored(t, c, receipt.ID).Priority, 2)
+	fixture.Equal(t, "new priority", stored(t, c, receipt.ID).Priority, 2)
 
 	// #region aging
 	queue, err := c.Queues().Set(ctx, "mail", client.QueueSettings{PriorityAging: 30 * time.Second})
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "aging", queue.Settings.PriorityAging, 30*time.Second)
+	fixture.Equal(t, "aging", queue.Settings.PriorityAging, 30*time.Second)
 }

@@ -49,7 +49,7 @@ func TestEnqueueUsesTheEnvironmentAndTheKindsOptions(t *testing.T) {
 	if len(tasks) != 1 {
 		t.Fatalf("got %d tasks, want 1", len(tasks))
 	}
-	equal(t, "max attempts", tasks[0].MaxAttempts, 5)
+	fixture.Equal(t, "max attempts", tasks[0].MaxAttempts, 5)
 }
 
 func TestEnqueueManyIsNotAtomic(t *testing.T) {

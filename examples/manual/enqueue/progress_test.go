@@ -56,7 +56,7 @@ func TestCallerReadsProgressAndOutput(t *testing.T) {
 	}
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "message", info.Progress.Message, "400 of 1000 rows")
+	fixture.Equal(t, "message", info.Progress.Message, "400 of 1000 rows")
 	for piece, err := range c.Output(ctx, client.OutputQuery{TaskID: receipt.ID, Follow: true}) {
 		fixture.Check(t, err)
 		if strings.Contains(string(piece.Data), "skipped row 17") {

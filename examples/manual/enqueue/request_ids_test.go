@@ -30,7 +30,7 @@ func TestRepeatedRequestIDGetsTheSavedResponse(t *testing.T) {
 	fixture.Check(t, err)
 	other, err := c.Enqueue(client.WithRequestID(ctx, "ship-4711"), Ship{Order: 1})
 	fixture.Check(t, err)
-	equal(t, "task of a different request with the same ID", other.ID, receipt.ID)
+	fixture.Equal(t, "task of a different request with the same ID", other.ID, receipt.ID)
 	_, err = c.Enqueue(once, Ship{Order: 1})
 	wantError(t, err, client.ErrConflict)
 }

@@ -42,7 +42,7 @@ func TestResultWaitsForTheHandler(t *testing.T) {
 	fixture.Run(t, w)
 	got, err := square(ctx, c, 7)
 	fixture.Check(t, err)
-	equal(t, "result", got, 49)
+	fixture.Equal(t, "result", got, 49)
 }
 
 func TestCancelledTaskHasAStateButNoResult(t *testing.T) {
@@ -57,7 +57,7 @@ func TestCancelledTaskHasAStateButNoResult(t *testing.T) {
 	info, err := c.Get(ctx, id) // see info.State, info.Errors and info.DecodeResult
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "state", info.State, client.Cancelled)
+	fixture.Equal(t, "state", info.State, client.Cancelled)
 	_, err = client.Result[int](ctx, c, id)
 	wantError(t, err, client.ErrTaskFailed)
 }

@@ -32,7 +32,7 @@ func TestUniqueKeyIsHeldUntilTheTaskAndItsWindowEnd(t *testing.T) {
 	info, err := c.GetByKey(ctx, "default", "invoice:42") // also WaitByKey, RescheduleByKey, CancelByKey
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "holder", info.ID, receipt.ID)
+	fixture.Equal(t, "holder", info.ID, receipt.ID)
 	_, err = c.CancelByKey(ctx, "default", "invoice:42")
 	fixture.Check(t, err)
 

@@ -31,7 +31,7 @@ func export(ctx context.Context, t *worker.Task[Export]) error {
 func TestCompletedTaskCannotBeCancelled(t *testing.T) {
 	t.Parallel()
 	c := fixture.Client(t)
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	worker.Handle(w, export)
 	fixture.Run(t, w)
 	receipt, err := c.Enqueue(t.Context(), Export{})
@@ -47,7 +47,7 @@ func TestHandlerNoticesCancellation(t *testing.T) {
 	t.Parallel()
 	c, ctx := fixture.Client(t), t.Context()
 	started, ended := make(chan struct{}), make(chan error, 1)
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	worker.Handle(w, func(ctx context.Context, t *worker.Task[Export]) error {
 		close(started)
 		ended <- export(ctx, t)

@@ -2,22 +2,12 @@ package handlers
 
 import (
 	"context"
-	"log/slog"
 	"testing"
 	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
-	"github.com/rowlock/rowlock/worker"
 )
-
-// newWorker returns a worker for the default queue.
-func newWorker(t *testing.T, c *client.Client) *worker.Worker {
-	t.Helper()
-	w, err := worker.New(c, worker.Config{Logger: slog.New(slog.DiscardHandler)})
-	fixture.Check(t, err)
-	return w
-}
 
 // waitFor waits until a task has ended, and checks its state.
 func waitFor(t *testing.T, c *client.Client, id string, want client.State) *client.TaskInfo {

@@ -63,7 +63,7 @@ func TestSharedServerRunsTasks(t *testing.T) {
 	// #endregion
 	fixture.Check(t, err)
 	t.Cleanup(func() { c.Close() })
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	worker.Handle(w, greet)
 	fixture.Run(t, w)
 	receipt, err := c.Enqueue(t.Context(), Greet{Name: "Ada"})

@@ -39,7 +39,7 @@ func TestTimeoutFailsEachAttempt(t *testing.T) {
 	if got := waitFor(t, c, receipt.ID, client.Cancelled).Timeout; got != 30*time.Second {
 		t.Errorf("got timeout %v, want 30s", got)
 	}
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	stopped := make(chan error, 2)
 	worker.Handle(w, func(ctx context.Context, task *worker.Task[Report]) error {
 		err := report(ctx, task)

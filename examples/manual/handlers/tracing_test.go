@@ -23,7 +23,7 @@ func TestHandlerContinuesTheTrace(t *testing.T) {
 	// #endregion
 	fixture.Check(t, err)
 	t.Cleanup(func() { c.Close() })
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	// #region trace
 	w.Use(workertracing.Middleware(nil)) // in the worker, before w.Run
 	// #endregion

@@ -41,7 +41,7 @@ func TestCallbackReadsResults(t *testing.T) {
 	batch, err := loadFiles(ctx, c)
 	fixture.Check(t, err)
 	results := make(chan string, 1)
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	worker.Handle(w, func(_ context.Context, t *worker.Task[Load]) error { return t.SetResult(100) })
 	worker.Handle(w, func(ctx context.Context, t *worker.Task[Summarize]) error {
 		// #region results
@@ -58,5 +58,5 @@ func TestCallbackReadsResults(t *testing.T) {
 		return nil
 	})
 	fixture.Run(t, w)
-	equal(t, "batch and results", <-results, batch.ID+" [100 100]")
+	fixture.Equal(t, "batch and results", <-results, batch.ID+" [100 100]")
 }

@@ -21,12 +21,12 @@ func TestQueueLimits(t *testing.T) {
 	})
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "concurrency", queue.Settings.MaxRunning, 5)
-	equal(t, "rate", queue.Settings.Rate, client.RateLimit{Tasks: 30, Per: time.Minute, Burst: 1})
+	fixture.Equal(t, "concurrency", queue.Settings.MaxRunning, 5)
+	fixture.Equal(t, "rate", queue.Settings.Rate, client.RateLimit{Tasks: 30, Per: time.Minute, Burst: 1})
 
 	queue, err = c.Queues().Set(ctx, "mail", client.QueueSettings{}, "max_running")
 	fixture.Check(t, err)
-	equal(t, "concurrency after a reset", queue.Settings.MaxRunning, 0)
+	fixture.Equal(t, "concurrency after a reset", queue.Settings.MaxRunning, 0)
 }
 
 func TestLimitsForEachKey(t *testing.T) {
@@ -38,6 +38,6 @@ func TestLimitsForEachKey(t *testing.T) {
 	})
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "concurrency", queue.Settings.KeyMaxRunning, 2)
-	equal(t, "rate", queue.Settings.KeyRate.Tasks, 10)
+	fixture.Equal(t, "concurrency", queue.Settings.KeyMaxRunning, 2)
+	fixture.Equal(t, "rate", queue.Settings.KeyRate.Tasks, 10)
 }

@@ -20,7 +20,7 @@ func TestHoldAndLift(t *testing.T) {
 	lifted, err := c.Queues().Lift(ctx, "sync", acme) // resumes them early
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "lifted", lifted, true)
+	fixture.Equal(t, "lifted", lifted, true)
 }
 
 func TestOneKeysLimits(t *testing.T) {
@@ -32,6 +32,6 @@ func TestOneKeysLimits(t *testing.T) {
 	fixture.Check(t, err)
 	page, err := c.Queues().Keys(ctx, "sync", client.KeyQuery{})
 	fixture.Check(t, err)
-	equal(t, "keys", len(page.Keys), 1)
-	equal(t, "concurrency", page.Keys[0].MaxRunning, 20)
+	fixture.Equal(t, "keys", len(page.Keys), 1)
+	fixture.Equal(t, "concurrency", page.Keys[0].MaxRunning, 20)
 }

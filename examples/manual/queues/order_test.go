@@ -30,7 +30,7 @@ func TestOrderedTaskWaitsForARetry(t *testing.T) {
 	// #endregion
 	fixture.Check(t, err)
 	var balance atomic.Int64
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	worker.Handle(w, func(_ context.Context, task *worker.Task[Book]) error {
 		if task.Args.Cents == 1 && task.Attempt == 1 {
 			return errors.New("try again")
@@ -40,7 +40,7 @@ func TestOrderedTaskWaitsForARetry(t *testing.T) {
 	fixture.Run(t, w)
 	got, err := client.Result[int](ctx, c, receipt.ID)
 	fixture.Check(t, err)
-	equal(t, "balance after the second task", got, 1251)
+	fixture.Equal(t, "balance after the second task", got, 1251)
 }
 
 func TestSingletonIsUnordered(t *testing.T) {
@@ -52,6 +52,6 @@ func TestSingletonIsUnordered(t *testing.T) {
 	fixture.Check(t, err)
 	task, err := c.Get(ctx, receipt.ID)
 	fixture.Check(t, err)
-	equal(t, "key", task.SingletonKey, "account-42")
-	equal(t, "ordered", task.Ordered, false)
+	fixture.Equal(t, "key", task.SingletonKey, "account-42")
+	fixture.Equal(t, "ordered", task.Ordered, false)
 }

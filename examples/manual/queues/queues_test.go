@@ -20,8 +20,8 @@ func TestQueueDefaults(t *testing.T) {
 	fixture.Check(t, err)
 	task, err := c.Get(ctx, receipt.ID)
 	fixture.Check(t, err)
-	equal(t, "attempts", task.MaxAttempts, 5)
-	equal(t, "timeout", task.Timeout, time.Minute)
+	fixture.Equal(t, "attempts", task.MaxAttempts, 5)
+	fixture.Equal(t, "timeout", task.Timeout, time.Minute)
 }
 
 func TestRetention(t *testing.T) {
@@ -33,8 +33,8 @@ func TestRetention(t *testing.T) {
 	})
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "retention", queue.Settings.Retention, 168*time.Hour)
-	equal(t, "retention size", queue.Settings.RetentionBytes, 10<<30)
+	fixture.Equal(t, "retention", queue.Settings.Retention, 168*time.Hour)
+	fixture.Equal(t, "retention size", queue.Settings.RetentionBytes, 10<<30)
 }
 
 func TestFullQueueRefusesTasks(t *testing.T) {

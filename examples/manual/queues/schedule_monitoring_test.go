@@ -17,14 +17,14 @@ func TestQueueLacksWorkersWithinTheDeadline(t *testing.T) {
 		client.SucceedWithin(2*time.Hour))
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "deadline", schedule.Deadline, 2*time.Hour)
+	fixture.Equal(t, "deadline", schedule.Deadline, 2*time.Hour)
 	_, err = c.Schedules().Trigger(ctx, "nightly")
 	fixture.Check(t, err)
 	schedule, err = c.Schedules().Get(ctx, "nightly")
 	fixture.Check(t, err)
-	equal(t, "stored deadline", schedule.Deadline, 2*time.Hour)
-	equal(t, "schedule is unhealthy", schedule.Health.Unhealthy, false)
+	fixture.Equal(t, "stored deadline", schedule.Deadline, 2*time.Hour)
+	fixture.Equal(t, "schedule is unhealthy", schedule.Health.Unhealthy, false)
 	queue, err := c.Queues().Get(ctx, "default")
 	fixture.Check(t, err)
-	equal(t, "queue's verdict", queue.Health.Verdict, "no_worker")
+	fixture.Equal(t, "queue's verdict", queue.Health.Verdict, "no_worker")
 }

@@ -27,8 +27,8 @@ func TestScheduleFiresInItsZone(t *testing.T) {
 	fixture.Check(t, err)
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	fixture.Check(t, err)
-	equal(t, "next tick", schedule.NextAt.In(berlin).Format(time.TimeOnly), "09:00:00")
-	equal(t, "overlap policy", schedule.Overlap, client.OverlapSkip)
+	fixture.Equal(t, "next tick", schedule.NextAt.In(berlin).Format(time.TimeOnly), "09:00:00")
+	fixture.Equal(t, "overlap policy", schedule.Overlap, client.OverlapSkip)
 }
 
 func TestSyncPrunesOnlyItsPrefix(t *testing.T) {
@@ -44,5 +44,5 @@ func TestSyncPrunesOnlyItsPrefix(t *testing.T) {
 	}, client.SyncOptions{Prune: "shop-"})
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "deleted schedules", strings.Join(deleted, ","), "shop-old")
+	fixture.Equal(t, "deleted schedules", strings.Join(deleted, ","), "shop-old")
 }

@@ -32,10 +32,10 @@ func TestFairKeyOvertakesABacklog(t *testing.T) {
 	_, err = c.Queues().Set(ctx, "default", client.QueueSettings{MaxRunning: 1})
 	fixture.Check(t, err)
 	var started atomic.Int64
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	worker.Handle(w, func(_ context.Context, task *worker.Task[Export]) error { return task.SetResult(started.Add(1)) })
 	fixture.Run(t, w)
 	position, err := client.Result[int](ctx, c, receipt.ID)
 	fixture.Check(t, err)
-	equal(t, "position of acme's task", position, 2)
+	fixture.Equal(t, "position of acme's task", position, 2)
 }

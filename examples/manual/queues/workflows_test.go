@@ -23,7 +23,7 @@ func (Total) Kind() string  { return "total" }
 func TestTaskReadsTwoParents(t *testing.T) {
 	t.Parallel()
 	c, ctx := fixture.Client(t), t.Context()
-	w := newWorker(t, c)
+	w := fixture.Worker(t, c)
 	// #region join
 	worker.Handle(w, func(_ context.Context, t *worker.Task[Square]) error {
 		return t.SetResult(t.Args.N * t.Args.N)
@@ -47,5 +47,5 @@ func TestTaskReadsTwoParents(t *testing.T) {
 	total, err := client.Result[int](ctx, c, receipt.TaskIDs["total"]) // 25
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "total", total, 25)
+	fixture.Equal(t, "total", total, 25)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -31,12 +32,12 @@ func purchase(ctx context.Context, _ *worker.Task[Order]) error {
 
 func TestFailureIsRefunded(t *testing.T) {
 	t.Parallel()
-	equal(t, "journal", names(workertest.Run(t, purchase, Order{}).Steps), "charge ship refund")
+	fixture.Equal(t, "journal", names(workertest.Run(t, purchase, Order{}).Steps), "charge ship refund")
 }
 
 func TestCancellationIsRefunded(t *testing.T) {
 	t.Parallel()
 	r := workertest.Run(t, purchase, Order{}, workertest.CancelAfter(time.Second, 10*time.Minute))
-	equal(t, "cancelled", r.Cancelled, true)
-	equal(t, "last step", r.Steps[len(r.Steps)-1].Name, "refund")
+	fixture.Equal(t, "cancelled", r.Cancelled, true)
+	fixture.Equal(t, "last step", r.Steps[len(r.Steps)-1].Name, "refund")
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -42,5 +43,5 @@ func TestRetryRepeatsOnlyOnePage(t *testing.T) {
 	for range 2 {
 		workertest.Run(t, export, Order{}, workertest.UseJournal(&journal))
 	}
-	equal(t, "pages", triedPages, "01233456789")
+	fixture.Equal(t, "pages", triedPages, "01233456789")
 }

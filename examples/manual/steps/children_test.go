@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -38,5 +39,5 @@ func TestParentCollectsResults(t *testing.T) {
 		return t.SetResult(fmt.Sprintf("%d.png", t.Args.Width))
 	}
 	r := workertest.Run(t, thumbnails, Order{}, workertest.Child(resize))
-	equal(t, "result", string(r.Result), `["100.png","800.png"]`)
+	fixture.Equal(t, "result", string(r.Result), `["100.png","800.png"]`)
 }

@@ -18,13 +18,6 @@ func refund(context.Context) error       { return nil }
 func remind(context.Context) error       { return nil }
 func ship(context.Context) error         { return errors.New("no carrier") }
 
-func equal[T comparable](t *testing.T, what string, got, want T) {
-	t.Helper()
-	if got != want {
-		t.Errorf("%s: got %v, want %v", what, got, want)
-	}
-}
-
 // names lists the entries of a journal.
 func names(journal []client.Step) string {
 	var list []string

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -49,6 +50,6 @@ func newsletter(ctx context.Context, _ *worker.Task[Order]) error {
 func TestAtMostFiveMailsAtOnce(t *testing.T) {
 	t.Parallel()
 	r := workertest.Run(t, newsletter, Order{})
-	equal(t, "outcome", r.Kind, worker.Completed)
-	equal(t, "steps", len(r.Steps), len(users))
+	fixture.Equal(t, "outcome", r.Kind, worker.Completed)
+	fixture.Equal(t, "steps", len(r.Steps), len(users))
 }

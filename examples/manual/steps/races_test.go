@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -37,5 +38,5 @@ func choose(ctx context.Context, t *worker.Task[Order]) error {
 
 func TestFasterStepWins(t *testing.T) {
 	t.Parallel()
-	equal(t, "winner", string(workertest.Run(t, choose, Order{}).Result), `"ups"`)
+	fixture.Equal(t, "winner", string(workertest.Run(t, choose, Order{}).Result), `"ups"`)
 }

@@ -22,7 +22,7 @@ func TestRepairs(t *testing.T) {
 	journal, err := c.Steps(ctx, id)
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "journal", names(journal), "pay")
+	fixture.Equal(t, "journal", names(journal), "pay")
 	// #region repair
 	id, err = c.RetryFromStep(ctx, id, "pay") // or RetryOnlyStep
 	// #endregion
@@ -32,5 +32,5 @@ func TestRepairs(t *testing.T) {
 	err = c.CompleteStep(ctx, id, "pay", "ch_1")
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "state", ended(t, c, id).State, "completed")
+	fixture.Equal(t, "state", ended(t, c, id).State, "completed")
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -25,5 +26,5 @@ func deliver(ctx context.Context, _ *worker.Task[Order]) error {
 
 func TestThreeAttemptsAMinuteApart(t *testing.T) {
 	t.Parallel()
-	equal(t, "elapsed", workertest.Run(t, deliver, Order{}).Elapsed, 2*time.Minute)
+	fixture.Equal(t, "elapsed", workertest.Run(t, deliver, Order{}).Elapsed, 2*time.Minute)
 }

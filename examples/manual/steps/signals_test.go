@@ -34,8 +34,8 @@ func TestSignalResumesTheTask(t *testing.T) {
 	_, err = c.Signal(ctx, receipt.ID, "approval", true) // in the sender
 	// #endregion
 	fixture.Check(t, err)
-	equal(t, "result", string(ended(t, c, receipt.ID).Result), "true")
-	equal(t, "result after the timeout", string(workertest.Run(t, review, Order{}).Result), "false")
+	fixture.Equal(t, "result", string(ended(t, c, receipt.ID).Result), "true")
+	fixture.Equal(t, "result after the timeout", string(workertest.Run(t, review, Order{}).Result), "false")
 }
 
 // #region receive
@@ -66,5 +66,5 @@ func TestMessagesFillTheCart(t *testing.T) {
 	fixture.Check(t, err)
 	cart, err = c.WaitForCheckpoint(ctx, sent.TaskID, "cart", cart.Number)
 	fixture.Check(t, err)
-	equal(t, "cart", string(cart.Value), `["tea","checkout"]`)
+	fixture.Equal(t, "cart", string(cart.Value), `["tea","checkout"]`)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/examples/manual/internal/fixture"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/steps"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -23,6 +24,6 @@ func followUp(ctx context.Context, _ *worker.Task[Order]) error {
 func TestSleepLastsThreeDays(t *testing.T) {
 	t.Parallel()
 	r := workertest.Run(t, followUp, Order{})
-	equal(t, "elapsed", r.Elapsed, 72*time.Hour)
-	equal(t, "journal", names(r.Steps), "pause remind")
+	fixture.Equal(t, "elapsed", r.Elapsed, 72*time.Hour)
+	fixture.Equal(t, "journal", names(r.Steps), "pause remind")
 }

@@ -30,8 +30,8 @@ func checkout(ctx context.Context, _ *worker.Task[Order]) error {
 func TestStepsAreRecorded(t *testing.T) {
 	t.Parallel()
 	r := workertest.Run(t, checkout, Order{})
-	equal(t, "outcome", r.Kind, worker.Completed)
-	equal(t, "journal", names(r.Steps), "quote pay")
+	fixture.Equal(t, "outcome", r.Kind, worker.Completed)
+	fixture.Equal(t, "journal", names(r.Steps), "quote pay")
 }
 
 func TestFixedNameInALoopMakesADeadLetter(t *testing.T) {
@@ -44,5 +44,5 @@ func TestFixedNameInALoopMakesADeadLetter(t *testing.T) {
 	})
 	receipt, err := c.Enqueue(t.Context(), Order{})
 	fixture.Check(t, err)
-	equal(t, "state", ended(t, c, receipt.ID).State, "dead_letter")
+	fixture.Equal(t, "state", ended(t, c, receipt.ID).State, "dead_letter")
 }
