@@ -141,6 +141,16 @@ describe("a sandboxed handler", { timeout: 240_000 }, () => {
     assert.deepEqual(events.sort(), ["1 false", "2 true"]);
   });
 
+  it("does not count a crash towards the attempts that make a failure final", async () => {
+    const options = { queue: "once", maxAttempts: 2, backoff: { delays: [1] } };
+    await client.enqueue(misbehave, { how: "kill once" }, options);
+    const own = client.worker(sandboxed(misbehave, module), { queues: "once", maxTasks: 3, stopOn: [] });
+    const events: string[] = [];
+    own.on("failed", (t, _, final) => events.push(`${t.attempt} ${final}`));
+    await own.run();
+    assert.deepEqual(events.sort(), ["1 false", "2 false", "3 true"]);
+  });
+
   it("is replaced after maxTasks or above maxMemory, and ends with its worker", async () => {
     for (const [limit, processes] of [
       [{ maxTasks: 2 }, 2],

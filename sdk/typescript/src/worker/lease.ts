@@ -46,8 +46,10 @@ export class Lease {
 
   /** Whether a failure makes the task a dead letter. */
   get isLastAttempt(): boolean {
-    const { attempt = 0, max_attempts = 0 } = this.given;
-    return (this.hasProgressed ? 1 : attempt) >= max_attempts;
+    const { attempt = 0, max_attempts = 0, worker_deaths = 0, journal } = this.given;
+    // A worker's death does not use up an attempt. With a journal, the limit may already allow for the deaths.
+    const counted = journal ? attempt : attempt - worker_deaths;
+    return (this.hasProgressed ? 1 : counted) >= max_attempts;
   }
 
   /** The hold that its outcome puts on its fair key, if the servers support that. */

@@ -22,7 +22,7 @@ export default async function misbehave({ how, file, value }, t) {
     writeFileSync(file, `${t.signal.reason.why} ${process.pid}`);
     for (;;);
   }
-  if (how === "kill") process.kill(process.pid, "SIGKILL");
+  if (how === "kill" || (how === "kill once" && t.attempt === 1)) process.kill(process.pid, "SIGKILL");
   if (how === "reject") await new Promise(() => void Promise.reject(new RangeError("nobody handles this")));
   if (how === "permanent") throw new Permanent("no such account");
   if (how === "unstorable") return () => {};
