@@ -151,6 +151,16 @@ describe("a sandboxed handler", { timeout: 240_000 }, () => {
     assert.deepEqual(events.sort(), ["1 false", "2 false", "3 true"]);
   });
 
+  it("inherits the worker's flags, except those about its entry point and their values", async (t) => {
+    const { execArgv } = process;
+    t.after(() => Object.assign(process, { execArgv }));
+    const kept = ["--conditions", "development", "--no-warnings"];
+    process.execArgv = ["--inspect-port", "9230", "--watch", ...kept, "--test-name-pattern", "mail", "-e", "main()"];
+    const receipt = await client.enqueue(misbehave, { how: "flags" }, { queue: "flags" });
+    await client.worker(sandboxed(misbehave, module), { queues: "flags", maxTasks: 1, stopOn: [] }).run();
+    assert.deepEqual(await client.result(receipt), [...kept, "-e"]);
+  });
+
   it("is replaced after maxTasks or above maxMemory, and ends with its worker", async () => {
     for (const [limit, processes] of [
       [{ maxTasks: 2 }, 2],

@@ -51,9 +51,8 @@ export const CLEANUP_TIME = 1_000;
 const IDLE_TIME = 30_000;
 /** The program is the first message, because it would clutter process listings as an argument. */
 const BOOTSTRAP = 'process.once("message", (program) => new Function("require", program)(require)) // rowlock sandbox';
-/** Flags that are about the worker's own entry point. The first group takes a value. */
-const OWN_FLAGS =
-  /^(-e|--eval|-p|--print|--input-type|--test-reporter)$|^--(eval=|print=|input-type=|inspect|test|watch|hot)/;
+/** Flags that are about the worker's own entry point. */
+const OWN_FLAGS = /^-[ep]$|^--((eval|print|input-type)(=|$)|inspect|test|watch|hot)/;
 
 /**
  * Gives a task type a handler that runs in child processes, which the worker kills on a timeout or cancellation.
@@ -314,15 +313,13 @@ class Sandbox {
   }
 }
 
+/** Returns the worker's flags except OWN_FLAGS. An argument without a dash is the value of the flag before it. */
 function inheritedFlags(): string[] {
-  const flags: string[] = [];
-  for (let i = 0; i < process.execArgv.length; i++) {
-    const flag = process.execArgv[i] as string;
-    const own = OWN_FLAGS.exec(flag);
-    if (!own) flags.push(flag);
-    else if (own[1]) i++;
-  }
-  return flags;
+  let isOwn = false;
+  return process.execArgv.filter((argument) => {
+    if (argument.startsWith("-")) isOwn = OWN_FLAGS.test(argument);
+    return !isOwn;
+  });
 }
 
 function errorOf([first, ...causes]: ErrorChain): Error {

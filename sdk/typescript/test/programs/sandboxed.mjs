@@ -6,6 +6,7 @@ import { currentTask, Permanent, RetryAfter, Snooze } from "@rowlock/sdk";
 
 export default async function misbehave({ how, file, value }, t) {
   if (how === "echo") return { pid: process.pid, id: currentTask().id, isDate: value instanceof Date };
+  if (how === "flags") return process.execArgv.slice(0, -1);
   if (how === "spin") {
     const child = spawn("sleep", ["600"], { stdio: "ignore" });
     writeFileSync(file, `${process.pid} ${child.pid}\n`, { flag: "a" });
