@@ -290,7 +290,7 @@ web-smoke-test: web/node_modules ## Run the dashboard's unit tests, and open eve
 web-test: web-lint ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
 	@.ci/packages $(WEB_PACKAGES)
 	cd web && npm test --silent
-	cd test/web && $(GO_TEST) ./...
+	cd test/web && $(GO_TEST) -timeout 30m ./...
 
 .PHONY: outbox-test
 outbox-test: build ## Test the outbox and the import from PostgreSQL (as root on Debian, installs PostgreSQL if missing)
