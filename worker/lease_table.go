@@ -208,7 +208,7 @@ func (lt *leaseTable) finish(l *lease, o Outcome, took time.Duration) {
 		attempt, limit := l.given.GetAttempt(), l.given.GetMaxAttempts()
 		if l.journal.Restarted() {
 			attempt = 1
-		} else if l.given.GetJournal() == nil { // with a journal, the limit may already allow for the deaths
+		} else if l.given.GetJournal() == nil { // deaths do not count; with a journal, the server may have added them to the limit
 			attempt -= min(attempt, l.given.GetWorkerDeaths())
 		}
 		permanent := o.Kind == FailedForGood || (limit > 0 && attempt >= limit && (attempt == 1 || !l.journal.Progressed()))

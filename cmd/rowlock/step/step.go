@@ -88,7 +88,7 @@ func runCommand(p *cli.Program) *cobra.Command {
 	cmd.Long = `Like 'step exec', but show the script every failure. It is deprecated.
 
 If the command fails, 'step run' exits with the same code. If the script then fails too, the retry runs the
-command again. If the script continues to another step command because of it, the failure is final, and later
+command again. If the script continues to another step command because of it, the failure is kept, and later
 attempts get the same exit code. With --max-attempts, the script sees only the final failure.`
 	cmd.Example = `  rowlock step run ship --max-attempts 5 -- ./ship "$order"`
 	return cmd

@@ -47,7 +47,7 @@ export class Lease {
   /** Whether a failure makes the task a dead letter. */
   get isLastAttempt(): boolean {
     const { attempt = 0, max_attempts = 0, worker_deaths = 0, journal } = this.given;
-    // A worker's death does not use up an attempt. With a journal, the limit may already allow for the deaths.
+    // Worker deaths do not count. If the task has a journal, the server may already have added them to the limit.
     const counted = journal ? attempt : attempt - worker_deaths;
     return (this.hasProgressed ? 1 : counted) >= max_attempts;
   }

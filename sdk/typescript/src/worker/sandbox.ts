@@ -313,7 +313,7 @@ class Sandbox {
   }
 }
 
-/** Returns the worker's flags except OWN_FLAGS. An argument without a dash is the value of the flag before it. */
+/** Returns the worker's flags except OWN_FLAGS. An argument without a leading dash belongs to the preceding flag. */
 function inheritedFlags(): string[] {
   let isOwn = false;
   return process.execArgv.filter((argument) => {
