@@ -632,14 +632,34 @@ class Rules(RunRules):
 
         @task
         async def impatient():
+            booking = asyncio.create_task(steps.astep("book", book))
+            while not effect:  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
             try:
-                await asyncio.wait_for(steps.astep("book", book), 0.2)
+                await asyncio.wait_for(booking, 0.2)
             except asyncio.TimeoutError:
                 await steps.astep("undo", effect, "undo")
                 await steps.asleep("settle", 0.05)
                 return "undone"
 
         self.assertEqual((self.result(self.begin(impatient)), effect), ("undone", ["book", "undo"]))
+
+    def test_a_step_that_is_cancelled_before_its_turn_does_not_run_after_the_refund(self):
+        effect = Effects()
+
+        @task
+        async def hasty():
+            for call in (steps.arun, steps.astep):
+                book, undo = f"{call.__name__} book", f"{call.__name__} undo"
+                booking = asyncio.create_task(call(book, effect, book))
+                await asyncio.sleep(0.05 if undo in effect else 0)  # only the replay leaves the step time to start
+                booking.cancel()
+                with suppress(asyncio.CancelledError):
+                    await booking
+                await call(undo, effect, undo)
+            await steps.asleep("settle", 0.05)
+
+        self.assertEqual((self.result(self.begin(hasty)), effect), (None, ["arun undo", "astep undo"]))
 
     if sys.version_info >= (3, 11):
 

@@ -166,8 +166,7 @@ class Step:
         yield from journal.replay.pass_barrier()
         if self._policy and journal.recorded and journal.time_left() < journal.running.timeout_seconds / 2:
             return journal.recorded  # the next attempt has the whole timeout
-        yield from journal.begin() if new else journal.begin_retry()
-        yield from journal.failures.settle()
+        yield from self._await_turn(new)
         if journal.cancel_requested and not journal.shields:
             stoppable = self._is_run and journal.limits.may_cancel()
             if stoppable:
@@ -184,6 +183,17 @@ class Step:
         if self._policy and journal.time_left() - margin < self._timeout:
             self._timeout, self._margin = max(journal.time_left() - margin, 0.0), margin
         return None
+
+    def _await_turn(self, new: bool) -> Operation[None]:
+        """Wait for earlier results and writes. A cancellation fails the step, so that a replay does not run it."""
+        journal, self._started = self._journal, time.monotonic()
+        try:
+            yield from journal.begin() if new else journal.begin_retry()
+            yield from journal.failures.settle()
+        except asyncio.CancelledError as e:
+            if not journal.has_ended():
+                journal.failures.add(self._failure(e))
+            raise
 
     def _validate(self) -> None:
         name, (max_attempts, backoff, timeout) = self._name, self._options
