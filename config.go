@@ -9,7 +9,7 @@ import (
 )
 
 // version is written by 'make version'.
-const version = "0.7.0"
+const version = "0.8.0"
 
 // Config configures a Server. Only Dir is required.
 type Config struct {

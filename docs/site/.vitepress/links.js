@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join, posix } from "node:path";
 
 /** The repository at the tag of this version. `make version` keeps it current. */
-export const repository = "https://github.com/rowlock/rowlock/blob/v0.7.0";
+export const repository = "https://github.com/rowlock/rowlock/blob/v0.8.0";
 
 /** Makes a README the index page of its directory. */
 export const rewrite = (page) => page.replace(/(^|\/)README\.md$/, "$1index.md");
