@@ -423,9 +423,6 @@ func (c *Audited) decode(r *reader) {
 	}
 }
 
-// LevelAuditGroup is the feature level that introduces AuditGroup.
-const LevelAuditGroup = level5
-
 // AuditGroup adds one audit record for the commands that follow it in its entry. The record has the sum of their changes, or the first
 // refusal if all were refused. Replayed commands do not count, so a repeated request is recorded once. The result of the AuditGroup command
 // itself is empty.
@@ -473,9 +470,6 @@ func (g *auditGroup) observe(m *Machine, c Command, res *Result, last bool) {
 		m.addAudit(g.record)
 	}
 }
-
-// LevelAuditTargets is the feature level from which the target of an audit record may be long enough to list a request's tasks.
-const LevelAuditTargets = level5
 
 // maxAuditTarget is the maximum length of a target in bytes from LevelAuditTargets on. Any 1,000 IDs take less than 12 KiB.
 const maxAuditTarget = 16 << 10

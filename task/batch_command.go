@@ -92,9 +92,6 @@ func (c *CloseBatch) decode(r *reader)        { c.ID = ID(r.uint()) }
 func (c *CancelBatch) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
 func (c *CancelBatch) decode(r *reader)       { c.ID = ID(r.uint()) }
 
-// LevelBatchOwner is the feature level from which a batch can have an owner.
-const LevelBatchOwner = level5
-
 // BatchOwner identifies the creator of a batch. The machine only stores it; the API uses it to authorize requests.
 // The zero value means that the batch has no owner.
 type BatchOwner struct {

@@ -6,9 +6,6 @@ import (
 	"slices"
 )
 
-// levelBatchResults is the feature level from which a batch keeps its members' results in the history until its callbacks have finished.
-const levelBatchResults = level5
-
 // Limits on how far unfinished batches can extend a queue's retention. Beyond either limit, the oldest history is dropped regardless.
 const (
 	MaxResultHoldAge   Duration = 14 * 24 * 3600 * second

@@ -441,9 +441,6 @@ func cloneLabels(labels []Label) []Label {
 	return clone
 }
 
-// levelInterruptions is the feature level from which tasks keep their interruptions.
-const levelInterruptions = level5
-
 // maxInterruptions is how many interruptions a task keeps.
 const maxInterruptions = 5
 
@@ -481,9 +478,6 @@ func (r *reader) interruptions() []Interruption {
 	}
 	return list
 }
-
-// levelErrorDetail is the feature level that introduces LimitErrorDetail.
-const levelErrorDetail = level5
 
 // ErrorDetail is how much a task keeps of its errors and progress message.
 type ErrorDetail uint8

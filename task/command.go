@@ -117,9 +117,6 @@ type Enqueue struct {
 	Digest uint64
 }
 
-// LevelEnqueueDigest is the feature level from which an Enqueue can have a Digest.
-const LevelEnqueueDigest = level9
-
 // OpenProducer registers a producer: Items[0].ID is its ID.
 type OpenProducer struct {
 	Name  string

@@ -1,8 +1,5 @@
 package task
 
-// LevelCorrectInPlace is the feature level that introduces Correct. Below it, Replace cancels most corrected tasks and enqueues new ones.
-const LevelCorrectInPlace = level5
-
 // Correct changes a live task that is not running: Items[0] = {ID, Code, State}. A refused correction leaves the task unchanged.
 //
 // The task is changed in place and keeps its ID, so its dependencies, workflow, batch, keys, schedule and waiters still refer to it. If

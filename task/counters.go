@@ -4,9 +4,6 @@ package task
 // replacement does not know which values its predecessor issued, and a copy cannot be told from a restart. The counters therefore follow
 // the clock: each leader starts by raising them to idsPerSecond times the Unix time, which is more than any earlier cluster has reached.
 
-// LevelClockIDs is the feature level from which a leader raises the counters. It introduces AdvanceCounters.Least.
-const LevelClockIDs = level9
-
 // Counters holds the counters that must never decrease, so that IDs and tokens are never issued twice.
 type Counters struct {
 	NextID       ID

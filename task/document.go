@@ -27,9 +27,6 @@ const (
 	SpaceQuota
 )
 
-// LevelOIDCGrants is the feature level from which a token record may have an OIDC group or an expiry. Older versions would ignore both.
-const LevelOIDCGrants = level5
-
 // Document is a small record that the API stores in the state. Its body is opaque to the machine.
 type Document struct {
 	Space     DocumentSpace
@@ -285,6 +282,3 @@ func (c *DeleteDocument) encode(b []byte) []byte {
 func (c *DeleteDocument) decode(r *reader) {
 	c.Space, c.Name, c.If = DocumentSpace(r.byte()), r.string(), r.uint()
 }
-
-// LevelAlertFormats is the feature level from which every member can send alerts to Alertmanager and PagerDuty.
-const LevelAlertFormats = level6

@@ -23,10 +23,6 @@ const (
 	EventCheckpoint
 )
 
-// LevelCheckpointEvents is the feature level that introduces EventCheckpoint. Without a gate, members of different versions would give the
-// later events of an entry different positions.
-const LevelCheckpointEvents = level8
-
 // Event describes a change to a task. It is a copy and remains valid when the machine changes.
 type Event struct {
 	Position  Position

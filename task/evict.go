@@ -1,9 +1,5 @@
 package task
 
-// LevelEviction is the feature level from which finished workflows, finished batches and idle producers are evicted to make space
-// for new ones. Below it, they count against fixed limits until they expire.
-const LevelEviction = level5
-
 const (
 	// MaxFinished is the number of finished workflows that are kept, and likewise of finished batches.
 	MaxFinished = 100_000

@@ -6,9 +6,6 @@ import (
 	"math/bits"
 )
 
-// LevelCrashOutcome is the feature level from which OutcomeCrash may be proposed.
-const LevelCrashOutcome = level5
-
 // finish records the outcomes of attempts. An outcome is accepted only with the current lease's token, and therefore only once. A duplicate
 // gets StaleToken or, if the task has finished, NotLive, in which case the proposer finds the recorded outcome in the history by its token.
 func (m *Machine) finish(c *Finish) Result {
@@ -248,10 +245,6 @@ func (m *Machine) progress(c *Progress) Result {
 	}
 	return Result{Items: items}
 }
-
-// levelSaturatingCounters is the level from which a task's attempt, failure and worker death counters stop at their maximum. Below it they
-// wrap to zero, which lets an imported task bypass its limits.
-const levelSaturatingCounters = level5
 
 // counterLevel is the level that an import of the task needs. Older versions panic when its failure counter wraps.
 func (t *ImportedTask) counterLevel() uint32 {

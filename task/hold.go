@@ -4,15 +4,10 @@ import (
 	"cmp"
 	"math"
 	"strings"
-
-	"github.com/rowlock/rowlock/internal/base/protocol"
 )
 
 // A hold closes one level of the ready tree: the shares of a fair key, the classes of a kind, or the queue. The tasks stay in their lanes,
 // so they keep their order and add no cost to the dispatch of other tasks.
-
-// LevelHolds enables holds and the limits of individual fair keys.
-const LevelHolds uint32 = protocol.LevelHolds
 
 // Limits of holds.
 const (

@@ -4,10 +4,6 @@ package task
 // were involved in crashes are therefore separated before they reach their limits: a session never holds an isolated task beside another
 // task that has had a worker death or has lost a lease. All other tasks run side by side, so one killed worker slows nothing down.
 
-// levelIsolation is the feature level from which a task's first death isolates it only if the next one would quarantine it. Below it,
-// every death isolates a task, and a single lost lease has no effect. It also introduces Effects.Quarantined.
-const levelIsolation = level9
-
 // risk classifies a task by its worker deaths and lost leases. Pending tasks are grouped by risk, so dispatch passes over any number of
 // them at no cost. A task's risk does not depend on the feature level, so nothing is regrouped when the level rises.
 type risk uint8

@@ -7,9 +7,6 @@ import (
 	"math"
 )
 
-// LevelSteps is the feature level that introduces journals. See docs/adr/0019-durable-steps.md.
-const LevelSteps = level5
-
 // Limits of one journal. Apply depends on them, so changing one requires a feature level.
 const (
 	// MaxJournalEntries is the number of entries.

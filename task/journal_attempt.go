@@ -9,9 +9,6 @@ import (
 // A step with its own retries writes each failed attempt but the last with JournalWrite.Attempt. Such a failure is recorded and counted
 // like that of a task, but leaves the task's attempts alone. The last error goes to the handler, and counts only if it fails the task.
 
-// LevelStepAttempts is the feature level that introduces JournalWrite.Attempt and AttemptError.Step.
-const LevelStepAttempts = level8
-
 // MaxStepAttempt is the highest number of a step's attempt.
 const MaxStepAttempt = 1<<(64-refAttemptShift) - 1
 

@@ -11,10 +11,6 @@ import (
 // A step that waits for its retry has two entries: its failure, and a sleep named "NAME (retry)", which is its backoff. The write that
 // records the step's result or its final failure removes both. A sleep with such a name is a backoff unless its worker said otherwise.
 
-// LevelStepRepairs is the feature level from which a retry ends the backoffs of steps, and a canary counts their failures. It introduces
-// CompleteStep, JournalWrite.PlainSleep, JournalWrite.SaveNumber and Outcome.MissedSteps.
-const LevelStepRepairs = level9
-
 // plainSleep is the extension of a sleep that is named like a backoff, but is not one.
 const plainSleep = "p"
 

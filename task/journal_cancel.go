@@ -7,10 +7,6 @@ import (
 
 // A graceful cancellation is delivered once, as interrupted entries in the journal. The handler then has until the deadline to compensate.
 
-// LevelKnownSteps is the feature level from which a graceful cancellation runs a handler again only if the task is known to use steps. Any
-// other handler could not be interrupted, and would do the work that is being cancelled. It introduces Outcome.UsedSteps.
-const LevelKnownSteps = level8
-
 // Cancellation is the state of a graceful cancellation.
 type Cancellation struct {
 	Reason Reason // the reason with which the task will end; NoReason if there is no cancellation

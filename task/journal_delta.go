@@ -13,9 +13,6 @@ import (
 //
 // Changes are mostly near the end, so the last block has one entry, and each block is twice as long as the next.
 
-// LevelJournalVersions is the level from which workers get versions. Older members reject a request that contains one.
-const LevelJournalVersions = level6
-
 const (
 	versionBlockBytes = 12 // the uint32 number and the uint64 hash
 	maxVersionBlocks  = 32

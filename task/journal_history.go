@@ -10,9 +10,6 @@ import (
 //
 // Invariant: the set of kept values, and the size that is charged to the history, do not depend on which values are in memory.
 
-// levelKeptCheckpoints is the feature level from which a finished task keeps the values of its checkpoints.
-const levelKeptCheckpoints = level9
-
 // Limits on the checkpoints of a finished task. Apply depends on them, so changing one requires a feature level.
 const (
 	// maxKeptCheckpoint is the size of one value as it is stored, which includes the overhead of encryption.

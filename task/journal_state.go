@@ -7,13 +7,6 @@ import (
 	"strings"
 )
 
-// LevelStepRules is the feature level that introduces provisional failures, races, mailboxes, iterations and graceful cancellation. See
-// docs/adr/0024-rules-for-failures-in-durable-steps.md.
-const LevelStepRules = level6
-
-// LevelRun is the feature level that introduces JournalWrite.Run, the interruption of running steps, and the keys of dead letters.
-const LevelRun = level7
-
 // stepState is what a task remembers about its steps besides the journal. It holds what must outlive the entries that caused it, because
 // checkpoints and repairs remove entries. It is a cold field that is decoded only when it is needed. Its strings and slices alias the
 // encoding, so they are valid only until the task changes.

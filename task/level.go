@@ -1,267 +1,236 @@
 package task
 
-import (
-	"errors"
-	"fmt"
-	"slices"
-)
+import "github.com/rowlock/rowlock/internal/base/protocol"
+
+// This file names what each feature level allows. Code compares the cluster's level with one of these gates, never with a number.
+//
+// A released level is frozen: its gates, and the branches for lower levels, remain because old logs replay through them.
 
 // SupportedLevel is the highest feature level that this version supports. Every change to the behavior of Apply, the record formats or the
 // state hash must be gated by a new level. All members then apply the log identically, whichever versions they run.
-const SupportedLevel = level9
+const SupportedLevel = level10
 
 // BaseLevel is the first feature level. A state that records no level is at this level.
 const BaseLevel uint32 = 1
 
-// The feature levels after BaseLevel, named after what they enable.
+// Levels 2 and 3 were released in 0.1.0.
 const (
+	// LevelMarkSilent introduces MarkSilent.
 	LevelMarkSilent uint32 = 2
-	LevelChecksum   uint32 = 2
+	// LevelChecksum introduces Checksum.
+	LevelChecksum uint32 = 2
 	// LevelFeatures enables schedules, workflows, batches, limits and fair keys, bulk operations, quotas, dead letter queues and
 	// debouncing.
 	LevelFeatures uint32 = 3
-	// LevelCorrected is level 4. Code compares against the named gates in level4.go.
-	LevelCorrected uint32 = 4
-	// level5 was released in 0.3.0 and is frozen. Each of its gates is declared beside the code that it guards.
-	level5 uint32 = 5
-	// level6 was released in 0.4.0 and is frozen.
-	level6 uint32 = 6
-	// level7 was released in 0.5.0 and is frozen.
-	level7 uint32 = 7
-	// level8 was released in 0.6.0 and is frozen.
-	level8 uint32 = 8
-	// level9 has not been released.
-	level9 uint32 = 9
 )
 
-// LevelOf returns the lowest feature level at which a command may be proposed. Older versions would reject the command or ignore some of
-// its fields.
-func LevelOf(c Command) uint32 {
-	switch c := c.(type) {
-	case *MarkSilent:
-		return LevelMarkSilent
-	case *LimitErrorDetail:
-		if c.Quota != 0 {
-			return LevelQuotas
-		}
-		return levelErrorDetail
-	case *NoteDelay:
-		return LevelQuotaDelays
-	case *Checksum:
-		return LevelChecksum
-	case *Request:
-		return max(LevelOf(c.Command), ownerLevel(c.Owner))
-	case *OpenProducer:
-		return ownerLevel(c.Owner)
-	case *RecordRenewer:
-		return LevelSessionRenewers
-	case *RecordStarts:
-		return LevelSessionTerms
-	case *OpenSession:
-		if c.TTL != 0 || c.Local {
-			return LevelSessionTerms
-		}
-		if c.usesQueuePatterns() {
-			return levelQueuePatterns
-		}
-	case *InstallImage:
-		if c.Adopt.Sequence != 0 {
-			return levelAdoption
-		}
-		return LevelFeatures
-	case *RewindTime, *StepRewindTime:
-		return LevelRewindTime
-	case *HoldTasks, *LiftHold, *SetKeyLimits:
-		return LevelHolds
-	case *DeleteQueue:
-		return levelDeleteQueue
-	case *PutDocument, *DeleteDocument:
-		return levelDocuments
-	case *Audited:
-		return max(LevelAudit, c.Note.level(), LevelOf(c.Command))
-	case *AuditGroup:
-		return max(LevelAuditGroup, c.Note.level())
-	case *Replace:
-		return LevelReplace
-	case *Correct:
-		return LevelCorrectInPlace
-	case *PutSchedule:
-		return c.level()
-	case *AcknowledgeSchedule:
-		return levelScheduleNotes
-	case *TriggerSchedule, *BackfillSchedule, *FireSchedules:
-		return levelOfTicks(c)
-	case *EnqueueGraph:
-		return max(LevelFeatures, levelOf(c.Tasks))
-	case *WriteJournal:
-		return c.level()
-	case *Signal:
-		return stepLevel(c.isMessage())
-	case *Rewind:
-		return stepLevel(c.Only)
-	case *CompleteStep:
-		return LevelStepRepairs
-	case *Cancel:
-		if c.Grace != 0 {
-			return LevelStepRules
-		}
-	case *Finish:
-		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.missesSteps() || o.Hold != nil }) {
-			return max(LevelStepRepairs, LevelHolds)
-		}
-		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.UsedSteps }) {
-			return LevelKnownSteps
-		}
-		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeLost }) {
-			return LevelLostLeases
-		}
-		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.isUnreached() }) {
-			return LevelUnreached
-		}
-		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Shielded }) {
-			return LevelStepRules
-		}
-		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeSuspend }) {
-			return LevelSteps
-		}
-		if slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return o.Kind == OutcomeCrash }) {
-			return LevelCrashOutcome
-		}
-	case *EvictFinished:
-		return LevelEviction
-	case *CreateBatch:
-		level := LevelFeatures
-		if !c.Owner.isZero() {
-			level = LevelBatchOwner
-		}
-		for _, t := range c.Callbacks {
-			if t != nil {
-				level = max(level, t.level())
-			}
-		}
-		return level
-	case *ImportTasks:
-		level := LevelFeatures
-		for i := range c.Tasks {
-			level = max(level, c.Tasks[i].level(), c.Tasks[i].counterLevel(), c.Tasks[i].errorLevel())
-		}
-		return level
-	case *SetSchedulePaused:
-		if c.Revision != 0 {
-			return LevelScheduleRevision
-		}
-		return LevelFeatures
-	case *StartOperation:
-		return max(c.Plan.level(), teamLevel(c.Team))
-	case *DeleteSchedule,
-		*StepOperation, *AbortOperation, *CancelWorkflow, *CloseBatch, *CancelBatch, *NoteArchived, *ResumeCluster, *DrainSession, *ResetQuiet:
-		return LevelFeatures
-	case *AdvanceCounters:
-		return c.level()
-	case *Enqueue:
-		if c.Digest != 0 {
-			return LevelEnqueueDigest
-		}
-		return max(levelOf(c.Tasks), ownerLevel(c.Owner))
-	case *SetQueue:
-		if c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0 {
-			return LevelFeatures
-		}
-	}
-	return BaseLevel
-}
+// Level 4 was released in 0.2.0.
+const (
+	// LevelCorrected is level 4. Code compares against the gates below.
+	LevelCorrected uint32 = 4
 
-// usesQueuePatterns reports whether the command requires levelQueuePatterns.
-func (c *OpenSession) usesQueuePatterns() bool {
-	return slices.ContainsFunc(c.Queues, func(q QueueWeight) bool { return q.MaxRunning > 0 || IsPattern(q.Queue) })
-}
+	// levelEraseOnce: a finished task that is deleted twice is counted once.
+	levelEraseOnce = LevelCorrected
+	// levelMoveKeepsWindow: moving a task leaves its unique window in the original queue, and the task can move back.
+	levelMoveKeepsWindow = LevelCorrected
+	// levelDuplicateJoinsBatch: a batch waits for the existing task that a unique key returns.
+	levelDuplicateJoinsBatch = LevelCorrected
+	// levelQueuePatterns: a session can serve queue patterns and limit its running tasks per queue.
+	levelQueuePatterns = LevelCorrected
+	// levelOrderedKeys: tasks with the same singleton key can run in enqueue order.
+	levelOrderedKeys = LevelCorrected
+	// levelLongTimeouts: timeouts are not capped at 2^32-1 milliseconds.
+	levelLongTimeouts = LevelCorrected
+	// levelTTLFromRunTime: a TTL counts from the run time instead of the enqueue time.
+	levelTTLFromRunTime = LevelCorrected
+	// levelTTLEndsAtLease: the first lease clears the TTL.
+	levelTTLEndsAtLease = LevelCorrected
+	// levelQuotaAfterReplace: the quota check of a workflow accounts for the tasks that it replaces.
+	levelQuotaAfterReplace = LevelCorrected
+	// levelStableRetentionAlarm: retention alarms use the same Tick budget before and after a restart.
+	levelStableRetentionAlarm = LevelCorrected
+	// levelOperationOrder: bulk operations respect dependencies between the selected tasks.
+	levelOperationOrder = LevelCorrected
+	// levelIdleQueueEviction: idle queues without an open unique window are evicted at the queue limit.
+	levelIdleQueueEviction = LevelCorrected
+	// levelAtomicSweeps: a task covered by an unfinished purge or cancellation is treated as already removed.
+	levelAtomicSweeps = LevelCorrected
+	// levelStickyRelease: tasks reserved for a draining or closed session are offered to other workers.
+	levelStickyRelease = LevelCorrected
+	// levelRetryRefusedRequest: a refused request does not consume its request ID.
+	levelRetryRefusedRequest = LevelCorrected
+	// levelTriggerWhilePaused: a manual trigger runs while its schedule is paused.
+	levelTriggerWhilePaused = LevelCorrected
+	// levelDueTickSurvivesUpdate: a due tick fires or is recorded when its schedule changes.
+	levelDueTickSurvivesUpdate = LevelCorrected
+	// levelCatchUpOverlaps: catch-up ticks ignore the overlap policy.
+	levelCatchUpOverlaps = LevelCorrected
+	// levelRefusedTickKeepsTasks: a refused tick does not terminate the previous run.
+	levelRefusedTickKeepsTasks = LevelCorrected
+	// levelReadyTime: wait time is measured from when a task became pending.
+	levelReadyTime = LevelCorrected
+	// levelRetryInUniqueWindow: a finished task can be retried within its own unique window.
+	levelRetryInUniqueWindow = LevelCorrected
+	// LevelScheduleTerms: schedules support the crond dialect and optional fields in their encoding.
+	LevelScheduleTerms = LevelCorrected
+	// LevelScheduleRevision: resuming a schedule checks the revision that its next tick was computed from.
+	LevelScheduleRevision = LevelCorrected
+	// LevelAudit: commands can carry an audit record.
+	LevelAudit = LevelCorrected
+	// LevelAddressedRaft: every Raft message must name its recipient.
+	LevelAddressedRaft = LevelCorrected
+	// LevelReplace: one command cancels a task and enqueues its correction.
+	LevelReplace = LevelCorrected
+	// levelDeleteQueue: queues can be deleted.
+	levelDeleteQueue = LevelCorrected
+	// levelDocuments: the state holds documents, such as tokens and alerts.
+	levelDocuments = LevelCorrected
+)
 
-func levelOf(tasks []NewTask) uint32 {
-	level := BaseLevel
-	for i := range tasks {
-		level = max(level, tasks[i].level())
-	}
-	return level
-}
+// Level 5 was released in 0.3.0.
+const (
+	level5 uint32 = 5
 
-// level returns the lowest feature level that supports all of t's options.
-func (t *NewTask) level() uint32 {
-	switch {
-	case t.outside:
-		return levelOutsideTasks
-	case t.usesStepRepairs():
-		return LevelStepRepairs
-	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Attempt != 0 }):
-		return LevelStepAttempts
-	case slices.ContainsFunc(t.Steps, func(e JournalEntry) bool { return e.Run }):
-		return LevelRun
-	case t.usesStepRules():
-		return LevelStepRules
-	case len(t.Steps) > 0 || t.SpawnedBy != 0 || t.AddedBy != (LeaseRef{}):
-		return LevelSteps
-	case t.Ordered:
-		return levelOrderedKeys
-	case t.usesLevelFeatures():
-		return LevelFeatures
-	}
-	return BaseLevel
-}
+	// LevelAuditGroup introduces AuditGroup.
+	LevelAuditGroup = level5
+	// LevelAuditTargets: the target of an audit record may be long enough to list a request's tasks.
+	LevelAuditTargets = level5
+	// LevelBatchOwner: a batch can have an owner.
+	LevelBatchOwner = level5
+	// levelBatchResults: a batch keeps its members' results in the history until its callbacks have finished.
+	levelBatchResults = level5
+	// levelInterruptions: tasks keep their interruptions.
+	levelInterruptions = level5
+	// levelErrorDetail introduces LimitErrorDetail.
+	levelErrorDetail = level5
+	// LevelCorrectInPlace introduces Correct. Below it, Replace cancels most corrected tasks and enqueues new ones.
+	LevelCorrectInPlace = level5
+	// LevelOIDCGrants: a token record may have an OIDC group or an expiry. Older versions would ignore both.
+	LevelOIDCGrants = level5
+	// LevelEviction: finished workflows, finished batches and idle producers are evicted to make space for new ones. Below it, they count
+	// against fixed limits until they expire.
+	LevelEviction = level5
+	// LevelCrashOutcome: OutcomeCrash may be proposed.
+	LevelCrashOutcome = level5
+	// levelSaturatingCounters: a task's attempt, failure and worker death counters stop at their maximum. Below it they wrap to zero, which
+	// lets an imported task bypass its limits.
+	levelSaturatingCounters = level5
+	// LevelSteps introduces journals. See docs/adr/0019-durable-steps.md.
+	LevelSteps = level5
+	// LevelRequestOwners: request IDs and producers can have an owner. A response without an owner is shared: it was recorded below this
+	// level, or for a caller without a token. A request with an owner falls back to the shared response for its ID, so that a retry is
+	// deduplicated across the upgrade and while tokens are being enabled.
+	LevelRequestOwners = level5
+	// levelAdoption: a new cluster adopts the tokens and the audit log of a backup that is restored into it.
+	levelAdoption = level5
+	// LevelScheduleCalendar introduces DialectCalendar, SchedulePolicy.ExpandAll and ZoneOffset.
+	LevelScheduleCalendar = level5
+	// levelWorkflowQueues: a workflow records the queues of its tasks.
+	levelWorkflowQueues = level5
+)
 
-// usesLevelFeatures reports whether t has an option that requires LevelFeatures.
-func (t *NewTask) usesLevelFeatures() bool {
-	return t.SingletonKey != "" || t.StickyKey != "" || len(t.Require) > 0 || t.UniqueMode == UniqueDebounce || t.Batch != 0 || t.usesGraph()
-}
+// Level 6 was released in 0.4.0.
+const (
+	level6 uint32 = 6
 
-// ErrNewerLevel refuses a state or entry that requires a feature level that this version does not support.
-var ErrNewerLevel = errors.New("written by a newer version")
+	// LevelAlertFormats: every member can send alerts to Alertmanager and PagerDuty.
+	LevelAlertFormats = level6
+	// LevelJournalVersions: workers get the versions of journals. Older members reject a request that contains one.
+	LevelJournalVersions = level6
+	// LevelStepRules introduces provisional failures, races, mailboxes, iterations and graceful cancellation. See
+	// docs/adr/0024-rules-for-failures-in-durable-steps.md.
+	LevelStepRules = level6
+	// LevelQuotas: documents in SpaceQuota take effect.
+	LevelQuotas = level6
+	// levelOverlapSeesProgress: wouldAccept, like an enqueue, treats a holder with recorded work as running.
+	levelOverlapSeesProgress = level6
+	// LevelScheduleHealth: a schedule records how its runs ended, and may have a deadline.
+	LevelScheduleHealth = level6
+	// levelTeams: commands can name a team, and bulk operations and the audit log have a reserve.
+	levelTeams = level6
+	// LevelRewindTime: the state time can be set back, and tasks record how their run time was specified.
+	LevelRewindTime = level6
+	// levelPayloadKeepsMeaning: a payload stays with what a handler needs to decode it. The kind selects the handler and is authenticated
+	// with an encrypted payload, and any label may describe the payload's encoding.
+	levelPayloadKeepsMeaning = level6
+	// levelByteBudgets: Apply enforces WorkBytes and LeaseBytes.
+	levelByteBudgets = level6
+)
 
-// FeatureLevel returns the cluster's feature level, which all members support. It never decreases.
-func (m *Machine) FeatureLevel() uint32 { return m.level }
+// Level 7 was released in 0.5.0.
+const (
+	level7 uint32 = 7
 
-func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
-	if c.Level < m.level {
-		return Result{Code: Invalid}
-	}
-	was := m.level
-	m.level = c.Level
-	if was < LevelFeatures && m.level >= LevelFeatures {
-		m.enableFairKeys()
-	}
-	if was < LevelCorrected && m.level >= LevelCorrected {
-		m.wakeStartable()
-		m.protectUniqueWindows()
-	}
-	if was < LevelScheduleHealth && m.level >= LevelScheduleHealth {
-		m.endStaleRuns()
-	}
-	if was < LevelQuotas && m.level >= LevelQuotas {
-		m.resumeQuotas()
-	}
-	if was < levelMarks {
-		m.markNextEvent()
-	}
-	if was < levelIsolation && m.level >= levelIsolation {
-		m.announceUnisolated()
-	}
-	return Result{}
-}
+	// LevelRun introduces JournalWrite.Run, the interruption of running steps, and the keys of dead letters.
+	LevelRun = level7
+	// LevelQuotaDelays: a quota makes no tick, callback or attempt fail. It introduces NoteDelay.
+	LevelQuotaDelays = level7
+	// LevelRestoreKeepsQuotas: a cluster's quotas replace those of a backup that have the same patterns.
+	LevelRestoreKeepsQuotas = level7
+	// levelLastFailure: a schedule keeps the runs that ended last, and its last failure. Below it, a schedule keeps the runs with the
+	// highest IDs.
+	levelLastFailure = level7
+	// LevelJumps: the state records the latest jump of its time and the start of each delay.
+	LevelJumps = level7
+	// levelDebounceKeepsLabels: a debounce without labels keeps the task's labels.
+	levelDebounceKeepsLabels = level7
+	// levelPacedPurges: a purge deletes at most maxPurgeStep tasks in each step after the first.
+	levelPacedPurges = level7
+)
 
-// admit refuses an entry that raises the feature level above the supported level, before any of its commands is applied.
-func (m *Machine) admit(cs []Command) error {
-	for _, c := range cs {
-		if c, ok := Inner(c).(*RaiseFeatureLevel); ok {
-			if err := m.admitLevel(c.Level); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
+// Level 8 was released in 0.6.0.
+const (
+	level8 uint32 = 8
 
-func (m *Machine) admitLevel(level uint32) error {
-	if level <= m.supported {
-		return nil
-	}
-	return fmt.Errorf("%w: the cluster is at feature level %d, and this version supports up to %d: run a version that supports it",
-		ErrNewerLevel, level, m.supported)
-}
+	// LevelCheckpointEvents introduces EventCheckpoint. Without a gate, members of different versions would give the later events of an
+	// entry different positions.
+	LevelCheckpointEvents = level8
+	// LevelStepAttempts introduces JournalWrite.Attempt and AttemptError.Step.
+	LevelStepAttempts = level8
+	// LevelKnownSteps: a graceful cancellation runs a handler again only if the task is known to use steps. Any other handler could not be
+	// interrupted, and would do the work that is being cancelled. It introduces Outcome.UsedSteps.
+	LevelKnownSteps = level8
+	// LevelLostLeases: lost leases are counted. It introduces OutcomeLost.
+	LevelLostLeases = level8
+	// LevelReplaceWaiting introduces OverlapReplaceWaiting.
+	LevelReplaceWaiting = level8
+	// LevelSessionTerms: a session may have its own TTL or be local. It introduces RecordStarts.
+	LevelSessionTerms = level8
+	// LevelUnreached: a snooze can say that the task did not reach its handler.
+	LevelUnreached = level8
+)
+
+// Level 9 was released in 0.7.0.
+const (
+	level9 uint32 = 9
+
+	// LevelEnqueueDigest: an Enqueue can have a Digest.
+	LevelEnqueueDigest = level9
+	// LevelClockIDs: a new leader raises the counters to a value from its clock. It introduces AdvanceCounters.Least.
+	LevelClockIDs = level9
+	// LevelHolds enables holds and the limits of individual fair keys.
+	LevelHolds uint32 = protocol.LevelHolds
+	// levelIsolation: a task's first death isolates it only if the next one would quarantine it. Below it, every death isolates a task, and
+	// a single lost lease has no effect. It also introduces Effects.Quarantined.
+	levelIsolation = level9
+	// LevelStepRepairs: a retry ends the backoffs of steps, and a canary counts their failures. It introduces CompleteStep,
+	// JournalWrite.PlainSleep, JournalWrite.SaveNumber and Outcome.MissedSteps.
+	LevelStepRepairs = level9
+	// levelKeptCheckpoints: a finished task keeps the values of its checkpoints.
+	levelKeptCheckpoints = level9
+	// levelMarks: the positions of events have marks. Older members cannot parse them.
+	levelMarks = level9
+	// levelOutsideTasks: a task can be marked as added from outside its quota; see quota_outside.go.
+	levelOutsideTasks = level9
+	// levelScheduleNotes: a schedule records who paused it, and can be acknowledged.
+	levelScheduleNotes = level9
+	// LevelSessionRenewers introduces RecordRenewer.
+	LevelSessionRenewers = level9
+	// levelUnreachedTime: every task records an Unreached, not only those of schedules, and a lease reports its duration.
+	levelUnreachedTime = level9
+)
+
+// Level 10 has not been released.
+const (
+	level10 uint32 = 10
+)

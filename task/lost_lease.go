@@ -6,9 +6,6 @@ import "strconv"
 // start is reported, or its worker stops listing it. The task may have crashed that worker, or may never have started, so it uses no
 // attempt. The count of lost leases bounds such repeats. It restarts when an attempt ends normally or records progress.
 
-// LevelLostLeases is the feature level from which lost leases are counted. It introduces OutcomeLost.
-const LevelLostLeases = level8
-
 // isolateAfterLost is the count from which a task is isolated; see isolation.go.
 const isolateAfterLost = 2
 

@@ -18,9 +18,6 @@ type Position struct {
 	Mark    Time
 }
 
-// levelMarks is the feature level from which positions have marks. Older members cannot parse them.
-const levelMarks = level9
-
 // entryEnd is the ordinal that follows all events of an entry.
 const entryEnd = math.MaxUint32
 

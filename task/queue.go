@@ -159,8 +159,7 @@ const (
 	maxPurgeScan = 65_536
 	// From levelPacedPurges, each step of a purge after the first deletes at most maxPurgeStep tasks, to leave CPU time for requests. The
 	// first step uses the Tick's remaining budget, so a small purge usually finishes in one Tick.
-	levelPacedPurges = level7
-	maxPurgeStep     = 512
+	maxPurgeStep = 512
 )
 
 // stepPurge continues the oldest purge, and reports whether it is complete.

@@ -12,9 +12,6 @@ import (
 // Apply enforces the limits on queues and history, which are exact and the same on every member. The leader enforces the others before it
 // proposes a command, as it does for the memory budget; see QuotaNeeds.
 
-// LevelQuotas is the feature level from which documents in SpaceQuota take effect.
-const LevelQuotas = level6
-
 // MaxQuotas is the number of quotas that the API accepts.
 const MaxQuotas = 1000
 

@@ -1,8 +1,5 @@
 package task
 
-// LevelQuotaDelays is the feature level from which a quota makes no tick, callback or attempt fail. It introduces NoteDelay.
-const LevelQuotaDelays = level7
-
 // FollowUpDelay is what a quota has done to the follow-ups of an attempt.
 type FollowUpDelay uint8
 

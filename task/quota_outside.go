@@ -5,9 +5,6 @@ import "slices"
 // Follow-ups and children may exceed a quota even if the task that adds them is outside it. Otherwise, two full quotas that feed each other
 // would never drain. Such a task is marked, and does not count when the leader decides whether the quota's schedules must wait.
 
-// levelOutsideTasks is the feature level from which a task can have the mark.
-const levelOutsideTasks = level9
-
 // MarkOutside marks the tasks of an admitted need if one of its quotas does not cover the task that adds them.
 func (m *Machine) MarkOutside(d *QuotaNeed) {
 	if d.Parent == 0 || m.level < levelOutsideTasks {

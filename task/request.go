@@ -132,12 +132,6 @@ func (m *Machine) replayRequest(e *requestEntry, want bool) Result {
 	return res
 }
 
-// LevelRequestOwners is the feature level from which request IDs and producers can have an owner.
-//
-// A response without an owner is shared: it was recorded below this level, or for a caller without a token. A request with an owner falls
-// back to the shared response for its ID, so that a retry is deduplicated across the upgrade and while tokens are being enabled.
-const LevelRequestOwners = level5
-
 // ownerMark encloses the owner in the key of a recorded response. Request IDs are UTF-8, in which this byte never occurs.
 const ownerMark = 0xff
 

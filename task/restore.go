@@ -102,9 +102,6 @@ func (m *Machine) installImage(c *InstallImage) Result {
 	return Result{}
 }
 
-// LevelRestoreKeepsQuotas is the level from which a cluster's quotas replace those of a backup that have the same patterns.
-const LevelRestoreKeepsQuotas = level7
-
 // Kept returns this machine's records that an online restore preserves: access tokens, settings, quotas and the audit log. Restoring old
 // tokens could revive revoked ones or lock users out.
 func (m *Machine) Kept() []Record {
@@ -241,9 +238,6 @@ func (m *Machine) checkTimeline(h Header) error {
 	}
 	return fmt.Errorf("%w: the entry belongs to timeline %d, the state to timeline %d", ErrMissedRestore, h.Timeline, m.timeline.ID)
 }
-
-// levelAdoption is the feature level from which a new cluster adopts the tokens and the audit log of a backup that is restored into it.
-const levelAdoption = level5
 
 // Adoption identifies the last record in the audit log of a backup. The zero value means that nothing is adopted.
 type Adoption struct {

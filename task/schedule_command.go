@@ -164,9 +164,6 @@ const (
 	MaxBackfill = 2000
 )
 
-// LevelScheduleCalendar is the feature level of DialectCalendar, SchedulePolicy.ExpandAll and ZoneOffset.
-const LevelScheduleCalendar = level5
-
 func (c *PutSchedule) level() uint32 {
 	switch {
 	case c.Policy.Overlap == OverlapReplaceWaiting:

@@ -2,9 +2,6 @@ package task
 
 import "strings"
 
-// levelScheduleNotes is the feature level from which a schedule records who paused it, and can be acknowledged.
-const levelScheduleNotes = level9
-
 // MaxScheduleReason is how much of the reason for a pause or an acknowledgement a schedule keeps, in bytes.
 const MaxScheduleReason = 256
 

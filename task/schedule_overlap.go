@@ -49,9 +49,6 @@ func (m *Machine) stopLive(s *schedule) {
 	}
 }
 
-// LevelReplaceWaiting is the feature level that introduces OverlapReplaceWaiting.
-const LevelReplaceWaiting = level8
-
 // fireAndReplaceWaiting implements OverlapReplaceWaiting. The tick's task is created first, so a tick that is refused cancels nothing. A
 // task has started if it is running, has used an attempt or has recorded work. Workflows and batches are never replaced.
 func (m *Machine) fireAndReplaceWaiting(s *schedule, o occurrence) Item {
@@ -78,9 +75,6 @@ func (m *Machine) skipQueued(s *schedule) {
 		m.skip(s, q, Item{ID: s.oldest(), Code: ScheduleOverlap})
 	}
 }
-
-// levelOverlapSeesProgress is the level from which wouldAccept, like an enqueue, treats a holder with recorded work as running.
-const levelOverlapSeesProgress = level6
 
 // wouldAccept reports whether a tick's task would be accepted if the schedule's tasks had ended. A false result implies that the tick's
 // task is also refused in the current state.

@@ -6,13 +6,6 @@ import (
 	"strings"
 )
 
-// LevelScheduleHealth is the feature level from which a schedule records how its runs ended, and may have a deadline.
-const LevelScheduleHealth = level6
-
-// levelLastFailure is the feature level from which a schedule keeps the runs that ended last, and its last failure. Below it, a schedule
-// keeps the runs with the highest IDs.
-const levelLastFailure = level7
-
 // KeptRuns is how many recent runs a schedule records.
 const KeptRuns = 20
 

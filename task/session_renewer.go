@@ -2,9 +2,6 @@ package task
 
 import "strings"
 
-// LevelSessionRenewers is the feature level that introduces RecordRenewer.
-const LevelSessionRenewers = level9
-
 // maxRenewer is the limit on RecordRenewer.Renewer, in bytes.
 const maxRenewer = 1 << 10
 

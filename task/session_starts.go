@@ -2,9 +2,6 @@ package task
 
 import "slices"
 
-// LevelSessionTerms is the feature level from which a session may have its own TTL or be local. It introduces RecordStarts.
-const LevelSessionTerms = level8
-
 // RecordStarts replaces the tokens of the leases whose tasks a session is known to have started. When the session expires, they count
 // worker deaths like those in Expiry.Started. The leader records them for local sessions, because its memory does not outlive their
 // workers. The code is UnknownSession if the session has ended.

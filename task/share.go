@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// levelTeams is the feature level from which commands can name a team, and bulk operations and the audit log have a reserve.
-const levelTeams = level6
-
 // Team identifies callers that count as one user of a shared pool. It is a list of queue names and patterns, separated by commas. The empty
 // team stands for all callers of a cluster without access control.
 type Team string

@@ -6,12 +6,6 @@ import (
 	"slices"
 )
 
-// LevelRewindTime is the feature level from which the state time can be set back, and tasks record how their run time was specified.
-const LevelRewindTime = level6
-
-// LevelJumps is the feature level from which the state records the latest jump of its time and the start of each delay.
-const LevelJumps = level7
-
 // RewindTime sets the state time back to To, after wrong clocks have advanced it. StepRewindTime commands then correct the stored times.
 // Until the last of them, the state time stands still and all other commands are refused with TimeRewinding. No record is therefore written
 // with the new time while others still have the old one. See ADR 23.

@@ -178,10 +178,6 @@ func (m *Machine) windowEnded(key uniqueKey, firedAt Time) bool {
 	return true
 }
 
-// levelPayloadKeepsMeaning is the level from which a payload stays with what a handler needs to decode it. The kind selects the handler and
-// is authenticated with an encrypted payload, and any label may describe the payload's encoding.
-const levelPayloadKeepsMeaning = level6
-
 // isOtherKind reports whether data that was encoded for t must not be given to r.
 func (m *Machine) isOtherKind(r *record, t *NewTask) bool {
 	return m.level >= levelPayloadKeepsMeaning && m.kindOf(r) != t.Kind
@@ -218,9 +214,6 @@ func (m *Machine) debounce(q *queue, key uniqueKey, t *NewTask) (Item, bool) {
 	m.postpone(s, r, t)
 	return Item{ID: r.id, Code: Existing, State: r.state}, true
 }
-
-// levelDebounceKeepsLabels is the level from which a debounce without labels keeps the task's labels.
-const levelDebounceKeepsLabels = level7
 
 // typesLabel is the prefix of the labels in which the TypeScript SDK describes a payload. They would misdescribe the next payload.
 const typesLabel = "rowlock.types"

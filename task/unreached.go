@@ -1,12 +1,5 @@
 package task
 
-// LevelUnreached is the feature level from which a snooze can say that the task did not reach its handler.
-const LevelUnreached = level8
-
-// levelUnreachedTime is the feature level from which every task records an Unreached, not only those of schedules, and a lease reports
-// its duration.
-const levelUnreachedTime = level9
-
 // maxUnreachedText is how much of the reason is kept, in bytes.
 const maxUnreachedText = 128
 

@@ -11,9 +11,6 @@ const (
 	ReadBytes = 1 << 20
 )
 
-// levelByteBudgets is the feature level from which Apply enforces WorkBytes and LeaseBytes.
-const levelByteBudgets = level6
-
 // InlinePayload is the size in bytes of the largest payload that the state file stores, and so rewrites, with its task's record.
 const InlinePayload = 4 << 10
 

@@ -15,9 +15,6 @@ const (
 	MaxGraphTasks = 1000
 )
 
-// levelWorkflowQueues is the feature level from which a workflow records the queues of its tasks.
-const levelWorkflowQueues = level5
-
 // workflow is the record of a set of tasks that were enqueued together.
 //
 // Invariant: it exists while any of its tasks is live, and its counts match their states. The tasks' IDs are consecutive.
