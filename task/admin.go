@@ -9,8 +9,18 @@ func (m *Machine) cancel(s slot, r *record) Code {
 	return OK
 }
 
-// replace enqueues a new task and, if that succeeds, cancels the task that it replaces. Running and blocked tasks are refused.
-func (m *Machine) replace(c *Replace) Result {
+func (*Replace) opcode() opcode    { return opReplace }
+func (*Replace) level() uint32     { return LevelReplace }
+func (*Replace) creates() creation { return creation{} }
+
+func (c *Replace) needs(w *needWalk) {
+	d := w.newTask(&c.Task)
+	d.replaces = c.ID
+	w.yield(d)
+}
+
+// apply enqueues a new task and, if that succeeds, cancels the task that it replaces. Running and blocked tasks are refused.
+func (c *Replace) apply(m *Machine) Result {
 	s := m.index.get(c.ID)
 	if s == 0 {
 		return Result{Items: []Item{{ID: c.ID, Code: NotLive}}}
@@ -117,6 +127,15 @@ func (m *Machine) retryWith(s slot, r *record, reopen func(slot, *record)) Code 
 	return WrongState
 }
 
+func (*Delete) opcode() opcode    { return opDelete }
+func (*Delete) level() uint32     { return BaseLevel }
+func (*Delete) creates() creation { return creation{} }
+func (*Delete) needs(*needWalk)   {}
+
+func (c *Delete) apply(m *Machine) Result {
+	return m.each(c.IDs, None, func(s slot, r *record) Code { return m.delete(s, r, c.Only) })
+}
+
 // delete removes a task without adding it to the history. It refuses a running task. If the argument only is not None, it also refuses a
 // task in any other state.
 func (m *Machine) delete(s slot, r *record, only State) Code {
@@ -128,6 +147,13 @@ func (m *Machine) delete(s slot, r *record, only State) Code {
 	m.transit(s, r, None)
 	return OK
 }
+
+func (*Reset) opcode() opcode    { return opReset }
+func (*Reset) level() uint32     { return BaseLevel }
+func (*Reset) creates() creation { return creation{} }
+func (*Reset) needs(*needWalk)   {}
+
+func (c *Reset) apply(m *Machine) Result { return m.each(c.IDs, None, m.reset) }
 
 // reset revokes the lease of a running task and requeues it without counting the attempt.
 func (m *Machine) reset(s slot, r *record) Code {
@@ -141,7 +167,12 @@ func (m *Machine) reset(s slot, r *record) Code {
 	return OK
 }
 
-func (m *Machine) deleteFinished(c *DeleteFinished) Result {
+func (*DeleteFinished) opcode() opcode    { return opDeleteFinished }
+func (*DeleteFinished) level() uint32     { return BaseLevel }
+func (*DeleteFinished) creates() creation { return creation{} }
+func (*DeleteFinished) needs(*needWalk)   {}
+
+func (c *DeleteFinished) apply(m *Machine) Result {
 	items := make([]Item, len(c.Refs))
 	for i, f := range c.Refs {
 		items[i].ID = f.ID
@@ -159,7 +190,12 @@ func (m *Machine) deleteFinished(c *DeleteFinished) Result {
 	return Result{Items: items}
 }
 
-func (m *Machine) reschedule(c *Reschedule) Result {
+func (*Reschedule) opcode() opcode    { return opReschedule }
+func (*Reschedule) level() uint32     { return BaseLevel }
+func (*Reschedule) creates() creation { return creation{} }
+func (*Reschedule) needs(*needWalk)   {}
+
+func (c *Reschedule) apply(m *Machine) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
 		if m.isSuspended(r) {
 			return m.rescheduleSleep(s, r, c)
@@ -196,8 +232,18 @@ func (m *Machine) reschedule(c *Reschedule) Result {
 	})
 }
 
-// move moves waiting tasks and dead letters to another queue.
-func (m *Machine) move(c *Move) Result {
+func (*Move) opcode() opcode    { return opMove }
+func (*Move) level() uint32     { return BaseLevel }
+func (*Move) creates() creation { return creation{} }
+
+func (c *Move) needs(w *needWalk) {
+	for _, id := range c.IDs {
+		w.change(&Correct{ID: id, Queue: c.Queue})
+	}
+}
+
+// apply moves waiting tasks and dead letters to another queue.
+func (c *Move) apply(m *Machine) Result {
 	q, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
@@ -248,7 +294,12 @@ func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
 	return OK
 }
 
-func (m *Machine) resetQuiet(c *ResetQuiet) Result {
+func (*ResetQuiet) opcode() opcode    { return opResetQuiet }
+func (*ResetQuiet) level() uint32     { return LevelFeatures }
+func (*ResetQuiet) creates() creation { return creation{} }
+func (*ResetQuiet) needs(*needWalk)   {}
+
+func (c *ResetQuiet) apply(m *Machine) Result {
 	return m.each(c.IDs, None, func(s slot, r *record) Code {
 		if r.state == Running && m.lastProgress(r) >= c.Before {
 			return WrongState

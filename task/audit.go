@@ -105,22 +105,39 @@ func newAudit() audit { return audit{first: 1, saved: 1} }
 
 func (a *audit) end() uint64 { return a.first + uint64(len(a.entries)) }
 
-// executeAudited applies a command and adds its audit record.
-func (m *Machine) executeAudited(c *Audited, want bool) Result {
+func (*Audited) opcode() opcode  { return opAudited }
+func (c *Audited) level() uint32 { return max(LevelAudit, c.Note.level(), LevelOf(c.Command)) }
+
+func (c *Audited) creates() creation {
+	if c.Command == nil {
+		return creation{}
+	}
+	return c.Command.creates()
+}
+
+func (c *Audited) needs(w *needWalk) {
+	if c.Command != nil {
+		c.Command.needs(w)
+	}
+}
+
+// apply executes the command and adds its audit record.
+func (c *Audited) apply(m *Machine) Result {
 	r := AuditRecord{Sequence: m.audit.end(), Position: EndOf(m.events.index), Time: m.now, AuditNote: c.Note}
 	var res Result
 	if c.Command != nil {
 		if q, ok := c.Command.(*Request); ok && m.HasResponse(q) {
-			return m.request(q, want)
+			return q.apply(m)
 		}
-		so := m.isNoOp(Inner(c.Command))
+		s, ok := Inner(c.Command).(setting)
+		noOp := ok && s.isNoOp(m)
 		m.action = &c.Note
-		res = m.execute(c.Command, want)
+		res = m.execute(c.Command)
 		m.action = nil
 		if res.Code == ResolveAgain {
 			return res
 		}
-		if r.Code, r.Changed = res.summary(Inner(c.Command)); so {
+		if r.Code, r.Changed = res.summary(Inner(c.Command)); noOp {
 			r.Changed = 0
 		}
 	}
@@ -149,32 +166,11 @@ func (m *Machine) appendAudit(r AuditRecord) {
 	m.dirty.bytes += len(e.value)
 }
 
-// isNoOp reports whether a command requests a setting that is already in effect.
-func (m *Machine) isNoOp(c Command) bool {
-	switch c := c.(type) {
-	case *ResumeCluster:
-		return !m.suspended()
-	case *SetQueueMode:
-		q, ok := m.queueNames[c.Queue]
-		return ok && q.mode == c.Mode
-	case *HoldTasks:
-		q, ok := m.queueNames[c.Queue]
-		return ok && q.isOutlasted(new(m.newHold(c)))
-	case *LiftHold:
-		_, held := m.HoldOf(c.Queue, c.Target)
-		return !held
-	case *SetSchedulePaused:
-		s, ok := m.schedules.byName[c.Name]
-		return ok && s.pauseMatches(c)
-	case *AcknowledgeSchedule:
-		s, ok := m.schedules.byName[c.Name]
-		return ok && c.Through <= s.notes.Through
-	case *DrainSession:
-		s, ok := m.sessions.get(c.Session)
-		return ok && s.draining
-	}
-	return false
-}
+// setting is a command that may request what is already in effect. Its audit record then counts no change.
+type setting interface{ isNoOp(m *Machine) bool }
+
+// deferring is a command that leaves its changes to later Ticks. Its audit record counts Items[0].Other changes.
+type deferring interface{ defersChanges() }
 
 // truncateText truncates s to at most limit bytes and removes invalid UTF-8.
 func truncateText(s string, limit int) string { return strings.ToValidUTF8(s[:min(len(s), limit)], "") }
@@ -187,8 +183,7 @@ func (r *Result) summary(c Command) (Code, uint32) {
 		}
 		return r.Items[0].Code, 0
 	}
-	switch c.(type) {
-	case *PurgeQueue, *CancelBatch, *CancelWorkflow: // Other is the number of tasks that later Tick commands will remove or cancel
+	if _, ok := c.(deferring); ok {
 		return OK, uint32(r.Items[0].Other)
 	}
 	if len(r.Items) == 0 {
@@ -430,6 +425,14 @@ type AuditGroup struct {
 	Note     AuditNote
 	Commands uint32
 }
+
+func (*AuditGroup) opcode() opcode    { return opAuditGroup }
+func (c *AuditGroup) level() uint32   { return max(LevelAuditGroup, c.Note.level()) }
+func (*AuditGroup) creates() creation { return creation{} }
+func (*AuditGroup) needs(*needWalk)   {}
+
+// apply does nothing; see auditGroup.observe.
+func (*AuditGroup) apply(*Machine) Result { return Result{} }
 
 func (c *AuditGroup) encode(b []byte) []byte {
 	return c.Note.appendScope(appendUint(c.Note.append(b), uint64(c.Commands)))

@@ -123,7 +123,38 @@ func (m *Machine) touchBatch(b *batch) {
 	m.meter.noteItem(KindBatch, uint64(b.id))
 }
 
-func (m *Machine) createBatch(c *CreateBatch) Result {
+func (*CreateBatch) opcode() opcode    { return opCreateBatch }
+func (*CreateBatch) creates() creation { return creation{otherIDs: 1} }
+
+func (c *CreateBatch) level() uint32 {
+	level := LevelFeatures
+	if !c.Owner.isZero() {
+		level = LevelBatchOwner
+	}
+	for _, t := range c.Callbacks {
+		if t != nil {
+			level = max(level, t.level())
+		}
+	}
+	return level
+}
+
+func (c *CreateBatch) needs(w *needWalk) {
+	var names []string
+	size := batchBaseSize + len(c.Name)
+	if c.Owner != nil {
+		names = slices.Clone(c.Owner.Queues)
+	}
+	for _, t := range c.Callbacks {
+		if t != nil {
+			names, size = append(names, t.Queue), size+len(t.Payload)
+		}
+	}
+	d := QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}, templates: c.Callbacks[:]}
+	w.yield(w.following(c.follows, d))
+}
+
+func (c *CreateBatch) apply(m *Machine) Result {
 	bs := &m.batches
 	b := &batch{id: m.nextID, name: strings.Clone(c.Name), created: m.now, active: m.now, idle: first(c.IdleTimeout, DefaultBatchIdle)}
 	if b.idle < 0 || b.idle > MaxBatchIdle {
@@ -175,8 +206,13 @@ func (m *Machine) admitToBatch(t *NewTask) Code {
 	return OK
 }
 
-// closeBatch closes a batch to new tasks. It is idempotent.
-func (m *Machine) closeBatch(c *CloseBatch) Result {
+func (*CloseBatch) opcode() opcode    { return opCloseBatch }
+func (*CloseBatch) level() uint32     { return LevelFeatures }
+func (*CloseBatch) creates() creation { return creation{} }
+func (*CloseBatch) needs(*needWalk)   {}
+
+// apply closes a batch to new tasks. It is idempotent.
+func (c *CloseBatch) apply(m *Machine) Result {
 	b := m.batches.byID[c.ID]
 	if b == nil {
 		return Result{Code: NoSuchBatch}
@@ -285,9 +321,15 @@ func (m *Machine) batchIdleAlarm(id ID, firedAt Time) bool {
 	return true
 }
 
-// cancelBatch closes a batch and starts cancelling its unfinished tasks, which later Ticks carry out. Items[0].Other is the number of those
+func (*CancelBatch) opcode() opcode    { return opCancelBatch }
+func (*CancelBatch) level() uint32     { return LevelFeatures }
+func (*CancelBatch) creates() creation { return creation{} }
+func (*CancelBatch) needs(*needWalk)   {}
+func (*CancelBatch) defersChanges()    {}
+
+// apply closes a batch and starts cancelling its unfinished tasks, which later Ticks carry out. Items[0].Other is the number of those
 // tasks.
-func (m *Machine) cancelBatch(c *CancelBatch) Result {
+func (c *CancelBatch) apply(m *Machine) Result {
 	b := m.batches.byID[c.ID]
 	if b == nil {
 		return Result{Code: NoSuchBatch}

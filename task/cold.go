@@ -521,7 +521,18 @@ func (c *LimitErrorDetail) decode(r *reader) {
 	}
 }
 
-func (m *Machine) limitErrorDetail(c *LimitErrorDetail) Result {
+func (*LimitErrorDetail) opcode() opcode    { return opLimitErrorDetail }
+func (*LimitErrorDetail) creates() creation { return creation{} }
+func (*LimitErrorDetail) needs(*needWalk)   {}
+
+func (c *LimitErrorDetail) level() uint32 {
+	if c.Quota != 0 {
+		return LevelQuotas
+	}
+	return levelErrorDetail
+}
+
+func (c *LimitErrorDetail) apply(m *Machine) Result {
 	if m.level < levelErrorDetail {
 		return Result{Code: Invalid}
 	}

@@ -7,9 +7,30 @@ type Time = int64
 type Duration = int64
 
 // Command is a state change that is proposed through the log. opcode.go lists all command types.
+//
+// A command describes itself with these methods, which have no defaults, so that the compiler reports an omission. It may also implement
+// predictable, setting or deferring.
 type Command interface {
 	opcode() opcode
 	encode(b []byte) []byte
+	decode(r *reader)
+	// level returns the lowest feature level whose versions know the command and all the fields that it sets; see LevelOf.
+	level() uint32
+	// creates returns what the command creates if it is accepted, as far as its fields tell.
+	creates() creation
+	// needs yields what the command would add to quotas; see Machine.QuotaNeeds.
+	needs(w *needWalk)
+	// apply changes the state. Its behavior at a released feature level is frozen.
+	apply(m *Machine) Result
+}
+
+// creation counts the records with new IDs that a command creates. It omits those that depend on the state, such as the tasks of a
+// schedule's tick, so Machine.Footprint is exact only for a predictable command.
+type creation struct {
+	tasks     int
+	otherIDs  int // batches and bulk operations, which take their IDs from the same counter as tasks
+	sessions  uint64
+	producers uint64
 }
 
 // Inner unwraps any Request and Audited around c, and returns the innermost command.

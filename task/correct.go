@@ -33,7 +33,12 @@ func (c *Correct) decode(r *reader) {
 	}
 }
 
-func (m *Machine) correct(c *Correct) Result {
+func (*Correct) opcode() opcode      { return opCorrect }
+func (*Correct) level() uint32       { return LevelCorrectInPlace }
+func (*Correct) creates() creation   { return creation{} }
+func (c *Correct) needs(w *needWalk) { w.change(c) }
+
+func (c *Correct) apply(m *Machine) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
 		switch {
 		case r.state == Running:

@@ -79,7 +79,11 @@ func (c *AdvanceCounters) level() uint32 {
 	return LevelFeatures
 }
 
-func (m *Machine) advanceCounters(c *AdvanceCounters) Result {
+func (*AdvanceCounters) opcode() opcode    { return opAdvanceCounters }
+func (*AdvanceCounters) creates() creation { return creation{} }
+func (*AdvanceCounters) needs(*needWalk)   {}
+
+func (c *AdvanceCounters) apply(m *Machine) Result {
 	hasLeast := c.Least != Counters{}
 	if c.Spare > maxSpare || hasLeast && m.level < LevelClockIDs {
 		return Result{Code: Invalid}

@@ -149,7 +149,12 @@ func (m *Machine) nextRevision() uint64 {
 	return m.lastToken
 }
 
-func (m *Machine) putDocument(c *PutDocument) Result {
+func (*PutDocument) opcode() opcode    { return opPutDocument }
+func (*PutDocument) level() uint32     { return levelDocuments }
+func (*PutDocument) creates() creation { return creation{} }
+func (*PutDocument) needs(*needWalk)   {}
+
+func (c *PutDocument) apply(m *Machine) Result {
 	key := documentKey(c.Space, c.Name)
 	d := m.documents.byKey[key]
 	if c.Space == 0 || !isDocumentName(c.Name) {
@@ -179,7 +184,12 @@ func (m *Machine) putDocument(c *PutDocument) Result {
 	return Result{Items: []Item{{Other: d.Revision}}}
 }
 
-func (m *Machine) deleteDocument(c *DeleteDocument) Result {
+func (*DeleteDocument) opcode() opcode    { return opDeleteDocument }
+func (*DeleteDocument) level() uint32     { return levelDocuments }
+func (*DeleteDocument) creates() creation { return creation{} }
+func (*DeleteDocument) needs(*needWalk)   {}
+
+func (c *DeleteDocument) apply(m *Machine) Result {
 	key := documentKey(c.Space, c.Name)
 	d := m.documents.byKey[key]
 	if !d.is(c.If) {

@@ -7,9 +7,37 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// enqueue accepts or refuses each task of a command, once per (producer, sequence, part). If any parent must be resolved again, the whole
+func (*Enqueue) opcode() opcode      { return opEnqueue }
+func (c *Enqueue) creates() creation { return creation{tasks: len(c.Tasks)} }
+
+func (c *Enqueue) level() uint32 {
+	level := max(levelOf(c.Tasks), ownerLevel(c.Owner))
+	if c.Digest != 0 {
+		return max(level, LevelEnqueueDigest)
+	}
+	return level
+}
+
+func (c *Enqueue) needs(w *needWalk) {
+	for i := range c.Tasks {
+		d := w.newTask(&c.Tasks[i])
+		d.separate = true
+		w.yield(d)
+	}
+}
+
+func (c *Enqueue) isPredictable(m *Machine) bool {
+	for i := range c.Tasks {
+		if !m.alwaysAccepts(&c.Tasks[i]) {
+			return false
+		}
+	}
+	return c.Producer == 0 || m.producers[c.Producer] != nil
+}
+
+// apply accepts or refuses each task of a command, once per (producer, sequence, part). If any parent must be resolved again, the whole
 // command is refused before a task is created or a response is recorded.
-func (m *Machine) enqueue(c *Enqueue) Result {
+func (c *Enqueue) apply(m *Machine) Result {
 	var p *producer
 	if c.Producer != 0 {
 		if p = m.producers[c.Producer]; p == nil || !m.claimProducer(p, c.Owner) {

@@ -95,12 +95,7 @@ func Enqueued(entry []byte) (n int) {
 		return 0
 	}
 	for _, c := range commands {
-		switch c := Inner(c).(type) {
-		case *Enqueue:
-			n += len(c.Tasks)
-		case *EnqueueGraph:
-			n += len(c.Tasks)
-		}
+		n += c.creates().tasks
 	}
 	return n
 }

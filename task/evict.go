@@ -124,7 +124,12 @@ func (c *EvictFinished) encode(b []byte) []byte {
 
 func (c *EvictFinished) decode(r *reader) { c.KeepBytes, c.MaxRequestBytes = r.uint(), r.uint() }
 
-func (m *Machine) evictFinished(c *EvictFinished) Result {
+func (*EvictFinished) opcode() opcode    { return opEvictFinished }
+func (*EvictFinished) level() uint32     { return LevelEviction }
+func (*EvictFinished) creates() creation { return creation{} }
+func (*EvictFinished) needs(*needWalk)   {}
+
+func (c *EvictFinished) apply(m *Machine) Result {
 	for range m.bounds.transitions {
 		evict := m.nextEviction(c, m.now)
 		if evict == nil {

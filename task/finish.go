@@ -4,11 +4,28 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
+	"slices"
 )
 
-// finish records the outcomes of attempts. An outcome is accepted only with the current lease's token, and therefore only once. A duplicate
+func (*Finish) opcode() opcode    { return opFinish }
+func (*Finish) creates() creation { return creation{} }
+func (*Finish) needs(*needWalk)   {}
+
+func (c *Finish) level() uint32 {
+	level := BaseLevel
+	for i := range c.Outcomes {
+		level = max(level, c.Outcomes[i].level())
+	}
+	return level
+}
+
+func (c *Finish) isPredictable(m *Machine) bool {
+	return !slices.ContainsFunc(c.Outcomes, func(o Outcome) bool { return !m.isIndependent(o.ID) })
+}
+
+// apply records the outcomes of attempts. An outcome is accepted only with the current lease's token, and therefore only once. A duplicate
 // gets StaleToken or, if the task has finished, NotLive, in which case the proposer finds the recorded outcome in the history by its token.
-func (m *Machine) finish(c *Finish) Result {
+func (c *Finish) apply(m *Machine) Result {
 	items := make([]Item, len(c.Outcomes))
 	for i := range c.Outcomes {
 		items[i] = m.finishOne(&c.Outcomes[i])
@@ -219,8 +236,14 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// progress records progress reports.
-func (m *Machine) progress(c *Progress) Result {
+func (*Progress) opcode() opcode              { return opProgress }
+func (*Progress) level() uint32               { return BaseLevel }
+func (*Progress) creates() creation           { return creation{} }
+func (*Progress) needs(*needWalk)             {}
+func (*Progress) isPredictable(*Machine) bool { return true }
+
+// apply records progress reports.
+func (c *Progress) apply(m *Machine) Result {
 	items := make([]Item, len(c.Items))
 	for i := range c.Items {
 		p := &c.Items[i]

@@ -37,8 +37,18 @@ func (c *EnqueueGraph) decode(r *reader) {
 func (c *CancelWorkflow) encode(b []byte) []byte { return appendUint(b, uint64(c.ID)) }
 func (c *CancelWorkflow) decode(r *reader)       { c.ID = ID(r.uint()) }
 
-// enqueueGraph validates all tasks before it creates any.
-func (m *Machine) enqueueGraph(c *EnqueueGraph) Result {
+func (*EnqueueGraph) opcode() opcode      { return opEnqueueGraph }
+func (c *EnqueueGraph) level() uint32     { return max(LevelFeatures, levelOf(c.Tasks)) }
+func (c *EnqueueGraph) creates() creation { return creation{tasks: len(c.Tasks)} }
+
+func (c *EnqueueGraph) needs(w *needWalk) {
+	for i := range c.Tasks {
+		w.yield(w.newTask(&c.Tasks[i]))
+	}
+}
+
+// apply validates all tasks before it creates any.
+func (c *EnqueueGraph) apply(m *Machine) Result {
 	if len(c.Tasks) == 0 || len(c.Tasks) > MaxGraphTasks {
 		return Result{Code: Invalid}
 	}

@@ -7,6 +7,17 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
+func (*Checksum) opcode() opcode              { return opChecksum }
+func (*Checksum) level() uint32               { return LevelChecksum }
+func (*Checksum) creates() creation           { return creation{} }
+func (*Checksum) needs(*needWalk)             {}
+func (*Checksum) isPredictable(*Machine) bool { return true }
+
+func (c *Checksum) apply(m *Machine) Result {
+	m.effects.Checksums = append(m.effects.Checksums, *c)
+	return Result{}
+}
+
 // Hash returns the state hash, which is equal on members that have applied the same entries. It covers the live tasks, queues, sessions,
 // schedules, documents, audit log, counters and history watermarks. It needs the write lock.
 //

@@ -105,7 +105,17 @@ func (t HoldTarget) storedKey(queue uint32) uniqueKey {
 	return makeUniqueKey(queue|1<<31, string(t.append(nil)))
 }
 
-func (m *Machine) holdTasks(c *HoldTasks) Result {
+func (*HoldTasks) opcode() opcode      { return opHoldTasks }
+func (*HoldTasks) level() uint32       { return LevelHolds }
+func (*HoldTasks) creates() creation   { return creation{} }
+func (c *HoldTasks) needs(w *needWalk) { w.controls(c, NeedSignal) }
+
+func (c *HoldTasks) isNoOp(m *Machine) bool {
+	q, ok := m.queueNames[c.Queue]
+	return ok && q.isOutlasted(new(m.newHold(c)))
+}
+
+func (c *HoldTasks) apply(m *Machine) Result {
 	if m.level < LevelHolds || c.For < 0 {
 		return Result{Code: Invalid}
 	}
@@ -208,7 +218,17 @@ func (m *Machine) touchHold(h *hold) {
 	}
 }
 
-func (m *Machine) liftHold(c *LiftHold) Result {
+func (*LiftHold) opcode() opcode    { return opLiftHold }
+func (*LiftHold) level() uint32     { return LevelHolds }
+func (*LiftHold) creates() creation { return creation{} }
+func (*LiftHold) needs(*needWalk)   {}
+
+func (c *LiftHold) isNoOp(m *Machine) bool {
+	_, held := m.HoldOf(c.Queue, c.Target)
+	return !held
+}
+
+func (c *LiftHold) apply(m *Machine) Result {
 	q, ok := m.queueNames[c.Queue]
 	switch {
 	case m.level < LevelHolds:

@@ -56,8 +56,25 @@ type imports struct{ count uint64 }
 // ImportMark returns the values for ImportTasks.Next and Imports. The proposer reads them when it looks up the tasks.
 func (m *Machine) ImportMark() (next ID, imports uint64) { return m.nextID, m.imports.count }
 
-// importTasks imports or refuses each task of a command.
-func (m *Machine) importTasks(c *ImportTasks) Result {
+func (*ImportTasks) opcode() opcode    { return opImportTasks }
+func (*ImportTasks) creates() creation { return creation{} }
+
+func (c *ImportTasks) level() uint32 {
+	level := LevelFeatures
+	for i := range c.Tasks {
+		level = max(level, c.Tasks[i].level(), c.Tasks[i].counterLevel(), c.Tasks[i].errorLevel())
+	}
+	return level
+}
+
+func (c *ImportTasks) needs(w *needWalk) {
+	for i := range c.Tasks {
+		w.imported(&c.Tasks[i])
+	}
+}
+
+// apply imports or refuses each task of a command.
+func (c *ImportTasks) apply(m *Machine) Result {
 	if len(c.Tasks) > MaxImportTasks {
 		return Result{Code: Invalid}
 	}

@@ -107,6 +107,18 @@ func nextRetry(retries []stepRetry) (at Time) {
 	return at
 }
 
+func (*Retry) opcode() opcode    { return opRetry }
+func (*Retry) level() uint32     { return BaseLevel }
+func (*Retry) creates() creation { return creation{} }
+
+func (c *Retry) needs(w *needWalk) {
+	for _, id := range c.IDs {
+		w.change(&Correct{ID: id, Retry: true})
+	}
+}
+
+func (c *Retry) apply(m *Machine) Result { return m.each(c.IDs, None, m.retryNow) }
+
 // retryNow is an operator's retry, which also ends the backoffs of the task's steps. Other sleeps and waits continue: the handler suspends
 // on them again after it has run the steps.
 func (m *Machine) retryNow(s slot, r *record) Code {

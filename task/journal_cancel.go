@@ -32,7 +32,18 @@ func (r *reader) cancellation() Cancellation {
 
 func (j journal) deliveryPoint() uint32 { return min(j.get(journalLast), math.MaxUint32-1) + 1 }
 
-func (m *Machine) cancelTasks(c *Cancel) Result {
+func (*Cancel) opcode() opcode    { return opCancel }
+func (*Cancel) creates() creation { return creation{} }
+func (*Cancel) needs(*needWalk)   {}
+
+func (c *Cancel) level() uint32 {
+	if c.Grace != 0 {
+		return LevelStepRules
+	}
+	return BaseLevel
+}
+
+func (c *Cancel) apply(m *Machine) Result {
 	if c.Grace <= 0 || m.level < LevelStepRules {
 		return m.each(c.IDs, Cancelled, m.cancel)
 	}

@@ -21,7 +21,16 @@ func (c *CompleteStep) decode(r *reader) {
 	c.ID, c.Name, c.Result = ID(r.uint()), r.string(), r.bytes()
 }
 
-func (m *Machine) completeStep(c *CompleteStep) Result {
+func (*CompleteStep) opcode() opcode    { return opCompleteStep }
+func (*CompleteStep) level() uint32     { return LevelStepRepairs }
+func (*CompleteStep) creates() creation { return creation{} }
+
+func (c *CompleteStep) needs(w *needWalk) {
+	w.change(&Correct{ID: c.ID, Retry: true})
+	w.entry(c.ID, QuotaUse{PayloadBytes: uint64(len(c.Result))})
+}
+
+func (c *CompleteStep) apply(m *Machine) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
 		switch {
 		case m.level < LevelStepRepairs || !validEntry(c.Name, c.Result):

@@ -53,7 +53,12 @@ func (m *Machine) reopenFailures(s slot, r *record) {
 	}
 }
 
-func (m *Machine) rewind(c *Rewind) Result {
+func (*Rewind) opcode() opcode      { return opRewind }
+func (c *Rewind) level() uint32     { return stepLevel(c.Only) }
+func (*Rewind) creates() creation   { return creation{} }
+func (c *Rewind) needs(w *needWalk) { w.change(&Correct{ID: c.ID, Retry: true}) }
+
+func (c *Rewind) apply(m *Machine) Result {
 	return m.each([]ID{c.ID}, None, func(s slot, r *record) Code {
 		j := m.journalOf(r)
 		removed, from := j.repeated(c)

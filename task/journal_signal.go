@@ -52,7 +52,12 @@ func (m *Machine) dropKeptKey(s slot, r *record) {
 	}
 }
 
-func (m *Machine) signal(c *Signal) Result {
+func (*Signal) opcode() opcode      { return opSignal }
+func (c *Signal) level() uint32     { return stepLevel(c.isMessage()) }
+func (*Signal) creates() creation   { return creation{} }
+func (c *Signal) needs(w *needWalk) { w.signal(c) }
+
+func (c *Signal) apply(m *Machine) Result {
 	item := Item{ID: m.recipient(c)}
 	s := m.index.get(item.ID)
 	switch {

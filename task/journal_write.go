@@ -5,9 +5,18 @@ import (
 	"slices"
 )
 
-func (m *Machine) writeJournal(c *WriteJournal, want bool) Result {
+func (*WriteJournal) opcode() opcode    { return opWriteJournal }
+func (*WriteJournal) creates() creation { return creation{} }
+
+func (c *WriteJournal) needs(w *needWalk) {
+	for i := range c.Writes {
+		w.child(&c.Writes[i])
+	}
+}
+
+func (c *WriteJournal) apply(m *Machine) Result {
 	res := Result{Items: make([]Item, len(c.Writes))}
-	if want {
+	if m.wantResults {
 		res.Written = make([]JournalEntry, len(c.Writes))
 		if m.level >= LevelStepRules {
 			res.Notes = make([]WriteNotes, len(c.Writes))
@@ -30,7 +39,7 @@ func (m *Machine) writeJournal(c *WriteJournal, want bool) Result {
 		if e, item.Code = m.write(s, r, w); e != nil && (w.Kind == EntrySignal || w.Kind == EntryRace) {
 			m.journalOf(r).noteTold(e)
 		}
-		if want && e != nil {
+		if m.wantResults && e != nil {
 			res.Written[i] = m.written(r, e, w)
 		}
 		if res.Notes != nil {

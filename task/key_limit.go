@@ -62,7 +62,12 @@ func (t *fairKey) rate(q *queue) Rate {
 	return q.settings.KeyRate
 }
 
-func (m *Machine) setKeyLimits(c *SetKeyLimits) Result {
+func (*SetKeyLimits) opcode() opcode      { return opSetKeyLimits }
+func (*SetKeyLimits) level() uint32       { return LevelHolds }
+func (*SetKeyLimits) creates() creation   { return creation{} }
+func (c *SetKeyLimits) needs(w *needWalk) { w.controls(c, NeedNew) }
+
+func (c *SetKeyLimits) apply(m *Machine) Result {
 	valid := m.level >= LevelHolds
 	for i := range c.Keys {
 		valid = valid && c.Keys[i].Key != ""

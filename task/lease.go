@@ -6,10 +6,15 @@ import (
 	"strings"
 )
 
-// lease leases pending tasks to a session, one at a time. It selects each task's queue by smooth weighted round robin, as in nginx: every
+func (*Lease) opcode() opcode    { return opLease }
+func (*Lease) level() uint32     { return BaseLevel }
+func (*Lease) creates() creation { return creation{} }
+func (*Lease) needs(*needWalk)   {}
+
+// apply leases pending tasks to a session, one at a time. It selects each task's queue by smooth weighted round robin, as in nginx: every
 // eligible queue gains its weight, and the queue with the highest total is selected and loses the sum of the weights. bestLane selects the
 // task within the queue.
-func (m *Machine) lease(c *Lease, want bool) Result {
+func (c *Lease) apply(m *Machine) Result {
 	s, ok := m.sessions.get(c.Session)
 	if !ok {
 		return Result{Code: UnknownSession}
@@ -25,7 +30,7 @@ func (m *Machine) lease(c *Lease, want bool) Result {
 		m.leaseCandidates = append(m.leaseCandidates[:0], m.patterns.pending...)
 	}
 	place := m.sessions.byID[s.id]
-	if want {
+	if m.wantResults {
 		ready := uint32(min(m.pendingFor(s, uint64(n)), uint64(n)))
 		res.Leased = make([]Leased, 0, ready)
 		res.Items = make([]Item, 0, ready)
@@ -39,7 +44,7 @@ func (m *Machine) lease(c *Lease, want bool) Result {
 		again := m.tasks.extra(r).token != 0
 		m.grant(i, r, place)
 		res.Items = append(res.Items, Item{ID: r.id, Other: m.lastToken, State: Running})
-		if want {
+		if m.wantResults {
 			res.Leased = append(res.Leased, m.leased(r, results, again))
 		}
 		if size += m.leaseBytes(r); size >= LeaseBytes && m.level >= levelByteBudgets {

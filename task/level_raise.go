@@ -11,7 +11,12 @@ var ErrNewerLevel = errors.New("written by a newer version")
 // FeatureLevel returns the cluster's feature level, which all members support. It never decreases.
 func (m *Machine) FeatureLevel() uint32 { return m.level }
 
-func (m *Machine) raiseFeatureLevel(c *RaiseFeatureLevel) Result {
+func (*RaiseFeatureLevel) opcode() opcode    { return opRaiseFeatureLevel }
+func (*RaiseFeatureLevel) level() uint32     { return BaseLevel }
+func (*RaiseFeatureLevel) creates() creation { return creation{} }
+func (*RaiseFeatureLevel) needs(*needWalk)   {}
+
+func (c *RaiseFeatureLevel) apply(m *Machine) Result {
 	if c.Level < m.level {
 		return Result{Code: Invalid}
 	}

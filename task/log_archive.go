@@ -19,9 +19,15 @@ const archivedID = 1<<64 - 1
 // Archived returns how far the log has been archived.
 func (m *Machine) Archived() Archived { return m.archived }
 
-// noteArchived records the archive's progress. It refuses an index below the recorded one, because a former leader's command may arrive
+func (*NoteArchived) opcode() opcode              { return opNoteArchived }
+func (*NoteArchived) level() uint32               { return LevelFeatures }
+func (*NoteArchived) creates() creation           { return creation{} }
+func (*NoteArchived) needs(*needWalk)             {}
+func (*NoteArchived) isPredictable(*Machine) bool { return true }
+
+// apply records the archive's progress. It refuses an index below the recorded one, because a former leader's command may arrive
 // after the new leader's.
-func (m *Machine) noteArchived(c *NoteArchived) Result {
+func (c *NoteArchived) apply(m *Machine) Result {
 	if c.Index == 0 || c.Index < m.archived.Index {
 		return Result{Code: Invalid}
 	}

@@ -52,7 +52,12 @@ func (p *OperationPlan) check(level uint32) Code {
 	return OK
 }
 
-func (m *Machine) startOperation(c *StartOperation) Result {
+func (*StartOperation) opcode() opcode    { return opStartOperation }
+func (c *StartOperation) level() uint32   { return max(c.Plan.level(), teamLevel(c.Team)) }
+func (*StartOperation) creates() creation { return creation{otherIDs: 1} }
+func (*StartOperation) needs(*needWalk)   {}
+
+func (c *StartOperation) apply(m *Machine) Result {
 	if code := c.Plan.check(m.level); code != OK {
 		return Result{Code: code}
 	}
@@ -82,7 +87,19 @@ func (p OperationPlan) clone() OperationPlan {
 	return p
 }
 
-func (m *Machine) stepOperation(c *StepOperation) Result {
+func (*StepOperation) opcode() opcode    { return opStepOperation }
+func (*StepOperation) level() uint32     { return LevelFeatures }
+func (*StepOperation) creates() creation { return creation{} }
+
+func (c *StepOperation) needs(w *needWalk) {
+	if o := w.m.operations.all[c.ID]; o != nil && o.Action == OperationRetry {
+		for i := range c.Tasks {
+			w.change(&Correct{ID: c.Tasks[i].ID, Retry: true})
+		}
+	}
+}
+
+func (c *StepOperation) apply(m *Machine) Result {
 	o := m.operations.all[c.ID]
 	switch {
 	case o == nil:
@@ -148,7 +165,7 @@ func (m *Machine) operateOn(o *operation, t *OperationTask) Code {
 		return Invalid
 	}
 	if t.State.Finished() {
-		return m.deleteFinished(&DeleteFinished{Refs: []FinishedRef{{ID: t.ID, Queue: t.Queue, Sequence: t.Sequence}}}).Items[0].Code
+		return (&DeleteFinished{Refs: []FinishedRef{{ID: t.ID, Queue: t.Queue, Sequence: t.Sequence}}}).apply(m).Items[0].Code
 	}
 	s := m.index.get(t.ID)
 	if s == 0 || m.tasks.at(s).state != t.State {
@@ -261,7 +278,12 @@ func (m *Machine) sleepsBeyond(r *record, t Time) bool {
 	return m.level >= LevelStepRepairs && x.reason == ReasonSleeping && x.at > t
 }
 
-func (m *Machine) abortOperation(c *AbortOperation) Result {
+func (*AbortOperation) opcode() opcode    { return opAbortOperation }
+func (*AbortOperation) level() uint32     { return LevelFeatures }
+func (*AbortOperation) creates() creation { return creation{} }
+func (*AbortOperation) needs(*needWalk)   {}
+
+func (c *AbortOperation) apply(m *Machine) Result {
 	o := m.operations.all[c.ID]
 	switch {
 	case o == nil:

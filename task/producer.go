@@ -37,7 +37,12 @@ type response struct {
 	items []byte
 }
 
-func (m *Machine) openProducer(c *OpenProducer) Result {
+func (*OpenProducer) opcode() opcode    { return opOpenProducer }
+func (c *OpenProducer) level() uint32   { return ownerLevel(c.Owner) }
+func (*OpenProducer) creates() creation { return creation{producers: 1} }
+func (*OpenProducer) needs(*needWalk)   {}
+
+func (c *OpenProducer) apply(m *Machine) Result {
 	switch {
 	case m.level < LevelEviction && len(m.producers) >= maxProducers:
 		return Result{Code: TooManyProducers}

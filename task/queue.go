@@ -96,7 +96,18 @@ func (m *Machine) touchQueue(q *queue) {
 	}
 }
 
-func (m *Machine) setQueue(c *SetQueue) Result {
+func (*SetQueue) opcode() opcode      { return opSetQueue }
+func (*SetQueue) creates() creation   { return creation{} }
+func (c *SetQueue) needs(w *needWalk) { w.settings(c) }
+
+func (c *SetQueue) level() uint32 {
+	if c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0 {
+		return LevelFeatures
+	}
+	return BaseLevel
+}
+
+func (c *SetQueue) apply(m *Machine) Result {
 	q, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
@@ -123,7 +134,17 @@ func (m *Machine) setQueue(c *SetQueue) Result {
 	return Result{}
 }
 
-func (m *Machine) setQueueMode(c *SetQueueMode) Result {
+func (*SetQueueMode) opcode() opcode      { return opSetQueueMode }
+func (*SetQueueMode) level() uint32       { return BaseLevel }
+func (*SetQueueMode) creates() creation   { return creation{} }
+func (c *SetQueueMode) needs(w *needWalk) { w.yield(w.ofQueue(c.Queue)) }
+
+func (c *SetQueueMode) isNoOp(m *Machine) bool {
+	q, ok := m.queueNames[c.Queue]
+	return ok && q.mode == c.Mode
+}
+
+func (c *SetQueueMode) apply(m *Machine) Result {
 	q, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
@@ -137,8 +158,14 @@ func (m *Machine) setQueueMode(c *SetQueueMode) Result {
 	return Result{}
 }
 
-// purgeQueue marks the currently waiting tasks for deletion by the following Ticks.
-func (m *Machine) purgeQueue(c *PurgeQueue) Result {
+func (*PurgeQueue) opcode() opcode    { return opPurgeQueue }
+func (*PurgeQueue) level() uint32     { return BaseLevel }
+func (*PurgeQueue) creates() creation { return creation{} }
+func (*PurgeQueue) needs(*needWalk)   {}
+func (*PurgeQueue) defersChanges()    {}
+
+// apply marks the currently waiting tasks for deletion by the following Ticks.
+func (c *PurgeQueue) apply(m *Machine) Result {
 	q, ok := m.queueNames[c.Queue]
 	if !ok {
 		return Result{Code: NoSuchQueue}
@@ -223,7 +250,12 @@ func (m *Machine) allQueues() iter.Seq[*queue] {
 	}
 }
 
-func (m *Machine) deleteQueue(c *DeleteQueue) Result {
+func (*DeleteQueue) opcode() opcode    { return opDeleteQueue }
+func (*DeleteQueue) level() uint32     { return levelDeleteQueue }
+func (*DeleteQueue) creates() creation { return creation{} }
+func (*DeleteQueue) needs(*needWalk)   {}
+
+func (c *DeleteQueue) apply(m *Machine) Result {
 	q, ok := m.queueNames[c.Queue]
 	if !ok {
 		return Result{Code: NoSuchQueue}

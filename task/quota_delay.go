@@ -40,7 +40,12 @@ func (c *NoteDelay) decode(r *reader) {
 	*c = NoteDelay{LeaseRef{ID: id, Token: d.token}, d.delay}
 }
 
-func (m *Machine) noteFollowUpDelay(c *NoteDelay) Result {
+func (*NoteDelay) opcode() opcode    { return opNoteDelay }
+func (*NoteDelay) level() uint32     { return LevelQuotaDelays }
+func (*NoteDelay) creates() creation { return creation{} }
+func (*NoteDelay) needs(*needWalk)   {}
+
+func (c *NoteDelay) apply(m *Machine) Result {
 	if m.level < LevelQuotaDelays {
 		return Result{Code: Invalid}
 	}

@@ -2,7 +2,6 @@ package task
 
 import (
 	"iter"
-	"slices"
 )
 
 // NeedKind distinguishes new work from what work in progress needs. The latter is admitted beyond a limit, so that the work can finish.
@@ -124,12 +123,10 @@ func (m *Machine) AwaitsChild(id ID) bool {
 // QuotaNeeds calls visit for each part of a command that adds to a quota. Commands that only run, finish or remove work have no needs.
 // Steps have none either, because they have run before they are recorded. The leader paces them instead.
 func (m *Machine) QuotaNeeds(c Command, visit func(*QuotaNeed)) {
-	w := needWalk{m: m, visit: visit}
-	if c = Inner(c); !w.ofNewTasks(c) && !w.ofChanges(c) {
-		w.ofRecords(c)
-	}
+	c.needs(&needWalk{m: m, visit: visit})
 }
 
+// needWalk computes the needs of one command, and passes them to visit.
 type needWalk struct {
 	m     *Machine
 	visit func(*QuotaNeed)
@@ -158,109 +155,6 @@ func (w *needWalk) following(lease LeaseRef, d QuotaNeed) QuotaNeed {
 		d.Kind, d.Parent = NeedFollowUp, lease.ID
 	}
 	return d
-}
-
-func (w *needWalk) ofNewTasks(c Command) bool {
-	switch c := c.(type) {
-	case *Enqueue:
-		for i := range c.Tasks {
-			d := w.newTask(&c.Tasks[i])
-			d.separate = true
-			w.yield(d)
-		}
-	case *EnqueueGraph:
-		for i := range c.Tasks {
-			w.yield(w.newTask(&c.Tasks[i]))
-		}
-	case *ImportTasks:
-		for i := range c.Tasks {
-			w.imported(&c.Tasks[i])
-		}
-	case *Replace:
-		d := w.newTask(&c.Task)
-		d.replaces = c.ID
-		w.yield(d)
-	case *WriteJournal:
-		for i := range c.Writes {
-			w.child(&c.Writes[i])
-		}
-	case *Signal:
-		w.signal(c)
-	case *TriggerSchedule:
-		w.yield(w.ticks(c.Name, 1))
-	case *BackfillSchedule:
-		w.yield(w.ticks(c.Name, uint64(len(c.Nominals))))
-	case *FireSchedules:
-		for i := range c.Ticks {
-			w.tick(&c.Ticks[i])
-		}
-	default:
-		return false
-	}
-	return true
-}
-
-func (w *needWalk) ofChanges(c Command) bool {
-	switch c := c.(type) {
-	case *Move:
-		for _, id := range c.IDs {
-			w.change(&Correct{ID: id, Queue: c.Queue})
-		}
-	case *Retry:
-		for _, id := range c.IDs {
-			w.change(&Correct{ID: id, Retry: true})
-		}
-	case *Rewind:
-		w.change(&Correct{ID: c.ID, Retry: true})
-	case *CompleteStep:
-		w.change(&Correct{ID: c.ID, Retry: true})
-		w.entry(c.ID, QuotaUse{PayloadBytes: uint64(len(c.Result))})
-	case *Correct:
-		w.change(c)
-	case *StepOperation:
-		if o := w.m.operations.all[c.ID]; o != nil && o.Action == OperationRetry {
-			for i := range c.Tasks {
-				w.change(&Correct{ID: c.Tasks[i].ID, Retry: true})
-			}
-		}
-	default:
-		return false
-	}
-	return true
-}
-
-func (w *needWalk) ofRecords(c Command) {
-	switch c := c.(type) {
-	case *SetQueue:
-		w.settings(c)
-	case *SetQueueMode:
-		w.yield(w.ofQueue(c.Queue))
-	case *HoldTasks:
-		w.controls(c, NeedSignal)
-	case *SetKeyLimits:
-		w.controls(c, NeedNew)
-	case *PutSchedule:
-		w.schedule(c)
-	case *CreateBatch:
-		var names []string
-		size := batchBaseSize + len(c.Name)
-		if c.Owner != nil {
-			names = slices.Clone(c.Owner.Queues)
-		}
-		for _, t := range c.Callbacks {
-			if t != nil {
-				names, size = append(names, t.Queue), size+len(t.Payload)
-			}
-		}
-		d := QuotaNeed{Quotas: w.m.quotasOfAll(names), Adds: QuotaUse{MemoryBytes: uint64(size)}, templates: c.Callbacks[:]}
-		w.yield(w.following(c.follows, d))
-	case *OpenSession:
-		d := QuotaNeed{Kind: NeedSession, Adds: QuotaUse{SessionBytes: uint64(sessionFootprint + len(c.Queues)*servedFootprint)}}
-		for _, q := range c.Queues {
-			d.Quotas = unionOfQuotas(d.Quotas, w.m.quotasOf(q.Queue))
-		}
-		w.yield(d)
-	}
 }
 
 // ofQueue returns the need of using a queue, which adds nothing unless the queue is new.

@@ -101,12 +101,17 @@ func (r *Result) isRefusal() bool {
 	return r.Code.Err() != nil || len(r.Items) > 0 && !slices.ContainsFunc(r.Items, done)
 }
 
-// request applies a command, or replays the response that is recorded for its request ID.
-func (m *Machine) request(c *Request, want bool) Result {
+func (*Request) opcode() opcode      { return opRequest }
+func (c *Request) level() uint32     { return max(LevelOf(c.Command), ownerLevel(c.Owner)) }
+func (c *Request) creates() creation { return c.Command.creates() }
+func (c *Request) needs(w *needWalk) { c.Command.needs(w) }
+
+// apply executes the command, or replays the response that is recorded for its request ID.
+func (c *Request) apply(m *Machine) Result {
 	if e := m.recorded(c); e != nil {
-		return m.replayRequest(e, want)
+		return m.replayRequest(e, m.wantResults)
 	}
-	res := m.execute(c.Command, want)
+	res := m.execute(c.Command)
 	if res.Code != ResolveAgain && (m.level < levelRetryRefusedRequest || !res.isRefusal()) {
 		e := requestEntry{id: c.key(), at: m.now, code: res.Code, items: appendItems(nil, res.Items)}
 		m.requests.add(e)

@@ -57,7 +57,7 @@ func (m *Machine) PrepareRestore(r Restoration) error {
 	m.timeline = Timeline{ID: max(r.Timeline, m.timeline.ID+1), Parent: m.timeline.ID, Index: r.Index, Time: m.now}
 	m.now, m.jump = max(m.now, r.Now), 0
 	m.stepWakes()
-	m.raiseFeatureLevel(&RaiseFeatureLevel{Level: level})
+	(&RaiseFeatureLevel{Level: level}).apply(m)
 	m.raiseCounters(r.Counters, r.Now)
 	m.imports.count = m.timeline.ID << timelineImports
 	m.dirty.record(KindImport, 0)
@@ -91,7 +91,18 @@ type InstallImage struct {
 	Adopt Adoption
 }
 
-func (m *Machine) installImage(c *InstallImage) Result {
+func (*InstallImage) opcode() opcode    { return opInstallImage }
+func (*InstallImage) creates() creation { return creation{} }
+func (*InstallImage) needs(*needWalk)   {}
+
+func (c *InstallImage) level() uint32 {
+	if c.Adopt.Sequence != 0 {
+		return levelAdoption
+	}
+	return LevelFeatures
+}
+
+func (c *InstallImage) apply(m *Machine) Result {
 	if c.Term != m.term {
 		return Result{Code: WrongTerm}
 	}
@@ -326,8 +337,14 @@ func (m *Machine) suspend(since Time, why string) {
 	m.suspension = Suspension{Since: max(since, 1), Why: strings.Clone(cut(why, maxSuspendedWhy))}
 }
 
-// resumeCluster ends the suspension, announces the queues with pending tasks and applies the overdue retention.
-func (m *Machine) resumeCluster() Result {
+func (*ResumeCluster) opcode() opcode         { return opResumeCluster }
+func (*ResumeCluster) level() uint32          { return LevelFeatures }
+func (*ResumeCluster) creates() creation      { return creation{} }
+func (*ResumeCluster) needs(*needWalk)        {}
+func (*ResumeCluster) isNoOp(m *Machine) bool { return !m.suspended() }
+
+// apply ends the suspension, announces the queues with pending tasks and applies the overdue retention.
+func (*ResumeCluster) apply(m *Machine) Result {
 	if !m.suspended() {
 		return Result{Items: []Item{{}}}
 	}

@@ -173,7 +173,11 @@ func (c *PutSchedule) valid() bool {
 // wholeSeconds reports whether t is valid as a nominal time.
 func wholeSeconds(t Time) bool { return t >= 0 && t%second == 0 }
 
-func (m *Machine) putSchedule(c *PutSchedule) Result {
+func (*PutSchedule) opcode() opcode      { return opPutSchedule }
+func (*PutSchedule) creates() creation   { return creation{} }
+func (c *PutSchedule) needs(w *needWalk) { w.schedule(c) }
+
+func (c *PutSchedule) apply(m *Machine) Result {
 	if !c.valid() {
 		return Result{Code: Invalid}
 	}
@@ -246,7 +250,12 @@ func (m *Machine) HasSchedule(c *PutSchedule) bool {
 		(s.groupSize > 0) == (c.Group != nil) && bytes.Equal(s.template, c.appendTemplate(nil))
 }
 
-func (m *Machine) deleteSchedule(c *DeleteSchedule) Result {
+func (*DeleteSchedule) opcode() opcode    { return opDeleteSchedule }
+func (*DeleteSchedule) level() uint32     { return LevelFeatures }
+func (*DeleteSchedule) creates() creation { return creation{} }
+func (*DeleteSchedule) needs(*needWalk)   {}
+
+func (c *DeleteSchedule) apply(m *Machine) Result {
 	s, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}
@@ -269,7 +278,23 @@ func (s *schedule) pauseMatches(c *SetSchedulePaused) bool {
 	return s.paused == c.Paused && (c.Paused || s.progress.ended == NotEnded)
 }
 
-func (m *Machine) setSchedulePaused(c *SetSchedulePaused) Result {
+func (*SetSchedulePaused) opcode() opcode    { return opSetSchedulePaused }
+func (*SetSchedulePaused) creates() creation { return creation{} }
+func (*SetSchedulePaused) needs(*needWalk)   {}
+
+func (c *SetSchedulePaused) level() uint32 {
+	if c.Revision != 0 {
+		return LevelScheduleRevision
+	}
+	return LevelFeatures
+}
+
+func (c *SetSchedulePaused) isNoOp(m *Machine) bool {
+	s, ok := m.schedules.byName[c.Name]
+	return ok && s.pauseMatches(c)
+}
+
+func (c *SetSchedulePaused) apply(m *Machine) Result {
 	s, ok := m.schedules.byName[c.Name]
 	switch {
 	case !ok:

@@ -1,7 +1,5 @@
 package task
 
-import "slices"
-
 // ScheduleSpec defines when a schedule fires, as the user wrote it. The machine stores it without interpreting it. The proposer, which has
 // time zone data, computes the ticks.
 type ScheduleSpec struct {
@@ -178,21 +176,9 @@ func (c *PutSchedule) level() uint32 {
 	return max(LevelFeatures, c.Template.level())
 }
 
-// levelOfTicks is the feature level of a command that fires a schedule.
-func levelOfTicks(c Command) uint32 {
-	offsets := false
-	switch c := c.(type) {
-	case *TriggerSchedule:
-		offsets = c.Offset != 0
-	case *BackfillSchedule:
-		offsets = len(c.Offsets) > 0
-	case *FireSchedules:
-		if c.hasRefusals() {
-			return LevelQuotas
-		}
-		offsets = slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.Offset != 0 })
-	}
-	if offsets {
+// tickLevel is the feature level of a command that fires a schedule.
+func tickLevel(hasOffsets bool) uint32 {
+	if hasOffsets {
 		return LevelScheduleCalendar
 	}
 	return LevelFeatures

@@ -16,8 +16,24 @@ type occurrence struct {
 	offset  ZoneOffset
 }
 
-// fireSchedules processes ticks. Each is processed at most once, because only a schedule's next tick is accepted.
-func (m *Machine) fireSchedules(c *FireSchedules) Result {
+func (*FireSchedules) opcode() opcode    { return opFireSchedules }
+func (*FireSchedules) creates() creation { return creation{} }
+
+func (c *FireSchedules) level() uint32 {
+	if c.hasRefusals() {
+		return LevelQuotas
+	}
+	return tickLevel(slices.ContainsFunc(c.Ticks, func(t ScheduleTick) bool { return t.Offset != 0 }))
+}
+
+func (c *FireSchedules) needs(w *needWalk) {
+	for i := range c.Ticks {
+		w.tick(&c.Ticks[i])
+	}
+}
+
+// apply processes ticks. Each is processed at most once, because only a schedule's next tick is accepted.
+func (c *FireSchedules) apply(m *Machine) Result {
 	items := make([]Item, len(c.Ticks))
 	for i := range c.Ticks {
 		items[i] = m.fireTick(&c.Ticks[i])
@@ -83,7 +99,12 @@ func (m *Machine) fireCost(s *schedule) int {
 
 func (s *schedule) makeCost() int { return 2 * max(s.groupSize, 1) }
 
-func (m *Machine) triggerSchedule(c *TriggerSchedule) Result {
+func (*TriggerSchedule) opcode() opcode      { return opTriggerSchedule }
+func (c *TriggerSchedule) level() uint32     { return tickLevel(c.Offset != 0) }
+func (*TriggerSchedule) creates() creation   { return creation{} }
+func (c *TriggerSchedule) needs(w *needWalk) { w.yield(w.ticks(c.Name, 1)) }
+
+func (c *TriggerSchedule) apply(m *Machine) Result {
 	s, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}
@@ -92,7 +113,12 @@ func (m *Machine) triggerSchedule(c *TriggerSchedule) Result {
 	return Result{Items: []Item{m.applyOverlapPolicy(s, o)}}
 }
 
-func (m *Machine) backfillSchedule(c *BackfillSchedule) Result {
+func (*BackfillSchedule) opcode() opcode      { return opBackfillSchedule }
+func (c *BackfillSchedule) level() uint32     { return tickLevel(len(c.Offsets) > 0) }
+func (*BackfillSchedule) creates() creation   { return creation{} }
+func (c *BackfillSchedule) needs(w *needWalk) { w.yield(w.ticks(c.Name, uint64(len(c.Nominals)))) }
+
+func (c *BackfillSchedule) apply(m *Machine) Result {
 	s, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}

@@ -54,7 +54,17 @@ func (m *Machine) notePause(s *schedule) {
 	}
 }
 
-func (m *Machine) acknowledgeSchedule(c *AcknowledgeSchedule) Result {
+func (*AcknowledgeSchedule) opcode() opcode    { return opAcknowledgeSchedule }
+func (*AcknowledgeSchedule) level() uint32     { return levelScheduleNotes }
+func (*AcknowledgeSchedule) creates() creation { return creation{} }
+func (*AcknowledgeSchedule) needs(*needWalk)   {}
+
+func (c *AcknowledgeSchedule) isNoOp(m *Machine) bool {
+	s, ok := m.schedules.byName[c.Name]
+	return ok && c.Through <= s.notes.Through
+}
+
+func (c *AcknowledgeSchedule) apply(m *Machine) Result {
 	s, ok := m.schedules.byName[c.Name]
 	if !ok {
 		return Result{Code: NoSuchSchedule}

@@ -138,7 +138,33 @@ func (t *sessionTable) unlink(tasks *slab, r *record) {
 	r.owner, r.next, r.prev = 0, 0, 0
 }
 
-func (m *Machine) openSession(c *OpenSession) Result {
+// usesQueuePatterns reports whether the command requires levelQueuePatterns.
+func (c *OpenSession) usesQueuePatterns() bool {
+	return slices.ContainsFunc(c.Queues, func(q QueueWeight) bool { return q.MaxRunning > 0 || IsPattern(q.Queue) })
+}
+
+func (*OpenSession) opcode() opcode    { return opOpenSession }
+func (*OpenSession) creates() creation { return creation{sessions: 1} }
+
+func (c *OpenSession) level() uint32 {
+	switch {
+	case c.TTL != 0 || c.Local:
+		return LevelSessionTerms
+	case c.usesQueuePatterns():
+		return levelQueuePatterns
+	}
+	return BaseLevel
+}
+
+func (c *OpenSession) needs(w *needWalk) {
+	d := QuotaNeed{Kind: NeedSession, Adds: QuotaUse{SessionBytes: uint64(sessionFootprint + len(c.Queues)*servedFootprint)}}
+	for _, q := range c.Queues {
+		d.Quotas = unionOfQuotas(d.Quotas, w.m.quotasOf(q.Queue))
+	}
+	w.yield(d)
+}
+
+func (c *OpenSession) apply(m *Machine) Result {
 	m.lastSession++
 	s := &session{
 		id: m.lastSession, worker: strings.Clone(c.Worker), pool: strings.Clone(c.Pool),
@@ -171,15 +197,25 @@ func (m *Machine) touchSession(s *session) {
 	}
 }
 
-// closeSession ends a session gracefully. An unknown session is not an error, because the request may be a retry.
-func (m *Machine) closeSession(c *CloseSession) Result {
+func (*CloseSession) opcode() opcode    { return opCloseSession }
+func (*CloseSession) level() uint32     { return BaseLevel }
+func (*CloseSession) creates() creation { return creation{} }
+func (*CloseSession) needs(*needWalk)   {}
+
+// apply ends a session gracefully. An unknown session is not an error, because the request may be a retry.
+func (c *CloseSession) apply(m *Machine) Result {
 	if s, ok := m.sessions.get(c.Session); ok {
 		m.endSession(s, nil)
 	}
 	return Result{}
 }
 
-func (m *Machine) expireSessions(c *ExpireSessions) Result {
+func (*ExpireSessions) opcode() opcode    { return opExpireSessions }
+func (*ExpireSessions) level() uint32     { return BaseLevel }
+func (*ExpireSessions) creates() creation { return creation{} }
+func (*ExpireSessions) needs(*needWalk)   {}
+
+func (c *ExpireSessions) apply(m *Machine) Result {
 	if c.Term != m.term {
 		return Result{Code: WrongTerm}
 	}
@@ -201,7 +237,13 @@ func (m *Machine) expireSessions(c *ExpireSessions) Result {
 	return Result{Items: items}
 }
 
-func (m *Machine) markSilent(c *MarkSilent) Result {
+func (*MarkSilent) opcode() opcode              { return opMarkSilent }
+func (*MarkSilent) level() uint32               { return LevelMarkSilent }
+func (*MarkSilent) creates() creation           { return creation{} }
+func (*MarkSilent) needs(*needWalk)             {}
+func (*MarkSilent) isPredictable(*Machine) bool { return true }
+
+func (c *MarkSilent) apply(m *Machine) Result {
 	if c.Term != m.term {
 		return Result{Code: WrongTerm}
 	}
@@ -291,8 +333,18 @@ func (m *Machine) revoke(r *record, why RevokeReason) {
 	m.effects.Revoked = append(m.effects.Revoked, Revoked{Session: s.id, ID: r.id, Token: m.tasks.extra(r).token, Why: why})
 }
 
-// drainSession marks a session as draining. No more tasks are reserved for it, and its existing reservations are released.
-func (m *Machine) drainSession(c *DrainSession) Result {
+func (*DrainSession) opcode() opcode    { return opDrainSession }
+func (*DrainSession) level() uint32     { return LevelFeatures }
+func (*DrainSession) creates() creation { return creation{} }
+func (*DrainSession) needs(*needWalk)   {}
+
+func (c *DrainSession) isNoOp(m *Machine) bool {
+	s, ok := m.sessions.get(c.Session)
+	return ok && s.draining
+}
+
+// apply marks a session as draining. No more tasks are reserved for it, and its existing reservations are released.
+func (c *DrainSession) apply(m *Machine) Result {
 	item := Item{ID: ID(c.Session)}
 	s, ok := m.sessions.get(c.Session)
 	switch {

@@ -18,7 +18,13 @@ func (c *RecordRenewer) encode(b []byte) []byte {
 
 func (c *RecordRenewer) decode(r *reader) { c.Session, c.Renewer = r.uint(), r.string() }
 
-func (m *Machine) recordRenewer(c *RecordRenewer) Result {
+func (*RecordRenewer) opcode() opcode              { return opRecordRenewer }
+func (*RecordRenewer) level() uint32               { return LevelSessionRenewers }
+func (*RecordRenewer) creates() creation           { return creation{} }
+func (*RecordRenewer) needs(*needWalk)             {}
+func (*RecordRenewer) isPredictable(*Machine) bool { return true }
+
+func (c *RecordRenewer) apply(m *Machine) Result {
 	s, ok := m.sessions.get(c.Session)
 	switch {
 	case !ok:

@@ -30,7 +30,13 @@ func (r *reader) tokens() (tokens []uint64) {
 	return tokens
 }
 
-func (m *Machine) recordStarts(c *RecordStarts) Result {
+func (*RecordStarts) opcode() opcode              { return opRecordStarts }
+func (*RecordStarts) level() uint32               { return LevelSessionTerms }
+func (*RecordStarts) creates() creation           { return creation{} }
+func (*RecordStarts) needs(*needWalk)             {}
+func (*RecordStarts) isPredictable(*Machine) bool { return true }
+
+func (c *RecordStarts) apply(m *Machine) Result {
 	s, ok := m.sessions.get(c.Session)
 	switch {
 	case !ok:

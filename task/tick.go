@@ -2,10 +2,15 @@ package task
 
 import "slices"
 
-// tick performs the work that is due, in this order: dependents of ended parents, abandoned children, task timers, purges, queued schedule
+func (*Tick) opcode() opcode    { return opTick }
+func (*Tick) level() uint32     { return BaseLevel }
+func (*Tick) creates() creation { return creation{} }
+func (*Tick) needs(*needWalk)   {}
+
+// apply performs the work that is due, in this order: dependents of ended parents, abandoned children, task timers, purges, queued schedule
 // ticks, workflow and batch cancellations, callbacks and expiries. It makes at most maxTransitions transitions. If work remains, another
 // Tick is due immediately.
-func (m *Machine) tick() Result {
+func (*Tick) apply(m *Machine) Result {
 	if m.suspended() {
 		return Result{}
 	}

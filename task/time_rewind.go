@@ -122,7 +122,12 @@ func allowedWhileRewinding(c Command) bool {
 	return c.opcode() == opStepRewindTime || c.opcode() == opChecksum
 }
 
-func (m *Machine) rewindTime(c *RewindTime) Result {
+func (*RewindTime) opcode() opcode    { return opRewindTime }
+func (*RewindTime) level() uint32     { return LevelRewindTime }
+func (*RewindTime) creates() creation { return creation{} }
+func (*RewindTime) needs(*needWalk)   {}
+
+func (c *RewindTime) apply(m *Machine) Result {
 	switch {
 	case m.level < LevelRewindTime || c.To <= 0:
 		return Result{Code: Invalid}
@@ -152,7 +157,12 @@ func (m *Machine) rewindTime(c *RewindTime) Result {
 	return Result{}
 }
 
-func (m *Machine) stepRewindTime(c *StepRewindTime) Result {
+func (*StepRewindTime) opcode() opcode    { return opStepRewindTime }
+func (*StepRewindTime) level() uint32     { return LevelRewindTime }
+func (*StepRewindTime) creates() creation { return creation{} }
+func (*StepRewindTime) needs(*needWalk)   {}
+
+func (c *StepRewindTime) apply(m *Machine) Result {
 	w := &m.timeRewind
 	if w.phase == notRewinding {
 		return Result{Code: WrongState}

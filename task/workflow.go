@@ -122,8 +122,14 @@ func (m *Machine) dropWorkflow(w *workflow) {
 	m.dirty.record(KindWorkflow, uint64(w.id))
 }
 
-// cancelWorkflow starts cancelling a workflow's unfinished tasks.
-func (m *Machine) cancelWorkflow(c *CancelWorkflow) Result {
+func (*CancelWorkflow) opcode() opcode    { return opCancelWorkflow }
+func (*CancelWorkflow) level() uint32     { return LevelFeatures }
+func (*CancelWorkflow) creates() creation { return creation{} }
+func (*CancelWorkflow) needs(*needWalk)   {}
+func (*CancelWorkflow) defersChanges()    {}
+
+// apply starts cancelling a workflow's unfinished tasks.
+func (c *CancelWorkflow) apply(m *Machine) Result {
 	w := m.workflows.byID[c.ID]
 	if w == nil {
 		return Result{Code: NoSuchWorkflow}
