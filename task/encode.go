@@ -1,6 +1,6 @@
 package task
 
-// This file has the encode and decode methods of the core commands. The format may only be extended, and existing encodings never change.
+// This file has the encode and decode methods of the core commands. Released encodings never change; tail.go says where new fields go.
 
 // Presence bits of a NewTask's optional fields, which keep the encoding of a plain task small.
 const (
@@ -450,9 +450,7 @@ func (c *SetQueue) encode(b []byte) []byte {
 func (c *SetQueue) decode(r *reader) {
 	c.Queue, c.Fields = r.string(), SettingsField(r.uintMax(1<<32-1))
 	c.Settings.read(r)
-	for len(r.b) > 0 {
-		c.Settings.readTag(r.byte(), r)
-	}
+	r.tail(&c.Settings)
 }
 
 func (c *SetQueueMode) encode(b []byte) []byte { return append(appendBytes(b, c.Queue), byte(c.Mode)) }

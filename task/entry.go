@@ -33,7 +33,7 @@ func (h Header) version() byte {
 	return entryVersion | flag
 }
 
-// commandOverhead is the size of the opcode and length that precede a command's body.
+// commandOverhead is the size of the opcode and length that precede a command's body. Together they are the command's frame.
 const commandOverhead = 1 + 4
 
 // AppendHeader begins an entry at the end of b.
@@ -54,10 +54,23 @@ func AppendHeader(b []byte, h Header) []byte {
 
 // AppendCommand adds a command to an entry.
 func AppendCommand(b []byte, c Command) []byte {
-	b = append(b, byte(c.opcode()), 0, 0, 0, 0)
-	start := len(b)
-	b = c.encode(b)
-	binary.BigEndian.PutUint32(b[start-4:], uint32(len(b)-start))
+	var tail []byte
+	if t, ok := c.(tailed); ok {
+		tail = t.appendTags(nil)
+	}
+	if len(tail) == 0 {
+		return endFrame(c.encode(beginFrame(b, c.opcode())), len(b))
+	}
+	outer := beginFrame(b, opTail)
+	inner := endFrame(c.encode(beginFrame(outer, c.opcode())), len(outer))
+	return endFrame(append(inner, tail...), len(b))
+}
+
+func beginFrame(b []byte, op opcode) []byte { return append(b, byte(op), 0, 0, 0, 0) }
+
+// endFrame sets the length of the frame that starts at the given offset and ends with b.
+func endFrame(b []byte, start int) []byte {
+	binary.BigEndian.PutUint32(b[start+1:], uint32(len(b)-start-commandOverhead))
 	return b
 }
 
@@ -133,23 +146,61 @@ func CheckCommands(encoded []byte) error {
 // readCommand decodes the first command in b, and returns it with the remaining bytes. carrier is the opcode of the enclosing command, or
 // 0.
 func readCommand(b []byte, spare *spareTasks, carrier opcode) (Command, []byte, error) {
+	e, rest := splitCommand(b)
+	c := newCommand(e.op)
+	if c == nil {
+		return nil, nil, errCorrupt
+	}
+	return c, rest, e.decode(c, &reader{spare: spare, carrier: carrier})
+}
+
+// encodedCommand holds the parts of a command's encoding. op is 0 if the frames are malformed.
+type encodedCommand struct {
+	op         opcode
+	body, tail []byte
+}
+
+// splitCommand returns the first command in b, and the remaining bytes.
+func splitCommand(b []byte) (e encodedCommand, rest []byte) {
+	if e.op, e.body, rest = splitFrame(b); e.op != opTail {
+		return e, rest
+	}
+	if e.op, e.body, e.tail = splitFrame(e.body); len(e.tail) == 0 {
+		return encodedCommand{}, nil
+	}
+	return e, rest
+}
+
+// splitFrame returns the first frame in b, and the remaining bytes. op is 0 if b does not hold a whole frame.
+func splitFrame(b []byte) (op opcode, body, rest []byte) {
 	if len(b) < commandOverhead {
-		return nil, nil, errCorrupt
+		return 0, nil, nil
 	}
-	c := newCommand(opcode(b[0]))
-	n := uint64(binary.BigEndian.Uint32(b[1:]))
-	b = b[commandOverhead:]
-	if c == nil || n > uint64(len(b)) {
-		return nil, nil, errCorrupt
+	op, n, b := opcode(b[0]), uint64(binary.BigEndian.Uint32(b[1:])), b[commandOverhead:]
+	if n > uint64(len(b)) {
+		return 0, nil, nil
 	}
-	r := reader{b: b[:n:n], spare: spare, carrier: carrier}
-	c.decode(&r)
-	return c, b[n:], r.done()
+	return op, b[:n:n], b[n:]
+}
+
+// decode reads the body and the tail into c.
+func (e *encodedCommand) decode(c Command, r *reader) error {
+	r.b = e.body
+	if c.decode(r); r.done() != nil || len(e.tail) == 0 {
+		return r.done()
+	}
+	t, ok := c.(tailed)
+	if !ok {
+		return errCorrupt
+	}
+	r.b = e.tail
+	r.tail(t)
+	return r.done()
 }
 
 // command decodes the command that is nested in a wrapper with opcode kind. Each kind of wrapper may occur only once in a nesting.
 func (r *reader) command(kind opcode) Command {
-	if len(r.b) == 0 || opcode(r.b[0]) == kind || r.carrier != 0 && opcode(r.b[0]) == r.carrier {
+	if e, _ := splitCommand(r.b); e.op == kind || e.op == r.carrier {
 		r.fail()
 		return nil
 	}

@@ -74,6 +74,9 @@ const (
 	opcodeEnd
 )
 
+// opTail is not a command. Its frame holds the frame of a tailed command, followed by that command's tail.
+const opTail opcode = 255
+
 // commandTypes has, for each opcode, a function that returns an empty command to decode into.
 var commandTypes = [opcodeEnd]func() Command{
 	opEnqueue:             func() Command { return new(Enqueue) },

@@ -310,7 +310,9 @@ func readQueue(number uint32, b []byte) (*queue, error) {
 		h.blocks = append(h.blocks, historyBlock{count: r.uint(), bytes: r.uint(), start: r.int(), last: r.int()})
 	}
 	if version == taggedQueue {
-		q.readTags(&r)
+		r.tail(q)
+		q.settings.FairWeights = cloneWeights(q.settings.FairWeights)
+		q.settings.DeadLetterQueue = strings.Clone(q.settings.DeadLetterQueue)
 	}
 	return q, r.done()
 }
@@ -548,23 +550,19 @@ func (q *queue) appendTags(b []byte) []byte {
 	return q.history.appendCorrections(b)
 }
 
-func (q *queue) readTags(r *reader) {
-	for len(r.b) > 0 {
-		switch tag := r.byte(); tag {
-		case tagTurns:
-			q.turns = r.int()
-		case tagLimit:
-			q.limit = bucket(r.int())
-		case tagErased:
-			q.history.readErased(r)
-		case tagHistoryCorrection:
-			q.history.readCorrection(r)
-		case tagKeysUntil:
-			q.keysUntil = r.int()
-		default:
-			q.settings.readTag(tag, r)
-		}
+func (q *queue) readTag(tag byte, r *reader) {
+	switch tag {
+	case tagTurns:
+		q.turns = r.int()
+	case tagLimit:
+		q.limit = bucket(r.int())
+	case tagErased:
+		q.history.readErased(r)
+	case tagHistoryCorrection:
+		q.history.readCorrection(r)
+	case tagKeysUntil:
+		q.keysUntil = r.int()
+	default:
+		q.settings.readTag(tag, r)
 	}
-	q.settings.FairWeights = cloneWeights(q.settings.FairWeights)
-	q.settings.DeadLetterQueue = strings.Clone(q.settings.DeadLetterQueue)
 }

@@ -232,7 +232,7 @@ func (r *reader) backoff() Backoff {
 	return v
 }
 
-// appendFlagged encodes a value below 128 and a flag in one byte.
+// appendFlagged encodes a value below 128 and a flag in one byte. It is only for released encodings; see tail.go.
 func appendFlagged(b []byte, v byte, flag bool) []byte { return append(b, v|byte(b2i(flag))<<7) }
 
 // flagged decodes the output of appendFlagged, whose value must not exceed limit.
