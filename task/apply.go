@@ -29,8 +29,11 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 	m.effects = Effects{}
 	m.detail = DetailFull
 	clear(m.quotas.detail)
-	m.stepWakes()
-	m.stepHolds()
+	for i := range recordKinds {
+		if expire := recordKinds[i].expire; expire != nil {
+			expire(m)
+		}
+	}
 	var results []Result
 	if want {
 		results = make([]Result, 0, len(cs))

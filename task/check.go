@@ -28,15 +28,12 @@ func (p Problem) String() string {
 // Check takes time proportional to the state and needs the write lock, so a running member should check a copy.
 func (m *Machine) Check(limit int) []Problem {
 	c := checker{m: m, limit: limit}
-	for _, part := range []func(){
-		c.tasks, c.queues, c.summaryIndex, c.names, c.lanes, c.fairKeys, c.singletons, c.leases, c.patterns, c.timers,
-		c.blockedChildren, c.parents, c.unique, c.sticky, c.batches, c.workflows, c.schedules, c.lists, c.operations, c.producers, c.requests, c.documents, c.audit, c.hashes,
-		c.eviction, c.resultHolds, c.journals, c.holds, c.quotas, c.unreachedIndexes,
-	} {
-		if len(c.found) >= limit {
-			break
+	for i := range recordKinds {
+		for _, check := range recordKinds[i].checks {
+			if len(c.found) < limit {
+				check(&c)
+			}
 		}
-		part()
 	}
 	return c.found
 }
@@ -275,6 +272,7 @@ func (c *checker) documents() {
 	}
 	c.expect("documents", 0, "the number of documents", int64(len(m.documents.byKey)), int64(number))
 	c.expect("documents", 0, "the bytes of documents", int64(m.documents.bytes), int64(bytes))
+	checkHashes(c, "documents", &c.m.documents.hashes, maps.Values(c.m.documents.byKey))
 }
 
 // audit checks the hash chain and total size of the audit log.

@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"iter"
+	"maps"
+	"slices"
+)
 
 // batches checks the counts of the batches against their tasks.
 func (c *checker) batches() {
@@ -30,6 +34,7 @@ func (c *checker) batches() {
 	c.expect("batches", 0, "the bytes of callbacks", int64(bs.bytes), int64(bytes))
 	c.batchAlarms()
 	c.waiters()
+	checkHashes(c, "batches", &c.m.batches.hashes, maps.Values(c.m.batches.byID))
 }
 
 // counts compares the maintained counts of live tasks with a recount.
@@ -94,6 +99,7 @@ func (c *checker) workflows() {
 			c.report("workflows", id, "it is missing from the list of workflows")
 		}
 	}
+	checkHashes(c, "workflows", &c.m.workflows.hashes, maps.Values(c.m.workflows.byID))
 }
 
 // schedules checks the schedules' indexes, their live tasks and the heap of due ticks.
@@ -131,10 +137,11 @@ func (c *checker) schedules() {
 	c.expect("schedules", 0, "the number of recorded runs", int64(x.runs), int64(runs))
 	c.expect("schedules", 0, "the bytes of definitions", int64(x.bytes), int64(bytes))
 	c.expect("schedules", 0, "the number of schedules", int64(len(x.byID)), int64(len(x.sorted)))
+	checkHashes(c, "schedules", &c.m.schedules.hashes, slices.Values(c.m.schedules.sorted))
 }
 
-// hashes checks the cached hashes against their records, and their sums.
-func (c *checker) hashes() {
+// taskHashes checks the cached hashes of the live tasks, and their sum.
+func (c *checker) taskHashes() {
 	m := c.m
 	sum := uint64(0)
 	var b []byte
@@ -150,40 +157,12 @@ func (c *checker) hashes() {
 	if sum != m.hashSum {
 		c.report("state hash", 0, "the sum of the task hashes is wrong")
 	}
-	var fairKeys, holds, workflows, batches, schedules, operations, documents []hashed
-	for t := range m.fairKeys.each {
-		fairKeys = append(fairKeys, t)
-	}
-	for _, h := range m.holds.byStored {
-		holds = append(holds, h)
-	}
-	for _, w := range m.workflows.byID {
-		workflows = append(workflows, w)
-	}
-	for _, x := range m.batches.byID {
-		batches = append(batches, x)
-	}
-	for _, s := range m.schedules.sorted {
-		schedules = append(schedules, s)
-	}
-	for _, o := range m.operations.all {
-		operations = append(operations, o)
-	}
-	for _, d := range m.documents.byKey {
-		documents = append(documents, d)
-	}
-	c.hashSum("fair keys", &m.fairKeys.hashes, fairKeys)
-	c.hashSum("holds", &m.holds.hashes, holds)
-	c.hashSum("workflows", &m.workflows.hashes, workflows)
-	c.hashSum("batches", &m.batches.hashes, batches)
-	c.hashSum("schedules", &m.schedules.hashes, schedules)
-	c.hashSum("operations", &m.operations.hashes, operations)
-	c.hashSum("documents", &m.documents.hashes, documents)
 }
 
-func (c *checker) hashSum(part string, s *hashSum, all []hashed) {
+// checkHashes checks the cached hashes of all records of one kind, and their sum.
+func checkHashes[T hashed](c *checker, part string, s *hashSum, all iter.Seq[T]) {
 	sum := uint64(0)
-	for _, x := range all {
+	for x := range all {
 		p := x.part()
 		sum += p.hash
 		if !p.stale && x.hashNow(c.m) != p.hash {
@@ -260,6 +239,7 @@ func (c *checker) operations() {
 	if unfinished > MaxOperations+Reserve(MaxOperations) || ended > maxEndedOperations {
 		c.report("operations", 0, "%d are unfinished and %d have ended, which exceeds the limit", unfinished, ended)
 	}
+	checkHashes(c, "operations", &c.m.operations.hashes, maps.Values(c.m.operations.all))
 }
 
 // canary checks an operation's canary tasks.

@@ -234,6 +234,7 @@ func (c *checker) fairKeys() {
 		}
 	}
 	c.expect("fair keys", 0, "the number of keys that their queues know", int64(listed), int64(known))
+	checkHashes(c, "fair keys", &c.m.fairKeys.hashes, c.m.fairKeys.each)
 }
 
 // singletons checks each singleton key's running count and, for ordered keys, which task is next.

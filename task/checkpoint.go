@@ -6,50 +6,6 @@ import (
 	"slices"
 )
 
-// Kind is the type of a state file record. Its values are part of the file format.
-type Kind uint8
-
-// The kinds of records that are held entirely in memory. Tasks and history have their own types.
-const (
-	KindMeta     Kind = iota + 1 // one record: counters, clock, format
-	KindQueue                    // by queue number
-	KindSession                  // by session ID
-	KindProducer                 // by producer ID
-	KindRequest                  // by order of arrival
-	KindUnique                   // unique windows that outlive their task
-	KindTenant                   // fair keys with a turn, rate limit state or their own limits
-	KindSticky                   // the session that last ran each sticky key
-
-	KindSchedule       // schedule definitions, by schedule ID
-	KindScheduleState  // schedule progress, by schedule ID
-	KindScheduleLedger // ledger blocks, by schedule ID and first sequence
-
-	KindOperation // bulk operations, by ID
-	KindParent    // outcomes of parents that have left memory, by their ID
-	KindWorkflow  // by ID
-	KindBatch     // by ID
-	KindImport    // one record: the count of imports
-
-	KindArchived // one record: how far the log has been archived
-	KindDocument // by space and name
-	KindAudit    // by sequence
-
-	KindJournalValue // by task ID and entry number
-	KindHold         // by queue and target
-)
-
-// Kinds lists all kinds in the order in which they must be loaded.
-var Kinds = [...]Kind{
-	KindMeta, KindQueue, KindSession, KindProducer, KindRequest, KindUnique, KindTenant, KindSticky,
-	KindSchedule, KindScheduleState, KindScheduleLedger, KindOperation, KindParent, KindWorkflow, KindBatch,
-	KindImport,
-	KindArchived,
-	KindDocument,
-	KindAudit,
-	KindJournalValue,
-	KindHold,
-}
-
 // Record is a record to write. A nil Value deletes it.
 type Record struct {
 	Kind  Kind

@@ -148,8 +148,7 @@ func compareRecords(a, b Record) int {
 
 // append appends the record's state file key to b.
 func (k *recordKey) append(b []byte) []byte {
-	switch k.kind {
-	case KindUnique, KindTenant, KindSticky, KindScheduleLedger, KindDocument, KindJournalValue, KindHold:
+	if recordKinds[k.kind].keyed {
 		return append(b, k.key[:]...)
 	}
 	return binary.BigEndian.AppendUint64(b, k.id)
@@ -157,73 +156,5 @@ func (k *recordKey) append(b []byte) []byte {
 
 // appendRecord encodes the current version of a record. It returns nil if the record was deleted.
 func (m *Machine) appendRecord(b []byte, k recordKey) []byte {
-	switch k.kind {
-	case KindQueue:
-		q := m.queues[k.id]
-		q.dirty = false
-		return q.append(b)
-	case KindSession:
-		if s, ok := m.sessions.get(k.id); ok {
-			s.dirty = false
-			return s.append(b)
-		}
-	case KindProducer:
-		if p, ok := m.producers[k.id]; ok {
-			p.dirty = false
-			return p.append(b)
-		}
-	case KindRequest: // changed by a rewind
-		if l := &m.requests; k.id >= l.first && k.id < l.end() {
-			return l.entries.at(int(k.id - l.first)).append(b)
-		}
-	case KindSchedule, KindScheduleState:
-		return m.appendSchedule(b, k.kind, ID(k.id))
-	case KindScheduleLedger:
-		return m.appendLedger(b, k.key)
-	case KindUnique:
-		if e, ok := m.unique[k.key]; ok && !m.hasKey(e.holder, k.key) {
-			return appendOwner(e.append(b), m.meter.queueOfWindow(k.key))
-		}
-	case KindSticky:
-		if e, ok := m.sticky.byKey[k.key]; ok {
-			return e.append(b)
-		}
-	case KindJournalValue:
-		return m.appendValue(b, k.key)
-	case KindParent:
-		return m.appendParent(b, ID(k.id))
-	case KindWorkflow:
-		if w := m.workflows.byID[ID(k.id)]; w != nil {
-			return w.append(b)
-		}
-	case KindBatch:
-		if o, ok := m.batches.byID[ID(k.id)]; ok {
-			o.dirty = false
-			return o.append(b)
-		}
-	case KindImport:
-		return m.imports.append(b)
-	case KindTenant:
-		if t := m.fairKeys.get(m.fairKeys.byStored[k.key]); t != nil && t.isStored() {
-			return t.append(b)
-		}
-	case KindHold:
-		if h := m.holds.byStored[k.key]; h != nil {
-			return h.append(b)
-		}
-	case KindOperation:
-		if o, ok := m.operations.all[ID(k.id)]; ok {
-			o.dirty = false
-			return o.append(b)
-		}
-	case KindArchived:
-		if m.archived.Index != 0 {
-			return m.archived.append(b)
-		}
-	case KindDocument:
-		if d := m.documents.byKey[k.key]; d != nil {
-			return d.append(b)
-		}
-	}
-	return nil
+	return recordKinds[k.kind].encode(m, b, k)
 }

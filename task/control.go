@@ -18,8 +18,8 @@ func (h *ActiveHold) footprint() int {
 
 func limitedKeyFootprint(key string) int { return fairKeyFootprint + keyLimitsFootprint + len(key) }
 
-// countControl adds to the memory of a queue's controls. The queue may be idle once they are gone.
-func (m *Machine) countControl(q *queue, bytes int) {
+// countControl adds to the memory of the queue's controls. The queue may be idle once they are gone.
+func (q *queue) countControl(m *Machine, bytes int) {
 	q.controlBytes += bytes
 	m.controlBytes += bytes
 	m.meter.noteItem(KindQueue, uint64(q.number))
@@ -27,47 +27,61 @@ func (m *Machine) countControl(q *queue, bytes int) {
 }
 
 // dropControls removes the holds and key limits of a queue that is being deleted.
-func (m *Machine) dropControls(q *queue) {
+func (q *queue) dropControls(m *Machine) {
 	for q.holds.len() > 0 {
-		m.endHold(q.holds.last())
+		m.holds.end(m, q.holds.last())
 	}
 	for q.limitedKeys.len() > 0 {
-		m.setOwnLimits(q, q.limitedKeys.last(), KeyLimits{})
+		q.setOwnLimits(m, q.limitedKeys.last(), KeyLimits{})
 	}
 }
 
-// controlGrowth returns the queue of a HoldTasks or SetKeyLimits, and the memory of the controls that the command would create.
-func (m *Machine) controlGrowth(c Command) (queue string, bytes int) {
-	switch c := c.(type) {
-	case *HoldTasks:
-		if q := m.queueNames[c.Queue]; q == nil || q.holds.get(c.Target) == nil {
-			h := m.newHold(c)
-			bytes = h.footprint()
-		}
-		return c.Queue, bytes
-	case *SetKeyLimits:
-		q := m.queueNames[c.Queue]
-		for i := range c.Keys {
-			if k := &c.Keys[i]; k.apply(KeyLimits{}) != (KeyLimits{}) && (q == nil || q.limitedKeys.get(k.Key) == nil) {
-				bytes += limitedKeyFootprint(k.Key)
-			}
-		}
-		return c.Queue, bytes
+// control is a command that creates controls.
+type control interface {
+	// growth returns the command's queue, and the memory of the controls that it would create.
+	growth(m *Machine) (queue string, bytes int)
+}
+
+func (c *HoldTasks) growth(m *Machine) (queue string, bytes int) {
+	if q := m.queueNames[c.Queue]; q == nil || q.holds.get(c.Target) == nil {
+		h := c.hold(m.now)
+		bytes = h.footprint()
 	}
-	return "", 0
+	return c.Queue, bytes
+}
+
+func (c *SetKeyLimits) growth(m *Machine) (queue string, bytes int) {
+	q := m.queueNames[c.Queue]
+	for i := range c.Keys {
+		if k := &c.Keys[i]; k.apply(KeyLimits{}) != (KeyLimits{}) && (q == nil || q.limitedKeys.get(k.Key) == nil) {
+			bytes += limitedKeyFootprint(k.Key)
+		}
+	}
+	return c.Queue, bytes
+}
+
+func (w *needWalk) controls(c control, kind NeedKind) {
+	queue, bytes := c.growth(w.m)
+	d := w.ofQueue(queue)
+	d.Kind, d.Adds.MemoryBytes = kind, uint64(bytes)
+	w.yield(d)
 }
 
 // AdmitsControls reports whether a team may propose a HoldTasks or SetKeyLimits, given a limit on Footprint.Controls. A command that only
 // changes or removes controls is always admitted. Holds are needed in an incident, so key limits cannot use up their room: they may exceed
 // the limit by a quarter, and the one hold on a whole queue is always admitted.
 func (m *Machine) AdmitsControls(c Command, team Team, limit uint64) bool {
+	creator, ok := c.(control)
+	if !ok {
+		return true
+	}
 	if h, ok := c.(*HoldTasks); ok {
 		if h.Target.Scope == HoldQueue {
 			return true
 		}
 		limit += limit / 4
 	}
-	if _, grows := m.controlGrowth(c); grows == 0 || uint64(m.controlBytes) < limit {
+	if _, grows := creator.growth(m); grows == 0 || uint64(m.controlBytes) < limit {
 		return true
 	}
 	held := 0

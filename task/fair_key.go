@@ -297,7 +297,7 @@ func (m *Machine) readFairKey(b []byte) error {
 	}
 	t := m.fairKeyFor(m.queues[number], key)
 	t.turn, t.used, t.limit = turn, used, limit
-	m.setOwnLimits(m.queues[number], t, own)
+	m.queues[number].setOwnLimits(m, t, own)
 	m.fairKeys.hashes.changed(t)
 	return nil
 }

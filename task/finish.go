@@ -47,8 +47,8 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	}
 	m.noteUnreached(s, r, o)
 	m.noteMissedSteps(s, r, o)
-	if m.holdsKey(o) {
-		m.holdOwnKey(r, o)
+	if o.holdsKey(m.level) {
+		o.holdKey(m, r)
 	}
 	if o.Kind == OutcomeFail {
 		if wait := m.quotaSnooze(r); wait > 0 {
@@ -74,7 +74,7 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	case OutcomeFailPermanent:
 		m.fail(s, r, CausePermanent, string(o.Data), 0)
 	case OutcomeSnooze:
-		if m.holdsKey(o) {
+		if o.holdsKey(m.level) {
 			m.waitForHold(s, r)
 		} else {
 			m.snooze(s, r, o.Delay)

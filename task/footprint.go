@@ -21,6 +21,18 @@ func (f Footprint) Total() uint64 {
 	return f.Tasks + f.UniqueKeys + f.Groups + f.Schedules + f.Queues + f.Weights + f.Controls + f.Sessions + f.Finished
 }
 
+func (f *Footprint) add(g Footprint) {
+	f.Tasks += g.Tasks
+	f.UniqueKeys += g.UniqueKeys
+	f.Groups += g.Groups
+	f.Schedules += g.Schedules
+	f.Queues += g.Queues
+	f.Weights += g.Weights
+	f.Controls += g.Controls
+	f.Sessions += g.Sessions
+	f.Finished += g.Finished
+}
+
 // Heap bytes per item, including its share of maps and indexes. TestFootprintTracksHeap compares them with the real heap.
 const (
 	// taskFootprint includes the extra record and the timer that a task gets when it runs. They are counted in advance because a lease
@@ -54,27 +66,30 @@ const (
 
 // MemoryFootprint returns the estimate in constant time.
 func (m *Machine) MemoryFootprint() Footprint {
+	var f Footprint
+	for i := range recordKinds {
+		if footprint := recordKinds[i].footprint; footprint != nil {
+			f.add(footprint(m))
+		}
+	}
+	return f
+}
+
+// liveTaskFootprint estimates the memory of the live tasks and their indexes, including the fair keys that have no controls.
+func liveTaskFootprint(m *Machine) int {
 	keys := max(m.fairKeys.live()-m.fairKeys.controlled, 0)
 	dispatch := keys*fairKeyFootprint + m.singletons.live()*singletonFootprint + m.tree.live()*nodeFootprint
 	stages := max(len(m.stages.all)-len(m.stages.free), m.requirements.held.live())
 	kinds := min(m.kinds.held.live(), m.tasks.shapes.held.live()) // any further kinds are referenced only by events
-	tasks := int(m.tasks.live)*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
+	return int(m.tasks.live)*taskFootprint + m.tasks.cold.total + m.meter.footprint() +
 		m.tasks.shapes.held.live()*shapeFootprint + kinds*(kindFootprint+cohortFootprint) +
-		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.live()*laneFootprint) + stages*stageFootprint + len(m.sticky.byKey)*stickyFootprint +
-		len(m.parents.byID)*parentFootprint + len(m.blockedOn)*blockedChildrenFootprint + m.parents.edges*edgeFootprint
-	history := m.schedules.ledgerBlocks*ledgerFootprint + m.schedules.runs*runFootprint
-	live, finished := m.GroupBytes()
-	return Footprint{
-		Tasks:      uint64(tasks),
-		UniqueKeys: uint64(len(m.unique)*uniqueFootprint + min(len(m.alarms), len(m.unique))*alarmFootprint),
-		Groups:     uint64(live),
-		Schedules:  uint64(len(m.schedules.byID)*scheduleFootprint + m.schedules.bytes + history),
-		Queues:     uint64(len(m.queueNames) * queueFootprint),
-		Weights:    uint64(m.weightBytes),
-		Controls:   uint64(m.controlBytes),
-		Sessions:   uint64(m.sessions.bytes + len(m.patterns.all)*patternFootprint),
-		Finished:   uint64(m.requests.bytes + m.producersByUse.bytes + finished),
-	}
+		m.dispatchKeys.bytes + max(dispatch, m.dispatchKeys.live()*laneFootprint) + stages*stageFootprint +
+		len(m.blockedOn)*blockedChildrenFootprint
+}
+
+// groupFootprint splits the memory of the workflows or batches into that of the live and the finished ones.
+func groupFootprint(all, finished int) Footprint {
+	return Footprint{Groups: uint64(all - finished), Finished: uint64(finished)}
 }
 
 // LargestQueue returns the queue whose live tasks, including dead letters, need the most memory, and an estimate of that memory

@@ -24,29 +24,57 @@ func (c *Checksum) apply(m *Machine) Result {
 // Its cost grows with the number of queues and sessions, and with the changes since the last checkpoint. If Hash is called regularly,
 // hashAhead has already hashed all but the most recent changes.
 func (m *Machine) Hash() uint64 {
+	var sum uint64
+	for i := range recordKinds {
+		switch k := &recordKinds[i]; {
+		case k.hashes != nil:
+			sum += k.hashes(m).total(m)
+		case k.hash != nil:
+			sum += k.hash(m)
+		}
+	}
+	return sum
+}
+
+func hashLiveTasks(m *Machine) uint64 {
 	d := &m.dirty
 	for _, s := range d.frozen[min(d.next, len(d.frozen)):] {
 		m.rehash(s)
 	}
 	m.hashTasks(0)
 	m.hashedAt = m.now
-	sum := m.hashSum + m.fairKeys.hashes.total(m) + m.holds.hashes.total(m) + m.sticky.sum + m.parents.sum + m.workflows.hashes.total(m) + m.batches.hashes.total(m)
+	return m.hashSum
+}
+
+func hashMeta(m *Machine) uint64 {
 	m.scratch = m.appendMeta(m.scratch[:0])
-	sum += hashOf(0, m.scratch) + m.tombstoneHash
+	return hashOf(0, m.scratch)
+}
+
+func hashQueues(m *Machine) uint64 {
+	sum := m.tombstoneHash
 	for q := range m.allQueues() {
 		m.scratch = q.append(m.scratch[:0])
 		sum += hashOf(uint64(q.number), m.scratch)
 	}
+	return sum
+}
+
+func hashSessions(m *Machine) (sum uint64) {
 	for _, id := range m.sessions.ids() {
 		s, _ := m.sessions.get(id)
 		m.scratch = s.append(m.scratch[:0])
 		sum += hashOf(id, m.scratch)
 	}
+	return sum
+}
+
+func hashProducers(m *Machine) (sum uint64) {
 	for _, id := range slices.Sorted(maps.Keys(m.producers)) {
 		m.scratch = appendOwner(appendUint(m.scratch[:0], m.producers[id].floor), m.producers[id].owner)
 		sum += hashOf(id, m.scratch)
 	}
-	return sum + m.schedules.hashes.total(m) + m.operations.hashes.total(m) + m.imports.hash(m) + m.hashArchived() + m.documents.hashes.total(m) + m.audit.hash(m)
+	return sum
 }
 
 const (
@@ -59,11 +87,11 @@ const (
 // hashAhead hashes the oldest changes until at most maxStale of each kind remain. It runs after every entry, so its work is proportional to
 // that entry's changes.
 func (m *Machine) hashAhead() {
-	for _, s := range [...]*hashSum{
-		&m.fairKeys.hashes, &m.holds.hashes, &m.workflows.hashes, &m.batches.hashes, &m.schedules.hashes, &m.operations.hashes, &m.documents.hashes,
-	} {
-		for s.stale.len() > maxStale {
-			s.rehashOldest(m)
+	for i := range recordKinds {
+		if hashes := recordKinds[i].hashes; hashes != nil {
+			for s := hashes(m); s.stale.len() > maxStale; {
+				s.rehashOldest(m)
+			}
 		}
 	}
 	if m.hashedAt != 0 && m.now-m.hashedAt < hashAheadWindow {

@@ -43,26 +43,6 @@ type ActiveHold struct {
 	Task   ID // the task whose handler set it, or 0
 }
 
-// HoldTasks places a hold, unless the target has one that ends later. It creates the queue if necessary.
-type HoldTasks struct {
-	Queue  string
-	Target HoldTarget
-	For    Duration // 0 means until it is lifted
-	Reason string
-	SetBy  string
-	// Team is the team that the leader charges for the hold; see Machine.AdmitsControls. It is not written to the log.
-	Team Team
-}
-
-// LiftHold ends the hold on a target. Items[0].Other is 1 if there was one.
-type LiftHold struct {
-	Queue  string
-	Target HoldTarget
-}
-
-// KeyHold makes a snooze hold the fair key of its task; see Outcome.Hold.
-type KeyHold struct{ Reason string }
-
 // hold is the record of an ActiveHold.
 //
 // Invariant: a hold exists exactly while its target is marked, in fairKey.held, in node.held of the kind's classes, or in queue.held.
@@ -74,12 +54,16 @@ type hold struct {
 	hashPart
 }
 
-// holdTable holds the holds of all queues.
+// holdTable has the holds of all queues. The machine reaches it through the row of KindHold in recordKinds.
+//
+// Invariant: byStored has every hold, ending has those with an end, and queue.holds has those of each queue.
 type holdTable struct {
 	byStored map[uniqueKey]*hold
 	ending   indexed[*hold, byEnd]
 	hashes   hashSum
 }
+
+func newHoldTable() holdTable { return holdTable{byStored: map[uniqueKey]*hold{}} }
 
 // byEnd orders holds by their ends, and breaks ties in the same way on every member.
 type byEnd struct{}
@@ -105,86 +89,14 @@ func (t HoldTarget) storedKey(queue uint32) uniqueKey {
 	return makeUniqueKey(queue|1<<31, string(t.append(nil)))
 }
 
-func (*HoldTasks) opcode() opcode      { return opHoldTasks }
-func (*HoldTasks) level() uint32       { return LevelHolds }
-func (*HoldTasks) creates() creation   { return creation{} }
-func (c *HoldTasks) needs(w *needWalk) { w.controls(c, NeedSignal) }
-
-func (c *HoldTasks) isNoOp(m *Machine) bool {
-	q, ok := m.queueNames[c.Queue]
-	return ok && q.isOutlasted(new(m.newHold(c)))
-}
-
-func (c *HoldTasks) apply(m *Machine) Result {
-	if m.level < LevelHolds || c.For < 0 {
-		return Result{Code: Invalid}
-	}
-	q, code := m.queueFor(c.Queue)
-	if code != OK {
-		return Result{Code: code}
-	}
-	if c.Target.Scope == HoldKind && q.heldKinds >= maxKindHolds && q.holds.get(c.Target) == nil {
-		return Result{Code: TooManyHolds}
-	}
-	m.placeHold(q, m.newHold(c))
-	return Result{}
-}
-
-// newHold returns the hold that a command asks for. Its strings alias the command's.
-func (m *Machine) newHold(c *HoldTasks) ActiveHold {
-	h := ActiveHold{Target: c.Target, Reason: truncateText(c.Reason, MaxHoldReason), SetBy: truncateText(c.SetBy, MaxHoldReason), SetAt: m.now}
-	if c.For > 0 {
-		h.Until = after(m.now, c.For)
-	}
-	return h
-}
-
-// holdsKey reports whether an outcome holds the fair key of its task.
-func (m *Machine) holdsKey(o *Outcome) bool {
-	return o.Hold != nil && o.Kind == OutcomeSnooze && o.Delay > 0 && m.level >= LevelHolds
-}
-
-// holdOwnKey places the hold of a running task's outcome. No budget refuses it: there is at most one for each fair key of a task that was
-// admitted, and it counts against the admission of further tasks.
-func (m *Machine) holdOwnKey(r *record, o *Outcome) {
-	target := HoldTarget{HoldKey, m.keysOf(r).fairKey}
-	h := m.newHold(&HoldTasks{Target: target, For: o.Delay, Reason: o.Hold.Reason, SetBy: m.sessions.all[r.owner].worker})
-	h.Task = r.id
-	m.placeHold(m.queueOf(r), h)
-}
-
-// waitForHold ends the lease of a task whose handler has held its key, without counting the attempt. The task waits in its lane, so that it
-// keeps its place and starts when the hold is lifted.
-func (m *Machine) waitForHold(s slot, r *record) {
-	m.leave(s, r)
-	m.clearLostLeases(r)
-	m.tasks.extend(r).attempt--
-	m.placeReturned(r)
-	m.transit(s, r, Pending)
-}
-
-// placeReturned puts a task whose lease did not count as an attempt at the front. A worker often has several tasks of a key when the key is
-// held. They return in the order of their IDs, whatever the order of their outcomes.
-func (m *Machine) placeReturned(r *record) {
-	if m.queueOf(r).holds.get(HoldTarget{HoldKey, m.keysOf(r).fairKey}) == nil {
-		m.placeFirst(r)
-		return
-	}
-	r.order = heldOrder(r.id)
-	m.tasks.setAt(r, 0)
-}
-
-// heldOrder is below every order that placeFirst assigns.
-func heldOrder(id ID) int64 { return math.MinInt64 + int64(id) }
-
 // isOutlasted reports whether the target of a new hold has one that takes precedence. If both end together, a handler's hold loses.
 func (q *queue) isOutlasted(next *ActiveHold) bool {
 	h := q.holds.get(next.Target)
 	return h != nil && (h.end() > next.end() || h.end() == next.end() && next.Task != 0)
 }
 
-// placeHold creates or extends a hold.
-func (m *Machine) placeHold(q *queue, next ActiveHold) {
+// place creates or extends a hold.
+func (t *holdTable) place(m *Machine, q *queue, next ActiveHold) {
 	if q.isOutlasted(&next) {
 		return
 	}
@@ -192,23 +104,23 @@ func (m *Machine) placeHold(q *queue, next ActiveHold) {
 	if h == nil {
 		h = &hold{queue: q.number, stored: next.Target.storedKey(q.number)}
 		h.Target = HoldTarget{next.Target.Scope, strings.Clone(next.Target.Name)}
-		m.holds.byStored[h.stored] = h
+		t.byStored[h.stored] = h
 		q.holds.add(h.Target, h)
-		m.markHeld(q, h.Target, true)
+		h.Target.mark(m, q, true)
 	} else {
-		m.countControl(q, -h.footprint())
+		q.countControl(m, -h.footprint())
 	}
 	next.Target, next.Reason, next.SetBy = h.Target, strings.Clone(next.Reason), strings.Clone(next.SetBy)
 	h.ActiveHold = next
-	m.countControl(q, h.footprint())
-	m.touchHold(h)
+	q.countControl(m, h.footprint())
+	t.touch(m, h)
 }
 
-// touchHold marks a changed hold for saving and rehashing, and updates its position among those that end.
-func (m *Machine) touchHold(h *hold) {
+// touch marks a changed hold for saving and rehashing, and updates its position among those that end.
+func (t *holdTable) touch(m *Machine, h *hold) {
 	m.dirty.keyed(KindHold, h.stored)
-	m.holds.hashes.changed(h)
-	switch ending, at := &m.holds.ending, int(h.place)-1; {
+	t.hashes.changed(h)
+	switch ending, at := &t.ending, int(h.place)-1; {
 	case h.Until != 0 && at < 0:
 		ending.add(byEnd{}, h)
 	case h.Until != 0:
@@ -218,112 +130,38 @@ func (m *Machine) touchHold(h *hold) {
 	}
 }
 
-func (*LiftHold) opcode() opcode    { return opLiftHold }
-func (*LiftHold) level() uint32     { return LevelHolds }
-func (*LiftHold) creates() creation { return creation{} }
-func (*LiftHold) needs(*needWalk)   {}
-
-func (c *LiftHold) isNoOp(m *Machine) bool {
-	_, held := m.HoldOf(c.Queue, c.Target)
-	return !held
-}
-
-func (c *LiftHold) apply(m *Machine) Result {
-	q, ok := m.queueNames[c.Queue]
-	switch {
-	case m.level < LevelHolds:
-		return Result{Code: Invalid}
-	case !ok:
-		return Result{Code: NoSuchQueue}
-	}
-	h := q.holds.get(c.Target)
-	if h != nil {
-		m.endHold(h)
-	}
-	return Result{Items: []Item{{Other: uint64(b2i(h != nil))}}}
-}
-
-// stepHolds ends the holds that are due. It runs before an entry's commands. If more are due than one entry may end, a Tick follows.
-func (m *Machine) stepHolds() {
-	for n := 0; len(m.holds.ending) > 0 && m.holds.ending[0].Until <= m.now && n < m.bounds.transitions && !m.RewindingTime(); n++ {
-		m.endHold(m.holds.ending[0])
-	}
-}
-
-func (m *Machine) endHold(h *hold) {
+func (t *holdTable) end(m *Machine, h *hold) {
 	q := m.queues[h.queue]
 	h.Until = 0 // removes it from those that end
-	m.touchHold(h)
-	m.holds.hashes.drop(h)
-	delete(m.holds.byStored, h.stored)
+	t.touch(m, h)
+	t.hashes.drop(h)
+	delete(t.byStored, h.stored)
 	q.holds.remove(h.Target)
-	m.countControl(q, -h.footprint())
-	m.markHeld(q, h.Target, false)
+	q.countControl(m, -h.footprint())
+	h.Target.mark(m, q, false)
 	if q.live[Pending] > 0 {
 		m.announce(q)
 	}
 }
 
-// markHeld closes or opens the part of the ready tree that belongs to a target.
-func (m *Machine) markHeld(q *queue, target HoldTarget, held bool) {
-	switch target.Scope {
-	case HoldKey:
-		m.markKeyHeld(q, m.fairKeyFor(q, target.Name), held)
-	case HoldKind:
-		m.markKindHeld(q, target.Name, held)
-	case HoldQueue:
-		q.held = held
+// next returns when the next hold ends.
+func (t *holdTable) next() (Time, bool) {
+	if len(t.ending) == 0 {
+		return 0, false
+	}
+	return t.ending[0].Until, true
+}
+
+// expire ends the holds that are due. If more are due than one entry may end, a Tick follows.
+func (t *holdTable) expire(m *Machine) {
+	for n := 0; len(t.ending) > 0 && t.ending[0].Until <= m.now && n < m.bounds.transitions && !m.RewindingTime(); n++ {
+		t.end(m, t.ending[0])
 	}
 }
 
-func (m *Machine) markKeyHeld(q *queue, t *fairKey, held bool) {
-	sign := 2*b2i(held) - 1
-	t.held = held
-	m.fairKeys.controlled += sign * b2i(t.own == nil)
-	for _, i := range t.shares {
-		share := m.tree.at(i)
-		class, tasks := m.tree.at(share.parent), sign*int(share.children.tasks)
-		class.children.tasks -= uint32(tasks)
-		if !class.held {
-			q.heldTasks += tasks
-		}
-	}
-	m.updateShares(t)
-	m.dropFairKeyIfUnused(t)
-}
-
-func (m *Machine) markKindHeld(q *queue, kind string, held bool) {
-	sign := 2*b2i(held) - 1
-	q.heldKinds += sign
-	number, known := m.kinds.numbers[kind]
-	for _, i := range q.classes {
-		if class := m.tree.at(i); known && class.index == number {
-			class.held = held
-			q.heldTasks += sign * int(class.children.tasks)
-			m.updateNode(i, m.tree.contribution(i))
-		}
-	}
-}
-
-// isKindHeld reports whether a queue has a hold on the kind with the given number.
-func (m *Machine) isKindHeld(q *queue, kind uint32) bool {
-	return q.heldKinds > 0 && q.holds.get(HoldTarget{HoldKind, *m.kinds.at(kind)}) != nil
-}
-
-// countInShare counts a task that enters (+1) or leaves (-1) a share of the fair key t.
-func (m *Machine) countInShare(q *queue, t *fairKey, share *node, change int) {
-	class := m.tree.at(share.parent)
-	share.children.tasks += uint32(change)
-	if !t.held {
-		class.children.tasks += uint32(change)
-	}
-	if t.held || class.held {
-		q.heldTasks += change
-	}
-}
-
-// rewindHold corrects the times of a hold after the state time was set back.
-func (m *Machine) rewindHold(h *hold) {
+// rewind corrects the times of a hold after the state time was set back.
+func (t *holdTable) rewind(m *Machine, key uniqueKey) {
+	h := t.byStored[key]
 	h.Until, h.SetAt = m.timeRewind.counted(h.Until, h.SetAt), m.timeRewind.past(h.SetAt)
-	m.touchHold(h)
+	t.touch(m, h)
 }

@@ -69,8 +69,16 @@ func (h *hold) hashNow(m *Machine) uint64 {
 	return hashOf(uint64(KindHold)<<56, m.scratch)
 }
 
-// readHold loads a hold from the state file.
-func (m *Machine) readHold(key, value []byte) error {
+// appendRecord encodes the hold that has a key. It returns nil if there is none.
+func (t *holdTable) appendRecord(b []byte, key uniqueKey) []byte {
+	if h := t.byStored[key]; h != nil {
+		return h.append(b)
+	}
+	return nil
+}
+
+// load reads a hold from the state file.
+func (t *holdTable) load(m *Machine, key, value []byte) error {
 	r := reader{b: value}
 	version, number := r.byte(), r.uintMax(1<<32-1)
 	h := ActiveHold{Target: r.holdTarget(), Until: r.int(), Reason: r.string(), SetBy: r.string(), SetAt: r.int(), Task: ID(r.uint())}
@@ -80,6 +88,6 @@ func (m *Machine) readHold(key, value []byte) error {
 	if stored := h.Target.storedKey(uint32(number)); string(stored[:]) != string(key) {
 		return errCorrupt
 	}
-	m.placeHold(m.queues[number], h)
+	t.place(m, m.queues[number], h)
 	return nil
 }

@@ -81,7 +81,7 @@ func (c *SetKeyLimits) apply(m *Machine) Result {
 	}
 	for i := range c.Keys {
 		t := m.fairKeyFor(q, c.Keys[i].Key)
-		m.setOwnLimits(q, t, c.Keys[i].apply(t.ownLimits()))
+		q.setOwnLimits(m, t, c.Keys[i].apply(t.ownLimits()))
 		t.limit.clamp(t.rate(q), m.now)
 		m.touchFairKey(t)
 		m.limitFairKey(t)
@@ -92,7 +92,7 @@ func (c *SetKeyLimits) apply(m *Machine) Result {
 }
 
 // setOwnLimits stores the limits of a key, without applying them.
-func (m *Machine) setOwnLimits(q *queue, t *fairKey, limits KeyLimits) {
+func (q *queue) setOwnLimits(m *Machine, t *fairKey, limits KeyLimits) {
 	limited := limits != KeyLimits{}
 	change := b2i(limited) - b2i(t.own != nil)
 	if t.own = nil; limited {
@@ -105,5 +105,5 @@ func (m *Machine) setOwnLimits(q *queue, t *fairKey, limits KeyLimits) {
 		q.limitedKeys.remove(t.at.key)
 	}
 	m.fairKeys.controlled += change * b2i(!t.held)
-	m.countControl(q, change*limitedKeyFootprint(t.at.key))
+	q.countControl(m, change*limitedKeyFootprint(t.at.key))
 }

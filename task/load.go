@@ -1,9 +1,7 @@
 package task
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -54,123 +52,10 @@ func (l *Loader) Record(k Kind, key, value []byte) error {
 }
 
 func (l *Loader) record(k Kind, key, value []byte) error {
-	m := l.m
-	if l.repair != nil && k == KindScheduleLedger && len(key) == len(uniqueKey{}) {
-		id := ID(binary.BigEndian.Uint64(key))
-		l.repair.ledgers[id] = append(l.repair.ledgers[id], slices.Clone(key))
-	}
-	switch k {
-	case KindMeta:
-		l.meta = true
-		return m.readMeta(value)
-	case KindTenant:
-		return m.readFairKey(value)
-	case KindHold:
-		return m.readHold(key, value)
-	case KindSticky:
-		return m.readSticky(key, value)
-	case KindScheduleLedger:
-		return m.loadLedger(key, value)
-	case KindJournalValue:
-		return l.value(key, value)
-	case KindDocument:
-		return m.readDocument(key, value)
-	case KindUnique:
-		e, queue, err := readUnique(value)
-		if err != nil || len(key) != len(uniqueKey{}) {
-			return errCorrupt
-		}
-		m.unique[uniqueKey(key)] = e
-		if queue != "" {
-			m.meterWindow(uniqueKey(key), queue)
-		}
-		m.alarms.push(alarm{at: e.until, kind: alarmUnique, key: uniqueKey(key)})
-		return nil
-	}
-	if len(key) != 8 {
+	if k == liveTasks || k >= kindEnd || !recordKinds[k].keyed && len(key) != 8 {
 		return errCorrupt
 	}
-	id := binary.BigEndian.Uint64(key)
-	switch k {
-	case KindQueue:
-		return l.queue(id, value)
-	case KindSession:
-		s, err := readSession(id, value)
-		if err == nil {
-			s.outcomes.Since = m.now
-			m.patterns.acquire(s, m.queues)
-			m.sessions.add(s)
-		}
-		return err
-	case KindBatch:
-		return m.readBatch(ID(id), value)
-	case KindImport:
-		return m.imports.read(value)
-	case KindProducer:
-		p, err := readProducer(id, value)
-		if err == nil {
-			m.producers[id] = p
-			m.producersByUse.put(&p.eviction, id, p.lastUsed, p.size())
-			m.producerOwners.put(p)
-			m.alarms.push(alarm{at: after(p.lastUsed, ProducerTTL), kind: alarmProducer, id: id})
-		}
-		return err
-	case KindParent:
-		err := m.readParent(ID(id), value)
-		if err == nil && l.repair == nil {
-			m.evictResult(key)
-		}
-		return err
-	case KindWorkflow:
-		return m.readWorkflow(ID(id), value)
-	case KindRequest:
-		e, err := readRequest(value)
-		if err != nil || id != m.requests.saved {
-			return errCorrupt
-		}
-		m.requests.add(e)
-		m.requests.saved++
-		return nil
-	case KindSchedule:
-		return m.loadSchedule(ID(id), value)
-	case KindScheduleState:
-		return m.loadScheduleState(ID(id), value)
-	case KindOperation:
-		return l.operation(id, value)
-	case KindArchived:
-		return m.readArchived(id, value)
-	case KindAudit:
-		return l.audit(id, value)
-	}
-	return errCorrupt
-}
-
-func (l *Loader) queue(number uint64, value []byte) error {
-	m := l.m
-	if l.repair != nil && number > 0 {
-		l.queuesUpTo(number - 1)
-	}
-	if number != uint64(len(m.queues)) {
-		return errCorrupt
-	}
-	q, err := readQueue(uint32(number), value)
-	if err != nil {
-		return err
-	}
-	if q.name == "" { // a deleted queue
-		if !bytes.Equal(value, m.tombstone.append(nil)) {
-			return errCorrupt
-		}
-		m.queues = append(m.queues, nil)
-		m.setTombstone(uint32(number))
-		return nil
-	}
-	m.addQueue(q)
-	m.countSettings(q, +1)
-	if len(q.history.blocks) > 0 {
-		m.armRetention(q)
-	}
-	return nil
+	return recordKinds[k].load(l, key, value)
 }
 
 // LoadedTask is the stored record of a live task, as input to a Loader.

@@ -292,7 +292,7 @@ func (m *Machine) countSettings(q *queue, change int) {
 
 // dropQueue removes an unused queue and its history.
 func (m *Machine) dropQueue(q *queue) {
-	m.dropControls(q)
+	q.dropControls(m)
 	for t := range m.fairKeys.of(q) {
 		if t.number != q.emptyKey {
 			m.touchFairKey(t)

@@ -335,13 +335,6 @@ func (w *needWalk) settings(c *SetQueue) {
 	}
 }
 
-func (w *needWalk) controls(c Command, kind NeedKind) {
-	queue, bytes := w.m.controlGrowth(c)
-	d := w.ofQueue(queue)
-	d.Kind, d.Adds.MemoryBytes = kind, uint64(bytes)
-	w.yield(d)
-}
-
 func (w *needWalk) schedule(c *PutSchedule) {
 	quotas := w.m.quotasOfAll((&Schedule{Template: c.Template, Group: c.Group}).Queues())
 	if len(quotas) == 0 {

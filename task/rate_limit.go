@@ -47,6 +47,14 @@ func (w *wake) before(o *wake) bool {
 	return cmp.Or(cmp.Compare(w.at, o.at), cmp.Compare(w.queue, o.queue), cmp.Compare(w.key, o.key)) < 0
 }
 
+// nextWake returns when the next bucket must be checked.
+func nextWake(m *Machine) (Time, bool) {
+	if len(m.wakes) == 0 {
+		return 0, false
+	}
+	return m.wakes[0].at, true
+}
+
 // stepWakes checks the buckets that are due. It runs before an entry's commands, so that throttling depends only on the state and the time,
 // and not on when a bucket was last checked.
 func (m *Machine) stepWakes() {

@@ -18,7 +18,7 @@ func (m *Machine) linkFor(s slot, r *record, session uint64) {
 	m.addPending(q, t)
 	g := m.singletonFor(q, f.singleton)
 	lane := m.laneFor(q, t, g, session, r)
-	m.countInShare(q, t, m.tree.at(m.tree.at(lane).parent), +1)
+	m.tree.countInShare(q, t, m.tree.at(m.tree.at(lane).parent), +1)
 	m.enterLane(s, r, lane)
 	m.keepOrder(g, r, +1)
 }
@@ -81,7 +81,7 @@ func (m *Machine) unlink(r *record) {
 	r.owner, r.next, r.prev = 0, 0, 0
 	q, share := m.queueOf(r), m.tree.at(l.parent)
 	t, g := m.fairKeys.get(share.key), m.singletons.of(l)
-	m.countInShare(q, t, share, -1)
+	m.tree.countInShare(q, t, share, -1)
 	m.updateNode(n, was)
 	if l.count == 0 {
 		m.dropLane(q, n)
@@ -102,7 +102,7 @@ func (m *Machine) laneFor(q *queue, t *fairKey, g *singleton, session uint64, r 
 	class, ok := m.tree.classes[key]
 	if !ok {
 		class = m.tree.addParent(node{head: q.number, key: key.stage, index: key.kind, risk: key.risk, priority: key.priority})
-		m.tree.at(class).held = m.isKindHeld(q, key.kind)
+		m.tree.at(class).held = q.isKindHeld(m, key.kind)
 		m.tree.classes[key] = class
 		st.classes++
 		m.tree.at(class).tail = slot(len(q.classes))

@@ -1,7 +1,5 @@
 package task
 
-import "slices"
-
 func (*Tick) opcode() opcode    { return opTick }
 func (*Tick) level() uint32     { return BaseLevel }
 func (*Tick) creates() creation { return creation{} }
@@ -73,33 +71,23 @@ func (m *Machine) NextTimer() (Time, bool) {
 	if m.suspended() || m.RewindingTime() {
 		return 0, false
 	}
-	if len(m.cascades)+len(m.abandoned) > 0 || len(m.purges) > 0 || len(m.schedules.wakes) > 0 || len(m.workflows.cancelling) > 0 ||
-		len(m.batches.cancelling) > 0 || len(m.batches.due) > 0 || len(m.batches.queuesWithSpace) > 0 {
-		return m.now, true
+	next, found := Time(0), len(m.alarms) > 0
+	if found {
+		next = m.alarms[0].at
 	}
-	var next []Time
-	if t, ok := m.timers.next(); ok {
-		next = append(next, t.at)
+	for i := range recordKinds {
+		k := &recordKinds[i]
+		if k.busy != nil && k.busy(m) {
+			return m.now, true
+		}
+		if k.next == nil {
+			continue
+		}
+		if at, ok := k.next(m); ok && (!found || at < next) {
+			next, found = at, true
+		}
 	}
-	if len(m.alarms) > 0 {
-		next = append(next, m.alarms[0].at)
-	}
-	if len(m.wakes) > 0 {
-		next = append(next, m.wakes[0].at)
-	}
-	if len(m.holds.ending) > 0 {
-		next = append(next, m.holds.ending[0].Until)
-	}
-	if at, ok := m.requests.next(); ok {
-		next = append(next, at)
-	}
-	if at, ok := m.audit.next(); ok {
-		next = append(next, at)
-	}
-	if len(next) == 0 {
-		return 0, false
-	}
-	return slices.Min(next), true
+	return next, found
 }
 
 // timerArity is the number of children per node of the timer heap. Four keep siblings in one cache line.

@@ -56,7 +56,7 @@ type rewindPhase uint8
 const (
 	notRewinding rewindPhase = iota
 	rewindQueues
-	rewindFairKeys // and holds
+	rewindKeys // fair keys and holds; a new kind of keyed record can share this phase
 	rewindWindows
 	rewindTasks
 	rewindSessions
@@ -76,7 +76,7 @@ type timeRewind struct {
 	cursor uniqueKey // key of the last record that the phase has corrected, or zero; see numberKey
 	began  Time      // earliest recorded time that is known to be wrong
 
-	keys []uniqueKey // cache of the phase's keys after cursor, ascending; not replicated
+	keys []recordKey // cache of the phase's records after cursor, by ascending key; not replicated
 }
 
 func numberKey(n uint64) (key uniqueKey) {
@@ -173,57 +173,62 @@ func (c *StepRewindTime) apply(m *Machine) Result {
 	return Result{}
 }
 
-// stepRewindPhase corrects records of the current phase within the budget, and reports whether the phase is complete.
-func (m *Machine) stepRewindPhase(c *StepRewindTime) bool {
-	switch m.timeRewind.phase {
-	case rewindQueues:
-		return rewindNumbered(m, m.queueNumbers(), m.rewindQueue)
-	case rewindFairKeys:
-		return m.rewindKeyed(m.timedKeys, m.rewindTimedKey)
-	case rewindWindows:
-		return m.rewindKeyed(m.endedWindows, m.rewindWindow)
-	case rewindTasks:
-		return m.rewindTasks()
-	case rewindSessions:
-		return rewindNumbered(m, m.sessions.byID, m.rewindSession)
-	case rewindProducers:
-		return rewindNumbered(m, m.producers, m.rewindProducer)
-	case rewindRequests:
-		return m.rewindRequests()
-	case rewindWorkflows:
-		return rewindNumbered(m, m.workflows.byID, m.rewindWorkflow)
-	case rewindBatches:
-		return rewindNumbered(m, m.batches.byID, m.rewindBatch)
-	case rewindOperations:
-		return rewindNumbered(m, m.operations.all, m.rewindOperation)
-	}
-	return m.rewindSchedules(c.Ticks)
+// rewinder corrects the times of one kind of record during a phase. It has either step, or keys and record.
+type rewinder struct {
+	phase rewindPhase
+	// step corrects records within the budget, and reports whether it has reached the last one. No other kind shares its phase.
+	step func(m *Machine, c *StepRewindTime) bool
+	// keys lists the records to correct, and record corrects one of them. The kinds that share a phase must not have a key in common.
+	keys   func(m *Machine) []uniqueKey
+	record func(m *Machine, key uniqueKey)
 }
 
-// rewindKeyed corrects the records with the listed keys in ascending order, which is the same on every member. It reports whether it has
-// reached the last one.
-func (m *Machine) rewindKeyed(list func() []uniqueKey, correct func(uniqueKey)) bool {
+// rewindByID returns the rewinder for a table whose keys are positive numbers.
+func rewindByID[K ~uint64, V any](phase rewindPhase, table func(*Machine) map[K]V, correct func(*Machine, V)) rewinder {
+	return rewinder{
+		phase: phase,
+		keys: func(m *Machine) (keys []uniqueKey) {
+			for n := range table(m) {
+				keys = append(keys, numberKey(uint64(n)))
+			}
+			return keys
+		},
+		record: func(m *Machine, key uniqueKey) { correct(m, table(m)[K(keyNumber(key))]) },
+	}
+}
+
+// stepRewindPhase corrects records of the current phase within the budget, and reports whether the phase is complete.
+func (m *Machine) stepRewindPhase(c *StepRewindTime) bool {
 	w := &m.timeRewind
+	for i := range recordKinds {
+		if r := &recordKinds[i].rewind; r.phase == w.phase && r.step != nil {
+			return r.step(m, c)
+		}
+	}
 	if w.keys == nil {
-		w.keys = slices.DeleteFunc(list(), func(k uniqueKey) bool { return bytes.Compare(k[:], w.cursor[:]) <= 0 })
-		slices.SortFunc(w.keys, func(a, b uniqueKey) int { return bytes.Compare(a[:], b[:]) })
+		w.keys = w.remaining(m)
 	}
 	for ; len(w.keys) > 0 && m.budget > 0; m.budget-- {
-		w.cursor, w.keys = w.keys[0], w.keys[1:]
-		correct(w.cursor)
+		k := w.keys[0]
+		w.cursor, w.keys = k.key, w.keys[1:]
+		recordKinds[k.kind].rewind.record(m, k.key)
 	}
 	return len(w.keys) == 0
 }
 
-// rewindNumbered is rewindKeyed for a table whose keys are positive numbers.
-func rewindNumbered[K ~uint64, V any](m *Machine, table map[K]V, correct func(V)) bool {
-	list := func() (keys []uniqueKey) {
-		for k := range table {
-			keys = append(keys, numberKey(uint64(k)))
+// remaining returns the records that the current phase has yet to correct, by ascending key, which is the same order on every member.
+func (w *timeRewind) remaining(m *Machine) (records []recordKey) {
+	for i := range recordKinds {
+		if r := &recordKinds[i].rewind; r.phase == w.phase {
+			for _, key := range r.keys(m) {
+				if bytes.Compare(key[:], w.cursor[:]) > 0 {
+					records = append(records, recordKey{kind: Kind(i), key: key})
+				}
+			}
 		}
-		return keys
 	}
-	return m.rewindKeyed(list, func(k uniqueKey) { correct(table[K(keyNumber(k))]) })
+	slices.SortFunc(records, func(a, b recordKey) int { return bytes.Compare(a.key[:], b.key[:]) })
+	return records
 }
 
 // endTimeRewind ends a rewind whose last step was in the current entry. Leases were refused during the rewind, so it announces every queue

@@ -1,23 +1,19 @@
 package task
 
-import (
-	"maps"
-	"slices"
-)
+import "slices"
 
-// This file corrects all records except tasks and schedules. A corrected record gets a new alarm for its earlier deadline. The old alarm
+// This file corrects all records except tasks, schedules and holds. A corrected record gets a new alarm for its earlier deadline. The old alarm
 // stays and has no effect, because it fires later.
 
-func (m *Machine) queueNumbers() map[uint64]*queue {
-	all := make(map[uint64]*queue, len(m.queueNames))
+func (m *Machine) queueKeys() (keys []uniqueKey) {
 	for q := range m.allQueues() {
-		all[uint64(q.number)] = q
+		keys = append(keys, numberKey(uint64(q.number)))
 	}
-	return all
+	return keys
 }
 
-func (m *Machine) rewindQueue(q *queue) {
-	w := &m.timeRewind
+func (m *Machine) rewindQueue(key uniqueKey) {
+	w, q := &m.timeRewind, m.queues[keyNumber(key)]
 	m.touchQueue(q)
 	q.keysUntil, q.limit = w.deadline(q.keysUntil), bucket(w.deadline(Time(q.limit)))
 	m.limitQueue(q)
@@ -52,9 +48,8 @@ func (m *Machine) rewindHistory(h *history) {
 	h.corrections = append(h.corrections, historyCorrection{c, h.next})
 }
 
-// timedKeys lists the holds, and the fair keys that have rate limit state.
-func (m *Machine) timedKeys() []uniqueKey {
-	keys := slices.Collect(maps.Keys(m.holds.byStored))
+// rateLimitedKeys lists the fair keys that have rate limit state.
+func (m *Machine) rateLimitedKeys() (keys []uniqueKey) {
 	for t := range m.fairKeys.each {
 		if t.limit != 0 {
 			keys = append(keys, t.stored)
@@ -63,11 +58,7 @@ func (m *Machine) timedKeys() []uniqueKey {
 	return keys
 }
 
-func (m *Machine) rewindTimedKey(key uniqueKey) {
-	if h := m.holds.byStored[key]; h != nil {
-		m.rewindHold(h)
-		return
-	}
+func (m *Machine) rewindFairKey(key uniqueKey) {
 	t := m.fairKeys.get(m.fairKeys.byStored[key])
 	t.limit = bucket(m.timeRewind.deadline(Time(t.limit)))
 	m.touchFairKey(t)

@@ -1,5 +1,7 @@
 package task
 
+import "maps"
+
 // holds checks the marks that holds leave in the ready tree, and the counts of held tasks and of controls.
 func (c *checker) holds() {
 	m := c.m
@@ -34,6 +36,7 @@ func (c *checker) holds() {
 		c.expect(part, 0, "the number of running tasks with a fair key", int64(q.runningWithKey), withKey[q])
 		c.expect(part, 0, "the memory of holds and key limits", int64(q.controlBytes), int64(size))
 	}
+	checkHashes(c, "holds", &m.holds.hashes, maps.Values(m.holds.byStored))
 	c.expect("holds", 0, "the number of holds", int64(len(m.holds.byStored)), int64(holds))
 	c.expect("holds", 0, "the number of holds that end", int64(len(m.holds.ending)), int64(ending))
 	c.expect("holds", 0, "the number of fair keys with controls", int64(m.fairKeys.controlled), int64(controlled))
@@ -47,7 +50,7 @@ func (c *checker) heldClass(q *queue, class uint32) {
 	if n.children == nil { // reported by lanes
 		return
 	}
-	if n.held != c.m.isKindHeld(q, n.index) {
+	if n.held != q.isKindHeld(c.m, n.index) {
 		c.report("lanes", 0, "a class of queue %s has a wrong held flag", q.name)
 	}
 	for _, share := range t.children(class) {
