@@ -10,39 +10,37 @@
 // The package does no persistence. Freeze, Capture and Committed expose changes as a Checkpoint, and a Loader rebuilds a machine from
 // stored records.
 //
-// # Code map
+// # Subjects
 //
-// Commands: command.go defines most command types, and the *_command.go files define those for schedules, batches, journals and bulk
-// operations. encode.go and opcode.go define their log encoding, and entry.go groups them. apply.go dispatches each command, and result.go
-// defines the results.
+// A subject's files start with its name. A larger subject has its commands in *_command.go, its persistent form in *_record.go and its
+// read API in *_view.go.
 //
-// Task lifecycle: enqueue.go creates tasks. transition.go has the transition table and the only function that changes a task's state.
-// lease.go selects and leases tasks, finish.go handles outcomes, tick.go fires timers, admin.go handles operator commands, and history.go
-// accounts for finished tasks.
+//   - The lifecycle of a task: it is enqueued, leased and finished, a tick fires its timers, an operator may change it, and it ends in the
+//     history or as a dead letter. One function changes a task's state, by the transition table.
+//   - Dispatch order: the ready tree orders pending tasks by priority, fair key and age. Singleton and sticky keys, rate limits, holds and
+//     the limits of single keys decide which of them a lease may take.
+//   - Queues and their settings, and the sessions of workers: which queues they serve, when they expire, and how lost leases and worker
+//     deaths isolate a task.
+//   - Deduplication: unique keys, and the responses that are recorded for producers and request IDs.
+//   - Groups of tasks: dependencies and parents, workflows, and batches with their callbacks.
+//   - Durable steps: a task's journal, with its waits, children, signals, races, failures and retries.
+//   - Schedules: firing ticks, the overlap policies, the ledger of ticks and the outcomes of runs.
+//   - Changes to many tasks: bulk operations, sweeps for purges and cancellations, imports and restores.
+//   - Limits: quotas and their meter, the shares of teams, the memory footprint and the eviction of finished work.
+//   - Documents, such as tokens and alerts, and the audit log.
+//   - Observation, which does not affect the state: events, tallies of activity and search.
+//   - Time: the state time never decreases, except in a rewind, which corrects the times of all records.
 //
-//	dispatch order              ready_tree.go, ready_lane.go; dispatch_keys.go, fair_key.go, singleton.go, sticky.go, rate_limit.go
-//	queues                      queue.go, queue_settings.go, dead_letter.go
-//	workers                     session.go, queue_pattern.go
-//	unique keys, request IDs    unique.go; producer.go, request.go
-//	dependencies                depend.go, parent.go; graph.go and workflow.go for whole graphs
-//	batches                     batch.go, batch_callback.go, batch_results.go
-//	durable steps               journal.go (encoding), journal_value.go; journal_write.go, journal_wait.go, journal_child.go,
-//	                            journal_failure.go, journal_race.go, journal_signal.go, journal_mailbox.go, journal_cancel.go,
-//	                            journal_keys.go, journal_state.go, journal_retry.go, journal_rerun.go, journal_import.go
-//	schedules                   schedule.go, schedule_fire.go, schedule_overlap.go, schedule_group.go, schedule_ledger.go
-//	corrections                 correct.go
-//	bulk operations             operation.go
-//	API records and audit log   document.go, audit.go
-//	purges and cancellations    sweep.go
-//	events and metrics          event.go, position.go, activity.go, tally.go
-//	quotas                      quota.go, quota_meter.go (use), quota_need.go (admission), quota_error.go; quota_delay.go, schedule_delay.go
-//	limits and memory use       evict.go, footprint.go
-//	import, restore             import.go, import_validate.go; restore.go, counters.go
-//	setting the time back       time_rewind*.go, time_shift.go; time_rewind_level6.go serves only old logs and mixed clusters
+// Live tasks keep their frequently used fields in a slab, and their rare fields and payloads in an arena.
 //
-// Larger subjects have their read API in a *_view.go file and their persistent form in a *_record.go file, or in record.go for tasks,
-// queues and sessions. slab.go (hot task fields), cold.go (rare fields), arena.go, index.go and container.go (generic data structures)
-// manage memory. search.go serves queries over many tasks from summary_index.go. checkpoint.go and load.go save and load the state, hash.go
-// compares it between members, check.go recomputes it to verify invariants, and repair.go reconstructs what a damaged file lacks. level.go
-// defines the feature gates.
+// # Shared mechanisms
+//
+// A subject connects to the machine in three places:
+//
+//   - Each of its commands implements Command, and has a row in commandTypes.
+//   - Each kind of record has a row in recordKinds, which serves loading, checkpoints, the state hash, timers, the footprint, rewinding and
+//     Check.
+//   - level.go names what each feature level allows, and tail.go says how an encoding gains a field.
+//
+// Holds (holdTable) are the model for a new subject. docs/ARCHITECTURE.md lists the steps.
 package task
