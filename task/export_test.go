@@ -181,3 +181,14 @@ func (m *Machine) TightenJournals(entries, valueBytes int) {
 
 // TightenAudit limits the number of audit records.
 func (m *Machine) TightenAudit(records int) { m.bounds.audits = records }
+
+// EmptyCommands returns the command that the decoder creates for each opcode, starting with opcode 1.
+func EmptyCommands() (all []Command) {
+	for op := opcode(1); op < opcodeEnd; op++ {
+		all = append(all, newCommand(op))
+	}
+	return all
+}
+
+// Opcode returns the opcode that a command is encoded with.
+func Opcode(c Command) int { return int(c.opcode()) }

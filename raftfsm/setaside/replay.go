@@ -152,19 +152,13 @@ type recorder func(c task.Command, reason Reason, text string)
 // applyDependent applies a command that was proposed in a state that included an omitted command. When in doubt, it lets a task run again
 // rather than complete, cancel or delete the wrong one.
 func (r *Replay) applyDependent(m *task.Machine, c task.Command, execute func(task.Command) task.Result, record recorder) task.Result {
-	creates := false
-	switch inner := task.Inner(c).(type) {
-	case *task.Enqueue, *task.EnqueueGraph:
-		creates = true
-	case *task.ImportTasks:
-		creates = !inner.Replace
-	case *task.Finish:
-		if withheld := r.matchLeases(m, inner); len(withheld) > 0 {
+	if finish, ok := task.Inner(c).(*task.Finish); ok {
+		if withheld := r.matchLeases(m, finish); len(withheld) > 0 {
 			record(&task.Finish{Outcomes: withheld}, Withheld, "")
 		}
 	}
 	ambiguous := r.uncertain(highestID(c))
-	if ambiguous && !creates {
+	if ambiguous && !onlyCreates(c) {
 		record(c, Withheld, "")
 		return task.Result{}
 	}
@@ -180,6 +174,17 @@ func (r *Replay) applyDependent(m *task.Machine, c task.Command, execute func(ta
 		record(c, Ambiguous, "")
 	}
 	return result
+}
+
+// onlyCreates reports whether a command creates tasks without changing one that it names.
+func onlyCreates(c task.Command) bool {
+	switch c := task.Inner(c).(type) {
+	case *task.Enqueue, *task.EnqueueGraph:
+		return true
+	case *task.ImportTasks:
+		return !c.Replace
+	}
+	return false
 }
 
 // matchLeases gives each outcome the token that its task has in this replay, because one missing task shifts the tokens of all later

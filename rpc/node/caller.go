@@ -78,9 +78,7 @@ func ownerField(cmd task.Command) *string {
 // sharedIsForeign reports whether the shared response for an enqueue's request ID names a task that the caller could not have enqueued.
 // Replaying that response would acknowledge the caller's tasks and lose them.
 func sharedIsForeign(v *raftfsm.View, caller Caller, r *task.Request) (bool, error) {
-	switch r.Command.(type) {
-	case *task.Enqueue, *task.EnqueueGraph:
-	default:
+	if !enqueues(r.Command) {
 		return false, nil
 	}
 	for _, item := range v.SharedResponse(r.ID) {
@@ -93,4 +91,12 @@ func sharedIsForeign(v *raftfsm.View, caller Caller, r *task.Request) (bool, err
 		}
 	}
 	return false, nil
+}
+
+func enqueues(c task.Command) bool {
+	switch c.(type) {
+	case *task.Enqueue, *task.EnqueueGraph:
+		return true
+	}
+	return false
 }

@@ -38,8 +38,8 @@ var allowedImports = map[string][]string{
 	"deploy":    {},
 }
 
-// testTools are the packages that the test files of any package may import. They import no other package of the project.
-var testTools = []string{"test/apifields", "test/eventually", "test/faultproxy", "test/memnet", "test/process"}
+// testTools are the packages that the test files of any package may import. Of the project, they import at most task.
+var testTools = []string{"test/apifields", "test/commands", "test/eventually", "test/faultproxy", "test/memnet", "test/process"}
 
 // validation lists the packages with which clienttest checks requests as the servers do. Only tests link it.
 var validation = []string{"rpc/message", "rpc/fault", "task"}

@@ -1,0 +1,12 @@
+package work
+
+import (
+	"testing"
+
+	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/commands"
+)
+
+func TestEveryEnqueueGetsCompanions(t *testing.T) {
+	commands.Check(t, commands.Enqueues, func(c task.Command) bool { return len(enqueuedBy(c)) == 2 })
+}

@@ -1,0 +1,36 @@
+package task_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/rowlock/rowlock/task"
+	"github.com/rowlock/rowlock/test/commands"
+)
+
+func TestEveryOpcodeHasItsCommandAndSamples(t *testing.T) {
+	for i, c := range task.EmptyCommands() {
+		if got := task.Opcode(c); got != i+1 {
+			t.Errorf("opcode %d is decoded as %T, which has opcode %d", i+1, c, got)
+		}
+		if !slices.ContainsFunc(sampleCommands(), func(s task.Command) bool { return task.Opcode(s) == i+1 }) {
+			t.Errorf("sampleCommands has no %T", c)
+		}
+		if !slices.ContainsFunc(commands.All(), func(s commands.Sample) bool { return task.Opcode(s.Command) == i+1 }) {
+			t.Errorf("test/commands has no %T: add it with its traits", c)
+		}
+	}
+}
+
+// The first release had the opcodes up to AdvanceCounters. Level 9 has those up to RecordRenewer.
+func TestLaterCommandsRequireLaterLevels(t *testing.T) {
+	for _, c := range task.EmptyCommands()[task.Opcode(&task.AdvanceCounters{}):] {
+		want := task.LevelCorrected
+		if task.Opcode(c) > task.Opcode(&task.RecordRenewer{}) {
+			want = 10
+		}
+		if got := task.LevelOf(c); got < want {
+			t.Errorf("%T has level %d, want at least %d", c, got, want)
+		}
+	}
+}
