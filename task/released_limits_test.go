@@ -79,6 +79,21 @@ func TestLevel8LimitsAreFrozen(t *testing.T) {
 	})
 }
 
+// TestLevel9LimitsAreFrozen pins the further limits that Apply enforces in 0.7.0.
+func TestLevel9LimitsAreFrozen(t *testing.T) {
+	checkFrozen(t, frozenLimits{
+		"held kinds per queue":  {maxKindHolds, 1000},
+		"hold reason":           {MaxHoldReason, 256},
+		"IDs per second":        {idsPerSecond, 1 << 20},
+		"kept checkpoint":       {maxKeptCheckpoint, 128 << 10},
+		"kept checkpoint bytes": {maxKeptCheckpoints, 1 << 20},
+		"missed steps":          {MaxMissedSteps, 10},
+		"renewer of a session":  {maxRenewer, 1 << 10},
+		"schedule note reason":  {MaxScheduleReason, 256},
+		"skipped IDs":           {maxSpare, 1 << 32},
+	})
+}
+
 // frozenLimits holds the current and the released value of each limit.
 type frozenLimits map[string]struct{ got, want int64 }
 
