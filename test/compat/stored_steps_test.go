@@ -49,6 +49,15 @@ func (s *stored) resumeTasks(data string) {
 	if s.races {
 		s.resumeRace()
 	}
+	if s.repaired {
+		s.resumeRefund()
+	}
+	if s.clockIDs {
+		s.checkNewID()
+	}
+	if s.holds {
+		s.resumeHeldKey()
+	}
 	ids := s.idsByKind("orders")
 	worker := s.work("orders", "sh order.sh")
 	s.command("task", "signal", ids["signal"], "approval", "--payload", `"yes"`)
@@ -61,7 +70,7 @@ func (s *stored) resumeTasks(data string) {
 		}
 	}
 
-	// The sleep, the delay of the unfinished child and the backoff of the failed step all last 9000 hours.
+	// The sleep, the delay of the unfinished child, the backoff of the failed step and the hold on a kind all last 9000 hours.
 	s.setClock(s.now.Add(9001 * time.Hour))
 	s.serve(data)
 	s.work("orders", "sh order.sh")
@@ -72,6 +81,9 @@ func (s *stored) resumeTasks(data string) {
 	}
 	if s.races {
 		s.resumeFailingStep()
+	}
+	if s.holds {
+		s.resumeHeldKind()
 	}
 
 	// A new task runs each step once, which also shows that the trace works.
@@ -113,6 +125,25 @@ func (s *stored) resumeSaga() {
 		s.t.Fatalf("journal of the saga: got %v, then %v, want three steps and a wait", stored, resumed)
 	}
 	s.checkSubset("steps of the saga", stored[:3], resumed[:3]) // a step that ran again would have other times
+}
+
+// resumeRefund runs refund.sh, which must get the recorded answer of its patch, and the result that an operator supplied for a step that
+// always fails.
+func (s *stored) resumeRefund() {
+	id := s.idsByKind("refunds")["refund"]
+	defer s.work("refunds", "sh refund.sh").Kill()
+	s.command("task", "signal", id, "go")
+	if got, want := s.result(id), "true by-hand"; got != want {
+		s.t.Errorf("result of the refund: got %q, want %q", got, want)
+	}
+}
+
+// checkNewID checks that a new task's ID is above that of the last stored task. IDs have a fixed length, so they compare as text.
+func (s *stored) checkNewID() {
+	last := s.firstTask("lost", "pending")
+	if got := strings.TrimSpace(string(s.command("enqueue", "new"))); got <= last {
+		s.t.Errorf("ID of a new task: got %s, want one above %s", got, last)
+	}
 }
 
 // resumeRace runs flaky.sh for a task that waits for a signal after its race. The script must get the recorded winner.

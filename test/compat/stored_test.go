@@ -36,6 +36,10 @@ type release struct {
 	replaces    bool     // that schedule has the overlap policy replace-waiting
 	races       bool     // it has two tasks whose race a step won, one with a step's failed attempt, and their handler, flaky.sh
 	lostLease   bool     // it has a task whose lease was lost
+	holds       bool     // it has holds, a fair key's limits and their listing, keys.json
+	repaired    bool     // it has a task with a patch and a step's supplied result, and its handler, refund.sh
+	pauseReason bool     // it has a schedule that was paused with a reason
+	clockIDs    bool     // its IDs and tokens have jumped to follow the clock
 }
 
 var releases = []release{
@@ -53,6 +57,11 @@ var releases = []release{
 	{
 		version: "0.6.0", commit: "92de380b", level: 8, lastIndex: 166, directories: []string{"data", "killed"},
 		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
+	},
+	{
+		version: "0.7.0", commit: "22d17fce", level: 9, lastIndex: 188, directories: []string{"data", "killed"},
+		secured: true, suspended: true, mailboxes: true, saga: true, crontab: true, replaces: true, races: true, lostLease: true,
+		holds: true, repaired: true, pauseReason: true, clockIDs: true,
 	},
 }
 
@@ -192,6 +201,26 @@ func (s *stored) checkListings() {
 	}
 	if s.lostLease {
 		s.checkLostLease()
+	}
+	if s.holds {
+		s.checkKeys()
+	}
+	if s.pauseReason {
+		s.checkPauseReason()
+	}
+}
+
+// checkPauseReason checks the stored part of a schedule's health, which checkSubset omits.
+func (s *stored) checkPauseReason() {
+	s.t.Helper()
+	var schedule struct {
+		Health struct {
+			Pause struct{ By, Reason string }
+		}
+	}
+	s.decode(s.command("schedule", "get", "audit", "-o", "json"), &schedule)
+	if got := schedule.Health.Pause; got.By != "bootstrap" || got.Reason != "until the review" {
+		s.t.Errorf("pause of the schedule: got %+v, want its author and reason", got)
 	}
 }
 
