@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/test/eventually"
 )
 
 // TestSchedules exercises the schedule API against a real server.
@@ -89,5 +90,25 @@ func TestScheduleDialectAndExclusions(t *testing.T) {
 		client.InDialect("quartz"), client.AlsoAt("0 0 9 ? * 2"), client.TaskOptions(client.Queue("q"), client.FairKey("{{schedule}}")))
 	if err != nil || got.Expression != "30 8 * * friL\nexcept *-12-25\n0 9 * * mon" || got.Description == "" || len(got.Warnings) != 1 {
 		t.Errorf("got %+v: %v", got, err)
+	}
+}
+
+func TestEndAfterRunsStopsTheSchedule(t *testing.T) {
+	t.Parallel()
+	const name, runs = "end-after-runs", 2
+	ctx, c := t.Context(), connect()
+	defer c.Close()
+	info, err := c.Schedules().Put(ctx, name, "@every 1s", Report{},
+		client.EndAfterRuns(runs), client.OnOverlap(client.OverlapAllow), client.TaskOptions(client.Queue(name)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Schedules().Delete(ctx, name)
+	eventually.True(t, "the schedule has had its runs", func() bool {
+		info, err = c.Schedules().Get(ctx, name)
+		return err != nil || info.LiveTasks >= runs
+	})
+	if err != nil || info.LiveTasks != runs || info.Ended != "max_runs" || !info.NextAt.IsZero() {
+		t.Errorf("got %+v, %v, want a schedule with %d tasks and no next tick", info, err, runs)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -87,6 +88,29 @@ func TestReplayedErrorKeepsItsChain(t *testing.T) {
 		})
 		tr.expect(t, r, worker.Completed, "true no_funds true true no_funds true")
 	}
+}
+
+// lookupError matches sentinels by a field that a record omits, so its Is method does not work in a replay.
+type lookupError struct{ matches []error }
+
+func (lookupError) Error() string          { return "lookup failed" }
+func (e lookupError) Is(target error) bool { return slices.Contains(e.matches, target) }
+
+func TestReplayedErrorMatchesRegisteredSentinels(t *testing.T) {
+	gone, moved, unregistered := errors.New("gone"), errors.New("moved"), errors.New("unregistered")
+	steps.RegisterSentinels(gone, moved)
+	var tr trace
+	r := run(t, func(ctx context.Context) error {
+		err := failing("lookup", lookupError{[]error{gone, unregistered}})(ctx)
+		for _, sentinel := range []error{gone, moved, unregistered} {
+			if errors.Is(err, sentinel) {
+				tr.note(sentinel.Error())
+			}
+		}
+		tr.note("|")
+		return steps.Sleep(ctx, "replay", time.Hour)
+	})
+	tr.expect(t, r, worker.Completed, "gone unregistered | gone |")
 }
 
 func TestFailureStandsAfterCleanup(t *testing.T) {
