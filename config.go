@@ -8,9 +8,6 @@ import (
 	"github.com/rowlock/rowlock/store/archive"
 )
 
-// version is written by 'make version'.
-const version = "0.8.0"
-
 // Config configures a Server. Only Dir is required.
 type Config struct {
 	// Dir is the data directory. It is created if necessary.
@@ -45,7 +42,4 @@ type Config struct {
 	Client client.Config
 	// Logger receives the server's log. By default, warnings and errors go to standard error.
 	Logger *slog.Logger
-
-	forTest        bool   // see OpenTest
-	supportedLevel uint32 // lowered by tests, to act as an older version
 }

@@ -19,16 +19,13 @@ package rowlock
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net/http"
 	"path/filepath"
-	"sync"
-	"time"
 
 	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/internal/base/unixsocket"
+	"github.com/rowlock/rowlock/internal/embedded"
 )
 
 // ErrLocked means that another server is using the data directory. If it is an embedded server, the error names its [SocketAddr].
@@ -43,18 +40,9 @@ func SocketAddr(dir string) string {
 	return unixsocket.Scheme + filepath.Join(dir, unixsocket.Name)
 }
 
-// lockRetry is the interval at which a locked directory is tried again.
-const lockRetry = 50 * time.Millisecond
-
 // Server is a running server. It is safe for concurrent use.
 type Server struct {
-	client  *client.Client
-	handler func(prefix string) http.Handler
-	stop    context.CancelFunc
-
-	finishing sync.Once
-	done      chan struct{} // closed when err is set
-	err       error
+	server *embedded.Server
 }
 
 // Open starts a server and returns when it accepts tasks. ctx limits only the start; the server runs until [Server.Close].
@@ -67,28 +55,11 @@ type Server struct {
 //
 // The server does not run on Windows, where Open always returns an error that matches [errors.ErrUnsupported].
 func Open(ctx context.Context, c Config) (*Server, error) {
-	attempt := start
-	_, waits := ctx.Deadline()
-	if c.Join {
-		attempt, waits = join, true
-	}
-	s, err := attempt(ctx, c)
-	for waits && errors.Is(err, ErrLocked) {
-		select {
-		case <-ctx.Done():
-			return nil, fmt.Errorf("rowlock: %w: %w", withFieldNames(err), ctx.Err())
-		case <-time.After(lockRetry):
-		}
-		locked := err
-		s, err = attempt(ctx, c)
-		if ctx.Err() != nil && errors.Is(err, ctx.Err()) && !errors.Is(err, ErrLocked) { // the wait ended during the attempt
-			err = locked
-		}
-	}
+	s, err := embedded.Open(ctx, embedded.Config(c))
 	if err != nil {
-		return nil, fmt.Errorf("rowlock: %w", withFieldNames(err))
+		return nil, err
 	}
-	return s, nil
+	return &Server{s}, nil
 }
 
 // TB is the part of [testing.TB] that OpenTest uses.
@@ -102,7 +73,7 @@ type TB interface {
 // OpenTest starts a server in a temporary directory, and closes it when the test ends. The server has no socket, and numbers its tasks from 1.
 func OpenTest(t TB) *Server {
 	t.Helper()
-	s, err := Open(context.Background(), Config{Dir: t.TempDir(), forTest: true})
+	s, err := embedded.OpenTest(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,11 +82,11 @@ func OpenTest(t TB) *Server {
 			t.Fatal(err)
 		}
 	})
-	return s
+	return &Server{s}
 }
 
 // Client returns the program's client, which has full access. It is closed when the server stops.
-func (s *Server) Client() *client.Client { return s.client }
+func (s *Server) Client() *client.Client { return s.server.Client() }
 
 // Dashboard returns a handler for the dashboard, the HTTP API and the metrics under a path prefix, such as "/jobs/".
 //
@@ -124,18 +95,14 @@ func (s *Server) Client() *client.Client { return s.client }
 //
 // The handler leaves compression and redirects to the program's middleware, and serves each path with or without a trailing slash. Its
 // streams end after three seconds, so that [http.Server.Shutdown] does not wait for an open tab. The dashboard reconnects.
-func (s *Server) Dashboard(prefix string) http.Handler { return s.handler(prefix) }
+func (s *Server) Dashboard(prefix string) http.Handler { return s.server.Dashboard(prefix) }
 
 // Done returns a channel that is closed when the server has stopped, after Close or a fatal error such as a failed disk or takeover.
-func (s *Server) Done() <-chan struct{} { return s.done }
+func (s *Server) Done() <-chan struct{} { return s.server.Done() }
 
 // Close stops the server, and returns the fatal error if one stopped it earlier. Stop the workers first, or their running tasks will run
 // again. Close may be called more than once. If another process hosts the server, Close only disconnects from it.
 //
 // It releases all goroutines and files, unless the disk hangs or the state machine has panicked. The directory may then stay locked until
 // the process exits.
-func (s *Server) Close() error {
-	s.stop()
-	<-s.done
-	return s.err
-}
+func (s *Server) Close() error { return s.server.Close() }

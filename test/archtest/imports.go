@@ -31,7 +31,8 @@ var allowedImports = map[string][]string{
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock", "protocol"},
 	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "socket", "protocol"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol"},
-	".":         {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket"},
+	"embedded":  {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket", "."}, // its tests use the root
+	".":         {"embedded", "store", "client", "worker", "nodeerror", "socket"},
 	"examples":  {".", "client", "worker"},
 	"test":      {everything},
 	"bench":     {everything, "test"}, // benchmarks start servers as the end-to-end tests do
@@ -93,6 +94,9 @@ func component(rel string) string {
 	}
 	if rel == "internal/base/stepsocket" { // the protocol between worker/exec and the command line
 		return "worker"
+	}
+	if rel == "internal/embedded" { // the implementation of the root package
+		return "embedded"
 	}
 	top, _, _ := strings.Cut(rel, "/")
 	return top

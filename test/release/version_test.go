@@ -21,7 +21,6 @@ var update = flag.Bool("update", false, "rewrite the copies of the version")
 // versionCopies are the files whose format needs a literal version. The second group of each pattern is the version.
 var versionCopies = map[string]string{
 	".goreleaser.yaml":                   `(version_template: )(.*)`,
-	"config.go":                          `(const version = ")([^"]*)`,
 	"deploy/helm/Chart.yaml":             `(?m)^(version: |appVersion: ")([^"\n]*)`,
 	"deploy/helm/README.md":              "(`image.tag` \\| `\")([^\"]*)",
 	"deploy/helm/values.yaml":            `(?m)^(  tag: )(.*)`,
@@ -29,6 +28,7 @@ var versionCopies = map[string]string{
 	"deploy/k8s/members.yaml":            `(image: rowlock:)(\S*)`,
 	"deploy/k8s/stopped-member/pod.yaml": `(image: rowlock:)(\S*)`,
 	"deploy/k8s/worker.yaml":             `(image: rowlock:)(\S*)`,
+	"internal/embedded/config.go":        `(const version = ")([^"]*)`,
 	"sdk/python/pyproject.toml":          `(rowlock-server==)([^;]*)`,
 	"sdk/python/rowlock/_version.py":     `(__version__ = ")([^"]*)`,
 	"sdk/typescript/package-lock.json":   `("name": "@rowlock/sdk",\s*"version": ")([^"]*)`,

@@ -1,6 +1,6 @@
 //go:build !windows
 
-package rowlock
+package embedded
 
 import (
 	"cmp"
@@ -38,13 +38,13 @@ const (
 )
 
 // start makes one attempt to start a server.
-func start(ctx context.Context, c Config) (*Server, error) {
+func start(ctx context.Context, c settings) (*Server, error) {
 	s, _, err := host(ctx, c)
 	return s, err
 }
 
 // host is like start, and also returns the member.
-func host(ctx context.Context, c Config) (*Server, *server.Server, error) {
+func host(ctx context.Context, c settings) (*Server, *server.Server, error) {
 	config, err := c.member(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -80,16 +80,8 @@ func host(ctx context.Context, c Config) (*Server, *server.Server, error) {
 	}
 }
 
-func (s *Server) finish(err error) {
-	s.finishing.Do(func() {
-		s.stop()
-		s.err = withFieldNames(err)
-		close(s.done)
-	})
-}
-
 // member returns the configuration of a single server without a Raft port that leaves the Go runtime unchanged.
-func (c Config) member(ctx context.Context) (m server.Config, err error) {
+func (c settings) member(ctx context.Context) (m server.Config, err error) {
 	limit := cmp.Or(c.MemoryLimit, defaultMemoryLimit)
 	switch {
 	case c.Dir == "":
@@ -136,13 +128,13 @@ func (c Config) member(ctx context.Context) (m server.Config, err error) {
 	return m, c.BackupTo.Probe(ctx)
 }
 
-func (c Config) logger() *slog.Logger {
+func (c settings) logger() *slog.Logger {
 	given := cmp.Or(c.Logger, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	return slog.New(fieldNameHandler{given.Handler()})
 }
 
 // secure loads the credentials, or checks that the ports need none.
-func (c Config) secure(m *server.Config) error {
+func (c settings) secure(m *server.Config) error {
 	for _, l := range c.securityReport().GetListeners() {
 		if _, _, err := net.SplitHostPort(l.GetAddress()); err != nil {
 			return err
@@ -165,7 +157,7 @@ func (c Config) secure(m *server.Config) error {
 }
 
 // securityReport describes the ports and the backups for 'rowlock doctor security'.
-func (c Config) securityReport() *rowlockv1.GetSecurityResponse {
+func (c settings) securityReport() *rowlockv1.GetSecurityResponse {
 	out := &rowlockv1.GetSecurityResponse{}
 	for _, l := range []*rowlockv1.Listener{{Port: "api", Address: c.APIAddr}, {Port: "http", Address: c.HTTPAddr}} {
 		if l.Address != "" {

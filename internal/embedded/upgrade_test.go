@@ -1,4 +1,4 @@
-package rowlock_test
+package embedded_test
 
 import (
 	"net/http"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/embedded"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
@@ -18,17 +19,28 @@ import (
 
 func TestMaxFeatureLevelAllowsARollback(t *testing.T) {
 	const oldLevel = 8
-	old := rowlock.Config{Dir: t.TempDir()}.Supporting(oldLevel)
-	for _, config := range []rowlock.Config{old, {Dir: old.Dir, MaxFeatureLevel: oldLevel}, old} {
-		s := open(t, config)
-		if got := must(s.Client().Status(t.Context())).FeatureLevel; got != oldLevel {
+	dir := t.TempDir()
+	wantOldLevel := func(c *client.Client) {
+		t.Helper()
+		if got := must(c.Status(t.Context())).FeatureLevel; got != oldLevel {
 			t.Errorf("got the level %d, want %d", got, oldLevel)
 		}
-		check(t, s.Close())
 	}
-	check(t, open(t, rowlock.Config{Dir: old.Dir}).Close())
-	_, err := rowlock.Open(t.Context(), old)
-	wantError(t, err, "level")
+	runOld := func() error {
+		s, err := embedded.OpenSupporting(t.Context(), embedded.Config{Dir: dir}, oldLevel)
+		if err != nil {
+			return err
+		}
+		wantOldLevel(s.Client())
+		return s.Close()
+	}
+	check(t, runOld())
+	s := open(t, rowlock.Config{Dir: dir, MaxFeatureLevel: oldLevel})
+	wantOldLevel(s.Client())
+	check(t, s.Close())
+	check(t, runOld())
+	check(t, open(t, rowlock.Config{Dir: dir}).Close())
+	wantError(t, runOld(), "level")
 }
 
 // TestUpgradeAndRollbackWithTheReleasedProgram follows the upgrade guide, with the example application of the last release.

@@ -1,4 +1,4 @@
-package rowlock_test
+package embedded_test
 
 import (
 	"context"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/embedded"
 	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/test/eventually"
 	"github.com/rowlock/rowlock/test/process"
@@ -251,7 +252,7 @@ func TestFailedTakeoverStopsTheServer(t *testing.T) {
 func TestJoinRefusesWhatCouldNotTakeOver(t *testing.T) {
 	config := joinable(t)
 	level := must(open(t, config).Client().Status(t.Context())).FeatureLevel
-	_, err := rowlock.Open(t.Context(), config.Supporting(uint32(level-1)))
+	_, err := embedded.OpenSupporting(t.Context(), embedded.Config(config), uint32(level-1))
 	wantError(t, err, fmt.Sprintf("is at feature level %d, but this version supports up to %d", level, level-1))
 	config.Dir = filepath.Join(config.Dir, strings.Repeat("d", 120))
 	_, err = rowlock.Open(t.Context(), config)

@@ -1,6 +1,6 @@
 //go:build !windows
 
-package rowlock
+package embedded
 
 import (
 	"cmp"
@@ -32,7 +32,7 @@ const (
 
 // join makes one attempt to start a server, or else to join the one that runs in the directory. It returns ErrLocked if the directory is
 // in use by a process that does not serve, for example because it is still starting.
-func join(ctx context.Context, c Config) (_ *Server, err error) {
+func join(ctx context.Context, c settings) (_ *Server, err error) {
 	for _, path := range []*string{&c.Dir, &c.BackupDir, &c.CredentialsDir} { // the working directory may change before a takeover
 		if *path != "" && !strings.Contains(*path, "://") {
 			if *path, err = filepath.Abs(*path); err != nil {
@@ -46,7 +46,7 @@ func join(ctx context.Context, c Config) (_ *Server, err error) {
 			socket, len(socket), limit)
 	}
 	s, locked := start(ctx, c)
-	if !errors.Is(locked, ErrLocked) {
+	if !errors.Is(locked, nodeerror.ErrLocked) {
 		return s, locked
 	}
 	j := &joiner{config: c, switching: make(chan struct{}, 1)}
@@ -66,7 +66,7 @@ func join(ctx context.Context, c Config) (_ *Server, err error) {
 // The directory's lock decides which process hosts the server, so there are never two. To its client, a takeover is a restart of one server:
 // the client reconnects and retries with the same request IDs, and its workers resume their sessions.
 type joiner struct {
-	config Config
+	config settings
 	// switching is held during a takeover and during a dial. The client therefore never reaches its own server through the socket, where its
 	// sessions would not be known to end with this process.
 	switching chan struct{}
@@ -136,7 +136,7 @@ func (j *joiner) awaitTakeover(ctx context.Context) (*Server, error) {
 		case err == nil:
 			j.config.logger().Info("this process has taken over the server", "data_dir", j.config.Dir)
 			return hosted, nil
-		case ctx.Err() == nil && !errors.Is(err, ErrLocked): // ErrLocked means that another process was faster
+		case ctx.Err() == nil && !errors.Is(err, nodeerror.ErrLocked): // ErrLocked means that another process was faster
 			j.config.logger().Error("this process cannot take over the server, and has disconnected", "error", err)
 			return nil, fmt.Errorf("take over the server: %w", err)
 		}

@@ -1,4 +1,4 @@
-package rowlock_test
+package embedded_test
 
 import (
 	"bufio"

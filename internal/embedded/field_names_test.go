@@ -1,4 +1,4 @@
-package rowlock_test
+package embedded_test
 
 import (
 	"bytes"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/rowlock/rowlock"
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/embedded"
 	"github.com/rowlock/rowlock/store/archive"
 )
 
@@ -33,23 +34,23 @@ var notEmbedded = []string{
 // TestMessagesNameNoFlags looks for the flags of 'rowlock server' in every string that an embedded server links. If it fails, add the
 // phrase to flagPhrases. A flag may remain in a quoted command, and in the Markdown of a metric's help.
 func TestMessagesNameNoFlags(t *testing.T) {
-	_, settings, _ := strings.Cut(string(must(os.ReadFile("docs/configuration.md"))), "\n## Server\n")
+	_, settings, _ := strings.Cut(string(must(os.ReadFile("../../docs/configuration.md"))), "\n## Server\n")
 	settings, _, _ = strings.Cut(settings, "\n## Worker\n")
 	flags := map[string]bool{}
 	for _, row := range regexp.MustCompile("(?m)^\\| `(--[a-z-]+)`").FindAllStringSubmatch(settings, -1) {
 		flags[row[1]] = true
 	}
 	const format = `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.Dir}}/{{.}}{{"\n"}}{{end}}{{end}}`
-	files := strings.Split(strings.TrimSpace(string(must(exec.Command("go", "list", "-deps", "-f", format, ".").Output()))), "\n")
+	files := strings.Split(strings.TrimSpace(string(must(exec.Command("go", "list", "-deps", "-f", format, "../..").Output()))), "\n")
 	flag, quoted, found := regexp.MustCompile(`--[a-z][a-z-]*`), regexp.MustCompile("'rowlock [^']*'?|`[^`]*`"), 0
 	for _, path := range files {
-		name := must(filepath.Rel(must(os.Getwd()), path))
-		if name == "field_names.go" || slices.Contains(notEmbedded, name) {
+		name := must(filepath.Rel(must(filepath.Abs("../..")), path))
+		if name == "internal/embedded/field_names.go" || slices.Contains(notEmbedded, name) {
 			continue
 		}
 		for _, text := range literals(path) {
 			found += len(flag.FindAllString(text, -1))
-			for _, left := range flag.FindAllString(quoted.ReplaceAllString(rowlock.FieldNames(text), ""), -1) {
+			for _, left := range flag.FindAllString(quoted.ReplaceAllString(embedded.FieldNames(text), ""), -1) {
 				if flags[left] || strings.HasSuffix(left, "-") {
 					t.Errorf("%s: an embedded server would name %s in %q", name, left, text)
 				}

@@ -1,4 +1,4 @@
-package rowlock
+package embedded
 
 import (
 	"context"
