@@ -162,6 +162,15 @@ program_schedules() {
   for _ in 1 2; do values rowlock schedule trigger latest -o json; done
   for state in cancelled pending; do values "rowlock task list --queue builds --state $state -o json | jq 'map({reason})'"; done
   values "rowlock schedule set latest --ttl 0 -o json | jq '{overlap, ttl: .task.ttl_seconds}'"
+
+  since 0.7.0
+  exits "rowlock schedule pause latest --reason 'until the review'"
+  values "rowlock schedule list --paused -o json | jq 'map({name, pause: .health.pause})'"
+  exits "rowlock schedule put failing payroll --cron '0 5 29 2 *' --max-attempts 1"
+  exits rowlock schedule trigger failing
+  exits rowlock worker --queues payroll --max-tasks 1 --exec false
+  exits "rowlock schedule acknowledge failing --reason 'paid by hand' --yes"
+  fields "rowlock schedule get failing -o json | jq .health"
 }
 
 program_workflows() {

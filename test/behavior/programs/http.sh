@@ -95,3 +95,19 @@ program_own_worker() {
   exits 'rowlock task explain $LOST -o json | grep lost_leases'
   values "http GET '/v1/tasks?states%5B%5D=pending' | jq '.body.tasks | map({queue})'"
 }
+
+# An operator holds tasks and limits a fair key, and a producer finds its task by its unique key.
+program_holds() {
+  since 0.7.0
+  server
+  post /v1/tasks '{"tasks":[{"queue":"h","kind":"export","fair_key":"acme","unique_key":"u"}]}'
+  for target in '{"fair_key":"acme"}' '{"kind":"export"}' '{}'; do post /v1/queues/h:hold '{"target":'$target',"for_seconds":3600}'; done
+  post /v1/queues/h:limit '{"keys":[{"fair_key":"acme","max_running":2}]}'
+  values http GET /v1/queues/h/keys
+  columns rowlock queue keys h
+  for _ in 1 2; do post /v1/queues/h:lift '{"target":{"kind":"export"}}'; done
+  post /v1/tasks:reschedule '{"queue":"h","unique_key":"u","delay_seconds":3600}'
+  values "rowlock task get --queue h --unique-key u -o json | jq '{state, kind}'"
+  post /v1/tasks:cancel '{"queue":"h","unique_key":"u"}'
+  values "http GET '/v1/tasks:get?queue=h&unique_key=u'"
+}

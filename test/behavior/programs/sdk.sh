@@ -20,6 +20,12 @@ program_go_declared() {
   values "./app | jq '{pruned, listed: .listed | map({name, expression, task})}'"
 }
 
+program_go_joined() {
+  since 0.7.0
+  build_go joined/main.go
+  values ./app
+}
+
 http_sdk() {
   server
   export ROWLOCK_URL=$URL PYTHONPATH=$SOURCE/sdk/python
