@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -324,7 +325,7 @@ func (s *scheduleService) ListScheduleHistory(ctx context.Context, req *pb.ListS
 		for _, e := range entries {
 			tick := message.ViewTick(req.GetName(), &e)
 			if e.Outcome == task.TickFired && e.Group == task.NoGroup && v.LiveState(e.Task) == task.DeadLetter {
-				tick.Message = exam.FailureCause(e.Task)
+				tick.Message = strings.TrimSuffix(exam.FailureCause(e.Task)+"; "+tick.Message, "; ")
 			}
 			out.Ticks, at.a = append(out.Ticks, tick), e.Sequence
 		}

@@ -95,7 +95,8 @@ func (m *Machine) retryWith(s slot, r *record, reopen func(slot, *record)) Code 
 	case DeadLetter:
 		m.touch(s, r)
 		x := m.tasks.extend(r)
-		x.attempt, x.failures, x.deaths, x.reason = 0, 0, 0, NoReason
+		x.attempt, x.deaths, x.reason = 0, 0, NoReason
+		m.resetFailures(r)
 		if x.expires <= m.now {
 			x.expires = 0
 		}

@@ -141,7 +141,7 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 		m.transit(s, r, Pending)
 	default:
 		x.at = after(m.now, delay)
-		m.noteDelay(r)
+		m.noteBackoff(r, minDelay)
 		m.transit(s, r, Scheduled)
 	}
 }

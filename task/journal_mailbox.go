@@ -276,7 +276,8 @@ func (m *Machine) keepForMessages(s slot, r *record) bool {
 	m.removeEntries(r, func(e entry) bool { return !e.isUnreceived() })
 	m.clearLostLeases(r)
 	x := m.tasks.extend(r)
-	x.attempt, x.failures, x.deaths = 0, 0, 0
+	x.attempt, x.deaths = 0, 0
+	m.resetFailures(r)
 	m.placeLast(r)
 	m.transit(s, r, Pending)
 	return true

@@ -148,7 +148,7 @@ func (m *Machine) noteProgress(s slot, r *record, kind EntryKind) {
 		return
 	}
 	m.setBaseline(r, before)
-	m.tasks.extend(r).failures = 0
+	m.resetFailures(r)
 	m.updateSummary(s, r, r.state)
 }
 

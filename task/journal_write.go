@@ -172,8 +172,8 @@ func (m *Machine) createEntry(s slot, r *record, c *change) (entry, Code) {
 	}
 	switch {
 	case endsIteration: // reset the counters, or occasional failures would add up and end a task that loops indefinitely
-		x := m.tasks.extend(r)
-		x.attempt, x.failures = 1, 0
+		m.tasks.extend(r).attempt = 1
+		m.resetFailures(r)
 		m.setBaseline(r, 0)
 		m.updateSummary(s, r, r.state)
 	case e.isProgress(e.state()) || e.child() != 0:

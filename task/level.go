@@ -233,4 +233,8 @@ const (
 // Level 10 has not been released.
 const (
 	level10 uint32 = 10
+	// levelTickEndsBackoff: a tick ends the built-in backoff of a run that holds it back; see schedule_retry.go.
+	levelTickEndsBackoff = level10
+	// levelTickReplacesOutdated: a tick replaces a run that no worker can run after a deploy; see schedule_outdated.go.
+	levelTickReplacesOutdated = level10
 )

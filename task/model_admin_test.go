@@ -81,6 +81,9 @@ func (m *model) retryOne(id task.ID) task.Item {
 
 // revive retries a dead letter, resetting everything but its errors. If another task has taken its unique key, it runs without the key.
 func (m *model) revive(t *modelTask) {
+	if m.hasBuiltInLimit(t) {
+		t.MaxAttempts = 25
+	}
 	t.Failures, t.WorkerDeaths, t.Attempt, t.LostLeases = 0, 0, 0, 0
 	t.Reason, t.FinishedAt, t.DependsOn = task.NoReason, 0, nil
 	if t.OriginQueue != "" {
@@ -182,8 +185,10 @@ func (m *model) reschedule(c *task.Reschedule) task.Item {
 	case c.Delay > 0:
 		runAt = m.now + c.Delay
 	}
+	builtIn := t.builtInBackoff && c.KeepTime
 	m.delay(t, runAt)
 	m.toWaiting(t, runAt)
+	t.builtInBackoff = builtIn
 	return task.Item{ID: c.ID, State: t.State}
 }
 

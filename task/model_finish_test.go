@@ -17,6 +17,7 @@ func (m *model) finishOne(o task.Outcome) task.Item {
 	if t.State != task.Running || t.Token != o.Token || (o.Session != 0 && o.Session != t.Session) {
 		return task.Item{ID: o.ID, Code: task.StaleToken, State: t.State}
 	}
+	m.noteUnreached(t, o)
 	holdsKey := m.holdOwnKey(t, o)
 	if o.Kind != task.OutcomeComplete && o.Revoke != task.NotRevoked {
 		m.revoke(t, o.Revoke)
@@ -69,6 +70,7 @@ func (m *model) fail(t *modelTask, cause task.Cause, text string, atLeast task.D
 		m.toDeadLetter(t, task.ReasonExhausted)
 	default:
 		m.toWaiting(t, m.now+max(m.backoff(t), atLeast))
+		t.builtInBackoff = m.level >= levelResume && atLeast <= 0 && t.Backoff.IsZero() && m.queueOf(t).Settings.Backoff.IsZero()
 	}
 }
 

@@ -57,6 +57,7 @@ func (m *model) closeSession(id uint64) task.Result {
 	}
 	m.forgetSticky(id)
 	m.announceReserved(id)
+	m.forgetUnreached(id)
 	for _, t := range m.leases(id) {
 		if !m.cancelIfStopping(t) {
 			m.requeue(t)
@@ -133,6 +134,7 @@ func (m *model) expireOne(e task.Expiry) task.Item {
 	}
 	m.forgetSticky(e.Session)
 	m.announceReserved(e.Session)
+	m.forgetUnreached(e.Session)
 	for _, t := range m.leases(e.Session) {
 		switch {
 		case m.cancelIfStopping(t):
@@ -366,11 +368,15 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 			backoff = b
 		}
 	}
+	var unreached task.Duration
+	if m.level >= 9 && t.Unreached.Since != 0 {
+		unreached = m.now - t.Unreached.Since
+	}
 	return task.Leased{
 		ID: t.ID, Token: t.Token, Queue: t.Queue, Kind: t.Kind, Payload: t.Payload, PayloadOnDisk: t.PayloadOnDisk,
 		Attempt: t.Attempt, MaxAttempts: t.MaxAttempts, Priority: t.Priority, WorkerDeaths: t.WorkerDeaths, Redelivered: again,
 		Timeout: t.Timeout, EnqueuedAt: t.EnqueuedAt, FairKey: t.FairKey, Labels: t.Labels, TraceContext: t.TraceContext, Schedule: t.Schedule, NominalTime: t.NominalTime,
 		Parents: m.outcomes(t),
-		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level, Backoff: backoff,
+		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level, Backoff: backoff, UnreachedFor: unreached,
 	}
 }

@@ -204,7 +204,7 @@ func (r random) finish() task.Command {
 			o.Kind = task.OutcomeLost
 		}
 		o.Data = rarely(r, 2, "data", func() []byte { return []byte(some(r, "data", "boom", "", string(make([]byte, maxErrorText+1)))) })
-		if o.Kind == task.OutcomeSnooze { // its data would start an Unreached, which the model omits
+		if o.Kind == task.OutcomeSnooze && r.m.level < task.LevelUnreached {
 			o.Data = nil
 		}
 		o.Session = rarely(r, 4, "of session", r.session)

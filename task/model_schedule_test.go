@@ -371,6 +371,17 @@ func (m *model) occur(s *modelSchedule, t modelTick) task.Item {
 	if ends := s.Policy.Overlap == task.OverlapTerminate || s.Policy.Overlap == task.OverlapCancel; ends && m.level >= task.LevelCorrected && !m.wouldAccept(s, t) {
 		return m.makeTask(s, t)
 	}
+	if m.replaceOutdated(s, t) {
+		at := len(s.ledger)
+		item := m.makeTask(s, t)
+		if item.Code == task.OK {
+			s.ledger[at].Code = task.ScheduleOverlap
+		}
+		return item
+	}
+	if t.origin == task.FromTick && (s.Policy.Overlap == task.OverlapSkip || s.Policy.Overlap == task.OverlapQueueOne) {
+		m.endBackoffs(s)
+	}
 	var oldest task.ID
 	if len(s.Live) > 0 {
 		oldest = s.Live[0]

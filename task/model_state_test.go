@@ -51,7 +51,7 @@ func (m *model) toWaiting(t *modelTask, runAt task.Time) {
 	from := t.State
 	m.unready(t)
 	m.releaseSingleton(t, from, task.Scheduled)
-	t.State, t.RunAt = task.Scheduled, runAt
+	t.State, t.RunAt, t.builtInBackoff = task.Scheduled, runAt, false
 	m.changed(t, from)
 }
 

@@ -89,6 +89,8 @@ type modelTask struct {
 	keys    modelDispatchKeys
 	holds   bool // it has started, and holds its singleton key until it ends
 
+	builtInBackoff bool // while it is scheduled, it waits for a backoff that nobody has chosen
+
 	reserved      uint64    // session for which it is reserved
 	reservedUntil task.Time // 0 if it is not reserved
 

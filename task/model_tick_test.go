@@ -126,6 +126,9 @@ func (m *model) fire(t *modelTask) {
 	switch {
 	case m.sweep(t):
 	case t.State == task.Running:
+		if m.level >= 9 {
+			t.Unreached = task.Unreached{}
+		}
 		if m.revoke(t, task.RevokedTimeout); m.cancelIfStopping(t) {
 			return
 		}

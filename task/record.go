@@ -84,7 +84,7 @@ func readTask(b []byte) (storedTask, error) {
 	}
 	t.state, t.reason = State(r.byteMax(byte(stateCount-1))), Reason(r.byteMax(byte(reasonCount-1)))
 	t.priority = r.byteMax(priorities - 1)
-	held := r.byteMax(holdsUnique | holdsSingleton | byte(basisReady)<<basisShift)
+	held := r.byteMax(holdsUnique | holdsSingleton | byte(basisBackoff)<<basisShift)
 	t.basis = runBasis(held >> basisShift)
 	if held&holdsUnique != 0 {
 		t.flags |= flagUnique

@@ -48,7 +48,7 @@ type OverlapPolicy uint8
 
 // The policies. Their numbers are part of the on-disk formats.
 const (
-	// OverlapSkip skips the tick.
+	// OverlapSkip skips the tick, unless it replaces outdated runs; see schedule_outdated.go.
 	OverlapSkip OverlapPolicy = iota
 	// OverlapAllow creates another task.
 	OverlapAllow

@@ -14,6 +14,8 @@ type occurrence struct {
 	due     Time
 	origin  TickOrigin
 	offset  ZoneOffset
+	// replaces is set if the tick has cancelled outdated runs. Such a tick is never queued, so the field is not stored.
+	replaces bool
 }
 
 func (*FireSchedules) opcode() opcode    { return opFireSchedules }
@@ -89,10 +91,13 @@ func (m *Machine) fireTick(t *ScheduleTick) Item {
 }
 
 // fireCost returns the maximum number of transitions of one tick: its new tasks, the tasks that they replace through unique keys, and the
-// tasks that the overlap policy cancels.
+// tasks that the overlap policy cancels or makes pending.
 func (m *Machine) fireCost(s *schedule) int {
-	if s.policy.Overlap >= OverlapTerminate {
+	switch {
+	case s.policy.Overlap >= OverlapTerminate:
 		return s.makeCost() + m.countLive(s)
+	case s.policy.Overlap != OverlapAllow && m.level >= levelTickEndsBackoff:
+		return s.makeCost() + len(s.live)
 	}
 	return s.makeCost()
 }
@@ -151,6 +156,13 @@ func (m *Machine) applyOverlapPolicy(s *schedule, o occurrence) Item {
 	if s.policy.Overlap >= OverlapTerminate && m.level >= levelRefusedTickKeepsTasks && !m.wouldAccept(s, o) {
 		return m.makeTask(s, o) // records the refusal without cancelling the earlier tasks
 	}
+	if o.replaces = (replacement{m, s}).applies(o); o.replaces {
+		m.terminateLive(s)
+		return m.makeTask(s, o)
+	}
+	if o.origin == FromTick {
+		m.endBackoffs(s)
+	}
 	switch s.policy.Overlap {
 	case OverlapSkip:
 		return m.skip(s, o, Item{ID: s.oldest(), Code: ScheduleOverlap})
@@ -198,7 +210,11 @@ func (m *Machine) makeTask(s *schedule, o occurrence) Item {
 	if follow {
 		s.live = append(s.live, item.ID)
 	}
-	m.recordTick(s, LedgerEntry{Nominal: o.nominal, Outcome: TickFired, Origin: o.origin, Task: item.ID, Late: m.now - o.due})
+	fired := LedgerEntry{Nominal: o.nominal, Outcome: TickFired, Origin: o.origin, Task: item.ID, Late: m.now - o.due}
+	if o.replaces {
+		fired.Code = ScheduleOverlap
+	}
+	m.recordTick(s, fired)
 	m.countRun(s, o)
 	return item
 }
@@ -270,13 +286,19 @@ func (m *Machine) stepSchedules() {
 
 // task returns the task to enqueue for a tick. It may alias the template.
 func (s *schedule) task(o occurrence) NewTask {
+	t := s.unexpandedTask()
+	s.policy.Expand(&t, s.name, o.nominal, o.offset)
+	return t
+}
+
+// unexpandedTask decodes the template of a schedule of single tasks. The result aliases the template.
+func (s *schedule) unexpandedTask() NewTask {
 	r := reader{b: s.template}
 	var t NewTask
 	t.read(&r)
 	if r.done() != nil {
 		panic("task: a schedule's template in memory doesn't decode")
 	}
-	s.policy.Expand(&t, s.name, o.nominal, o.offset)
 	return t
 }
 

@@ -58,7 +58,7 @@ type LedgerEntry struct {
 	Nominal  Time
 	Outcome  LedgerOutcome
 	Origin   TickOrigin
-	Code     Code // reason for skipping the tick
+	Code     Code // reason for skipping the tick; ScheduleOverlap for a fired tick that replaced outdated runs
 	Task     ID   // the created or conflicting task, workflow or batch
 	Group    GroupKind
 	Late     Duration // delay after the due time, with millisecond resolution

@@ -272,6 +272,7 @@ func (m *Machine) endSession(s *session, started map[uint64]bool) {
 	for s.head != 0 {
 		i := s.head
 		r := m.tasks.at(i)
+		m.forgetUnreached(i, r)
 		switch {
 		case m.cancelIfStopping(i, r):
 		case started[m.tasks.extra(r).token]:

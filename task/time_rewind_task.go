@@ -14,6 +14,7 @@ const (
 	basisEnqueue // a delay from the task's enqueue
 	basisLater   // a delay from a request after the enqueue, whose time is unknown; only below LevelJumps
 	basisReady   // a delay from the time in extra.ready
+	basisBackoff // like basisReady, for the built-in backoff of a schedule's task; see schedule_retry.go
 )
 
 // basisShift is the position of the basis in the byte of a task's record that also has holdsUnique and holdsSingleton.
@@ -117,7 +118,7 @@ func (s shift) moveDeadlines(r *record, x *extra, j journal) {
 	start, waits := r.enqueued, x.at != 0 && (r.state == Scheduled || r.state == Blocked)
 	if x.basis == basisAbsolute || waits && x.basis == basisNone {
 		start = 0
-	} else if waits && x.basis == basisReady {
+	} else if waits && (x.basis == basisReady || x.basis == basisBackoff) {
 		start = x.ready
 	}
 	switch x.expires = s.counted(x.expires, start); {

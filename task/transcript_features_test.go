@@ -131,7 +131,8 @@ func ledgerLine(e task.LedgerEntry) string {
 	}
 	note(e.Missed > 1, "%d ticks up to %s", e.Missed, clock(e.Last))
 	note(e.Origin != task.FromTick, "by %s", e.Origin)
-	note(e.Code != task.OK, "%v", e.Code)
+	note(e.Code != task.OK && e.Outcome != task.TickFired, "%v", e.Code)
+	note(e.Code != task.OK && e.Outcome == task.TickFired, "replaced an outdated run")
 	note(e.Task != 0, "task %d", e.Task)
 	note(e.Late > 0, "late by %v", goDuration(e.Late))
 	if len(notes) > 0 {

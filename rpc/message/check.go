@@ -258,10 +258,13 @@ func CutText(s string, n int) string {
 	return strings.ToValidUTF8(s[:n], "�")
 }
 
+// maxAttempts is the highest limit on attempts that a request may set. The ticks of a schedule can raise the limit of its run beyond it.
+const maxAttempts = 10_000
+
 // Attempts validates a limit on attempts. Zero selects the queue's default.
 func Attempts(field string, n uint32) (uint16, error) {
-	if n > 10_000 {
-		return 0, fault.Invalid("%s must be at most 10000, not %d", field, n)
+	if n > maxAttempts {
+		return 0, fault.Invalid("%s must be at most %d, not %d", field, maxAttempts, n)
 	}
 	return uint16(n), nil
 }

@@ -25,6 +25,22 @@ func manyLabels(n int) map[string]string {
 	return m
 }
 
+// The ticks of a frequent schedule can raise a run's attempt limit beyond what a request may set.
+func TestGrownAttemptLimitIsImportedAndCopied(t *testing.T) {
+	var out ImportItem
+	run := &pb.Task{Id: task.ID(1).String(), Queue: "q", State: pb.Task_pending, MaxAttempts: 40_000}
+	if err := (Limits{}).WithDefaults().ImportedTask(&out, run); err == nil {
+		t.Error("a task without a schedule was imported with 40,000 attempts")
+	}
+	run.Schedule = "poll"
+	if err := (Limits{}).WithDefaults().ImportedTask(&out, run); err != nil || out.MaxAttempts != maxAttempts {
+		t.Errorf("got the limit %d and the error %v, want %d", out.MaxAttempts, err, maxAttempts)
+	}
+	if got := RetryOf(&task.Task{Schedule: "poll", MaxAttempts: 40_000}, 0).MaxAttempts; got != maxAttempts {
+		t.Errorf("a copy has the limit %d, want %d", got, maxAttempts)
+	}
+}
+
 // A task that an earlier version accepted can still be imported.
 func TestImportAcceptsControlCharacters(t *testing.T) {
 	var out ImportItem

@@ -26,6 +26,7 @@ var (
 func RetryOf(t *task.Task, now task.Time) task.NewTask {
 	n := task.NewTask{Payload: t.Payload, RetryOf: t.ID}
 	copyRetryOptions(&n, t)
+	n.MaxAttempts = min(n.MaxAttempts, maxAttempts)
 	if t.UniqueWindow > 0 {
 		n.UniqueWindow = min(max(t.EnqueuedAt+t.UniqueWindow-now, 0), t.UniqueWindow) // an imported task may be from the future
 	}
@@ -36,6 +37,9 @@ func RetryOf(t *task.Task, now task.Time) task.NewTask {
 func asNewTask(t *pb.Task) *pb.NewTask {
 	n := &pb.NewTask{Payload: t.GetPayload(), RunAt: t.GetRunAt()}
 	copyImportOptions(n, t)
+	if t.GetSchedule() != "" {
+		n.MaxAttempts = min(n.MaxAttempts, maxAttempts)
+	}
 	return n
 }
 

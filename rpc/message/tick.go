@@ -41,6 +41,9 @@ func ViewTick(schedule string, e *task.LedgerEntry) *pb.ScheduleTick {
 	if e.Outcome == task.TickMissed {
 		out.MissedTicks, out.LastNominalAt = e.Missed, Timestamp(e.Last)
 	}
+	if e.Outcome == task.TickFired && e.Code == task.ScheduleOverlap {
+		out.Message = "replaced a waiting run with an earlier kind or payload, which no worker could run"
+	}
 	if e.Outcome == task.TickSkipped {
 		why := fault.Part(TickError(schedule, task.Item{ID: e.Task, Code: e.Code, Other: uint64(e.Group)}))
 		out.Reason, out.Message = why.GetReason(), why.GetMessage()

@@ -99,6 +99,9 @@ func explainScheduled(t *task.Task) *pb.Reason {
 	if t.Failures > 0 {
 		r.Code = "retry_backoff"
 		r.Message = fmt.Sprintf("failed %s of at most %d and will be retried at %s", times(int(t.Failures)), t.MaxAttempts, clock(t.RunAt))
+		if t.Schedule != "" { // a tick may end the backoff
+			r.Message += " at the latest"
+		}
 		if n := len(t.Errors); n > 0 {
 			r.Message += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
 		}

@@ -1,0 +1,96 @@
+package task
+
+import (
+	"bytes"
+	"hash/crc32"
+	"slices"
+)
+
+// After a deploy, a run may have a kind or payload that no worker can run any more. Under OverlapSkip it would stop its schedule, so the
+// next tick replaces it.
+//
+// Invariant: a tick replaces either all unfinished runs or none, and none of them is running. Two runs therefore never overlap.
+
+// replacement decides whether a tick replaces the unfinished runs of its schedule.
+type replacement struct {
+	m *Machine
+	s *schedule
+}
+
+// applies reports whether the tick o replaces the runs. A tick whose task would be refused replaces nothing.
+func (p replacement) applies(o occurrence) bool {
+	m, s := p.m, p.s
+	return m.level >= levelTickReplacesOutdated && s.policy.Overlap == OverlapSkip && len(s.live) > 0 && !m.heldByPause(s, o) &&
+		!slices.ContainsFunc(s.live, p.keeps) && m.wouldAccept(s, o)
+}
+
+// keeps reports whether a run must stay.
+func (p replacement) keeps(id ID) bool {
+	m := p.m
+	if m.groupOf(id) != NoGroup {
+		return true
+	}
+	r := m.tasks.at(m.index.get(id))
+	if r.state == Running || r.enqueued > p.s.updated || r.flags&flagJournal != 0 || m.mayHaveUnrecordedStep(r) {
+		return true
+	}
+	current := p.currentTask()
+	if !p.isOutdated(r, &current) {
+		return true
+	}
+	if m.coldOf(r).unreached.Since != 0 {
+		return false
+	}
+	if served, taken := m.sessions.serve(m.queueOf(r).name, m.kindOf(r)); !served || taken {
+		return true
+	}
+	// The queue's workers may belong to another program, while those of a run that has started are being replaced. Only a worker for the
+	// current kind shows that the deploy has done more than interrupt the run.
+	_, deployed := m.sessions.serve(current.Queue, current.Kind)
+	return m.tasks.extra(r).token != 0 && !deployed
+}
+
+// currentTask returns the schedule's template, or the first task of its workflow or batch.
+func (p replacement) currentTask() NewTask {
+	if p.s.groupSize > 0 {
+		return p.s.group().Tasks[0]
+	}
+	return p.s.unexpandedTask()
+}
+
+// isOutdated reports whether a run's kind or payload differs from what the template would give its tick now. The run's payload may be on
+// disk, so only its length and checksum are compared.
+func (p replacement) isOutdated(r *record, template *NewTask) bool {
+	if p.s.groupSize > 0 || p.m.kindOf(r) != template.Kind {
+		return true
+	}
+	offsets := []ZoneOffset{0}
+	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) { // the offset at the run's tick is unknown, and these give all its dates
+		offsets = []ZoneOffset{-maxZoneOffset, 0, maxZoneOffset}
+	}
+	return !slices.ContainsFunc(offsets, func(offset ZoneOffset) bool {
+		t := *template
+		p.s.policy.Expand(&t, p.s.name, p.m.coldOf(r).tick.nominal, offset)
+		return len(t.Payload) == int(r.payloadLen) && crc32.Checksum(t.Payload, castagnoli) == r.payloadSum
+	})
+}
+
+// serve reports whether a session serves a queue, and whether one of those takes a kind. Draining sessions count.
+func (t *sessionTable) serve(queue, kind string) (served, taken bool) {
+	for _, s := range t.all {
+		if s != nil && slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.name == queue || q.wild && MatchQueue(q.name, queue) }) {
+			if served = true; s.takes(kind) {
+				return true, true
+			}
+		}
+	}
+	return served, false
+}
+
+// forgetUnreached is called for a lease whose session ends. The lease may have reached its handler, so a run's earlier Unreached must not
+// get it replaced.
+func (m *Machine) forgetUnreached(s slot, r *record) {
+	if m.level >= levelTickReplacesOutdated && r.flags&flagScheduled != 0 {
+		m.noteUnreached(s, r, &Outcome{Kind: OutcomeRelease})
+	}
+}
