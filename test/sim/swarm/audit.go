@@ -46,7 +46,9 @@ func (r *run) audit() {
 		r.await("a list of the tasks", func() error {
 			tasks, err := r.list("", states...)
 			for _, t := range tasks {
-				found[t.GetId()] = t
+				if t.GetQueue() != scheduleQueue {
+					found[t.GetId()] = t
+				}
 			}
 			return err
 		})

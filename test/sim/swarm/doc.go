@@ -16,5 +16,7 @@
 //   - Members (members.go). A term has one leader, no member exits or diverges, and the feature level waits for every member.
 //   - Leaders (faults_leader.go). One follower cannot depose a leader, a stalled leader steps down, and requests do not wait for a
 //     replaced one.
-//   - Progress (run.go). After the last fault, all members recover, a silent session expires, and all tasks finish.
+//   - Progress (run.go). After the last fault, all members recover, a silent session expires, and every queue drains within two minutes.
+//   - Schedules (schedules.go). The seed's last faults are an outage of the schedules' database, and a deploy that outdates their runs.
+//     Within 20 seconds, or ten ticks, of their end, every schedule starts a new run without an operator.
 package swarm

@@ -17,7 +17,7 @@ import (
 	"github.com/rowlock/rowlock/test/sim"
 )
 
-// recoveryTime limits each wait for progress once the faults have ended.
+// recoveryTime limits each wait for progress once the faults have ended. The queues must have drained by that long after the last fault.
 const recoveryTime = 2 * time.Minute
 
 // Report describes a run.
@@ -46,6 +46,7 @@ type run struct {
 	slots    []*workerSlot
 	taps     sync.Map     // of the SDK's workers, by the name of the program
 	started  atomic.Int64 // the number of those programs so far
+	app      application
 
 	holding atomic.Bool // n0 starts with heldLevel
 	calm    atomic.Bool // the faults have ended, so producers stop and workers behave
@@ -100,6 +101,7 @@ func (r *run) play() {
 	r.awaitHealthy()
 	r.startClients()
 	r.startWorkers()
+	r.startSchedules()
 	r.sleep(r.ttl / 2)
 	var lanes sync.WaitGroup
 	for lane := range r.lanes {
@@ -108,23 +110,27 @@ func (r *run) play() {
 	lanes.Wait()
 	r.Logf("the faults have ended")
 	r.calm.Store(true)
+	drainBy := time.Now().Add(recoveryTime)
 	r.releaseLevel()
 	r.awaitHealthy()
 	r.checkExpiry()
-	r.await("all tasks to finish", r.drained)
+	r.awaitWithin(time.Until(drainBy), "all tasks to finish", r.drained)
+	r.checkSchedules()
 	r.audit()
 	r.checkLog()
 }
 
 // await polls until cond returns nil. It is a violation if that takes longer than recoveryTime.
-func (r *run) await(what string, cond func() error) {
+func (r *run) await(what string, cond func() error) { r.awaitWithin(recoveryTime, what, cond) }
+
+func (r *run) awaitWithin(limit time.Duration, what string, cond func() error) {
 	for began, poll := time.Now(), 10*time.Millisecond; r.ctx.Err() == nil; poll = min(2*poll, 250*time.Millisecond) {
 		err := cond()
 		if err == nil {
 			return
 		}
-		if time.Since(began) > recoveryTime {
-			r.violation("waited %s for %s: %v", recoveryTime, what, err)
+		if time.Since(began) > limit {
+			r.violation("waited %s for %s: %v", limit, what, err)
 		}
 		r.sleep(poll)
 	}
