@@ -39,8 +39,12 @@ GO_TEST := go test -count=1 -vet=off -ldflags='-s -w'
 # Compiling dominates the time of `make test` with empty caches, so it links only two test binaries: the simulated clusters, and the state
 # machine with these tests.
 CORE_TASK := ^Test(Transcripts|Model)$$
-CORE_TEST := $(GO_TEST) -json -short -shuffle=on -timeout 30m
+CORE_TEST := env GOGC=400 $(GO_TEST) -json -short -shuffle=on -timeout 30m
 REPORT    := go run ./test/report -brief -allowed .ci/allowed-skips $(if $(ROWLOCK_TEST_STRICT),-strict)
+
+# The packages and the names of the tests that run only before a release.
+SLOW_PACKAGES = $(sort $(shell awk '/^\./ {print $$1}' .ci/slow-tests))
+SLOW_TESTS    = ^($(shell awk '/^\./ {print $$2}' .ci/slow-tests | paste -sd'|' -))$$
 
 NESTED_MODULES := bench/peers test/k8s test/k8s/unittest test/outbox test/rules test/web
 LINT           := $(TOOLS)/golangci-lint run --allow-parallel-runners ./...
@@ -152,7 +156,7 @@ vulnerabilities: $(TOOLS)/govulncheck ## Report reachable known vulnerabilities 
 .PHONY: test test-quick
 test-quick: test
 test: ## Test simulated clusters under faults, and the state machine against its model
-	@go list -test -export ./test/sim ./task >/dev/null # compiles both in parallel
+	@GOGC=400 go list -test -export ./test/sim ./task >/dev/null # compiles both in parallel
 	@{ $(CORE_TEST) -run '$(CORE_TASK)' ./task && .ci/in-memory $(CORE_TEST) ./test/sim; } | $(REPORT)
 	@echo
 	@echo 'Not run: the other Go tests, the end-to-end tests and the race detector.'
@@ -160,18 +164,21 @@ test: ## Test simulated clusters under faults, and the state machine against its
 	@echo 'Not run: the linters, the Python and TypeScript SDKs and the dashboard.'
 	@echo '  Run them, as root, with: bash .ci/run'
 
-.PHONY: test-all
-test-all: race-note ## Run the short tests of all Go packages and all end-to-end tests; the server and the Go SDK with the race detector
-	@.ci/test $(RACE_CORE) -short -timeout 40m
+.PHONY: test-all go-test slow-test
+test-all: test go-test slow-test ## Run the short tests of all Go packages and all end-to-end tests
+go-test: race-note ## Run them without test/sim and .ci/slow-tests; the most concurrent packages with the race detector (PACKAGES=./store)
+	@PACKAGES="$${PACKAGES:-$$(go list ./... | grep -v '/test/sim$$')}" SKIP='$(SLOW_TESTS)' .ci/test $(RACE_CORE) -short -timeout 40m
+slow-test: ## Run the tests in .ci/slow-tests (PACKAGES=./test/runbook)
+	@PACKAGES="$${PACKAGES:-$(SLOW_PACKAGES)}" .ci/test -race=false -short -timeout 60m -run '$(SLOW_TESTS)'
 
 .PHONY: race-test
-race-test: race-note ## Run the same tests with the race detector also in the commands and tools
+race-test: race-note ## Run the tests of test-all with the race detector in every package that has goroutines
 	@.ci/test $(RACE) -short -timeout 40m
 
 .PHONY: compile-tests
 compile-tests:
-	@cd test/outbox && go list -test -export ./... >/dev/null
 	@.ci/test $(RACE_CORE) -compile
+	@for module in test/outbox test/web; do go list -C $$module -test -export ./... >/dev/null; done
 
 .PHONY: release-check
 release-check: ## Run what a release must pass besides .ci/run (as root); PARTS='kubernetes hosts' selects parts
@@ -202,11 +209,10 @@ setup-other: test-packages web/node_modules $(TOOLS)/buf $(TOOLS)/helm-docs
 race-note:
 	@$(if $(CC_FOUND),true,echo 'no C compiler found: testing without the race detector (Debian: apt-get install gcc)' >&2)
 
-# The other nested modules have large dependencies, so the targets of `make release-check` lint them.
+# The nested modules have large dependencies, so the targets of `make release-check` lint them.
 .PHONY: lint
 lint: $(addprefix $(TOOLS)/,golangci-lint buf apidiff) ## Run golangci-lint and buf lint, and check compatibility with the last release
 	$(LINT)
-	cd test/web && $(LINT)
 	$(TOOLS)/buf lint
 	@.ci/compatible $(TOOLS)
 
@@ -287,9 +293,10 @@ web-smoke-test: web/node_modules ## Run the dashboard's unit tests, and open eve
 	cd test/web && $(GO_TEST) -run '^TestDashboard$$' .
 
 .PHONY: web-test
-web-test: web-lint ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
+web-test: web-lint $(TOOLS)/golangci-lint ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
 	@.ci/packages $(WEB_PACKAGES)
 	cd web && npm test --silent
+	cd test/web && $(LINT)
 	cd test/web && $(GO_TEST) -timeout 30m ./...
 
 .PHONY: outbox-test
@@ -312,16 +319,18 @@ peers: build
 
 .PHONY: sdk-test python typescript
 sdk-test: python typescript transport-test hosts-test ## Run all checks of the Python and TypeScript SDKs
-python: sdk-lint python-test python-package-test ## Lint, type-check, test and package the Python SDK
+python: sdk-lint python-test python-newest-test python-package-test ## Lint, type-check, test and package the Python SDK
 typescript: sdk-lint typescript-test typescript-package-test ## Lint, type-check, test and package the TypeScript SDK
 
 .PHONY: sdk-lint
 sdk-lint: ## Lint the Python and TypeScript SDKs, and check the Python types
 	@.ci/sdk-lint $(TOOLS)
 
-.PHONY: python-test
-python-test: build ## Test the Python SDK on the oldest and newest Python (FILES=tests/test_steps.py)
+.PHONY: python-test python-newest-test
+python-test: build ## Test the Python SDK on the oldest Python, and on the newest where a test needs it (FILES=tests/test_steps.py)
 	@.ci/sdk-python $(TOOLS) $(FILES)
+python-newest-test: build ## Test the Python SDK on the newest Python
+	@.ci/sdk-python $(TOOLS) --newest $(FILES)
 
 .PHONY: typescript-test
 typescript-test: build ## Type-check and test the TypeScript SDK

@@ -51,20 +51,33 @@ func (c *testCluster) awaitLevel(i int, level uint32) {
 	})
 }
 
-// TestUpgrade upgrades a cluster of each release one member at a time, under load. The feature level rises only after the last member
+// TestUpgrade upgrades a cluster of the last release one member at a time, under load. The feature level rises only after the last member
 // is upgraded and no longer holds it, and the old version is refused from then on. Until then, a member can return to the old version.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
-	releases, err := process.Releases(t.Context())
-	if err != nil || len(releases) == 0 {
-		t.Fatalf("found %d releases: %v", len(releases), err)
-	}
-	for _, release := range releases {
+	_, last := splitReleases(t)
+	upgradeFrom(t, last.Commit)
+}
+
+// TestUpgradeFromEarlierReleases does the same for each of the other releases.
+func TestUpgradeFromEarlierReleases(t *testing.T) {
+	t.Parallel()
+	earlier, _ := splitReleases(t)
+	for _, release := range earlier {
 		t.Run(release.Version, func(t *testing.T) {
 			t.Parallel()
 			upgradeFrom(t, release.Commit)
 		})
 	}
+}
+
+func splitReleases(t *testing.T) (earlier []process.Release, last process.Release) {
+	t.Helper()
+	releases, err := process.Releases(t.Context())
+	if err != nil || len(releases) < 2 {
+		t.Fatalf("found %d releases: %v", len(releases), err)
+	}
+	return releases[:len(releases)-1], releases[len(releases)-1]
 }
 
 func upgradeFrom(t *testing.T, commit string) {

@@ -19,6 +19,8 @@ var (
 	makeStep  = regexp.MustCompile(`(?m)^[^#\n]*\bstep (?:\S+ )?make (.*)`)
 	comment   = regexp.MustCompile(`(?m)(^|\s)#.*`)
 	script    = regexp.MustCompile(`\.ci/[a-z-]+`)
+
+	testFunction = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 )
 
 type target struct {
@@ -118,6 +120,26 @@ func TestWorkflowRunsEveryPart(t *testing.T) {
 	}
 	if want := "part: [" + strings.Join(parts, ", ") + "]"; !strings.Contains(read(t, ".github/workflows/ci.yaml"), want) {
 		t.Errorf("the weekly job's matrix lacks the line %q", want)
+	}
+}
+
+// TestSlowTestsHaveUniqueNames checks the list of slow tests. `make go-test` skips their names in every package, and `make slow-test` runs
+// them only in the listed packages, so neither would run a test of the same name in another package.
+func TestSlowTestsHaveUniqueNames(t *testing.T) {
+	packages := map[string][]string{}
+	for _, file := range trackedFiles(t, "*_test.go", ":!*/testdata/*") {
+		for _, match := range testFunction.FindAllStringSubmatch(read(t, file), -1) {
+			packages[match[1]] = append(packages[match[1]], "./"+path.Dir(file))
+		}
+	}
+	for line := range strings.Lines(comment.ReplaceAllString(read(t, ".ci/slow-tests"), "")) {
+		switch fields := strings.Fields(line); {
+		case len(fields) == 0:
+		case len(fields) < 3:
+			t.Errorf("got line %q, want a package, a test and a reason", line)
+		case !slices.Equal(packages[fields[1]], fields[:1]):
+			t.Errorf("%s is defined in %v, want only in %s", fields[1], packages[fields[1]], fields[0])
+		}
 	}
 }
 

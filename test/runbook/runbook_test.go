@@ -81,10 +81,18 @@ func pages(t *testing.T) map[string]*Page {
 	return all
 }
 
-// TestPages executes each page of the runbook, and stops a page at its first mismatch.
-func TestPages(t *testing.T) {
+// restorePage uses most of the deployment: TLS, tokens, backups and the log archive. Each page starts three members, so the others run only
+// before a release.
+const restorePage = "restore"
+
+func TestRestorePage(t *testing.T) {
+	t.Parallel()
+	execute(t, pages(t)[restorePage])
+}
+
+func TestOtherRunbookPages(t *testing.T) {
 	for name, page := range pages(t) {
-		if len(page.Steps) == 0 {
+		if name == restorePage || len(page.Steps) == 0 {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
@@ -94,6 +102,7 @@ func TestPages(t *testing.T) {
 	}
 }
 
+// execute executes a page of the runbook, and stops at its first mismatch.
 func execute(t *testing.T, page *Page) {
 	t.Helper()
 	s := newShell(t, newDeployment(t))
