@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -44,20 +45,6 @@ type clusterMemory struct {
 
 func (c *clusterMemory) percent(n uint64) uint64 { return c.budget / 100 * n }
 
-// refusal returns an error that wraps ErrNoMemory if a state of the given size may not grow. The error names no queue, because the client
-// may not be allowed to see that queue.
-func (c *clusterMemory) refusal(used uint64) error {
-	const remedy = "run workers, purge tasks or raise --memory-limit; 'rowlock doctor' names the largest queue"
-	switch {
-	case c.budget != 0 && used >= c.budget:
-		return fmt.Errorf("%w: the backlog needs %s, and the memory limit of member %s allows %s: %s",
-			ErrNoMemory, mebibytes(used), c.limitedBy, mebibytes(c.budget), remedy)
-	case c.heapFull != "":
-		return fmt.Errorf("%w: the heap of member %s is close to its memory limit: %s", ErrNoMemory, c.heapFull, remedy)
-	}
-	return nil
-}
-
 // memoryGuard refuses proposals that would grow the state beyond the smallest memory budget of any member.
 type memoryGuard struct {
 	replica  *replica
@@ -77,7 +64,24 @@ func newMemoryGuard(r *replica, c clusterMemory) *memoryGuard {
 }
 
 // refusal returns the error that new tasks get now, or nil.
-func (g *memoryGuard) refusal() error { return g.cluster.Load().refusal(g.replica.footprint.Load()) }
+func (g *memoryGuard) refusal() error {
+	return g.refusalAt(g.cluster.Load(), g.replica.footprint.Load())
+}
+
+// refusalAt returns an error that wraps ErrNoMemory if a state of the given size may not grow. The error names the largest part of the
+// state, but no queue, because the client may not be allowed to see that queue.
+func (g *memoryGuard) refusalAt(c *clusterMemory, used uint64) error {
+	switch {
+	case c.budget != 0 && used >= c.budget:
+		remedy := nodeerror.MemoryRemedy(memoryParts[g.replica.largestPart.Load()], "")
+		return fmt.Errorf("%w: the backlog needs %s, and the memory limit of member %s allows %s; %s; or raise --memory-limit; "+
+			"see 'rowlock doctor'", ErrNoMemory, mebibytes(used), c.limitedBy, mebibytes(c.budget), remedy)
+	case c.heapFull != "":
+		return fmt.Errorf("%w: the heap of member %s is close to its memory limit, although the backlog needs only %s: %s",
+			ErrNoMemory, c.heapFull, mebibytes(used), nodeerror.HeapRemedy)
+	}
+	return nil
+}
 
 // admit reserves memory for commands of the given encoded size. The caller releases the reservation once the commands are applied or have
 // failed.
@@ -99,7 +103,7 @@ func (g *memoryGuard) admit(cs []task.Command, size int) (reserved int64, err er
 	}
 	ahead := uint64(g.reserved.Add(int64(growth))) - growth
 	used := g.replica.footprint.Load()
-	err = c.refusal(used)
+	err = g.refusalAt(c, used)
 	full := err != nil
 	if !full && (used+ahead >= c.percent(100+overshootPercent) || !c.surveyed && used >= unsurveyedBytes) {
 		err = ErrOverloaded // a retry will soon get a definite response
@@ -136,7 +140,7 @@ func (g *memoryGuard) admitShares(cs []task.Command, cluster *clusterMemory) err
 		case *task.Signal, *task.CompleteStep:
 			if used := g.replica.footprint.Load(); used >= cluster.percent(journalPercent) && !g.awaited(c) && !g.retried(cs) {
 				g.refusals.Add(1)
-				return cluster.refusal(used)
+				return g.refusalAt(cluster, used)
 			}
 		case *task.OpenSession:
 			if !g.admitsSession(c, share) {

@@ -151,7 +151,8 @@ func TestFullHeapOfAFollowerRefusesTasks(t *testing.T) {
 		full.Store(true)
 		eventually.True(t, "tasks are refused", func() bool {
 			err := g.proposalError(enqueue("q", 1))
-			return errors.Is(err, ErrNoMemory) && strings.Contains(err.Error(), "heap of member n2")
+			return errors.Is(err, ErrNoMemory) && strings.Contains(err.Error(), "heap of member n2") &&
+				strings.Contains(err.Error(), "wait for running checks and backups")
 		})
 		full.Store(false)
 		g.retry(enqueue("q", 1))

@@ -49,12 +49,9 @@ func (c *memoryCollector) Collect(ch chan<- prometheus.Metric) {
 	if c.guard.refusal() != nil {
 		full = 1
 	}
-	gauge(c.backlog, f.Tasks, "tasks")
-	gauge(c.backlog, f.UniqueKeys, "unique_keys")
-	gauge(c.backlog, f.Groups, "groups")
-	gauge(c.backlog, f.Schedules, "schedules")
-	gauge(c.backlog, f.Queues+f.Weights+f.Controls+f.Sessions, "queues")
-	gauge(c.backlog, f.Finished, "finished")
+	for i, size := range partSizes(f) {
+		gauge(c.backlog, size, memoryParts[i])
+	}
 	gauge(c.budget, c.guard.cluster.Load().budget)
 	gauge(c.full, full)
 	gauge(c.largest, queueBytes, queue)

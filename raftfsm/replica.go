@@ -32,8 +32,9 @@ type replica struct {
 	stateTime    atomic.Int64  // copy of the machine's time
 	featureLevel atomic.Uint32 // copy of the machine's feature level, so that heartbeats never wait for mu
 
-	footprint atomic.Uint64 // copy of the machine's total memory footprint, for admission
-	metered   atomic.Bool   // copy of the machine's Metered, so that clusters without quotas skip their checks
+	footprint   atomic.Uint64 // copy of the machine's total memory footprint, for admission
+	largestPart atomic.Uint32 // the largest part of that footprint, as an index of memoryParts
+	metered     atomic.Bool   // copy of the machine's Metered, so that clusters without quotas skip their checks
 }
 
 func newReplica(m *task.Machine, p store.Position, c *checksums, events int) *replica {
@@ -42,7 +43,7 @@ func newReplica(m *task.Machine, p store.Position, c *checksums, events int) *re
 	r.timeline.Store(m.Timeline().ID)
 	r.featureLevel.Store(m.FeatureLevel())
 	r.stateTime.Store(m.Now())
-	r.footprint.Store(m.MemoryFootprint().Total())
+	r.storeFootprint(m)
 	r.metered.Store(m.Metered())
 	r.applied.advance(p.Index)
 	return r
@@ -87,7 +88,7 @@ func (r *replica) apply(l *raft.Log, want bool) (out applyResult, err error) {
 	out.next, out.timer = r.machine.NextTimer()
 	out.nextSchedule, out.schedule = r.machine.NextSchedule()
 	out.dirty = r.machine.DirtyBytes()
-	r.footprint.Store(r.machine.MemoryFootprint().Total())
+	r.storeFootprint(r.machine)
 	r.metered.Store(r.machine.Metered())
 	out.rewinding = r.machine.RewindingTime()
 	out.newest = r.machine.NewestOperation()
@@ -138,7 +139,7 @@ func (r *replica) replace(m *task.Machine, p store.Position) {
 	r.timeline.Store(m.Timeline().ID)
 	r.featureLevel.Store(m.FeatureLevel())
 	r.stateTime.Store(m.Now())
-	r.footprint.Store(m.MemoryFootprint().Total())
+	r.storeFootprint(m)
 	r.metered.Store(m.Metered())
 	r.checksums.clear()
 	r.mu.Unlock()

@@ -60,7 +60,7 @@ func (s *stepTurns) admit(id task.ID) (time.Duration, error) {
 		return 0, nil
 	case !had && used >= c.percent(stepRefusalPercent):
 		s.guard.refusals.Add(1)
-		return 0, c.refusal(used)
+		return 0, s.guard.refusalAt(c, used)
 	}
 	return jitteredPause(), nil
 }

@@ -5,6 +5,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/rowlock/rowlock/internal/base/nodeerror"
 	"github.com/rowlock/rowlock/raftfsm"
 )
 
@@ -49,38 +50,17 @@ func (d *Doctor) memory(m *member) {
 		found += fmt.Sprintf("; the largest queue is %s (%s)", queue, mebibytes(bytes))
 	}
 	part, _ := m.values.largest("rowlock_memory_backlog_bytes")
-	fix := memoryRemedy(part, queue) + "; or restart the members with more memory (--memory-limit)"
+	fix := nodeerror.MemoryRemedy(part, queue) + "; or restart the members with more memory (--memory-limit)"
 	switch {
 	case raftfsm.MemoryStatus{Used: used, ClusterBudget: budget}.StepsTakeTurns():
 		d.add(Bad, "memory", id, fix, "new tasks are refused, and tasks take turns to run steps: %s", found)
 	case used >= budget:
 		d.add(Bad, "memory", id, fix, "new tasks are refused: %s", found)
 	case s.GetHeapFull():
-		d.add(Bad, "memory", id, "wait for running checks and backups; if it persists, restart the member with more memory (--memory-limit)",
-			"new tasks are refused: the heap is close to the memory limit; %s", found)
+		d.add(Bad, "memory", id, nodeerror.HeapRemedy, "new tasks are refused: the heap is close to the memory limit; %s", found)
 	default:
 		d.add(Warning, "memory", id, fix, "%s", found)
 	}
-}
-
-// memoryRemedy returns advice on shrinking the largest part of the backlog.
-func memoryRemedy(part, queue string) string {
-	switch part {
-	case "unique_keys":
-		return "unique keys need the most: wait for their windows to end, and use shorter ones"
-	case "groups":
-		return "workflows and batches need the most: close or cancel abandoned ones ('rowlock batch list', 'rowlock workflow list')"
-	case "schedules":
-		return "schedules need the most: delete unused ones ('rowlock schedule list')"
-	case "queues":
-		return "queues and worker sessions need the most: remove unused ones ('rowlock queue list', 'rowlock workers list')"
-	case "finished":
-		return "request IDs of the last 5 minutes need the most: enqueue more tasks per request"
-	}
-	if queue == "" {
-		return "start workers, or purge tasks and dead letters ('rowlock queue list')"
-	}
-	return fmt.Sprintf("start workers for %[1]s, or delete tasks ('rowlock queue purge %[1]s', 'rowlock dlq purge --queue %[1]s')", queue)
 }
 
 // largest returns the label and value of the largest series of a gauge that has one label.
