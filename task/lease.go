@@ -318,6 +318,9 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 	if m.level >= LevelStepRules {
 		l.FeatureLevel = m.level
 	}
+	if m.level >= levelOneDeath {
+		l.MaxWorkerDeaths = s.maxDeaths
+	}
 	if m.level >= LevelRun {
 		l.Backoff = m.queueOf(r).settings.Backoff
 	}

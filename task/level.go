@@ -237,4 +237,6 @@ const (
 	levelTickEndsBackoff = level10
 	// levelTickReplacesOutdated: a tick replaces a run that no worker can run after a deploy; see schedule_outdated.go.
 	levelTickReplacesOutdated = level10
+	// levelOneDeath: a lease reports its task's limit on worker deaths, and RecordStarts accepts sessions that are not local.
+	levelOneDeath = level10
 )

@@ -17,6 +17,7 @@ type modelSession struct {
 	current []int64  // weighted round robin state of each queue
 	last    []uint32 // the queue that was served last, for each pattern
 	wild    bool     // it was opened at a feature level that supports patterns
+	started []uint64 // the recorded starts
 }
 
 func (m *model) session(id uint64) *modelSession {
@@ -138,7 +139,7 @@ func (m *model) expireOne(e task.Expiry) task.Item {
 	for _, t := range m.leases(e.Session) {
 		switch {
 		case m.cancelIfStopping(t):
-		case slices.Contains(e.Started, t.Token):
+		case slices.Contains(e.Started, t.Token), slices.Contains(m.session(e.Session).started, t.Token):
 			m.workerDied(t, "the worker stopped answering")
 		default:
 			m.loseLease(t)
@@ -146,6 +147,34 @@ func (m *model) expireOne(e task.Expiry) task.Item {
 	}
 	m.dropSession(e.Session)
 	return task.Item{ID: task.ID(e.Session)}
+}
+
+// oneDeathLevel is the feature level from which leases report the limit on worker deaths, and any session may record starts.
+const oneDeathLevel = 10
+
+func (m *model) recordStarts(c *task.RecordStarts) task.Result {
+	s := m.session(c.Session)
+	switch {
+	case s == nil:
+		return task.Result{Code: task.UnknownSession}
+	case m.level < oneDeathLevel:
+		return task.Result{Code: task.Invalid}
+	}
+	for _, t := range m.leases(s.ID) {
+		if slices.Contains(c.Tokens, t.Token) {
+			s.started = append(s.started, t.Token)
+		}
+	}
+	return task.Result{}
+}
+
+func (m *model) unrecordedLeases(s *modelSession) (leases []task.LeaseRef) {
+	for _, t := range m.leases(s.ID) {
+		if m.level >= oneDeathLevel && t.MaxWorkerDeaths == 1 && !slices.Contains(s.started, t.Token) {
+			leases = append(leases, task.LeaseRef{ID: t.ID, Token: t.Token})
+		}
+	}
+	return leases
 }
 
 func (m *model) markSilent(c *task.MarkSilent) task.Result {
@@ -362,6 +391,9 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 	if m.level >= task.LevelStepRules {
 		level = m.level
 	}
+	if m.level < oneDeathLevel {
+		t.MaxWorkerDeaths = 0
+	}
 	var backoff task.Backoff
 	for _, b := range []task.Backoff{m.queueOf(&modelTask{Task: t}).Settings.Backoff, t.Backoff} {
 		if m.level >= task.LevelRun && !b.IsZero() {
@@ -378,5 +410,6 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 		Timeout: t.Timeout, EnqueuedAt: t.EnqueuedAt, FairKey: t.FairKey, Labels: t.Labels, TraceContext: t.TraceContext, Schedule: t.Schedule, NominalTime: t.NominalTime,
 		Parents: m.outcomes(t),
 		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level, Backoff: backoff, UnreachedFor: unreached,
+		MaxWorkerDeaths: t.MaxWorkerDeaths,
 	}
 }

@@ -61,7 +61,7 @@ func (r random) command(nested bool) task.Command {
 		r.control, r.holdingSnooze,
 		r.putDocument, r.putDocument, r.deleteDocument,
 		r.resumeCluster,
-		r.drainSession, r.resetQuiet,
+		r.drainSession, r.resetQuiet, r.recordStarts,
 		r.installImage, r.advanceCounters,
 	}
 	if nested {
@@ -251,6 +251,16 @@ func (r random) expireSessions() task.Command {
 			}
 		}
 		c.Sessions = append(c.Sessions, e)
+	}
+	return c
+}
+
+func (r random) recordStarts() task.Command {
+	c := &task.RecordStarts{Session: r.session(), Tokens: []uint64{r.m.lastToken + 1}} // not issued yet
+	for _, t := range r.m.leases(c.Session) {
+		if r.number("started", 0, 3) > 0 {
+			c.Tokens = append(c.Tokens, t.Token)
+		}
 	}
 	return c
 }

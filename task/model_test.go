@@ -165,6 +165,8 @@ func (m *model) execute(c task.Command) task.Result {
 		return m.closeSession(c.Session)
 	case *task.ExpireSessions:
 		return m.expireSessions(c)
+	case *task.RecordStarts:
+		return m.recordStarts(c)
 	case *task.MarkSilent:
 		return m.markSilent(c)
 	case *task.ResetQuiet:

@@ -278,6 +278,7 @@ func compareSessions(t reporter, r *replica, m *model) {
 		same(t, fmt.Sprintf("session %d", s.ID), got, view)
 		same(t, fmt.Sprintf("leases of session %d", s.ID), r.machine.SessionLeases(s.ID), refs)
 		same(t, fmt.Sprintf("leases of session %d that are to stop", s.ID), r.machine.Stopping(s.ID), stopping)
+		same(t, fmt.Sprintf("unrecorded leases of session %d", s.ID), r.machine.UnrecordedLeases(s.ID), m.unrecordedLeases(s))
 		n, digest, ok := r.machine.SessionHeld(s.ID)
 		same(t, fmt.Sprintf("held by session %d", s.ID), []any{n, digest, ok}, []any{int(view.Running), view.Digest, true})
 		backlog := m.liveWhere(func(t *modelTask) bool {

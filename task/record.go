@@ -334,7 +334,7 @@ func (s *session) append(b []byte) []byte {
 	switch {
 	case s.renewer != "":
 		version = renewerSession
-	case s.ttl != 0 || s.local:
+	case s.ttl != 0 || s.local || len(s.started) > 0:
 		version = termsSession
 	case slices.ContainsFunc(s.queues, func(q servedQueue) bool { return q.wild || q.maxRunning > 0 }):
 		version = patternSession

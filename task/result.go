@@ -54,6 +54,7 @@ type Leased struct {
 	KeyPrefix       string   // see Task.KeyPrefix
 	CancelRequested bool     // a graceful cancellation waits to be delivered
 	StepPause       Duration // set by the leader if the task must not start steps, because memory is nearly full
+	MaxWorkerDeaths uint8    // 0 below levelOneDeath
 	UnreachedFor    Duration // how long consecutive leases have not reached the handler; see Unreached
 
 	// From LevelRun, steps take their default attempts and backoff from these fields.

@@ -27,6 +27,7 @@ type session struct {
 	head, tail  slot
 	running     uint32
 	byRisk      [riskCount]uint32 // leases by the risk of their tasks
+	oneDeath    uint32            // leases of tasks that allow one worker death
 	digest      uint64
 	runs        map[uint32]uint32 // leases by queue; nil if no queue has maxRunning
 	stickyUses  []stickyUse       // its uses of sticky keys, oldest first; some may be superseded
@@ -111,6 +112,7 @@ func (t *sessionTable) link(tasks *slab, i slot, r *record) {
 		s.runs[tasks.shape(r).queue]++
 	}
 	s.byRisk[tasks.riskOf(r)]++
+	s.oneDeath += uint32(b2i(tasks.shape(r).maxDeaths == 1))
 	s.digest ^= LeaseDigest(tasks.extra(r).token)
 }
 
@@ -134,6 +136,7 @@ func (t *sessionTable) unlink(tasks *slab, r *record) {
 		}
 	}
 	s.byRisk[tasks.riskOf(r)]--
+	s.oneDeath -= uint32(b2i(tasks.shape(r).maxDeaths == 1))
 	s.digest ^= LeaseDigest(tasks.extra(r).token)
 	r.owner, r.next, r.prev = 0, 0, 0
 }

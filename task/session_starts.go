@@ -2,9 +2,13 @@ package task
 
 import "slices"
 
-// RecordStarts replaces the tokens of the leases whose tasks a session is known to have started. When the session expires, they count
-// worker deaths like those in Expiry.Started. The leader records them for local sessions, because its memory does not outlive their
-// workers. The code is UnknownSession if the session has ended.
+// RecordStarts records the tokens of leases whose tasks a session is known to have started. When the session expires, they count worker
+// deaths like those in Expiry.Started, which holds only what the current leader has heard. The code is UnknownSession if the session has
+// ended.
+//
+// For a local session, the leader records all starts, because its memory does not outlive the worker, and Tokens replaces the earlier
+// tokens. For any other session, it records the starts of UnrecordedLeases, and Tokens adds to those of the leases that the session still
+// holds, because its requests can be concurrent.
 type RecordStarts struct {
 	Session uint64
 	Tokens  []uint64
@@ -41,15 +45,47 @@ func (c *RecordStarts) apply(m *Machine) Result {
 	switch {
 	case !ok:
 		return Result{Code: UnknownSession}
-	case !s.local || len(c.Tokens) > maxSessionLeases:
+	case !s.local && m.level < levelOneDeath || len(c.Tokens) > maxSessionLeases:
 		return Result{Code: Invalid}
+	case s.local:
+		s.started = slices.Clone(c.Tokens)
+	default:
+		s.started = m.heldTokens(s, slices.Concat(s.started, c.Tokens))
 	}
-	s.started = slices.Clone(c.Tokens)
 	m.touchSession(s)
 	return Result{}
 }
 
-// RecordedStarts returns the tokens of a session's last RecordStarts. The caller must not modify them.
+// heldTokens returns those of the tokens under which a session holds a lease, in ascending order. It sorts its argument.
+func (m *Machine) heldTokens(s *session, tokens []uint64) (held []uint64) {
+	slices.Sort(tokens)
+	for i := s.head; i != 0; i = m.tasks.at(i).next {
+		token := m.tasks.extra(m.tasks.at(i)).token
+		if _, found := slices.BinarySearch(tokens, token); found {
+			held = append(held, token)
+		}
+	}
+	return held
+}
+
+// UnrecordedLeases returns a session's leases whose tasks allow one worker death, and whose starts are not recorded. If a new leader did
+// not know of such a start, the task would run again. It returns nil if the feature level does not allow recording them.
+func (m *Machine) UnrecordedLeases(session uint64) (leases []LeaseRef) {
+	s, ok := m.sessions.get(session)
+	if !ok || s.oneDeath == 0 || m.level < levelOneDeath {
+		return nil
+	}
+	for i := s.head; i != 0; i = m.tasks.at(i).next {
+		r := m.tasks.at(i)
+		token := m.tasks.extra(r).token
+		if _, recorded := slices.BinarySearch(s.started, token); !recorded && m.tasks.shape(r).maxDeaths == 1 {
+			leases = append(leases, LeaseRef{ID: r.id, Token: token})
+		}
+	}
+	return leases
+}
+
+// RecordedStarts returns the tokens that RecordStarts has recorded for a session. The caller must not modify them.
 func (m *Machine) RecordedStarts(session uint64) []uint64 {
 	if s, ok := m.sessions.get(session); ok {
 		return s.started

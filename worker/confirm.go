@@ -7,7 +7,8 @@ import (
 
 // A crash counts as a worker death only for tasks that the leader knows have started. A handler therefore waits until the leader has
 // confirmed its start, by responding to a heartbeat in the same message. Only the first delivery of a kind that is known to be quick
-// skips that round trip. If such a task crashes the worker, it is redelivered, and its next crashes count.
+// skips that round trip, unless the task allows only one death. If such a task crashes the worker, it is redelivered, and its next crashes
+// count.
 
 // maxQuickKinds limits the number of kinds that a worker remembers as quick.
 const maxQuickKinds = 1024
@@ -25,7 +26,7 @@ type confirmation struct {
 }
 
 func (c *confirmations) needed(l *lease) bool {
-	return l.given.GetRedelivered() || l.given.GetWorkerDeaths() > 0 || !c.quick[l.given.GetKind()]
+	return l.given.GetRedelivered() || l.given.GetWorkerDeaths() > 0 || l.allowsOneDeath() || !c.quick[l.given.GetKind()]
 }
 
 func (c *confirmations) observe(kind string, took time.Duration) {

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/base/protocol"
@@ -33,6 +34,8 @@ type lease struct {
 	started  bool                    // the start has been reported to the servers
 	stopping bool                    // the handler was asked to stop
 	replaced bool                    // the outcome is not replaced by a failure (again) if the servers reject it as invalid
+	givenUp  bool                    // its context was cancelled because the session TTL passed without a response from the servers
+	ran      atomic.Bool             // the handler has been called
 
 	// confirmed is closed when the leader has acknowledged the task's start. It is nil if the handler need not wait. take sets it once.
 	confirmed   chan struct{}
@@ -57,6 +60,10 @@ func (l *lease) end(o Outcome) {
 	l.outcome.TaskId, l.outcome.Token = l.given.GetId(), l.given.GetToken()
 	l.outcome.UsedSteps = o.Kind != Completed && l.journal.StartedStep()
 	l.outcome.MissedSteps = l.journal.Missed()
+	if l.diesWith(o) {
+		l.outcome.Result = &rowlockv1.Outcome_Crashed{Crashed: lostContact}
+		return
+	}
 	switch o.Kind {
 	case Completed: // the result has already been copied
 		l.outcome.Result = &rowlockv1.Outcome_Completed{Completed: o.Result}
@@ -96,7 +103,7 @@ func (l *lease) reportProgress(percent int, message string) {
 
 // held returns the lease's entry in the list of held leases.
 func (l *lease) held() *rowlockv1.HeldLease {
-	return &rowlockv1.HeldLease{TaskId: l.given.GetId(), Token: l.given.GetToken(), Started: l.state != leaseQueued}
+	return &rowlockv1.HeldLease{TaskId: l.given.GetId(), Token: l.given.GetToken(), Started: l.state == leaseRunning || l.ran.Load()}
 }
 
 // leaseDigest returns a lease's contribution to the digest that heartbeats carry. It applies the 64-bit finalizer of MurmurHash3 (fmix64;

@@ -259,7 +259,9 @@ func (lt *leaseTable) end(l *lease, o Outcome, took time.Duration) (held bool) {
 	switch l.state {
 	case leaseRunning:
 		held = true
-		lt.count(o.Kind)
+		if !l.diesWith(o) {
+			lt.count(o.Kind)
+		}
 		lt.settle(l, o)
 		if l.outcome.GetHoldKey() != nil {
 			lt.holdKey(l)

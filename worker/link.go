@@ -251,7 +251,7 @@ func (k *link) send(stream rowlockv1.WorkerService_WorkClient) {
 		case <-k.wake:
 		case <-k.leave:
 			m.Reset()
-			m.Goodbye = true
+			m.Goodbye = !k.table.hasUnreportedDeath()
 			if stream.Send(&m) == nil {
 				_ = stream.CloseSend() // Recv reports any error
 			}

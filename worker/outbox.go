@@ -178,6 +178,7 @@ func (lt *leaseTable) expire() {
 	for _, l := range lt.leases {
 		if l.state == leaseRunning && !l.journal.OutlivesSession.Load() {
 			lt.stats.Lost++
+			l.givenUp = true
 			l.cancel(ErrLeaseLost)
 		}
 	}

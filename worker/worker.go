@@ -225,6 +225,7 @@ func (w *Worker) attempt(ctx context.Context, cancel context.CancelCauseFunc, ha
 		defer stop()
 	}
 	defer w.attachOutput(l)()
+	l.ran.Store(true)
 	outcome = try(w.handlerContext(ctx, cancel, l), handler, &l.task).detached()
 	if outcome.Kind == Completed || outcome.Kind == FailedForGood {
 		l.journal.Uncache()

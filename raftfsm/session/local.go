@@ -18,27 +18,6 @@ import (
 // The next host ends the previous host's sessions without waiting for their TTL, but the sessions of the other processes must survive. Each
 // host therefore lists its own in a file. A session that is missing from the file expires after its TTL, so losing the file is safe.
 
-// SaveStarts replicates the starts of a local session, if any is not replicated yet, and waits for the result. It does nothing for other
-// sessions.
-func (s *Keeper) SaveStarts(ctx context.Context, id uint64) error {
-	s.mu.Lock()
-	x := s.all[id]
-	s.mu.Unlock()
-	if x == nil || !x.local {
-		return nil
-	}
-	var leases []task.LeaseRef
-	var saved []uint64
-	s.member.Read(func(m *task.Machine) { leases, saved = m.SessionLeases(id), m.RecordedStarts(id) })
-	s.mu.Lock()
-	started := x.startedOf(leases)
-	s.mu.Unlock()
-	if !slices.ContainsFunc(started, func(token uint64) bool { _, found := slices.BinarySearch(saved, token); return !found }) {
-		return nil
-	}
-	return s.propose(ctx, []task.Command{&task.RecordStarts{Session: id, Tokens: started}})
-}
-
 // Host records that a session's worker runs in this process.
 func (s *Keeper) Host(id uint64) {
 	s.listing.Lock()

@@ -22,6 +22,9 @@ func (s *Service) Exchange(ctx context.Context, req *pb.ExchangeRequest) (*pb.Ex
 	}
 	if len(req.GetStarted()) > 0 {
 		s.node.Sessions().MarkStarted(session.ID, req.GetStarted())
+		if err := s.node.Sessions().SaveStarts(ctx, session.ID); err != nil { // the response confirms the starts
+			return nil, err
+		}
 	}
 	if req.GetRequestId() == "" || req.GetMaxTasks() == 0 {
 		out, _, err := s.exchange(ctx, &session, req, s.dispatch.losses.now(), int(req.GetMaxTasks()), message.ExchangeWait(req))

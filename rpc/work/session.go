@@ -155,6 +155,9 @@ func (s *Service) Heartbeat(ctx context.Context, req *pb.HeartbeatRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
+	if err := s.node.Sessions().SaveStarts(ctx, req.GetSessionId()); err != nil {
+		return nil, err
+	}
 	s.replays.prune(req.GetSessionId(), s.endedResponses)
 	if len(reports) > 0 {
 		s.recordProgress(req.GetSessionId(), reports)

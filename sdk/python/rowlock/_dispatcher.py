@@ -35,6 +35,8 @@ MAX_PREFETCH = 1000
 LINGER = 0.01  # longest time that outcomes wait for a larger batch while enough tasks are prefetched
 MAX_SUSPECTS = 1000  # remembered IDs of tasks that need a process of their own
 
+LOST_CONTACT = "the worker lost contact with the servers, and stopped the handler"
+
 
 @dataclass(frozen=True)
 class Settings:
@@ -274,8 +276,10 @@ class Dispatcher:
     def _send(self, lease: Lease, outcome: Message) -> None:
         if not lease.finished:
             lease.finished = True
+            if lease.given_up and "completed" not in outcome:
+                self._outcomes[lease.session].append((lease, lease.outcome(crashed=LOST_CONTACT)))
             # A lease that seemed lost may still exist if the servers were unreachable, so a completion is worth sending.
-            if lease.cause != "cancelled" and (lease.cause != "lease_lost" or "completed" in outcome):
+            elif lease.cause != "cancelled" and (lease.cause != "lease_lost" or "completed" in outcome):
                 self._outcomes[lease.session].append((lease, outcome))
 
     def _request_stop(self, lease: Lease, cause: str) -> None:
@@ -373,7 +377,16 @@ class Dispatcher:
                 lease.isolate |= lease.task_id in self._suspects
         self._queued += leases
 
+    def on_lost_contact(self, lease: Lease) -> None:
+        if self._running.get(lease.task_id) is lease:
+            lease.given_up |= not lease.finished
+            self._request_stop(lease, "lease_lost")
+        else:
+            self._finish(lease, released=True)
+
     def on_revoked(self, lease: Lease, cause: str) -> None:
+        if cause == "lease_lost":  # its token may now belong to another lease
+            lease.given_up = False
         if self._running.get(lease.task_id) is lease:
             self._request_stop(lease, cause)
         else:

@@ -58,6 +58,8 @@ class Lease:
     """Until when a stuck handler is waited for."""
     finished: bool = False
     """Its outcome is decided."""
+    given_up: bool = False
+    """Its handler was stopped for lost contact, which is the one worker death that the task allows."""
 
     def outcome(self, **result: object) -> Message:
         """Return an outcome message for this lease."""
@@ -92,6 +94,9 @@ class Listener(Protocol):
 
     def on_revoked(self, lease: Lease, cause: str) -> None:
         """Stop the handler of a lease."""
+
+    def on_lost_contact(self, lease: Lease) -> None:
+        """Stop the handler of a task that allows one worker death. The session holds the lease until it has an outcome."""
 
     def on_cancelling(self, lease: Lease) -> None:
         """Tell the handler of a lease that a graceful cancellation waits to be delivered."""
@@ -200,7 +205,9 @@ class Session:
         if count := self.undelivered:
             log.warning("%d outcomes could not be delivered: their tasks will run again", count)
         self._end()
-        if self._id and not self._crashed:
+        with self._changed:
+            has_unreported_death = bool(self._crashed) or any(lease.given_up for lease in self._held.values())
+        if self._id and not has_unreported_death:  # the expiry of the session counts it
             try:
                 self._client.call("DELETE", f"/v1/sessions/{self._id}", retry_for=2.0)
             except errors.RowlockError as e:
@@ -228,6 +235,15 @@ class Session:
         with self._changed:
             for lease in list(self._held.values()):
                 self._revoke(lease, "lease_lost")
+
+    def _give_up(self) -> None:
+        """Stop all handlers. If the servers were down, they still have the session, and would repeat any task that it drops."""
+        with self._changed:
+            for lease in list(self._held.values()):
+                if lease.message.get("max_worker_deaths") == 1:
+                    self._loop.post(self._listener.on_lost_contact, lease)
+                else:
+                    self._revoke(lease, "lease_lost")
 
     def _expired(self) -> None:
         if not self.closed:
@@ -380,7 +396,7 @@ class Session:
             elif not self.closed and now() - self._renewed_at > self._ttl:
                 log.warning("no heartbeat has reached the servers for %g s: other workers may now run this one's tasks", self._ttl)
                 self._renewed_at = now()
-                self._revoke_all()
+                self._give_up()
             return False
         return True
 

@@ -167,8 +167,9 @@ export class Dispatcher {
       timeout > 0 && left < LONGEST_TIMER ? setTimeout(() => this.#timeOut(lease), left) : undefined,
     );
     // A crash counts against a task only if the server knows that it had started. Quick kinds skip that round trip on their first
-    // delivery: a task that crashes the process then comes back as redelivered.
-    if (session.isPipelined && !given.redelivered && this.#pace.isQuick(given.kind)) this.#run(lease, false);
+    // delivery: a task that crashes the process then comes back as redelivered. A task that allows one death must not come back.
+    const mayRepeat = !given.redelivered && given.max_worker_deaths !== 1;
+    if (session.isPipelined && mayRepeat && this.#pace.isQuick(given.kind)) this.#run(lease, false);
     else session.confirmStart(lease, () => this.#run(lease, true));
   }
 

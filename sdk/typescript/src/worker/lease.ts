@@ -16,6 +16,8 @@ export class Lease {
   task: RunningTask | undefined;
   /** Why the handler was told to stop. */
   stopped: StopCause | undefined;
+  /** Whether its task allows one worker death, and the worker lost contact with the servers before it had an outcome. */
+  isGivenUp = false;
   outcome: Settled | undefined;
   /** Whether the server has refused an earlier outcome as invalid. */
   rejected = false;

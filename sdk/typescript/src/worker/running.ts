@@ -149,6 +149,7 @@ export interface LeasedTask extends Terms {
   trace_context?: string;
   fair_key?: string;
   worker_deaths?: number;
+  max_worker_deaths?: number;
   /** The task has been leased before. */
   redelivered?: boolean;
   related?: {

@@ -13,7 +13,7 @@ import { type ApiOutcome, Exchange, type ExchangeRequest, type ExchangeResponse 
 import type { SessionHeartbeats } from "./heartbeats.js";
 import { Lease } from "./lease.js";
 import { FINISHED, type LeaseBoard } from "./lease-board.js";
-import { failed, MAX_HOLD_REASON, Permanent, type StopCause } from "./outcome.js";
+import { failed, MAX_HOLD_REASON, Permanent, type StopCause, Stopped } from "./outcome.js";
 import type { LeasedTask } from "./running.js";
 
 /** The worker, as its session sees it. */
@@ -108,7 +108,7 @@ export class Session {
       },
       draining: () => owner.drain(),
       ended: () => session.#end("the session has expired or was evicted"),
-      expired: () => session.#loseLeases("no heartbeat succeeded within the session TTL"),
+      expired: () => session.#giveUp(),
       broken: (e) => {
         owner.heartbeatsCrashed(e);
         session.#end("the session has no heartbeats");
@@ -126,6 +126,11 @@ export class Session {
     return this.#exchange.supported;
   }
 
+  /** Whether closing the session would release a task that has had its one worker death. The session must then expire instead. */
+  get hasUnreportedDeath(): boolean {
+    return [...this.leases.values()].some((l) => l.isGivenUp && l.ran);
+  }
+
   /** Tells the server that a task is about to start, so that a crash counts against it, and then calls back. */
   confirmStart(lease: Lease, confirmed: () => void): void {
     this.#starts.push({ lease, confirmed });
@@ -134,9 +139,10 @@ export class Session {
 
   /** Sends a lease's outcome until the server acknowledges or refuses it. */
   finish(lease: Lease, outcome: Settled): void {
-    lease.outcome = outcome;
+    const isGivenUp = lease.isGivenUp && this.isOpen && this.#holds(lease);
+    lease.outcome = isGivenUp && lease.ran && outcome.kind !== "completed" ? lostContact() : outcome;
     this.owner.board.set(lease.ticket, FINISHED);
-    if (this.isOpen && !(outcome.kind === "released" && lease.stopped === "lease_lost")) {
+    if (isGivenUp || (this.isOpen && !(outcome.kind === "released" && lease.stopped === "lease_lost"))) {
       this.#outcomes.push(lease);
     } else {
       if (this.#holds(lease)) this.heartbeats.post({ drop: [lease.given.token] });
@@ -162,11 +168,11 @@ export class Session {
 
   /** Ends the session. The server releases the remaining leases without counting an attempt. */
   async close(): Promise<void> {
-    if (this.isOpen) {
+    if (this.isOpen && !this.hasUnreportedDeath) {
       const path = `/sessions/${this.id}`;
       await this.client.link.call({ method: "DELETE", path, once: true, retryFor: CLOSE_TIMEOUT }).catch(() => {}); // or it expires
-      this.#end("the worker has stopped");
     }
+    this.#end("the worker has stopped");
     await this.heartbeats.stop();
   }
 
@@ -293,6 +299,12 @@ export class Session {
     this.owner.stop(lease, lease.ran && (why === "cancelled" || why === "timeout") ? why : "lease_lost");
   }
 
+  /** Stops all handlers. If the servers were down, they still have the session, and would repeat any task that it drops. */
+  #giveUp(): void {
+    for (const lease of this.leases.values()) lease.isGivenUp ||= !lease.outcome && lease.given.max_worker_deaths === 1;
+    this.#loseLeases("no heartbeat succeeded within the session TTL");
+  }
+
   #loseLeases(why: string): void {
     const held = [...this.leases.values()].filter((l) => !l.outcome);
     const running = held.filter((l) => l.ran && !l.stopped).length;
@@ -313,6 +325,12 @@ export class Session {
   #warn(message: string): void {
     this.client.link.logger.warn(`rowlock: ${message}`);
   }
+}
+
+/** Returns the worker death of a task whose handler was stopped for lost contact. */
+function lostContact(): Settled {
+  const message = "the worker lost contact with the servers, and stopped the handler";
+  return { kind: "failed", error: new Stopped("lease_lost"), message, permanent: false, crashed: true, retryAfter: 0 };
 }
 
 /** Estimates an outcome's size in a request. */

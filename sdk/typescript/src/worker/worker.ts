@@ -366,7 +366,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     const advice = "await worker.stop() in the shutdown hook to let them finish";
     if (size > 0) this.#warn(`the process is exiting, so ${size} running tasks are released: ${advice}`);
     void this.#executor.close();
-    if (this.#session?.isOpen) this.#session.heartbeats.closeSession();
+    if (this.#session?.isOpen && !this.#session.hasUnreportedDeath) this.#session.heartbeats.closeSession();
   }
 
   /** Waits until a condition holds, the time is up, or the signal is aborted. */
@@ -407,7 +407,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     this.#onChange?.();
   }
 
-  #settled({ given, ran, task, outcome, stopped, isLastAttempt: last }: Lease, recorded: boolean): void {
+  #settled({ given, ran, task, outcome, stopped, isGivenUp, isLastAttempt: last }: Lease, recorded: boolean): void {
     this.#onChange?.();
     if (!ran || !outcome) return;
     if (recorded) this.#stats[outcome.kind]++;
@@ -419,13 +419,14 @@ export class Worker extends EventEmitter<WorkerEvents> {
     } else if (outcome.kind === "completed") this.#notify("completed", task, outcome.result);
     else if (outcome.kind === "snoozed") this.#notify("snoozed", task, outcome.delay);
     else if (outcome.kind === "suspended") this.#notify("suspended", task);
+    else if (outcome.kind === "failed" && isGivenUp) this.#notify("failed", task, outcome.error, true);
     else if (outcome.kind === "failed" && outcome.crashed) {
       const report = this.#crashed(task, given.attempt, outcome.error).finally(() => this.#crashReports.delete(report));
       this.#crashReports.add(report);
     } else if (outcome.kind === "failed") this.#notify("failed", task, outcome.error, outcome.permanent || last);
   }
 
-  /** Reports the crash of a sandbox. A lease lacks the limit on worker deaths, so only the server can tell whether it was the last. */
+  /** Reports the crash of a sandbox. A lease may lack the limit on worker deaths, so the server is asked whether it was the last. */
   async #crashed(task: RunningTask, attempt: number | undefined, error: unknown): Promise<void> {
     const options = { omitPayload: true, signal: AbortSignal.timeout(STOP_TIMEOUT) };
     const now = await this.client.get(task.id, options).catch(() => undefined);
