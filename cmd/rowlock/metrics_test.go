@@ -20,6 +20,8 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/client/outbox"
+	outboxmetrics "github.com/rowlock/rowlock/client/outbox/metrics"
 	"github.com/rowlock/rowlock/cmd/rowlock/cli"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/metrics"
@@ -79,7 +81,8 @@ func TestMetricsPage(t *testing.T) {
 		<-time.After(20 * time.Millisecond)
 	}
 	ofWorker := workerMetrics(t, server.API)
-	checkNoneIsMissing(t, slices.Concat(slices.Collect(maps.Values(families)), ofWorker))
+	ofRelay := relayMetrics(t)
+	checkNoneIsMissing(t, slices.Concat(slices.Collect(maps.Values(families)), ofWorker, ofRelay))
 	var want strings.Builder
 	for _, section := range metricSections {
 		var rows []*dto.MetricFamily
@@ -95,6 +98,7 @@ func TestMetricsPage(t *testing.T) {
 		t.Errorf("%s has no section", name)
 	}
 	metricTable(&want, "Workers with --metrics-addr", ofWorker)
+	metricTable(&want, "Outbox relays", ofRelay)
 	if *update {
 		write(t, page, written+generatedMetrics+want.String())
 	} else if listed != want.String() {
@@ -170,6 +174,25 @@ func workerMetrics(t *testing.T, addr string) []*dto.MetricFamily {
 	}
 	r := prometheus.NewRegistry()
 	if err := metrics.Register(r, w); err != nil {
+		t.Fatal(err)
+	}
+	families, err := r.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return families
+}
+
+// idleRelay has read an empty table.
+type idleRelay struct{}
+
+func (idleRelay) Stats() outbox.Stats { return outbox.Stats{Table: "outbox", LastRead: time.Now()} }
+
+// relayMetrics returns the metrics that only the relay of an outbox exports.
+func relayMetrics(t *testing.T) []*dto.MetricFamily {
+	t.Helper()
+	r := prometheus.NewRegistry()
+	if err := outboxmetrics.Register(r, idleRelay{}); err != nil {
 		t.Fatal(err)
 	}
 	families, err := r.Gather()

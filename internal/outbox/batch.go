@@ -1,107 +1,120 @@
 package outbox
 
 import (
-	"context"
 	"slices"
-	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
+	"time"
 )
 
-// chain is a list of rows that are sent one after the other, in order of position. The chains of a batch share no key.
-type chain []*entry
-
-// nextBatch returns the chains that begin with a row in the given state. It includes a row only if it includes all earlier rows that share
-// a key with it.
-func nextBatch(entries []entry, state int64) []chain {
-	const closed = -1
-	var chains []chain
-	chainOf, rows := map[key]int{}, 0 // a key is closed once one of its rows has been left out
-	for i := 0; i < len(entries) && (state != ready || rows < outboxBatch); i++ {
-		e, at := &entries[i], len(chains)
-		for _, k := range e.keys {
-			if c, known := chainOf[k]; known && at == len(chains) {
-				at = c
-			} else if known && c != at {
-				at = closed // the row would join two chains, so it waits for the next batch
-			}
-		}
-		switch {
-		case at == closed || e.busy || e.state() == backingOff:
-			at = closed
-		case at == len(chains) && e.state() == state && len(chains) < outboxBatch:
-			chains, rows = append(chains, chain{e}), rows+1
-		case at < len(chains) && len(chains[at]) < outboxChain:
-			chains[at], rows = append(chains[at], e), rows+1
-		default:
-			at = closed
-		}
-		for _, k := range e.keys {
-			chainOf[k] = at
-		}
-	}
-	// A batch of retries drops only whole chains, because a rejection renews sent_at only for the rows that are in the batch.
-	for rows > outboxBatch {
-		chains, rows = chains[:len(chains)-1], rows-len(chains[len(chains)-1])
-	}
-	return chains
+// chain is a head and rows that wait for it, which are sent one after the other. A chain has a row only after all earlier rows that share
+// a key with it, so the chains of a batch share no key.
+type chain struct {
+	rows    []*entry
+	visited int // the rows before this one have no successor that could join
 }
 
-func ids(chains []chain) (all []string) {
-	for _, e := range slices.Concat(chains...) {
-		all = append(all, e.id)
+func (c *chain) head() *entry { return c.rows[0] }
+
+// batch is the rows that a relay claims and sends together.
+type batch struct {
+	chains  []*chain
+	chainOf map[*entry]*chain
+	taken   map[*lane]int
+}
+
+// nextBatch takes heads from the lanes in turn, and then lengthens their chains evenly.
+func (b *backlog) nextBatch(now time.Time) *batch {
+	b.queueHeads(now)
+	t := &batch{chainOf: map[*entry]*chain{}, taken: map[*lane]int{}}
+	full := func(l *lane) bool { return len(t.chainOf) >= outboxBatch || t.taken[l] >= l.room(now) }
+	var lanes []*lane
+	for _, l := range b.lanes {
+		lanes = append(lanes, l)
+	}
+	for len(lanes) > 0 {
+		lanes = slices.DeleteFunc(lanes, func(l *lane) bool { return full(l) || !b.begin(t, l) })
+	}
+	for growing := slices.Clone(t.chains); len(growing) > 0; {
+		growing = slices.DeleteFunc(growing, func(c *chain) bool { return full(c.head().lane) || !b.extend(t, c) })
+	}
+	return t
+}
+
+// begin starts a chain with the lane's next head, if it has one. A head in doubt gets its whole chain, whatever the lane's room, because a
+// rejection must renew sent_at for all rows that were claimed with it.
+func (b *backlog) begin(t *batch, l *lane) bool {
+	head := l.pop(b.isHead)
+	if head == nil {
+		return false
+	}
+	c := &chain{}
+	t.chains = append(t.chains, c)
+	t.add(c, head)
+	for more := head.inDoubt; more; {
+		more = b.extend(t, c)
+	}
+	return true
+}
+
+// extend adds one row to the chain, if there is one that waits only for the chain's rows.
+func (b *backlog) extend(t *batch, c *chain) bool {
+	for ; c.visited < len(c.rows) && len(c.rows) < outboxChain; c.visited++ {
+		e := c.rows[c.visited]
+		for _, k := range e.keys {
+			if next := b.byKey[k].after(e.position); next != nil && b.mayJoin(t, c, next) {
+				t.add(c, next)
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (b *backlog) mayJoin(t *batch, c *chain, e *entry) bool {
+	return !e.asleep && t.chainOf[e] == nil && !slices.ContainsFunc(e.keys, func(k key) bool {
+		earlier := b.byKey[k].before(e.position)
+		return earlier != nil && t.chainOf[earlier] != c
+	})
+}
+
+func (t *batch) add(c *chain, e *entry) {
+	c.rows, t.chainOf[e] = append(c.rows, e), c
+	t.taken[c.head().lane]++
+}
+
+func (t *batch) rows() (all []*entry) {
+	for _, c := range t.chains {
+		all = append(all, c.rows...)
 	}
 	return all
 }
 
-// send sends the chains concurrently. After an error that affects all rows it starts no more requests, but it does not cancel the running
-// ones, because their outcomes would then be unknown.
-func (o *Relay) send(ctx context.Context, chains []chain, claimed map[string]*outboxRow) error {
-	var failed atomic.Bool
-	var group errgroup.Group
-	group.SetLimit(outboxCalls)
-	for _, c := range chains {
-		group.Go(func() error { return o.sendChain(ctx, c, claimed, &failed) })
+// pace adjusts the batch's lanes to its results.
+func (t *batch) pace(claimed map[string]*outboxRow, now time.Time) {
+	accepted, refused := map[*lane]int{}, map[*lane]int{}
+	for e := range t.chainOf {
+		if row := claimed[e.id]; row != nil && row.enqueued {
+			accepted[e.lane]++
+		} else if row != nil && row.noRoom {
+			refused[e.lane]++
+		}
 	}
-	return group.Wait()
+	for l := range t.taken {
+		l.adjust(accepted[l], refused[l], now)
+	}
 }
 
-// sendChain sends each row whose keys no earlier row holds back.
-func (o *Relay) sendChain(ctx context.Context, c chain, claimed map[string]*outboxRow, failed *atomic.Bool) (err error) {
-	heldBy := map[key]*outboxRow{}
-	for _, e := range c {
-		row := claimed[e.id]
-		var holder *outboxRow
-		for _, k := range e.keys {
-			if heldBy[k] != nil {
-				holder = heldBy[k]
-			}
-		}
-		switch {
+// results returns the IDs of the enqueued rows, and the updates of the other claimed rows.
+func (t *batch) results(claimed map[string]*outboxRow) (enqueued []string, updates []update) {
+	for _, e := range t.rows() {
+		switch row := claimed[e.id]; {
 		case row == nil:
-			e.busy, holder = true, &outboxRow{}
-		case row.refusal != "": // its outcome is unknown
-			holder = nil
-		case holder != nil:
-			row.waitFor(holder)
-		case failed.Load():
-			return err
+		case row.enqueued:
+			enqueued = append(enqueued, row.id)
 		default:
-			if err = o.checkClaim(); err == nil {
-				err = row.send(ctx, o.Tasks)
-			}
-			if err != nil {
-				failed.Store(true)
-			}
-			if err != nil || row.holdsKeys {
-				holder = row
-			}
-		}
-		for _, k := range e.keys {
-			if holder != nil {
-				heldBy[k] = holder
-			}
+			u := row.update()
+			u.Renew = u.Renew && t.chainOf[e].head().inDoubt // other chains may have been cut short
+			updates = append(updates, u)
 		}
 	}
-	return err
+	return enqueued, updates
 }

@@ -28,4 +28,9 @@
 // There are two limits. A row counts as earlier only if it has a lower position and was committed first, which leaves the order of
 // overlapping transactions open. A row that was settled without a task loses its place, so if a later request for it succeeds, its task
 // follows those of later rows.
+//
+// # Work
+//
+// The work for a row does not depend on the number of other rows. An index reads the table into a backlog in memory, which orders the rows
+// of each key. A lane paces the rows of each queue. A batch takes rows from the lanes, and is claimed, sent and recorded together.
 package outbox

@@ -2,175 +2,194 @@ package outbox
 
 import (
 	"context"
-	"fmt"
 	"hash/maphash"
+	"iter"
 	"math"
 	"slices"
-	"strconv"
-	"strings"
-
-	"github.com/rowlock/rowlock/internal/taskfile"
+	"time"
 )
 
-// The states of a row. A row that waits for an operator has none, and is not indexed.
-const (
-	backingOff = 1 + iota // rejected, and its retry is not due
-	retryDue
-	ready // new, interrupted, or cleared by an operator
-	states
-)
-
-// key is the hash of a queue's singleton key or unique key. A collision only orders two rows that need no order.
-type key uint64
-
-// entry is what a relay remembers of a row.
-type entry struct {
-	position int64
-	id       string
-	keys     []key
-	version  int64 // tries*states + the state, which increases when a relay changes the row or its retry becomes due
-	hash     int64 // of the position
-	busy     bool  // another relay had the row when this one tried to claim it
-}
-
-func (e *entry) state() int64 { return e.version % states }
-
-// index is a relay's copy of the positions, keys and states of the rows. The table has no index on keys, so without it every batch would
-// have to parse all rows that wait. With it, the database only computes a checksum over them, and the relay reads what has changed.
+// index keeps a backlog up to date with the table. The table has no index on keys or states, so the relay reads each row once, and after
+// that only looks up given positions. Its other reads have a fixed rate; see sweep.
 //
-// Invariant: after refresh, if the index has a row, it also has every row with a lower position that was committed before that row became
-// visible, unless that row has been deleted or waits for an operator. It may also have rows that no longer exist.
+// Invariant: after refresh, if the backlog has a row that still exists, it also has every row with a lower position that was committed
+// before that row became visible. It may have rows that no longer exist, and old versions of rows. Claiming them fails, and corrects them.
+//
+// Two rules keep the invariant. A row is added only by the following reads, and never by a lookup of known rows:
+//
+//   - readTail continues after the last known row, in a statement that proves that this row still exists. SQLite reuses a position only
+//     once all rows from there on are deleted, so nothing new can hide before such a row.
+//   - readGaps runs after readTail, and reads the skipped positions that a transaction in PostgreSQL may still commit.
 type index struct {
-	relay   *Relay
-	table   dialect
-	seed    maphash.Seed
-	entries []entry // in order of position
-	partial bool    // the table may have rows after the last entry
+	backlog
+	relay *Relay
+	table dialect
+	seed  maphash.Seed
+	gaps  gaps
+	sweep sweep
+
+	partial   bool  // the table may have rows after the last entry
+	unchecked bool  // readTail has added rows since the last check
+	readTo    int64 // the last position that readTail has added
+	end       int64 // the table's highest position at the last check
+	checkedAt time.Time
 }
 
-// refresh reads until the index has a batch of new rows or all rows, and then compares the whole index with the table. The comparison
-// comes last because in PostgreSQL a transaction can commit a position that has already been passed.
+// refresh reads new rows until they fill a batch or the table ends.
 func (x *index) refresh(ctx context.Context) error {
-	for x.partial = true; x.partial && len(slices.Concat(nextBatch(x.entries, ready)...)) < outboxBatch; {
-		for pages := 1 + len(x.entries)/outboxBatch; pages > 0 && x.partial; pages-- { // doubling keeps the cost of nextBatch linear
-			page, err := x.read(ctx, x.before(len(x.entries)), math.MaxInt64)
-			if err != nil {
-				return err
-			}
-			x.entries, x.partial = append(x.entries, page...), len(page) == outboxBatch
-		}
-	}
-	if len(x.entries) == 0 {
-		x.entries = nil // frees the memory of a past backlog
-		return nil
-	}
-	return x.reconcile(ctx, 0, len(x.entries))
-}
-
-// before returns the position that precedes the range of entry i.
-func (x *index) before(i int) int64 {
-	if i == 0 {
-		return math.MinInt64
-	}
-	return x.entries[i-1].position
-}
-
-// reconcile updates entries[from:to], and finds the changes by bisection. It takes the upper half first, so that a row is read no later
-// than the rows before it are checked.
-func (x *index) reconcile(ctx context.Context, from, to int) error {
-	after, last := x.before(from), x.entries[to-1].position
-	same, err := x.matches(ctx, after, x.entries[from:to])
-	if same || err != nil {
+	if err := x.sweepIfDue(ctx); err != nil {
 		return err
 	}
-	if to-from > outboxBatch/2 {
-		middle := (from + to) / 2
-		if err := x.reconcile(ctx, middle, to); err != nil {
+	for x.partial = true; x.partial && !x.hasFullBatch(time.Now()); {
+		if err := x.readTail(ctx); err != nil {
 			return err
 		}
-		return x.reconcile(ctx, from, middle)
 	}
-	page, err := x.read(ctx, after, last)
-	if err != nil {
+	if x.rows.len == 0 || !x.unchecked && time.Since(x.checkedAt) < x.relay.PollInterval {
+		return nil
+	}
+	now := time.Now()
+	if err := x.readGaps(ctx); err != nil {
 		return err
 	}
-	if len(page) == outboxBatch { // the range may have more rows, and the index must have no gap
-		to, x.partial = len(x.entries), true
+	if err := x.readBounds(ctx); err != nil {
+		return err
 	}
-	x.entries = slices.Replace(x.entries, from, to, page...)
+	x.unchecked, x.checkedAt = false, now
 	return nil
 }
 
-// matches reports whether entries are exactly the rows from after to the last entry. It also compares the last ID, because SQLite reuses
-// a position once all higher ones have been deleted.
-func (x *index) matches(ctx context.Context, after int64, entries []entry) (bool, error) {
-	sql, last := x.table.expressions(), entries[len(entries)-1]
-	rows, err := x.relay.query(ctx, fmt.Sprintf("SELECT count(*), sum(%s), sum(%s), (SELECT %s FROM %s WHERE position = %d) FROM %s",
-		sql.version(), sql.hash, sql.id, x.relay.Table.Quoted(), last.position, x.between(after, last.position)))
+// readTail adds a page of rows after the last entry that still exists.
+func (x *index) readTail(ctx context.Context) error {
+	for n := 1; ; n = min(2*n, outboxBatch) {
+		last, after := x.rows.last(), int64(math.MinInt64)
+		if last != nil {
+			after = last.position
+		}
+		x.gaps.dropAfter(after)
+		page, err := x.readPage(ctx, after, outboxBatch, true)
+		if err != nil {
+			return err
+		}
+		if last == nil {
+			x.append(after, page, len(page) == outboxBatch)
+			return nil
+		}
+		if len(page) > 0 && page[0].position == last.position && page[0].id == last.id {
+			x.append(after, page[1:], len(page) == outboxBatch)
+			return nil
+		}
+		x.remove(last)
+		var earlier []*entry // are probably gone too
+		for e := x.rows.last(); e != nil && len(earlier) < n; e = x.rows.before(e.position) {
+			earlier = append(earlier, e)
+		}
+		if _, err := x.verify(ctx, earlier); err != nil {
+			return err
+		}
+	}
+}
+
+func (x *index) append(after int64, page []record, partial bool) {
+	for _, r := range page {
+		if r.position > after+1 && x.table.commitsLate() {
+			x.gaps.add(after+1, r.position-1)
+		}
+		x.add(r, 0)
+		after, x.readTo, x.unchecked = r.position, r.position, true
+	}
+	x.partial = partial
+}
+
+// readBounds reads the table's lowest and highest positions.
+func (x *index) readBounds(ctx context.Context) error {
+	table := x.relay.Table.Quoted()
+	bounds, err := x.positions(ctx, "SELECT p FROM (SELECT min(position) AS p FROM "+table+" UNION ALL SELECT max(position) FROM "+table+
+		") AS bounds WHERE p IS NOT NULL")
+	if err != nil || len(bounds) == 0 {
+		return err
+	}
+	x.end = slices.Max(bounds)
+	if x.rows.at(slices.Min(bounds)) == nil {
+		x.rewind(slices.Min(bounds))
+	}
+	return nil
+}
+
+// rewind handles an unknown row. Unless readGaps will find it, rewind forgets the entries from its position on, so that readTail does.
+// Besides a position that SQLite has reused, such a row can come from a restarted sequence or from an insert that sets the position.
+func (x *index) rewind(position int64) {
+	if x.gaps.contain(position) {
+		return
+	}
+	for e := x.rows.from(position); e != nil; e = x.rows.from(position) {
+		x.remove(e)
+		x.partial = true
+	}
+}
+
+// verify looks up known rows without their tasks, and reloads those that differ. It reports whether an error has been cleared.
+func (x *index) verify(ctx context.Context, entries []*entry) (cleared bool, err error) {
+	found, err := x.lookUp(ctx, positionsOf(entries), false)
 	if err != nil {
 		return false, err
 	}
-	var versions, hashes int64
-	for i := range entries {
-		versions, hashes = versions+entries[i].version, hashes+entries[i].hash
-	}
-	return slices.Equal(rows[0], []string{fmt.Sprint(len(entries)), fmt.Sprint(versions), fmt.Sprint(hashes), last.id}), nil
+	return x.compare(ctx, entries, found)
 }
 
-// read returns the first rows in the range (after, last].
-func (x *index) read(ctx context.Context, after, last int64) ([]entry, error) {
-	sql := x.table.expressions()
-	rows, err := x.relay.query(ctx, fmt.Sprintf("SELECT position, %s, %s, %s, %s, error FROM %s ORDER BY position LIMIT %d",
-		sql.version(), sql.hash, sql.id, sql.task, x.between(after, last), outboxBatch))
-	if err != nil {
-		return nil, err
+// compare is like verify, given the rows that have been read in place of the entries.
+func (x *index) compare(ctx context.Context, entries []*entry, found []record) (cleared bool, err error) {
+	var changed []*entry
+	for e, r := range x.match(entries, found) {
+		if r.version != e.version {
+			changed, cleared = append(changed, e), cleared || e.state != waiting && r.state == waiting
+		}
 	}
-	page := make([]entry, len(rows))
-	for i, row := range rows {
-		e := &page[i]
-		for column, number := range []*int64{&e.position, &e.version, &e.hash} {
-			if *number, err = strconv.ParseInt(row[column], 10, 64); err != nil {
-				return nil, fmt.Errorf("the table %s %w: %w", x.relay.Table, ErrNotOutbox, err)
+	return cleared, x.reload(ctx, changed, 0)
+}
+
+// reload replaces entries with their current rows, which sleep for at least the given time.
+func (x *index) reload(ctx context.Context, entries []*entry, sleep time.Duration) error {
+	found, err := x.lookUp(ctx, positionsOf(entries), true)
+	if err != nil {
+		return err
+	}
+	for _, r := range x.match(entries, found) {
+		x.add(r, sleep)
+	}
+	return nil
+}
+
+// match yields each entry with its row, and removes the entries that have none.
+func (x *index) match(entries []*entry, found []record) iter.Seq2[*entry, record] {
+	byPosition := make(map[int64]record, len(found))
+	for _, r := range found {
+		byPosition[r.position] = r
+	}
+	return func(yield func(*entry, record) bool) {
+		for _, e := range entries {
+			if r, ok := byPosition[e.position]; !ok || r.id != e.id {
+				x.remove(e)
+			} else if !yield(e, r) {
+				return
 			}
 		}
-		if e.id = row[3]; !strings.HasSuffix(row[5], holdsNothing) {
-			e.keys = x.keysOf(row[4])
-		}
 	}
-	return page, nil
 }
 
-func (x *index) between(after, last int64) string {
-	return fmt.Sprintf("%s WHERE position > %d AND position <= %d AND (error IS NULL OR retry_at IS NOT NULL)",
-		x.relay.Table.Quoted(), after, last)
+// add puts a row that was read with its task into the backlog. The row sleeps until its retry is due, and for at least the given time.
+func (x *index) add(r record, sleep time.Duration) {
+	queue, keys := r.route(x.seed)
+	if r.state == noRoom && !x.once { // a relay of version 0.7.0 may have set a long backoff
+		r.dueIn = min(r.dueIn, outboxProbe)
+	}
+	x.put(&entry{position: r.position, id: r.id, version: r.version, keys: keys}, queue, max(r.dueIn, sleep), time.Now())
 }
 
-// keysOf returns the keys of a task. An invalid task has none.
-func (x *index) keysOf(task string) (keys []key) {
-	t, err := taskfile.Parse([]byte(task))
-	if err != nil {
-		return nil
+func positionsOf(entries []*entry) []int64 {
+	positions := make([]int64, len(entries))
+	for i, e := range entries {
+		positions[i] = e.position
 	}
-	for _, k := range [...][3]string{{t.GetSingletonKey(), "singleton", t.GetQueue()}, {t.GetUniqueKey(), "unique", t.GetQueue()}} {
-		if k[0] != "" {
-			keys = append(keys, key(maphash.Comparable(x.seed, k)))
-		}
-	}
-	return keys
-}
-
-// remove forgets the rows that this relay has deleted, which saves reading their neighbors again.
-func (x *index) remove(ids []string) {
-	gone := make(map[string]bool, len(ids))
-	for _, id := range ids {
-		gone[id] = true
-	}
-	x.entries = slices.DeleteFunc(x.entries, func(e entry) bool { return gone[e.id] })
-}
-
-// clearBusy lets the relay try again to claim the rows that other relays had.
-func (x *index) clearBusy() {
-	for i := range x.entries {
-		x.entries[i].busy = false
-	}
+	return positions
 }

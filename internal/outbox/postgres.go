@@ -15,6 +15,7 @@ import (
 type postgres struct {
 	*Relay
 	retryCutoff string // SQL expression; rejected rows are retried if retry_at is at or before it
+	probing     bool
 }
 
 func (o *postgres) check(ctx context.Context) error {
@@ -24,14 +25,22 @@ func (o *postgres) check(ctx context.Context) error {
 func (o *postgres) stopRetries(ctx context.Context) error {
 	now, err := o.query(ctx, "SELECT extract(epoch FROM now())::text")
 	if err == nil {
-		o.retryCutoff = "to_timestamp(" + now[0][0] + ")"
+		o.retryCutoff, o.probing = "to_timestamp("+now[0][0]+")", false
 	}
 	return err
 }
 
 func (o *postgres) expressions() expressions {
-	return expressions{id: "id::text", task: "task::text", due: "retry_at <= " + o.retryCutoff, hash: "hashint8extended(position, 0) >> 28"}
+	return expressions{
+		id: "id::text", task: "task::text", retryAt: "extract(epoch FROM retry_at)::text", now: "extract(epoch FROM " + o.retryCutoff + ")::text",
+	}
 }
+
+func (*postgres) hasPosition(positions []int64) string {
+	return "position = " + anyOf(commaSeparated(positions), "bigint")
+}
+
+func (*postgres) commitsLate() bool { return true }
 
 // claim commits sent_at, and then begins a transaction and locks the rows in it. If it returns no rows, no transaction is left open.
 func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxRow, error) {
@@ -66,11 +75,17 @@ func (o *postgres) claim(ctx context.Context, ids []string) (map[string]*outboxR
 
 // unlocked returns the end of a SELECT that locks those of the given rows that may be sent and that no other relay has locked.
 func (o *postgres) unlocked(ids []string) string {
-	return o.Table.Quoted() + " WHERE " + hasID(ids) + " AND " + o.expressions().sendable() + " ORDER BY position FOR UPDATE SKIP LOCKED"
+	return o.Table.Quoted() + " WHERE " + hasID(ids) + " AND " + sendable("retry_at <= "+o.retryCutoff, o.probing) +
+		" ORDER BY position FOR UPDATE SKIP LOCKED"
 }
 
 // hasID returns an SQL condition for the rows with the given UUIDs.
-func hasID(ids []string) string { return "id = ANY ('{" + strings.Join(ids, ",") + "}')" }
+func hasID(ids []string) string { return "id = " + anyOf(strings.Join(ids, ","), "uuid") }
+
+// anyOf hides the length of a list from the planner, which would otherwise scan a table of tens of thousands of rows for each batch.
+func anyOf(list, sqlType string) string {
+	return "ANY (ARRAY(SELECT unnest('{" + list + "}'::" + sqlType + "[])))"
+}
 
 func interval(d time.Duration) string { return fmt.Sprintf("interval '%d seconds'", seconds(d)) }
 
@@ -135,13 +150,19 @@ func (o *postgres) update(ctx context.Context, updates []update) error {
 	if err != nil {
 		return err
 	}
+	var ids []string
+	for _, u := range updates {
+		ids = append(ids, u.ID)
+	}
 	// now() is the start of the transaction, which precedes the requests.
-	return o.exec(ctx, fmt.Sprintf(`UPDATE %s AS t SET error = coalesce(r.error, t.error), tries = t.tries + (r.error IS NOT NULL)::int,
-		retry_at = CASE WHEN r.error IS NULL THEN t.retry_at
+	return o.exec(ctx, fmt.Sprintf(`UPDATE %s AS t SET error = coalesce(r.error, t.error),
+		tries = CASE WHEN r.probe THEN greatest(t.tries, 1) ELSE t.tries + (r.error IS NOT NULL)::int END,
+		retry_at = CASE WHEN r.error IS NULL THEN t.retry_at WHEN r.probe THEN now() + %s
 			WHEN r.again THEN now() + least(%s * 2 ^ least(t.tries, 20), CASE WHEN r.clear THEN %s ELSE %s END) END,
 		sent_at = CASE WHEN r.clear THEN NULL WHEN r.renew THEN now() ELSE t.sent_at END
-		FROM json_to_recordset($1::text::json) AS r(id uuid, error text, again boolean, clear boolean, renew boolean) WHERE t.id = r.id`,
-		o.Table.Quoted(), interval(outboxFirstRetry), interval(outboxLastRetry), interval(outboxLastResend)), string(list))
+		FROM json_to_recordset($1::text::json) AS r(id uuid, error text, again boolean, probe boolean, clear boolean, renew boolean)
+		WHERE t.id = r.id AND t.%s`, o.Table.Quoted(),
+		interval(outboxProbe), interval(outboxFirstRetry), interval(outboxLastRetry), interval(outboxLastResend), hasID(ids)), string(list))
 }
 
 func asciiOnly(r rune) rune {
@@ -151,13 +172,18 @@ func asciiOnly(r rune) rune {
 	return r
 }
 
+// sqlState returns the code of an error of the database, or nothing.
+func sqlState(err error) string {
+	var refusal interface{ SQLState() string }
+	if errors.As(err, &refusal) {
+		return refusal.SQLState()
+	}
+	return ""
+}
+
 // explainError adds the required schema to errors about a missing table or column.
 func (o *postgres) explainError(err error) error {
-	var refusal interface{ SQLState() string }
-	if !errors.As(err, &refusal) {
-		return err
-	}
-	switch refusal.SQLState() {
+	switch sqlState(err) {
 	case "42P01":
 		return fmt.Errorf("%w %s: create it with %s", ErrNoTable, o.Table, o.Table.Schema())
 	case "42703":

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,8 +31,8 @@ const (
 	outboxLastRetry  = time.Hour
 	// outboxLastResend replaces outboxLastRetry for a row that keeps its sent_at, because busy servers forget request IDs within an hour.
 	outboxLastResend = 5 * time.Minute
-	// outboxSweep is the longest time for which a busy relay skips the rows that another relay had.
-	outboxSweep = time.Minute
+	// outboxProbe is the time between requests to a queue that has no room.
+	outboxProbe = time.Second
 	// outboxGrace is how long a stopping relay continues its batch. The rows of an unfinished batch need an operator if no relay runs
 	// within outboxResendWindow.
 	outboxGrace = 3 * time.Second
@@ -59,6 +60,7 @@ type Relay struct {
 	TimeoutName  string        // the setting that errors name
 	Tasks        rowlockv1.TaskServiceClient
 	Log          *slog.Logger
+	Monitor      *Monitor
 
 	renewed atomic.Pointer[time.Time] // when the last successful statement was sent
 }
@@ -71,6 +73,10 @@ type dialect interface {
 	stopRetries(context.Context) error
 	// expressions returns the SQL with which the index reads rows.
 	expressions() expressions
+	// hasPosition returns an SQL condition for the rows at the positions, which the database looks up in its index.
+	hasPosition([]int64) string
+	// commitsLate reports whether a row can become visible after one with a higher position.
+	commitsLate() bool
 	// claim commits sent_at for the given rows and returns them by ID. It omits the rows that are gone, not due or locked by another relay.
 	claim(ctx context.Context, ids []string) (map[string]*outboxRow, error)
 	// hold keeps the claim while it runs work, which must not use the database.
@@ -83,30 +89,27 @@ type dialect interface {
 
 // expressions are SQL expressions over a row.
 type expressions struct {
-	id, task string // as text
-	due      string // the row's retry is due
-	hash     string // of the position; a sum of millions must fit in 64 bits
+	id, task     string // as text
+	retryAt, now string // in Unix seconds; a retry is due if retryAt is not after now
 }
 
-func (e expressions) version() string {
-	return fmt.Sprintf("tries * %d + CASE WHEN error IS NULL THEN %d WHEN %s THEN %d ELSE %d END", states, ready, e.due, retryDue, backingOff)
+// sendable returns the condition for a row that may be claimed, given the condition for a retry that is due. A relay that probes full
+// queues ignores the backoff of their rows.
+func sendable(due string, probing bool) string {
+	return fmt.Sprintf("(error IS NULL OR %s OR %t AND retry_at IS NOT NULL AND %s)", due, probing, refusedForRoom)
 }
-
-// sendable returns the condition for a row that may be claimed.
-func (e expressions) sendable() string { return "(error IS NULL OR " + e.due + ")" }
 
 func (o *Relay) dialect() dialect {
 	if _, ok := o.Table.(library.SQLiteTable); ok {
-		return &sqlite{Relay: o, now: time.Now}
+		return &sqlite{Relay: o, now: time.Now, probing: true}
 	}
-	return &postgres{Relay: o, retryCutoff: "now()"}
+	return &postgres{Relay: o, retryCutoff: "now()", probing: true}
 }
 
 // run is the state of one call of Run or Once.
 type run struct {
 	index
-	retryTurn bool      // the last search was for rejected rows rather than new rows
-	busySince time.Time // when the marks of busy rows were last cleared
+	warnedAt time.Time // when rejected rows were last logged
 }
 
 func (o *Relay) newRun() *run {
@@ -129,30 +132,30 @@ func (o *Relay) Run(ctx context.Context) {
 	defer abort()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(outboxGrace, abort) })()
 	o.Log.Info("waiting for tasks", "table", o.Table)
-	r, delay := o.newRun(), o.PollInterval
+	r, backoff := o.newRun(), o.PollInterval
 	for {
-		done, err := r.drain(working)
-		switch {
-		case ctx.Err() != nil:
+		done, idle, err := r.step(working)
+		if ctx.Err() != nil {
 			return
-		case err != nil:
-			o.Log.Warn("cannot relay the outbox table; retrying", "error", err, "after", delay)
-		case done != (Drained{}):
+		}
+		wait := backoff
+		if err != nil {
+			o.Log.Warn("cannot relay the outbox table; retrying", "error", err, "after", wait)
+			backoff = min(2*backoff, max(outboxMaxBackoff, o.PollInterval))
+		} else {
 			if done.Enqueued > 0 {
 				o.Log.Info("rows were deleted from the table", "enqueued", done.Enqueued)
 			}
-			delay = o.PollInterval
-			continue
-		default:
-			delay = o.PollInterval
+			backoff = o.PollInterval
+			if !idle {
+				continue
+			}
+			wait = r.idleFor(time.Now(), o.PollInterval)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(delay):
-		}
-		if err != nil {
-			delay = min(2*delay, max(outboxMaxBackoff, o.PollInterval))
+		case <-time.After(wait):
 		}
 	}
 }
@@ -164,102 +167,95 @@ func (o *Relay) Once(ctx context.Context) (total Drained, err error) {
 		return total, err
 	}
 	r := o.newRun()
+	r.once = true
 	if err := r.table.stopRetries(ctx); err != nil {
 		return total, err
 	}
 	for {
-		done, err := r.drain(ctx)
+		done, idle, err := r.step(ctx)
 		total.Enqueued, total.Refused = total.Enqueued+done.Enqueued, total.Refused+done.Refused
-		if err != nil || done == (Drained{}) {
+		if err != nil || idle {
 			return total, err
 		}
 	}
 }
 
-// drain relays one batch of rows. It returns no counts and no error if there is nothing to send.
-func (r *run) drain(ctx context.Context) (done Drained, err error) {
+// step relays one batch of rows. It reports idle if there is nothing to send for now.
+func (r *run) step(ctx context.Context) (done Drained, idle bool, err error) {
 	if err := r.relay.DB.Connect(ctx); err != nil {
-		return done, err
+		return done, false, err
 	}
-	if time.Since(r.busySince) > min(outboxSweep, r.relay.Timeout) {
-		r.clearBusy()
-		r.busySince = time.Now()
-	}
-	for done == (Drained{}) && err == nil { // other relays may have the whole batch
-		var chains []chain
-		if chains, err = r.next(ctx); len(chains) == 0 {
-			r.busySince = time.Time{}
-			break
+	if err = r.refresh(ctx); err == nil {
+		r.relay.Monitor.publish(&r.index)
+		t := r.nextBatch(time.Now())
+		if len(t.chains) == 0 {
+			return done, !r.partial, nil
 		}
-		done, err = r.relayBatch(ctx, chains)
+		done, err = r.relayBatch(ctx, t)
+		r.reconsider(t.rows()...)
 	}
 	if err != nil {
 		r.relay.DB.Release(ctx)
 	}
-	return done, r.table.explainError(err)
+	return done, false, r.table.explainError(err)
 }
 
-// next returns the next batch. New rows and rejected rows take turns, so that neither kind can starve the other.
-func (r *run) next(ctx context.Context) ([]chain, error) {
-	for {
-		if err := r.refresh(ctx); err != nil {
-			return nil, err
-		}
-		for range 2 {
-			state := int64(ready)
-			if r.retryTurn = !r.retryTurn; r.retryTurn {
-				state = retryDue
-			}
-			if chains := nextBatch(r.entries, state); len(chains) > 0 {
-				return chains, nil
-			}
-		}
-		if !r.partial {
-			return nil, nil
-		}
+// relayBatch claims and sends the rows, and records the results in the table and in the backlog.
+func (r *run) relayBatch(ctx context.Context, t *batch) (done Drained, err error) {
+	var ids []string
+	for _, e := range t.rows() {
+		ids = append(ids, e.id)
 	}
-}
-
-// relayBatch claims and sends the rows, and records the results.
-func (r *run) relayBatch(ctx context.Context, chains []chain) (done Drained, err error) {
-	claimed, err := r.table.claim(ctx, ids(chains))
+	claimed, err := r.table.claim(ctx, ids)
 	if err != nil {
 		return done, err
 	}
-	if len(claimed) == 0 {
-		for _, e := range slices.Concat(chains...) {
-			e.busy = true
-		}
-		return done, nil
-	}
 	var sendErr error
-	if err = r.table.hold(ctx, func(ctx context.Context) { sendErr = r.relay.send(ctx, chains, claimed) }); err != nil {
-		return done, err
+	if len(claimed) > 0 {
+		if err = r.table.hold(ctx, func(ctx context.Context) { sendErr = r.relay.send(ctx, t.chains, claimed) }); err != nil {
+			return done, err
+		}
+		enqueued, updates := t.results(claimed)
+		if err = r.table.finish(ctx, enqueued, updates); err != nil {
+			return done, err
+		}
+		done = Drained{Enqueued: len(enqueued), Refused: r.warn(updates)}
 	}
-	enqueued, updates, refusals := results(chains, claimed)
-	if err = r.table.finish(ctx, enqueued, updates); err != nil {
-		return done, err
+	if !r.once {
+		t.pace(claimed, time.Now())
 	}
-	r.remove(enqueued)
-	if len(refusals) > 0 {
-		r.relay.Log.Warn("rejected rows remain in the table with their errors", "rows", len(refusals), "first", refusals[0])
-	}
-	return Drained{Enqueued: len(enqueued), Refused: len(refusals)}, sendErr
+	return done, cmp.Or(sendErr, r.learn(ctx, t, claimed))
 }
 
-// results returns the IDs of the enqueued rows, the updates of the other claimed rows, and the errors of the rejected ones.
-func results(chains []chain, claimed map[string]*outboxRow) (enqueued []string, updates []update, refusals []string) {
-	for _, e := range slices.Concat(chains...) {
+// learn updates the backlog after a batch. A row that could not be claimed is gone, has changed, or is locked by another relay.
+func (r *run) learn(ctx context.Context, t *batch, claimed map[string]*outboxRow) error {
+	var updated, missed []*entry
+	for _, e := range t.rows() {
 		switch row := claimed[e.id]; {
 		case row == nil:
+			missed = append(missed, e)
 		case row.enqueued:
-			enqueued = append(enqueued, row.id)
+			r.remove(e)
 		default:
-			updates = append(updates, row.update())
-			if row.refusal != "" {
-				refusals = append(refusals, row.refusal)
-			}
+			updated = append(updated, e)
 		}
 	}
-	return enqueued, updates, refusals
+	if err := r.reload(ctx, updated, 0); err != nil {
+		return err
+	}
+	return r.reload(ctx, missed, min(r.relay.PollInterval, outboxProbe))
+}
+
+// warn logs the rejected rows among the updates, and returns their number. Probes are logged once a minute.
+func (r *run) warn(updates []update) int {
+	rejected := slices.DeleteFunc(updates, func(u update) bool { return u.Error == "" })
+	if len(rejected) == 0 {
+		return 0
+	}
+	first := slices.IndexFunc(rejected, func(u update) bool { return !u.Probe })
+	if first >= 0 || time.Since(r.warnedAt) >= time.Minute {
+		r.relay.Log.Warn("rejected rows remain in the table with their errors", "rows", len(rejected), "first", rejected[max(0, first)].Error)
+		r.warnedAt = time.Now()
+	}
+	return len(rejected)
 }

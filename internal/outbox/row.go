@@ -20,6 +20,11 @@ import (
 // holdsNothing ends the error of a row with a key that is retried although its rejection is lasting. The table has no column for that.
 const holdsNothing = "; later rows with its key do not wait for it"
 
+// refusedForRoom is the SQL condition for the servers' messages with the reasons queue_full, draining and quota_exceeded. The table has no
+// column for the reason. A row with another wording is retried at its retry_at.
+const refusedForRoom = `(error LIKE 'queue "%" is full: %' OR error LIKE 'queue "%" has too little free capacity: %' ` +
+	`OR error LIKE 'queue "%" is being drained: %' OR error LIKE 'quota "%" has % of at most %')`
+
 // outboxRow is a claimed row and the result of sending it.
 type outboxRow struct {
 	id, task string
@@ -30,6 +35,7 @@ type outboxRow struct {
 	enqueued   bool
 	refusal    string // why the row was not enqueued
 	retry      bool   // the row should be retried automatically
+	noRoom     bool   // the queue is full or draining, or its quota is used up
 	holdsKeys  bool   // the rejection is temporary, so later rows with the same key must wait
 	notApplied bool   // no request for this row had been applied when it was claimed
 }
@@ -64,6 +70,7 @@ type update struct {
 	ID    string `json:"id"`
 	Error string `json:"error,omitempty"` // empty if the row was not rejected
 	Again bool   `json:"again"`
+	Probe bool   `json:"probe"` // the retry needs no backoff, and the row's own backoff does not grow
 	Clear bool   `json:"clear"` // clear sent_at
 	Renew bool   `json:"renew"` // otherwise, move sent_at to the time of the claim
 	Claim string `json:"claim,omitempty"`
@@ -72,7 +79,7 @@ type update struct {
 // update returns the row's update, without the NUL characters that databases cannot store.
 func (l *outboxRow) update() update {
 	why := strings.ReplaceAll(l.refusal, "\x00", "")
-	return update{ID: l.id, Error: why, Again: l.retry, Clear: !l.inDoubt, Renew: l.notApplied, Claim: l.claim}
+	return update{ID: l.id, Error: why, Again: l.retry, Probe: l.noRoom, Clear: !l.inDoubt, Renew: l.notApplied, Claim: l.claim}
 }
 
 // send enqueues the row's task. It returns an error only if the failure affects all rows. A failure that is specific to this row is
@@ -116,6 +123,7 @@ func (l *outboxRow) send(ctx context.Context, tasks rowlockv1.TaskServiceClient)
 // a second task.
 func (l *outboxRow) refuse(t *rowlockv1.NewTask, e *client.Error) {
 	l.refusal, l.retry = cmp.Or(e.Message, e.Code.String()), e.Code != codes.AlreadyExists
+	l.noRoom = e.Reason == "queue_full" || e.Reason == "draining" || e.Reason == "quota_exceeded"
 	switch e.Code {
 	case codes.InvalidArgument, codes.NotFound, codes.AlreadyExists, codes.OutOfRange, codes.FailedPrecondition:
 		l.notApplied, l.holdsKeys = true, e.Reason == "draining" // An earlier request would have failed too, or been replayed.

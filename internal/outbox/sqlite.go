@@ -15,6 +15,7 @@ type sqlite struct {
 	*Relay
 	now       func() time.Time // decides which retries are due
 	claimedAt int64            // Unix time of the last claim
+	probing   bool
 }
 
 func (o *sqlite) check(ctx context.Context) error {
@@ -23,14 +24,19 @@ func (o *sqlite) check(ctx context.Context) error {
 
 func (o *sqlite) stopRetries(context.Context) error {
 	now := time.Now()
-	o.now = func() time.Time { return now }
+	o.now, o.probing = func() time.Time { return now }, false
 	return nil
 }
 
-// expressions uses the position as its own hash, because SQLite commits rows in order of position.
 func (o *sqlite) expressions() expressions {
-	return expressions{id: "id", task: "task", due: fmt.Sprint("retry_at <= ", o.now().Unix()), hash: "position"}
+	return expressions{id: "id", task: "task", retryAt: "retry_at", now: fmt.Sprint(o.now().Unix())}
 }
+
+func (*sqlite) hasPosition(positions []int64) string {
+	return "position IN (SELECT value FROM json_each('[" + commaSeparated(positions) + "]'))"
+}
+
+func (*sqlite) commitsLate() bool { return false }
 
 func (o *sqlite) explainError(err error) error { return err }
 
@@ -38,7 +44,7 @@ func (o *sqlite) claim(ctx context.Context, ids []string) (map[string]*outboxRow
 	o.claimedAt = time.Now().Unix()
 	rows, err := o.queryWith(ctx, ids, fmt.Sprintf("UPDATE %s SET sent_at = coalesce(sent_at, %d), claims = claims + 1 "+
 		"WHERE id IN (SELECT value FROM json_each(?)) AND %s RETURNING id, task, sent_at, claims, sent_at < %d",
-		o.Table.Quoted(), o.claimedAt, o.expressions().sendable(), o.claimedAt-seconds(outboxResendWindow)))
+		o.Table.Quoted(), o.claimedAt, sendable(fmt.Sprint("retry_at <= ", o.now().Unix()), o.probing), o.claimedAt-seconds(outboxResendWindow)))
 	claimed := map[string]*outboxRow{}
 	for _, row := range rows {
 		l := claimedRow(row[0], row[1], row[2], row[3] == "1" && row[2] == strconv.FormatInt(o.claimedAt, 10), row[4] == "1")
@@ -63,13 +69,14 @@ func (o *sqlite) finish(ctx context.Context, enqueued []string, updates []update
 	}
 	const cleared = "(r.value ->> 'clear' AND t.claims = CAST(r.value ->> 'claim' AS INTEGER))"
 	_, err := o.queryWith(ctx, updates, fmt.Sprintf(`UPDATE %[1]s AS t SET error = coalesce(r.value ->> 'error', t.error),
-		tries = t.tries + (r.value ->> 'error' IS NOT NULL),
-		retry_at = CASE WHEN r.value ->> 'error' IS NULL THEN t.retry_at
+		tries = CASE WHEN r.value ->> 'probe' THEN max(t.tries, 1) ELSE t.tries + (r.value ->> 'error' IS NOT NULL) END,
+		retry_at = CASE WHEN r.value ->> 'error' IS NULL THEN t.retry_at WHEN r.value ->> 'probe' THEN %[3]d + %[8]d
 			WHEN r.value ->> 'again' THEN %[3]d + min(%[4]d << min(t.tries, 20), CASE WHEN %[2]s THEN %[5]d ELSE %[6]d END) END,
 		sent_at = CASE WHEN %[2]s THEN NULL WHEN r.value ->> 'renew' THEN max(t.sent_at, %[7]d) ELSE t.sent_at END,
 		claims = CASE WHEN %[2]s THEN 0 ELSE t.claims END
 		FROM json_each(?) AS r WHERE t.id = r.value ->> 'id'`, o.Table.Quoted(), cleared,
-		time.Now().Unix(), seconds(outboxFirstRetry), seconds(outboxLastRetry), seconds(outboxLastResend), o.claimedAt))
+		time.Now().Unix(), seconds(outboxFirstRetry), seconds(outboxLastRetry), seconds(outboxLastResend), o.claimedAt,
+		seconds(outboxProbe)+1)) // the current time is rounded down
 	return err
 }
 

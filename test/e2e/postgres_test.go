@@ -1,10 +1,13 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -195,6 +198,7 @@ func TestOutboxRefusals(t *testing.T) {
 	if after, _ := strconv.Atoi(query(pause)); before > 10 || after < 200 {
 		t.Errorf("the pause is %d s at first and %d s after six tries", before, after)
 	}
+	query("UPDATE rowlock_outbox SET retry_at = retry_at + interval '1 hour'") // the row of the full queue is due after a second
 
 	// The response to a row's first request was lost, and the token is no longer allowed to repeat that request.
 	id := query(`INSERT INTO rowlock_outbox (task, sent_at) VALUES ('{"queue": "bills", "kind": "lost"}', now()) RETURNING id`)
@@ -233,6 +237,54 @@ func TestOutboxRetriesDoNotStarveNewRows(t *testing.T) {
 	if out := must(t, n, "outbox", "--dsn", db.DSN(), "--once", "-o", "json"); !strings.Contains(out, `"refused": 3`) {
 		t.Errorf("got output %s", out)
 	}
+}
+
+// TestOutboxMetrics scrapes a relay before and after its table exists, and checks what the guide says about the memory of request IDs.
+func TestOutboxMetrics(t *testing.T) {
+	t.Parallel()
+	db := postgres.Start(t)
+	n := serve(t, t.TempDir(), nil)
+	if code, _, stderr := rowlock(t, n, "outbox", "--dsn", db.DSN(), "--metrics-addr", n.HTTP); code == 0 || !strings.Contains(stderr, "--metrics-addr") {
+		t.Errorf("with an address in use: exit code %d, %s", code, stderr)
+	}
+	p, err := process.Start(binary, process.Options{
+		Args: []string{"outbox", "--dsn", db.DSN(), "--addr", n.API, "--poll", "50ms", "--metrics-addr", "127.0.0.1:0"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kill(t, p)
+	relay := &process.Node{}
+	cluster.Eventually(t, "the relay misses its table", func(context.Context) (bool, error) {
+		return strings.Contains(p.Stderr.String(), "has no table"), nil
+	})
+	relay.HTTP = regexp.MustCompile(`http=(\S+)`).FindStringSubmatch(p.Stderr.String())[1]
+	value := func(n *process.Node, series string) float64 { // NaN if the series is absent
+		_, rest, _ := strings.Cut(metrics(t, n), "\n"+series+" ")
+		text, _, _ := strings.Cut(rest, "\n")
+		v, _ := strconv.ParseFloat(cmp.Or(text, "NaN"), 64)
+		return v
+	}
+	gauge := func(name string) float64 { return value(relay, "rowlock_outbox_"+name+`{table="rowlock_outbox"}`) }
+	if gauge("last_read_timestamp_seconds") != 0 || !math.IsNaN(gauge("oldest_row_seconds")) {
+		t.Errorf("a table that was never read has the metrics %s", metrics(t, relay))
+	}
+
+	const rows = 1000
+	must(t, n, "queue", "set", "mail", "--max-tasks", strconv.Itoa(rows))
+	db.Run(outbox.Default.Schema() + fmt.Sprintf(`INSERT INTO rowlock_outbox (task)
+		SELECT '{"queue": "mail", "singleton_key": "k"}' FROM generate_series(1, %d)`, rows+3))
+	cluster.Eventually(t, "the metrics show the rows that do not fit", func(context.Context) (bool, error) {
+		return gauge("waiting_rows") == 2 && gauge("rejected_rows") == 1 && gauge("oldest_row_seconds") > 0 && gauge("last_read_timestamp_seconds") > 0, nil
+	})
+	cluster.Eventually(t, "each request ID takes about 170 bytes", func(context.Context) (bool, error) {
+		size := value(n, `rowlock_memory_backlog_bytes{part="finished"}`) / rows
+		return size > 155 && size < 185, fmt.Errorf("%.0f bytes", size)
+	})
+	db.Run("DELETE FROM rowlock_outbox")
+	cluster.Eventually(t, "the metrics show an empty table", func(context.Context) (bool, error) {
+		return gauge("waiting_rows")+gauge("rejected_rows")+gauge("oldest_row_seconds") == 0, nil
+	})
 }
 
 // TestImportPostgres imports a table of tasks twice, with a new row in between. Each row must become exactly one task with its payload

@@ -137,7 +137,7 @@ func (b *balancer) get(n int64, path string) (bool, error) {
 	return err == nil, err
 }
 
-func awaitDeploy(t *testing.T, what string, condition func() bool) {
+func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); !condition(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
@@ -156,7 +156,7 @@ func startInstance(t *testing.T, d database, dir string) *instance {
 			t.Logf("process %d:\n%s%s", p.PID(), p.Stdout, p.Stderr)
 		}
 	})
-	awaitDeploy(t, "a process is ready", func() bool { return strings.Contains(p.Stdout.String(), "\n") })
+	eventually(t, "a process is ready", func() bool { return strings.Contains(p.Stdout.String(), "\n") })
 	return &instance{Process: p, url: "http://" + strings.TrimSpace(p.Stdout.String())}
 }
 
@@ -203,7 +203,7 @@ func TestDeploysLoseNoRequestAndNoOrder(t *testing.T) {
 	}
 	awaitRequests := func() {
 		before := sent.Load()
-		awaitDeploy(t, "more requests are served", func() bool { return sent.Load() > before+40 })
+		eventually(t, "more requests are served", func() bool { return sent.Load() > before+40 })
 	}
 	for deploy := range deploys {
 		b.add(startInstance(t, d, dir))
@@ -244,7 +244,7 @@ func TestDeploysLoseNoRequestAndNoOrder(t *testing.T) {
 
 // checkOrders checks that every committed order has exactly one task, and that the tasks of each account ran in order.
 func checkOrders(t *testing.T, db *sql.DB, c *client.Client) {
-	awaitDeploy(t, "all tasks have run", func() bool {
+	eventually(t, "all tasks have run", func() bool {
 		if len(column(db, "SELECT id FROM rowlock_outbox")) > 0 {
 			return false
 		}

@@ -25,6 +25,7 @@ import (
 const programVariable = "ROWLOCK_TEST_OUTBOX_PROGRAM"
 
 func TestMain(m *testing.M) {
+	registerTally()
 	if args := strings.Split(os.Getenv(programVariable), "\n"); len(args) == 4 {
 		program(must(strconv.ParseInt(args[0], 10, 64)), database{args[1], args[2]}, args[3])
 		return

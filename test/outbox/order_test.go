@@ -74,18 +74,25 @@ func (s *shop) pass(d time.Duration) {
 	must(s.db.Exec("UPDATE rowlock_outbox SET sent_at = sent_at - " + by + ", retry_at = retry_at - " + by))
 }
 
-// want compares the numbers of each account's tasks, in the order in which the tasks were created.
-func (s *shop) want(want map[string][]int64) {
-	s.Helper()
+// receipts returns the arguments of the live tasks, in the order in which the tasks were created.
+func (s *shop) receipts() []receipt {
 	var tasks []*client.TaskInfo
 	for task, err := range s.c.List(s.Context(), client.Query{PageSize: 1000}) {
 		tasks = append(tasks, must(task, err))
 	}
 	slices.SortFunc(tasks, func(a, b *client.TaskInfo) int { return strings.Compare(a.ID, b.ID) })
+	all := make([]receipt, len(tasks))
+	for i, task := range tasks {
+		must(0, json.Unmarshal(task.Payload, &all[i]))
+	}
+	return all
+}
+
+// want compares the numbers of each account's tasks, in the order in which the tasks were created.
+func (s *shop) want(want map[string][]int64) {
+	s.Helper()
 	got := map[string][]int64{}
-	for _, task := range tasks {
-		var r receipt
-		must(0, json.Unmarshal(task.Payload, &r))
+	for _, r := range s.receipts() {
 		got[r.Text] = append(got[r.Text], r.Order)
 	}
 	if !maps.EqualFunc(got, want, slices.Equal) {
@@ -104,11 +111,18 @@ func (s *shop) await(query, want string, meanwhile func()) {
 }
 
 // run runs a relay until the test ends.
-func (s *shop) run(db *sql.DB) {
+func (s *shop) run(db *sql.DB) { s.start(s.relay(db, s.c)) }
+
+// start runs a relay until stop is called or the test ends.
+func (s *shop) start(r *relay.Relay) (stop func()) {
 	var running sync.WaitGroup
-	r := s.relay(db, s.c)
-	running.Go(func() { r.Run(s.Context()) })
+	ctx, cancel := context.WithCancel(s.Context())
+	running.Go(func() { r.Run(ctx) })
 	s.Cleanup(running.Wait)
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 func TestOrder(t *testing.T) {
@@ -305,7 +319,7 @@ func waitingRowsAreReadOnce(s *shop) {
 	}
 }
 
-// latePositionIsNotOvertaken inserts a row below the positions that a relay has read, as a slow transaction in PostgreSQL does.
+// latePositionIsNotOvertaken inserts a row below the positions that a relay has read.
 func latePositionIsNotOvertaken(s *shop) {
 	s.hold("a", -1)
 	s.commit(append(slices.Repeat([]client.NewTask{booking("a", 1)}, 600), booking("b", 1))...)

@@ -44,9 +44,10 @@ type Config struct {
 // Relay enqueues the rows of an outbox table. It is safe for concurrent use, and several relays can share a table if their clients' tokens
 // have the same name.
 type Relay struct {
-	db     *sql.DB
-	tasks  rowlockv1.TaskServiceClient
-	config Config
+	db      *sql.DB
+	tasks   rowlockv1.TaskServiceClient
+	config  Config
+	monitor *engine.Monitor
 }
 
 // New validates the configuration and checks that the database has the table. The relay applies the codec of c, but not its middleware. It
@@ -65,7 +66,7 @@ func New(ctx context.Context, db *sql.DB, c *client.Client, config Config) (*Rel
 	case config.Timeout < time.Second || config.Timeout > 24*time.Hour:
 		return nil, fmt.Errorf("relay: Timeout is %v, want 1s to 24h", config.Timeout)
 	}
-	r := &Relay{db: db, tasks: rowlockv1.NewTaskServiceClient(c.Conn()), config: config}
+	r := &Relay{db: db, tasks: rowlockv1.NewTaskServiceClient(c.Conn()), config: config, monitor: engine.NewMonitor(config.Table)}
 	if err := r.engine().Check(ctx); err != nil {
 		return nil, fmt.Errorf("relay: cannot read the outbox table: %w; Config.Table must be outbox.Default for PostgreSQL or outbox.SQLite "+
 			"for SQLite, or a name of the same type, and is created with %s", err, config.Table.Schema())
@@ -77,7 +78,7 @@ func (r *Relay) engine() *engine.Relay {
 	c := &r.config
 	return &engine.Relay{
 		DB: &database{pool: r.db}, Table: c.Table, PollInterval: c.PollInterval, Timeout: c.Timeout, TimeoutName: "Config.Timeout",
-		Tasks: r.tasks, Log: c.Logger,
+		Tasks: r.tasks, Log: c.Logger, Monitor: r.monitor,
 	}
 }
 
@@ -85,8 +86,11 @@ func (r *Relay) engine() *engine.Relay {
 // it to return before you close the client or the database.
 func (r *Relay) Run(ctx context.Context) { r.engine().Run(ctx) }
 
+// Stats returns what Run or Drain last knew about the table, without reading it. Package client/outbox/metrics exports these figures.
+func (r *Relay) Stats() outbox.Stats { return r.monitor.Stats() }
+
 // Drain relays the rows that are due, for a test or a short program, and returns how many were enqueued and rejected. A rejected row stays
-// in the table with its error. Drain stops at a failure of the database or the servers.
+// in the table with its error. Drain does not wait for room in a full queue, and stops at a failure of the database or the servers.
 func (r *Relay) Drain(ctx context.Context) (enqueued, rejected int, err error) {
 	done, err := r.engine().Once(ctx)
 	if err != nil {

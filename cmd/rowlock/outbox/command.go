@@ -4,6 +4,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,9 +37,10 @@ Tasks use the file fields listed in 'rowlock enqueue --help'. Go programs can us
 
   INSERT INTO rowlock_outbox (task) VALUES ('{"queue": "mail", "kind": "welcome", "payload": {"to": "ada@example.com"}}');
 
-A rejected row (invalid task, permission denied or full queue) stays in the table with its error and is retried
-at retry_at, with backoff from 10 seconds to 1 hour. Set its error to NULL to retry immediately. If the reason
-is temporary, such as a full queue, later rows with the same key wait for it.
+A rejected row stays in the table with its error. If its queue is full or draining, or over its quota, the relay
+tries one of the queue's rows per second, and resumes when there is room. Other rows (invalid task or permission
+denied) are retried at retry_at, with backoff from 10 seconds to 1 hour. Set the error to NULL to retry sooner.
+If the reason is temporary, such as a full queue, later rows with the same key wait for the rejected one.
 
 Two kinds of rows are retried only when you clear the error: rows with a unique key conflict, and rows that
 were in flight when all relays stopped for a day or a million other requests. For the latter, first check
@@ -50,15 +52,16 @@ whether the task exists.`,
 	connect, out := p.ClientFlags(cmd.Flags()), p.OutputFlag(cmd)
 	connect.PayloadKeys(cmd.Flags())
 	o := outbox.Relay{TimeoutName: "--db-timeout"}
-	var dsn, table string
+	var dsn, table, metricsAddr string
 	var once bool
 	flags := cmd.Flags()
 	flags.StringVar(&dsn, "dsn", "", "PostgreSQL URL or key=value string (default: PG* environment variables)")
 	flags.StringVar(&table, "table", string(library.Default), "outbox table name")
 	flags.DurationVar(&o.PollInterval, "poll", time.Second, "polling interval")
 	flags.DurationVar(&o.Timeout, "db-timeout", 30*time.Second, "timeout of a database statement, and of the row locks of a stalled relay")
+	flags.StringVar(&metricsAddr, "metrics-addr", "", "listen address for /metrics, such as 127.0.0.1:7304 (default: disabled)")
 	flags.BoolVar(&once, "once", false, "exit when the table is empty")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if o.PollInterval <= 0 {
 			return cli.Usagef("--poll %s: want more than 0", o.PollInterval)
 		}
@@ -71,6 +74,12 @@ whether the task exists.`,
 		}
 		o.Log = slog.New(slog.NewTextHandler(p.Stderr, nil))
 		o.DB, o.Table = &database{config: config}, library.Table(table)
+		o.Monitor = outbox.NewMonitor(o.Table)
+		stopMetrics, err := serveMetrics(cmd.Context(), metricsAddr, &o)
+		if err != nil {
+			return err
+		}
+		defer func() { err = cmp.Or(err, stopMetrics()) }()
 		return connect.Run(cmd, func(ctx context.Context, c *cli.Connection) error {
 			if o.Tasks = c.TaskAPI; !once {
 				o.Run(ctx)

@@ -1,0 +1,78 @@
+package outbox
+
+import (
+	"slices"
+	"time"
+)
+
+// The kinds of heads. They take turns, so that no kind can starve another.
+const (
+	fresh    = iota
+	retried  // it has an error
+	doubtful // it has a sent_at, which only a request can renew before the servers forget it
+	kinds
+)
+
+// lane paces the rows of one queue. After a batch in which the queue refused a row for lack of room, the next batch has twice as many rows
+// as the queue accepted. If it accepted none, the lane sends one row, the probe, per outboxProbe. A batch without refusals can only widen
+// the window. So the refusals are at most proportional to the accepted rows, plus the probes.
+//
+// A refused row rejoins its lane at the end, so the probe rotates, and a row that is too large holds back only its own keys.
+type lane struct {
+	queue   string
+	rows    int             // entries that refer to this lane
+	heads   [kinds][]*entry // first in, first out; some may no longer be heads
+	turn    int             // the kind that is taken next
+	window  int             // how many rows the next batch may have
+	probeAt time.Time       // no row is sent before this time
+}
+
+func (l *lane) push(e *entry) {
+	kind := fresh
+	if e.inDoubt {
+		kind = doubtful
+	} else if e.state != waiting {
+		kind = retried
+	}
+	l.heads[kind], e.queued = append(l.heads[kind], e), true
+}
+
+// pop returns the next queued row that is still a head, or nil.
+func (l *lane) pop(isHead func(*entry) bool) *entry {
+	for range kinds {
+		heads := &l.heads[l.turn]
+		l.turn = (l.turn + 1) % kinds
+		for len(*heads) > 0 {
+			e := (*heads)[0]
+			(*heads)[0], *heads, e.queued = nil, (*heads)[1:], false
+			if isHead(e) {
+				return e
+			}
+		}
+	}
+	return nil
+}
+
+func (l *lane) hasHeads() bool {
+	return slices.ContainsFunc(l.heads[:], func(heads []*entry) bool { return len(heads) > 0 })
+}
+
+// room returns how many rows a batch may take now.
+func (l *lane) room(now time.Time) int {
+	if now.Before(l.probeAt) {
+		return 0
+	}
+	return l.window
+}
+
+// adjust sets the pace from the numbers of rows that the queue has accepted in a batch, and refused for lack of room.
+func (l *lane) adjust(accepted, refused int, now time.Time) {
+	switch {
+	case refused == 0:
+		l.window = max(l.window, 2*accepted)
+	case accepted == 0:
+		l.window, l.probeAt = 1, now.Add(outboxProbe)
+	default:
+		l.window = 2 * accepted
+	}
+}
