@@ -17,7 +17,7 @@ import (
 )
 
 // examples holds the examples of all alerts.
-var examples = slices.Concat(healthExamples, taskExamples, resourceExamples, backupExamples)
+var examples = slices.Concat(healthExamples, taskExamples, outboxExamples, resourceExamples, backupExamples)
 
 // TestAlerts checks that each alert fires at the expected time, alone and with the expected summary, and that series just below its
 // threshold fire no alert.

@@ -200,6 +200,22 @@ groups:
         annotations:
           summary: "A schedule tick is late by {{ $value | humanizeDuration }}"
           runbook_url: https://github.com/rowlock/rowlock/blob/v0.8.0/docs/runbook/alerts.md
+  - name: rowlock-outbox
+    rules:
+      - alert: RowlockOutboxStuck
+        expr: max by (cluster, namespace, table) (rowlock_outbox_oldest_row_seconds) > 900
+        labels: {severity: warning}
+        annotations:
+          summary: "A row has been in the outbox {{ $labels.table }} for {{ $value | humanizeDuration }}"
+          runbook_url: https://github.com/rowlock/rowlock/blob/v0.8.0/docs/guides/outbox.md#monitor-the-relay
+      # Fires both if the relays cannot read the table, and for a day after they have disappeared.
+      - alert: RowlockOutboxNotRead
+        expr: time() - max by (cluster, namespace, table) (max_over_time(rowlock_outbox_last_read_timestamp_seconds[1d])) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No relay is reading the outbox {{ $labels.table }}"
+          runbook_url: https://github.com/rowlock/rowlock/blob/v0.8.0/docs/guides/outbox.md#monitor-the-relay
   - name: rowlock-resources
     rules:
       - alert: RowlockDiskFull
