@@ -166,7 +166,7 @@ test: ## Test simulated clusters under faults, and the state machine against its
 
 .PHONY: test-all go-test slow-test
 test-all: test go-test slow-test ## Run the short tests of all Go packages and all end-to-end tests
-go-test: race-note ## Run them without test/sim and .ci/slow-tests; the most concurrent packages with the race detector (PACKAGES=./store)
+go-test: race-note ## Run them without test/sim and .ci/slow-tests; raftfsm with the race detector (PACKAGES=./store)
 	@PACKAGES="$${PACKAGES:-$$(go list ./... | grep -v '/test/sim$$')}" SKIP='$(SLOW_TESTS)' .ci/test $(RACE_CORE) -short -timeout 40m
 slow-test: ## Run the tests in .ci/slow-tests (PACKAGES=./test/runbook)
 	@PACKAGES="$${PACKAGES:-$(SLOW_PACKAGES)}" .ci/test -race=false -short -timeout 60m -run '$(SLOW_TESTS)'
