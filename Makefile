@@ -178,7 +178,7 @@ race-test: race-note ## Run the tests of test-all with the race detector in ever
 .PHONY: compile-tests
 compile-tests:
 	@.ci/test $(RACE_CORE) -compile
-	@for module in test/outbox test/web; do go list -C $$module -test -export ./... >/dev/null; done
+	@go list -C test/outbox -test -export ./... >/dev/null
 
 .PHONY: release-check
 release-check: ## Run what a release must pass besides .ci/run (as root); PARTS='kubernetes hosts' selects parts
@@ -195,12 +195,12 @@ test-full: race-note ## Run all tests at full length
 
 .PHONY: test-packages
 test-packages: ## Install the Debian packages that the tests of .ci/run need (as root)
-	@.ci/packages $(WEB_PACKAGES) $(SDK_PACKAGES) $(GO_PACKAGES)
+	@.ci/packages $(SDK_PACKAGES) $(GO_PACKAGES)
 
 # What .ci/run downloads: from the Go module proxy, and from Debian, conda-forge and npm.
 .PHONY: setup-go setup-other
 setup-go: build $(TOOLS)/golangci-lint $(TOOLS)/apidiff $(addprefix $(TOOLS)/protoc-gen-,go go-grpc grpc-gateway openapiv2)
-	for module in . test/outbox test/web; do go mod download -C $$module; done
+	for module in . test/outbox; do go mod download -C $$module; done
 	@go mod tidy -diff >/dev/null || true # fetches what `make verify` needs, which reports the difference
 setup-other: test-packages web/node_modules $(TOOLS)/buf $(TOOLS)/helm-docs
 	@.ci/sdk-setup $(TOOLS)
@@ -286,16 +286,13 @@ clients-test: build test/clients/node_modules $(TOOLS)/conda-dotnet ## Generate 
 web-lint: web/node_modules ## Lint the dashboard
 	cd web && npm run --silent types && npm run --silent lint
 
-.PHONY: web-smoke-test
-web-smoke-test: web/node_modules ## Run the dashboard's unit tests, and open every page in Chromium
-	@.ci/packages $(WEB_PACKAGES)
+.PHONY: web-unit-test
+web-unit-test: web/node_modules ## Run the dashboard's unit tests
 	cd web && npm test --silent
-	cd test/web && $(GO_TEST) -run '^TestDashboard$$' .
 
 .PHONY: web-test
-web-test: web-lint $(TOOLS)/golangci-lint ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
+web-test: web-lint web-unit-test $(TOOLS)/golangci-lint ## Test the dashboard and the load balancer guide (as root, installs Chromium, nginx and HAProxy if missing)
 	@.ci/packages $(WEB_PACKAGES)
-	cd web && npm test --silent
 	cd test/web && $(LINT)
 	cd test/web && $(GO_TEST) -timeout 30m ./...
 
