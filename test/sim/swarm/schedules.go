@@ -72,7 +72,7 @@ func (r *run) runScheduled(_ context.Context, t *worker.RawTask) error {
 	switch payload := string(t.Payload); {
 	case payload == oldArguments:
 		t.Unreached("no such argument")
-		return worker.Snooze(time.Hour)
+		return worker.Snooze(5 * time.Second) // a held level may not record the reason, so the run must come again
 	case payload == needsDatabase && !repaired && !r.holding.Load(): // at a held level, no tick would end the backoff
 		if r.app.repairing.Load() && t.Attempt >= outageAttempts {
 			r.app.repaired.Store(t.Schedule, nil)
