@@ -25,7 +25,7 @@ type Command interface {
 }
 
 // creation counts the records with new IDs that a command creates. It omits those that depend on the state, such as the tasks of a
-// schedule's tick, so Machine.Footprint is exact only for a predictable command.
+// schedule's tick, so the number of IDs that Machine.Footprint predicts is exact only for a predictable command.
 type creation struct {
 	tasks     int
 	otherIDs  int // batches and bulk operations, which take their IDs from the same counter as tasks

@@ -1,6 +1,7 @@
 package task
 
-// Holds and key limits are the controls of a queue. This file accounts for their memory. Like the Footprint, it never affects Apply.
+// Holds and key limits are the controls of a queue. This file accounts for their memory, which counts toward the Footprint and
+// the quotas. A queue with controls is not idle, but the sizes never affect Apply.
 
 // Heap bytes per control, without its strings and its fair key.
 const (

@@ -29,13 +29,13 @@
 //   - Limits: quotas and their meter, the shares of teams, the memory footprint and the eviction of finished work.
 //   - Documents, such as tokens and alerts, and the audit log.
 //   - Observation, which does not affect the state: events, tallies of activity and search.
-//   - Time: the state time never decreases, except in a rewind, which corrects the times of all records.
+//   - Time: the state time never decreases, except in a rewind, which corrects the stored times.
 //
 // Live tasks keep their frequently used fields in a slab, and their rare fields and payloads in an arena.
 //
 // # Shared mechanisms
 //
-// A subject connects to the machine in three places:
+// A subject keeps its state in a field of Machine, and connects to the rest as follows:
 //
 //   - Each of its commands implements Command, and has a row in commandTypes.
 //   - Each kind of record has a row in recordKinds, which serves loading, checkpoints, the state hash, timers, the footprint, rewinding and

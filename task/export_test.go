@@ -66,6 +66,9 @@ func (m *Machine) Parts() []string {
 			add("fair key", t.at, t.append(nil))
 		}
 	}
+	for _, h := range m.holds.byStored {
+		add("hold", h.Target, h.append(nil))
+	}
 	for key, e := range m.sticky.byKey {
 		add("sticky key", key, e.append(nil))
 	}

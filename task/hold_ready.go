@@ -4,7 +4,7 @@ import "math"
 
 // This file connects holds to the ready tree.
 
-// mark closes or opens the part of the ready tree that belongs to a t.
+// mark closes or opens the part of the ready tree that belongs to the target.
 func (t HoldTarget) mark(m *Machine, q *queue, held bool) {
 	switch t.Scope {
 	case HoldKey:

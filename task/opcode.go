@@ -149,7 +149,7 @@ var commandTypes = [opcodeEnd]func() Command{
 
 // newCommand returns an empty command, or nil for an unknown opcode.
 func newCommand(op opcode) Command {
-	if op == 0 || op >= opcodeEnd {
+	if op >= opcodeEnd || commandTypes[op] == nil {
 		return nil
 	}
 	return commandTypes[op]()

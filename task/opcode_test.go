@@ -10,6 +10,9 @@ import (
 
 func TestEveryOpcodeHasItsCommandAndSamples(t *testing.T) {
 	for i, c := range task.EmptyCommands() {
+		if c == nil {
+			t.Fatalf("opcode %d has no row in commandTypes", i+1)
+		}
 		if got := task.Opcode(c); got != i+1 {
 			t.Errorf("opcode %d is decoded as %T, which has opcode %d", i+1, c, got)
 		}
@@ -25,6 +28,9 @@ func TestEveryOpcodeHasItsCommandAndSamples(t *testing.T) {
 // The first release had the opcodes up to AdvanceCounters. Level 9 has those up to RecordRenewer.
 func TestLaterCommandsRequireLaterLevels(t *testing.T) {
 	for _, c := range task.EmptyCommands()[task.Opcode(&task.AdvanceCounters{}):] {
+		if c == nil { // reported above
+			continue
+		}
 		want := task.LevelCorrected
 		if task.Opcode(c) > task.Opcode(&task.RecordRenewer{}) {
 			want = 10

@@ -292,7 +292,11 @@ func (m *Machine) countSettings(q *queue, change int) {
 
 // dropQueue removes an unused queue and its history.
 func (m *Machine) dropQueue(q *queue) {
-	q.dropControls(m)
+	for i := range m.records {
+		if drop := m.records[i].dropQueue; drop != nil {
+			drop(m, q)
+		}
+	}
 	for t := range m.fairKeys.of(q) {
 		if t.number != q.emptyKey {
 			m.touchFairKey(t)
@@ -364,5 +368,5 @@ func (m *Machine) dropIdle(spared func(name string) bool) bool {
 // or countControl.
 func (m *Machine) isIdle(q *queue) bool {
 	return !q.hasTasks() && len(q.history.blocks) == 0 && q.mode == QueueOpen && m.deadLetterSources[q.name] == 0 && q.purgeMark == 0 &&
-		q.holds.len()+q.limitedKeys.len() == 0 && q.settings.isUnset()
+		q.controlBytes == 0 && q.settings.isUnset()
 }

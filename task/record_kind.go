@@ -59,15 +59,19 @@ type recordKind struct {
 	load func(l *Loader, key, value []byte) error
 	// encode appends the current version of a record that dirtySet has marked. It returns nil if the record was deleted.
 	encode func(m *Machine, b []byte, k recordKey) []byte
+	// dropQueue deletes the records that belong to a queue that is being deleted.
+	dropQueue func(m *Machine, q *queue)
 
 	// hashes returns the records' contribution to the state hash, if each record caches its own. Otherwise hash computes it.
 	hashes func(m *Machine) *hashSum
 	hash   func(m *Machine) uint64
 
-	// busy reports that work is left for a Tick, and next returns the earliest deadline. The deadlines that are alarms need neither.
+	// busy reports that work is left for a Tick, and next returns the earliest deadline. Both are nil for a kind that keeps
+	// its deadlines in Machine.alarms.
 	busy func(m *Machine) bool
 	next func(m *Machine) (Time, bool)
-	// expire handles the deadlines that have passed. It runs before the commands of every entry, in the order of the table.
+	// expire handles the deadlines that have passed. It runs before the commands of every entry, in the order of the table. It must
+	// bound its work, and a new kind must do nothing during a rewind.
 	expire func(m *Machine)
 
 	// footprint estimates the records' memory in constant time.
@@ -254,6 +258,7 @@ var recordKinds = [kindEnd]recordKind{
 		keyed:     true,
 		load:      func(l *Loader, key, value []byte) error { return l.m.holds.load(l.m, key, value) },
 		encode:    func(m *Machine, b []byte, k recordKey) []byte { return m.holds.appendRecord(b, k.key) },
+		dropQueue: func(m *Machine, q *queue) { q.dropControls(m) },
 		hashes:    func(m *Machine) *hashSum { return &m.holds.hashes },
 		next:      func(m *Machine) (Time, bool) { return m.holds.next() },
 		expire:    func(m *Machine) { m.holds.expire(m) },

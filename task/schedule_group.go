@@ -139,7 +139,8 @@ func (m *Machine) makeGroup(s *schedule, o occurrence) Item {
 	if g.Kind == WorkflowGroup {
 		return Item{ID: m.acceptGraph(g.Name, g.Tasks, tick).Items[0].ID, Other: uint64(WorkflowGroup)}
 	}
-	res := (&CreateBatch{Name: g.Name, Callbacks: g.Callbacks, Owner: &BatchOwner{Queues: distinctQueues(g.Tasks)}}).apply(m)
+	create := CreateBatch{Name: g.Name, Callbacks: g.Callbacks, Owner: &BatchOwner{Queues: distinctQueues(g.Tasks)}}
+	res := create.apply(m)
 	if res.Code != OK {
 		return Item{Code: res.Code}
 	}

@@ -2,8 +2,8 @@ package task
 
 import "slices"
 
-// This file corrects all records except tasks, schedules and holds. A corrected record gets a new alarm for its earlier deadline. The old alarm
-// stays and has no effect, because it fires later.
+// This file has the rewinders of the records other than tasks, schedules and holds. A corrected record gets a new alarm for its earlier
+// deadline. The old alarm stays and has no effect, because it fires later.
 
 func (m *Machine) queueKeys() (keys []uniqueKey) {
 	for q := range m.allQueues() {
