@@ -44,8 +44,8 @@ func (p replacement) keeps(id ID) bool {
 	if served, taken := m.sessions.serve(m.queueOf(r).name, m.kindOf(r)); !served || taken {
 		return true
 	}
-	// The queue's workers may belong to another program, while those of a run that has started are being replaced. Only a worker for the
-	// current kind shows that the deploy has done more than interrupt the run.
+	// The run's workers may only be restarting, while another program serves the queue. So a run that has started is replaced only if a
+	// worker takes the schedule's current kind.
 	_, deployed := m.sessions.serve(current.Queue, current.Kind)
 	return m.tasks.extra(r).token != 0 && !deployed
 }
@@ -65,7 +65,7 @@ func (p replacement) isOutdated(r *record, template *NewTask) bool {
 		return true
 	}
 	offsets := []ZoneOffset{0}
-	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) { // the offset at the run's tick is unknown, and these give all its dates
+	if bytes.Contains(template.Payload, []byte(PlaceholderDate)) { // the tick's offset is not stored; these produce every possible date
 		offsets = []ZoneOffset{-maxZoneOffset, 0, maxZoneOffset}
 	}
 	return !slices.ContainsFunc(offsets, func(offset ZoneOffset) bool {

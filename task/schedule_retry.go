@@ -38,8 +38,8 @@ func (m *Machine) endBackoffs(s *schedule) {
 			continue
 		}
 		m.toPending(i, r)
-		// The lost wait is made up with an attempt, until both the task's age and the added attempts, at the pace of the last one, have
-		// reached the time that the backoffs could have taken. The age alone would include a wait for workers, and slow attempts.
+		// Add an attempt until two times have reached longestRetrying: the task's age, and the added attempts multiplied by the time since
+		// the last one started. The age alone is not enough, because it includes waiting for a worker and running.
 		if m.now-r.enqueued < longestRetrying || added == 0 || m.now-x.started < longestRetrying/Duration(added) {
 			m.tasks.reshape(r, func(s *shape) { s.maxAttempts = increment(s.maxAttempts, m.level) })
 		}

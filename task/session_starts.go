@@ -6,9 +6,9 @@ import "slices"
 // deaths like those in Expiry.Started, which holds only what the current leader has heard. The code is UnknownSession if the session has
 // ended.
 //
-// For a local session, the leader records all starts, because its memory does not outlive the worker, and Tokens replaces the earlier
-// tokens. For any other session, it records the starts of UnrecordedLeases, and Tokens adds to those of the leases that the session still
-// holds, because its requests can be concurrent.
+// A local worker crashes with the leader, so the leader records all its starts, and Tokens replaces the stored list. For any other session,
+// it records the starts of UnrecordedLeases, and Tokens is merged into the list, because requests can be concurrent. The merge drops the
+// leases that have ended.
 type RecordStarts struct {
 	Session uint64
 	Tokens  []uint64

@@ -1,8 +1,9 @@
 package worker
 
-// A worker that has had no response for the session TTL cancels its handlers. If the servers were down, the session outlives that, so they
-// count no worker death, and a release would run the task again. A task that allows only one death must not run again, so the worker
-// reports the death itself. If it cannot, the session expires, and the servers count the death because they have recorded the start.
+// A worker that has had no response for the session TTL cancels its handlers. If the servers were down, the session is still open when they
+// return. They count no worker death, and releasing the task would run it again. A task that allows only one death must not run again, so
+// the worker reports the death itself. If it cannot, the session expires, and the servers count the death because they have recorded the
+// start.
 
 // lostContact is the error that such a task records.
 const lostContact = "the worker lost contact with the servers, and stopped the handler"

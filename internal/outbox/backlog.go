@@ -21,7 +21,7 @@ type version struct {
 	state   state
 	tries   int64
 	retryAt float64 // in Unix seconds, by the database's clock
-	inDoubt bool    // it has a sent_at
+	inDoubt bool    // it has a sent_at: it may have been enqueued, and must be sent again before the servers forget its request ID
 }
 
 // key is the hash of a queue's singleton key or unique key. A collision only orders two rows that need no order.

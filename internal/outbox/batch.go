@@ -39,8 +39,8 @@ func (b *backlog) nextBatch(now time.Time) *batch {
 	return t
 }
 
-// begin starts a chain with the lane's next head, if it has one. A head in doubt gets its whole chain, whatever the lane's room, because a
-// rejection must renew sent_at for all rows that were claimed with it.
+// begin starts a chain with the lane's next head, if it has one. A head with a sent_at gets its whole chain, whatever the lane's room,
+// because a rejection must renew sent_at for all rows that were claimed with it.
 func (b *backlog) begin(t *batch, l *lane) bool {
 	head := l.pop(b.isHead)
 	if head == nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// gap is a range of positions, with both ends, that had no rows when a later row was read.
+// gap is an inclusive range of positions that had no rows when a later row was read.
 type gap struct {
 	first, last int64
 	census      int // the number of the first census after that read
@@ -16,10 +16,10 @@ type gap struct {
 
 // gaps holds the positions that a transaction in PostgreSQL may still commit.
 //
-// An INSERT locks the table before it takes a position, and keeps the lock until its transaction has ended. A census lists the
-// transactions that have such a lock. So whoever took a position in a gap is listed by the gap's census, or has ended before it. Once a
-// census lists none of them, the gap is read for the last time. A long transaction that has written to the table keeps all later gaps open,
-// at the cost of one index lookup each.
+// An INSERT locks the table before it takes a position, and keeps the lock until its transaction has ended. A census is a read of
+// pg_locks that lists the transactions with such a lock. So the transaction that took a position in a gap is listed by the gap's census, or
+// has ended before it. Once a census lists none of them, the gap is read for the last time. A long transaction that has written to the
+// table keeps all later gaps open, at the cost of one index lookup each.
 type gaps struct {
 	open     []gap          // in order of position
 	writers  map[string]int // the transactions of the last census, with the number of the first census that listed them

@@ -116,8 +116,9 @@ func (x *index) readBounds(ctx context.Context) error {
 	return nil
 }
 
-// rewind handles an unknown row. Unless readGaps will find it, rewind forgets the entries from its position on, so that readTail does.
-// Besides a position that SQLite has reused, such a row can come from a restarted sequence or from an insert that sets the position.
+// rewind handles a row that the backlog lacks. Unless readGaps will find it, rewind drops the entries from its position on, so that
+// readTail reads them again. Such a row can have a position that SQLite has reused, or come from a restarted sequence or from an insert
+// that sets the position.
 func (x *index) rewind(position int64) {
 	if x.gaps.contain(position) {
 		return

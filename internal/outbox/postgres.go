@@ -172,7 +172,7 @@ func asciiOnly(r rune) rune {
 	return r
 }
 
-// sqlState returns the code of an error of the database, or nothing.
+// sqlState returns the SQLSTATE code of a database error, or an empty string.
 func sqlState(err error) string {
 	var refusal interface{ SQLState() string }
 	if errors.As(err, &refusal) {

@@ -18,10 +18,10 @@ type record struct {
 	id       string
 	version
 	dueIn time.Duration // until its retry, up to outboxLastRetry
-	task  string        // empty unless it was asked for, and for a parked row
+	task  string        // empty if it was not requested or the row is parked
 }
 
-// readPage returns up to n rows from the position on. Any tasks begin after that position, whose row is known.
+// readPage returns up to n rows from the position on. It omits the task of the row at that position, which the caller has.
 func (x *index) readPage(ctx context.Context, from int64, n int, tasks bool) ([]record, error) {
 	return x.read(ctx, fmt.Sprintf("%t AND position > %d", tasks, from), fmt.Sprintf("position >= %d ORDER BY position LIMIT %d", from, n))
 }

@@ -327,7 +327,7 @@ export class Session {
   }
 }
 
-/** Returns the worker death of a task whose handler was stopped for lost contact. */
+/** Returns the outcome `crashed` for a task whose handler was stopped for lost contact. */
 function lostContact(): Settled {
   const message = "the worker lost contact with the servers, and stopped the handler";
   return { kind: "failed", error: new Stopped("lease_lost"), message, permanent: false, crashed: true, retryAfter: 0 };
