@@ -258,7 +258,7 @@ func fillResults(n node.Inspector, tasks []task.NewTask, res task.Result, reply 
 		setResult(r, item)
 		switch item.Code {
 		case task.QueueFull:
-			r.TaskId, r.Error = "", full.refusal(tasks[i].Queue)
+			r.TaskId, r.Error = "", full.refusal(&tasks[i])
 		case task.UniqueTaken:
 			r.Existing, r.Error = true, fault.Part(keyTaken(n, &tasks[i], item.ID))
 		case task.QuotaExceeded:
@@ -311,11 +311,17 @@ func (s *taskService) resolve(ctx context.Context, tasks []task.NewTask) (open [
 
 // fullQueues builds the queue_full statuses of a request, once per queue.
 type fullQueues struct {
-	node     node.Inspector
-	statuses map[string]*pb.Status
+	node   node.Inspector
+	byName map[string]*fullQueue
 
 	quota       error // the latest refusal by a quota, which consecutive tasks share
 	quotaStatus *pb.Status
+}
+
+// fullQueue is a queue, with the status of the tasks that would fit once it has room.
+type fullQueue struct {
+	task.Queue
+	status *pb.Status
 }
 
 func (f *fullQueues) overQuota(why error) *pb.Status {
@@ -325,21 +331,26 @@ func (f *fullQueues) overQuota(why error) *pb.Status {
 	return f.quotaStatus
 }
 
-// refusal returns the queue_full status for a queue, including its current usage.
-func (f *fullQueues) refusal(name string) *pb.Status {
-	if s := f.statuses[name]; s != nil {
-		return s
+// refusal returns the queue_full status for a task, including its queue's current usage.
+func (f *fullQueues) refusal(t *task.NewTask) *pb.Status {
+	full := f.byName[t.Queue]
+	if full == nil {
+		full = &fullQueue{}
+		f.node.Machine(func(m *task.Machine) { full.Queue, _ = m.Queue(t.Queue) })
+		full.status = fault.Part(queueFull(&full.Queue, "wait for tasks to finish, or raise the limit with 'rowlock queue set'"))
+		if f.byName == nil {
+			f.byName = map[string]*fullQueue{}
+		}
+		f.byName[t.Queue] = full
 	}
-	if f.statuses == nil {
-		f.statuses = map[string]*pb.Status{}
+	if limit := full.Settings.MaxBytes; limit > 0 && uint64(len(t.Payload)) > limit { // the outbox's relay recognizes this wording
+		return fault.Part(queueFull(&full.Queue,
+			fmt.Sprintf("a payload of %d bytes can never fit: make it smaller, or raise the limit with 'rowlock queue set'", len(t.Payload))))
 	}
-	var q task.Queue
-	f.node.Machine(func(m *task.Machine) { q, _ = m.Queue(name) })
-	f.statuses[name] = fault.Part(queueFull(&q))
-	return f.statuses[name]
+	return full.status
 }
 
-func queueFull(q *task.Queue) error {
+func queueFull(q *task.Queue, remedy string) error {
 	var fill []string
 	if limit := q.Settings.MaxTasks; limit > 0 {
 		fill = append(fill, fmt.Sprintf("%d of at most %d tasks (max_tasks)", liveTasks(q), limit))
@@ -351,9 +362,7 @@ func queueFull(q *task.Queue) error {
 	if (limit.MaxTasks == 0 || liveTasks(q) < limit.MaxTasks) && (limit.MaxBytes == 0 || q.Bytes < limit.MaxBytes) {
 		problem = "has too little free capacity" // the queue is not completely full
 	}
-	return fault.New(codes.ResourceExhausted, "queue_full",
-		"queue %q %s: it has %s; wait for tasks to finish, or raise the limit with 'rowlock queue set'",
-		q.Name, problem, strings.Join(fill, " and "))
+	return fault.New(codes.ResourceExhausted, "queue_full", "queue %q %s: it has %s; %s", q.Name, problem, strings.Join(fill, " and "), remedy)
 }
 
 // liveTasks returns the number of tasks that count toward a queue's max_tasks.

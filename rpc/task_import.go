@@ -310,7 +310,7 @@ func (c *importCall) fillResults(indexes []int, proposed []task.ImportedTask, it
 				r.State = pb.Task_unspecified
 			}
 		case task.QueueFull:
-			r.Error = c.full.refusal(c.tasks[p].Queue)
+			r.Error = c.full.refusal(&c.tasks[p].NewTask)
 		case task.UniqueTaken:
 			holder, key := task.ID(item.Other), c.tasks[p].UniqueKey
 			until := windowEnd(c.full.node, c.tasks[p].Queue, key, holder)

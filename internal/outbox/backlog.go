@@ -11,6 +11,7 @@ type state int
 const (
 	waiting   state = iota // it has no error: it is new, was interrupted, or was cleared by an operator
 	noRoom                 // its queue is full or draining, or its quota is used up
+	oversized              // its payload alone exceeds its queue's max_bytes
 	temporary              // rejected for another temporary reason
 	lasting                // retried, but later rows do not wait for it
 	parked                 // it waits for an operator
@@ -49,7 +50,7 @@ type backlog struct {
 	rows       list
 	rejected   list // the rows with an error
 	byKey      map[key]*list
-	lanes      map[string]*lane // by queue
+	lanes      map[laneName]*lane
 	timers     timers
 	candidates []*entry // rows that may have become heads
 	once       bool     // each row is tried at most once, so none wakes up and no lane is limited
@@ -59,13 +60,10 @@ type backlog struct {
 func (b *backlog) put(e *entry, queue string, sleep time.Duration, now time.Time) {
 	e.seen = now
 	if b.byKey == nil {
-		b.byKey, b.lanes = map[key]*list{}, map[string]*lane{}
+		b.byKey, b.lanes = map[key]*list{}, map[laneName]*lane{}
 	}
 	if e.state != parked {
-		if b.lanes[queue] == nil {
-			b.lanes[queue] = &lane{queue: queue, window: outboxBatch}
-		}
-		e.lane = b.lanes[queue]
+		e.lane = b.laneFor(laneName{queue, e.state == oversized})
 		e.lane.rows++ // before the old entry is removed, so that the lane keeps its window
 	}
 	if next := b.rows.from(e.position); next != nil {
@@ -93,6 +91,17 @@ func (b *backlog) put(e *entry, queue string, sleep time.Duration, now time.Time
 	}
 }
 
+// laneFor returns a lane, and creates it if necessary. Oversized rows have just been refused, so their lane starts with a probe.
+func (b *backlog) laneFor(name laneName) *lane {
+	if b.lanes[name] == nil {
+		b.lanes[name] = &lane{laneName: name, window: outboxBatch}
+		if name.oversized && !b.once {
+			b.lanes[name].window = 1
+		}
+	}
+	return b.lanes[name]
+}
+
 // remove forgets a row.
 func (b *backlog) remove(e *entry) {
 	b.unlink(e)
@@ -118,7 +127,7 @@ func (b *backlog) unlink(e *entry) {
 	if e.lane != nil {
 		e.lane.rows--
 		if e.lane.rows == 0 {
-			delete(b.lanes, e.lane.queue)
+			delete(b.lanes, e.lane.laneName)
 		}
 	}
 }

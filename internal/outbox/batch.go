@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -94,7 +95,7 @@ func (t *batch) pace(claimed map[string]*outboxRow, now time.Time) {
 	for e := range t.chainOf {
 		if row := claimed[e.id]; row != nil && row.enqueued {
 			accepted[e.lane]++
-		} else if row != nil && row.noRoom {
+		} else if row != nil && row.noRoom && (e.lane.oversized || !strings.Contains(row.refusal, neverFits)) {
 			refused[e.lane]++
 		}
 	}

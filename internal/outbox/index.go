@@ -181,7 +181,7 @@ func (x *index) match(entries []*entry, found []record) iter.Seq2[*entry, record
 // add puts a row that was read with its task into the backlog. The row sleeps until its retry is due, and for at least the given time.
 func (x *index) add(r record, sleep time.Duration) {
 	queue, keys := r.route(x.seed)
-	if r.state == noRoom && !x.once { // a relay of version 0.7.0 may have set a long backoff
+	if (r.state == noRoom || r.state == oversized) && !x.once { // a relay of version 0.7.0 may have set a long backoff
 		r.dueIn = min(r.dueIn, outboxProbe)
 	}
 	x.put(&entry{position: r.position, id: r.id, version: r.version, keys: keys}, queue, max(r.dueIn, sleep), time.Now())

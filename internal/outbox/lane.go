@@ -13,13 +13,19 @@ const (
 	kinds
 )
 
+// laneName identifies a lane. The oversized rows of a queue have their own, because their refusals say nothing about its room.
+type laneName struct {
+	queue     string
+	oversized bool
+}
+
 // lane paces the rows of one queue. After a batch in which the queue refused a row for lack of room, the next batch has twice as many rows
 // as the queue accepted. If it accepted none, the lane sends one row, the probe, per outboxProbe. A batch without refusals can only widen
 // the window. So the refusals are at most proportional to the accepted rows, plus the probes.
 //
-// A refused row rejoins its lane at the end, so the probe rotates, and a row that is too large holds back only its own keys.
+// A refused row rejoins its lane at the end, so the probe rotates, and a large row does not hold back smaller ones.
 type lane struct {
-	queue   string
+	laneName
 	rows    int             // entries that refer to this lane
 	heads   [kinds][]*entry // first in, first out; some may no longer be heads
 	turn    int             // the kind that is taken next

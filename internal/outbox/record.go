@@ -38,9 +38,10 @@ func (x *index) lookUp(ctx context.Context, positions []int64, tasks bool) ([]re
 func (x *index) read(ctx context.Context, withTask, where string) ([]record, error) {
 	sql := x.table.expressions()
 	rows, err := x.relay.query(ctx, fmt.Sprintf(`SELECT position, CASE WHEN error IS NULL THEN %d WHEN retry_at IS NULL THEN %d
-		WHEN error LIKE '%%%s' THEN %d WHEN %s THEN %d ELSE %d END, tries, CASE WHEN sent_at IS NULL THEN 0 ELSE 1 END, %s, %s, %s,
+		WHEN error LIKE '%%%s' THEN %d WHEN error LIKE '%%%s%%' THEN %d WHEN %s THEN %d ELSE %d END,
+		tries, CASE WHEN sent_at IS NULL THEN 0 ELSE 1 END, %s, %s, %s,
 		CASE WHEN %s AND (error IS NULL OR retry_at IS NOT NULL) THEN %s END FROM %s WHERE %s`,
-		waiting, parked, holdsNothing, lasting, refusedForRoom, noRoom, temporary, sql.id, sql.retryAt, sql.now,
+		waiting, parked, holdsNothing, lasting, neverFits, oversized, refusedForRoom, noRoom, temporary, sql.id, sql.retryAt, sql.now,
 		withTask, sql.task, x.relay.Table.Quoted(), where))
 	records := make([]record, len(rows))
 	for i := 0; i < len(rows) && err == nil; i++ {

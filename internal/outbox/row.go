@@ -25,6 +25,9 @@ const holdsNothing = "; later rows with its key do not wait for it"
 const refusedForRoom = `(error LIKE 'queue "%" is full: %' OR error LIKE 'queue "%" has too little free capacity: %' ` +
 	`OR error LIKE 'queue "%" is being drained: %' OR error LIKE 'quota "%" has % of at most %')`
 
+// neverFits is part of such a message if the payload alone exceeds the queue's max_bytes.
+const neverFits = " bytes can never fit: "
+
 // outboxRow is a claimed row and the result of sending it.
 type outboxRow struct {
 	id, task string

@@ -46,6 +46,7 @@ func TestResume(t *testing.T) {
 		for name, test := range map[string]func(*shop){
 			"a full queue is probed while others pass":   fullQueueIsProbed,
 			"an oversized row holds back only its key":   oversizedRowHoldsOnlyItsKey,
+			"oversized rows do not slow their queue":     oversizedRowsDoNotSlowTheirQueue,
 			"the backoff of version 0.7.0 is cut short":  oldBackoffIsCutShort,
 			"probes renew the rows of a killed relay":    probesRenewRowsOfKilledRelay,
 			"relays that die part-way keep the order":    dyingRelaysKeepOrder,
@@ -102,6 +103,32 @@ func oversizedRowHoldsOnlyItsKey(s *shop) {
 	s.limit(0)
 	s.awaitRows(0)
 	s.want(map[string][]int64{large: {1}, "a": {2, 3}, "b": {1, 2}, "c": {1}})
+}
+
+// If the oversized rows shared the probes with the others, the last row would wait for a probe of each of them.
+func oversizedRowsDoNotSlowTheirQueue(s *shop) {
+	const keys = 200
+	var requests atomic.Int64
+	s.intercept(func(_ *rowlockv1.EnqueueRequest, send func() error) error {
+		requests.Add(1)
+		return send()
+	})
+	oversized := func(from, to int) (tasks []client.NewTask) {
+		for key := from; key < to; key++ {
+			tasks = append(tasks, client.NewTask{Args: receipt{1, strings.Repeat("x", 3000)}, Options: []client.Option{client.Ordered(fmt.Sprint(key))}})
+		}
+		return tasks
+	}
+	s.limit(2000)
+	s.commit(oversized(0, 1)...)
+	s.run(s.db)
+	s.eventually("the first row is probed", func() bool { return requests.Load() >= 2 })
+	s.commit(append(oversized(1, keys), booking("small", 1))...)
+	s.awaitRows(keys)
+	s.want(map[string][]int64{"small": {1}})
+	s.await("SELECT count(*) FROM rowlock_outbox WHERE error LIKE '%can never fit%'", fmt.Sprint(keys), func() {})
+	s.limit(0)
+	s.awaitRows(0)
 }
 
 // oldBackoffIsCutShort also checks that the relay recognizes each of the server's messages.
@@ -258,7 +285,8 @@ func unexpectedPositionIsFound(s *shop) {
 }
 
 func returnedDuplicatesAreNotParked(s *shop) {
-	const row = `INSERT INTO rowlock_outbox (task) VALUES ('{"queue": "mail", "unique_key": "receipt:4711", "unique_mode": "return"}');`
+	const row = `INSERT INTO rowlock_outbox (task)
+VALUES ('{"queue": "mail", "unique_key": "receipt:4711", "unique_mode": "return", "unique_window_seconds": 3600}');`
 	if guide := string(must(os.ReadFile("../../docs/guides/outbox.md"))); !strings.Contains(guide, row) {
 		s.Errorf("the guide lacks %s", row)
 	}
