@@ -29,7 +29,7 @@ func TestHistorySaysThatARunWasReplaced(t *testing.T) {
 				}
 			}
 		}
-		const replaced = "replaced a waiting run with an earlier kind or payload"
+		const replaced = "replaced a waiting run: its kind or payload was outdated"
 		expect(replaced)
 		m.kill(m.leaseNext(session.GetSessionId()), "boom")
 		expect(replaced, "boom")

@@ -42,7 +42,7 @@ func ViewTick(schedule string, e *task.LedgerEntry) *pb.ScheduleTick {
 		out.MissedTicks, out.LastNominalAt = e.Missed, Timestamp(e.Last)
 	}
 	if e.Outcome == task.TickFired && e.Code == task.ScheduleOverlap {
-		out.Message = "replaced a waiting run with an earlier kind or payload, which no worker could run"
+		out.Message = "replaced a waiting run: its kind or payload was outdated"
 	}
 	if e.Outcome == task.TickSkipped {
 		why := fault.Part(TickError(schedule, task.Item{ID: e.Task, Code: e.Code, Other: uint64(e.Group)}))

@@ -99,8 +99,8 @@ func explainScheduled(t *task.Task) *pb.Reason {
 	if t.Failures > 0 {
 		r.Code = "retry_backoff"
 		r.Message = fmt.Sprintf("failed %s of at most %d and will be retried at %s", times(int(t.Failures)), t.MaxAttempts, clock(t.RunAt))
-		if t.Schedule != "" { // a tick may end the backoff
-			r.Message += " at the latest"
+		if t.Schedule != "" {
+			r.Message += " at the latest; with the default retry policy, its schedule's next tick can retry it and add an attempt"
 		}
 		if n := len(t.Errors); n > 0 {
 			r.Message += fmt.Sprintf("; the last error was: %s", filter.ErrorSummary(t.Errors[n-1].Message))
@@ -168,7 +168,7 @@ func explainFinished(t *task.Task) *pb.Reason {
 	case t.State == task.Completed:
 		text = "completed"
 	case t.Reason == task.ReasonSuperseded:
-		text += " by a later tick of schedule " + t.Schedule + " under the overlap policy"
+		text += " by a later tick of schedule " + t.Schedule + " (under the overlap policy, or because its kind or payload was outdated)"
 	case t.Reason == task.ReasonReplaced:
 		text = "was replaced by a newer task with the same unique key"
 	case t.Reason == task.ReasonParentCancelled:
