@@ -29,7 +29,7 @@ var allowedImports = map[string][]string{
 	"web":       {"rowlockv1"},
 	"client":    {"rowlockv1", "cert", "input", "longlock", "socket", "protocol"},
 	"worker":    {"client", "rowlockv1", "input", "outbound", "longlock", "protocol"},
-	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "socket", "protocol"},
+	"internal":  {"task", "store", "raftfsm", "rpc", "rowlockv1", "web", "client", "worker", "cert", "input", "outbound", "timing", "inprocess", "nodeerror", "socket", "protocol"},
 	"cmd":       {"internal", "task", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "input", "web", "outbound", "inprocess", "socket", "protocol"},
 	"embedded":  {"internal", "store", "raftfsm", "rpc", "rowlockv1", "client", "worker", "cert", "inprocess", "nodeerror", "socket", "."}, // its tests use the root
 	".":         {"embedded", "store", "client", "worker", "nodeerror", "socket"},
