@@ -102,7 +102,7 @@ func TestEveryFieldIsKnown(t *testing.T) {
 			save_number`
 		neverSent = "value_json payload_json ref added_by"
 		// A child gets one attempt as soon as it is ready, on a worker that has every label and never dies.
-		noEffect = "task_id token backoff ttl_seconds batch_id on_parent_failure debounce_max_seconds"
+		noEffect = "task_id token backoff ttl_seconds batch_id on_parent_failure debounce_max_seconds max_worker_deaths"
 	)
 	known := strings.Fields(converted + " " + neverSent + " " + noEffect)
 	for _, o := range taskoption.All() {
