@@ -40,6 +40,13 @@ func ExampleSchedules_Put() {
 		return
 	}
 	fmt.Println(len(made), "tasks")
+	// A second backfill would repeat them, and a preview says so.
+	again, err := schedules.Backfill(ctx, "nightly-report", client.Backfill{From: march, To: march.AddDate(0, 0, 1), DryRun: true})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	fmt.Println("the first night has", again[0].History)
 	for tick, err := range schedules.History(ctx, "nightly-report") {
 		if err != nil {
 			fmt.Println(err)
@@ -49,6 +56,7 @@ func ExampleSchedules_Put() {
 	}
 	// Output:
 	// 3 tasks
+	// the first night has fired
 	// fired by backfill
 	// fired by backfill
 	// fired by backfill

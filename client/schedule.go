@@ -284,10 +284,13 @@ type Backfilled struct {
 	WorkflowID string `json:"workflow_id,omitempty"`
 	BatchID    string `json:"batch_id,omitempty"`
 	Err        error  `json:"-" api:"error"`
+	// History is what the schedule's history said of the tick before the call: fired, not_fired, or unknown if it does not reach back that
+	// far. Servers before 0.8.0 leave it empty.
+	History string `json:"history,omitempty"`
 }
 
-// Backfill enqueues the tasks of past ticks, ignoring the overlap policy. It returns one result per tick, oldest first, and a PartialError
-// if any task was refused.
+// Backfill enqueues the tasks of past ticks, even those that have already fired, ignoring the overlap policy. It returns one result per
+// tick, oldest first, and a PartialError if any task was refused.
 func (s Schedules) Backfill(ctx context.Context, name string, b Backfill) ([]Backfilled, error) {
 	to := b.To
 	if to.IsZero() {

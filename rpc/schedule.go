@@ -337,21 +337,17 @@ func (s *scheduleService) ListScheduleHistory(ctx context.Context, req *pb.ListS
 	return out, nil
 }
 
-const (
-	// defaultBackfill is the default limit on the ticks of a backfill.
-	defaultBackfill = 100
-	// maxBackfillBytes limits the total payload size of a backfill.
-	maxBackfillBytes = 64 << 20
-)
-
 func (s *scheduleService) TriggerSchedule(ctx context.Context, req *pb.TriggerScheduleRequest) (*pb.TriggerScheduleResponse, error) {
 	if err := checkSchedule(req); err != nil {
 		return nil, err
 	}
-	cmd := &task.TriggerSchedule{Name: req.GetName()}
+	cmd, out := &task.TriggerSchedule{Name: req.GetName()}, &pb.TriggerScheduleResponse{}
 	err := s.node.Read(ctx, false, func(v *raftfsm.View) error {
 		if stored, ok := v.Schedule(cmd.Name); ok {
 			cmd.Offset = cron.Offset(&stored.Spec, max(s.now().UnixMicro(), v.Now()), v.FeatureLevel())
+			if permit.From(ctx).Covers(stored.Queues()...) {
+				out.FailedRuns = diagnosis.NewExaminer(v, s.node.Sessions(), s.now(), permit.From(ctx).Reads).FailedRuns(&stored)
+			}
 		}
 		return nil
 	})
@@ -370,112 +366,9 @@ func (s *scheduleService) TriggerSchedule(ctx context.Context, req *pb.TriggerSc
 	case item.Code != task.OK:
 		return nil, message.TickError(req.GetName(), item)
 	case item.ID == 0:
-		return &pb.TriggerScheduleResponse{Queued: true}, nil
-	}
-	out := &pb.TriggerScheduleResponse{}
-	*message.IDField(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId) = item.ID.String()
-	return out, nil
-}
-
-func (s *scheduleService) BackfillSchedule(ctx context.Context, req *pb.BackfillScheduleRequest) (*pb.BackfillScheduleResponse, error) {
-	if err := checkSchedule(req); err != nil {
-		return nil, err
-	}
-	v, err := s.schedule(ctx, req.GetName(), false)
-	if err != nil {
-		return nil, err
-	}
-	now, err := s.clock(ctx)
-	if err != nil {
-		return nil, err
-	}
-	nominals, err := backfillTicks(&v, req, now)
-	if err != nil {
-		return nil, err
-	}
-	size := len(nominals) * (len(v.Template.Payload) + 1)
-	if v.Group != nil {
-		if n := len(nominals) * len(v.Group.Tasks); n > task.MaxBackfillTasks {
-			return nil, fault.Invalid("these %d ticks would create %d tasks, but a backfill may create at most %d: narrow the range",
-				len(nominals), n, task.MaxBackfillTasks)
-		}
-		size = len(nominals) * payloadBytes(v.Group)
-	}
-	if size > maxBackfillBytes {
-		return nil, fault.Invalid("the payloads of these %d ticks have %d bytes together, but may have at most %d: narrow the range",
-			len(nominals), size, maxBackfillBytes)
-	}
-	out := &pb.BackfillScheduleResponse{Results: make([]*pb.BackfillResult, len(nominals))}
-	for i, n := range nominals {
-		out.Results[i] = &pb.BackfillResult{NominalAt: message.Timestamp(n)}
-	}
-	if req.GetDryRun() || len(nominals) == 0 {
-		return out, nil
-	}
-	cmd := &task.BackfillSchedule{Name: v.Name, Nominals: nominals}
-	if v.Policy.ExpandAll {
-		for _, n := range nominals {
-			cmd.Offsets = append(cmd.Offsets, cron.Offset(&v.Spec, n, task.LevelScheduleCalendar))
-		}
-	}
-	res, err := s.change(ctx, v.Name, req.GetRequestId(), cmd)
-	if err != nil {
-		return nil, err
-	}
-	if len(res.Items) > len(nominals) {
-		return nil, fault.ErrMixedUp
-	}
-	out.Results = out.Results[:len(res.Items)] // a retry without an end time may cover more ticks than the recorded result
-	for i, item := range res.Items {
-		if item.Code != task.OK {
-			out.Results[i].Error = fault.Part(message.TickError(v.Name, item))
-			continue
-		}
-		r := out.Results[i]
-		*message.IDField(task.GroupKind(item.Other), &r.TaskId, &r.WorkflowId, &r.BatchId) = item.ID.String()
+		out.Queued = true
+	default:
+		*message.IDField(task.GroupKind(item.Other), &out.TaskId, &out.WorkflowId, &out.BatchId) = item.ID.String()
 	}
 	return out, nil
-}
-
-// backfillTicks returns the schedule's ticks in the requested range.
-func backfillTicks(v *task.Schedule, req *pb.BackfillScheduleRequest, now task.Time) ([]task.Time, error) {
-	limit := int(req.GetMaxTicks())
-	if limit == 0 {
-		limit = defaultBackfill
-	}
-	if limit > task.MaxBackfill {
-		return nil, fault.Invalid("max_ticks must be 1 to %d, not %d", task.MaxBackfill, limit)
-	}
-	if req.GetFrom() == nil {
-		return nil, fault.Invalid("from is required: the start of the range to backfill")
-	}
-	from, err := message.Moment("", "from", req.GetFrom())
-	if err != nil {
-		return nil, err
-	}
-	to, err := message.Moment("", "to", req.GetTo())
-	if err != nil {
-		return nil, err
-	}
-	if req.GetTo() == nil {
-		to = now
-	}
-	switch {
-	case to > now:
-		return nil, fault.Invalid("to is in the future: a backfill covers past ticks only")
-	case to < from:
-		return nil, fault.Invalid("to is before from")
-	}
-	parsed, err := cron.Stored(&v.Spec)
-	if err != nil {
-		return nil, specError(err)
-	}
-	var nominals []task.Time
-	for at, _ := parsed.Tick(v.Name, from-1); at != 0 && at <= to; at, _ = parsed.Tick(v.Name, at) {
-		if len(nominals) == limit {
-			return nil, fault.Invalid("the range has more than %d ticks: narrow it, or raise max_ticks up to %d", limit, task.MaxBackfill)
-		}
-		nominals = append(nominals, at)
-	}
-	return nominals, nil
 }

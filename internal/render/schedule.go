@@ -360,6 +360,7 @@ type Backfilled struct {
 	Workflow  string     `json:"workflow_id,omitempty"`
 	Batch     string     `json:"batch_id,omitempty"`
 	Error     *Status    `json:"error,omitempty"`
+	History   string     `json:"history,omitempty"`
 }
 
 // NewBackfill converts backfill results from the API.
@@ -367,7 +368,7 @@ func NewBackfill(list []*rowlockv1.BackfillResult) []Backfilled { return all[Bac
 
 // Backfill adds a row for each backfilled tick.
 func Backfill(t *Table, page []Backfilled) {
-	t.Head("nominal time", createdKind(page, func(r Backfilled) (string, string) { return r.Workflow, r.Batch }), "result")
+	t.Head("nominal time", createdKind(page, func(r Backfilled) (string, string) { return r.Workflow, r.Batch }), "result", "history")
 	for _, r := range page {
 		result, id := "", cmp.Or(r.TaskID, r.Workflow, r.Batch)
 		switch {
@@ -376,6 +377,6 @@ func Backfill(t *Table, page []Backfilled) {
 		case id != "":
 			result = "made"
 		}
-		t.Row(r.NominalAt.Format(time.RFC3339), orDash(id), result)
+		t.Row(r.NominalAt.Format(time.RFC3339), orDash(id), orDash(result), cmp.Or(r.History, "unknown"))
 	}
 }

@@ -1901,7 +1901,9 @@ type TriggerScheduleResponse struct {
 	WorkflowId string `protobuf:"bytes,3,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
 	BatchId    string `protobuf:"bytes,4,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
-	Replayed      *bool `protobuf:"varint,5,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	Replayed *bool `protobuf:"varint,5,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	// The recent runs that still have a dead letter, oldest first. A trigger runs for the current time, so it leaves their work undone.
+	FailedRuns    []*FailedRun `protobuf:"bytes,6,rep,name=failed_runs,json=failedRuns,proto3" json:"failed_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1971,6 +1973,85 @@ func (x *TriggerScheduleResponse) GetReplayed() bool {
 	return false
 }
 
+func (x *TriggerScheduleResponse) GetFailedRuns() []*FailedRun {
+	if x != nil {
+		return x.FailedRuns
+	}
+	return nil
+}
+
+// FailedRun is a run of a schedule that has a dead letter.
+type FailedRun struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nominal time of the run's tick.
+	NominalAt *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=nominal_at,json=nominalAt,proto3" json:"nominal_at,omitempty"`
+	// The dead letter. A workflow or batch can have others.
+	TaskId string `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// Set if the run is a workflow or batch.
+	WorkflowId    string `protobuf:"bytes,3,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
+	BatchId       string `protobuf:"bytes,4,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedRun) Reset() {
+	*x = FailedRun{}
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedRun) ProtoMessage() {}
+
+func (x *FailedRun) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedRun.ProtoReflect.Descriptor instead.
+func (*FailedRun) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *FailedRun) GetNominalAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NominalAt
+	}
+	return nil
+}
+
+func (x *FailedRun) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *FailedRun) GetWorkflowId() string {
+	if x != nil {
+		return x.WorkflowId
+	}
+	return ""
+}
+
+func (x *FailedRun) GetBatchId() string {
+	if x != nil {
+		return x.BatchId
+	}
+	return ""
+}
+
 type BackfillScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1989,7 +2070,7 @@ type BackfillScheduleRequest struct {
 
 func (x *BackfillScheduleRequest) Reset() {
 	*x = BackfillScheduleRequest{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2001,7 +2082,7 @@ func (x *BackfillScheduleRequest) String() string {
 func (*BackfillScheduleRequest) ProtoMessage() {}
 
 func (x *BackfillScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2014,7 +2095,7 @@ func (x *BackfillScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillScheduleRequest.ProtoReflect.Descriptor instead.
 func (*BackfillScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BackfillScheduleRequest) GetName() string {
@@ -2064,14 +2145,18 @@ type BackfillScheduleResponse struct {
 	// One result per tick in the range, oldest first.
 	Results []*BackfillResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// Present if all or part of this response was recorded for an earlier request with the same ID, and not applied again.
-	Replayed      *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	Replayed *bool `protobuf:"varint,2,opt,name=replayed,proto3,oneof" json:"replayed,omitempty"`
+	// The number of results whose history is fired.
+	AlreadyFired uint32 `protobuf:"varint,3,opt,name=already_fired,json=alreadyFired,proto3" json:"already_fired,omitempty"`
+	// The schedule's history covers the ticks from this time on. Earlier ticks may have fired too. Servers before 0.8.0 do not set it.
+	HistorySince  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=history_since,json=historySince,proto3" json:"history_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackfillScheduleResponse) Reset() {
 	*x = BackfillScheduleResponse{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2168,7 @@ func (x *BackfillScheduleResponse) String() string {
 func (*BackfillScheduleResponse) ProtoMessage() {}
 
 func (x *BackfillScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2181,7 @@ func (x *BackfillScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillScheduleResponse.ProtoReflect.Descriptor instead.
 func (*BackfillScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *BackfillScheduleResponse) GetResults() []*BackfillResult {
@@ -2113,6 +2198,20 @@ func (x *BackfillScheduleResponse) GetReplayed() bool {
 	return false
 }
 
+func (x *BackfillScheduleResponse) GetAlreadyFired() uint32 {
+	if x != nil {
+		return x.AlreadyFired
+	}
+	return 0
+}
+
+func (x *BackfillScheduleResponse) GetHistorySince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.HistorySince
+	}
+	return nil
+}
+
 type BackfillResult struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	NominalAt *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=nominal_at,json=nominalAt,proto3" json:"nominal_at,omitempty"`
@@ -2121,15 +2220,18 @@ type BackfillResult struct {
 	// Unset if the task was accepted.
 	Error *Status `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// Set instead of task_id for a workflow or batch.
-	WorkflowId    string `protobuf:"bytes,4,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
-	BatchId       string `protobuf:"bytes,5,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
+	WorkflowId string `protobuf:"bytes,4,opt,name=workflow_id,json=workflowId,proto3" json:"workflow_id,omitempty"`
+	BatchId    string `protobuf:"bytes,5,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
+	// What the schedule's history said of the tick before this request: fired, whether or not its task succeeded; not_fired; or unknown, if
+	// the tick is before history_since. Servers before 0.8.0 leave it empty.
+	History       string `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackfillResult) Reset() {
 	*x = BackfillResult{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2243,7 @@ func (x *BackfillResult) String() string {
 func (*BackfillResult) ProtoMessage() {}
 
 func (x *BackfillResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2256,7 @@ func (x *BackfillResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillResult.ProtoReflect.Descriptor instead.
 func (*BackfillResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BackfillResult) GetNominalAt() *timestamppb.Timestamp {
@@ -2192,6 +2294,13 @@ func (x *BackfillResult) GetBatchId() string {
 	return ""
 }
 
+func (x *BackfillResult) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
+}
+
 type ListScheduleHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2205,7 +2314,7 @@ type ListScheduleHistoryRequest struct {
 
 func (x *ListScheduleHistoryRequest) Reset() {
 	*x = ListScheduleHistoryRequest{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2326,7 @@ func (x *ListScheduleHistoryRequest) String() string {
 func (*ListScheduleHistoryRequest) ProtoMessage() {}
 
 func (x *ListScheduleHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2339,7 @@ func (x *ListScheduleHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduleHistoryRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduleHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListScheduleHistoryRequest) GetName() string {
@@ -2273,7 +2382,7 @@ type ListScheduleHistoryResponse struct {
 
 func (x *ListScheduleHistoryResponse) Reset() {
 	*x = ListScheduleHistoryResponse{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2394,7 @@ func (x *ListScheduleHistoryResponse) String() string {
 func (*ListScheduleHistoryResponse) ProtoMessage() {}
 
 func (x *ListScheduleHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2407,7 @@ func (x *ListScheduleHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduleHistoryResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduleHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListScheduleHistoryResponse) GetTicks() []*ScheduleTick {
@@ -2332,7 +2441,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2344,7 +2453,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2357,7 +2466,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeleteScheduleRequest) GetName() string {
@@ -2384,7 +2493,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2396,7 +2505,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_schedule_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2409,7 +2518,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_schedule_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteScheduleResponse) GetReplayed() bool {
@@ -2604,15 +2713,24 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x16TriggerScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x02 \x01(\tR\trequestId\"\xb4\x01\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\"\xec\x01\n" +
 	"\x17TriggerScheduleResponse\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\bR\x06queued\x12\x1f\n" +
 	"\vworkflow_id\x18\x03 \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
 	"\bbatch_id\x18\x04 \x01(\tR\abatchId\x12\x1f\n" +
-	"\breplayed\x18\x05 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"\xde\x01\n" +
+	"\breplayed\x18\x05 \x01(\bH\x00R\breplayed\x88\x01\x01\x126\n" +
+	"\vfailed_runs\x18\x06 \x03(\v2\x15.rowlock.v1.FailedRunR\n" +
+	"failedRunsB\v\n" +
+	"\t_replayed\"\x9b\x01\n" +
+	"\tFailedRun\x129\n" +
+	"\n" +
+	"nominal_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnominalAt\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x1f\n" +
+	"\vworkflow_id\x18\x03 \x01(\tR\n" +
+	"workflowId\x12\x19\n" +
+	"\bbatch_id\x18\x04 \x01(\tR\abatchId\"\xde\x01\n" +
 	"\x17BackfillScheduleRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x04from\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04from\x12*\n" +
@@ -2620,11 +2738,13 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\tmax_ticks\x18\x04 \x01(\rR\bmaxTicks\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x06 \x01(\tR\trequestId\"~\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\"\xe4\x01\n" +
 	"\x18BackfillScheduleResponse\x124\n" +
 	"\aresults\x18\x01 \x03(\v2\x1a.rowlock.v1.BackfillResultR\aresults\x12\x1f\n" +
-	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01B\v\n" +
-	"\t_replayed\"\xca\x01\n" +
+	"\breplayed\x18\x02 \x01(\bH\x00R\breplayed\x88\x01\x01\x12#\n" +
+	"\ralready_fired\x18\x03 \x01(\rR\falreadyFired\x12?\n" +
+	"\rhistory_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\fhistorySinceB\v\n" +
+	"\t_replayed\"\xe4\x01\n" +
 	"\x0eBackfillResult\x129\n" +
 	"\n" +
 	"nominal_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tnominalAt\x12\x17\n" +
@@ -2632,7 +2752,8 @@ const file_rpc_rowlockv1_schedule_proto_rawDesc = "" +
 	"\x05error\x18\x03 \x01(\v2\x12.rowlock.v1.StatusR\x05error\x12\x1f\n" +
 	"\vworkflow_id\x18\x04 \x01(\tR\n" +
 	"workflowId\x12\x19\n" +
-	"\bbatch_id\x18\x05 \x01(\tR\abatchId\"t\n" +
+	"\bbatch_id\x18\x05 \x01(\tR\abatchId\x12\x18\n" +
+	"\ahistory\x18\x06 \x01(\tR\ahistory\"t\n" +
 	"\x1aListScheduleHistoryRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x16\n" +
@@ -2675,7 +2796,7 @@ func file_rpc_rowlockv1_schedule_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_schedule_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_rpc_rowlockv1_schedule_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_rpc_rowlockv1_schedule_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_rpc_rowlockv1_schedule_proto_goTypes = []any{
 	(Misfire_Policy)(0),                 // 0: rowlock.v1.Misfire.Policy
 	(Overlap_Policy)(0),                 // 1: rowlock.v1.Overlap.Policy
@@ -2700,95 +2821,99 @@ var file_rpc_rowlockv1_schedule_proto_goTypes = []any{
 	(*AcknowledgeScheduleResponse)(nil), // 20: rowlock.v1.AcknowledgeScheduleResponse
 	(*TriggerScheduleRequest)(nil),      // 21: rowlock.v1.TriggerScheduleRequest
 	(*TriggerScheduleResponse)(nil),     // 22: rowlock.v1.TriggerScheduleResponse
-	(*BackfillScheduleRequest)(nil),     // 23: rowlock.v1.BackfillScheduleRequest
-	(*BackfillScheduleResponse)(nil),    // 24: rowlock.v1.BackfillScheduleResponse
-	(*BackfillResult)(nil),              // 25: rowlock.v1.BackfillResult
-	(*ListScheduleHistoryRequest)(nil),  // 26: rowlock.v1.ListScheduleHistoryRequest
-	(*ListScheduleHistoryResponse)(nil), // 27: rowlock.v1.ListScheduleHistoryResponse
-	(*DeleteScheduleRequest)(nil),       // 28: rowlock.v1.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),      // 29: rowlock.v1.DeleteScheduleResponse
-	(*timestamppb.Timestamp)(nil),       // 30: google.protobuf.Timestamp
-	(*NewTask)(nil),                     // 31: rowlock.v1.NewTask
-	(*ScheduleHealth)(nil),              // 32: rowlock.v1.ScheduleHealth
-	(*Lag)(nil),                         // 33: rowlock.v1.Lag
-	(*Status)(nil),                      // 34: rowlock.v1.Status
+	(*FailedRun)(nil),                   // 23: rowlock.v1.FailedRun
+	(*BackfillScheduleRequest)(nil),     // 24: rowlock.v1.BackfillScheduleRequest
+	(*BackfillScheduleResponse)(nil),    // 25: rowlock.v1.BackfillScheduleResponse
+	(*BackfillResult)(nil),              // 26: rowlock.v1.BackfillResult
+	(*ListScheduleHistoryRequest)(nil),  // 27: rowlock.v1.ListScheduleHistoryRequest
+	(*ListScheduleHistoryResponse)(nil), // 28: rowlock.v1.ListScheduleHistoryResponse
+	(*DeleteScheduleRequest)(nil),       // 29: rowlock.v1.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),      // 30: rowlock.v1.DeleteScheduleResponse
+	(*timestamppb.Timestamp)(nil),       // 31: google.protobuf.Timestamp
+	(*NewTask)(nil),                     // 32: rowlock.v1.NewTask
+	(*ScheduleHealth)(nil),              // 33: rowlock.v1.ScheduleHealth
+	(*Lag)(nil),                         // 34: rowlock.v1.Lag
+	(*Status)(nil),                      // 35: rowlock.v1.Status
 }
 var file_rpc_rowlockv1_schedule_proto_depIdxs = []int32{
-	30, // 0: rowlock.v1.ScheduleSpec.start_at:type_name -> google.protobuf.Timestamp
-	30, // 1: rowlock.v1.ScheduleSpec.end_at:type_name -> google.protobuf.Timestamp
+	31, // 0: rowlock.v1.ScheduleSpec.start_at:type_name -> google.protobuf.Timestamp
+	31, // 1: rowlock.v1.ScheduleSpec.end_at:type_name -> google.protobuf.Timestamp
 	0,  // 2: rowlock.v1.Misfire.policy:type_name -> rowlock.v1.Misfire.Policy
 	2,  // 3: rowlock.v1.Schedule.spec:type_name -> rowlock.v1.ScheduleSpec
-	31, // 4: rowlock.v1.Schedule.task:type_name -> rowlock.v1.NewTask
+	32, // 4: rowlock.v1.Schedule.task:type_name -> rowlock.v1.NewTask
 	3,  // 5: rowlock.v1.Schedule.misfire:type_name -> rowlock.v1.Misfire
 	1,  // 6: rowlock.v1.Schedule.overlap:type_name -> rowlock.v1.Overlap.Policy
-	30, // 7: rowlock.v1.Schedule.next_at:type_name -> google.protobuf.Timestamp
-	30, // 8: rowlock.v1.Schedule.next_due_at:type_name -> google.protobuf.Timestamp
-	30, // 9: rowlock.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
-	30, // 10: rowlock.v1.Schedule.queued_at:type_name -> google.protobuf.Timestamp
-	30, // 11: rowlock.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	30, // 12: rowlock.v1.Schedule.updated_at:type_name -> google.protobuf.Timestamp
+	31, // 7: rowlock.v1.Schedule.next_at:type_name -> google.protobuf.Timestamp
+	31, // 8: rowlock.v1.Schedule.next_due_at:type_name -> google.protobuf.Timestamp
+	31, // 9: rowlock.v1.Schedule.next_times:type_name -> google.protobuf.Timestamp
+	31, // 10: rowlock.v1.Schedule.queued_at:type_name -> google.protobuf.Timestamp
+	31, // 11: rowlock.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	31, // 12: rowlock.v1.Schedule.updated_at:type_name -> google.protobuf.Timestamp
 	6,  // 13: rowlock.v1.Schedule.workflow:type_name -> rowlock.v1.ScheduledWorkflow
 	7,  // 14: rowlock.v1.Schedule.batch:type_name -> rowlock.v1.ScheduledBatch
-	32, // 15: rowlock.v1.Schedule.health:type_name -> rowlock.v1.ScheduleHealth
-	31, // 16: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
-	31, // 17: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
-	31, // 18: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
-	31, // 19: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
-	31, // 20: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
-	30, // 21: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
-	30, // 22: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
+	33, // 15: rowlock.v1.Schedule.health:type_name -> rowlock.v1.ScheduleHealth
+	32, // 16: rowlock.v1.ScheduledWorkflow.tasks:type_name -> rowlock.v1.NewTask
+	32, // 17: rowlock.v1.ScheduledBatch.tasks:type_name -> rowlock.v1.NewTask
+	32, // 18: rowlock.v1.ScheduledBatch.on_success:type_name -> rowlock.v1.NewTask
+	32, // 19: rowlock.v1.ScheduledBatch.on_death:type_name -> rowlock.v1.NewTask
+	32, // 20: rowlock.v1.ScheduledBatch.on_complete:type_name -> rowlock.v1.NewTask
+	31, // 21: rowlock.v1.ScheduleTick.nominal_at:type_name -> google.protobuf.Timestamp
+	31, // 22: rowlock.v1.ScheduleTick.last_nominal_at:type_name -> google.protobuf.Timestamp
 	2,  // 23: rowlock.v1.PutScheduleRequest.spec:type_name -> rowlock.v1.ScheduleSpec
-	31, // 24: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
+	32, // 24: rowlock.v1.PutScheduleRequest.task:type_name -> rowlock.v1.NewTask
 	3,  // 25: rowlock.v1.PutScheduleRequest.misfire:type_name -> rowlock.v1.Misfire
 	1,  // 26: rowlock.v1.PutScheduleRequest.overlap:type_name -> rowlock.v1.Overlap.Policy
 	5,  // 27: rowlock.v1.PutScheduleRequest.schedule:type_name -> rowlock.v1.Schedule
 	6,  // 28: rowlock.v1.PutScheduleRequest.workflow:type_name -> rowlock.v1.ScheduledWorkflow
 	7,  // 29: rowlock.v1.PutScheduleRequest.batch:type_name -> rowlock.v1.ScheduledBatch
-	30, // 30: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
-	30, // 31: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
-	30, // 32: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
-	30, // 33: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
-	30, // 34: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
-	30, // 35: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
-	32, // 36: rowlock.v1.PutScheduleRequest.health:type_name -> rowlock.v1.ScheduleHealth
+	31, // 30: rowlock.v1.PutScheduleRequest.next_at:type_name -> google.protobuf.Timestamp
+	31, // 31: rowlock.v1.PutScheduleRequest.next_due_at:type_name -> google.protobuf.Timestamp
+	31, // 32: rowlock.v1.PutScheduleRequest.next_times:type_name -> google.protobuf.Timestamp
+	31, // 33: rowlock.v1.PutScheduleRequest.queued_at:type_name -> google.protobuf.Timestamp
+	31, // 34: rowlock.v1.PutScheduleRequest.created_at:type_name -> google.protobuf.Timestamp
+	31, // 35: rowlock.v1.PutScheduleRequest.updated_at:type_name -> google.protobuf.Timestamp
+	33, // 36: rowlock.v1.PutScheduleRequest.health:type_name -> rowlock.v1.ScheduleHealth
 	5,  // 37: rowlock.v1.PutScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
 	5,  // 38: rowlock.v1.GetScheduleResponse.schedule:type_name -> rowlock.v1.Schedule
-	33, // 39: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
+	34, // 39: rowlock.v1.GetScheduleResponse.lag:type_name -> rowlock.v1.Lag
 	5,  // 40: rowlock.v1.ListSchedulesResponse.schedules:type_name -> rowlock.v1.Schedule
-	33, // 41: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
-	30, // 42: rowlock.v1.AcknowledgeScheduleRequest.seen_at:type_name -> google.protobuf.Timestamp
-	30, // 43: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
-	30, // 44: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
-	25, // 45: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
-	30, // 46: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
-	34, // 47: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
-	8,  // 48: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
-	33, // 49: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
-	9,  // 50: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
-	11, // 51: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
-	13, // 52: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
-	15, // 53: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
-	17, // 54: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
-	19, // 55: rowlock.v1.ScheduleService.AcknowledgeSchedule:input_type -> rowlock.v1.AcknowledgeScheduleRequest
-	21, // 56: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
-	23, // 57: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
-	26, // 58: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
-	28, // 59: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
-	10, // 60: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
-	12, // 61: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
-	14, // 62: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
-	16, // 63: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
-	18, // 64: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
-	20, // 65: rowlock.v1.ScheduleService.AcknowledgeSchedule:output_type -> rowlock.v1.AcknowledgeScheduleResponse
-	22, // 66: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
-	24, // 67: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
-	27, // 68: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
-	29, // 69: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
-	60, // [60:70] is the sub-list for method output_type
-	50, // [50:60] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	34, // 41: rowlock.v1.ListSchedulesResponse.lag:type_name -> rowlock.v1.Lag
+	31, // 42: rowlock.v1.AcknowledgeScheduleRequest.seen_at:type_name -> google.protobuf.Timestamp
+	23, // 43: rowlock.v1.TriggerScheduleResponse.failed_runs:type_name -> rowlock.v1.FailedRun
+	31, // 44: rowlock.v1.FailedRun.nominal_at:type_name -> google.protobuf.Timestamp
+	31, // 45: rowlock.v1.BackfillScheduleRequest.from:type_name -> google.protobuf.Timestamp
+	31, // 46: rowlock.v1.BackfillScheduleRequest.to:type_name -> google.protobuf.Timestamp
+	26, // 47: rowlock.v1.BackfillScheduleResponse.results:type_name -> rowlock.v1.BackfillResult
+	31, // 48: rowlock.v1.BackfillScheduleResponse.history_since:type_name -> google.protobuf.Timestamp
+	31, // 49: rowlock.v1.BackfillResult.nominal_at:type_name -> google.protobuf.Timestamp
+	35, // 50: rowlock.v1.BackfillResult.error:type_name -> rowlock.v1.Status
+	8,  // 51: rowlock.v1.ListScheduleHistoryResponse.ticks:type_name -> rowlock.v1.ScheduleTick
+	34, // 52: rowlock.v1.ListScheduleHistoryResponse.lag:type_name -> rowlock.v1.Lag
+	9,  // 53: rowlock.v1.ScheduleService.PutSchedule:input_type -> rowlock.v1.PutScheduleRequest
+	11, // 54: rowlock.v1.ScheduleService.GetSchedule:input_type -> rowlock.v1.GetScheduleRequest
+	13, // 55: rowlock.v1.ScheduleService.ListSchedules:input_type -> rowlock.v1.ListSchedulesRequest
+	15, // 56: rowlock.v1.ScheduleService.PauseSchedule:input_type -> rowlock.v1.PauseScheduleRequest
+	17, // 57: rowlock.v1.ScheduleService.ResumeSchedule:input_type -> rowlock.v1.ResumeScheduleRequest
+	19, // 58: rowlock.v1.ScheduleService.AcknowledgeSchedule:input_type -> rowlock.v1.AcknowledgeScheduleRequest
+	21, // 59: rowlock.v1.ScheduleService.TriggerSchedule:input_type -> rowlock.v1.TriggerScheduleRequest
+	24, // 60: rowlock.v1.ScheduleService.BackfillSchedule:input_type -> rowlock.v1.BackfillScheduleRequest
+	27, // 61: rowlock.v1.ScheduleService.ListScheduleHistory:input_type -> rowlock.v1.ListScheduleHistoryRequest
+	29, // 62: rowlock.v1.ScheduleService.DeleteSchedule:input_type -> rowlock.v1.DeleteScheduleRequest
+	10, // 63: rowlock.v1.ScheduleService.PutSchedule:output_type -> rowlock.v1.PutScheduleResponse
+	12, // 64: rowlock.v1.ScheduleService.GetSchedule:output_type -> rowlock.v1.GetScheduleResponse
+	14, // 65: rowlock.v1.ScheduleService.ListSchedules:output_type -> rowlock.v1.ListSchedulesResponse
+	16, // 66: rowlock.v1.ScheduleService.PauseSchedule:output_type -> rowlock.v1.PauseScheduleResponse
+	18, // 67: rowlock.v1.ScheduleService.ResumeSchedule:output_type -> rowlock.v1.ResumeScheduleResponse
+	20, // 68: rowlock.v1.ScheduleService.AcknowledgeSchedule:output_type -> rowlock.v1.AcknowledgeScheduleResponse
+	22, // 69: rowlock.v1.ScheduleService.TriggerSchedule:output_type -> rowlock.v1.TriggerScheduleResponse
+	25, // 70: rowlock.v1.ScheduleService.BackfillSchedule:output_type -> rowlock.v1.BackfillScheduleResponse
+	28, // 71: rowlock.v1.ScheduleService.ListScheduleHistory:output_type -> rowlock.v1.ListScheduleHistoryResponse
+	30, // 72: rowlock.v1.ScheduleService.DeleteSchedule:output_type -> rowlock.v1.DeleteScheduleResponse
+	63, // [63:73] is the sub-list for method output_type
+	53, // [53:63] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_schedule_proto_init() }
@@ -2804,15 +2929,15 @@ func file_rpc_rowlockv1_schedule_proto_init() {
 	file_rpc_rowlockv1_schedule_proto_msgTypes[16].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[18].OneofWrappers = []any{}
 	file_rpc_rowlockv1_schedule_proto_msgTypes[20].OneofWrappers = []any{}
-	file_rpc_rowlockv1_schedule_proto_msgTypes[22].OneofWrappers = []any{}
-	file_rpc_rowlockv1_schedule_proto_msgTypes[27].OneofWrappers = []any{}
+	file_rpc_rowlockv1_schedule_proto_msgTypes[23].OneofWrappers = []any{}
+	file_rpc_rowlockv1_schedule_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_schedule_proto_rawDesc), len(file_rpc_rowlockv1_schedule_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

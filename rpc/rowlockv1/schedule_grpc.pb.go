@@ -52,7 +52,7 @@ type ScheduleServiceClient interface {
 	AcknowledgeSchedule(ctx context.Context, in *AcknowledgeScheduleRequest, opts ...grpc.CallOption) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(ctx context.Context, in *TriggerScheduleRequest, opts ...grpc.CallOption) (*TriggerScheduleResponse, error)
-	// BackfillSchedule enqueues the tasks of past ticks, ignoring the overlap policy.
+	// BackfillSchedule enqueues the tasks of past ticks, even those that have already fired, ignoring the overlap policy.
 	BackfillSchedule(ctx context.Context, in *BackfillScheduleRequest, opts ...grpc.CallOption) (*BackfillScheduleResponse, error)
 	// ListScheduleHistory returns a page of a schedule's ticks and their outcomes, newest first.
 	ListScheduleHistory(ctx context.Context, in *ListScheduleHistoryRequest, opts ...grpc.CallOption) (*ListScheduleHistoryResponse, error)
@@ -189,7 +189,7 @@ type ScheduleServiceServer interface {
 	AcknowledgeSchedule(context.Context, *AcknowledgeScheduleRequest) (*AcknowledgeScheduleResponse, error)
 	// TriggerSchedule fires a schedule now, even if it is paused. The overlap policy applies.
 	TriggerSchedule(context.Context, *TriggerScheduleRequest) (*TriggerScheduleResponse, error)
-	// BackfillSchedule enqueues the tasks of past ticks, ignoring the overlap policy.
+	// BackfillSchedule enqueues the tasks of past ticks, even those that have already fired, ignoring the overlap policy.
 	BackfillSchedule(context.Context, *BackfillScheduleRequest) (*BackfillScheduleResponse, error)
 	// ListScheduleHistory returns a page of a schedule's ticks and their outcomes, newest first.
 	ListScheduleHistory(context.Context, *ListScheduleHistoryRequest) (*ListScheduleHistoryResponse, error)

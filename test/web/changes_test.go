@@ -173,6 +173,16 @@ func TestActionsApplyOnce(t *testing.T) {
 		s.confirm(t, "Enqueue 1 run")
 		s.closed(t)
 		s.expectAPI(t, "schedules/digest/history", `new Date(Date.parse(r.ticks[0].nominal_at) + 9 * 3600e3).toISOString()`, day+"T08:00:00.000Z")
+		s.see(t, "Enqueued 1 run. 0 of 1 tick had already fired")
+		s.click(t, "Backfill")
+		ask[chromedp.Void](t, s.browser, `document.querySelectorAll("dialog input").forEach((input, i) => {
+			input.value = new Date(Date.parse("`+day+`") + i * 86400e3).toISOString().slice(0, 10) + ["T00:00", "T23:59"][i];
+			input.dispatchEvent(new Event("input", {bubbles: true}));
+		})`)
+		s.see(t, "1 of 2 ticks had already fired")
+		s.see(t, "so 1 tick before that may have fired")
+		s.confirm(t, "Enqueue 2 runs")
+		s.closed(t)
 
 		s.clickOn(t, "the task", `document.querySelector("tbody a")`)
 		s.until(t, "a local time with its zone", `/\d\d:\d\d:\d\d P[SD]T$/.test(document.querySelector(".timeline time")?.innerText)`)

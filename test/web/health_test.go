@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -209,6 +210,54 @@ func TestReplaceRun(t *testing.T) {
 			`((s) => [s.live_tasks, Boolean(s.queued_at), s.health.recent_runs.length, s.health.recent_runs[1]?.outcome])(r.schedule)`,
 			"1,false,2,cancelled")
 	}
+	s.quiet(t)
+}
+
+// TestRetryFailedRun checks that a failed run can be retried beside the failure, and from the history after a trigger has hidden it.
+func TestRetryFailedRun(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	var fixed atomic.Bool
+	startWorker(t, s.client, worker.Config{Queues: map[string]int{"books": 1}}, handlers{
+		worker.AnyKind: func(context.Context, *worker.RawTask) error {
+			if !fixed.Load() {
+				return errors.New("the ledger is locked")
+			}
+			return nil
+		},
+	})
+	const task = `{"ref": "a", "queue": "books", "max_attempts": 1}`
+	for name, template := range map[string]string{
+		"close":    `"task": {"queue": "books", "max_attempts": 1}`,
+		"hidden":   `"task": {"queue": "books", "max_attempts": 1}`,
+		"workflow": `"workflow": {"tasks": [` + task + `]}`,
+	} {
+		call(t, "PUT", s.url+"v1/schedules/"+name, "", `{"spec": {"expression": "`+nightly(0)+`"}, `+template+`}`, "")
+		call(t, "POST", s.url+"v1/schedules/"+name+":trigger", "", `{}`, "")
+		awaitVerdict(t, s.client, name, "failing")
+	}
+	fixed.Store(true)
+	runs := func(name, want string) {
+		t.Helper()
+		s.expectAPI(t, "schedules/"+name, `r.schedule.health.recent_runs.map((run) => run.outcome)`, want)
+	}
+	for name, page := range map[string]string{"close": "#/", "workflow": "#/schedules"} {
+		s.visit(t, page)
+		s.see(t, "Retry the failed run")
+		s.uncut(t, "retry-"+name)
+		s.click(t, "Retry the failed run: "+name)
+		s.confirm(t, "Retry 1 task")
+		runs(name, "succeeded")
+	}
+
+	s.visit(t, "#/schedules")
+	s.click(t, "Trigger now: hidden")
+	s.see(t, "A trigger does not repeat the failed run of")
+	runs("hidden", "succeeded,failed")
+	s.visit(t, "#/schedules/hidden")
+	s.until(t, "Retry in the history", `((b) => b && (b.click(), true))(document.querySelector("tbody button[aria-label^=Retry]"))`)
+	s.confirm(t, "Retry 1 task")
+	runs("hidden", "succeeded,succeeded")
 	s.quiet(t)
 }
 

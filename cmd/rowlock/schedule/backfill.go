@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -16,7 +17,13 @@ func backfillCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backfill NAME --from TIME",
 		Short: "Enqueue tasks for past ticks, ignoring the overlap policy",
-		Example: `  rowlock schedule backfill nightly --from 2026-11-01T00:00:00Z --dry-run
+		Long: `Enqueue tasks for past ticks, ignoring the overlap policy.
+
+Every tick in the range fires, even if it has fired before. 'rowlock schedule history' shows which ticks are
+missing, and --dry-run says how many in the range have already fired.
+
+The range includes both ends. A date covers the whole day in the schedule's time zone.`,
+		Example: `  rowlock schedule backfill nightly --from 2026-11-01 --to 2026-11-07 --dry-run
   rowlock schedule backfill nightly --from 2026-11-01T00:00:00Z --to 2026-11-08T00:00:00Z`,
 		Args: cli.Args(1, 1),
 	}
@@ -58,7 +65,7 @@ func backfillCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printBackfill(p, out, resp.GetResults(), request.GetDryRun())
+			return printBackfill(p, out, resp, request.GetDryRun())
 		})
 	}
 	return cmd
@@ -80,9 +87,13 @@ func setRange(p *cli.Program, request *rowlockv1.BackfillScheduleRequest, from, 
 }
 
 // printBackfill prints the result of each tick. It returns an error if any task was rejected.
-func printBackfill(p *cli.Program, out *cli.Output, results []*rowlockv1.BackfillResult, dryRun bool) error {
+func printBackfill(p *cli.Program, out *cli.Output, resp *rowlockv1.BackfillScheduleResponse, dryRun bool) error {
+	results := resp.GetResults()
 	if err := cli.PrintList(out, render.Backfill, render.NewBackfill(results), "No ticks in this range."); err != nil {
 		return err
+	}
+	if len(results) > 0 && (out.People() || resp.GetAlreadyFired() > 0) {
+		fmt.Fprintln(p.Stderr, describeHistory(resp))
 	}
 	refused := 0
 	for _, r := range results {
@@ -97,4 +108,26 @@ func printBackfill(p *cli.Program, out *cli.Output, results []*rowlockv1.Backfil
 		fmt.Fprintf(p.Stderr, "Dry run: without --dry-run, this creates %s.\n", render.Count(len(results), "task"))
 	}
 	return nil
+}
+
+// describeHistory says how many ticks of a backfill had already fired, and how far back that is known.
+func describeHistory(resp *rowlockv1.BackfillScheduleResponse) string {
+	if resp.GetHistorySince() == nil {
+		return "The server is too old to say which ticks had fired: see 'rowlock schedule history'."
+	}
+	text := fmt.Sprintf("%d of %s had already fired", resp.GetAlreadyFired(), render.Count(len(resp.GetResults()), "tick"))
+	if resp.GetAlreadyFired() > 0 {
+		text += ", and a backfill repeats such ticks"
+	}
+	text += ". The history goes back to " + resp.GetHistorySince().AsTime().Format(time.RFC3339)
+	unknown := 0
+	for _, r := range resp.GetResults() {
+		if r.GetHistory() == "unknown" {
+			unknown++
+		}
+	}
+	if unknown > 0 {
+		text += fmt.Sprintf(", so %s before that may have fired", render.Count(unknown, "tick"))
+	}
+	return text + "."
 }

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -9,14 +10,14 @@ import (
 	"github.com/rowlock/rowlock/input"
 )
 
-// readBound reads a flag that bounds a range of ticks. A time without an offset is local to the schedule's zone, if it has one, and a date
-// includes the whole day.
+// readBound reads a flag that bounds a range of ticks. A time without an offset is local to the schedule's zone, which is UTC by default, and
+// a date includes the whole day.
 func readBound(flag, value, zone string) (*timestamppb.Timestamp, error) {
 	local, ok := input.ParseLocalTime(value)
-	if !ok || zone == "" {
+	if !ok {
 		return cli.TimeFlag(flag, value)
 	}
-	location, err := time.LoadLocation(input.Zone(zone))
+	location, err := time.LoadLocation(input.Zone(cmp.Or(zone, "UTC")))
 	if err != nil {
 		return nil, cli.Usagef("--%s %q: the time zone %q is unknown: want a name such as Europe/Berlin", flag, value, zone)
 	}

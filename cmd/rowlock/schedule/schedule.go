@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -195,8 +196,12 @@ type triggered struct {
 
 func triggerCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "trigger NAME",
-		Short:   "Run a schedule now, even if paused, subject to its overlap policy",
+		Use:   "trigger NAME",
+		Short: "Run a schedule now, even if paused, subject to its overlap policy",
+		Long: `Run a schedule now, even if paused, subject to its overlap policy.
+
+The new run has the current time as its nominal time, so it does not repeat a failed run. The command names
+the recent runs that still have dead letters, and says how to retry them.`,
 		Example: "  rowlock schedule trigger nightly",
 		Args:    cli.Args(1, 1),
 	}
@@ -212,6 +217,9 @@ func triggerCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			for _, run := range resp.GetFailedRuns() {
+				fmt.Fprintln(p.Stderr, describeFailedRun(run))
+			}
 			if !out.People() {
 				return out.Print(triggered{
 					TaskID: resp.GetTaskId(), Queued: resp.GetQueued(), WorkflowID: resp.GetWorkflowId(), BatchID: resp.GetBatchId(),
@@ -226,6 +234,19 @@ func triggerCommand(p *cli.Program) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// describeFailedRun names a run that a trigger leaves undone, and the command that retries it.
+func describeFailedRun(run *rowlockv1.FailedRun) string {
+	dead := run.GetTaskId()
+	switch {
+	case run.GetWorkflowId() != "":
+		dead = fmt.Sprintf("--where 'workflow_id == %q'", run.GetWorkflowId())
+	case run.GetBatchId() != "":
+		dead = fmt.Sprintf("--where 'batch_id == %q'", run.GetBatchId())
+	}
+	return fmt.Sprintf("The run of %s failed, and a trigger does not repeat it. To retry it: rowlock dlq retry %s",
+		run.GetNominalAt().AsTime().Format(time.RFC3339), dead)
 }
 
 func deleteCommand(p *cli.Program) *cobra.Command {

@@ -96,6 +96,26 @@ func (e *Examiner) past(s *task.Schedule) *pastRuns {
 	return p
 }
 
+// FailedRuns returns a schedule's recent runs that have a dead letter, oldest first.
+func (e *Examiner) FailedRuns(s *task.Schedule) (failed []*pb.FailedRun) {
+	p := e.past(s)
+	runs := slices.DeleteFunc(p.ended, func(run task.Run) bool { return run.State != task.DeadLetter })
+	for i := range p.periods {
+		if p.periods[i].open { // the other tasks of a workflow or batch may continue
+			runs = append(runs, p.periods[i].Run)
+		}
+	}
+	slices.SortFunc(runs, func(a, b task.Run) int { return cmp.Compare(a.ID, b.ID) })
+	for _, run := range runs {
+		if dead := e.RunTasks(run.ID, run.Group).Dead; dead != 0 {
+			out := &pb.FailedRun{NominalAt: message.Timestamp(run.Nominal), TaskId: dead.String()}
+			*message.IDField(run.Group, &out.TaskId, &out.WorkflowId, &out.BatchId) = run.ID.String()
+			failed = append(failed, out)
+		}
+	}
+	return failed
+}
+
 // ledgerPeriods returns the newest periods in the ledger. A refused trigger is not a lost tick, and a queued tick has a later entry.
 func (r *runReader) ledgerPeriods() []period {
 	periods := make([]period, 0, min(task.KeptRuns, r.of.LedgerNext))

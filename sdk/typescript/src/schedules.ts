@@ -191,6 +191,8 @@ export interface Backfilled {
   workflowId?: string;
   batchId?: string;
   error?: RowlockError;
+  /** What the history said of the tick before the call. It is unknown if the history does not reach back that far. Needs servers of 0.8.0. */
+  history?: "fired" | "not_fired" | "unknown";
 }
 
 /** Manages schedules. Each tick creates its task once, even across leader changes. */
@@ -356,7 +358,7 @@ export class Schedules {
     return answer.task_id || answer.workflow_id || answer.batch_id || undefined;
   }
 
-  /** Fires past ticks, regardless of the overlap policy. */
+  /** Fires past ticks, even those that have already fired, regardless of the overlap policy. */
   async backfill(
     name: string,
     range: { from: Date; to?: Date; maxTicks?: number; dryRun?: boolean },

@@ -144,6 +144,19 @@ describe("a worker", { timeout: 120_000 }, () => {
     for (const name of names) await client.schedules.delete(name);
   });
 
+  it("says which ticks of a backfill had already fired", async () => {
+    const close = task("close", { queue: "books" }, () => {});
+    await client.schedules.put("books", "@yearly", close.of());
+    const [from, to] = [new Date("2020-01-01"), new Date("2021-01-01")];
+    await client.schedules.backfill("books", { from: to, to });
+    const preview = await client.schedules.backfill("books", { from, to, dryRun: true });
+    assert.deepEqual(
+      preview.map((tick) => tick.history),
+      ["unknown", "fired"],
+    );
+    await client.schedules.delete("books");
+  });
+
   it("creates declared schedules, keeps an operator's pause, and prunes by prefix", async () => {
     const tick = task("tick", { queue: "ticks" }, (_: undefined, t) => t.schedule);
     const declared = [schedule("shop-tick", "@every 1s", tick.of())];

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { count, plural } from "../format";
 import { healthOf, isKnown, useQuotas } from "../quota/limits";
 import { href } from "../route";
+import { RetryButton } from "../schedule/retry";
 import { TriggerButton } from "../schedule/trigger";
 import { useUnhealthySchedules } from "../schedule/unhealthy";
 import { zoneOf } from "../schedule/zone";
@@ -54,6 +55,7 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
         <ul>
           {schedules.slice(0, maxSchedules).map((s) => (
             <Item key={`schedule ${s.name}`} what="Schedule" name={s.name} health={s.health} zone={zoneOf(s)}>
+              <RetryButton of={s} small />
               <TriggerButton of={s} small />
             </Item>
           ))}

@@ -13,6 +13,7 @@ import { editSchedule, misfires, newSchedule, overlaps } from "../schedule/form"
 import { ScheduleHistory } from "../schedule/history";
 import { AcknowledgeButton, PauseButton } from "../schedule/notes";
 import { describe } from "../schedule/preview";
+import { RetryButton } from "../schedule/retry";
 import { RunLegend, RunStrip, RunSummary } from "../schedule/runs";
 import { TriggerButton } from "../schedule/trigger";
 import { useUnhealthySchedules } from "../schedule/unhealthy";
@@ -172,6 +173,7 @@ function Row({ of: s }: { of: Schedule }) {
             <Explanation text={h?.reason ?? notReported} zone={zoneOf(s)} />
           </p>
         )}
+        <RetryButton of={s} small />
       </td>
       <td class="prose">
         <RunStrip of={s} />
@@ -253,6 +255,7 @@ function One({ name }: { name: string }) {
       actions={
         <>
           <AcknowledgeButton of={s} />
+          <RetryButton of={s} />
           <TriggerButton of={s} />
           <Button needs="BackfillSchedule" queue={s.task?.queue} icon={History} onClick={() => backfill(s)}>
             Backfill

@@ -1,38 +1,22 @@
 // The dialog that enqueues a schedule's runs for a past period, with a preview.
 
 import { useState } from "preact/hooks";
-import { get, post } from "../api";
+import { post } from "../api";
 import { count, plural } from "../format";
 import { usePoll } from "../query";
-import type { Schedule } from "../schema";
+import type { BackfillResult, BackfillScheduleResponse, Schedule } from "../schema";
 import { dayTime, fromInput, supportedZone, toInput } from "../time";
 import { Problem, Tag } from "../ui/basics";
 import { Form, show } from "../ui/dialog";
 import { Field } from "../ui/field";
 import { note } from "../ui/notes";
 
-interface Preview {
-  at: string[];
-  fired: Set<string>; // the ticks that have already run
-}
-
-/** The API's limits for one request. */
-const limits = { ticks: 2000, history: 1000 };
+/** The API's limit for one request. */
+const maxTicks = 2000;
 
 /** The default period is the last day. */
 export const backfill = (schedule: Schedule, first?: string, last = first) =>
   show((close) => <Backfill schedule={schedule} period={first && last ? [first, last] : undefined} close={close} />);
-
-async function preview(name: string, from: string, to: string, signal: AbortSignal): Promise<Preview> {
-  const [found, history] = await Promise.all([
-    post("schedules/{name}:backfill", { name, from, to, max_ticks: limits.ticks, dry_run: true }, signal),
-    get("schedules/{name}/history", { name, limit: limits.history }, signal),
-  ]);
-  return {
-    at: found.results.flatMap((r) => r.nominal_at ?? []),
-    fired: new Set(history.ticks.flatMap((t) => (t.outcome === "fired" && t.nominal_at ? [t.nominal_at] : []))),
-  };
-}
 
 function Backfill({
   schedule,
@@ -55,13 +39,16 @@ function Backfill({
   // The period includes its last minute, up to the present.
   const end = exact ? Date.parse(exact[1]) + 999 : Date.parse(lastMinute) + 59_999;
   const to = lastMinute && new Date(Math.min(end, opened * 1000)).toISOString();
-  const found = usePoll(from && to ? ["backfill", name, from, to] : null, (signal) => preview(name, from, to, signal), { every: 600_000 });
-  const ticks = found.data?.at ?? [];
-  const again = ticks.filter((t) => found.data?.fired.has(t)).length;
-  const run = async (request: string) => {
-    const { results } = await post("schedules/{name}:backfill", { name, from, to, max_ticks: limits.ticks, request_id: request });
+  const range = { name, from, to, max_ticks: maxTicks };
+  const preview = (signal: AbortSignal) => post("schedules/{name}:backfill", { ...range, dry_run: true }, signal);
+  const found = usePoll(from && to ? ["backfill", name, from, to] : null, preview, { every: 600_000 });
+  const ticks = found.data?.results ?? [];
+  const run = async (request_id: string) => {
+    const response = await post("schedules/{name}:backfill", { ...range, request_id });
+    const { results } = response;
     const failed = results.filter((r) => r.error);
-    if (failed.length < results.length) note(`Enqueued ${plural(results.length - failed.length, "run")}`);
+    if (failed.length < results.length)
+      note(`Enqueued ${plural(results.length - failed.length, "run")}. ${describeHistory(response, zone)}`);
     if (failed[0]) note(`${plural(failed.length, "run")} could not be enqueued: ${failed[0].error?.message}`, true);
   };
   return (
@@ -98,30 +85,34 @@ function Backfill({
         ) : ticks.length === 0 ? (
           <p>The schedule has no ticks in this period.</p>
         ) : (
-          <Ticks zone={zone} of={ticks} fired={found.data?.fired} />
+          <Ticks zone={zone} of={ticks} />
         )}
       </div>
-      {again > 0 && (
-        <p>
-          {again === ticks.length
-            ? "This period has run before, and will run again."
-            : `${count(again)} of the ${count(ticks.length)} ran before, and will run again.`}
-        </p>
-      )}
+      {found.data && ticks.length > 0 && <p>{describeHistory(found.data, zone)}</p>}
       {ticks.length > 1 && <p class="faint">All runs are enqueued at once, regardless of the overlap policy.</p>}
     </Form>
   );
 }
 
+/** Says how many ticks had already fired, and how far back that is known. */
+function describeHistory({ results, already_fired, history_since }: BackfillScheduleResponse, zone: string) {
+  if (!history_since) return "The leader runs an earlier version, which does not say which ticks had fired.";
+  const unknown = results.filter((r) => r.history === "unknown").length;
+  return (
+    `${count(already_fired)} of ${plural(results.length, "tick")} had already fired${already_fired ? ", and a backfill repeats such ticks" : ""}. ` +
+    `The history goes back to ${dayTime(history_since, zone)}${unknown ? `, so ${plural(unknown, "tick")} before that may have fired` : ""}.`
+  );
+}
+
 /** Shows the first ticks and the last one. */
-function Ticks({ of, zone, fired }: { of: string[]; zone: string; fired: Set<string> | undefined }) {
-  const shown = of.length <= 6 ? of : [...of.slice(0, 4), "", ...of.slice(-1)];
+function Ticks({ of, zone }: { of: BackfillResult[]; zone: string }) {
+  const shown = of.length <= 6 ? of : [...of.slice(0, 4), null, ...of.slice(-1)];
   return (
     <ul>
       {shown.map((t) =>
-        t ? (
-          <li key={t}>
-            {dayTime(t, zone)} {fired?.has(t) && <Tag>Already run</Tag>}
+        t?.nominal_at ? (
+          <li key={t.nominal_at}>
+            {dayTime(t.nominal_at, zone)} {t.history === "fired" && <Tag>Already fired</Tag>}
           </li>
         ) : (
           <li key="" class="faint">

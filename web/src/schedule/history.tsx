@@ -13,6 +13,7 @@ import { dateTime, dayTime, unix } from "../time";
 import { Button, Pending, State, Tag } from "../ui/basics";
 import { ListFooter } from "../ui/listing";
 import { backfill } from "./backfill";
+import { RetryButton } from "./retry";
 import { zoneOf } from "./zone";
 
 type Target = [page: "tasks" | "workflows" | "batches", id: string];
@@ -125,7 +126,7 @@ function Row({ tick: t, schedule: s, outcomes }: { tick: ScheduleTick; schedule:
       <td>{outcome && <State of={outcome.state} />}</td>
       <td class="n">{seconds !== undefined && <span data-is="Duration">{duration(seconds)}</span>}</td>
       <td>
-        {fired && link}
+        {fired && link} {(outcome?.state === "dead_letter" || outcome?.state === "failed") && <RetryButton of={s} run={t} small />}
         {t.nominal_at && t.origin === "tick" && (t.outcome === "missed" || t.outcome === "skipped") && (
           <Button
             needs="BackfillSchedule"

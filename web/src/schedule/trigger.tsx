@@ -8,6 +8,7 @@ import { Explanation } from "../health/verdict";
 import { toFailure } from "../http";
 import { go, href } from "../route";
 import type { Schedule } from "../schema";
+import { dayTime } from "../time";
 import { ActionButton } from "../ui/action";
 import { Form, show } from "../ui/dialog";
 import { note } from "../ui/notes";
@@ -22,11 +23,17 @@ const unfinished = (s: Schedule) => [...s.live_task_ids, ...s.live_workflow_ids,
 const mustWait = (s: Schedule) => s.live_tasks > 0 && (s.overlap === "skip" || s.overlap === "queue_one" || Boolean(s.queued_at));
 
 /** The small button is for lists, and stays on the page. The large one opens the new run. */
-export function TriggerButton({ of: { name, task }, small = false }: { of: Schedule; small?: boolean }) {
+export function TriggerButton({ of: schedule, small = false }: { of: Schedule; small?: boolean }) {
+  const { name, task } = schedule;
   const sent = useRef(""); // a retry after a lost response must not take its own run for an earlier one
   const trigger = async (request_id: string) => {
     const response = await post("schedules/{name}:trigger", { name, request_id });
     note(response.queued ? `Triggered ${name}. It starts when the earlier run has ended.` : `Triggered ${name}`);
+    const failed = response.failed_runs?.at(-1); // an earlier version omits the field
+    if (failed?.nominal_at) {
+      const time = dayTime(failed.nominal_at, zoneOf(schedule));
+      note(`A trigger does not repeat the failed run of ${time} (task ${failed.task_id}). Retry it from the schedule's history.`, true);
+    }
     const to = targetOf(response);
     if (to && !small) go(href(to));
   };

@@ -1,0 +1,44 @@
+package rpc
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
+)
+
+// TestTriggerNamesFailedRuns checks that a trigger names a failed run until its dead letter is retried, even if the schedule is not reported
+// as unhealthy.
+func TestTriggerNamesFailedRuns(t *testing.T) {
+	simulateMember(t, func(t *testing.T, m *member) {
+		for name, put := range map[string]*pb.PutScheduleRequest{
+			"task":     {Task: &pb.NewTask{Queue: "task"}},
+			"workflow": {Workflow: &pb.ScheduledWorkflow{Tasks: []*pb.NewTask{{Queue: "workflow", Ref: "a"}}}},
+			"batch":    {Batch: &pb.ScheduledBatch{Tasks: some(2, "batch")}}, // still open when its first task fails
+		} {
+			put.Name, put.Spec, put.Overlap, put.Paused = name, onceADay(), pb.Overlap_allow, true
+			m.must(m.schedules().PutSchedule(m.ctx(), put))
+			trigger := func() *pb.TriggerScheduleResponse {
+				time.Sleep(time.Second)
+				resp, err := m.schedules().TriggerSchedule(m.ctx(), &pb.TriggerScheduleRequest{Name: name})
+				m.check(err)
+				return resp
+			}
+			first, dead := trigger(), m.leaseNext(m.session(name))
+			m.kill(dead, "boom")
+			want := &pb.FailedRun{
+				NominalAt: m.health(name).GetLastRun().GetNominalAt(),
+				TaskId:    dead.GetId(), WorkflowId: first.GetWorkflowId(), BatchId: first.GetBatchId(),
+			}
+			if got := trigger().GetFailedRuns(); len(got) != 1 || !proto.Equal(got[0], want) {
+				t.Errorf("%s: got %v, want %v", name, got, want)
+			}
+			m.must(m.tasks.RetryTasks(m.ctx(), &pb.RetryTasksRequest{Ids: []string{dead.GetId()}}))
+			if got := trigger().GetFailedRuns(); len(got) != 0 {
+				t.Errorf("%s: after a retry, got %v, want none", name, got)
+			}
+		}
+	})
+}
