@@ -163,6 +163,9 @@ func (s *stepService) setResult(ctx context.Context, out *pb.JournalWriteResult,
 		notes = res.Notes[i]
 	}
 	out.Iteration, out.CancelRequested = notes.Iteration, notes.CancelRequested
+	if notes.AttemptsLeft != 0 {
+		out.AttemptsLeft = new(uint32(notes.AttemptsLeft))
+	}
 	if res.Written[i].Kind == task.NoEntry {
 		return nil
 	}

@@ -115,6 +115,17 @@ func (m *Machine) isLastAttempt(r *record) bool {
 	return int(m.tasks.extra(r).failures)+1 >= int(m.tasks.shape(r).maxAttempts)
 }
 
+// attemptsLeft returns how many attempts of a running task may still fail, including the current one. It is 0 below levelAttemptsLeft.
+func (m *Machine) attemptsLeft(r *record) uint16 {
+	switch {
+	case m.level < levelAttemptsLeft:
+		return 0
+	case m.isLastAttempt(r):
+		return 1
+	}
+	return m.tasks.shape(r).maxAttempts - m.tasks.extra(r).failures
+}
+
 // fail records a failed attempt. The task is retried after its backoff, which is at least minDelay, or becomes a dead letter.
 func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Duration) {
 	worker := m.sessions.all[r.owner].worker

@@ -63,6 +63,7 @@ type WriteNotes struct {
 	Candidates      []JournalEntry // of a decided race
 	Iteration       uint32         // of ForgetPrefix
 	CancelRequested bool
+	AttemptsLeft    uint16 // see Leased.AttemptsLeft
 }
 
 // UsesStepRules reports whether the write requires LevelStepRules.

@@ -396,7 +396,7 @@ func (m *Machine) cancelEntries(s slot, r *record, c *change) returns {
 
 func (m *Machine) notes(r *record, e entry, w *JournalWrite) WriteNotes {
 	st := m.stepStateOf(r)
-	n := WriteNotes{CancelRequested: st.cancel.requested()}
+	n := WriteNotes{CancelRequested: st.cancel.requested(), AttemptsLeft: m.attemptsLeft(r)}
 	if w.forgetsPrefix() {
 		n.Iteration = st.iterations.of(w.ForgetPrefix)
 	}

@@ -306,7 +306,7 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 	l := Leased{
 		ID: r.id, Token: x.token, Queue: m.queueOf(r).name, Kind: m.kindOf(r),
 		Attempt: x.attempt, MaxAttempts: s.maxAttempts, Priority: s.priority, WorkerDeaths: x.deaths,
-		Timeout: Duration(s.timeout) * 1000, EnqueuedAt: r.enqueued, Redelivered: again,
+		Timeout: Duration(s.timeout) * 1000, EnqueuedAt: r.enqueued, Redelivered: again, AttemptsLeft: m.attemptsLeft(r),
 	}
 	switch {
 	case r.payload != 0:

@@ -239,4 +239,6 @@ const (
 	levelTickReplacesOutdated = level10
 	// levelOneDeath: a lease reports its task's limit on worker deaths, and RecordStarts accepts sessions that are not local.
 	levelOneDeath = level10
+	// levelAttemptsLeft: a lease and the result of a journal write report how many attempts may still fail.
+	levelAttemptsLeft = level10
 )

@@ -400,6 +400,10 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 			backoff = b
 		}
 	}
+	var left uint16
+	if m.level >= 10 {
+		left = uint16(max(int(t.MaxAttempts)-int(t.Failures), 1))
+	}
 	var unreached task.Duration
 	if m.level >= 9 && t.Unreached.Since != 0 {
 		unreached = m.now - t.Unreached.Since
@@ -410,6 +414,6 @@ func (m *model) leased(t task.Task, again bool) task.Leased {
 		Timeout: t.Timeout, EnqueuedAt: t.EnqueuedAt, FairKey: t.FairKey, Labels: t.Labels, TraceContext: t.TraceContext, Schedule: t.Schedule, NominalTime: t.NominalTime,
 		Parents: m.outcomes(t),
 		Batch:   t.Batch, CallbackOf: t.CallbackOf, Callback: t.Callback, FeatureLevel: level, Backoff: backoff, UnreachedFor: unreached,
-		MaxWorkerDeaths: t.MaxWorkerDeaths,
+		MaxWorkerDeaths: t.MaxWorkerDeaths, AttemptsLeft: left,
 	}
 }

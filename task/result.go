@@ -55,6 +55,7 @@ type Leased struct {
 	CancelRequested bool     // a graceful cancellation waits to be delivered
 	StepPause       Duration // set by the leader if the task must not start steps, because memory is nearly full
 	MaxWorkerDeaths uint8    // 0 below levelOneDeath
+	AttemptsLeft    uint16   // how many attempts may still fail, including this one; 0 below levelAttemptsLeft
 	UnreachedFor    Duration // how long consecutive leases have not reached the handler; see Unreached
 
 	// From LevelRun, steps take their default attempts and backoff from these fields.

@@ -205,13 +205,7 @@ func (lt *leaseTable) finish(l *lease, o Outcome, took time.Duration) {
 		lt.taskLogger(l, o.Err.Error()).Warn("cannot decode a task; leaving it for a worker that can", "wait", o.Delay)
 	}
 	if o.Kind == Failed || o.Kind == FailedForGood {
-		attempt, limit := l.given.GetAttempt(), l.given.GetMaxAttempts()
-		if l.journal.Restarted() {
-			attempt = 1
-		} else if l.given.GetJournal() == nil { // deaths do not count; with a journal, the server may have added them to the limit
-			attempt -= min(attempt, l.given.GetWorkerDeaths())
-		}
-		permanent := o.Kind == FailedForGood || (limit > 0 && attempt >= limit && (attempt == 1 || !l.journal.Progressed()))
+		permanent := o.Kind == FailedForGood || l.journal.IsLastAttempt(l.given)
 		lt.taskLogger(l, o.Err.Error()).Warn("a task failed", "for_good", permanent)
 	}
 }

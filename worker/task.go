@@ -76,6 +76,17 @@ type Task[A client.Args] struct {
 // that it has seen is protected from a handler that has unknowingly lost its lease.
 func (t *RawTask) Fence() uint64 { return t.Token }
 
+// IsLastAttempt reports whether the task gets no retry if this attempt fails now. Worker deaths and lost leases use no attempt. A durable
+// step that succeeds restarts the count, so ask after the handler has failed. A Permanent error is final in any attempt.
+//
+// Below feature level 10 it is an estimate, which can be wrong for a task that uses durable steps.
+func (t *RawTask) IsLastAttempt() bool {
+	if t.journal == nil {
+		return t.MaxAttempts > 0 && t.Attempt-t.WorkerDeaths >= t.MaxAttempts
+	}
+	return t.journal.IsLastAttempt(t.journal.Task())
+}
+
 // SetResult sets the result to store if the task completes. A []byte or client.Bytes is stored unchanged, and any other value as JSON. The
 // bytes are copied, so the caller can reuse the buffer. Read them with client.Result[client.Bytes].
 //

@@ -470,7 +470,10 @@ type JournalWriteResult struct {
 	// A graceful cancellation waits to be delivered. See JournalWrite.interrupt.
 	CancelRequested bool `protobuf:"varint,6,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
 	// Memory is nearly full. The write succeeded, but the worker must start no further step: it snoozes the task for this long instead.
-	PauseSeconds  float64 `protobuf:"fixed64,7,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
+	PauseSeconds float64 `protobuf:"fixed64,7,opt,name=pause_seconds,json=pauseSeconds,proto3" json:"pause_seconds,omitempty"`
+	// LeasedTask.attempts_left after this write. Only a write with forget can lower it, so ignore a lower number from any other write: its
+	// response was overtaken. Set from feature level 10.
+	AttemptsLeft  *uint32 `protobuf:"varint,8,opt,name=attempts_left,json=attemptsLeft,proto3,oneof" json:"attempts_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -550,6 +553,13 @@ func (x *JournalWriteResult) GetCancelRequested() bool {
 func (x *JournalWriteResult) GetPauseSeconds() float64 {
 	if x != nil {
 		return x.PauseSeconds
+	}
+	return 0
+}
+
+func (x *JournalWriteResult) GetAttemptsLeft() uint32 {
+	if x != nil && x.AttemptsLeft != nil {
+		return *x.AttemptsLeft
 	}
 	return 0
 }
@@ -1430,7 +1440,7 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"\x13WriteJournalRequest\x120\n" +
 	"\x06writes\x18\x01 \x03(\v2\x18.rowlock.v1.JournalWriteR\x06writes\"P\n" +
 	"\x14WriteJournalResponse\x128\n" +
-	"\aresults\x18\x01 \x03(\v2\x1e.rowlock.v1.JournalWriteResultR\aresults\"\xb2\x02\n" +
+	"\aresults\x18\x01 \x03(\v2\x1e.rowlock.v1.JournalWriteResultR\aresults\"\xee\x02\n" +
 	"\x12JournalWriteResult\x12.\n" +
 	"\x05entry\x18\x01 \x01(\v2\x18.rowlock.v1.JournalEntryR\x05entry\x12\x1a\n" +
 	"\bexisting\x18\x02 \x01(\bR\bexisting\x12(\n" +
@@ -1440,7 +1450,9 @@ const file_rpc_rowlockv1_step_proto_rawDesc = "" +
 	"candidates\x12\x1c\n" +
 	"\titeration\x18\x05 \x01(\rR\titeration\x12)\n" +
 	"\x10cancel_requested\x18\x06 \x01(\bR\x0fcancelRequested\x12#\n" +
-	"\rpause_seconds\x18\a \x01(\x01R\fpauseSeconds\"o\n" +
+	"\rpause_seconds\x18\a \x01(\x01R\fpauseSeconds\x12(\n" +
+	"\rattempts_left\x18\b \x01(\rH\x00R\fattemptsLeft\x88\x01\x01B\x10\n" +
+	"\x0e_attempts_left\"o\n" +
 	"\x12ReadJournalRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\x12\x14\n" +
@@ -1615,6 +1627,7 @@ func file_rpc_rowlockv1_step_proto_init() {
 	file_rpc_rowlockv1_journal_proto_init()
 	file_rpc_rowlockv1_task_proto_init()
 	file_rpc_rowlockv1_step_proto_msgTypes[0].OneofWrappers = []any{}
+	file_rpc_rowlockv1_step_proto_msgTypes[3].OneofWrappers = []any{}
 	file_rpc_rowlockv1_step_proto_msgTypes[9].OneofWrappers = []any{}
 	file_rpc_rowlockv1_step_proto_msgTypes[11].OneofWrappers = []any{}
 	file_rpc_rowlockv1_step_proto_msgTypes[13].OneofWrappers = []any{}

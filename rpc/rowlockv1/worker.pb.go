@@ -1172,8 +1172,11 @@ type LeasedTask struct {
 	// The task's limit on worker deaths. If it is 1, a worker that stops the handler because it has lost contact with the servers keeps
 	// the lease, and reports the outcome crashed unless the handler completes. Set from feature level 10.
 	MaxWorkerDeaths *uint32 `protobuf:"varint,26,opt,name=max_worker_deaths,json=maxWorkerDeaths,proto3,oneof" json:"max_worker_deaths,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How many attempts may still fail, including this one. If it is 1, a failure or timeout is final. Durable steps can change it during
+	// the attempt; see JournalWriteResult.attempts_left. Set from feature level 10.
+	AttemptsLeft  *uint32 `protobuf:"varint,27,opt,name=attempts_left,json=attemptsLeft,proto3,oneof" json:"attempts_left,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeasedTask) Reset() {
@@ -1384,6 +1387,13 @@ func (x *LeasedTask) GetUnreachedSeconds() float64 {
 func (x *LeasedTask) GetMaxWorkerDeaths() uint32 {
 	if x != nil && x.MaxWorkerDeaths != nil {
 		return *x.MaxWorkerDeaths
+	}
+	return 0
+}
+
+func (x *LeasedTask) GetAttemptsLeft() uint32 {
+	if x != nil && x.AttemptsLeft != nil {
+		return *x.AttemptsLeft
 	}
 	return 0
 }
@@ -3386,7 +3396,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\vttl_seconds\x18\x02 \x01(\x01R\n" +
 	"ttlSeconds\x12\x14\n" +
 	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x17\n" +
-	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\xe3\b\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\"\x9f\t\n" +
 	"\n" +
 	"LeasedTask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -3417,13 +3427,15 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x10attempt_baseline\x18\x17 \x01(\rH\x00R\x0fattemptBaseline\x88\x01\x01\x12-\n" +
 	"\abackoff\x18\x18 \x01(\v2\x13.rowlock.v1.BackoffR\abackoff\x120\n" +
 	"\x11unreached_seconds\x18\x19 \x01(\x01H\x01R\x10unreachedSeconds\x88\x01\x01\x12/\n" +
-	"\x11max_worker_deaths\x18\x1a \x01(\rH\x02R\x0fmaxWorkerDeaths\x88\x01\x01\x1a9\n" +
+	"\x11max_worker_deaths\x18\x1a \x01(\rH\x02R\x0fmaxWorkerDeaths\x88\x01\x01\x12(\n" +
+	"\rattempts_left\x18\x1b \x01(\rH\x03R\fattemptsLeft\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x13\n" +
 	"\x11_attempt_baselineB\x14\n" +
 	"\x12_unreached_secondsB\x14\n" +
-	"\x12_max_worker_deaths\"\xed\x01\n" +
+	"\x12_max_worker_deathsB\x10\n" +
+	"\x0e_attempts_left\"\xed\x01\n" +
 	"\aRelated\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x129\n" +
 	"\n" +

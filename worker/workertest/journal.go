@@ -32,6 +32,8 @@ type Journal struct {
 	// attempt is the view of the latest attempt, if any.
 	attempt    *journal.Journal
 	cancelling bool // a graceful cancellation waits to be delivered
+	// The latest attempt has the limit maxAttempts and follows a number of failures, of which the first forgiven preceded the last progress.
+	maxAttempts, failures, forgiven int
 }
 
 // event is something that happens when the clock reaches at. apply is called with mu held.
@@ -168,14 +170,29 @@ func (j *Journal) lease(t *worker.RawTask, backoff *pb.Backoff, attempt *journal
 	m := j.lock()
 	defer j.mu.Unlock()
 	j.taskID, j.attempt = t.ID, attempt
+	j.maxAttempts, j.failures = t.MaxAttempts, t.Attempt-1-t.WorkerDeaths
 	if j.resume(); !m.live() {
 		return nil
 	}
 	return &pb.LeasedTask{
 		Id: t.ID, Queue: t.Queue, Token: t.Token, TimeoutSeconds: t.Timeout.Seconds(), FeatureLevel: m.FeatureLevel(),
 		KeyPrefix: j.keyPrefix, CancelRequested: j.cancelling, MaxAttempts: uint32(max(t.MaxAttempts, 0)), Backoff: backoff,
-		Journal: j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage),
+		Journal: j.viewPage(m.JournalChanges(m.id, nil, 0, math.MaxInt).JournalPage), AttemptsLeft: j.attemptsLeft(),
 	}
+}
+
+// attemptsLeft returns how many attempts may still fail. The test chooses the attempt's number and the limit, and the machine decides what
+// is progress. The caller holds mu.
+func (j *Journal) attemptsLeft() *uint32 {
+	switch t, _ := j.machine.Task(j.machine.id); {
+	case j.maxAttempts <= 0:
+		return nil
+	case t.Failures == 0:
+		j.forgiven = j.failures
+	case t.AttemptBaseline == 0:
+		j.forgiven = 0
+	}
+	return new(uint32(max(j.maxAttempts-max(j.failures-j.forgiven, 0), 1)))
 }
 
 // resume ends a suspension, even if the task could not continue yet. The caller holds mu.

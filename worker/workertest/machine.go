@@ -44,6 +44,8 @@ func newMachine(start time.Time) *machine {
 	m.id = m.apply(&task.Enqueue{Tasks: []task.NewTask{{Queue: ownQueue, Kind: "test", MaxAttempts: math.MaxUint16}}}).Items[0].ID
 	m.own, m.children = session(ownQueue), session(childQueue)
 	m.leaseAll()
+	// The task starts with one failure, so that progress shows as a reset of the count; see Journal.attemptsLeft.
+	m.report(task.Outcome{Kind: task.OutcomeFail}, &task.Reschedule{ID: m.id, Priority: task.KeepPriority})
 	return m
 }
 
@@ -152,6 +154,7 @@ func (s store) Write(_ context.Context, writes []*pb.JournalWrite) (results []*p
 		}
 		notes := res.Notes[i]
 		r := &pb.JournalWriteResult{Existing: item.Code == task.Existing, Iteration: notes.Iteration, CancelRequested: notes.CancelRequested}
+		r.AttemptsLeft = s.attemptsLeft()
 		if e := &res.Written[i]; e.Number != 0 {
 			if r.Entry = s.view(e); e.Child != 0 && !r.GetExisting() {
 				s.children = append(s.children, &spawn{standIn: e.Child, id: r.GetEntry().GetChildId(), task: writes[i].GetChild()})

@@ -41,6 +41,7 @@ class Attempt(Handler):
         """Give the attempt the leased task of the API, and the time at which it times out."""
         state = self.control
         state.store, state.lease, state.deadline = self.store, lease, deadline
+        state.attempts_left = lease.get("attempts_left") or 0
         return state
 
     def run(self, task: Task[..., Any, Any], loop: AsyncThread | None = None) -> Outcome:

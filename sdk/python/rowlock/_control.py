@@ -53,7 +53,8 @@ class Control:
         self.deadline = math.inf  # of the attempt, on the clock of `running.now`
         self.journal: Listener | None = None  # created by the first use of steps
         self.branches: Branches | None = None
-        self.restarted = False  # progress has restarted the count of attempts
+        self.attempts_left = 0  # that may fail, including this one; 0 if the servers do not say
+        self.restarted = False  # progress has restarted the count of attempts, as far as the worker can tell
         self.retry_test: Callable[[BaseException], bool] | None = None  # from `retry_on`, once the handler has started
         self.expects_deploys = False  # a worker with newer code may take the task, which never happens in a test
         self.unreached = ""  # why the task is postponed without reaching its function
@@ -127,7 +128,9 @@ def control(task: Controlled) -> Control:
 
 
 def is_last_attempt(task: Controlled) -> bool:
-    """Report whether a failure makes the task a dead letter. Worker deaths do not count against max_attempts."""
+    """Report whether a failure makes the task a dead letter. Below feature level 10, it is an estimate."""
+    if left := control(task).attempts_left:
+        return left == 1
     return (1 if control(task).restarted else task.attempt - task.worker_deaths) >= task.max_attempts
 
 

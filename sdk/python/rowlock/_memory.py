@@ -228,7 +228,7 @@ class Cluster:
         t.state, t.reason, t.running = "running", "", running
         attempt, retries = (
             Attempt(running, store=self._store, middleware=self.middleware),
-            {"attempt_baseline": t.baseline, "backoff": t.message.get("backoff")},
+            {"attempt_baseline": t.baseline, "attempts_left": self._attempts_left(t), "backoff": t.message.get("backoff")},
         )
         attempt.connect(self._journals.lease(t.id) | retries, now() + (running.timeout_seconds or math.inf))
         end = self._execute(attempt, handler)
@@ -247,6 +247,14 @@ class Cluster:
         t.attempt, t.reason = t.attempt - 1, "sleeping"
         self._resume(t)
         return {"state": t.state}
+
+    def _attempts(self, t: Stored) -> tuple[int, int]:
+        """Return a running task's limit on attempts, and its failures without regard to `MemoryJournal.progressed`."""
+        return {"max_attempts": 25, **t.message, **t.more}["max_attempts"], t.attempt - 1 - t.baseline
+
+    def _attempts_left(self, t: Stored) -> int:
+        limit, failures = self._attempts(t)
+        return max(limit - (0 if self._journals.of(t.id).progressed else failures), 1)
 
     def _note_progress(self, t: Stored) -> None:
         """Restart the count of attempts if the task has recorded work."""
@@ -645,10 +653,15 @@ class Cluster:
     def _write_journal(self, w: dict[str, Any]) -> dict[str, Any]:
         if (t := self._find(w["task_id"])).state != "running":
             return {"error": {"code": 9, "reason": "stale_token", "message": "the task is not running"}}
+        repeated = self._journals.of(t.id).repeats
         result = self._journals.write(w)
+        if (
+            self._journals.of(t.id).repeats and not repeated
+        ):  # the forgotten entries were no progress after all
+            t.baseline = 0
         if w.get("kind") == "checkpoint" and w.get("forget") and not result.get("existing"):
             t.attempt, t.baseline = 1, 0
-        return result
+        return result | {"attempts_left": self._attempts_left(t)}
 
     def _signal(self, body: Any) -> Any:
         ident = body.get("task_id", "")

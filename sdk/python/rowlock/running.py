@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from rowlock import _values
-from rowlock._control import Control, step_limit
+from rowlock._control import Control, is_last_attempt, step_limit
 from rowlock.errors import Duration, Permanent, Stopped, seconds
 
 __all__ = ["Parent", "RunningTask", "current_task", "now"]
@@ -98,6 +98,11 @@ class RunningTask:
     def stopped(self) -> str:
         """Why the handler must stop, as in `Stopped`; empty while it may continue."""
         return self._control.cause
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """Whether the task gets no retry if this attempt fails now. A durable step that succeeds restarts the count."""
+        return is_last_attempt(self)
 
     def check(self) -> None:
         """Raise `Stopped` if the handler or its step must stop. Call it in long loops; async code is cancelled automatically."""

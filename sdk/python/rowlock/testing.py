@@ -50,6 +50,11 @@ def run(
 class _Single(Cluster):
     """Has one task, whose attempt sees the fields that a test gives it."""
 
+    def _attempts(self, t: Stored) -> tuple[int, int]:
+        if t.running is None or t.id != next(iter(self._tasks)):  # a child
+            return super()._attempts(t)
+        return t.running.max_attempts, t.running.attempt - 1 - t.running.worker_deaths
+
     def run(self, new: NewTask, handler: Task[..., Any, Any] | None, signals: Mapping[str, Any], fields: dict[str, Any]) -> Outcome:
         note, out = fields.pop("on_progress", None), fields.pop("on_output", None)
         message = new.message(self.client.codec)

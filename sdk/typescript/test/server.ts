@@ -143,3 +143,14 @@ export async function freePort(): Promise<number> {
     return port;
   }
 }
+
+/** Lets another worker lease the only task of a queue, and crash. */
+export async function crash(client: Client, queue: string): Promise<void> {
+  const { session_id } = await client.call("POST", "/sessions", {
+    worker: { worker_id: queue, queues: [{ queue }] },
+  });
+  const path = `/sessions/${session_id}:exchange`;
+  type Leased = { tasks: [{ id: string; token: string }] };
+  const [{ id, token }] = (await client.call<Leased>("POST", path, { max_tasks: 1, wait_seconds: 10 })).tasks;
+  await client.call("POST", path, { outcomes: [{ task_id: id, token, crashed: "killed" }] });
+}

@@ -41,7 +41,8 @@ func (j *Journal) send(writes []*pb.JournalWrite) ([]*pb.JournalWriteResult, err
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	for _, r := range results {
+	for i, r := range results {
+		j.noteAttemptsLeft(writes[i], r)
 		if e := r.GetEntry(); e != nil {
 			s := j.slotOf(keyOf(e))
 			s.current.Store(e)

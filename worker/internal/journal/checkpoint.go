@@ -114,9 +114,6 @@ func (c *Checkpoint) write(value []byte, number uint64, prefixes []string) error
 // Restarted reports whether a checkpoint has restarted the count of attempts, which makes this attempt the first.
 func (j *Journal) Restarted() bool { return j.restarted.Load() }
 
-// Progressed reports whether the attempt has recorded a success, after which the servers count failures from zero.
-func (j *Journal) Progressed() bool { return j.progressed.Load() }
-
 // prepareForget returns the entries that a checkpoint's write forgets, and adds what follows from that to the write. It keeps signals that
 // this attempt has not waited for.
 func (j *Journal) prepareForget(w *pb.JournalWrite, prefixes []string) (old []*slot) {

@@ -82,6 +82,8 @@ type Journal struct {
 	loading  sync.Once
 
 	restarted, progressed, startedStep atomic.Bool
+	// attemptsLeft is from the results of writes, or 0 before the first. It is written under mu.
+	attemptsLeft atomic.Uint32
 	// settling is held while failures are written or confirmed, so that no operation starts before they are durable.
 	settling longlock.Mutex
 	// patching is held while a patch is decided, so that concurrent calls get one answer.

@@ -498,6 +498,8 @@ class Journal(JournalState):
         with self.lock:
             self.request_cancellation(bool(result.get("cancel_requested")))
             self.pause = result.get("pause_seconds") or self.pause
+            if left := result.get("attempts_left"):  # responses arrive in any order, but only `forget` can lower the count
+                self.control.attempts_left = left if write.get("forget") else max(left, self.control.attempts_left)
             if "forget_prefix" in write:
                 self._iterations[write["forget_prefix"]] = result.get("iteration", 0)
             entry = result.get("entry")

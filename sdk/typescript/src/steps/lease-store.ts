@@ -37,6 +37,8 @@ export interface JournalLease extends Holder {
   readonly deadline: number;
   /** Whether the attempt has restarted the count of the task's attempts. */
   hasProgressed: boolean;
+  /** `attempts_left` as the results of writes have changed it. */
+  attemptsLeft?: number | undefined;
   /** Whether the attempt has called the function of a step. */
   hasStartedStep?: boolean;
   /** Stops the handler, because the server has refused the lease's token. */
@@ -95,6 +97,9 @@ export class LeaseStore implements JournalStore {
         const result = await this.access.writer.write(message, lease);
         if (write.isProgress && !result.existing) lease.hasProgressed = true;
         else if (write.undoesProgress) lease.hasProgressed = false;
+        // Responses arrive in any order, but only `forget` can lower the count.
+        const least = write.forget?.length ? 0 : (lease.attemptsLeft ?? 0);
+        if (result.attempts_left) lease.attemptsLeft = Math.max(result.attempts_left, least);
         return result;
       } catch (e) {
         // The step has run, so giving up would repeat its effect.

@@ -127,6 +127,8 @@ export interface Write {
 export interface Requests {
   cancel_requested?: boolean | undefined;
   pause_seconds?: number | undefined;
+  /** How many attempts may still fail, including this one. Absent below feature level 10. */
+  attempts_left?: number | undefined;
 }
 
 /** The result of a write. */

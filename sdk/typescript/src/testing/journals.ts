@@ -93,6 +93,7 @@ export class Journals {
       cancel_requested: state.isLeasedToCancel,
       max_attempts: t.max_attempts + state.baseline,
       attempt_baseline: state.baseline,
+      attempts_left: attemptsLeft(t),
     };
   }
 
@@ -112,7 +113,8 @@ export class Journals {
       if (t.state !== "running") throw refuse("the lease is lost", "stale_token");
       const result = this.#apply(t, w);
       this.#update(t);
-      return { ...result, cancel_requested: this.#state(t).cancellation?.isDelivered === false };
+      const cancel_requested = this.#state(t).cancellation?.isDelivered === false;
+      return { ...result, cancel_requested, attempts_left: attemptsLeft(t) };
     } catch (e) {
       if (!RowlockError.is(e)) throw e;
       return { error: { code: e.code === "invalid" ? 3 : 9, message: e.message, reason: e.reason } };
@@ -150,7 +152,7 @@ export class Journals {
   /** Notes the outcome of an attempt that is neither complete nor suspended. It cancels a task that has nothing to compensate. */
   attempted(t: Stored, o: Outcome): void {
     const { journal, cancellation, isLeasedToCancel } = this.#state(t);
-    const isFinal = o.kind === "failed" && (o.permanent || t.retry_count + 1 >= t.max_attempts);
+    const isFinal = o.kind === "failed" && (o.permanent || attemptsLeft(t) === 1);
     if (o.kind === "released") confirmSteps(journal);
     else if (cancellation && (isLeasedToCancel || isFinal) && !journal.items.some((e) => e.position)) {
       this.host.cancel(t, cancellation.reason);
@@ -436,4 +438,9 @@ function stepOf(journal: TaskJournal, sleep: Item): Item | undefined {
 /** Returns the end of a task's grace period, or Infinity. */
 function deadlineOf(t: Stored): number {
   return t.cancel_at ? Date.parse(t.cancel_at) : Number.POSITIVE_INFINITY;
+}
+
+/** Returns how many attempts of a running task may still fail, including the current one. */
+function attemptsLeft(t: Stored): number {
+  return Math.max(t.max_attempts - t.retry_count, 1);
 }

@@ -23,6 +23,8 @@ export class Lease {
   rejected = false;
   /** Whether the attempt has restarted the count of the task's attempts. */
   hasProgressed = false;
+  /** `attempts_left` as the results of journal writes have changed it. */
+  attemptsLeft: number | undefined;
   /** Whether the attempt has called the function of a step. */
   hasStartedStep = false;
   /** How long its sandbox may take to clean up after a timeout. */
@@ -46,8 +48,10 @@ export class Lease {
     return this.receivedAt + (this.timeout || Number.POSITIVE_INFINITY);
   }
 
-  /** Whether a failure makes the task a dead letter. */
+  /** Whether a failure makes the task a dead letter. Below feature level 10, it is an estimate. */
   get isLastAttempt(): boolean {
+    const left = this.attemptsLeft ?? this.given.attempts_left;
+    if (left) return left === 1;
     const { attempt = 0, max_attempts = 0, worker_deaths = 0, journal } = this.given;
     // Worker deaths do not count. If the task has a journal, the server may already have added them to the limit.
     const counted = journal ? attempt : attempt - worker_deaths;
