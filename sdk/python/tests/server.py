@@ -19,16 +19,19 @@ BINARY = os.environ.get("ROWLOCK_BINARY", str(ROOT / "bin" / "rowlock"))
 def free_address() -> str:
     """Return an address that nobody listens at, of ROWLOCK_TEST_PORTS where that is set.
 
-    Its port is below those that the system gives out by itself: nobody gets it while a server that has it is down.
+    Nobody else gets its port while a server that has it is down. It is below the ephemeral ports, and this process
+    holds the UDP port with the same number, which the tests of both SDKs treat as a reservation.
     """
     first, last = map(int, os.environ.get("ROWLOCK_TEST_PORTS", "20000-32000").split("-"))
     for _ in range(1000):
         address = ("127.0.0.1", random.randint(first, last))
-        with socket.socket() as s:
+        with socket.socket() as s, socket.socket(type=socket.SOCK_DGRAM) as reservation:
             try:
+                reservation.bind(address)
                 s.bind(address)
             except OSError:
                 continue
+            reservation.detach()
             return f"{address[0]}:{address[1]}"
     raise RuntimeError(f"no port is free of {first}-{last}")
 

@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from "node:child_process";
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
@@ -38,9 +39,8 @@ export class Server {
 
   /** Starts the members of a cluster. */
   static async cluster(size: number, ...flags: string[]): Promise<Server[]> {
-    const free = new Set<number>();
-    while (free.size < 3 * size) free.add(await freePort());
-    const ports = Array.from({ length: size }, (_, i) => [...free].slice(3 * i, 3 * i + 3));
+    const ports: number[][] = [];
+    while (ports.length < size) ports.push([await freePort(), await freePort(), await freePort()]);
     const join = ["--join", ports.map(([api]) => `127.0.0.1:${api}`).join(), "--bootstrap-expect", String(size)];
     const members = ports.map(
       (own, i) => new Server(own, ["--node-id", `n${i}`, "--advertise-host", "127.0.0.1", ...join, ...flags], "server"),
@@ -125,17 +125,21 @@ export async function serverForFile(options: { flags?: string[]; config?: Client
 }
 
 /**
- * Returns a free port, within ROWLOCK_TEST_PORTS if that is set. The default range is below the ephemeral ports, because a
- * reconnecting client could otherwise take a stopped server's port.
+ * Returns a free port, within ROWLOCK_TEST_PORTS if that is set. Nobody else gets it while a server that has it is down. The
+ * default range is below the ephemeral ports, and this process holds the UDP port with the same number, which the tests of both
+ * SDKs treat as a reservation.
  */
 export async function freePort(): Promise<number> {
   const [first = 0, last = 0] = (process.env.ROWLOCK_TEST_PORTS ?? "20000-32000").split("-").map(Number);
   for (let tries = 0; ; tries++) {
     const port = first + Math.floor(Math.random() * (last - first + 1));
-    const server = createServer().listen(port, "127.0.0.1");
+    const reservation = createSocket("udp4").unref();
+    const server = createServer();
     try {
-      await once(server, "listening");
+      await once(reservation.bind(port, "127.0.0.1"), "listening");
+      await once(server.listen(port, "127.0.0.1"), "listening");
     } catch (e) {
+      reservation.close();
       if (tries < 100) continue;
       throw e;
     }
