@@ -142,7 +142,7 @@ func (m *Machine) resolveUniqueKey(q *queue, key uniqueKey, t *NewTask, waits []
 			return Item{Code: QueueFull}, false
 		}
 		m.touch(victim, r)
-		r.flags &^= flagUnique
+		m.tasks.setUnique(r, false)
 	case slices.Contains(waits, r.id): // a task cannot depend on the task that it replaces
 		return Item{ID: r.id, Code: DependencyFailed}, false
 	case !q.admits(len(t.Payload), r):
@@ -175,7 +175,7 @@ func (m *Machine) create(q *queue, t *NewTask, key uniqueKey, deps *resolvedPare
 	q.enqueued++
 	q.live[None]++
 	if t.UniqueKey != "" {
-		r.flags |= flagUnique
+		m.tasks.setUnique(r, true)
 		m.takeKey(q, key, r.id, t.UniqueWindow)
 	}
 	m.addNewParentRefs(r, t, deps.parents)

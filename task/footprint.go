@@ -93,10 +93,10 @@ func groupFootprint(all, finished int) Footprint {
 }
 
 // LargestQueue returns the queue whose live tasks, including dead letters, need the most memory, and an estimate of that memory
-// without the indexes of keys and dependencies. The name is empty if there are no live tasks.
+// with their keys, but without their dependencies. The name is empty if there are no live tasks.
 func (m *Machine) LargestQueue() (name string, bytes uint64) {
 	for q := range m.allQueues() {
-		n := (q.quotaTasks()+q.live[DeadLetter])*taskFootprint + uint64(m.tasks.cold.of(q.number))
+		n := (q.quotaTasks()+q.live[DeadLetter])*taskFootprint + uint64(m.tasks.cold.byQueue.of(q.number)+m.tasks.shared.of(q.number))
 		if n > bytes {
 			name, bytes = q.name, n
 		}
@@ -130,6 +130,11 @@ func (h *internedKeys) footprint() int {
 	return dispatchKeysFootprint + 2*len(h.key) + len(h.require)*labelFootprint
 }
 
+// footprint estimates the memory of a shape with its dispatch keys, as if no other shape had them. The text of the keys is not included.
+func (s *shape) footprint() int {
+	return shapeFootprint + b2i(s.keys != 0)*(dispatchKeysFootprint+laneFootprint)
+}
+
 // footprint estimates the session's memory in bytes. It depends only on fields that do not change while the session is open.
 func (s *session) footprint() int {
 	n := sessionFootprint + len(s.worker) + len(s.pool)
@@ -155,7 +160,7 @@ func weightsFootprint(weights []KeyWeight) (n int) {
 // coldUsage counts the arena bytes that hold cold fields.
 type coldUsage struct {
 	total   int
-	byQueue []int // by queue number; 0 holds tasks that are being created
+	byQueue queueBytes
 }
 
 // add adds (sign +1) or subtracts (sign -1) the cold fields of a task.
@@ -163,18 +168,25 @@ func (u *coldUsage) add(queue uint32, cold ref, sign int) {
 	if cold == 0 {
 		return
 	}
-	for int(queue) >= len(u.byQueue) {
-		u.byQueue = append(u.byQueue, 0)
-	}
 	class, _, _ := cold.split()
 	n := sign * classSize(class)
-	u.byQueue[queue] += n
+	u.byQueue.add(queue, n)
 	u.total += n
 }
 
-func (u *coldUsage) of(queue uint32) int {
-	if int(queue) >= len(u.byQueue) {
+// queueBytes counts memory by queue number. The number 0 stands for tasks that are being created.
+type queueBytes []int
+
+func (b *queueBytes) add(queue uint32, n int) {
+	for int(queue) >= len(*b) {
+		*b = append(*b, 0)
+	}
+	(*b)[queue] += n
+}
+
+func (b *queueBytes) of(queue uint32) int {
+	if int(queue) >= len(*b) {
 		return 0
 	}
-	return u.byQueue[queue]
+	return (*b)[queue]
 }

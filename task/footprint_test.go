@@ -156,3 +156,37 @@ func TestLargestQueueCountsBytes(t *testing.T) {
 	d.do(&task.Cancel{IDs: []task.ID{id}})
 	expect("many")
 }
+
+// TestLargestQueueCountsKeys compares the estimate for the only queue with the footprint, while tasks with keys come and go.
+func TestLargestQueueCountsKeys(t *testing.T) {
+	const n = 1000
+	for name, withKey := range map[string]func(key string) task.NewTask{
+		"fair":      func(key string) task.NewTask { return task.NewTask{FairKey: key} },
+		"singleton": func(key string) task.NewTask { return task.NewTask{SingletonKey: key} },
+		"unique":    func(key string) task.NewTask { return task.NewTask{UniqueKey: key} },
+	} {
+		d := newDirect(t)
+		d.do(&task.RaiseFeatureLevel{Level: task.SupportedLevel})
+		expect := func(when, want string) {
+			t.Helper()
+			f := d.machine().MemoryFootprint()
+			queue, bytes := d.machine().LargestQueue()
+			if share := float64(bytes) / float64(f.Tasks+f.UniqueKeys); queue != want || share < 0.8 || share > 1.1 {
+				t.Errorf("%s keys, %s: got queue %q with %.2f of the footprint, want %q with all of it", name, when, queue, share, want)
+			}
+		}
+		var ids []task.ID
+		for i := range n {
+			nt := withKey(fmt.Sprint("user-", i))
+			nt.Queue, nt.Delay = "q", hour
+			ids = append(ids, d.add(nt))
+		}
+		expect("after the enqueues", "q")
+		d.do(&task.Move{IDs: ids, Queue: "moved"})
+		expect("after a move", "moved")
+		d.reload()
+		expect("after a restart", "moved")
+		d.do(&task.Cancel{IDs: ids[:n/2]})
+		expect("after cancellations", "moved")
+	}
+}

@@ -192,7 +192,7 @@ func (m *Machine) createImported(t *ImportedTask, deps *resolvedParents) State {
 	q.enqueued++
 	q.live[None]++
 	if t.UniqueKey != "" && t.State != DeadLetter {
-		r.flags |= flagUnique
+		m.tasks.setUnique(r, true)
 		m.takeKey(q, makeUniqueKey(q.number, t.UniqueKey), r.id, cold.windowEnd(r.enqueued)-m.now)
 	}
 	m.addNewParentRefs(r, &t.NewTask, deps.parents)

@@ -59,6 +59,8 @@ type slab struct {
 	extras pool[extra, *extra]
 	shapes interner[shape]
 	cold   coldUsage
+	// shared is the memory of each queue's shapes with their dispatch keys, and of the unique keys that its tasks hold.
+	shared queueBytes
 }
 
 func newSlab() slab {
@@ -75,8 +77,29 @@ func (s *slab) setShape(r *record, to shape) {
 	was := r.shape
 	s.cold.add(s.shape(r).queue, r.cold, -1)
 	s.cold.add(to.queue, r.cold, +1)
-	if r.shape = s.shapes.acquire(to); was != 0 {
+	if r.flags&flagUnique != 0 {
+		s.shared.add(s.shape(r).queue, -uniqueFootprint)
+		s.shared.add(to.queue, uniqueFootprint)
+	}
+	r.shape = s.shapes.acquire(to)
+	if s.countShape(r.shape, +1); was != 0 {
+		s.countShape(was, -1)
 		s.shapes.release(was)
+	}
+}
+
+// countShape adds (sign +1) or subtracts (sign -1) the memory of a shape if only one task has it.
+func (s *slab) countShape(number uint32, sign int) {
+	if h := s.shapes.held.at(number); h.refs == 1 {
+		s.shared.add(h.value.queue, sign*h.value.footprint())
+	}
+}
+
+// setUnique records whether a task holds its unique key.
+func (s *slab) setUnique(r *record, holds bool) {
+	if held := r.flags&flagUnique != 0; held != holds {
+		r.flags ^= flagUnique
+		s.shared.add(s.shape(r).queue, (b2i(holds)-b2i(held))*uniqueFootprint)
 	}
 }
 
@@ -116,6 +139,7 @@ func (s *slab) setExtra(r *record, x extra) {
 func (s *slab) release(i slot) {
 	r := s.at(i)
 	s.cold.add(s.shape(r).queue, r.cold, -1)
+	s.countShape(r.shape, -1)
 	s.shapes.release(r.shape)
 	if r.extra != 0 {
 		s.extras.release(r.extra)

@@ -122,7 +122,7 @@ func (m *Machine) releaseUnique(r *record) {
 	if r.flags&flagUnique == 0 {
 		return
 	}
-	r.flags &^= flagUnique
+	m.tasks.setUnique(r, false)
 	key := makeUniqueKey(m.tasks.shape(r).queue, m.coldOf(r).uniqueKey)
 	e := m.unique[key]
 	if e.holder != r.id {
@@ -144,7 +144,7 @@ func (m *Machine) retakeUnique(r *record, c *cold) {
 	if taken && e.holder != r.id && (e.until > m.now || m.hasKey(e.holder, key)) {
 		return
 	}
-	r.flags |= flagUnique
+	m.tasks.setUnique(r, true)
 	m.takeKey(m.queueOf(r), key, r.id, c.windowEnd(r.enqueued)-m.now)
 }
 
