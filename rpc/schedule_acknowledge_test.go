@@ -107,6 +107,50 @@ func TestAcknowledgementDoesNotCoverLaterProblemsOfOlderRuns(t *testing.T) {
 	})
 }
 
+// TestAcknowledgementCoversTheRetriesOfItsRun also has an older run that was fine at the acknowledgement.
+func TestAcknowledgementCoversTheRetriesOfItsRun(t *testing.T) {
+	h, dir := newHook(t), t.TempDir()
+	simulate(t, func(t *testing.T) {
+		m := startIn(t, dir, withTTL(24*time.Hour))
+		m.must(pb.NewAlertServiceClient(m.conn).PutAlert(m.ctx(), &pb.PutAlertRequest{Name: "a", Schedules: []string{"*"}, Url: h.URL}))
+		put := daily("s")
+		put.Overlap, put.Task.Queue, put.Task.Backoff = pb.Overlap_allow, "q", &pb.Backoff{DelaysSeconds: []float64{20}}
+		m.must(m.schedules().PutSchedule(m.ctx(), put))
+		session := m.session("q")
+		expect := func(step, want string) {
+			t.Helper()
+			m.look()
+			if got := h.texts(); !strings.HasPrefix(got, want) || (got == "") != (want == "") {
+				t.Fatalf("%s: got %q, want %q", step, got, want)
+			}
+		}
+		retry := func(times int) {
+			for range times {
+				m.failWith(m.leaseNext(session), "the vendor is down")
+			}
+		}
+		const acknowledged = "Rowlock alert a is acknowledged, but the problem continues:\n- schedule s: failing. Acknowledged (known): "
+		m.trigger("s")
+		older := m.leaseNext(session)
+		m.trigger("s")
+		retry(5)
+		expect("five failures", "Rowlock alert a fires:")
+		m.check(m.acknowledge("s", m.health("s")))
+		expect("an acknowledgement", acknowledged)
+		m.stop()
+		m = startIn(t, dir, withTTL(24*time.Hour))
+		retry(15)
+		expect("a restart and more failures than a task records", "")
+		m.kill(m.leaseNext(session), "the vendor is down")
+		expect("the dead letter", "Rowlock alert a fires:")
+		m.check(m.acknowledge("s", m.health("s")))
+		expect("another acknowledgement", acknowledged)
+		m.failWith(older, "the disk is full")
+		retry(1)
+		expect("the failures of the older run", "Rowlock alert a fires:")
+	})
+}
+
 func TestPauseKeepsItsReason(t *testing.T) {
 	simulateMember(t, func(t *testing.T, m *member) {
 		pause := func(reason string) error {

@@ -33,6 +33,8 @@ type schedule struct {
 	gaps     tickRanges // see schedule_delay.go
 	runs     runLog
 	notes    ScheduleNotes
+	// acknowledged has the runs that were being retried at the last acknowledgement, by ascending ID.
+	acknowledged []ID
 
 	hashPart
 	definitionHash uint64 // cached hash of the definition, or 0

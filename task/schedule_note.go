@@ -1,6 +1,9 @@
 package task
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // MaxScheduleReason is how much of the reason for a pause or an acknowledgement a schedule keeps, in bytes.
 const MaxScheduleReason = 256
@@ -34,6 +37,27 @@ func (m *Machine) ScheduleNotes(name string) ScheduleNotes {
 		return s.notes
 	}
 	return ScheduleNotes{}
+}
+
+// RetriesAcknowledged reports whether a run was being retried when its schedule was last acknowledged. The acknowledgement then covers the
+// run's further failed attempts.
+func (m *Machine) RetriesAcknowledged(schedule string, run ID) bool {
+	s, ok := m.schedules.byName[schedule]
+	return ok && s.notes.Through != 0 && slices.Contains(s.acknowledged, run)
+}
+
+// retriedRuns returns a schedule's recent runs that are being retried, and have not failed after the given time.
+func (m *Machine) retriedRuns(s *schedule, through Time) (ids []ID) {
+	for _, run := range slices.Concat(s.runs.ended, m.appendOpenRuns(nil, s)) { // a retried dead letter belongs to a run that has ended
+		if run.State != None && run.State != DeadLetter {
+			continue
+		}
+		if tasks := m.RunTasks(run.ID, run.Group); tasks.Retrying != 0 && tasks.LastFailure <= through {
+			ids = append(ids, run.ID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // operatorNote returns the note for the current command.
@@ -72,6 +96,9 @@ func (c *AcknowledgeSchedule) apply(m *Machine) Result {
 	through := min(c.Through, m.now) // a later time would cover failures that have yet to happen
 	if m.level >= levelScheduleNotes && through > s.notes.Through {
 		s.notes.Acknowledgement, s.notes.Through = m.operatorNote(), through
+		if m.level >= levelAcknowledgedRuns {
+			s.acknowledged = m.retriedRuns(s, through)
+		}
 		m.touchSchedule(s)
 	}
 	return Result{}

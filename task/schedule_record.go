@@ -18,10 +18,38 @@ func (s *schedule) appendDefinition(b []byte) []byte {
 // hasGaps and hasNotes are added to the byte that holds schedule.paused if schedule.gaps and schedule.notes follow.
 const hasGaps, hasNotes = 2, 4
 
+// taggedScheduleState is the version of a schedule's state that has a tail. The tail comes first, with its length, because the released
+// encoding ends with untagged optional parts.
+const taggedScheduleState = 2
+
+// Tags of the optional fields of a schedule's state.
+const tagAcknowledged = 1
+
+func (s *schedule) appendTags(b []byte) []byte {
+	if len(s.acknowledged) > 0 {
+		b = appendIDs(append(b, tagAcknowledged), s.acknowledged)
+	}
+	return b
+}
+
+func (s *schedule) readTag(tag byte, r *reader) {
+	if tag == tagAcknowledged {
+		s.acknowledged = r.ids()
+	}
+	if tag != tagAcknowledged || len(s.acknowledged) == 0 {
+		r.fail()
+	}
+}
+
 // appendState encodes the schedule's progress. The ledger has separate records.
 func (s *schedule) appendState(b []byte) []byte {
 	noted := s.notes != ScheduleNotes{}
-	b = append(b, recordVersion, byte(b2i(s.paused)+hasGaps*b2i(len(s.gaps) > 0)+hasNotes*b2i(noted)))
+	if tags := s.appendTags(nil); len(tags) > 0 {
+		b = appendBytes(append(b, taggedScheduleState), tags)
+	} else {
+		b = append(b, recordVersion)
+	}
+	b = append(b, byte(b2i(s.paused)+hasGaps*b2i(len(s.gaps) > 0)+hasNotes*b2i(noted)))
 	if len(s.gaps) > 0 {
 		b = s.gaps.append(b)
 	}
@@ -133,8 +161,15 @@ func (m *Machine) loadSchedule(id ID, value []byte) error {
 func (m *Machine) loadScheduleState(id ID, value []byte) error {
 	s, ok := m.schedules.byID[id]
 	r := reader{b: value}
-	if !ok || r.byte() != recordVersion {
+	version := r.byte()
+	if !ok || version != recordVersion && version != taggedScheduleState {
 		return errCorrupt
+	}
+	if version == taggedScheduleState {
+		tail := reader{b: r.bytes()}
+		if tail.tail(s); tail.done() != nil || len(s.acknowledged) == 0 {
+			return errCorrupt
+		}
 	}
 	flags := r.byteMax(1 + hasGaps + hasNotes)
 	if s.paused = flags%hasGaps == 1; flags&hasGaps != 0 {

@@ -231,10 +231,15 @@ func (m *Machine) ScheduleRuns(name string) (ended []Run, success Run) {
 // OpenRuns returns the ID and group of the oldest unfinished run of every schedule that is not paused, and of its newest KeptRuns.
 func (m *Machine) OpenRuns() (runs []Run) {
 	for _, s := range m.schedules.sorted {
-		for i, id := range s.live {
-			if !s.paused && (i == 0 || i >= len(s.live)-KeptRuns) {
-				runs = append(runs, Run{ID: id, Group: m.groupOf(id)})
-			}
+		runs = m.appendOpenRuns(runs, s)
+	}
+	return runs
+}
+
+func (m *Machine) appendOpenRuns(runs []Run, s *schedule) []Run {
+	for i, id := range s.live {
+		if !s.paused && (i == 0 || i >= len(s.live)-KeptRuns) {
+			runs = append(runs, Run{ID: id, Group: m.groupOf(id)})
 		}
 	}
 	return runs
@@ -254,6 +259,8 @@ type RunTasks struct {
 	// Retries lists every task that is being retried. LastFailure is when one of them last failed, or a task became a dead letter.
 	Retries     []RunRetry
 	LastFailure Time
+	// LastDeath is when a task last became a dead letter.
+	LastDeath Time
 }
 
 // RunRetry describes an unfinished task that has failed, or that retries a step.
@@ -319,6 +326,7 @@ func (t *RunTasks) note(r *record, x *extra) {
 	switch r.state {
 	case DeadLetter:
 		t.Dead, t.LastFailure = first(t.Dead, r.id), max(t.LastFailure, x.at)
+		t.LastDeath = max(t.LastDeath, x.at)
 	case Running:
 		t.Running = first(t.Running, r.id)
 	case Scheduled, Blocked:

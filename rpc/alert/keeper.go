@@ -177,6 +177,7 @@ func (k *Keeper) deliver(ctx context.Context, r *Record, found []Cause, now time
 	current := r.observed(found)
 	current.dashboard = k.dashboard
 	k.addEvidence(ctx, current)
+	k.addAcknowledgements(current)
 	for _, m := range current.messages(k.node.Status().ClusterID, now) {
 		if err := r.send(ctx, k.sender, m); err != nil {
 			return err

@@ -76,6 +76,8 @@ type Cause struct {
 	TaskID   string `json:"task_id,omitempty"`
 	Error    string `json:"error,omitempty"`
 	Output   string `json:"output,omitempty"`
+	// Acknowledgement is set only in notifications, for a cause that is resolved although its problem continues.
+	Acknowledgement *Acknowledgement `json:"acknowledgement,omitempty"`
 
 	// New is set until the receiver knows of the cause. Over is set from its resolution until the receiver knows of that.
 	New  bool `json:"new,omitempty"`

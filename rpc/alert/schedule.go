@@ -32,6 +32,26 @@ type ScheduleProblem struct {
 	// are empty. Through is the time of the newest problem that was ever acknowledged, and Latest is greater for any other problem.
 	Acknowledged bool
 	Through      task.Time
+	// Acknowledgement is set while the schedule is unhealthy and all of its problems are acknowledged.
+	Acknowledgement *Acknowledgement
+}
+
+// Acknowledgement says who acknowledged a problem that continues, and why. By is empty if the cluster does not authenticate callers.
+type Acknowledgement struct {
+	By      string `json:"by,omitempty"`
+	Reason  string `json:"reason,omitempty"`
+	Problem string `json:"problem"`
+}
+
+func (a *Acknowledgement) text() string {
+	text := "Acknowledged"
+	if a.By != "" {
+		text += " by " + a.By
+	}
+	if a.Reason != "" {
+		text += " (" + a.Reason + ")"
+	}
+	return strings.Join(strings.Fields(quote(text+": "+clipReason(a.Problem))), " ")
 }
 
 const (
@@ -85,6 +105,16 @@ func clipReason(reason string) string {
 	return strings.ToValidUTF8(reason[:min(len(reason), maxReason)], "")
 }
 
+// addAcknowledgements marks the causes that an acknowledgement has resolved, in the copy of a record for a notification.
+func (k *Keeper) addAcknowledgements(r *Record) {
+	for i := range r.Causes {
+		c := &r.Causes[i]
+		if at := slices.IndexFunc(k.problems, func(p ScheduleProblem) bool { return p.Name == c.Schedule }); c.Over && at >= 0 {
+			c.Acknowledgement = k.problems[at].Acknowledgement
+		}
+	}
+}
+
 // addEvidence adds the errors of the causes, and the output of the newest causes, to the copy of a record for a notification. They are
 // never stored, so they appear neither in backups nor in the list of alerts.
 func (k *Keeper) addEvidence(ctx context.Context, r *Record) {
@@ -120,6 +150,9 @@ func quote(text string) string {
 // scheduleText describes a cause whose condition is Schedule.
 func (c *Cause) scheduleText() string {
 	text := "schedule " + c.Schedule + ": " + strings.ReplaceAll(c.Verdict, "_", " ") + ". "
+	if c.Acknowledgement != nil {
+		return text + c.Acknowledgement.text()
+	}
 	if c.Error != "" {
 		text += c.Error + "\n  "
 	}

@@ -90,7 +90,7 @@ func (r *Record) message(status, clusterID string, now time.Time) *message {
 		return m
 	}
 	m.all, m.Resolved = r.Causes, filter(r.Causes, func(c Cause) bool { return c.Over })
-	if status == resolved {
+	if status == resolved && !slices.ContainsFunc(m.Resolved, isAcknowledged) {
 		m.Text = title + " is over."
 		return m
 	}
@@ -114,8 +114,11 @@ func (m *message) known() []Cause {
 func (m *message) news(line func(*Cause) string) []string {
 	return slices.Concat(
 		m.section(" fires:", filter(m.Causes, func(c Cause) bool { return c.New }), line),
-		m.section(" no longer fires for:", m.Resolved, line))
+		m.section(" no longer fires for:", filter(m.Resolved, func(c Cause) bool { return !isAcknowledged(c) }), line),
+		m.section(" is acknowledged, but the problem continues:", filter(m.Resolved, isAcknowledged), line))
 }
+
+func isAcknowledged(c Cause) bool { return c.Acknowledgement != nil }
 
 // section returns a heading and a line for each cause, or nothing if there is no cause.
 func (m *message) section(heading string, causes []Cause, line func(*Cause) string) (lines []string) {
@@ -131,6 +134,7 @@ func (m *message) section(heading string, causes []Cause, line func(*Cause) stri
 // line describes a cause as an item of a list.
 func (c *Cause) line() string {
 	switch {
+	case c.Acknowledgement != nil:
 	case c.Over:
 		return "- " + c.name()
 	case c.recovered && (c.Condition == Schedule || c.Condition == omitted): // other conditions may only be unknown

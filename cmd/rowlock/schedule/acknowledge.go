@@ -15,7 +15,7 @@ func acknowledgeCommand(p *cli.Program) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "acknowledge NAME",
 		Aliases: []string{"ack"},
-		Short:   "Stop the alerts of an unhealthy schedule until its next failure",
+		Short:   "Stop the alerts of an unhealthy schedule until its next problem",
 		Example: "  rowlock schedule acknowledge payroll --reason 'paid by hand'\n  rowlock schedule acknowledge payroll --seen 10m",
 	}
 	confirm := p.YesFlag(cmd)

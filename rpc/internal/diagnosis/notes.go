@@ -12,6 +12,14 @@ func (f *finding) isAcknowledged(notes *task.ScheduleNotes) bool {
 	return notes.Through != 0 && f.began <= notes.Through && f.stuckAt <= notes.Acknowledgement.At
 }
 
+// lastFailure returns when a run last failed, apart from the attempts that an acknowledgement covers.
+func (x *scheduleExam) lastFailure(run task.ID, tasks *task.RunTasks) task.Time {
+	if x.RetriesAcknowledged(x.of.Name, run) {
+		return tasks.LastDeath
+	}
+	return tasks.LastFailure
+}
+
 // viewNote converts a note to its API message. It returns nil if the note is unknown.
 func viewNote(n *task.OperatorNote) *pb.OperatorNote {
 	if n.At == 0 {

@@ -66,6 +66,8 @@ type ScheduleReport struct {
 	problem *finding  // the main current problem, or else the one that ended last, of those that are not acknowledged; may be nil
 	latest  task.Time // when the newest problem began
 	notes   task.ScheduleNotes
+	// acknowledged is the reason of the main problem, if all problems are acknowledged.
+	acknowledged string
 }
 
 // Schedule determines a schedule's health.
@@ -120,14 +122,16 @@ func (x *scheduleExam) report(out *pb.ScheduleHealth) ScheduleReport {
 		}
 	}
 	out.Verdict, out.Reason, out.Since, out.Pause = f.verdict, f.reason, message.Timestamp(f.since), viewNote(&x.notes.Pause)
+	report := ScheduleReport{ScheduleHealth: out, problem: cmp.Or(current, ended), latest: latest, notes: x.notes}
 	if f == acknowledged {
+		report.acknowledged = f.reason
 		out.Acknowledgement = viewNote(&x.notes.Acknowledgement)
 		out.Reason += " " + noteText("It was acknowledged", &x.notes.Acknowledgement) + "."
 	}
 	if f.task != 0 {
 		out.TaskId = f.task.String()
 	}
-	return ScheduleReport{ScheduleHealth: out, problem: cmp.Or(current, ended), latest: latest, notes: x.notes}
+	return report
 }
 
 // problems judges each run and tick on its own, so that none hides another. The result is in the order of verdicts in health.proto.
@@ -227,14 +231,16 @@ func (x *scheduleExam) judgeOpen(run *period) *finding {
 	if len(effects) > 0 && held.verdict != verdictNoWorker {
 		held.verdict = verdictBlocked
 	}
-	began := max(run.Nominal, run.tasks.LastFailure)
+	began := max(run.Nominal, x.lastFailure(run.ID, &run.tasks))
 	if late {
 		effects, began = append(effects, "the deadline has passed"), max(began, x.deadlineOf(&run.Run))
 	}
 	f := problemOf(held.verdict, run.Nominal, held.task, held.cause, effects...)
 	f.early, f.began = !due, began
 	if x.of.Policy.Deadline == 0 {
-		f.began = max(began, retryDue)
+		if !x.RetriesAcknowledged(x.of.Name, run.ID) {
+			f.began = max(began, retryDue)
+		}
 		if stuck {
 			f.stuckAt = x.waits.heldSince(run) + usualWait
 		}
@@ -329,7 +335,7 @@ func (x *scheduleExam) failure(verdict string, run *task.Run, effects ...string)
 			f = problemOf(verdictNoWorker, run.Ended, id, causeOf(why), "its time to live expired")
 		}
 	}
-	f.began = max(run.Ended, tasks.LastFailure) // the dead letter may have been retried, and failed again
+	f.began = max(run.Ended, x.lastFailure(run.ID, &tasks)) // the dead letter may have been retried, and failed again
 	return f
 }
 

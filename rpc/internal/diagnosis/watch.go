@@ -90,6 +90,9 @@ func (w *Watch) share(id task.ID, r *ScheduleReport, now task.Time) {
 func (w *Watch) Unhealthy(ctx context.Context) (problems []alert.ScheduleProblem, err error) {
 	err = w.Examine(ctx, func(s *task.Schedule, r *ScheduleReport, alerting bool) {
 		p := alert.ScheduleProblem{Name: s.Name, Through: r.notes.Through, Acknowledged: r.GetAcknowledgement() != nil && !alerting}
+		if note := r.GetAcknowledgement(); note != nil {
+			p.Acknowledgement = &alert.Acknowledgement{By: note.GetBy(), Reason: note.GetReason(), Problem: r.acknowledged}
+		}
 		if f := r.problem; f != nil {
 			p.Verdict, p.Reason, p.Queues, p.Latest, p.Until, p.Fingerprint = f.verdict, f.reason, s.Queues(), r.latest, f.until, f.fingerprint
 			if f.task != 0 {

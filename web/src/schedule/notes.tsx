@@ -76,7 +76,7 @@ function AcknowledgeForm({ of: s, close }: { of: Schedule; close: () => void }) 
       <p class="wrap">
         <Explanation text={s.health?.reason ?? ""} zone={zoneOf(s)} />
       </p>
-      <p>The schedule's alerts stop until its next failure.</p>
+      <p>The schedule's alerts stop until its next problem. The retries of a failing run do not count, but its dead letter does.</p>
       <Reason value={reason} set={setReason} />
     </Form>
   );
