@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { seeded } from "./testing";
-import { dateTime, fromInput, moment, toInput, unix, upcoming, utc } from "./time";
+import { dateTime, dayTime, fromInput, moment, toInput, unix, upcoming, utc } from "./time";
 
 test("an input's value round-trips in every zone", () => {
   const random = seeded(1);
@@ -11,6 +11,12 @@ test("an input's value round-trips in every zone", () => {
     const value = toInput(at, zone);
     expect([unix(fromInput(value, zone)), unix(fromInput(value, zone, "later"))]).toContain(at);
   }
+});
+
+test("a date outside this year shows its year", () => {
+  const year = new Date().getUTCFullYear();
+  const shown = [year - 1, year, year + 1].map((y) => dayTime(`${y}-06-15T12:00:00Z`, "UTC").includes(String(y)));
+  expect(shown).toEqual([true, false, true]);
 });
 
 test("times around a clock change", () => {

@@ -65,9 +65,13 @@ export const day = (at: Instant) => format(at, date);
 /** 13:05:09, where the zone is named nearby. */
 export const clock = (at: Instant) => format(at, seconds);
 
-/** Tue, Dec 22, 13:05 UTC, with seconds unless they are zero. */
-export const dayTime = (at: Instant, zone = displayZone()) =>
-  format(at, { weekday: "short", ...date, ...(toDate(at).getUTCSeconds() ? seconds : minutes), ...named }, zone);
+/** Tue, Dec 22, 13:05 UTC, with the year unless it is this year, and with seconds unless they are zero. */
+export function dayTime(at: Instant, zone = displayZone()): string {
+  const year = { year: "numeric" } as const;
+  const thisYear = format(at, year, zone) === format(Date.now() / 1000, year, zone);
+  const time = toDate(at).getUTCSeconds() ? seconds : minutes;
+  return format(at, { weekday: "short", ...(thisYear ? {} : year), ...date, ...time, ...named }, zone);
+}
 
 /** 13:05:09 UTC, with the date unless it is today's. */
 export const moment = (at: Instant, now: number) =>

@@ -2,8 +2,8 @@ import { h, render, type VNode } from "preact";
 import { expect, test } from "vitest";
 import { QueueMarks } from "../queue-marks";
 import { describeRuns } from "../schedule/runs";
-import { readUnhealthy } from "../schedule/unhealthy";
-import type { MemberState, Queue, ScheduleRun } from "../schema";
+import { byCause, readUnhealthy } from "../schedule/unhealthy";
+import type { MemberState, Queue, Schedule, ScheduleRun } from "../schema";
 import { stubFetch } from "../testing";
 import { MemberVerdict, problemsOf } from "./member";
 import { Explanation, Verdict } from "./verdict";
@@ -61,6 +61,14 @@ test("unhealthy schedules are read past short pages, and are unknown if the lead
   expect(await readUnhealthy()).toMatchObject({ schedules: [{ name: "b" }], complete: true });
   stubFetch(() => Response.json({ schedules: [{ name: "a" }], next_cursor: "" }));
   expect(await readUnhealthy()).toEqual({ schedules: [], complete: false });
+});
+
+test("the overview's schedules have different causes, where there are that many", () => {
+  const refused = (i: number) => `connect to 10.0.0.${i}: refused (task 01ARZ3NDEKTS${i}${i % 2 ? "; 1 tick skipped" : ""}).`;
+  const reasons = [...[0, 1, 2, 3, 4, 5].map(refused), "No worker serves the queue mail.", "exit (signal) (task 01ARZ3NDEKTSV)."];
+  const schedules = reasons.map((reason, i) => ({ name: `s${i}`, health: { reason } }) as Schedule);
+  expect(byCause(schedules, 3).map((s) => s.name)).toEqual(["s0", "s6", "s7"]);
+  expect(byCause(schedules, 5).map((s) => s.name)).toEqual(["s0", "s6", "s7", "s1", "s2"]);
 });
 
 test("a strip is described in words", () => {

@@ -6,7 +6,7 @@ import { healthOf, isKnown, useQuotas } from "../quota/limits";
 import { href } from "../route";
 import { RetryButton } from "../schedule/retry";
 import { TriggerButton } from "../schedule/trigger";
-import { useUnhealthySchedules } from "../schedule/unhealthy";
+import { byCause, useUnhealthySchedules } from "../schedule/unhealthy";
 import { zoneOf } from "../schedule/zone";
 import type { Queue } from "../schema";
 import { Tag, When } from "../ui/basics";
@@ -53,7 +53,7 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
       </div>
       {schedules.length + stuck.length + limiting.length > 0 && (
         <ul>
-          {schedules.slice(0, maxSchedules).map((s) => (
+          {byCause(schedules, maxSchedules).map((s) => (
             <Item key={`schedule ${s.name}`} what="Schedule" name={s.name} health={s.health} zone={zoneOf(s)}>
               <RetryButton of={s} small />
               <TriggerButton of={s} small />
