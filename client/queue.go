@@ -76,6 +76,9 @@ type QueueSettings struct {
 	MaxBytes uint64
 	// DeadLetterQueue is the queue that receives this queue's dead letters. If empty, they stay in this queue.
 	DeadLetterQueue string
+	// DeadLetterRetention is how long the dead letters in this queue are kept. If zero, they stay. Members of workflows and batches never
+	// expire.
+	DeadLetterRetention time.Duration
 }
 
 // RateLimit is a token bucket. It allows an average of Tasks per Per, and up to Burst at once after an idle period. One period
@@ -119,11 +122,13 @@ func (s QueueSettings) MarshalJSON() ([]byte, error) {
 		MaxTasks        uint64         `json:"max_tasks"`
 		MaxBytes        uint64         `json:"max_bytes"`
 		DeadLetterQueue string         `json:"dead_letter_queue"`
+
+		DeadLetterRetention float64 `json:"dead_letter_retention_seconds,omitzero"`
 	}{
 		s.MaxAttempts, s.MaxWorkerDeaths, s.Timeout.Seconds(), s.TTL.Seconds(), s.Backoff, s.Retention.Seconds(),
 		s.RetentionBytes, s.RetentionTasks,
 		s.MaxRunning, s.KeyMaxRunning, s.Rate, s.KeyRate, s.FairWeights, s.PriorityAging.Seconds(), s.StickyWait.Seconds(),
-		s.MaxTasks, s.MaxBytes, s.DeadLetterQueue,
+		s.MaxTasks, s.MaxBytes, s.DeadLetterQueue, s.DeadLetterRetention.Seconds(),
 	})
 }
 

@@ -26,6 +26,7 @@ func queueSettings(in *pb.QueueSettings) (out task.QueueSettings, err error) {
 		{"retention_seconds", in.GetRetentionSeconds(), &out.RetentionAge},
 		{"priority_aging_seconds", in.GetPriorityAgingSeconds(), &out.PriorityAging},
 		{"sticky_wait_seconds", in.GetStickyWaitSeconds(), &out.StickyWait},
+		{"dead_letter_retention_seconds", in.GetDeadLetterRetentionSeconds(), &out.DeadLetterRetention},
 	} {
 		if *f.to, err = message.Microseconds("settings.", f.name, f.from); err != nil {
 			return out, err
@@ -64,6 +65,7 @@ func settingsFields(names []string, s *task.QueueSettings) (fields task.Settings
 		{"max_tasks", task.FieldMaxTasks, s.MaxTasks != 0},
 		{"max_bytes", task.FieldMaxBytes, s.MaxBytes != 0},
 		{"dead_letter_queue", task.FieldDeadLetterQueue, s.DeadLetterQueue != ""},
+		{"dead_letter_retention_seconds", task.FieldDeadLetterRetention, s.DeadLetterRetention != 0},
 	}
 	for _, f := range table {
 		if len(names) == 0 && f.set {
@@ -188,5 +190,6 @@ func viewSettings(s *task.QueueSettings) *pb.QueueSettings {
 		MaxRunning: s.MaxRunning, Rate: viewRate(s.Rate), KeyMaxRunning: s.KeyMaxRunning, KeyRate: viewRate(s.KeyRate),
 		FairWeights: viewWeights(s.FairWeights), PriorityAgingSeconds: message.Seconds(s.PriorityAging), StickyWaitSeconds: message.Seconds(s.StickyWait),
 		MaxTasks: s.MaxTasks, MaxBytes: s.MaxBytes, DeadLetterQueue: s.DeadLetterQueue,
+		DeadLetterRetentionSeconds: message.Seconds(s.DeadLetterRetention),
 	}
 }

@@ -18,6 +18,9 @@ func (m *Machine) changeQueue(r *record, q *queue) {
 	q.countBytes(r, None, r.state)
 	m.touchQueue(q)
 	m.emitMoved(r, from)
+	if r.state == DeadLetter {
+		m.expiry.watch(m, r)
+	}
 }
 
 // moveToDeadLetterQueue moves a new dead letter to q's dead letter queue, if q has one. The task is moved only once, even if that queue has

@@ -90,6 +90,7 @@ func sampleCommands() []task.Command {
 			RetentionAge: hour, RetentionBytes: 1 << 20, RetentionTasks: 1000,
 		}},
 		&task.SetQueue{Queue: "s", Fields: 1<<11 - 1, Settings: task.QueueSettings{MaxTasks: 1000, MaxBytes: 1 << 20, DeadLetterQueue: "dead"}},
+		&task.SetQueue{Queue: "s", Fields: task.FieldDeadLetterRetention, Settings: task.QueueSettings{DeadLetterRetention: hour}},
 		&task.Enqueue{Tasks: []task.NewTask{{
 			Queue: "s", Kind: "b", UniqueKey: "d", UniqueMode: task.UniqueDebounce, Delay: second, MaxWait: hour, MaxAttempts: 1, TTL: 1,
 		}}},

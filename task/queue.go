@@ -100,14 +100,22 @@ func (*SetQueue) opcode() opcode      { return opSetQueue }
 func (*SetQueue) creates() creation   { return creation{} }
 func (c *SetQueue) needs(w *needWalk) { w.settings(c) }
 
+// level ignores a reset of DeadLetterRetention, which members of any level can apply by doing nothing.
 func (c *SetQueue) level() uint32 {
-	if c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0 {
+	switch {
+	case c.Settings.DeadLetterRetention != 0:
+		return levelDeadLetterRetention
+	case c.Fields&fieldsLevel3 != 0 || len(c.Settings.appendTags(nil)) > 0:
 		return LevelFeatures
 	}
 	return BaseLevel
 }
 
 func (c *SetQueue) apply(m *Machine) Result {
+	expires := c.Settings.DeadLetterRetention != 0
+	if expires && m.level < levelDeadLetterRetention {
+		return Result{Code: Invalid}
+	}
 	q, code := m.queueFor(c.Queue)
 	if code != OK {
 		return Result{Code: code}
@@ -128,6 +136,9 @@ func (c *SetQueue) apply(m *Machine) Result {
 	m.rearmRetention(q)
 	m.retain(q)
 	m.recheckWaiters(q)
+	if expires && q.live[DeadLetter] > 0 {
+		m.expiry.plan(m.now)
+	}
 	if c.Fields&fieldsLimits != 0 {
 		m.applyQueueLimits(q)
 	}

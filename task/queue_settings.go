@@ -32,6 +32,8 @@ type QueueSettings struct {
 	MaxBytes uint64
 	// DeadLetterQueue receives this queue's dead letters. If it is empty or names this queue, they stay here.
 	DeadLetterQueue string
+	// DeadLetterRetention is how long the dead letters in this queue are kept. 0 keeps them for ever.
+	DeadLetterRetention Duration
 }
 
 // KeyWeight is how many tasks of a fair key are leased in one turn (1 to 1000).
@@ -63,10 +65,10 @@ const (
 	FieldMaxTasks
 	FieldMaxBytes
 	FieldDeadLetterQueue
+	FieldDeadLetterRetention
 
-	fieldsEnd
 	// fieldsLevel3 are the fields that require LevelFeatures. fieldsLimits is the subset that affects dispatch.
-	fieldsLevel3 = fieldsEnd - FieldMaxRunning
+	fieldsLevel3 = FieldDeadLetterRetention - FieldMaxRunning
 	fieldsLimits = FieldMaxTasks - FieldMaxRunning
 )
 
@@ -124,6 +126,7 @@ var settingsFields = []struct {
 	{FieldMaxTasks, func(to, from *QueueSettings) { to.MaxTasks = from.MaxTasks }},
 	{FieldMaxBytes, func(to, from *QueueSettings) { to.MaxBytes = from.MaxBytes }},
 	{FieldDeadLetterQueue, func(to, from *QueueSettings) { to.DeadLetterQueue = strings.Clone(from.DeadLetterQueue) }},
+	{FieldDeadLetterRetention, func(to, from *QueueSettings) { to.DeadLetterRetention = from.DeadLetterRetention }},
 }
 
 // weightOf returns how many tasks of a fair key are leased in one turn.
@@ -173,6 +176,7 @@ const (
 	tagErased
 	tagKeysUntil
 	tagHistoryCorrection
+	tagDeadLetterRetention
 )
 
 func (s *QueueSettings) appendTags(b []byte) []byte {
@@ -209,6 +213,9 @@ func (s *QueueSettings) appendTags(b []byte) []byte {
 	if s.DeadLetterQueue != "" {
 		b = appendBytes(append(b, tagDeadLetterQueue), s.DeadLetterQueue)
 	}
+	if s.DeadLetterRetention != 0 {
+		b = appendInt(append(b, tagDeadLetterRetention), s.DeadLetterRetention)
+	}
 	return b
 }
 
@@ -237,6 +244,10 @@ func (s *QueueSettings) readTag(tag byte, r *reader) {
 		s.MaxBytes = r.uint()
 	case tagDeadLetterQueue:
 		s.DeadLetterQueue = r.string()
+	case tagDeadLetterRetention:
+		if s.DeadLetterRetention = r.int(); s.DeadLetterRetention <= 0 {
+			r.fail()
+		}
 	default:
 		r.fail()
 	}

@@ -99,6 +99,8 @@ var recordKinds = [kindEnd]recordKind{
 		keyed: true, // by a single zero byte; every checkpoint has this record
 		load:  (*Loader).counters,
 		hash:  hashMeta,
+		busy:  func(m *Machine) bool { return m.expiry.cursor != 0 },
+		next:  func(m *Machine) (Time, bool) { return m.expiry.due, m.expiry.due != 0 },
 	},
 	KindQueue: {
 		load:   func(l *Loader, key, value []byte) error { return l.queue(storedID(key), value) },

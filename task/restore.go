@@ -155,6 +155,7 @@ const (
 	tagRewindFloor
 	tagFirstID
 	tagLastMark
+	tagExpiry
 )
 
 // appendMetaTags encodes the optional fields.
@@ -180,6 +181,9 @@ func (m *Machine) appendMetaTags(b []byte) []byte {
 	}
 	if p := m.lastMark; p.Mark != 0 {
 		b = appendInt(appendUint(appendUint(append(b, tagLastMark), p.Index), uint64(p.Ordinal)), p.Mark)
+	}
+	if m.expiry != (deadLetterExpiry{}) {
+		b = m.expiry.append(append(b, tagExpiry))
 	}
 	if m.RewindingTime() {
 		b = m.timeRewind.append(append(b, tagTimeRewind))
@@ -208,6 +212,8 @@ func (m *Machine) readMetaTags(r *reader) {
 			m.firstID = ID(r.uint())
 		case tagLastMark:
 			m.lastMark = Position{Index: r.uint(), Ordinal: uint32(r.uintMax(entryEnd)), Mark: r.int()}
+		case tagExpiry:
+			m.expiry.read(r)
 		case tagTimeRewind:
 			m.timeRewind.read(r)
 		case tagAbandoned:

@@ -35,6 +35,8 @@ func (m *Machine) cohortOf(r *record) cohortKey {
 // mark packs a task's cohort number and, in the low bits, its state. It is 0 for an empty slot.
 type mark uint32
 
+func (k mark) state() State { return State(k & (1<<markStates - 1)) }
+
 const (
 	markStates = 3 // number of bits for the state
 

@@ -24,6 +24,7 @@ func (*Tick) apply(m *Machine) Result {
 	}
 	m.stepCallbacks(m.bounds.transitions) // before the alarms, which may drop batches
 	m.stepAlarms()
+	m.expiry.step(m)
 	m.requests.expire(m.now, m.bounds.requests)
 	m.expireAudit()
 	return Result{}

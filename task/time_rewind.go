@@ -146,6 +146,7 @@ func (c *RewindTime) apply(m *Machine) Result {
 	// Request IDs that expired under the wrong time are gone, so a retry from that period must still fail as possibly forgotten.
 	m.requests.evictedUntil = max(s.past(m.requests.evictedUntil), min(m.now-requestTTL, s.to))
 	m.suspension.Since = s.past(m.suspension.Since)
+	m.expiry.rewind(s.to)
 	if m.archived.Index != 0 {
 		m.archived.At = s.past(m.archived.At)
 		m.dirty.record(KindArchived, archivedID)

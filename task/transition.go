@@ -72,6 +72,7 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		m.sessions.link(&m.tasks, s, r)
 		m.occupy(r)
 	case DeadLetter:
+		m.expiry.watch(m, r)
 		if from == None { // an imported dead letter has no side effects
 			break
 		}

@@ -63,6 +63,8 @@ type QueueSettings struct {
 	MaxTasks        uint64 `json:"max_tasks,omitempty"`
 	MaxBytes        uint64 `json:"max_bytes,omitempty"`
 	DeadLetterQueue string `json:"dead_letter_queue,omitempty"`
+
+	DeadLetterRetentionSeconds float64 `json:"dead_letter_retention_seconds,omitempty"`
 }
 
 // Rate is a limit on how fast tasks start.
@@ -213,6 +215,7 @@ func (s QueueSettings) table(t *Table) {
 	t.Pair("priority aging", seconds(s.PriorityAgingSeconds))
 	t.Pair("sticky wait", seconds(s.StickyWaitSeconds))
 	t.Pair("dead letter queue", s.DeadLetterQueue)
+	t.Pair("dead letter retention", seconds(s.DeadLetterRetentionSeconds))
 }
 
 func weights(byKey map[string]uint32) string {

@@ -63,8 +63,11 @@ type QueueSettings struct {
 	MaxBytes uint64 `protobuf:"varint,17,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// The queue that receives this queue's dead letters. By default, they stay in this queue.
 	DeadLetterQueue string `protobuf:"bytes,18,opt,name=dead_letter_queue,json=deadLetterQueue,proto3" json:"dead_letter_queue,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How long the dead letters in this queue are kept. By default, they stay. Members of workflows and batches never expire. It requires
+	// feature level 10.
+	DeadLetterRetentionSeconds float64 `protobuf:"fixed64,19,opt,name=dead_letter_retention_seconds,json=deadLetterRetentionSeconds,proto3" json:"dead_letter_retention_seconds,omitempty"`
+	unknownFields              protoimpl.UnknownFields
+	sizeCache                  protoimpl.SizeCache
 }
 
 func (x *QueueSettings) Reset() {
@@ -221,6 +224,13 @@ func (x *QueueSettings) GetDeadLetterQueue() string {
 		return x.DeadLetterQueue
 	}
 	return ""
+}
+
+func (x *QueueSettings) GetDeadLetterRetentionSeconds() float64 {
+	if x != nil {
+		return x.DeadLetterRetentionSeconds
+	}
+	return 0
 }
 
 // Rate is a token bucket. It allows an average of tasks per per_seconds, and up to burst tasks at once after an idle period.
@@ -2217,7 +2227,7 @@ var File_rpc_rowlockv1_queue_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\n" +
 	"\x19rpc/rowlockv1/queue.proto\x12\n" +
-	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\xcd\x06\n" +
+	"rowlock.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1arpc/rowlockv1/health.proto\x1a\x18rpc/rowlockv1/task.proto\"\x90\a\n" +
 	"\rQueueSettings\x12!\n" +
 	"\fmax_attempts\x18\x01 \x01(\rR\vmaxAttempts\x12*\n" +
 	"\x11max_worker_deaths\x18\x02 \x01(\rR\x0fmaxWorkerDeaths\x12'\n" +
@@ -2239,7 +2249,8 @@ const file_rpc_rowlockv1_queue_proto_rawDesc = "" +
 	"\x13sticky_wait_seconds\x18\x0f \x01(\x01R\x11stickyWaitSeconds\x12\x1b\n" +
 	"\tmax_tasks\x18\x10 \x01(\x04R\bmaxTasks\x12\x1b\n" +
 	"\tmax_bytes\x18\x11 \x01(\x04R\bmaxBytes\x12*\n" +
-	"\x11dead_letter_queue\x18\x12 \x01(\tR\x0fdeadLetterQueue\x1a>\n" +
+	"\x11dead_letter_queue\x18\x12 \x01(\tR\x0fdeadLetterQueue\x12A\n" +
+	"\x1ddead_letter_retention_seconds\x18\x13 \x01(\x01R\x1adeadLetterRetentionSeconds\x1a>\n" +
 	"\x10FairWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"S\n" +

@@ -64,6 +64,8 @@ type setFlags struct {
 	backoff   cli.BackoffFlags
 	limits    limitFlags
 	maxBytes  cli.ByteSize
+
+	deadLetterRetention time.Duration
 }
 
 func (s *setFlags) add(flags *pflag.FlagSet) {
@@ -78,6 +80,8 @@ func (s *setFlags) add(flags *pflag.FlagSet) {
 		"reject new tasks above this many live tasks, excluding dead letters; 0 is no limit")
 	flags.Var(&s.maxBytes, "max-bytes", "reject new tasks above this total size of payloads, such as 512MiB; 0 is no limit")
 	flags.StringVar(&s.settings.DeadLetterQueue, "dead-letter-queue", "", "queue that receives this queue's dead letters, or none")
+	flags.DurationVar(&s.deadLetterRetention, "dead-letter-retention", 0,
+		"how long the dead letters in this queue are kept, except those of workflows and batches; 0 is no limit")
 	s.backoff.Add(flags)
 	s.limits.add(flags)
 }
@@ -97,6 +101,7 @@ func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQue
 		{"timeout", s.timeout, &s.settings.TimeoutSeconds},
 		{"ttl", s.ttl, &s.settings.TtlSeconds},
 		{"retention", s.retention, &s.settings.RetentionSeconds},
+		{"dead-letter-retention", s.deadLetterRetention, &s.settings.DeadLetterRetentionSeconds},
 	} {
 		if d.value < 0 {
 			return nil, cli.Usagef("--%s %s: want 0s or more", d.flag, d.value)
@@ -117,6 +122,7 @@ func (s *setFlags) request(flags *pflag.FlagSet, name string) (*rowlockv1.SetQue
 		{"max-tasks", "max_tasks"},
 		{"max-bytes", "max_bytes"},
 		{"dead-letter-queue", "dead_letter_queue"},
+		{"dead-letter-retention", "dead_letter_retention_seconds"},
 	} {
 		if flags.Changed(f.flag) {
 			request.Fields = append(request.Fields, f.field)

@@ -48,6 +48,8 @@ export interface QueueSettings {
   maxBytes?: number | undefined;
   /** The queue that receives this queue's dead letters. */
   deadLetterQueue?: string | undefined;
+  /** How long the dead letters in this queue are kept. By default they stay. Members of workflows and batches never expire. */
+  deadLetterRetention?: Duration | undefined;
 }
 
 const checkSettings = optionCheck<QueueSettings>(
@@ -71,6 +73,7 @@ const checkSettings = optionCheck<QueueSettings>(
     maxTasks: true,
     maxBytes: true,
     deadLetterQueue: true,
+    deadLetterRetention: true,
   },
   { limiter: "use rate", concurrency: "use maxRunning", attempts: "use maxAttempts" },
 );
@@ -172,6 +175,7 @@ export class Queues {
       max_tasks: s.maxTasks,
       max_bytes: s.maxBytes,
       dead_letter_queue: s.deadLetterQueue,
+      dead_letter_retention_seconds: seconds(s.deadLetterRetention, "deadLetterRetention"),
     };
     const given = new Set(Object.keys(s).map((key) => key.replace(/[A-Z]/g, (c) => `_${c.toLowerCase()}`)));
     const fields = Object.keys(values).filter((field) => given.has(field.replace(/_seconds$/, "")));

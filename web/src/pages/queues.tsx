@@ -248,6 +248,7 @@ function One({ name, route }: { name: string; route: Route }) {
               {s.dead_letter_queue && <a href={href(["queues", s.dead_letter_queue])}>{s.dead_letter_queue}</a>}
             </Fact>
             <Fact name="Retention">{duration(s.retention_seconds || 86400)}</Fact>
+            <Fact name="Dead-letter retention">{s.dead_letter_retention_seconds > 0 && duration(s.dead_letter_retention_seconds)}</Fact>
             <Fact name="History">
               {plural(q.history_tasks, "task")} ({bytes(q.history_bytes)})
             </Fact>

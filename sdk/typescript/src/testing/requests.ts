@@ -22,7 +22,7 @@ const NESTED: Record<string, string> = {
   backoff: "initial_seconds maximum_seconds multiplier delays_seconds",
   // The settings from `max_worker_deaths` on are only stored, so that a test neither waits for a rate nor loses its history.
   settings: `max_attempts timeout_seconds ttl_seconds backoff max_running key_max_running max_worker_deaths rate key_rate
-    retention_seconds retention_bytes retention_tasks sticky_wait_seconds`,
+    retention_seconds retention_bytes retention_tasks sticky_wait_seconds dead_letter_retention_seconds`,
   dependencies: "task_id ref when",
   writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
     confirms_failures forget forget_prefix interrupt run stopped attempt backoff save_number`,
