@@ -2,6 +2,7 @@ package runbook
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -29,16 +30,23 @@ type deployment struct {
 	real    *strings.Replacer // the reverse of names
 	workers map[string]*process.Process
 
-	credentials []string // environment variables; see issueCredentials
+	binaries    map[string]string // by version; see useVersion
+	credentials []string          // environment variables; see issueCredentials
 }
 
-func newDeployment(t *testing.T) *deployment {
+// newDeployment starts a cluster of a version; see useVersion.
+func newDeployment(t *testing.T, version string) *deployment {
 	t.Helper()
 	dir := shortDir(t)
 	d := &deployment{Cluster: cluster.ForTest(t, binary, members+1), t: t, dir: dir, workers: map[string]*process.Process{}}
+	d.binaries = map[string]string{"current": binary}
 	d.BootstrapExpect, d.Join = members, d.Addrs()[:members]
 	for i, m := range d.Members {
 		m.ID, m.DataDir = fmt.Sprintf("rowlock-%d", i), filepath.Join(dir, "data", strconv.Itoa(i))
+	}
+	d.Customize = func(_ int, cmd *cluster.Command) { cmd.Path = d.program() }
+	if err := errors.Join(os.Mkdir(filepath.Dir(d.program()), 0o700), d.useVersion(version)); err != nil {
+		t.Fatal(err)
 	}
 	d.translate()
 	d.issueCredentials()
@@ -47,6 +55,26 @@ func newDeployment(t *testing.T) *deployment {
 		t.Fatal(err)
 	}
 	return d
+}
+
+// program returns the path of the link to the binary in use.
+func (d *deployment) program() string { return filepath.Join(d.dir, "bin", "rowlock") }
+
+// useVersion makes later commands and starts use the "current" source or the "last" release.
+func (d *deployment) useVersion(version string) error {
+	if version == "last" && d.binaries[version] == "" {
+		releases, err := process.Releases(d.t.Context())
+		if err != nil {
+			return err
+		}
+		if d.binaries[version], err = process.BuildReleased(d.t.Context(), d.t.TempDir(), releases[len(releases)-1].Commit); err != nil {
+			return err
+		}
+	}
+	if d.binaries[version] == "" {
+		return fmt.Errorf("version %q: want current or last", version)
+	}
+	return errors.Join(os.RemoveAll(d.program()), os.Symlink(d.binaries[version], d.program()))
 }
 
 // start starts members with additional flags.
@@ -151,7 +179,7 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 	w := d.workers[name]
 	switch {
 	case verb == "start":
-		p, err := process.Start(binary, process.Options{
+		p, err := process.Start(d.program(), process.Options{
 			Args: append([]string{"worker", "--name", name, "--addr", strings.Join(d.Join, ",")}, flags...), Dir: d.dir, Env: d.environment(),
 		})
 		d.workers[name] = p
@@ -178,7 +206,8 @@ func (d *deployment) worker(verb, name string, flags []string) error {
 // credentials, as in the runbook's README.
 func (d *deployment) environment() []string {
 	return append([]string{
-		"PATH=" + tools + ":" + os.Getenv("PATH"), "ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir,
+		"PATH=" + filepath.Dir(d.program()) + ":" + tools + ":" + os.Getenv("PATH"),
+		"ROWLOCK_ADDR=" + strings.Join(d.Join, ","), "PAGE_DIR=" + d.dir, "HOME=" + d.dir,
 	}, d.credentials...)
 }
 

@@ -25,7 +25,10 @@
 // member start|stop|kill|wipe N, member start all [FLAGS], which
 // bootstraps a cluster from empty members, and worker start|stop|kill|wait NAME [FLAGS]. "member crashed any TEXT" succeeds if a member has
 // exited after printing TEXT; a task of the kind injected-panic causes such a crash. files-with TEXT DIR… lists the files and backups
-// that contain a text.
+// that contain a text. "version use last" and "version use current" select the binary for later commands and starts.
+//
+// A destructive command needs a preview before it. It also needs a check, written as <!-- bystander: … -->, that something similar to its
+// target has survived; see destructive_test.go.
 //
 // The pages use the names and paths of a real installation, and the test substitutes its own: rowlock-0.rowlock-members:7300 (7301, 7302)
 // and so on; /var/lib/rowlock, the data directory of rowlock-0 (/var/lib/rowlock-1 and so on for the others); and /var/backups/rowlock.

@@ -20,6 +20,8 @@ type Step struct {
 	Setup    string
 	Commands []Command
 	Checks   []string
+	// Bystander is set if one of the checks shows that the commands have spared something.
+	Bystander bool
 }
 
 // Command is a command and its expected output.
@@ -33,7 +35,7 @@ type Command struct {
 // anyExit accepts any exit code, for commands whose result depends on the machine.
 const anyExit = -1
 
-var comment = regexp.MustCompile(`(?s)^<!--\s*(setup|check|exit):\s*(.*?)\s*-->$`)
+var comment = regexp.MustCompile(`(?s)^<!--\s*(setup|check|bystander|exit):\s*(.*?)\s*-->$`)
 
 // Parse parses a page. It rejects blocks that have no output or no check.
 func Parse(text string) (*Page, error) {
@@ -162,7 +164,7 @@ func (p *parser) comment() error {
 	}
 	match := comment.FindStringSubmatch(strings.Join(lines, "\n"))
 	if match == nil {
-		return p.fail(start, "a comment must be setup:, check: or exit:")
+		return p.fail(start, "a comment must be setup:, check:, bystander: or exit:")
 	}
 	if match[1] == "setup" {
 		p.page.Steps = append(p.page.Steps, Step{Line: start, Setup: match[2]})
@@ -172,8 +174,8 @@ func (p *parser) comment() error {
 		return p.fail(start, "%s: must follow a block", match[1])
 	}
 	step := &p.page.Steps[len(p.page.Steps)-1]
-	if match[1] == "check" {
-		step.Checks = append(step.Checks, match[2])
+	if match[1] != "exit" {
+		step.Checks, step.Bystander = append(step.Checks, match[2]), step.Bystander || match[1] == "bystander"
 		return nil
 	}
 	if match[2] == "any" {

@@ -87,7 +87,7 @@ const restorePage = "restore"
 
 func TestRestorePage(t *testing.T) {
 	t.Parallel()
-	execute(t, pages(t)[restorePage])
+	execute(t, pages(t)[restorePage], "current")
 }
 
 func TestOtherRunbookPages(t *testing.T) {
@@ -97,15 +97,19 @@ func TestOtherRunbookPages(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			execute(t, page)
+			version := "current"
+			if name == "roll-back" { // it begins before an upgrade
+				version = "last"
+			}
+			execute(t, page, version)
 		})
 	}
 }
 
 // execute executes a page of the runbook, and stops at its first mismatch.
-func execute(t *testing.T, page *Page) {
+func execute(t *testing.T, page *Page, version string) {
 	t.Helper()
-	s := newShell(t, newDeployment(t))
+	s := newShell(t, newDeployment(t, version))
 	if err := s.setup(awaitSettled); err != nil {
 		t.Fatal(err)
 	}

@@ -25,6 +25,7 @@ archived() { # waits until the log archive has all changes so far
 }
 member() { ask member "$@"; }
 worker() { ask worker "$@"; }
+version() { ask version "$@"; }
 `
 
 // shell runs the commands of one page.
@@ -75,10 +76,13 @@ func (s *shell) serve() {
 
 func (s *shell) handle(words []string) error {
 	if len(words) < 3 {
-		return fmt.Errorf("%q: want member or worker, a verb, and a number or a name", words)
+		return fmt.Errorf("%q: want member, worker or version, a verb, and a number or a name", words)
 	}
-	if words[0] == "member" {
+	switch words[0] {
+	case "member":
 		return s.deployment.member(words[1], words[2], words[3:])
+	case "version":
+		return s.deployment.useVersion(words[2])
 	}
 	return s.deployment.worker(words[1], words[2], words[3:])
 }
