@@ -2,6 +2,7 @@ package auditlog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -10,18 +11,23 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/rowlock/rowlock/internal/logrotate"
 	"github.com/rowlock/rowlock/internal/render"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
+	"github.com/rowlock/rowlock/store/disk"
 	"github.com/rowlock/rowlock/task"
 )
 
 // File is a server's own copy of the audit log, as JSON lines. It is written asynchronously from the replicated state, so requests never
 // wait for it. Records that were missed because of a full disk or a restart are written later, provided that the cluster still retains
 // them.
+//
+// Another program may rotate the file at any time, also while the server is stopped. Each Write first checks that Path is still the open
+// file, which is earlier than a signal could arrive. A hidden file beside it, the bookmark, says where an empty file continues.
 type File struct {
 	Path string
 	Size int64 // the size in bytes at which the file is rotated to PATH.1, PATH.1 to PATH.2, and so on
@@ -33,6 +39,9 @@ type File struct {
 	file *os.File // nil until the next Write opens it
 	size int64
 	last render.AuditRecord // the last record written; its sequence number is 0 if there is none
+
+	bookmarked     string // the hash of the record for which the bookmark was last written
+	bookmarkFailed bool
 }
 
 const (
@@ -76,24 +85,23 @@ func (f *File) Write() (err error) {
 			f.close()
 		}
 	}()
+	if f.file != nil && logrotate.Disturbed(f.file, f.Path, f.size) {
+		f.close()
+	}
 	if f.file == nil {
 		if err := f.open(); err != nil {
 			return err
 		}
 	}
 	for {
-		var part []task.AuditRecord
-		last := f.last.Sequence
-		f.Machine(func(m *task.Machine) { part = m.Audit(last-min(last, 1), filePart) })
-		if len(part) > 0 && part[0].Sequence == last {
-			if hex.EncodeToString(part[0].Hash[:]) != f.last.Hash { // the file belongs to another cluster, or predates a restore
-				f.last = render.AuditRecord{}
-				if err := f.rotate(); err != nil {
-					return err
-				}
-				continue
+		f.writeBookmark()
+		part, continues := f.next()
+		if !continues {
+			f.last = render.AuditRecord{}
+			if err := f.rotate(); err != nil {
+				return err
 			}
-			part = part[1:]
+			continue
 		}
 		if len(part) == 0 {
 			return nil
@@ -122,9 +130,24 @@ func (f *File) Write() (err error) {
 	}
 }
 
+// next returns some of the records that follow the last one written. continues is false if that one is not in the member's history, because
+// the file belongs to another cluster or predates a restore.
+func (f *File) next() (part []task.AuditRecord, continues bool) {
+	last := f.last.Sequence
+	var newest []task.AuditRecord
+	f.Machine(func(m *task.Machine) { part, newest = m.Audit(last-min(last, 1), filePart), m.AuditBefore(0, 1) })
+	switch {
+	case len(part) == 0: // a member that only lags has no record that is later than the file's
+		return nil, len(newest) == 0 || last == 0 || newest[0].Time <= f.last.At.UnixMicro()
+	case part[0].Sequence == last:
+		return part[1:], hex.EncodeToString(part[0].Hash[:]) == f.last.Hash
+	}
+	return part, true
+}
+
 // open opens the file and reads its last record. It truncates an incomplete final line.
 func (f *File) open() error {
-	file, err := os.OpenFile(f.Path, os.O_RDWR|os.O_CREATE, 0o600)
+	file, err := os.OpenFile(f.Path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -141,11 +164,10 @@ func (f *File) open() error {
 	if err := file.Truncate(f.size); err != nil {
 		return err
 	}
-	if _, err := file.Seek(f.size, io.SeekStart); err != nil {
-		return err
-	}
-	if whole == 0 { // the file is new or was just rotated, so the last record is in its predecessor
-		f.last, err = lastOf(f.Path + ".1")
+	if whole == 0 { // the file is new or was just rotated
+		if f.last.Sequence == 0 {
+			f.last, err = f.lastRotated()
+		}
 		return err
 	}
 	line := tail[:whole-1]
@@ -154,6 +176,37 @@ func (f *File) open() error {
 		return fmt.Errorf("its last line is not an audit record: move the file elsewhere: %w", err)
 	}
 	return nil
+}
+
+func (f *File) bookmark() string {
+	return filepath.Join(filepath.Dir(f.Path), "."+filepath.Base(f.Path)+".last")
+}
+
+// writeBookmark records the last record written. A failure does not stop the audit file, whose directory may be read-only.
+func (f *File) writeBookmark() {
+	if f.last.Hash == f.bookmarked {
+		return
+	}
+	var line bytes.Buffer
+	err := WriteLines(&line, []render.AuditRecord{{Sequence: f.last.Sequence, At: f.last.At, Hash: f.last.Hash}})
+	if err == nil {
+		err = disk.WriteDurably(f.bookmark(), line.Bytes())
+	}
+	if err != nil && !f.bookmarkFailed {
+		f.Logger.Warn("cannot save the position in the audit file; a restart after logrotate may repeat records", "file", f.Path, "error", err)
+	}
+	f.bookmarked, f.bookmarkFailed = f.last.Hash, err != nil
+}
+
+// lastRotated returns the last record of the rotated files. They may have any name or be compressed, so it relies on the bookmark. PATH.1
+// is ahead of that if the server crashed between the two writes, or if a version without bookmarks wrote it.
+func (f *File) lastRotated() (render.AuditRecord, error) {
+	marked, _ := lastOf(f.bookmark()) // without a bookmark, records are repeated but not lost
+	rotated, err := lastOf(f.Path + ".1")
+	if marked.Sequence == 0 || err == nil && cmp.Or(rotated.At.Compare(marked.At), cmp.Compare(rotated.Sequence, marked.Sequence)) > 0 {
+		return rotated, err
+	}
+	return marked, nil
 }
 
 // lastOf returns the last record of a rotated file, or the zero record if the file is missing or empty.

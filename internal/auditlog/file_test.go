@@ -1,10 +1,12 @@
 package auditlog
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,12 +16,18 @@ import (
 // history returns a state machine, and a function that adds n audit records by who.
 func history(t *testing.T, who string) (m *task.Machine, act func(n int)) {
 	t.Helper()
+	return historySince(t, who, 0)
+}
+
+// historySince is like history, for a cluster whose time starts at start.
+func historySince(t *testing.T, who string, start int64) (m *task.Machine, act func(n int)) {
+	t.Helper()
 	m = task.NewMachine()
 	index := uint64(0)
 	apply := func(c task.Command) {
 		index++
 		m.BeginEntry(index)
-		entry := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: int64(index)}), c)
+		entry := task.AppendCommand(task.AppendHeader(nil, task.Header{Time: start + int64(index)}), c)
 		if _, _, err := m.Apply(1, entry, false); err != nil {
 			t.Fatal(err)
 		}
@@ -113,6 +121,111 @@ func TestFileKeepsEveryRecord(t *testing.T) {
 	if a, b := strings.Count(all, "ada"), strings.Count(all, "bob"); a != 36 || b != 40 {
 		t.Errorf("%d and %d records, want 36 and 40", a, b)
 	}
+}
+
+// start returns the audit file of a server that has just started with the state m.
+func start(t *testing.T, path string, m *task.Machine) *File {
+	t.Helper()
+	f := &File{Path: path, Size: 1 << 20, Keep: 2, Machine: func(fn func(*task.Machine)) { fn(m) }, Logger: slog.New(slog.DiscardHandler)}
+	t.Cleanup(f.close)
+	return f
+}
+
+// wantAfterWrite writes, and checks the sequence numbers in the file.
+func wantAfterWrite(t *testing.T, f *File, want ...uint64) {
+	t.Helper()
+	if err := f.Write(); err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile(f.Path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []uint64
+	for line := range strings.Lines(string(text)) {
+		r, err := recordOf([]byte(line))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, r.Sequence)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the file has the records %v, want %v", got, want)
+	}
+}
+
+// TestFileFollowsOutsideRotation rotates the file as logrotate's options do, beside a running and a stopped server.
+func TestFileFollowsOutsideRotation(t *testing.T) {
+	for name, rotate := range map[string]func(path string) error{
+		"nocreate": func(path string) error { return os.Rename(path, path+".1") },
+		"compress": func(path string) error {
+			return errors.Join(os.Rename(path, path+".1.gz"), os.WriteFile(path, nil, 0o600))
+		},
+		"dateext, beside an old PATH.1": func(path string) error {
+			return errors.Join(os.Rename(path, path+"-20300131"), os.WriteFile(path+".1", []byte(`{"sequence":1}`), 0o600))
+		},
+		"copytruncate": func(path string) error { return os.Truncate(path, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "audit.log")
+			m, act := history(t, "ada")
+			f := start(t, path, m)
+			for _, first := range []uint64{1, 3, 5} {
+				if first == 5 {
+					f = start(t, path, m)
+				}
+				wantAfterWrite(t, f)
+				act(2)
+				wantAfterWrite(t, f, first, first+1)
+				if err := rotate(path); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
+// TestFileAheadOfTheMember checks that a member that lags repeats nothing, and that the bookmark of another cluster holds nothing back.
+func TestFileAheadOfTheMember(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	m, act := history(t, "ada")
+	act(3)
+	wantAfterWrite(t, start(t, path, m), 1, 2, 3)
+
+	m, act = history(t, "ada")
+	f := start(t, path, m)
+	act(2)
+	wantAfterWrite(t, f, 1, 2, 3)
+	act(2)
+	wantAfterWrite(t, f, 1, 2, 3, 4)
+
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	m, act = historySince(t, "bob", 1000)
+	act(1)
+	wantAfterWrite(t, start(t, path, m), 1)
+}
+
+func TestFileNeedsNoBookmark(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	m, act := history(t, "ada")
+	f := start(t, path, m)
+	if err := os.Mkdir(f.bookmark(), 0o700); err != nil { // not even root can replace it with a file
+		t.Fatal(err)
+	}
+	act(1)
+	wantAfterWrite(t, f, 1)
+	if err := os.Rename(path, path+".1.gz"); err != nil {
+		t.Fatal(err)
+	}
+	act(1)
+	wantAfterWrite(t, f, 2)
+	if err := os.Rename(path, path+".1"); err != nil {
+		t.Fatal(err)
+	}
+	act(1)
+	wantAfterWrite(t, start(t, path, m), 3)
 }
 
 func exists(name string) bool {

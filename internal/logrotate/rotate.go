@@ -30,7 +30,21 @@ func Turn(path string, keep int) error {
 	return nil
 }
 
-// File is a log file that rotates itself. A single write is never split across files.
+// Disturbed reports whether another program, such as logrotate, has renamed, removed or truncated the file that was opened at path and has
+// been written up to size. The writer must then open path again.
+func Disturbed(file *os.File, path string, size int64) bool {
+	opened, err := file.Stat()
+	if err != nil {
+		return false
+	}
+	named, err := os.Stat(path)
+	if err != nil {
+		return errors.Is(err, os.ErrNotExist)
+	}
+	return !os.SameFile(opened, named) || named.Mode().IsRegular() && named.Size() < size
+}
+
+// File is a log file that rotates itself, and follows a rotation by another program. A single write is never split across files.
 type File struct {
 	Path string
 	Size int64         // the size in bytes at which the file is rotated
@@ -82,6 +96,9 @@ func (f *File) open() error {
 func (f *File) Write(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if Disturbed(f.file, f.Path, f.size) {
+		_ = f.open() // on failure, the old file remains open
+	}
 	full := f.size > 0 && (f.size+int64(len(p)) > f.Size || f.Age > 0 && f.Now().Sub(f.begun) >= f.Age)
 	if full && Turn(f.Path, f.Keep) == nil {
 		_ = f.open() // on failure, the old file remains open under its new name

@@ -95,3 +95,25 @@ func TestFailedRotationKeepsWriting(t *testing.T) {
 		t.Errorf("the files have %q", got)
 	}
 }
+
+func TestFileFollowsOutsideRotation(t *testing.T) {
+	for name, rotate := range map[string]func(path string) error{
+		"renamed":   func(path string) error { return os.Rename(path, path+"-old") },
+		"replaced":  func(path string) error { return errors.Join(os.Remove(path), os.WriteFile(path, nil, 0o600)) },
+		"truncated": func(path string) error { return os.Truncate(path, 0) },
+	} {
+		f := &File{Path: filepath.Join(t.TempDir(), "log"), Size: 10, Keep: 2, Else: io.Discard, Now: time.Now}
+		if err := f.Open(); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprint(f, "before\n")
+		if err := rotate(f.Path); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprint(f, "a\n")
+		fmt.Fprint(f, "b\n")
+		if got := content(t, f.Path); len(got) != 1 || got[0] != "a\nb\n" {
+			t.Errorf("%s: the files have %q, want one with the two later lines", name, got)
+		}
+	}
+}
