@@ -93,7 +93,7 @@ func (c settings) member(ctx context.Context) (m server.Config, err error) {
 	case c.BackupDir != "" && (c.BackupTo != nil || strings.Contains(c.BackupDir, "://")):
 		return m, errors.New("set either BackupDir to a path, or BackupTo to a bucket")
 	case c.BackupDir != "":
-		if c.BackupTo, err = bucket.OpenOwnedDir(c.BackupDir); err != nil {
+		if c.BackupTo, err = bucket.OpenDir(c.BackupDir); err != nil {
 			return m, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -112,5 +113,33 @@ func TestListReportsUnreadableObjects(t *testing.T) {
 	}
 	if _, err := b.Open(t.Context(), "c/full/2"); !errors.Is(err, ErrUnreadable) {
 		t.Errorf("open: got %v, want ErrUnreadable", err)
+	}
+}
+
+// TestRootWritesForTheDirectorysOwner checks that a backup under sudo leaves nothing that the server's user cannot read or remove.
+func TestRootWritesForTheDirectorysOwner(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	const uid, gid = 65532, 65533
+	dir := t.TempDir()
+	must(t, os.Chown(dir, uid, gid))
+	_, err := open(t, dir).Put(t.Context(), "c/full/1", strings.NewReader("x"))
+	must(t, err)
+	for _, name := range []string{"c", "c/full", "c/full/1"} {
+		var info syscall.Stat_t
+		must(t, syscall.Lstat(filepath.Join(dir, name), &info))
+		if info.Uid != uid || info.Gid != gid {
+			t.Errorf("%s belongs to %d:%d, want %d:%d", name, info.Uid, info.Gid, uid, gid)
+		}
+	}
+}
+
+func TestReadOnlyDirectoryDoesNotBlamePermissions(t *testing.T) {
+	dir, _ := disktest.Small(t, 1<<20)
+	must(t, syscall.Mount("", dir, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+	err := open(t, filepath.Join(dir, "backups")).Probe(t.Context())
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "ReadWritePaths=") || strings.Contains(err.Error(), "permission") {
+		t.Errorf("got %v, want ErrRefused with advice on read-only mounts", err)
 	}
 }

@@ -17,12 +17,9 @@ import (
 	"github.com/rowlock/rowlock/store/writeback"
 )
 
-// directory is a Bucket that stores each object as a file. Incomplete files have hidden names.
-type directory struct {
-	root       string
-	makeDirs   func(dir string) error
-	createTemp func(dir, prefix string) (*os.File, error)
-}
+// directory is a Bucket that stores each object as a file. Incomplete files have hidden names. As in a data directory, what root creates
+// gets the owner of its directory, so that a command under sudo leaves nothing that the server cannot read, extend or prune.
+type directory struct{ root string }
 
 // tempPrefix is the name prefix of a file that is being written.
 const tempPrefix = ".unfinished-"
@@ -32,19 +29,11 @@ const staleAfter = 24 * time.Hour
 
 // OpenDir returns the Bucket in a directory, without accessing it.
 func OpenDir(path string) (Bucket, error) {
-	return openDir(path, &directory{makeDirs: disk.MakeDirs, createTemp: os.CreateTemp})
-}
-
-// OpenOwnedDir is like OpenDir, but what root creates gets the owner of its directory, as in a data directory.
-func OpenOwnedDir(path string) (Bucket, error) {
-	return openDir(path, &directory{makeDirs: disk.MakeOwnedDirs, createTemp: disk.CreateTemp})
-}
-
-func openDir(path string, d *directory) (_ Bucket, err error) {
-	if d.root, err = filepath.Abs(path); err != nil {
+	root, err := filepath.Abs(path)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
 	}
-	return d, nil
+	return &directory{root: root}, nil
 }
 
 func (d *directory) String() string { return d.root }
@@ -57,11 +46,11 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader) (int64, e
 		return 0, err
 	}
 	path := d.path(name)
-	if err := d.makeDirs(filepath.Dir(path)); err != nil {
+	if err := disk.MakeOwnedDirs(filepath.Dir(path)); err != nil {
 		return 0, fmt.Errorf("write %s: %w", path, noSpace(err))
 	}
 	removeStale(filepath.Dir(path))
-	f, err := d.createTemp(filepath.Dir(path), tempPrefix)
+	f, err := disk.CreateTemp(filepath.Dir(path), tempPrefix)
 	if err != nil {
 		return 0, fmt.Errorf("write %s: %w", path, noSpace(err))
 	}
@@ -239,10 +228,10 @@ func (d *directory) Present(context.Context) error {
 
 // Probe creates the directory, and then creates and removes a file in it.
 func (d *directory) Probe(context.Context) error {
-	if err := d.makeDirs(d.root); err != nil {
+	if err := disk.MakeOwnedDirs(d.root); err != nil {
 		return d.unwritable(err)
 	}
-	f, err := d.createTemp(d.root, tempPrefix)
+	f, err := disk.CreateTemp(d.root, tempPrefix)
 	if err != nil {
 		return d.unwritable(err)
 	}
@@ -251,12 +240,16 @@ func (d *directory) Probe(context.Context) error {
 
 // unwritable wraps err in ErrRefused if an operator must fix it, as opposed to a possibly transient error such as a full disk.
 func (d *directory) unwritable(err error) error {
-	for _, lasting := range []error{fs.ErrPermission, syscall.ENOTDIR, syscall.EROFS} {
-		if errors.Is(err, lasting) {
-			return fmt.Errorf("%w: %s is not writable (%w): give the server's user write permission, or choose another directory", ErrRefused, d.root, err)
-		}
+	var remedy string
+	switch {
+	case errors.Is(err, syscall.EROFS):
+		remedy = "mount it for writing (under systemd, create it and list it in the unit's ReadWritePaths=)"
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOTDIR):
+		remedy = "give the server's user write permission"
+	default:
+		return fmt.Errorf("%s is not writable: %w", d.root, noSpace(err))
 	}
-	return fmt.Errorf("%s is not writable: %w", d.root, noSpace(err))
+	return fmt.Errorf("%w: %s is not writable (%w): %s, or choose another directory", ErrRefused, d.root, err, remedy)
 }
 
 // noSpace turns the errors of a full disk, a quota or a file size limit into ErrNoSpace.
