@@ -61,7 +61,7 @@ func runMember(ctx context.Context, p *cli.Program, flags *serveFlags, member me
 		if ctx.Err() != nil && errors.Is(err, ctx.Err()) { // stopped before there was a cluster
 			return nil
 		}
-		return serveError(flags, err)
+		return serveError(flags, member.explainNodeID(flags.dataDir, err))
 	}
 	return serveError(flags, s.Run(ctx))
 }

@@ -1,6 +1,8 @@
 package serve
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"regexp"
 	"time"
@@ -11,6 +13,8 @@ import (
 	"github.com/rowlock/rowlock/internal/server"
 	"github.com/rowlock/rowlock/internal/statefulset"
 	"github.com/rowlock/rowlock/raftfsm"
+	"github.com/rowlock/rowlock/raftfsm/identity"
+	"github.com/rowlock/rowlock/store"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -163,6 +167,18 @@ func (m *memberFlags) complete() error {
 		m.replicas = set
 	}
 	return nil
+}
+
+// explainNodeID adds the remedy to the error of a data directory that has another node ID.
+func (m *memberFlags) explainNodeID(dataDir string, err error) error {
+	if !errors.Is(err, identity.ErrOtherNode) {
+		return err
+	}
+	if id, ok, _ := store.LoadIdentity(dataDir); ok && id.NodeID != m.nodeID {
+		return fmt.Errorf("%w: if this is the same server under a new host name, set --node-id %s (in a configuration file, node-id: %[2]s)",
+			err, id.NodeID)
+	}
+	return err
 }
 
 // checkCanStart rejects an empty data directory unless --bootstrap-expect or --join is set, so that a new cluster is never formed by
