@@ -1,5 +1,8 @@
 # helm-docs generates the table in README.md from these comments (`make manifests`).
 
+# -- For the `condition` of a [parent chart](#use-the-chart-as-a-dependency). This chart ignores it
+enabled: true
+
 image:
   # -- Image built from deploy/Containerfile
   repository: rowlock

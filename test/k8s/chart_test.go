@@ -323,6 +323,44 @@ func TestAdapterRule(t *testing.T) {
 	}
 }
 
+// TestChartAsDependency renders the chart as a dependency of an application's chart, as the README describes.
+func TestChartAsDependency(t *testing.T) {
+	readme, err := os.ReadFile(deploy + "/helm/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	blocks := regexp.MustCompile("(?s)```yaml\n(dependencies:.*?)```.*?```yaml\n(.*?)```").FindStringSubmatch(string(readme))
+	if blocks == nil {
+		t.Fatal("the README shows no dependency")
+	}
+	for _, enabled := range []string{"true", "false"} {
+		shop := &chart.Chart{Metadata: &chart.Metadata{Name: "shop"}}
+		if err := yaml.Unmarshal([]byte(blocks[1]), shop.Metadata); err != nil {
+			t.Fatal(err)
+		}
+		shop.AddDependency(loadChart(t))
+		given, err := chartutil.ReadValues([]byte(strings.Replace(blocks[2], "enabled: true", "enabled: "+enabled, 1)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := chartutil.ProcessDependencies(shop, given); err != nil {
+			t.Fatal(err)
+		}
+		all, err := chartutil.ToRenderValues(shop, given, chartutil.ReleaseOptions{Name: "shop", Namespace: "shop", IsInstall: true}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files, err := engine.Render(shop, all)
+		if err != nil {
+			t.Fatal(err)
+		}
+		services := files["shop/charts/rowlock/templates/services.yaml"]
+		if got := strings.Contains(services, "\n  name: shop-rowlock\n"); got != (enabled == "true") {
+			t.Errorf("with enabled: %s, got the Services:\n%s", enabled, services)
+		}
+	}
+}
+
 // TestSchema checks that the schema lists every top-level value.
 func TestSchema(t *testing.T) {
 	var schema struct{ Properties map[string]any }
