@@ -149,6 +149,16 @@ licences: ## Write the licenses of all dependencies to bin/THIRD-PARTY-LICENSES.
 reproducible: $(addprefix $(TOOLS)/,goreleaser cyclonedx-gomod) ## Check that two release builds are identical
 	@.ci/reproducible $(TOOLS)
 
+DEB = bin/release/rowlock_$(VERSION)_amd64.deb
+
+.PHONY: systemd-test systemd-shell debian-package
+systemd-test: debian-package ## Follow deploy/README.md with the Debian package in a virtual machine (as root on Debian)
+	@.ci/systemd $(TOOLS) $(DEB)
+systemd-shell: debian-package ## Open a root shell in such a machine, whose disk stays in bin/machine
+	@.ci/systemd $(TOOLS) $(DEB) bin/machine
+debian-package: $(TOOLS)/goreleaser
+	ONLY_LINUX_AMD64=1 $(TOOLS)/goreleaser release --snapshot --clean --skip=sbom,archive
+
 .PHONY: vulnerabilities
 vulnerabilities: $(TOOLS)/govulncheck ## Report reachable known vulnerabilities (queries vuln.go.dev)
 	$(TOOLS)/govulncheck ./...
