@@ -290,3 +290,14 @@ func (m *Machine) resumeWaiters() {
 		}
 	}
 }
+
+// KeepCallback gives t, which repeats the finished task of, that task's CallbackOf and Callback, if the cluster's level allows it. The
+// batch does not wait for t, and may already have been removed.
+func (t *NewTask) KeepCallback(of *Task, level uint32) {
+	if level >= levelCallbackCopies {
+		t.callbackOf, t.callback = of.CallbackOf, of.Callback
+	}
+}
+
+// repeatsCallback reports whether t repeats a callback. Only then is its batch part of a command.
+func (t *NewTask) repeatsCallback() bool { return t.callbackOf != 0 && t.RetryOf != 0 }

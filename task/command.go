@@ -115,7 +115,7 @@ type NewTask struct {
 	SpawnedBy       ID              // the task whose child it is, or 0
 	Inherits        *Inheritance    // from the task that it repeats or imports; may be nil
 
-	callbackOf ID // the batch that enqueues it, or 0
+	callbackOf ID // the batch that enqueues it, or 0; see also KeepCallback
 	callback   CallbackKind
 	refusal    *QuotaError // of a placeholder; not encoded; see QuotaNeed.Refuse
 	follows    LeaseRef    // not encoded; see Follow

@@ -23,6 +23,7 @@ const (
 	hasStepRules
 	hasStepRepairs
 	hasOutside
+	hasCallback
 
 	presenceEnd
 )
@@ -53,6 +54,7 @@ func (t *NewTask) presence() uint64 {
 	set(hasStepRules, t.usesStepRules())
 	set(hasStepRepairs, t.usesStepRepairs())
 	set(hasOutside, t.outside)
+	set(hasCallback, t.repeatsCallback())
 	return p
 }
 
@@ -118,6 +120,9 @@ func (t *NewTask) append(b []byte) []byte {
 	if p&hasStepRepairs != 0 {
 		b = t.appendStepRepairs(b)
 	}
+	if p&hasCallback != 0 {
+		b = append(appendUint(b, uint64(t.callbackOf)), byte(t.callback))
+	}
 	return b
 }
 
@@ -180,6 +185,11 @@ func (t *NewTask) read(r *reader) {
 	}
 	if p&hasStepRepairs != 0 {
 		t.readStepRepairs(r)
+	}
+	if p&hasCallback != 0 {
+		if t.callbackOf, t.callback = ID(r.uint()), CallbackKind(r.byteMax(byte(callbackKinds-1))); !t.repeatsCallback() {
+			r.fail()
+		}
 	}
 	t.Ordered, t.outside = p&hasOrder != 0, p&hasOutside != 0
 }

@@ -20,6 +20,8 @@ func sampleCommands() []task.Command {
 		Backoff:   task.Backoff{Initial: 1, Maximum: 2, Multiplier: 3, Delays: []task.Duration{4}},
 		DependsOn: []task.ID{1}, ParentsDone: []task.ID{2}, RetryOf: 3,
 	}
+	callback := task.NewTask{Queue: "q", Kind: "a", RetryOf: 3}
+	callback.KeepCallback(&task.Task{CallbackOf: 2, Callback: task.CallbackComplete}, task.SupportedLevel)
 	child := task.NewTask{
 		Queue: "q", Kind: "a", Edges: []task.Edge{{Parent: 1}, {Parent: 4, When: task.OnFailure}, {Parent: 2, When: task.OnAny}},
 		OnParentFailure: task.ParentFailureCancel, Ended: []task.ParentOutcome{{ID: 1, Ref: "r", State: task.Completed, Result: []byte("done"), Omitted: true}},
@@ -37,6 +39,7 @@ func sampleCommands() []task.Command {
 		&task.Enqueue{Tasks: []task.NewTask{{Queue: "q", Kind: "a"}, {Queue: "q", Kind: "a", Payload: []byte("x")}, full}},
 		&task.Enqueue{Producer: 1, Sequence: 2, Part: 1, AckedBelow: 1, Tasks: []task.NewTask{{Queue: "r", Kind: "b"}}},
 		&task.Lease{Session: 1, Max: 2},
+		&task.Enqueue{Tasks: []task.NewTask{callback}},
 		&task.Progress{Items: []task.ProgressItem{{ID: 1, Token: 1, Percent: 50, Message: "half"}}},
 		&task.NoteDelay{Lease: task.LeaseRef{ID: 1, Token: 1}, Delay: task.FollowUpWaits},
 		&task.LimitErrorDetail{Detail: task.DetailBrief},

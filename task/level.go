@@ -245,4 +245,6 @@ const (
 	levelDeadLetterRetention = level10
 	// levelAcknowledgedRuns: an acknowledgement records the runs that are being retried.
 	levelAcknowledgedRuns = level10
+	// levelCallbackCopies: the task that repeats a finished callback names the same batch.
+	levelCallbackCopies = level10
 )

@@ -22,6 +22,8 @@ func levelOf(tasks []NewTask) uint32 {
 // level returns the lowest feature level that supports all of t's options.
 func (t *NewTask) level() uint32 {
 	switch {
+	case t.repeatsCallback():
+		return levelCallbackCopies
 	case t.outside:
 		return levelOutsideTasks
 	case t.usesStepRepairs():

@@ -11,6 +11,7 @@ import (
 // retry. Rerun refuses a repetition that would run a recorded step again, or continue after a finished compensation.
 func Rerun(t *task.Task, c *task.Rewind, now task.Time, level uint32) (task.NewTask, []task.JournalEntry, error) {
 	n := RetryOf(t, now)
+	n.KeepCallback(t, level)
 	if c.Name == "" && level < task.LevelStepRules {
 		return n, nil, nil
 	}

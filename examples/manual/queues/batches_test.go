@@ -45,8 +45,12 @@ func TestCallbackReadsResults(t *testing.T) {
 	worker.Handle(w, func(_ context.Context, t *worker.Task[Load]) error { return t.SetResult(100) })
 	worker.Handle(w, func(ctx context.Context, t *worker.Task[Summarize]) error {
 		// #region results
+		batch, err := c.Batches().Get(ctx, t.CallbackOf)
+		if err != nil {
+			return err
+		}
 		var loaded [][]byte
-		query := client.Query{BatchID: t.CallbackOf, States: []client.State{client.Completed}}
+		query := client.Query{BatchID: batch.ID, States: []client.State{client.Completed}}
 		for task, err := range c.List(ctx, query) {
 			if err != nil {
 				return err
@@ -59,4 +63,12 @@ func TestCallbackReadsResults(t *testing.T) {
 	})
 	fixture.Run(t, w)
 	fixture.Equal(t, "batch and results", <-results, batch.ID+" [100 100]")
+
+	batch, err = c.Batches().Get(ctx, batch.ID)
+	fixture.Check(t, err)
+	_, err = c.Wait(ctx, batch.OnSuccess.TaskID)
+	fixture.Check(t, err)
+	_, err = c.Retry(ctx, batch.OnSuccess.TaskID)
+	fixture.Check(t, err)
+	fixture.Equal(t, "batch and results of the copy", <-results, batch.ID+" [100 100]")
 }

@@ -628,7 +628,8 @@ class Cluster:
     def _rerun(self, t: Stored, keep_entries: bool = False) -> str:
         if (holder := self._holder(t.message)) and holder is not t:
             raise _conflict(holder)
-        new = self._add(t.message, retry_of=t.id)
+        callback = {name: t.more[name] for name in ("callback_of", "callback") if name in t.more}
+        new = self._add(t.message, retry_of=t.id, **callback)
         self._journals.inherit(new.id, t.id, keep_entries)
         if keep_entries and "cancel_reason" in t.more and self._journals.inherit_interruption(new.id, t.id):
             new.more["cancel_reason"] = t.more["cancel_reason"]  # a finished compensation has removed it

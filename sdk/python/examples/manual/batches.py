@@ -12,7 +12,8 @@ def load(file: str) -> int:
 @task
 def summarize() -> int:
     # region results
-    tasks = default_client().list(batch_id=current_task().callback_of, states="completed")
+    batch = default_client().batches.get(current_task().callback_of)
+    tasks = default_client().list(batch_id=batch.id, states="completed")
     return sum(t.decode_result() for t in tasks)
     # endregion
 
@@ -27,3 +28,9 @@ if __name__ == "__main__":
     callback = batches.wait(batch.id).on_success
     assert callback is not None
     assert default_client().result(callback.task_id) == 200
+
+    # Run again, it adds up the same batch. Without a batch, it fails.
+    load.enqueue("other.csv").result()
+    [copy] = default_client().retry(callback.task_id)
+    assert default_client().result(copy.new_id) == 200
+    assert summarize.options(max_attempts=1).enqueue().wait().state == "dead_letter"

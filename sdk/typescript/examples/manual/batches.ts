@@ -1,6 +1,6 @@
 // A callback that adds up the results of a batch.
 import assert from "node:assert/strict";
-import { Client, handle, task } from "@rowlock/sdk";
+import { Client, handle, Permanent, task } from "@rowlock/sdk";
 
 // #region batch
 const load = task("load", (_: { file: string }) => 100);
@@ -13,8 +13,10 @@ await client.batches.close(batch.id);
 // #endregion
 // #region results
 const summarizer = handle(summarize, async (_, t) => {
+  if (!t.callbackOf) throw new Permanent("this task is not the callback of a batch");
+  const { id } = await client.batches.get(t.callbackOf);
   let rows = 0;
-  for await (const { result } of client.list({ batchId: t.callbackOf, states: ["completed"] })) {
+  for await (const { result } of client.list({ batchId: id, states: ["completed"] })) {
     rows += Number(result);
   }
   return rows;
@@ -23,3 +25,12 @@ const summarizer = handle(summarize, async (_, t) => {
 await client.work([load, summarizer], { maxTasks: 3 });
 const { onSuccess } = await client.batches.wait(batch.id);
 assert.equal(await client.result(onSuccess?.taskId ?? ""), 200);
+
+// Run again, it adds up the same batch. Without a batch, it fails.
+await client.enqueue(load, { file: "other.csv" });
+await client.work(load, { maxTasks: 1 });
+const [copy] = await client.retry(onSuccess?.taskId ?? "");
+const stray = await client.enqueue(summarize);
+await client.work(summarizer, { maxTasks: 2 });
+assert.equal(await client.result(copy?.newId ?? ""), 200);
+await assert.rejects(client.result(stray), /not the callback of a batch/);
