@@ -91,6 +91,8 @@ type Reader struct {
 	EmptyLists bool
 	// Ignore, if set, selects the unknown fields of the outermost object that are skipped instead of rejected.
 	Ignore func(name string) bool
+	// IgnoreOnlyEmpty limits Ignore to the fields whose value is null or "".
+	IgnoreOnlyEmpty bool
 	// OnZero, if set, is called for each field that the text sets to its default value, and that m therefore reports as unset.
 	OnZero func(m protoreflect.Message, field protoreflect.FieldDescriptor)
 
@@ -219,7 +221,7 @@ func (r Reader) object(object []byte, m protoreflect.Message) error {
 	r.Ignore = nil // in nested objects
 	err := members(object, func(name string, v []byte) error {
 		field := r.find(descriptors, name)
-		if field == nil && ignore != nil && ignore(name) {
+		if field == nil && ignore != nil && (!r.IgnoreOnlyEmpty || v[0] == 'n' || string(v) == `""`) && ignore(name) {
 			return nil
 		}
 		if field == nil {

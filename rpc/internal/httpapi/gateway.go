@@ -77,7 +77,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request, route *route, pa
 	}
 	memory := s.cfg.Budget.NewRequest()
 	defer memory.Release()
-	request, err := route.decode(w, r, memory, parameter)
+	request, err := route.decode(w, r, memory, parameter, &s.ignored)
 	if err != nil {
 		return nil, err
 	}

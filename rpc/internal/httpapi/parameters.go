@@ -26,12 +26,12 @@ import (
 	"github.com/rowlock/rowlock/rpc/message"
 )
 
-// decode reads a request. parameter is the field in its path.
-func (rt *route) decode(w http.ResponseWriter, r *http.Request, memory *intake.Request, parameter string) (proto.Message, error) {
+// decode reads a request. parameter is the field in its path. The names that it ignores go to log.
+func (rt *route) decode(w http.ResponseWriter, r *http.Request, memory *intake.Request, parameter string, log *ignoredLog) (proto.Message, error) {
 	m := rt.request.New()
 	request := m.Interface()
 	if rt.writes {
-		d := writeDecoder{route: rt, http: r, parameter: parameter, request: m}
+		d := writeDecoder{route: rt, http: r, parameter: parameter, request: m, ignored: func(name string) { log.add(rt, name) }}
 		if err := readBody(w, r, memory, request, d.decode); err != nil {
 			return nil, err
 		}
@@ -39,7 +39,7 @@ func (rt *route) decode(w http.ResponseWriter, r *http.Request, memory *intake.R
 	} else {
 		err := rt.setParameter(m, parameter)
 		if err == nil {
-			err = rt.readForm(w, r, request)
+			err = rt.readForm(w, r, request, log)
 		}
 		if errors.Is(err, errFormTooLarge) {
 			return nil, err
@@ -78,11 +78,14 @@ func (rt *route) setParameter(m protoreflect.Message, text string) error {
 
 // readForm reads the query of a GET route, and a form in the body, which has the size limit of a query. They are ignored if the method has
 // no fields outside the path, and the path takes precedence.
-func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.Message) error {
+func (rt *route) readForm(w http.ResponseWriter, r *http.Request, request proto.Message, log *ignoredLog) error {
 	r = r.WithContext(r.Context()) // a handler must not modify its request
 	r.Body = http.MaxBytesReader(w, r.Body, MaxHeader)
 	defer io.Copy(io.Discard, r.Body) //nolint:errcheck // net/http notices a disconnect only after the body has been read
 	if !rt.declaresQuery() {
+		for key := range r.URL.Query() {
+			log.add(rt, key)
+		}
 		return nil
 	}
 	var inPath [][]string

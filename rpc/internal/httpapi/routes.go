@@ -4,6 +4,7 @@ import (
 	"maps"
 	"mime"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -22,7 +23,11 @@ type route struct {
 	parameter         protoreflect.FieldDescriptor // the field in the path, or nil
 	body              bool                         // whether the description puts the other fields in the body instead of the query
 	writes            bool                         // whether the HTTP method is not GET
+	destructive       bool                         // whether it refuses every unknown name that has a value
 }
+
+// destructiveMethod matches the methods that would do more than was asked if they ignored a filter or a dry run.
+var destructiveMethod = regexp.MustCompile(`^(Delete|Purge|Remove|Revoke|Backfill|StartOperation)`)
 
 // declaresQuery reports whether the description puts any field in the query.
 func (rt *route) declaresQuery() bool {
@@ -62,12 +67,13 @@ var routes = sync.OnceValue(func() map[shape]map[string]*route {
 		}
 		method := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(r.Service + "." + r.Method))).(protoreflect.MethodDescriptor)
 		table[s][r.HTTPMethod] = &route{
-			method:    "/" + r.Service + "/" + r.Method,
-			request:   must(protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())),
-			response:  must(protoregistry.GlobalTypes.FindMessageByName(method.Output().FullName())),
-			parameter: method.Input().Fields().ByName(protoreflect.Name(strings.Trim(parameter, "{}"))),
-			body:      r.Body,
-			writes:    r.HTTPMethod != http.MethodGet,
+			method:      "/" + r.Service + "/" + r.Method,
+			request:     must(protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())),
+			response:    must(protoregistry.GlobalTypes.FindMessageByName(method.Output().FullName())),
+			parameter:   method.Input().Fields().ByName(protoreflect.Name(strings.Trim(parameter, "{}"))),
+			body:        r.Body,
+			writes:      r.HTTPMethod != http.MethodGet,
+			destructive: destructiveMethod.MatchString(r.Method),
 		}
 	}
 	return table

@@ -91,7 +91,7 @@ func TestRoutesMatchGeneratedGateway(t *testing.T) {
 					wantResponse, gotResponse, r, got := httptest.NewRecorder(), httptest.NewRecorder(), newRequest(), recorder{}
 					reference.ServeHTTP(wantResponse, newRequest())
 					if route, parameter := findRoute(gotResponse, r); route != nil {
-						if request, err := route.decode(gotResponse, r, memory, parameter); err != nil {
+						if request, err := route.decode(gotResponse, r, memory, parameter, silent()); err != nil {
 							refuse(gotResponse, err)
 						} else {
 							got.method, got.request, matched[route.method] = route.method, request, true
@@ -136,7 +136,8 @@ func TestPathQueryAndBodyCombine(t *testing.T) {
 		{"POST", "/v1/tasks/a:complete?result=hello", `{}`, `want bytes in base64`},
 		{"POST", "/v1/workflows/a:cancel", `request_id=r`, `"requestId":"r"`},
 		{"POST", "/v1/workflows/a:cancel", `unknown=r`, `unknown field "unknown"`},
-		{"DELETE", "/v1/tasks/a", `only_state=dead_letter&_method=delete`, `"onlyState":"dead_letter"`},
+		{"DELETE", "/v1/tasks/a", `only_state=dead_letter&unknown=`, `"onlyState":"dead_letter"`},
+		{"POST", "/v1/queues/a:purge?status=&status=failed", ``, `unknown field "status" in the query: ignoring it could change more`},
 		{"DELETE", "/v1/tasks/a", `dry_run=true`, `unknown field "dry_run"`},
 		{"DELETE", "/v1/tasks/a", `{"only_state":`, `invalid request body`},
 		{"DELETE", "/v1/tasks/a", `null`, `{"ids":["a"]}`},
@@ -161,7 +162,7 @@ func TestPathQueryAndBodyCombine(t *testing.T) {
 		w, r := httptest.NewRecorder(), httptest.NewRequest(c.method, c.target, strings.NewReader(c.body))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		route, parameter := findRoute(w, r)
-		request, err := route.decode(w, r, newMemory(), parameter)
+		request, err := route.decode(w, r, newMemory(), parameter, silent())
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = protojson.Format(request)

@@ -81,11 +81,12 @@ type Server struct {
 	api       http.Handler // serves /v1/
 	live      *live.Hub
 	followers *slots.Pool // open live streams
+	ignored   ignoredLog
 }
 
 // New returns a server. Close must be called.
 func New(cfg Config) (*Server, error) {
-	s := &Server{cfg: cfg, followers: slots.New(MaxLiveStreams)}
+	s := &Server{cfg: cfg, followers: slots.New(MaxLiveStreams), ignored: ignoredLog{logger: cfg.Logger}}
 	s.live = live.New(s.callAPI)
 	var err error
 	if s.gateway, err = s.dialGateway(); err != nil {

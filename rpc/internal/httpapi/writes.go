@@ -23,12 +23,14 @@ import (
 //
 //   - A field is honored in the path, the query and the body, and refused if they give it different values.
 //   - A name that is a field only of other requests is refused.
-//   - Any other name is refused where the OpenAPI description puts the route's fields, and ignored elsewhere.
+//   - Any other name is refused where the OpenAPI description puts the route's fields. Elsewhere it is ignored, except that a destructive
+//     route refuses it if it has a value.
 type writeDecoder struct {
 	route     *route
 	http      *http.Request
 	parameter string
 	request   protoreflect.Message
+	ignored   func(name string) // is told each name that is ignored
 
 	query url.Values    // the parameters of the query and of a form that are not ignored
 	zeros map[slot]bool // the fields that the body sets to their default, which a message cannot tell from unset fields
@@ -88,15 +90,25 @@ func (d *writeDecoder) addParameters(text string, strict bool) error {
 			return fault.Invalid("unknown field %q in the query: %s", message.Clip(key), adviceFor(d.request.Descriptor(), name))
 		case strict || isFieldName(name):
 			d.query[key] = append(d.query[key], values[key]...)
+		case d.route.destructive && strings.Join(values[key], "") != "":
+			return fault.Invalid("unknown field %q in the query: ignoring it could change more than you intend", message.Clip(key))
+		default:
+			d.ignored(key)
 		}
 	}
 	return nil
 }
 
 func (d *writeDecoder) readJSON(body []byte, limit fields.Limit) error {
-	reader := fields.Reader{EmptyLists: true}
+	reader := fields.Reader{EmptyLists: true, IgnoreOnlyEmpty: d.route.destructive}
 	if !d.route.body {
-		reader.Ignore = func(name string) bool { return !isFieldName(firstName(name)) }
+		reader.Ignore = func(name string) bool {
+			if isFieldName(firstName(name)) {
+				return false
+			}
+			d.ignored(name)
+			return true
+		}
 	}
 	if len(d.query) > 0 {
 		inQuery := map[protoreflect.FieldDescriptor]bool{} // keeps d.zeros small in a large batch

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http/httptest"
 	"net/url"
@@ -46,8 +47,10 @@ func (to target) send(query, body string, headers ...string) (proto.Message, err
 		r.Header.Set(pair[0], pair[1])
 	}
 	found, parameter := findRoute(w, r)
-	return found.decode(w, r, newMemory(), parameter)
+	return found.decode(w, r, newMemory(), parameter, silent())
 }
+
+func silent() *ignoredLog { return &ignoredLog{logger: slog.New(slog.DiscardHandler)} }
 
 // leaves yields every field that has a value of its own and is not inside a list or a map.
 func leaves(m protoreflect.MessageDescriptor, above fieldPath, yield func(fieldPath)) {
@@ -176,12 +179,64 @@ func TestEveryWriteIgnoresOtherNamesOutsideItsFields(t *testing.T) {
 			for _, c := range []struct {
 				query, body string
 				refused     bool
-			}{{name + "=1", "", to.declaresQuery()}, {"", `{"` + name + `":{"queue":1}}`, to.body}} {
+			}{
+				{name + "=1", "", to.declaresQuery() || to.destructive},
+				{name + "=", "", to.declaresQuery()},
+				{"", `{"` + name + `":{"queue":1}}`, to.body || to.destructive},
+				{"", `{"` + name + `":false}`, to.body || to.destructive},
+				{"", `{"` + name + `":null}`, to.body},
+				{"", `{"` + name + `":""}`, to.body},
+				{"", name + "=1", to.body || to.destructive || to.declaresQuery() && to.httpMethod == "POST"},
+			} {
 				if got, err := to.send(c.query, c.body); (err != nil) != c.refused || err == nil && !proto.Equal(got, want) {
 					t.Errorf("%s %s?%s %s: got %v, %v, want refused = %t", to.httpMethod, to.path, c.query, c.body, got, err, c.refused)
 				}
 			}
 		}
+	}
+}
+
+func TestDestructiveRoutes(t *testing.T) {
+	got := map[string]bool{}
+	for _, to := range writingRoutes(t) {
+		method := to.method[strings.LastIndex(to.method, "/")+1:]
+		if to.destructive {
+			got[method] = true
+		} else if to.httpMethod == "DELETE" && method != "CloseSession" { // closing a session deletes no data
+			t.Errorf("DELETE %s ignores unknown parameters", to.path)
+		}
+	}
+	want := strings.Fields( // as listed in docs/api/README.md
+		"BackfillSchedule DeleteAlert DeleteQueue DeleteQuota DeleteSchedule DeleteTasks PurgeQueue RemoveMember RevokeToken StartOperation")
+	if got := slices.Sorted(maps.Keys(got)); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestIgnoredNamesAreLoggedOnce(t *testing.T) {
+	var out strings.Builder
+	log := &ignoredLog{logger: slog.New(slog.NewTextHandler(&out, nil))}
+	send := func(method, target, body string) {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(method, target, strings.NewReader(body))
+		found, parameter := findRoute(w, r)
+		if _, err := found.decode(w, r, newMemory(), parameter, log); err != nil {
+			t.Fatal(target, err)
+		}
+	}
+	for _, name := range []string{"a", "b"} {
+		send("POST", "/v1/queues/"+name+":pause?color=secret&request_id=r", "")
+		send("POST", "/v1/tasks/"+name+":cancel?color=secret", "")
+		send("POST", "/v1/workflows/"+name+":cancel", `{"color":"secret"}`)
+		send("GET", "/v1/status?color=secret", "")
+	}
+	if text := out.String(); strings.Count(text, "\n") != 4 || strings.Count(text, "parameter=color") != 4 || strings.Contains(text, "secret") {
+		t.Errorf("got %s, want one warning for each of four methods", text)
+	}
+	for i := range 2 * maxIgnored {
+		send("POST", "/v1/queues/a:pause?p"+strconv.Itoa(i)+"=1", "")
+	}
+	if got := strings.Count(out.String(), "\n"); got != maxIgnored {
+		t.Errorf("got %d warnings, want %d", got, maxIgnored)
 	}
 }
 
