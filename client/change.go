@@ -95,8 +95,21 @@ func correct(
 
 // Delete permanently deletes tasks that are not running, including finished tasks.
 func (c *Client) Delete(ctx context.Context, ids ...string) ([]Change, error) {
+	return c.deleteTasks(ctx, rowlockv1.Task_unspecified, ids)
+}
+
+// DeleteInState is like Delete, but refuses the tasks that are in any other state with ErrState. For example, it spares a dead letter that
+// was retried after it had been listed.
+func (c *Client) DeleteInState(ctx context.Context, state State, ids ...string) ([]Change, error) {
+	if state.proto() == rowlockv1.Task_unspecified {
+		return nil, fmt.Errorf("%w: %q is not a task state", ErrInvalid, state)
+	}
+	return c.deleteTasks(ctx, state.proto(), ids)
+}
+
+func (c *Client) deleteTasks(ctx context.Context, only rowlockv1.Task_State, ids []string) ([]Change, error) {
 	return change(ctx, ids, func(ids []string, id string) ([]*rowlockv1.TaskResult, error) {
-		resp, err := c.tasks.DeleteTasks(ctx, &rowlockv1.DeleteTasksRequest{Ids: ids, RequestId: id})
+		resp, err := c.tasks.DeleteTasks(ctx, &rowlockv1.DeleteTasksRequest{Ids: ids, OnlyState: only, RequestId: id})
 		return resp.GetResults(), err
 	})
 }

@@ -1,6 +1,7 @@
 package integrations
 
 import (
+	"context"
 	"testing"
 
 	"github.com/rowlock/rowlock/client"
@@ -27,5 +28,37 @@ func TestOperationCancelsByLabel(t *testing.T) {
 	fixture.Check(t, err)
 	if op.Changed != 1 {
 		t.Errorf("got %d cancelled tasks, want 1", op.Changed)
+	}
+}
+
+func moveQueue(ctx context.Context, c *client.Client) ([]client.Change, error) {
+	// #region move
+	var ids []string
+	states := []client.State{client.Scheduled, client.Blocked, client.Pending, client.DeadLetter}
+	for task, err := range c.List(ctx, client.Query{Queue: "mail", States: states}) {
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, task.ID)
+	}
+	return c.Move(ctx, "slow", ids...)
+	// #endregion
+}
+
+func TestMoveTheTasksOfAQueue(t *testing.T) {
+	t.Parallel()
+	c, ctx := fixture.Client(t), t.Context()
+	want := map[string]string{}
+	for from, to := range map[string]string{"mail": "slow", "sms": "sms"} {
+		receipt, err := c.Enqueue(ctx, client.Raw("send", nil), client.Queue(from))
+		fixture.Check(t, err)
+		want[receipt.ID] = to
+	}
+	_, err := moveQueue(ctx, c)
+	fixture.Check(t, err)
+	for id, queue := range want {
+		task, err := c.Get(ctx, id)
+		fixture.Check(t, err)
+		fixture.Equal(t, "queue", task.Queue, queue)
 	}
 }

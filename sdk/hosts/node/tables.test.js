@@ -428,10 +428,12 @@ const rows = {
     const [job, { id }] = await failBoth(f);
     same(await f.queue.clean(0, 0, "failed"), [job.id]);
     await f.enqueue({ delay: HOUR });
-    same(await rowlock.queues.purge(f.name, { states: ["dead_letter"] }), 1);
+    await assert.rejects(rowlock.queues.purge(f.name, { states: ["dead_letter"] }), { code: "invalid" });
     same((await rowlock.get(id)).state, "dead_letter");
-    await rowlock.delete([id]);
-    same((await rowlock.queues.get(f.name)).deadLetter, 0);
+    const operation = await rowlock.operations.start("delete", { queue: f.name, states: ["dead_letter"] });
+    await rowlock.operations.wait(operation.id);
+    const { deadLetter, scheduled } = await rowlock.queues.get(f.name);
+    same([deadLetter, scheduled], [0, 1]);
   },
   async "queue.pause()"({ name, queue, add, take, enqueue, work, isHeldBy }) {
     await queue.pause();

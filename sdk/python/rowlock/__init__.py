@@ -53,6 +53,7 @@ from rowlock.errors import (
     UnknownOutcomeError,
 )
 from rowlock.hooks import after_enqueue, around_task, before_enqueue
+from rowlock.operations import Canary
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.periodic import apply_schedules, schedule
 from rowlock.records import Event, SignalReceipt, StepInfo, TaskInfo
@@ -86,6 +87,7 @@ __all__ = [
     "BackoffPolicy",
     "BatchClosedError",
     "BatchReceipt",
+    "Canary",
     "ChildFailed",
     "Client",
     "ClosedError",

@@ -67,6 +67,8 @@ class Resource:
         return self._client.call("GET", self._path(name), query=query)
 
     def _post(self, name: str, verb: str) -> Any:
+        if not name:
+            raise errors.InvalidError(f"{verb} needs an ID or name, not {name!r}")
         return self._client.call("POST", f"{self._path(name)}:{verb}", {"request_id": uuid.uuid4().hex})
 
     def _list(self, query: Query | None = None) -> Iterator[Message]:

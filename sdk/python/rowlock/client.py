@@ -13,7 +13,7 @@ import time
 import uuid
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast, get_args
 from urllib.parse import quote
 
 from rowlock import _api, _config, _fork, _hooks, _http, _plan, _switches, _threads, _values, errors, records
@@ -24,6 +24,7 @@ from rowlock._producer import Producer, derived
 from rowlock.batches import Batches
 from rowlock.errors import Duration
 from rowlock.keyring import Codec, Keyring
+from rowlock.operations import Operations
 from rowlock.options import NewTask, TaskOptions, report_ignored, timestamp
 from rowlock.queues import Queues
 from rowlock.records import Event, Explanation, SignalReceipt, State, StepInfo, TaskChange, TaskInfo, WorkerInfo
@@ -150,6 +151,7 @@ class Client:
         self.schedules = Schedules(self)
         self.batches = Batches(self)
         self.workflows = Workflows(self)
+        self.operations = Operations(self)
         if addrs is None and caller is None:
             for observe in _api.client_observers:
                 observe(self)
@@ -555,9 +557,13 @@ class Client:
         """Make dead letters, scheduled tasks and the retries of steps due now. A finished task is enqueued again as `new_id`."""
         return self._change("retry", ids=_list(ids))
 
-    def delete(self, *ids: str) -> Sequence[TaskChange]:
-        """Permanently delete tasks that are not running."""
-        return self._change("delete", ids=_list(ids))
+    def delete(self, *ids: str, only_state: State | None = None) -> Sequence[TaskChange]:
+        """Permanently delete tasks that are not running. With `only_state`, those in any other state are refused."""
+        if only_state is None:
+            return self._change("delete", ids=_list(ids))
+        if only_state not in get_args(State):
+            raise errors.InvalidError(f"only_state is {only_state!r}, which is not a task state")
+        return self._change("delete", ids=_list(ids), only_state=only_state)
 
     def move(self, queue: str, *ids: str) -> Sequence[TaskChange]:
         """Put waiting tasks and dead letters into another queue."""
@@ -571,7 +577,10 @@ class Client:
         self, task_id: str | None = None, *, delay: Duration | None = None, run_at: datetime | str | None = None,
         priority: int | None = None, queue: str = "default", unique: str | None = None,
     ) -> None:  # fmt: skip
-        """Change when a waiting task runs, or its priority. Instead of an ID, it takes the key `unique` in `queue`."""
+        """Change when a waiting task runs, or its priority. Instead of an ID, it takes the key `unique` in `queue`.
+
+        If `delay`, `run_at` and `priority` are all absent or None, the task runs now.
+        """
         self._send_change(*_rescheduling(task_id, queue, unique, delay, run_at, priority))
 
     async def areschedule(

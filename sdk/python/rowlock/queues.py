@@ -1,4 +1,4 @@
-"""Inspects, pauses and configures queues, and holds or limits their fair keys."""
+"""Inspects, pauses, configures and deletes queues, and holds or limits their fair keys."""
 
 from __future__ import annotations
 
@@ -71,6 +71,14 @@ class Queues(Resource):
     def resume(self, name: str) -> None:
         """Undo `pause` and `drain`. Holds remain: see `lift`."""
         self._post(name, "resume")
+
+    def purge(self, name: str) -> int:
+        """Delete the tasks that are currently waiting, and return their number. To select tasks, use `client.operations`."""
+        return int(self._post(name, "purge")["tasks"])
+
+    def delete(self, name: str) -> None:
+        """Delete a queue with its settings and history. It must have no unfinished tasks."""
+        self._post(name, "delete")
 
     # Holds
 

@@ -13,7 +13,7 @@ LAYERS = {
     "values": "_fork _options _switches _text _threads _validation _values* _version errors keyring options records",
     "transport": "_aio _api _changes _config _failures _http _lease _member _plan _producer _retry _wire",
     "attempt": "_control _django _hooks _interrupt _steps* _trace hooks logs running",
-    "client": "batches client outbox queues schedules watch workflows",
+    "client": "batches client operations outbox queues schedules watch workflows",
     "tasks": "_attempt _kinds discovery outcome periodic steps tasks",
     "worker": """_channel _dispatcher _exchange _health _heartbeat_process _in_process _launch _loop _output _pool _runner _session
         _signals _subprocesses _supervisor _template worker""",

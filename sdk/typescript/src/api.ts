@@ -1,6 +1,8 @@
 // The API uses snake_case, strings for 64-bit numbers, RFC 3339 times and durations in seconds, and includes empty fields. The SDK uses
 // camelCase, Dates and milliseconds, and omits empty fields.
 
+import { RowlockError } from "./errors.js";
+
 /** Fields whose keys are the user's. */
 const MAPS = new Set(["labels", "require", "fair_weights", "task_ids", "details"]);
 /** 64-bit identifiers, which stay strings. */
@@ -67,4 +69,10 @@ export function query(parameters: Record<string, string | number | boolean | rea
 /** Encodes a name as a path segment. */
 export function part(name: string): string {
   return encodeURIComponent(name);
+}
+
+/** Like `part`, for a call that deletes, cancels or backfills. A missing name must not select the queue or schedule "undefined". */
+export function requiredPart(what: string, name: string): string {
+  if ((name ?? "") === "") throw new RowlockError("invalid", `the name or ID of ${what} is missing`);
+  return part(name);
 }

@@ -1,4 +1,4 @@
-import { fromApi, part } from "./api.js";
+import { fromApi, part, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type Duration, seconds, sleep } from "./duration.js";
@@ -6,7 +6,7 @@ import { type Encoding, encodeTask } from "./encode.js";
 import type { ApiError } from "./errors.js";
 import { sendWithLease } from "./lease.js";
 import type { NewTask } from "./task.js";
-import { optionCheck } from "./unknown-options.js";
+import { checkNone, checkRequest, optionCheck } from "./unknown-options.js";
 
 /** A batch to create. Each callback is a task that the batch enqueues once. */
 export interface NewBatch {
@@ -73,6 +73,7 @@ export class Batches {
 
   /** Creates a batch. Add tasks with the `inBatch` option, and then call `close`. */
   async create(batch: NewBatch = {}, options: CallOptions = {}): Promise<BatchInfo> {
+    checkRequest("batches.create", options, this.client.link.logger);
     checkBatch(batch, this.client.link.logger);
     const body = {
       ...(await encodeBatch(this.client.encoding, batch)),
@@ -81,12 +82,14 @@ export class Batches {
     return batchInfo(await sendWithLease((mark) => this.client.change("POST", "/batches", mark(body), options)));
   }
 
-  async get(id: string): Promise<BatchInfo> {
+  async get(id: string, ...unused: []): Promise<BatchInfo> {
+    checkNone("batches.get", unused, this.client.link.logger);
     return batchInfo(await this.client.call("GET", `/batches/${part(id)}`));
   }
 
   /** Iterates over all batches, oldest first. */
-  async *list(): AsyncGenerator<BatchInfo, void, undefined> {
+  async *list(...unused: []): AsyncGenerator<BatchInfo, void, undefined> {
+    checkNone("batches.list", unused, this.client.link.logger);
     for await (const page of this.client.pages<{ batches: object[] }>("/batches", {})) {
       yield* page.batches.map((batch) => batchInfo({ batch }));
     }
@@ -94,12 +97,14 @@ export class Batches {
 
   /** Closes a batch to new tasks. */
   async close(id: string, options: CallOptions = {}): Promise<BatchInfo> {
+    checkRequest("batches.close", options, this.client.link.logger);
     return batchInfo(await this.client.change("POST", `/batches/${part(id)}:close`, {}, options));
   }
 
   /** Closes a batch and cancels its unfinished tasks. */
   async cancel(id: string, options: CallOptions = {}): Promise<BatchInfo> {
-    return batchInfo(await this.client.change("POST", `/batches/${part(id)}:cancel`, {}, options));
+    checkRequest("batches.cancel", options, this.client.link.logger);
+    return batchInfo(await this.client.change("POST", `/batches/${requiredPart("the batch", id)}:cancel`, {}, options));
   }
 
   /** Waits until a batch has ended. It polls, backing off to once a second. */

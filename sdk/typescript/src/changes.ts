@@ -3,7 +3,6 @@ import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type ApiError, errorOf, messageOf, RowlockError } from "./errors.js";
 import { chunkEnd, derived } from "./producer.js";
-import { checkRequest } from "./unknown-options.js";
 
 /** The result for one task of a request that changes several. */
 export interface Change {
@@ -43,7 +42,6 @@ export async function changeList<T>(
   bodyOf: (part: T[]) => object,
   options: CallOptions,
 ): Promise<Change[]> {
-  checkRequest(options, client.link.logger);
   const changes: Change[] = [];
   for (let from = 0, to = 0; from < list.length; from = to) {
     to = chunkEnd(list, from, (item) => JSON.stringify(item).length, MAX_BYTES);

@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { inspect } from "node:util";
 import { fromApi, part, query } from "./api.js";
 import type { TaskKey, TaskRef } from "./api-client.js";
 import { Batches } from "./batches.js";
@@ -16,6 +17,7 @@ import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo
 import { emptyKeyring, openKeyring } from "./keyring.js";
 import { withLease } from "./lease.js";
 import { type Call, type Caller, Link, type Patience } from "./link.js";
+import { Operations } from "./operations.js";
 import { mergeOptions, ownOptions, type TaskOptions, timestamp } from "./options.js";
 import { Producer } from "./producer.js";
 import { Queues } from "./queues.js";
@@ -34,11 +36,14 @@ import { type AnyHandledTask, type AnyTaskType, type NewTask, type TaskType, tas
 import {
   CALL_OPTIONS,
   callOptions,
-  checkCallOptions,
+  checkNone,
   checkRequest,
   checkShape,
   checkUnused,
+  destructiveCheck,
+  isRecord,
   optionCheck,
+  severalTasksCheck,
 } from "./unknown-options.js";
 import { splitLabels } from "./values/hints.js";
 import { snapshot, valuePolicy } from "./values/policy.js";
@@ -110,11 +115,14 @@ export interface Query {
 const checkTls = optionCheck<TlsConfig>("tls", { ca: true, cert: true, key: true });
 const checkGet = optionCheck("get", { omitPayload: true, signal: true });
 const checkWait = optionCheck("wait", { signal: true, timeout: true });
+const checkLeft = optionCheck("waitUntilLeft", { signal: true, timeout: true });
 const checkResult = optionCheck("result", { signal: true, timeout: true, type: true });
 const checkOutput = optionCheck("output", { attempt: true, follow: true, signal: true });
 const checkSteps = optionCheck("steps", { omitValues: true, signal: true });
 const checkCheckpoint = optionCheck("waitForCheckpoint", { after: true, signal: true, timeout: true });
 const checkCancel = optionCheck("cancel", { ...CALL_OPTIONS, grace: true });
+const checkDelete = destructiveCheck("delete", { ...CALL_OPTIONS, onlyState: true });
+const checkMany = severalTasksCheck("enqueueMany");
 const checkKey = optionCheck("a task's key", { queue: true, unique: true });
 const checkCorrection = optionCheck<Correction>("a correction", {
   id: true,
@@ -123,7 +131,8 @@ const checkCorrection = optionCheck<Correction>("a correction", {
   priority: true,
   timeout: true,
 });
-const checkReschedule = optionCheck("reschedule", { delay: true, runAt: true, priority: true });
+const NEW_SCHEDULE = { delay: true, runAt: true, priority: true } as const;
+const checkReschedule = optionCheck("reschedule", NEW_SCHEDULE);
 const checkWatch = optionCheck<WatchQuery>(
   "watch",
   { ids: true, queue: true, kind: true, states: true, progress: true, after: true, onPosition: true },
@@ -212,6 +221,7 @@ export class Client {
   readonly workflows: Workflows;
   readonly batches: Batches;
   readonly queues: Queues;
+  readonly operations: Operations;
   /** @internal */
   readonly link: Caller;
   /** @internal */
@@ -245,6 +255,7 @@ export class Client {
     this.workflows = new Workflows(this);
     this.batches = new Batches(this);
     this.queues = new Queues(this);
+    this.operations = new Operations(this);
   }
 
   /**
@@ -288,7 +299,7 @@ export class Client {
     tasks: readonly NewTask<Result>[],
     options: CallOptions = {},
   ): Promise<TaskReceipt<Result>[]> {
-    checkCallOptions(options, this.link.logger);
+    checkMany(options, this.link.logger);
     const schemas = tasks.map((t) => t?.type?.result);
     const list = await Promise.all(
       tasks.map(async (t) => JSON.stringify(withLease(await encodeTask(this.encoding, t)))),
@@ -343,6 +354,7 @@ export class Client {
   /** Iterates over live tasks by ID, or over finished tasks in the order in which they finished. */
   async *list(q: Query = {}, options: { signal?: AbortSignal } = {}): AsyncGenerator<TaskInfo, void, undefined> {
     checkQuery(q, this.link.logger);
+    checkRequest("list", options, this.link.logger);
     const pages = this.pages<{ tasks: ApiTask[] }>(
       "/tasks",
       {
@@ -362,7 +374,8 @@ export class Client {
   }
 
   /** Explains why a task is not running. */
-  async explain(id: TaskRef): Promise<Explanation> {
+  async explain(id: TaskRef, ...unused: []): Promise<Explanation> {
+    checkNone("explain", unused, this.link.logger);
     const { task, ...rest } = await this.call<{ task: ApiTask }>("GET", `/tasks/${part(idOf(id))}:explain`);
     return { reasons: [], summary: "", ...fromApi(rest), task: await taskInfo(this.codec, task, true) };
   }
@@ -386,7 +399,7 @@ export class Client {
     state: State,
     options: { signal?: AbortSignal; timeout?: Duration } = {},
   ): Promise<TaskInfo> {
-    return taskInfo(this.codec, (await this.#wait(idOf(id), { leaves_state: state }, options)).task);
+    return taskInfo(this.codec, (await this.#wait(idOf(id), { leaves_state: state }, options, checkLeft)).task);
   }
 
   /**
@@ -507,7 +520,7 @@ export class Client {
   /** Streams task events in order, each once, and reconnects when a server stops. */
   watch(q: WatchQuery = {}, options: { signal?: AbortSignal } = {}): AsyncGenerator<TaskEvent, void, undefined> {
     checkWatch(q, this.link.logger);
-    checkRequest(options, this.link.logger);
+    checkRequest("watch", options, this.link.logger);
     return watch(this.link, q, options.signal);
   }
 
@@ -522,6 +535,7 @@ export class Client {
     payload?: unknown,
     options: CallOptions = {},
   ): Promise<{ id: string; duplicate: boolean; queued?: true }> {
+    checkRequest("signal", options, this.link.logger);
     return sendSignal(this, targetOf(to, this.link.logger), name, payload, options);
   }
 
@@ -548,11 +562,13 @@ export class Client {
 
   /** Removes a step and all later ones from a task's journal, and retries the task. A finished task is enqueued again as `newId`. */
   async retryFromStep(ref: TaskRef, name: string, options: CallOptions = {}): Promise<Change> {
+    checkRequest("retryFromStep", options, this.link.logger);
     return this.#rewind(idOf(ref), { name }, options);
   }
 
   /** Like `retryFromStep`, but repeats only the named step or child. */
   async retryOnlyStep(ref: TaskRef, name: string, options: CallOptions = {}): Promise<Change> {
+    checkRequest("retryOnlyStep", options, this.link.logger);
     return this.#rewind(idOf(ref), { name, only: true }, options);
   }
 
@@ -561,6 +577,7 @@ export class Client {
    * had returned that value. The step must be waiting for its retry, or have a final failure that the handler has not acted on.
    */
   async completeStep(ref: TaskRef, name: string, result?: unknown, options: CallOptions = {}): Promise<void> {
+    checkRequest("completeStep", options, this.link.logger);
     const body = { name, result: await encodeStepResult(this, name, result) };
     await this.change("POST", `/tasks/${part(idOf(ref))}:complete-step`, body, options);
   }
@@ -587,26 +604,35 @@ export class Client {
 
   /** Makes dead letters and scheduled tasks pending immediately, and ends the backoffs of steps. For a finished task, it creates a new one. */
   retry(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
+    checkRequest("retry", options, this.link.logger);
     return this.#change("retry", ids, options);
   }
 
-  /** Permanently deletes tasks that are not running, including finished ones. */
-  delete(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
-    return this.#change("delete", ids, options);
+  /** Permanently deletes tasks that are not running, including finished ones. With `onlyState`, it refuses those in any other state. */
+  async delete(
+    ids: TaskRef | readonly TaskRef[],
+    options: CallOptions & { onlyState?: Exclude<State, "running"> | undefined } = {},
+  ): Promise<Change[]> {
+    checkDelete(options);
+    const only_state = options.onlyState === undefined ? undefined : requireName("onlyState", options.onlyState);
+    return this.#change("delete", ids, options, { only_state });
   }
 
   /** Revokes the leases of running tasks, without counting the attempt. */
   reset(ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
+    checkRequest("reset", options, this.link.logger);
     return this.#change("reset", ids, options);
   }
 
   /** Moves waiting tasks and dead letters to another queue. */
   move(queue: string, ids: TaskRef | readonly TaskRef[], options: CallOptions = {}): Promise<Change[]> {
+    checkRequest("move", options, this.link.logger);
     return this.#change("move", ids, options, { queue });
   }
 
   /** Changes tasks and retries them. A live task keeps its ID; a finished task is enqueued again as `newId`. */
   async correct(corrections: readonly Correction[], options: CallOptions = {}): Promise<Change[]> {
+    checkRequest("correct", options, this.link.logger);
     for (const correction of corrections) checkCorrection(correction, this.link.logger);
     const reads: Promise<{ task: ApiTask }>[] = [];
     const list = corrections.map(async ({ id, payload, queue, priority, timeout }) => {
@@ -632,12 +658,14 @@ export class Client {
     return changeList(this, "correct", await Promise.all(list), (corrections) => ({ corrections }), options);
   }
 
-  /** Changes when a waiting task runs, or its priority. It takes an ID or a unique key. */
+  /** Changes when a waiting task runs, or its priority. It takes an ID or a unique key. Without `to`, or with `{}`, the task runs now. */
   async reschedule(
     id: TaskRef | TaskKey,
-    to: { delay?: Duration; runAt?: Date; priority?: number },
+    to: { delay?: Duration; runAt?: Date; priority?: number } = {},
     options: CallOptions = {},
   ): Promise<void> {
+    checkRequest("reschedule", options, this.link.logger);
+    requireTimeOrPriority(to);
     checkReschedule(to, this.link.logger);
     // Together with a priority, a delay of zero would keep the task's time.
     const least = isNegative(to.delay) && to.priority !== undefined ? 1 : 0;
@@ -682,7 +710,7 @@ export class Client {
     body?: object,
     options: CallOptions = {},
   ): Promise<T> {
-    checkRequest(options, this.link.logger);
+    checkRequest("call", options, this.link.logger);
     const { signal, requestId } = options;
     const named = requestId !== undefined;
     const inQuery = named && method === "DELETE";
@@ -697,7 +725,6 @@ export class Client {
 
   /** @internal Sends a request that changes state. It is applied once, however often it is retried. */
   change<T>(method: "POST" | "PUT" | "DELETE", path: string, body: object = {}, options: CallOptions = {}): Promise<T> {
-    checkRequest(options, this.link.logger);
     const { requestId = randomUUID(), signal } = options;
     return this.call<T>(method, path, method === "DELETE" ? undefined : body, { requestId, signal });
   }
@@ -714,7 +741,7 @@ export class Client {
         "GET",
         path + query({ ...parameters, cursor }),
         undefined,
-        options,
+        callOptions(options),
       );
       yield page as Awaited<T>;
       cursor = page.next_cursor || undefined;
@@ -753,6 +780,19 @@ async function withTypedResult<Result>(ref: TaskRef<Result>, t: TaskInfo): Promi
   const raw = rawResults.get(t);
   if (schema && raw && !otherKind(ref, t.kind)) t.result = await decodeResult(schema, raw);
   return t as TaskInfo<Result>;
+}
+
+/** Throws if a reschedule would run its task now only because the time that the caller meant is missing. */
+function requireTimeOrPriority(to: unknown): void {
+  if (isRecord(to)) {
+    const given = Object.keys(NEW_SCHEDULE).filter((name) => name in to);
+    if (given.some((name) => (Reflect.get(to, name) ?? undefined) !== undefined)) return;
+    if (given.length === 0 && Object.keys(to).length === 0) return;
+  }
+  throw new RowlockError(
+    "invalid",
+    `reschedule needs delay, runAt or priority, or {} to run the task now, not ${inspect(to)}`,
+  );
 }
 
 function patienceOf({ retryFor, attemptTimeout }: ClientConfig): Patience {

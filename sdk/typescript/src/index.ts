@@ -22,6 +22,7 @@ export { type ErrorCode, type ErrorDetails, PartialError, RowlockError } from ".
 export type { Hold, HoldOptions, HoldTarget } from "./holds.js";
 export type { Progress, State, TaskError, TaskInfo } from "./info.js";
 export { type Keyring, keyringOf, openKeyring } from "./keyring.js";
+export type { Action, Canary, OperationCount, OperationInfo, OperationOptions, Selection } from "./operations.js";
 export type { Backoff, TaskOptions } from "./options.js";
 export {
   type DrizzleTransaction,

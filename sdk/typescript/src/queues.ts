@@ -1,4 +1,4 @@
-import { fromApi, part, query } from "./api.js";
+import { fromApi, part, query, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type Duration, seconds } from "./duration.js";
@@ -14,7 +14,14 @@ import {
   requireOptions,
 } from "./holds.js";
 import { apiBackoff, type Backoff } from "./options.js";
-import { callOptions, optionCheck } from "./unknown-options.js";
+import {
+  CALL_OPTIONS,
+  callOptions,
+  checkNone,
+  checkRequest,
+  destructiveCheck,
+  optionCheck,
+} from "./unknown-options.js";
 
 /** A rate of `tasks` every `per`, with bursts of up to `burst`. */
 export interface Rate {
@@ -84,6 +91,15 @@ const checkRate = optionCheck<Rate>(
   { max: "use tasks", duration: "use per" },
 );
 
+const USE_OPERATION = "to delete some tasks or to count them first, use operations.start and operations.count";
+const checkPurge = destructiveCheck<CallOptions>("queues.purge", CALL_OPTIONS, {
+  states: USE_OPERATION,
+  kind: USE_OPERATION,
+  where: USE_OPERATION,
+  dryRun: USE_OPERATION,
+});
+const checkDelete = destructiveCheck<CallOptions>("queues.delete", CALL_OPTIONS);
+
 /** A queue with its counts. */
 export interface QueueInfo {
   name: string;
@@ -144,16 +160,19 @@ const KEYS = "holds or limits for single fair keys";
 export class Queues {
   constructor(private readonly client: ApiClient) {}
 
-  async get(name: string): Promise<QueueInfo> {
+  async get(name: string, ...unused: []): Promise<QueueInfo> {
+    checkNone("queues.get", unused, this.client.link.logger);
     return queueInfo((await this.client.call<{ queue: object }>("GET", `/queues/${part(name)}`)).queue);
   }
 
-  async *list(): AsyncGenerator<QueueInfo, void, undefined> {
+  async *list(...unused: []): AsyncGenerator<QueueInfo, void, undefined> {
+    checkNone("queues.list", unused, this.client.link.logger);
     for await (const page of this.client.pages<{ queues: object[] }>("/queues", {})) yield* page.queues.map(queueInfo);
   }
 
   /** Changes the given settings. A value of `undefined` restores the default. */
   async set(name: string, s: QueueSettings, options: CallOptions = {}): Promise<QueueInfo> {
+    checkRequest("queues.set", options, this.client.link.logger);
     checkSettings(s, this.client.link.logger);
     for (const r of [s.rate, s.keyRate]) checkRate(r, this.client.link.logger);
     const values: Record<string, unknown> = {
@@ -190,29 +209,33 @@ export class Queues {
 
   /** Stops dispatch; tasks are still accepted. */
   async pause(name: string, options: CallOptions = {}): Promise<void> {
+    checkRequest("queues.pause", options, this.client.link.logger);
     await this.client.change("POST", `/queues/${part(name)}:pause`, {}, options);
   }
 
   /** Undoes `pause` and `drain`. Holds remain: see `lift`. */
   async resume(name: string, options: CallOptions = {}): Promise<void> {
+    checkRequest("queues.resume", options, this.client.link.logger);
     await this.client.change("POST", `/queues/${part(name)}:resume`, {}, options);
   }
 
   /** Refuses new tasks, and continues to dispatch existing ones. */
   async drain(name: string, options: CallOptions = {}): Promise<void> {
+    checkRequest("queues.drain", options, this.client.link.logger);
     await this.client.change("POST", `/queues/${part(name)}:drain`, {}, options);
   }
 
   /** Deletes the tasks that are currently waiting, and returns their number. */
   async purge(name: string, options: CallOptions = {}): Promise<number> {
-    return Number(
-      (await this.client.change<{ tasks: string }>("POST", `/queues/${part(name)}:purge`, {}, options)).tasks,
-    );
+    checkPurge(options);
+    const path = `/queues/${requiredPart("the queue", name)}:purge`;
+    return Number((await this.client.change<{ tasks: string }>("POST", path, {}, options)).tasks);
   }
 
   /** Deletes a queue with its settings and history. It must have no unfinished tasks. */
   async delete(name: string, options: CallOptions = {}): Promise<void> {
-    await this.client.change("DELETE", `/queues/${part(name)}`, {}, options);
+    checkDelete(options);
+    await this.client.change("DELETE", `/queues/${requiredPart("the queue", name)}`, {}, options);
   }
 
   /**
@@ -232,11 +255,13 @@ export class Queues {
 
   /** Ends the hold on one target, and reports whether it had one. Holds on other targets remain. */
   async lift(name: string, target: HoldTarget, options: CallOptions = {}): Promise<boolean> {
+    checkRequest("queues.lift", options, this.client.link.logger);
     return (await this.#changeKeys<{ lifted: boolean }>(name, "lift", { target: apiTarget(target) }, options)).lifted;
   }
 
   /** Returns the holds of a queue: that on the whole queue, those on kinds, and those on fair keys. */
-  async holds(name: string): Promise<Hold[]> {
+  async holds(name: string, ...unused: []): Promise<Hold[]> {
+    checkNone("queues.holds", unused, this.client.link.logger);
     const found: Hold[] = [];
     for await (const { holds = [], keys } of this.#keyPages(name, { only: "held" }))
       found.push(...[...holds, ...keys.flatMap((k) => k.hold ?? [])].map(holdOf));
@@ -253,6 +278,7 @@ export class Queues {
     limits: KeyLimits,
     options: CallOptions = {},
   ): Promise<void> {
+    checkRequest("queues.setKeyLimits", options, this.client.link.logger);
     requireOptions("setKeyLimits", limits, ["maxRunning", "rate"]);
     if (Object.keys(limits).length === 0) throw new RowlockError("invalid", "setKeyLimits needs maxRunning or rate");
     if (limits.rate) requireOptions("a rate", limits.rate, ["tasks", "per", "burst"]);

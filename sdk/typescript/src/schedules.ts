@@ -1,4 +1,4 @@
-import { fromApi, part } from "./api.js";
+import { fromApi, part, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
 import { checkScheduledBatch, encodeBatch, type NewBatch } from "./batches.js";
 import type { CallOptions } from "./call.js";
@@ -8,7 +8,14 @@ import { type ApiError, errorOf, RowlockError } from "./errors.js";
 import { timestamp } from "./options.js";
 import { keepEncoding } from "./schedule-payloads.js";
 import type { NewTask } from "./task.js";
-import { CALL_OPTIONS, callOptions, optionCheck } from "./unknown-options.js";
+import {
+  CALL_OPTIONS,
+  callOptions,
+  checkNone,
+  checkRequest,
+  destructiveCheck,
+  optionCheck,
+} from "./unknown-options.js";
 import { encodeGraph, type Graph } from "./workflows.js";
 
 /** A schedule's options. */
@@ -41,6 +48,8 @@ export interface ScheduleOptions extends CallOptions {
   /** Also pauses the schedule. */
   paused?: boolean | undefined;
   /** Validates the schedule and returns its next times, without storing it. */
+  dryRun?: boolean | undefined;
+  /** The same as `dryRun`. */
   previewOnly?: boolean | undefined;
 }
 
@@ -63,6 +72,7 @@ const checkOptions = optionCheck<ScheduleOptions>(
     endAfterFailures: true,
     deadline: true,
     paused: true,
+    dryRun: true,
     previewOnly: true,
   },
   {
@@ -75,8 +85,13 @@ const checkOptions = optionCheck<ScheduleOptions>(
   },
 );
 
-const checkSync = optionCheck("schedules.sync", { prune: true, signal: true });
-const checkRange = optionCheck("a backfill", { from: true, to: true, maxTicks: true, dryRun: true });
+const SYNC_OPTIONS = { prune: true, dryRun: true, signal: true } as const;
+const USE_DRY_RUN = { previewOnly: "use dryRun" };
+const checkSync = optionCheck("schedules.sync", SYNC_OPTIONS);
+const checkPrune = destructiveCheck("schedules.sync", SYNC_OPTIONS, USE_DRY_RUN);
+const checkRange = destructiveCheck("a backfill", { from: true, to: true, maxTicks: true, dryRun: true }, USE_DRY_RUN);
+const checkBackfill = destructiveCheck("schedules.backfill", { ...CALL_OPTIONS, dryRun: true }, USE_DRY_RUN);
+const checkDelete = destructiveCheck<CallOptions>("schedules.delete", CALL_OPTIONS);
 const checkList = optionCheck("schedules.list", { unhealthy: true });
 
 /** A schedule that is declared in code. `schedule` creates one. */
@@ -248,13 +263,14 @@ export class Schedules {
   /**
    * Creates or updates schedules that are declared in code. An existing schedule keeps its history and paused state, and its next tick
    * unless the times change. With `prune`, it deletes undeclared schedules whose names start with that prefix, and returns their names.
+   * With `dryRun`, it validates the schedules and returns those names, but changes nothing.
    */
   async sync(
     declared: readonly DeclaredSchedule[],
-    options: { prune?: string | undefined; signal?: AbortSignal | undefined } = {},
+    options: { prune?: string | undefined; dryRun?: boolean | undefined; signal?: AbortSignal | undefined } = {},
   ): Promise<{ deleted: string[] }> {
-    checkSync(options, this.client.link.logger);
-    const { prune, signal } = options;
+    const { prune, dryRun, signal } = options;
+    (prune === undefined ? checkSync : checkPrune)(options, this.client.link.logger);
     const names = declared.map((s) => s.name);
     const duplicate = names.find((name, i) => names.indexOf(name) < i);
     if (duplicate !== undefined)
@@ -263,7 +279,7 @@ export class Schedules {
       throw new RowlockError("invalid", 'prune must be a name prefix that only this application uses, such as "shop-"');
     }
     for (const s of declared) {
-      await this.put(s.name, s.expression, s.task, { ...s.options, signal }).catch((e) => {
+      await this.put(s.name, s.expression, s.task, { ...s.options, ...(dryRun && { dryRun }), signal }).catch((e) => {
         throw declarationError(s.name, e);
       });
     }
@@ -271,7 +287,7 @@ export class Schedules {
     if (prune === undefined) return { deleted };
     for await (const { name } of this.list(prune))
       if (name.startsWith(prune) && !names.includes(name)) deleted.push(name);
-    for (const name of deleted) {
+    for (const name of dryRun ? [] : deleted) {
       await this.delete(name, { signal }).catch((e) => {
         if (!RowlockError.is(e, "not_found")) throw e; // another instance may have been faster
       });
@@ -310,7 +326,7 @@ export class Schedules {
       max_failures: o.endAfterFailures,
       deadline_seconds: seconds(o.deadline, "deadline"),
       paused: o.paused,
-      dry_run: o.previewOnly,
+      dry_run: o.dryRun || o.previewOnly,
     };
     await keepEncoding(this.client, name, what, o.signal);
     const { schedule, warnings = [] } = await this.client.change<{ schedule: object; warnings?: string[] }>(
@@ -323,7 +339,8 @@ export class Schedules {
     return { ...scheduleInfo(schedule), ...(warnings.length > 0 && { warnings }) };
   }
 
-  async get(name: string): Promise<ScheduleInfo> {
+  async get(name: string, ...unused: []): Promise<ScheduleInfo> {
+    checkNone("schedules.get", unused, this.client.link.logger);
     return scheduleInfo((await this.client.call<{ schedule: object }>("GET", `/schedules/${part(name)}`)).schedule);
   }
 
@@ -340,15 +357,18 @@ export class Schedules {
 
   /** Pauses a schedule. Ticks during the pause are ignored. */
   async pause(name: string, options: CallOptions = {}): Promise<void> {
+    checkRequest("schedules.pause", options, this.client.link.logger);
     await this.client.change("POST", `/schedules/${part(name)}:pause`, {}, options);
   }
 
   async resume(name: string, options: CallOptions = {}): Promise<void> {
+    checkRequest("schedules.resume", options, this.client.link.logger);
     await this.client.change("POST", `/schedules/${part(name)}:resume`, {}, options);
   }
 
   /** Fires a schedule now, even if paused. Returns the ID of the task, workflow or batch, or undefined if the tick is queued. */
   async trigger(name: string, options: CallOptions = {}): Promise<string | undefined> {
+    checkRequest("schedules.trigger", options, this.client.link.logger);
     const answer = await this.client.change<{ task_id: string; workflow_id: string; batch_id: string }>(
       "POST",
       `/schedules/${part(name)}:trigger`,
@@ -358,22 +378,23 @@ export class Schedules {
     return answer.task_id || answer.workflow_id || answer.batch_id || undefined;
   }
 
-  /** Fires past ticks, even those that have already fired, regardless of the overlap policy. */
+  /** Fires past ticks, even those that have already fired, regardless of the overlap policy. `dryRun` works in either argument. */
   async backfill(
     name: string,
     range: { from: Date; to?: Date; maxTicks?: number; dryRun?: boolean },
-    options: CallOptions = {},
+    options: CallOptions & { dryRun?: boolean | undefined } = {},
   ): Promise<Backfilled[]> {
-    checkRange(range, this.client.link.logger);
+    checkRange(range);
+    checkBackfill(options);
     const body = {
       from: timestamp(range.from, "from"),
       to: timestamp(range.to, "to"),
       max_ticks: range.maxTicks,
-      dry_run: range.dryRun,
+      dry_run: range.dryRun || options.dryRun,
     };
     const answer = await this.client.change<{ results: { error: ApiError | null }[] }>(
       "POST",
-      `/schedules/${part(name)}:backfill`,
+      `/schedules/${requiredPart("the schedule", name)}:backfill`,
       body,
       options,
     );
@@ -383,7 +404,8 @@ export class Schedules {
   }
 
   /** Iterates over the outcomes of its ticks, newest first. */
-  async *history(name: string): AsyncGenerator<ScheduleTick, void, undefined> {
+  async *history(name: string, ...unused: []): AsyncGenerator<ScheduleTick, void, undefined> {
+    checkNone("schedules.history", unused, this.client.link.logger);
     for await (const page of this.client.pages<{ ticks: object[] }>(`/schedules/${part(name)}/history`, {})) {
       yield* page.ticks.map((t) => fromApi(t) as unknown as ScheduleTick);
     }
@@ -391,7 +413,8 @@ export class Schedules {
 
   /** Deletes a schedule and its history, but not its tasks. */
   async delete(name: string, options: CallOptions = {}): Promise<void> {
-    await this.client.change("DELETE", `/schedules/${part(name)}`, {}, options);
+    checkDelete(options);
+    await this.client.change("DELETE", `/schedules/${requiredPart("the schedule", name)}`, {}, options);
   }
 }
 

@@ -1,3 +1,4 @@
+import { inspect } from "node:util";
 import type { CallOptions, Logger } from "./call.js";
 import { RowlockError } from "./errors.js";
 
@@ -21,9 +22,42 @@ export function optionCheck<T>(
       if (value === undefined || Object.hasOwn(known, name)) continue;
       const problem = `${what} has no option ${JSON.stringify(name)}`;
       if (Object.hasOwn(misleading, name)) throw new RowlockError("invalid", `${problem}: ${misleading[name]}`);
-      warnOnce(logger, `${problem}, so it is ignored; the options are ${Object.keys(known).join(", ")}`);
+      warnOnce(logger, `${problem}, so it is ignored; ${choices(known)}`);
     }
   };
+}
+
+/**
+ * Returns the check for a call that deletes, purges, prunes, backfills or starts a bulk operation. Such a call would do more than was
+ * asked if it ignored a filter or a dry run, so the check throws for every unknown option that has a value.
+ */
+export function destructiveCheck<T>(
+  what: string,
+  known: Record<keyof T, true>,
+  advice: Record<string, string> = {},
+): (options: unknown) => void {
+  return (options) => {
+    if (options === undefined || options === null) return;
+    if (!isRecord(options)) throw new RowlockError("invalid", `${what} takes an object, not ${inspect(options)}`);
+    for (const [name, value] of Object.entries(options)) {
+      if (value === undefined || value === null || Object.hasOwn(known, name)) continue;
+      const remedy = Object.hasOwn(advice, name) ? advice[name] : choices(known);
+      throw new RowlockError(
+        "invalid",
+        `${what} has no option ${JSON.stringify(name)}, so nothing was changed: ${remedy}`,
+      );
+    }
+  };
+}
+
+function choices(known: object): string {
+  const names = Object.keys(known).join(", ");
+  return names ? `the options are ${names}` : "it takes none";
+}
+
+/** Reports whether a value is an object of properties, and not a Date, an array or the like. */
+export function isRecord(value: unknown): value is object {
+  return Object.prototype.toString.call(value) === "[object Object]";
 }
 
 /** Reports whether a value can hold options. It logs one that cannot, such as a number or a Map, unless it is absent. */
@@ -54,16 +88,21 @@ export const CALL_OPTIONS: Record<keyof CallOptions, true> = { signal: true, req
 
 export const PER_TASK = "pass it for each task, as in type.of(payload, options)";
 
-/** Checks the options of a request that enqueues several tasks. */
-export const checkCallOptions = optionCheck<CallOptions>("a request for several tasks", CALL_OPTIONS, {
-  delay: PER_TASK,
-  runAt: PER_TASK,
-  queue: PER_TASK,
-  priority: PER_TASK,
-});
+/** Returns the check for a call that enqueues several tasks. */
+export function severalTasksCheck(call: string): ReturnType<typeof optionCheck> {
+  const misleading = { delay: PER_TASK, runAt: PER_TASK, queue: PER_TASK, priority: PER_TASK };
+  return optionCheck<CallOptions>(call, CALL_OPTIONS, misleading);
+}
 
-/** Checks the options of any other request. */
-export const checkRequest = optionCheck<CallOptions>("a request", CALL_OPTIONS);
+/** Checks the options of a call that has only those of every request. */
+export function checkRequest(call: string, options: CallOptions, logger: Warner): void {
+  optionCheck<CallOptions>(call, CALL_OPTIONS)(options, logger);
+}
+
+/** Checks the surplus arguments of a call that has no options. */
+export function checkNone(call: string, [options]: readonly object[], logger: Warner): void {
+  optionCheck(call, {})(options, logger);
+}
 
 /** Returns the part of some options that concerns the request. */
 export function callOptions({ signal, requestId }: CallOptions): CallOptions {

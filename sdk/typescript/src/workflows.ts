@@ -1,11 +1,13 @@
-import { fromApi, part, query } from "./api.js";
+import { fromApi, part, query, requiredPart } from "./api.js";
 import type { ApiClient } from "./api-client.js";
 import type { CallOptions } from "./call.js";
 import { type Encoding, encodeTask } from "./encode.js";
 import { type ApiTask, type TaskInfo, taskInfo } from "./info.js";
 import { sendWithLease } from "./lease.js";
 import type { NewTask } from "./task.js";
-import { callOptions, checkCallOptions } from "./unknown-options.js";
+import { callOptions, checkNone, checkRequest, severalTasksCheck } from "./unknown-options.js";
+
+const checkEnqueue = severalTasksCheck("workflows.enqueue");
 
 /** The tasks of a workflow by name. Their options `after`, `afterFailure` and `afterEnd` define the dependencies. */
 export type Graph = Readonly<Record<string, NewTask>>;
@@ -47,7 +49,7 @@ export class Workflows {
     graph: G,
     options: CallOptions = {},
   ): Promise<GraphReceipt<keyof G & string>> {
-    checkCallOptions(options, this.client.link.logger);
+    checkEnqueue(options, this.client.link.logger);
     const tasks = await encodeGraph(this.client.encoding, graph);
     const answer = await sendWithLease<{ workflow_id: string; task_ids: Record<keyof G & string, string> }>((mark) =>
       this.client.change("POST", "/workflows", { name, tasks: tasks.map(mark) }, callOptions(options)),
@@ -55,14 +57,16 @@ export class Workflows {
     return { workflowId: answer.workflow_id, taskIds: answer.task_ids };
   }
 
-  async get(id: string): Promise<WorkflowInfo> {
+  async get(id: string, ...unused: []): Promise<WorkflowInfo> {
+    checkNone("workflows.get", unused, this.client.link.logger);
     return fromApi(
       (await this.client.call<{ workflow: object }>("GET", `/workflows/${part(id)}`)).workflow,
     ) as unknown as WorkflowInfo;
   }
 
   /** Returns its tasks, parents before children, without payloads and results. */
-  async tasks(id: string): Promise<TaskInfo[]> {
+  async tasks(id: string, ...unused: []): Promise<TaskInfo[]> {
+    checkNone("workflows.tasks", unused, this.client.link.logger);
     const { tasks } = await this.client.call<{ tasks: ApiTask[] }>(
       "GET",
       `/workflows/${part(id)}${query({ with_tasks: true })}`,
@@ -71,7 +75,8 @@ export class Workflows {
   }
 
   /** Iterates over all workflows, newest first. */
-  async *list(): AsyncGenerator<WorkflowInfo, void, undefined> {
+  async *list(...unused: []): AsyncGenerator<WorkflowInfo, void, undefined> {
+    checkNone("workflows.list", unused, this.client.link.logger);
     for await (const page of this.client.pages<{ workflows: object[] }>("/workflows", {})) {
       yield* page.workflows.map((w) => fromApi(w) as unknown as WorkflowInfo);
     }
@@ -79,7 +84,15 @@ export class Workflows {
 
   /** Cancels the unfinished tasks, dependents first, and returns their number. */
   async cancel(id: string, options: CallOptions = {}): Promise<number> {
-    return (await this.client.change<{ tasks: number }>("POST", `/workflows/${part(id)}:cancel`, {}, options)).tasks;
+    checkRequest("workflows.cancel", options, this.client.link.logger);
+    return (
+      await this.client.change<{ tasks: number }>(
+        "POST",
+        `/workflows/${requiredPart("the workflow", id)}:cancel`,
+        {},
+        options,
+      )
+    ).tasks;
   }
 }
 

@@ -191,12 +191,42 @@ describe("an unknown option", () => {
     assert.equal(warnings.filter((w) => w.includes('has no option "colour", so it is ignored')).length, 7);
   });
 
+  it("is logged for each call by its name", async () => {
+    const warnings: string[] = [];
+    const client = new TestClient({ logger: { info() {}, warn: (m) => warnings.push(m) } });
+    const calls: [string, unknown[]][] = [
+      ["queues.list batches.list workflows.list", []],
+      ["cancel retry reset explain queues.get queues.holds queues.pause queues.resume queues.drain", ["A"]],
+      ["schedules.get schedules.history schedules.pause schedules.resume schedules.trigger", ["A"]],
+      ["batches.get batches.close batches.cancel workflows.get workflows.tasks workflows.cancel", ["A"]],
+      ["operations.get operations.wait operations.abort", ["A"]],
+      ["enqueueMany correct schedules.sync", [[]]],
+      ["list watch batches.create", [{}]],
+      ["move retryFromStep retryOnlyStep waitUntilLeft", ["A", "b"]],
+      ["reschedule queues.set queues.lift workflows.enqueue", ["A", {}]],
+      ["signal completeStep", ["A", "b", 1]],
+      ["queues.setKeyLimits", ["A", "b", {}]],
+    ];
+    for (const [names, args] of calls) {
+      for (const name of names.split(" ")) {
+        const [method = "", service] = name.split(".").reverse();
+        const owner = service ? Reflect.get(client, service) : client;
+        for (let i = 0; i < 2; i++) {
+          const result = owner[method](...args, { colour: "red" });
+          if (name !== "watch") await (result.next?.() ?? result).catch(() => {});
+        }
+        const logged = warnings.splice(0).map((w) => w.split(",")[0]);
+        assert.deepEqual(logged, [`rowlock: ${name} has no option "colour"`]);
+      }
+    }
+  });
+
   it("is logged by every call, as are options in the wrong place", async (test) => {
     const warn = test.mock.method(console, "warn", () => {});
     const odd = { colour: "red" } as never;
     // biome-ignore lint/suspicious/noExplicitAny: these are the calls of a program without types
     const calls: ((c: any) => unknown)[] = [
-      ...["get", "wait", "result", "steps", "cancel", "retry", "delete", "reset"].map(
+      ...["get", "wait", "result", "steps", "cancel", "retry", "reset"].map(
         (m) => (c: Client) => Reflect.get(c, m).call(c, "A", odd),
       ),
       (c) => c.output("A", odd).next(),
@@ -208,7 +238,6 @@ describe("an unknown option", () => {
       (c) => c.queues.pause("q", odd),
       (c) => c.batches.wait("A", { timeout: "1s" }),
       (c) => c.schedules.sync([], { prefix: "shop-" }),
-      (c) => c.schedules.backfill("s", { from: new Date(), preview: true }),
       (c) => c.schedules.putBatch("s", "@daily", { idleTimeout: "1h" }, [t.of()]),
       (c) => c.enqueue(t, undefined, 5_000),
       (c) => c.enqueue(t, undefined, new Map([["delay", "1h"]])),
