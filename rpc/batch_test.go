@@ -318,28 +318,30 @@ func TestBatchMetrics(t *testing.T) {
 // TestCopyOfCallbackNamesItsBatch repeats a finished callback by a retry, a correction and a retry from a step.
 func TestCopyOfCallbackNamesItsBatch(t *testing.T) {
 	for _, level := range []uint32{9, task.SupportedLevel} {
-		simulate(t, func(t *testing.T) {
-			m := start(t, withSupportedLevel(level))
-			b := m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}})
-			m.must(m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
-			session, want := m.session("ops"), b.GetId()+"on_complete"
-			run := func(how string) string {
-				l := m.leaseNext(session)
-				if got := l.GetRelated().GetCallbackOf() + l.GetRelated().GetCallback(); got != want {
-					t.Errorf("level %d, %s: got %q, want %q", level, how, got, want)
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				m := start(t, withSupportedLevel(level))
+				b := m.createBatch(&pb.CreateBatchRequest{OnComplete: &pb.NewTask{Queue: "ops"}})
+				m.must(m.batches.CloseBatch(m.ctx(), &pb.CloseBatchRequest{Id: b.GetId()}))
+				session, want := m.session("ops"), b.GetId()+"on_complete"
+				run := func(how string) string {
+					l := m.leaseNext(session)
+					if got := l.GetRelated().GetCallbackOf() + l.GetRelated().GetCallback(); got != want {
+						t.Errorf("%s: got %q, want %q", how, got, want)
+					}
+					m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "sum"})
+					m.completeWith(l, nil)
+					return l.GetId()
 				}
-				m.record(l, &pb.JournalWrite{Kind: pb.JournalEntry_step, Name: "sum"})
-				m.completeWith(l, nil)
-				return l.GetId()
-			}
-			id := run("the callback")
-			if level == 9 { // older members could not decode the command
-				want = ""
-			}
-			m.retryOne(id)
-			m.correctPayload("", run("a retry"))
-			m.must(m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum"}))
-			run("a retry from a step")
+				id := run("the callback")
+				if level == 9 { // older members could not decode the command
+					want = ""
+				}
+				m.retryOne(id)
+				m.correctPayload("", run("a retry"))
+				m.must(m.steps().RetryFromStep(m.ctx(), &pb.RetryFromStepRequest{TaskId: run("a correction"), Name: "sum"}))
+				run("a retry from a step")
+			})
 		})
 	}
 }
