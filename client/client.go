@@ -43,8 +43,9 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, full := p.withCodec(false), p.withCodec(true)
-	c := &Client{
+	c := new(Client)
+	own, full := levelConn{p.withCodec(false), c}, levelConn{p.withCodec(true), c}
+	*c = Client{
 		config:  config,
 		pool:    p,
 		tasks:   rowlockv1.NewTaskServiceClient(own),
@@ -76,4 +77,4 @@ func (c *Client) Close() error {
 // error.
 //
 // Config.Codec applies to unary RPCs, and data that it cannot decode is returned as stored. Streams always carry data as stored.
-func (c *Client) Conn() grpc.ClientConnInterface { return c.pool.withCodec(true) }
+func (c *Client) Conn() grpc.ClientConnInterface { return levelConn{c.pool.withCodec(true), c} }

@@ -80,7 +80,7 @@ func (c *Client) task(ctx context.Context, p *rowlockv1.Task) *TaskInfo {
 	if isAsStored(ctx) {
 		return t
 	}
-	t.Payload, t.PayloadErr = decodeData(ctx, c.config.Codec, PayloadSubject(t.Kind), t.Payload)
+	t.Payload, t.PayloadErr = decodeData(ctx, c.config.Codec, subjectOf(p), t.Payload)
 	t.Result, t.ResultErr = decodeData(ctx, c.config.Codec, ResultSubject(t.ID), t.Result)
 	return t
 }

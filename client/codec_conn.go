@@ -242,7 +242,7 @@ func (c *codecConn) corrections(ctx context.Context, list []*rowlockv1.Correctio
 			return fmt.Errorf("looking up the kind of task %s: %w", x.GetId(), err)
 		}
 		// If the task does not exist, the servers refuse the correction.
-		if x.Payload, err = encodeData(ctx, c.codec, PayloadSubject(there.GetTask().GetKind()), x.GetPayload()); err != nil {
+		if x.Payload, err = encodeData(ctx, c.codec, subjectOf(there.GetTask()), x.GetPayload()); err != nil {
 			return err
 		}
 	}
@@ -262,7 +262,7 @@ func (c *codecConn) imports(ctx context.Context, tasks []*rowlockv1.Task) error 
 				fields = append(fields, field{EntrySubject(e), &e.Value}, field{EntrySubject(e), &e.ErrorDetail})
 			}
 		}
-		fields = append(fields, field{PayloadSubject(t.GetKind()), &t.Payload}, field{ResultSubject(t.GetId()), &t.Result})
+		fields = append(fields, field{subjectOf(t), &t.Payload}, field{ResultSubject(t.GetId()), &t.Result})
 		for _, x := range fields {
 			if len(*x.data) == 0 {
 				continue
@@ -330,7 +330,7 @@ func (c *codecConn) decodeResponse(ctx context.Context, reply any) {
 func (c *codecConn) tasks(ctx context.Context, tasks ...*rowlockv1.Task) {
 	for _, t := range tasks {
 		if t != nil {
-			t.Payload, _ = decodeData(ctx, c.codec, PayloadSubject(t.GetKind()), t.GetPayload())
+			t.Payload, _ = decodeData(ctx, c.codec, subjectOf(t), t.GetPayload())
 			t.Result, _ = decodeData(ctx, c.codec, ResultSubject(t.GetId()), t.GetResult())
 			c.entries(ctx, t.GetJournal().GetEntries()...)
 		}

@@ -26,13 +26,12 @@ const tasksField protowire.Number = 1
 type encoded []byte
 
 // encodeOne builds and encodes a task.
-func encodeOne(ctx context.Context, codec Codec, args Args, options []Option) (encoded, error) {
+func (c *Client) encodeOne(ctx context.Context, args Args, options []Option) (encoded, error) {
 	var t rowlockv1.NewTask
 	if err := buildInto(&t, args, options); err != nil {
 		return nil, err
 	}
-	setAddedBy(ctx, &t)
-	if err := encodePayload(ctx, codec, &t); err != nil {
+	if err := c.prepare(ctx, &t); err != nil {
 		return nil, err
 	}
 	_, e, err := encode(nil, 0, &t)
@@ -40,7 +39,7 @@ func encodeOne(ctx context.Context, codec Codec, args Args, options []Option) (e
 }
 
 // encodeAll builds and encodes the tasks of one call. It also returns their digest if the call has a request ID.
-func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) (_ []encoded, digest callDigest, _ error) {
+func (c *Client) encodeAll(ctx context.Context, tasks []NewTask) (_ []encoded, digest callDigest, _ error) {
 	list, named, size := make([]encoded, len(tasks)), givenID(ctx) != "", arena
 	if len(tasks) == 1 {
 		size = 0
@@ -55,8 +54,7 @@ func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) (_ []encoded, 
 			digest = sha256.Sum256(append(digest[:], next[:]...))
 		}
 		if err == nil {
-			setAddedBy(ctx, &built)
-			err = encodePayload(ctx, codec, &built)
+			err = c.prepare(ctx, &built)
 		}
 		if err == nil {
 			buf, list[i], err = encode(buf, size, &built)
@@ -66,6 +64,17 @@ func encodeAll(ctx context.Context, codec Codec, tasks []NewTask) (_ []encoded, 
 		}
 	}
 	return list, digest, nil
+}
+
+// prepare completes a task for sending, and checks that the servers support it.
+func (c *Client) prepare(ctx context.Context, t *rowlockv1.NewTask) error {
+	if t.OnFailure != nil {
+		if err := c.requireFailureHandlers(ctx); err != nil {
+			return err
+		}
+	}
+	setAddedBy(ctx, t)
+	return encodePayload(ctx, c.config.Codec, t)
 }
 
 // arena is the size of the buffers that the tasks of one call share.

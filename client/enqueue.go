@@ -65,7 +65,7 @@ func (c *Client) Enqueue(ctx context.Context, args Args, options ...Option) (Rec
 	if err := ctx.Err(); err != nil {
 		return Receipt{Err: err}, err
 	}
-	t, err := encodeOne(ctx, c.config.Codec, args, options)
+	t, err := c.encodeOne(ctx, args, options)
 	if err != nil {
 		return Receipt{Err: err}, err
 	}
@@ -92,7 +92,7 @@ func (c *Client) enqueueMany(ctx context.Context, tasks []NewTask) (receipts []R
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	list, digest, err := encodeAll(ctx, c.config.Codec, tasks)
+	list, digest, err := c.encodeAll(ctx, tasks)
 	if err != nil {
 		return nil, err
 	}

@@ -105,6 +105,9 @@ type TaskInfo struct {
 	BatchID    string `json:"batch_id,omitempty"`
 	CallbackOf string `json:"callback_of,omitempty"`
 	Callback   string `json:"callback,omitempty"`
+	// OnFailure is the task's failure handler, or nil. Failure is nil unless the task is a failure task.
+	OnFailure *FailureHandler `json:"on_failure,omitempty"`
+	Failure   *FailedTask     `json:"failure,omitempty"`
 	// SpawnedBy is the task that spawned this one as a child.
 	SpawnedBy string `json:"spawned_by,omitempty"`
 	// StepCount is the number of entries in the task's journal. Steps has the first 256 KiB of them, unless the payload is omitted.

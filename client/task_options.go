@@ -48,6 +48,14 @@ func MaxWorkerDeaths(n int) Option {
 	return func(t *rowlockv1.NewTask) { t.MaxWorkerDeaths = bounded(n) }
 }
 
+// OnFinalFailure gives the task a failure handler. Each time that the task becomes a dead letter, the servers create one failure task of
+// the given kind, with the task's payload and labels; see worker.HandleFailure. An empty queue means the queue in which the task fails.
+//
+// It requires feature level 10. The kind must differ from the task's own.
+func OnFinalFailure(kind, queue string) Option {
+	return func(t *rowlockv1.NewTask) { t.OnFailure = &rowlockv1.FailureHandler{Kind: kind, Queue: queue} }
+}
+
 // bounded converts n to a uint32. A negative or oversized n becomes the maximum value, which the servers refuse.
 func bounded(n int) uint32 {
 	if n < 0 {

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 
 	"github.com/rowlock/rowlock/store"
@@ -57,7 +58,7 @@ func (n *Node) ReadPayloads(leased []task.Leased) []task.Leased {
 	for _, l := range leased {
 		if l.PayloadOnDisk {
 			var err error
-			if l.Payload, err = h.store.Payload(l.ID); err != nil {
+			if l.Payload, err = h.payload(&l); err != nil {
 				h.releaseLease(l, err)
 				continue
 			}
@@ -68,6 +69,16 @@ func (n *Node) ReadPayloads(leased []task.Leased) []task.Leased {
 		read = append(read, l)
 	}
 	return read
+}
+
+func (h *hydrator) payload(l *task.Leased) ([]byte, error) {
+	view, err := h.store.View()
+	if err != nil {
+		return nil, err
+	}
+	defer view.Close()
+	payload, _, err := view.LeasedPayload(l, math.MaxInt)
+	return payload, err
 }
 
 func (h *hydrator) isHeld(l *task.Leased) (held bool) {

@@ -34,7 +34,7 @@ func (r *leaseReader) complete(l *task.Leased) (err error) {
 		if err = r.open(); err != nil {
 			return err
 		}
-		if l.Payload, l.Unread, err = r.view.PayloadUpTo(l.ID, task.InlinePayload); err != nil {
+		if l.Payload, l.Unread, err = r.view.LeasedPayload(l, task.InlinePayload); err != nil {
 			return err
 		}
 		l.PayloadOnDisk = l.Unread > 0

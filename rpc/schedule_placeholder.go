@@ -66,6 +66,7 @@ func checkPlaceholders(c *task.PutSchedule, level uint32) (warnings []string, er
 		scan("the fair key", []byte(t.FairKey), false)
 		scan("the singleton key", []byte(t.SingletonKey), false)
 		scan("the sticky key", []byte(t.StickyKey), false)
+		scan("the failure handler's kind", []byte(t.OnFailure.Kind), false)
 		for _, l := range slices.Concat(t.Labels, t.Require) {
 			scan("a label", []byte(l.Value), false)
 		}

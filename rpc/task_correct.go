@@ -132,7 +132,7 @@ func (s *taskService) planCorrection(v *raftfsm.View, t *task.Task, edit *task.C
 
 // corrected returns n, a new task that retries t, with the changes of edit.
 func corrected(n task.NewTask, t *task.Task, edit *task.Correct) task.NewTask {
-	n.Queue = cmp.Or(edit.Queue, t.OriginQueue, t.Queue)
+	n.Queue = cmp.Or(edit.Queue, t.OriginQueue, n.Queue)
 	if edit.SetPayload {
 		n.Payload = edit.Payload
 	}

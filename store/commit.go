@@ -145,6 +145,8 @@ type writer struct {
 
 	historyAdded int // chunks and tombstones that this checkpoint has written
 
+	copies map[task.ID]taskValue // payloads of the tasks with a PayloadFrom
+
 	staged    garbage // new keys, which are garbage until the position is written
 	split     bool    // some of them are in an earlier transaction
 	discarded garbage // keys to delete after the position is written
@@ -288,14 +290,48 @@ func (w *writer) checkpoint(cp *task.Checkpoint) error {
 // stagePayloads stages the payloads that go in the payload bucket, for the tasks that are not on disk yet.
 func (w *writer) stagePayloads(changes []task.TaskChange) error {
 	for i := range changes {
-		if c := &changes[i]; len(c.Payload) > inlinePayload && w.live.at(i) == nil {
+		var err error
+		c := &changes[i]
+		switch {
+		case c.PayloadFrom != 0:
+			err = w.stageCopy(c)
+		case len(c.Payload) > inlinePayload && w.live.at(i) == nil:
 			key := taskKey(c.ID)
-			if err := w.stage(w.payload, key[:], frame(&w.arena, key[:], c.Payload)); err != nil {
-				return fmt.Errorf("task %s: %w", c.ID, err)
-			}
+			err = w.stage(w.payload, key[:], frame(&w.arena, key[:], c.Payload))
+		}
+		if err != nil {
+			return fmt.Errorf("task %s: %w", c.ID, err)
 		}
 	}
 	return nil
+}
+
+// stageCopy reads the payload that a new task takes from another, before writeTasks changes that task. It stages a large payload.
+func (w *writer) stageCopy(c *task.TaskChange) error {
+	payload, crc, err := w.copiedPayload(c.ID, c.PayloadFrom)
+	if err != nil {
+		return err
+	}
+	if w.copies == nil {
+		w.copies = map[task.ID]taskValue{}
+	}
+	v := taskValue{payloadLen: len(payload), payloadCRC: crc, outside: len(payload) > inlinePayload}
+	if !v.outside {
+		v.payload = bytes.Clone(payload) // the transaction may end before writeTasks
+	}
+	if w.copies[c.ID] = v; !v.outside {
+		return nil
+	}
+	key := taskKey(c.ID)
+	return w.stage(w.payload, key[:], frame(&w.arena, key[:], payload))
+}
+
+// copiedPayload returns the payload of the live task from, and its checksum as a payload of the task id. If the stored checksum is wrong,
+// so is the result: damage neither fails the commit nor passes as valid data.
+func (w *writer) copiedPayload(id, from task.ID) (payload []byte, crc uint32, err error) {
+	key, source := taskKey(id), taskKey(from)
+	payload, crc, err = w.storedPayload(from, source[:])
+	return payload, crc ^ checksum(source[:], payload) ^ checksum(key[:], payload), err
 }
 
 // stageRecords stages the new journal values and parent outcomes, and returns the other records.
@@ -379,6 +415,8 @@ func (w *writer) writeTasks(changes []task.TaskChange) error {
 			err = w.deleteTask(c.ID, key[:], w.live.at(i))
 		case c.KeepPayload:
 			err = w.updateTask(key[:], w.live.at(i), c.Record)
+		case c.PayloadFrom != 0:
+			err = w.task.put(key[:], w.live.at(i), encodeTaskValue(&w.arena, key[:], c.Record, w.copies[c.ID]))
 		default:
 			err = w.putTask(c, key[:], w.live.at(i))
 		}

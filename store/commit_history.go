@@ -67,7 +67,11 @@ func (w *writer) chunkTask(f *task.Finished) (chunkTask, error) {
 		return t, nil
 	}
 	var err error
-	t.payload, t.payloadCRC, err = w.storedPayload(f.ID, key[:])
+	if f.PayloadFrom != 0 {
+		t.payload, t.payloadCRC, err = w.copiedPayload(f.ID, f.PayloadFrom)
+	} else {
+		t.payload, t.payloadCRC, err = w.storedPayload(f.ID, key[:])
+	}
 	return t, err
 }
 

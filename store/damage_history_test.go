@@ -43,7 +43,11 @@ func TestDamagedPayloadKeepsItsChecksum(t *testing.T) {
 			_, err := s.Payload(1)
 			refused("payload", err)
 
-			must(t, s.Commit(&task.Checkpoint{Tasks: []task.TaskChange{{ID: 1, Record: []byte("changed"), KeepPayload: true}}}, Position{Index: 2}))
+			must(t, s.Commit(&task.Checkpoint{Tasks: []task.TaskChange{
+				{ID: 1, Record: []byte("changed"), KeepPayload: true}, {ID: 2, Record: []byte("copy"), PayloadFrom: 1},
+			}}, Position{Index: 2}))
+			_, err = s.Payload(2)
+			refused("copy of the payload", err)
 			_, err = s.Payload(1)
 			refused("payload of the changed task", err)
 

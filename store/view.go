@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -72,6 +73,15 @@ func (v *View) PayloadUpTo(id task.ID, limit int) (payload []byte, unread int, e
 		payload, unread, err = v.payload(id, limit)
 		return err
 	})
+	return payload, unread, err
+}
+
+// LeasedPayload is like PayloadUpTo for a leased task. A failure task that is not in the file yet has the payload of its dead letter.
+func (v *View) LeasedPayload(l *task.Leased, limit int) (payload []byte, unread int, err error) {
+	payload, unread, err = v.PayloadUpTo(l.ID, limit)
+	if errors.Is(err, ErrNotFound) && l.Failure != nil {
+		return v.PayloadUpTo(l.Failure.ID, limit)
+	}
 	return payload, unread, err
 }
 

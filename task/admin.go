@@ -10,7 +10,7 @@ func (m *Machine) cancel(s slot, r *record) Code {
 }
 
 func (*Replace) opcode() opcode    { return opReplace }
-func (*Replace) level() uint32     { return LevelReplace }
+func (c *Replace) level() uint32   { return max(LevelReplace, c.Task.level()) }
 func (*Replace) creates() creation { return creation{} }
 
 func (c *Replace) needs(w *needWalk) {

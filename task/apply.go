@@ -50,6 +50,7 @@ func (m *Machine) ApplyIntercepted(term uint64, entry []byte, want bool, interce
 		group.observe(m, c, &r, i == len(cs)-1)
 		if !m.RewindingTime() {
 			m.stepCallbacks(m.bounds.callbacks)
+			m.stepRoomWaiters(m.bounds.callbacks)
 			m.evictExcess()
 		}
 		if want {

@@ -104,8 +104,9 @@ func (c *checker) blockedChildren() {
 		if r.state != Blocked || m.isSuspended(r) {
 			return
 		}
-		waits := m.coldOf(r).waits
-		if len(waits) == 0 {
+		cold := m.coldOf(r)
+		waits := cold.waits
+		if _, listed := m.roomWaiters.find(cold.awaitedQueue()); len(waits) == 0 && !listed {
 			c.report("dependencies", r.id, "it is blocked and waits for nothing")
 		}
 		for _, p := range waits {

@@ -19,6 +19,9 @@ type TaskChange struct {
 	Record      []byte
 	Payload     []byte
 	KeepPayload bool // the payload on disk is unchanged, and Payload is nil
+	// PayloadFrom, unless it is 0, is the task whose payload in the state file must be copied to this new task. Payload is then nil. That
+	// task is also in the checkpoint, and the copy is of its payload before the checkpoint.
+	PayloadFrom ID
 }
 
 // Finished is a task that has entered the history.
@@ -29,6 +32,8 @@ type Finished struct {
 	Payload  []byte
 	// PayloadOnDisk means that Payload is nil, and the payload must be moved from the task's live record in the state file.
 	PayloadOnDisk bool
+	// PayloadFrom, unless it is 0, is the task from whose live record the payload must be copied instead; see TaskChange.PayloadFrom.
+	PayloadFrom ID
 
 	missing *missingValues // nil if Record is complete
 }
@@ -243,6 +248,8 @@ func (m *Machine) capture(r *record) {
 	case r.payloadLen == 0:
 	case r.flags&flagPayloadOnDisk != 0:
 		c.KeepPayload = true
+	case r.payload == 0:
+		c.PayloadFrom = m.coldOf(r).failure.ID
 	default:
 		c.Payload = d.copyBytes(m.arena.get(r.payload, int(r.payloadLen)))
 	}

@@ -36,6 +36,8 @@ type cold struct {
 	spawner      ID     // the task whose child it is
 	steps        []byte // an encoded stepState, or nil
 	journal      journal
+	handler      FailureHandler
+	failure      *FailedTask // nil unless it is a failure task
 
 	interruptions []Interruption // oldest first
 	delayed       attemptDelay
@@ -92,6 +94,8 @@ const (
 	coldLostLeases
 	coldUnreached
 	coldOutside
+	coldHandler
+	coldFailure
 )
 
 func newCold(t *NewTask, l *resolvedParents) cold {
@@ -101,6 +105,7 @@ func newCold(t *NewTask, l *resolvedParents) cold {
 		trace: t.TraceContext, backoff: t.Backoff, waits: l.waits, retryOf: t.RetryOf,
 		singleton: t.SingletonKey, require: t.Require, sticky: t.StickyKey,
 		batch: t.Batch, callbackOf: t.callbackOf, callback: t.callback, spawner: t.SpawnedBy, outside: t.outside,
+		handler: t.OnFailure, failure: t.Failure.copied(),
 	}
 }
 
@@ -192,6 +197,12 @@ func (c *cold) append(b []byte) []byte {
 	}
 	if c.unreached.Since != 0 {
 		b = appendBytes(appendInt(append(b, coldUnreached), c.unreached.Since), c.unreached.Reason)
+	}
+	if c.handler.Kind != "" {
+		b = c.handler.append(append(b, coldHandler))
+	}
+	if c.failure != nil {
+		b = c.failure.append(append(b, coldFailure))
 	}
 	if len(c.steps) > 0 {
 		b = appendBytes(append(b, coldSteps), c.steps)
@@ -319,6 +330,10 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.unreached = Unreached{Since: r.int(), Reason: r.string()}
 	case coldOutside:
 		c.outside = true
+	case coldHandler:
+		c.handler = r.failureHandler()
+	case coldFailure:
+		c.failure = r.failedTask()
 	case coldSteps:
 		c.steps = r.bytes()
 	case coldJournal:
@@ -428,6 +443,7 @@ func (c *cold) clone() {
 	c.singleton, c.sticky, c.require = strings.Clone(c.singleton), strings.Clone(c.sticky), cloneLabels(c.require)
 	c.tick.schedule = strings.Clone(c.tick.schedule)
 	c.origin, c.unreached.Reason = strings.Clone(c.origin), strings.Clone(c.unreached.Reason)
+	c.handler, c.failure = FailureHandler{strings.Clone(c.handler.Kind), strings.Clone(c.handler.Queue)}, c.failure.clone()
 }
 
 func cloneLabels(labels []Label) []Label {

@@ -16,6 +16,11 @@ func eachString(v reflect.Value, path string, f func(path string, s *string)) {
 		for field, value := range v.Fields() {
 			eachString(value, path+"."+field.Name, f)
 		}
+	case reflect.Pointer:
+		if v.IsNil() {
+			v.Set(reflect.New(v.Type().Elem()))
+		}
+		eachString(v.Elem(), path, f)
 	case reflect.Slice:
 		if v.Len() == 0 {
 			v.Set(reflect.MakeSlice(v.Type(), 1, 1))

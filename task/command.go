@@ -114,6 +114,8 @@ type NewTask struct {
 	Steps           []JournalEntry  // its initial journal
 	SpawnedBy       ID              // the task whose child it is, or 0
 	Inherits        *Inheritance    // from the task that it repeats or imports; may be nil
+	OnFailure       FailureHandler
+	Failure         *FailedTask // of the failure task that it repeats or imports; may be nil
 
 	callbackOf ID // the batch that enqueues it, or 0; see also KeepCallback
 	callback   CallbackKind

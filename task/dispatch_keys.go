@@ -35,7 +35,11 @@ func (m *Machine) dispatchKeysOf(c *cold) dispatchKeys {
 	if m.level < LevelFeatures {
 		return dispatchKeys{}
 	}
-	return dispatchKeys{fairKey: c.fairKey, singleton: c.singleton, sticky: c.sticky, require: c.require}
+	keys := dispatchKeys{fairKey: c.fairKey, singleton: c.singleton, sticky: c.sticky, require: c.require}
+	if c.failure != nil {
+		keys.require = append([]Label{namedKind}, c.require...)
+	}
+	return keys
 }
 
 // dispatchKeyTable interns the dispatch keys of live tasks. The empty set of keys has the number 0.
@@ -100,15 +104,20 @@ func (t *dispatchKeyTable) release(n uint32, requirements *interner[string]) {
 	t.drop(n)
 }
 
-// satisfies reports whether the session has all required labels.
-func (s *session) satisfies(require []Label) bool { return matchesLabels(s.labels, s.pool, require) }
+// satisfies reports whether the session has all required labels, and meets the requirement namedKind if there is one.
+func (s *session) satisfies(require []Label) bool {
+	if len(require) > 0 && require[0] == namedKind && len(s.kinds) == 0 {
+		return false
+	}
+	return matchesLabels(s.labels, s.pool, require)
+}
 
 // Satisfies reports whether the session's worker has all required labels. The worker's pool counts as the label "pool".
 func (s *Session) Satisfies(require []Label) bool { return matchesLabels(s.Labels, s.Pool, require) }
 
 func matchesLabels(labels []Label, pool string, require []Label) bool {
 	for _, l := range require {
-		if l.Key == poolLabel && l.Value == pool {
+		if l == namedKind || l.Key == poolLabel && l.Value == pool {
 			continue
 		}
 		if !slices.Contains(labels, l) {

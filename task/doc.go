@@ -16,7 +16,7 @@
 // read API in *_view.go.
 //
 //   - The lifecycle of a task: it is enqueued, leased and finished, a tick fires its timers, an operator may change it, and it ends in the
-//     history or as a dead letter. One function changes a task's state, by the transition table.
+//     history or as a dead letter, which may create a failure task. One function changes a task's state, by the transition table.
 //   - Dispatch order: the ready tree orders pending tasks by priority, fair key and age. Singleton and sticky keys, rate limits, holds and
 //     the limits of single keys decide which of them a lease may take.
 //   - Queues and their settings, and the sessions of workers: which queues they serve, when they expire, and how lost leases and worker

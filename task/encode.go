@@ -24,6 +24,8 @@ const (
 	hasStepRepairs
 	hasOutside
 	hasCallback
+	hasOnFailure
+	hasFailure
 
 	presenceEnd
 )
@@ -55,6 +57,8 @@ func (t *NewTask) presence() uint64 {
 	set(hasStepRepairs, t.usesStepRepairs())
 	set(hasOutside, t.outside)
 	set(hasCallback, t.repeatsCallback())
+	set(hasOnFailure, t.OnFailure.Kind != "")
+	set(hasFailure, t.Failure != nil)
 	return p
 }
 
@@ -123,6 +127,12 @@ func (t *NewTask) append(b []byte) []byte {
 	if p&hasCallback != 0 {
 		b = append(appendUint(b, uint64(t.callbackOf)), byte(t.callback))
 	}
+	if p&hasOnFailure != 0 {
+		b = t.OnFailure.append(b)
+	}
+	if p&hasFailure != 0 {
+		b = t.Failure.append(b)
+	}
 	return b
 }
 
@@ -190,6 +200,12 @@ func (t *NewTask) read(r *reader) {
 		if t.callbackOf, t.callback = ID(r.uint()), CallbackKind(r.byteMax(byte(callbackKinds-1))); !t.repeatsCallback() {
 			r.fail()
 		}
+	}
+	if p&hasOnFailure != 0 {
+		t.OnFailure = r.failureHandler()
+	}
+	if p&hasFailure != 0 {
+		t.Failure = r.failedTask()
 	}
 	t.Ordered, t.outside = p&hasOrder != 0, p&hasOutside != 0
 }

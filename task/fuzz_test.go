@@ -58,6 +58,10 @@ func sampleCommands() []task.Command {
 		&task.EnqueueGraph{Name: "g", Tasks: []task.NewTask{
 			{Queue: "q", Kind: "a", Ref: "one"}, {Queue: "q", Kind: "a", Ref: "two", Edges: []task.Edge{{Member: 1, When: task.OnFailure}}},
 		}},
+		&task.Enqueue{Tasks: []task.NewTask{
+			{Queue: "q", Kind: "a", TTL: second, OnFailure: task.FailureHandler{Kind: "b", Queue: "r"}},
+			{Queue: "r", Kind: "b", Failure: &task.FailedTask{ID: 1, Kind: "a", Queue: "q", Reason: task.ReasonPoison, Error: "e", WaitingForQueue: "r"}},
+		}},
 		&task.CancelWorkflow{ID: 9},
 		&task.CloseSession{Session: 9},
 		&task.Cancel{IDs: []task.ID{9}},

@@ -56,6 +56,9 @@ func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 		f.Payload = m.dirty.copyBytes(m.arena.get(r.payload, int(r.payloadLen)))
 	case r.payloadLen > 0:
 		f.PayloadOnDisk = true
+		if r.flags&flagPayloadOnDisk == 0 {
+			f.PayloadFrom = m.coldOf(r).failure.ID
+		}
 	}
 	size := uint64(f.recordBytes() + int(r.payloadLen) + finishedOverhead)
 	q.recent = append(q.recent, f)

@@ -333,6 +333,7 @@ func (m *Machine) leased(r *record, results map[ID][]byte, again bool) Leased {
 		l.Labels = cloneLabels(c.labels)
 		l.Schedule, l.NominalTime = strings.Clone(c.tick.schedule), c.tick.nominal
 		l.Batch, l.CallbackOf, l.Callback = c.batch, c.callbackOf, c.callback
+		l.Failure = c.failure.clone()
 		l.UnreachedFor = m.unreachedFor(c.unreached)
 		st := c.stepState()
 		l.KeyPrefix, l.CancelRequested = strings.Clone(st.keyPrefix), st.cancel.requested()

@@ -247,4 +247,6 @@ const (
 	levelAcknowledgedRuns = level10
 	// levelCallbackCopies: the task that repeats a finished callback names the same batch.
 	levelCallbackCopies = level10
+	// LevelFailureHandlers introduces NewTask.OnFailure and NewTask.Failure; see failure_task.go.
+	LevelFailureHandlers uint32 = protocol.LevelFailureHandlers
 )

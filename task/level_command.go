@@ -19,11 +19,15 @@ func levelOf(tasks []NewTask) uint32 {
 	return level
 }
 
-// level returns the lowest feature level that supports all of t's options.
+// level returns the lowest feature level that supports all of t's options. t may be nil.
 func (t *NewTask) level() uint32 {
 	switch {
 	case t.repeatsCallback():
 		return levelCallbackCopies
+	case t == nil:
+		return BaseLevel
+	case t.OnFailure.Kind != "" || t.Failure != nil:
+		return LevelFailureHandlers
 	case t.outside:
 		return levelOutsideTasks
 	case t.usesStepRepairs():

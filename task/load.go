@@ -192,7 +192,10 @@ func (l *Loader) enter(s slot, r *record, t *storedTask) error {
 		r.owner = owner
 		l.running = append(l.running, orderedSlot{order: int64(t.token), slot: s})
 	case Blocked:
-		m.await(r.id, m.coldOf(r).waits)
+		c := m.coldOf(r)
+		if m.await(r.id, c.waits); c.awaitedQueue() != "" {
+			m.roomWaiters.add(c.awaitedQueue(), r.id)
+		}
 	}
 	m.timers.set(s, m.tasks.deadline(r))
 	return nil

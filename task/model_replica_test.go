@@ -150,6 +150,9 @@ func (r *replica) hydrateLeased(results []task.Result) error {
 				continue
 			}
 			payload, err := r.disk.payload(l.ID)
+			if err != nil && l.Failure != nil {
+				payload, err = r.disk.payload(l.Failure.ID)
+			}
 			if err != nil {
 				return err
 			}
@@ -243,7 +246,13 @@ func (d *disk) commit(cp *task.Checkpoint) error {
 			d.records[r.Kind][string(r.Key)] = bytes.Clone(r.Value)
 		}
 	}
-	for _, t := range cp.Tasks {
+	changes := slices.Clone(cp.Tasks)
+	for i, t := range changes {
+		if t.PayloadFrom != 0 {
+			changes[i].Payload = d.tasks[t.PayloadFrom].payload
+		}
+	}
+	for _, t := range changes {
 		if err := d.put(t); err != nil {
 			return err
 		}
@@ -287,7 +296,7 @@ func (d *disk) append(queue uint32, f task.Finished) error {
 	}
 	payload := bytes.Clone(f.Payload)
 	if f.PayloadOnDisk {
-		t, ok := d.tasks[f.ID]
+		t, ok := d.tasks[cmp.Or(f.PayloadFrom, f.ID)]
 		if !ok {
 			return fmt.Errorf("the payload of finished task %d isn't on disk", f.ID)
 		}

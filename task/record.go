@@ -203,6 +203,7 @@ func (t *Task) setCold(c *cold) {
 	t.Parents, t.OnParentFailure, t.Workflow, t.Ref = c.parents, c.onFailure, c.workflow, c.ref
 	t.Batch, t.CallbackOf, t.Callback = c.batch, c.callbackOf, c.callback
 	t.SpawnedBy, t.Journal = c.spawner, c.journal.summary()
+	t.OnFailure, t.Failure = c.handler, c.failure
 	t.describeSteps(c)
 }
 

@@ -86,7 +86,7 @@ type recordKind struct {
 var recordKinds = [kindEnd]recordKind{
 	liveTasks: {
 		hash:      hashLiveTasks,
-		busy:      func(m *Machine) bool { return len(m.cascades)+len(m.abandoned) > 0 },
+		busy:      func(m *Machine) bool { return len(m.cascades)+len(m.abandoned) > 0 || m.mayAdmitWaiters() },
 		next:      func(m *Machine) (Time, bool) { t, ok := m.timers.next(); return t.at, ok },
 		footprint: func(m *Machine) Footprint { return Footprint{Tasks: uint64(liveTaskFootprint(m))} },
 		rewind:    rewinder{phase: rewindTasks, step: func(m *Machine, _ *StepRewindTime) bool { return m.rewindTasks() }},

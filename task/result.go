@@ -48,6 +48,7 @@ type Leased struct {
 	Batch         ID
 	CallbackOf    ID // the batch that enqueued it
 	Callback      CallbackKind
+	Failure       *FailedTask  // nil unless it is a failure task
 	Journal       *JournalPage // first page, or nil if the journal is empty
 
 	FeatureLevel    uint32   // 0 below LevelStepRules

@@ -163,6 +163,18 @@ const (
 )
 
 func (c *PutSchedule) level() uint32 {
+	level := max(c.termsLevel(), c.Template.level())
+	if g := c.Group; g != nil {
+		level = max(level, levelOf(g.Tasks))
+		for _, t := range g.Callbacks {
+			level = max(level, t.level())
+		}
+	}
+	return level
+}
+
+// termsLevel returns the feature level of the schedule without its tasks.
+func (c *PutSchedule) termsLevel() uint32 {
 	switch {
 	case c.Policy.Overlap == OverlapReplaceWaiting:
 		return LevelReplaceWaiting
@@ -173,7 +185,7 @@ func (c *PutSchedule) level() uint32 {
 	case termsPresence(&c.Spec, &c.Policy, c.Group != nil) != 0:
 		return LevelScheduleTerms
 	}
-	return max(LevelFeatures, c.Template.level())
+	return LevelFeatures
 }
 
 // tickLevel is the feature level of a command that fires a schedule.

@@ -32,13 +32,23 @@ type Schedule struct {
 
 // Queues returns the distinct queues of the schedule's tasks and callbacks.
 func (s *Schedule) Queues() []string {
+	return s.queuesBy(func(t *NewTask) string { return t.Queue })
+}
+
+// FailureQueues returns the queues that the failure handlers of the schedule's tasks name.
+func (s *Schedule) FailureQueues() []string {
+	names := s.queuesBy(func(t *NewTask) string { return t.OnFailure.Queue })
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+}
+
+func (s *Schedule) queuesBy(queue func(*NewTask) string) []string {
 	if s.Group == nil {
-		return []string{s.Template.Queue}
+		return []string{queue(&s.Template)}
 	}
 	var names []string
 	add := func(t *NewTask) {
-		if t != nil && !slices.Contains(names, t.Queue) {
-			names = append(names, t.Queue)
+		if t != nil && !slices.Contains(names, queue(t)) {
+			names = append(names, queue(t))
 		}
 	}
 	for i := range s.Group.Tasks {

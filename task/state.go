@@ -9,7 +9,7 @@ const (
 	None State = iota
 	// Scheduled waits for a future run time or for a retry's backoff.
 	Scheduled
-	// Blocked waits for other tasks or a signal.
+	// Blocked waits for other tasks or a signal or, as a failure task, for room in its queue.
 	Blocked
 	// Pending is ready to be leased.
 	Pending

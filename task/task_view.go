@@ -59,6 +59,8 @@ type Task struct {
 	Batch           ID // batch that it was added to, or 0
 	CallbackOf      ID // batch that enqueued it as a callback, or 0
 	Callback        CallbackKind
+	OnFailure       FailureHandler
+	Failure         *FailedTask // nil unless it is a failure task
 	// HistorySequence is a finished task's position in its queue's history.
 	HistorySequence uint64
 	QueueNumber     uint32

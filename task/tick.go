@@ -23,6 +23,7 @@ func (*Tick) apply(m *Machine) Result {
 	for len(m.batches.cancelling) > 0 && m.budget > 0 && m.stepBatchCancel() {
 	}
 	m.stepCallbacks(m.bounds.transitions) // before the alarms, which may drop batches
+	m.stepRoomWaiters(m.bounds.transitions)
 	m.stepAlarms()
 	m.expiry.step(m)
 	m.requests.expire(m.now, m.bounds.requests)

@@ -85,6 +85,7 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		if spawner := m.spawnerOf(r); spawner != 0 {
 			m.childEnded(spawner, r.id, EntryFailed, []byte(m.deathText(r)))
 		}
+		m.createFailureTask(r, q)
 	case Completed, Cancelled, None:
 		m.releaseUnique(r)
 		m.parentEnded(r.id, to == Completed)

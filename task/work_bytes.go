@@ -59,7 +59,7 @@ const parentOverhead = 192
 // Size approximates the bytes of a task's variable fields, including a payload that is on disk. Of the journal, it counts only the part
 // that a task from the history holds.
 func (t *Task) Size() int {
-	n := int(t.PayloadLen) + len(t.Result) + len(t.journal) + len(t.Progress.Message)
+	n := int(t.PayloadLen) + len(t.Result) + len(t.journal) + len(t.Progress.Message) + t.Failure.Size()
 	for i := range t.Errors {
 		n += len(t.Errors[i].Message) + len(t.Errors[i].Step)
 	}
@@ -79,7 +79,7 @@ func SizeOfAll(tasks []Task) (n int) {
 
 // Size approximates the bytes of the payload, journal, labels and parent results that a worker receives.
 func (l *Leased) Size() int {
-	n := len(l.Payload) + l.Unread + 8*len(l.Backoff.Delays)
+	n := len(l.Payload) + l.Unread + 8*len(l.Backoff.Delays) + l.Failure.Size()
 	if l.Journal != nil {
 		n += l.Journal.Size()
 	}

@@ -15,6 +15,8 @@ import (
 type coder struct {
 	client.Codec
 	refusePlain bool
+	// failureKinds are the kinds of the failure handlers. Only they may receive a payload that was encoded for another kind.
+	failureKinds map[string]bool
 }
 
 // ErrPlain is the error for an unencrypted task on a worker that requires encryption; see Config.RefusePlain.
@@ -49,7 +51,14 @@ func (c coder) wrap(next HandlerFunc) HandlerFunc {
 
 // decode decodes the task's payload and its parents' results in place.
 func (c coder) decode(ctx context.Context, t *RawTask) (err error) {
-	if t.Payload, err = c.plain(ctx, client.PayloadSubject(t.Kind), t.Payload); err != nil {
+	kind, declared := t.Kind, c.failureKinds[t.Kind]
+	if t.Failure != nil && declared {
+		kind = t.Failure.Kind
+	}
+	if t.Payload, err = c.plain(ctx, client.PayloadSubject(kind), t.Payload); err != nil {
+		if t.Failure != nil && !declared {
+			return fmt.Errorf("the payload of a failure task needs a failure handler (HandleFailure, or --failure-kinds): %w", err)
+		}
 		return fmt.Errorf("the payload can't be decoded: %w", err)
 	}
 	for i := range t.Parents {

@@ -10,7 +10,7 @@ import (
 	"github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
-// Related describes the schedule, parents and batch of a task.
+// Related describes the schedule, parents and batch of a task, and the dead letter that a failure task reports.
 type Related struct {
 	// Schedule is the schedule that enqueued the task, and NominalAt is the nominal time of the tick. Both are zero for other tasks.
 	Schedule  string
@@ -22,12 +22,17 @@ type Related struct {
 	// CallbackOf is the batch that enqueued this callback task, and Callback is on_success, on_death or on_complete.
 	CallbackOf string
 	Callback   string
+	// Failure is nil unless the task is a failure task; see HandleFailure.
+	Failure *client.FailedTask
 }
 
 func relatedOf(p *rowlockv1.Related) Related {
 	r := Related{
 		Schedule: p.GetSchedule(), Parents: parentsOf(p.GetParents()),
 		BatchID: p.GetBatchId(), CallbackOf: p.GetCallbackOf(), Callback: p.GetCallback(),
+	}
+	if f := p.GetFailure(); f != nil {
+		r.Failure = &client.FailedTask{TaskID: f.GetTaskId(), Kind: f.GetKind(), Queue: f.GetQueue(), Reason: f.GetReason(), Error: f.GetError()}
 	}
 	if at := p.GetNominalAt(); at != nil {
 		r.NominalAt = at.AsTime()

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -51,7 +52,7 @@ func New(c *client.Client, config Config) (*Worker, error) {
 		deadline: sessionDeadline{now: config.Clock},
 		service:  rowlockv1.NewWorkerServiceClient(c.Conn()),
 		handlers: make(handlers),
-		coder:    coder{c.Codec(), config.RefusePlain},
+		coder:    coder{c.Codec(), config.RefusePlain, map[string]bool{}},
 		journals: journal.NewRemote(c.Conn()),
 		wake:     make(chan struct{}, 1),
 		welcomed: make(chan struct{}, 1),
@@ -93,7 +94,7 @@ func (w *Worker) Name() string { return w.config.Name }
 // If an operator drains the Worker, Run shuts down in the same way, but lets running handlers continue until ctx is done, and returns
 // ErrDrained. If too many handlers ignore their timeout, Run stops and returns ErrStuck.
 func (w *Worker) Run(ctx context.Context) error {
-	if err := w.handlers.check(); err != nil {
+	if err := cmp.Or(w.handlers.check(), w.checkFailureHandlers()); err != nil {
 		return err
 	}
 	if w.ran.Swap(true) {

@@ -185,9 +185,15 @@ func (s *store) refresh() {
 	}
 }
 
-// end ends a task and updates those that depend on it.
+// end ends a task, creates the failure task of a dead letter, and updates those that depend on it.
 func (s *store) end(k *storedTask, state rowlockv1.Task_State, reason string) {
 	k.task.State, k.task.Reason, k.task.FinishedAt = state, reason, timestamppb.Now()
+	if t, h := k.task, k.task.GetOnFailure(); h != nil && state == rowlockv1.Task_dead_letter {
+		s.create(&rowlockv1.NewTask{
+			Queue: cmp.Or(h.GetQueue(), t.GetQueue()), Kind: h.GetKind(), Payload: t.GetPayload(), Priority: new(t.GetPriority()),
+			Labels: t.GetLabels(), TraceContext: t.GetTraceContext(),
+		}, "").Failure = &rowlockv1.FailedTask{TaskId: t.GetId(), Kind: t.GetKind(), Queue: t.GetQueue(), Reason: reason}
+	}
 	for _, other := range s.tasks {
 		if other.task.GetState() == rowlockv1.Task_blocked {
 			s.update(other)

@@ -163,3 +163,24 @@ func TestMemoryValidatesLikeAServer(t *testing.T) {
 		}
 	}
 }
+
+func TestDeadLetterCreatesItsFailureTask(t *testing.T) {
+	m := clienttest.NewMemory(t)
+	c, ctx := m.Client(), t.Context()
+	parent, err := c.Enqueue(ctx, &Bill{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	dead, err := c.Enqueue(ctx, SendEmail{To: "ada"}, client.DependsOn(parent.ID), client.OnFinalFailure("failed", "ops"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Cancel(ctx, parent.ID); err != nil {
+		t.Fatal(err)
+	}
+	tasks := m.Tasks()
+	want := client.FailedTask{TaskID: dead.ID, Kind: "send_email", Queue: client.DefaultQueue, Reason: "dependency_failed"}
+	if got := tasks[len(tasks)-1]; len(tasks) != 3 || got.Queue != "ops" || string(got.Payload) != `{"to":"ada"}` || *got.Failure != want {
+		t.Errorf("the last of %d tasks is %+v, want a failure task in ops that reports %+v", len(tasks), got, want)
+	}
+}

@@ -33,9 +33,10 @@ var accepted = map[protoreflect.Name]string{
 	"ListStepsRequest":    "task_id stale omit_values",
 	"NewTask": `queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds unique_key
 		unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff depends_on dependencies
-		on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by`,
-	"Backoff":    "initial_seconds maximum_seconds multiplier delays_seconds",
-	"Dependency": "task_id ref when",
+		on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure`,
+	"FailureHandler": "kind queue",
+	"Backoff":        "initial_seconds maximum_seconds multiplier delays_seconds",
+	"Dependency":     "task_id ref when",
 }
 
 // screen refuses the requests and fields that are not accepted or not valid.

@@ -49,7 +49,19 @@ func validate(t *rowlockv1.NewTask) error {
 		require(!t.GetOrdered() || t.GetStickyKey() == "", "ordered cannot be combined with sticky_key"),
 		require(t.GetBatchId() == "" || isID(t.GetBatchId()), "batch_id %.80q is not a batch ID", t.GetBatchId()),
 		require(t.GetRef() == "", "ref is only allowed in a graph"),
-		unique(t), backoff(t.GetBackoff()), parents(t),
+		unique(t), backoff(t.GetBackoff()), parents(t), failureHandler(t),
+	)
+}
+
+func failureHandler(t *rowlockv1.NewTask) error {
+	h := t.GetOnFailure()
+	if h == nil {
+		return nil
+	}
+	return cmp.Or(
+		require(h.GetKind() != "", "on_failure.kind is required"), word("on_failure.kind", h.GetKind(), 128),
+		require(h.GetKind() != t.GetKind(), "on_failure.kind must differ from kind: the task's own handler would run again"),
+		require(h.GetQueue() == "" || queueName.MatchString(h.GetQueue()), "on_failure.queue %.80q is not a valid queue name", h.GetQueue()),
 	)
 }
 

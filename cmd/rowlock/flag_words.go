@@ -24,6 +24,7 @@ var fieldFlags = map[string][]string{
 	"message_id": {"message-id"}, "grace_seconds": {"grace"}, "initial_seconds": {"backoff-initial"}, "backoff.delays_seconds": {"retry-delays"},
 	"rate.tasks": {"rate"}, "rate.per_seconds": {"rate"}, "key_rate.tasks": {"key-rate"}, "key_rate.per_seconds": {"key-rate"},
 	"fair_weights": {"fair-weight"}, "for_seconds": {"for"}, "reason": {"reason"},
+	"on_failure.kind": {"on-failure"}, "on_failure.queue": {"on-failure-queue"},
 	// Schedules.
 	"expression": {"cron", "every"}, "time_zone": {"zone"}, "jitter_seconds": {"jitter"}, "start_at": {"start"}, "end_at": {"end"},
 	"misfire.policy": {"misfire"}, "misfire.catch_up_ticks": {"catch-up"}, "misfire.grace_seconds": {"grace"}, "overlap": {"overlap"},

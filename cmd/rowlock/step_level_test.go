@@ -55,6 +55,12 @@ func TestOlderServerGetsNoFieldsThatItIgnores(t *testing.T) {
 			t.Errorf("%s: got exit code %d and %q, want a refusal", line, code, stderr)
 		}
 	}
+	for _, line := range []string{"enqueue q --on-failure f", "schedule put s q --every 1h --on-failure f"} {
+		code, _, stderr := run(t, listener.Addr().String(), strings.Fields(line)...)
+		if code != cli.ExitRefused || !strings.Contains(stderr, "requires feature level 10") {
+			t.Errorf("%s: got exit code %d and %q, want a refusal", line, code, stderr)
+		}
+	}
 	code, _, stderr = run(t, listener.Addr().String(), "cluster", "rewind-time", "--dry-run")
 	if code != 0 || !strings.Contains(stderr, "tasks early") || !strings.Contains(stderr, "away from this machine's") {
 		t.Errorf("rewind-time: got exit code %d and %q, want 0 and warnings about the level and the clocks", code, stderr)

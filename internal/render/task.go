@@ -61,6 +61,7 @@ type Task struct {
 	BatchID         string            `json:"batch_id,omitempty"`
 	CallbackOf      string            `json:"callback_of,omitempty"`
 	Callback        string            `json:"callback,omitempty"`
+	Failure         *FailedTask       `json:"failure,omitempty"`
 	SpawnedBy       string            `json:"spawned_by,omitempty"`
 	KeyPrefix       string            `json:"key_prefix,omitempty"`
 	WaitingFor      []string          `json:"waiting_for,omitempty"`
@@ -83,12 +84,32 @@ type Options struct {
 	Ordered      bool              `json:"ordered,omitempty"`
 	StickyKey    string            `json:"sticky_key,omitempty"`
 	Require      map[string]string `json:"require,omitempty"`
+	OnFailure    *FailureHandler   `json:"on_failure,omitempty"`
+}
+
+// FailureHandler describes the failure task of a task.
+type FailureHandler struct {
+	Kind  string `json:"kind"`
+	Queue string `json:"queue,omitempty"`
+}
+
+// FailedTask is the dead letter that a failure task reports.
+type FailedTask struct {
+	TaskID          string `json:"task_id"`
+	Kind            string `json:"kind"`
+	Queue           string `json:"queue"`
+	Reason          string `json:"reason"`
+	Error           string `json:"error,omitempty"`
+	WaitingForQueue string `json:"waiting_for_queue,omitempty"`
 }
 
 // pairs adds the options that follow the singleton key to a table.
 func (o Options) pairs(pair func(name, value string)) {
 	pair("sticky key", o.StickyKey)
 	pair("requires", labels(o.Require))
+	if h := o.OnFailure; h != nil {
+		pair("on failure", strings.TrimSuffix(h.Kind+" in queue "+h.Queue, " in queue "))
+	}
 }
 
 // Interruption is a lease that returned the task to its queue without counting as an attempt.
@@ -226,6 +247,8 @@ func (t Task) activity(now time.Time) string {
 		return t.Reason
 	case t.State == rowlockv1.Task_scheduled.String() && t.RunAt != nil:
 		return "runs " + Clock(t.RunAt, now)
+	case t.State == rowlockv1.Task_blocked.String() && t.Failure != nil && t.Failure.WaitingForQueue != "":
+		return "waits for room in queue " + t.Failure.WaitingForQueue
 	case t.State == rowlockv1.Task_blocked.String():
 		return "waits for " + strings.Join(t.DependsOn, ", ")
 	case t.State == rowlockv1.Task_dead_letter.String() && len(t.Errors) > 0:
@@ -300,6 +323,11 @@ func (t Task) Table(table *Table, now time.Time) {
 	table.Pair("batch", t.BatchID)
 	if t.CallbackOf != "" {
 		table.Pair("callback", fmt.Sprintf("%s of batch %s", t.Callback, t.CallbackOf))
+	}
+	if f := t.Failure; f != nil {
+		table.Pair("failure of", fmt.Sprintf("%s (kind %q, queue %s)", f.TaskID, f.Kind, f.Queue))
+		table.Pair("failure", strings.TrimSuffix(f.Reason+": "+filter.ErrorSummary(f.Error), ": "))
+		table.Pair("waits for room in", f.WaitingForQueue)
 	}
 	if t.Redacted {
 		table.Pair("payload", Count(t.PayloadBytes, "byte")+": [redacted]")

@@ -47,7 +47,9 @@ func (l Limits) ImportedTask(out *ImportItem, t *pb.Task) error {
 	if err := l.newTaskFields(&out.NewTask, asNewTask(t)); err != nil {
 		return err
 	}
-	for _, set := range []func(*ImportItem, *pb.Task) error{importedParents, importedTimes, importedCounts, importedErrors, importedJournal} {
+	for _, set := range []func(*ImportItem, *pb.Task) error{
+		importedFailure, importedParents, importedTimes, importedCounts, importedErrors, importedJournal,
+	} {
 		if err := set(out, t); err != nil {
 			return err
 		}

@@ -213,6 +213,9 @@ func LimitWrite(w *task.JournalWrite, level uint32) error {
 	if level >= task.LevelStepAttempts {
 		adoptAttempt(w)
 	}
+	if w.Child != nil && w.Child.OnFailure.Kind != "" && level < task.LevelFailureHandlers {
+		return fault.Invalid("child.on_failure requires feature level %d: finish upgrading all members", task.LevelFailureHandlers)
+	}
 	if required := w.Level(); level < required && w.UsesStepRules() {
 		return fault.Invalid("the write has a field that requires feature level %d: finish upgrading all members", required)
 	}

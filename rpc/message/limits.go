@@ -102,7 +102,7 @@ func SizeOf(t *task.NewTask) int {
 	for i := range t.Steps {
 		n += t.Steps[i].Size()
 	}
-	return n + len(t.SingletonKey) + len(t.StickyKey) + t.Inherits.Size()
+	return n + len(t.SingletonKey) + len(t.StickyKey) + t.Inherits.Size() + t.OnFailure.Size() + t.Failure.Size()
 }
 
 // PartBytes and PartTasks limit one part of an Enqueue request. Each part is deduplicated separately, so every server version that may

@@ -61,7 +61,7 @@ func (l Limits) newTaskChecked(out *task.NewTask, t *pb.NewTask) error {
 func CheckWords(t *pb.NewTask) error {
 	for _, word := range [...]struct{ field, text string }{
 		{"kind", t.GetKind()}, {"unique_key", t.GetUniqueKey()}, {"fair_key", t.GetFairKey()}, {"singleton_key", t.GetSingletonKey()},
-		{"sticky_key", t.GetStickyKey()}, {"trace_context", t.GetTraceContext()},
+		{"sticky_key", t.GetStickyKey()}, {"trace_context", t.GetTraceContext()}, {"on_failure.kind", t.GetOnFailure().GetKind()},
 	} {
 		if hasControl(word.text) {
 			return fault.Invalid("%s %q has a control character, such as a newline: remove it", word.field, Clip(word.text))
@@ -118,6 +118,9 @@ func (l Limits) newTaskFields(out *task.NewTask, t *pb.NewTask) error {
 		return err
 	}
 	if err := setUnique(out, t); err != nil {
+		return err
+	}
+	if err := setOnFailure(out, t); err != nil {
 		return err
 	}
 	return setAttributes(out, t)

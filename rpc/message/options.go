@@ -8,7 +8,7 @@ import (
 
 // optionRules convert the options whose types differ between the forms of a task.
 var optionRules = view.NewRules(
-	view.Convert(Seconds), view.Convert(LabelMap), view.Convert(ViewBackoff),
+	view.Convert(Seconds), view.Convert(LabelMap), view.Convert(ViewBackoff), view.Convert(viewFailureHandler),
 	view.Convert(func(n uint8) uint32 { return uint32(n) }),
 	view.Convert(func(n uint16) uint32 { return uint32(n) }),
 	// A priority of 0 must stay set, because an absent priority means the default.
@@ -24,8 +24,11 @@ var (
 
 // RetryOf returns a new task with the payload and options of t. The window of its unique key ends when that of t would have.
 func RetryOf(t *task.Task, now task.Time) task.NewTask {
-	n := task.NewTask{Payload: t.Payload, RetryOf: t.ID}
+	n := task.NewTask{Payload: t.Payload, RetryOf: t.ID, Failure: t.Failure}
 	copyRetryOptions(&n, t)
+	if t.Failure != nil && t.Failure.WaitingForQueue != "" {
+		n.Queue = t.Failure.WaitingForQueue
+	}
 	n.MaxAttempts = min(n.MaxAttempts, maxAttempts)
 	if t.UniqueWindow > 0 {
 		n.UniqueWindow = min(max(t.EnqueuedAt+t.UniqueWindow-now, 0), t.UniqueWindow) // an imported task may be from the future

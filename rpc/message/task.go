@@ -52,6 +52,7 @@ func ViewTask(t *task.Task, omitPayload bool) *pb.Task {
 		Reason: t.Reason.String(), Token: t.Token, Backoff: ViewBackoff(t.Backoff), DependsOn: IDStrings(t.DependsOn),
 		Schedule: t.Schedule, NominalAt: Timestamp(t.NominalTime),
 		OriginQueue: t.OriginQueue, UniqueWindowSeconds: Seconds(t.UniqueWindow),
+		OnFailure: viewFailureHandler(t.OnFailure), Failure: ViewFailure(t.Failure),
 	}
 	if len(t.Parents) > 0 {
 		out.Dependencies = viewEdges(t.Parents)
@@ -159,7 +160,7 @@ func ViewBackoff(b task.Backoff) *pb.Backoff {
 
 // ReplySize estimates the size of a task in a response.
 func ReplySize(t *task.Task, omitPayload bool) int {
-	n := 512 + 24*len(t.Parents) + len(t.UniqueKey) + len(t.FairKey) + len(t.TraceContext)
+	n := 512 + 24*len(t.Parents) + len(t.UniqueKey) + len(t.FairKey) + len(t.TraceContext) + t.OnFailure.Size() + t.Failure.Size()
 	if !omitPayload {
 		n += len(t.Payload) + len(t.Result) + min(t.Journal.Bytes, task.JournalPageBytes)
 	}

@@ -270,7 +270,7 @@ func (x Dependency_When) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Dependency_When.Descriptor instead.
 func (Dependency_When) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{9, 0}
 }
 
 // OnConflict is the action to take when a live task has the same ID.
@@ -323,7 +323,7 @@ func (x ImportTasksRequest_OnConflict) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ImportTasksRequest_OnConflict.Descriptor instead.
 func (ImportTasksRequest_OnConflict) EnumDescriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{44, 0}
 }
 
 // Task is a snapshot of a unit of work.
@@ -427,6 +427,10 @@ type Task struct {
 	MissedSteps []string `protobuf:"bytes,70,rep,name=missed_steps,json=missedSteps,proto3" json:"missed_steps,omitempty"`
 	// When the earliest backoff of a step ends, if the task is suspended and waits for one.
 	StepRetryAt *timestamppb.Timestamp `protobuf:"bytes,71,opt,name=step_retry_at,json=stepRetryAt,proto3" json:"step_retry_at,omitempty"`
+	// The task's failure handler.
+	OnFailure *FailureHandler `protobuf:"bytes,72,opt,name=on_failure,json=onFailure,proto3,oneof" json:"on_failure,omitempty"`
+	// For a failure task, the dead letter that it reports.
+	Failure *FailedTask `protobuf:"bytes,73,opt,name=failure,proto3,oneof" json:"failure,omitempty"`
 	// Set if the caller has only the viewer role on the queue: payload and result are omitted, and error and progress messages read
 	// "[redacted]".
 	Redacted      *bool `protobuf:"varint,60,opt,name=redacted,proto3,oneof" json:"redacted,omitempty"`
@@ -884,6 +888,20 @@ func (x *Task) GetStepRetryAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Task) GetOnFailure() *FailureHandler {
+	if x != nil {
+		return x.OnFailure
+	}
+	return nil
+}
+
+func (x *Task) GetFailure() *FailedTask {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 func (x *Task) GetRedacted() bool {
 	if x != nil && x.Redacted != nil {
 		return *x.Redacted
@@ -1249,7 +1267,10 @@ type NewTask struct {
 	// The lease of the running task that enqueues this one. The new task is then a follow-up, which a full quota only delays, and can join
 	// that task's batch after it is closed. The lease is ignored if it has ended. Outside that batch, the caller needs the worker role for
 	// the running task's queue, or the lease is ignored too.
-	AddedBy       *BatchMember `protobuf:"bytes,29,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
+	AddedBy *BatchMember `protobuf:"bytes,29,opt,name=added_by,json=addedBy,proto3" json:"added_by,omitempty"`
+	// The failure task to create each time that this task becomes a dead letter. It requires feature level 10. Servers before 0.8.0 ignore
+	// it in a gRPC request, so check the level with GetStatus first.
+	OnFailure     *FailureHandler `protobuf:"bytes,30,opt,name=on_failure,json=onFailure,proto3,oneof" json:"on_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1487,6 +1508,159 @@ func (x *NewTask) GetAddedBy() *BatchMember {
 	return nil
 }
 
+func (x *NewTask) GetOnFailure() *FailureHandler {
+	if x != nil {
+		return x.OnFailure
+	}
+	return nil
+}
+
+// FailureHandler describes a failure task. That task has the payload, labels, priority and trace context of the dead letter. Only a worker
+// that lists its kind receives it, and it has no failure handler of its own.
+type FailureHandler struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Required. It must differ from the kind of the task that fails.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The default is the queue in which the task fails. The caller needs the right to enqueue there.
+	Queue         string `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailureHandler) Reset() {
+	*x = FailureHandler{}
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailureHandler) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailureHandler) ProtoMessage() {}
+
+func (x *FailureHandler) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailureHandler.ProtoReflect.Descriptor instead.
+func (*FailureHandler) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FailureHandler) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *FailureHandler) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+// FailedTask describes the dead letter that a failure task reports, as it was when the failure task was created.
+type FailedTask struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// An encrypted payload of the failure task is bound to this kind.
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The queue in which the task failed.
+	Queue string `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	// failed, attempts_exhausted, expired, poison or dependency_failed.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The message of the last error. Empty for the reasons expired and dependency_failed.
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// The handler's queue, while that has no room. Until then, the failure task is blocked in the queue in which the task failed.
+	WaitingForQueue *string `protobuf:"bytes,6,opt,name=waiting_for_queue,json=waitingForQueue,proto3,oneof" json:"waiting_for_queue,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *FailedTask) Reset() {
+	*x = FailedTask{}
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedTask) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedTask) ProtoMessage() {}
+
+func (x *FailedTask) ProtoReflect() protoreflect.Message {
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedTask.ProtoReflect.Descriptor instead.
+func (*FailedTask) Descriptor() ([]byte, []int) {
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FailedTask) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *FailedTask) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *FailedTask) GetQueue() string {
+	if x != nil {
+		return x.Queue
+	}
+	return ""
+}
+
+func (x *FailedTask) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *FailedTask) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *FailedTask) GetWaitingForQueue() string {
+	if x != nil && x.WaitingForQueue != nil {
+		return *x.WaitingForQueue
+	}
+	return ""
+}
+
 // BatchMember is the lease of a running task that adds work. The task need not be in a batch.
 type BatchMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1498,7 +1672,7 @@ type BatchMember struct {
 
 func (x *BatchMember) Reset() {
 	*x = BatchMember{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1684,7 @@ func (x *BatchMember) String() string {
 func (*BatchMember) ProtoMessage() {}
 
 func (x *BatchMember) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[6]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1697,7 @@ func (x *BatchMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchMember.ProtoReflect.Descriptor instead.
 func (*BatchMember) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{6}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BatchMember) GetTaskId() string {
@@ -1554,7 +1728,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1740,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[7]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1753,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{7}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Dependency) GetTaskId() string {
@@ -1613,7 +1787,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1799,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[8]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1812,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{8}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OpenProducerRequest) GetName() string {
@@ -1659,7 +1833,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1845,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[9]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1858,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{9}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OpenProducerResponse) GetProducerId() uint64 {
@@ -1725,7 +1899,7 @@ type EnqueueRequest struct {
 
 func (x *EnqueueRequest) Reset() {
 	*x = EnqueueRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1911,7 @@ func (x *EnqueueRequest) String() string {
 func (*EnqueueRequest) ProtoMessage() {}
 
 func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[10]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1924,7 @@ func (x *EnqueueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueRequest.ProtoReflect.Descriptor instead.
 func (*EnqueueRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{10}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EnqueueRequest) GetTasks() []*NewTask {
@@ -1814,7 +1988,7 @@ type EnqueueResponse struct {
 
 func (x *EnqueueResponse) Reset() {
 	*x = EnqueueResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +2000,7 @@ func (x *EnqueueResponse) String() string {
 func (*EnqueueResponse) ProtoMessage() {}
 
 func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[11]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +2013,7 @@ func (x *EnqueueResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResponse.ProtoReflect.Descriptor instead.
 func (*EnqueueResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{11}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EnqueueResponse) GetResults() []*EnqueueResult {
@@ -1870,7 +2044,7 @@ type EnqueueResult struct {
 
 func (x *EnqueueResult) Reset() {
 	*x = EnqueueResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +2056,7 @@ func (x *EnqueueResult) String() string {
 func (*EnqueueResult) ProtoMessage() {}
 
 func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[12]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +2069,7 @@ func (x *EnqueueResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnqueueResult.ProtoReflect.Descriptor instead.
 func (*EnqueueResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{12}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *EnqueueResult) GetTaskId() string {
@@ -1934,7 +2108,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2120,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[13]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2133,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{13}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Status) GetCode() int32 {
@@ -2000,7 +2174,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2186,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[14]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2199,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{14}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetTaskRequest) GetId() string {
@@ -2079,7 +2253,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2265,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[15]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2278,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{15}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetTaskResponse) GetTask() *Task {
@@ -2155,7 +2329,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2167,7 +2341,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[16]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2180,7 +2354,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{16}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Lag) GetEntries() uint64 {
@@ -2226,7 +2400,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2238,7 +2412,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[17]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2251,7 +2425,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{17}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListTasksRequest) GetQueue() string {
@@ -2362,7 +2536,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2548,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[18]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2561,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{18}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListTasksResponse) GetTasks() []*Task {
@@ -2455,7 +2629,7 @@ type SearchTasksRequest struct {
 
 func (x *SearchTasksRequest) Reset() {
 	*x = SearchTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +2641,7 @@ func (x *SearchTasksRequest) String() string {
 func (*SearchTasksRequest) ProtoMessage() {}
 
 func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[19]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +2654,7 @@ func (x *SearchTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksRequest.ProtoReflect.Descriptor instead.
 func (*SearchTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{19}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SearchTasksRequest) GetText() string {
@@ -2585,7 +2759,7 @@ type SearchTasksResponse struct {
 
 func (x *SearchTasksResponse) Reset() {
 	*x = SearchTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2771,7 @@ func (x *SearchTasksResponse) String() string {
 func (*SearchTasksResponse) ProtoMessage() {}
 
 func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[20]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2784,7 @@ func (x *SearchTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchTasksResponse.ProtoReflect.Descriptor instead.
 func (*SearchTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{20}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SearchTasksResponse) GetTasks() []*Task {
@@ -2657,7 +2831,7 @@ type ExplainTaskRequest struct {
 
 func (x *ExplainTaskRequest) Reset() {
 	*x = ExplainTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2669,7 +2843,7 @@ func (x *ExplainTaskRequest) String() string {
 func (*ExplainTaskRequest) ProtoMessage() {}
 
 func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[21]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2682,7 +2856,7 @@ func (x *ExplainTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskRequest.ProtoReflect.Descriptor instead.
 func (*ExplainTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{21}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExplainTaskRequest) GetId() string {
@@ -2705,7 +2879,7 @@ type ExplainTaskResponse struct {
 
 func (x *ExplainTaskResponse) Reset() {
 	*x = ExplainTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2891,7 @@ func (x *ExplainTaskResponse) String() string {
 func (*ExplainTaskResponse) ProtoMessage() {}
 
 func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[22]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2904,7 @@ func (x *ExplainTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTaskResponse.ProtoReflect.Descriptor instead.
 func (*ExplainTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{22}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExplainTaskResponse) GetTask() *Task {
@@ -2773,7 +2947,7 @@ type Reason struct {
 
 func (x *Reason) Reset() {
 	*x = Reason{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2959,7 @@ func (x *Reason) String() string {
 func (*Reason) ProtoMessage() {}
 
 func (x *Reason) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[23]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2972,7 @@ func (x *Reason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason.ProtoReflect.Descriptor instead.
 func (*Reason) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{23}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Reason) GetCode() string {
@@ -2842,7 +3016,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +3028,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[24]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +3041,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{24}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TaskResult) GetId() string {
@@ -2908,7 +3082,7 @@ type CancelTasksRequest struct {
 
 func (x *CancelTasksRequest) Reset() {
 	*x = CancelTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2920,7 +3094,7 @@ func (x *CancelTasksRequest) String() string {
 func (*CancelTasksRequest) ProtoMessage() {}
 
 func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[25]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2933,7 +3107,7 @@ func (x *CancelTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksRequest.ProtoReflect.Descriptor instead.
 func (*CancelTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{25}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelTasksRequest) GetIds() []string {
@@ -2982,7 +3156,7 @@ type CancelTasksResponse struct {
 
 func (x *CancelTasksResponse) Reset() {
 	*x = CancelTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2994,7 +3168,7 @@ func (x *CancelTasksResponse) String() string {
 func (*CancelTasksResponse) ProtoMessage() {}
 
 func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[26]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3007,7 +3181,7 @@ func (x *CancelTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTasksResponse.ProtoReflect.Descriptor instead.
 func (*CancelTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{26}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CancelTasksResponse) GetResults() []*TaskResult {
@@ -3035,7 +3209,7 @@ type RetryTasksRequest struct {
 
 func (x *RetryTasksRequest) Reset() {
 	*x = RetryTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3047,7 +3221,7 @@ func (x *RetryTasksRequest) String() string {
 func (*RetryTasksRequest) ProtoMessage() {}
 
 func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[27]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3060,7 +3234,7 @@ func (x *RetryTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksRequest.ProtoReflect.Descriptor instead.
 func (*RetryTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{27}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RetryTasksRequest) GetIds() []string {
@@ -3088,7 +3262,7 @@ type RetryTasksResponse struct {
 
 func (x *RetryTasksResponse) Reset() {
 	*x = RetryTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3100,7 +3274,7 @@ func (x *RetryTasksResponse) String() string {
 func (*RetryTasksResponse) ProtoMessage() {}
 
 func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[28]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3113,7 +3287,7 @@ func (x *RetryTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryTasksResponse.ProtoReflect.Descriptor instead.
 func (*RetryTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{28}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RetryTasksResponse) GetResults() []*TaskResult {
@@ -3149,7 +3323,7 @@ type Correction struct {
 
 func (x *Correction) Reset() {
 	*x = Correction{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3161,7 +3335,7 @@ func (x *Correction) String() string {
 func (*Correction) ProtoMessage() {}
 
 func (x *Correction) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[29]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3174,7 +3348,7 @@ func (x *Correction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Correction.ProtoReflect.Descriptor instead.
 func (*Correction) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{29}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Correction) GetId() string {
@@ -3230,7 +3404,7 @@ type CorrectTasksRequest struct {
 
 func (x *CorrectTasksRequest) Reset() {
 	*x = CorrectTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3242,7 +3416,7 @@ func (x *CorrectTasksRequest) String() string {
 func (*CorrectTasksRequest) ProtoMessage() {}
 
 func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[30]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3255,7 +3429,7 @@ func (x *CorrectTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksRequest.ProtoReflect.Descriptor instead.
 func (*CorrectTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{30}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CorrectTasksRequest) GetCorrections() []*Correction {
@@ -3284,7 +3458,7 @@ type CorrectTasksResponse struct {
 
 func (x *CorrectTasksResponse) Reset() {
 	*x = CorrectTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3296,7 +3470,7 @@ func (x *CorrectTasksResponse) String() string {
 func (*CorrectTasksResponse) ProtoMessage() {}
 
 func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[31]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3309,7 +3483,7 @@ func (x *CorrectTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectTasksResponse.ProtoReflect.Descriptor instead.
 func (*CorrectTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{31}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CorrectTasksResponse) GetResults() []*TaskResult {
@@ -3337,7 +3511,7 @@ type EditTasksRequest struct {
 
 func (x *EditTasksRequest) Reset() {
 	*x = EditTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3523,7 @@ func (x *EditTasksRequest) String() string {
 func (*EditTasksRequest) ProtoMessage() {}
 
 func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[32]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3536,7 @@ func (x *EditTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksRequest.ProtoReflect.Descriptor instead.
 func (*EditTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{32}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EditTasksRequest) GetCorrections() []*Correction {
@@ -3391,7 +3565,7 @@ type EditTasksResponse struct {
 
 func (x *EditTasksResponse) Reset() {
 	*x = EditTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3403,7 +3577,7 @@ func (x *EditTasksResponse) String() string {
 func (*EditTasksResponse) ProtoMessage() {}
 
 func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[33]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3416,7 +3590,7 @@ func (x *EditTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditTasksResponse.ProtoReflect.Descriptor instead.
 func (*EditTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{33}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EditTasksResponse) GetResults() []*TaskResult {
@@ -3450,7 +3624,7 @@ type RescheduleTaskRequest struct {
 
 func (x *RescheduleTaskRequest) Reset() {
 	*x = RescheduleTaskRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3462,7 +3636,7 @@ func (x *RescheduleTaskRequest) String() string {
 func (*RescheduleTaskRequest) ProtoMessage() {}
 
 func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[34]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3475,7 +3649,7 @@ func (x *RescheduleTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskRequest.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{34}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RescheduleTaskRequest) GetId() string {
@@ -3539,7 +3713,7 @@ type RescheduleTaskResponse struct {
 
 func (x *RescheduleTaskResponse) Reset() {
 	*x = RescheduleTaskResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3551,7 +3725,7 @@ func (x *RescheduleTaskResponse) String() string {
 func (*RescheduleTaskResponse) ProtoMessage() {}
 
 func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[35]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3564,7 +3738,7 @@ func (x *RescheduleTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescheduleTaskResponse.ProtoReflect.Descriptor instead.
 func (*RescheduleTaskResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{35}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RescheduleTaskResponse) GetReplayed() bool {
@@ -3593,7 +3767,7 @@ type MoveTasksRequest struct {
 
 func (x *MoveTasksRequest) Reset() {
 	*x = MoveTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3605,7 +3779,7 @@ func (x *MoveTasksRequest) String() string {
 func (*MoveTasksRequest) ProtoMessage() {}
 
 func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[36]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3618,7 +3792,7 @@ func (x *MoveTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksRequest.ProtoReflect.Descriptor instead.
 func (*MoveTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{36}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MoveTasksRequest) GetIds() []string {
@@ -3653,7 +3827,7 @@ type MoveTasksResponse struct {
 
 func (x *MoveTasksResponse) Reset() {
 	*x = MoveTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3665,7 +3839,7 @@ func (x *MoveTasksResponse) String() string {
 func (*MoveTasksResponse) ProtoMessage() {}
 
 func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[37]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3678,7 +3852,7 @@ func (x *MoveTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveTasksResponse.ProtoReflect.Descriptor instead.
 func (*MoveTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{37}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MoveTasksResponse) GetResults() []*TaskResult {
@@ -3709,7 +3883,7 @@ type DeleteTasksRequest struct {
 
 func (x *DeleteTasksRequest) Reset() {
 	*x = DeleteTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3721,7 +3895,7 @@ func (x *DeleteTasksRequest) String() string {
 func (*DeleteTasksRequest) ProtoMessage() {}
 
 func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[38]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3734,7 +3908,7 @@ func (x *DeleteTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{38}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DeleteTasksRequest) GetIds() []string {
@@ -3769,7 +3943,7 @@ type DeleteTasksResponse struct {
 
 func (x *DeleteTasksResponse) Reset() {
 	*x = DeleteTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3781,7 +3955,7 @@ func (x *DeleteTasksResponse) String() string {
 func (*DeleteTasksResponse) ProtoMessage() {}
 
 func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[39]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3794,7 +3968,7 @@ func (x *DeleteTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTasksResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{39}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeleteTasksResponse) GetResults() []*TaskResult {
@@ -3825,7 +3999,7 @@ type ResetTasksRequest struct {
 
 func (x *ResetTasksRequest) Reset() {
 	*x = ResetTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3837,7 +4011,7 @@ func (x *ResetTasksRequest) String() string {
 func (*ResetTasksRequest) ProtoMessage() {}
 
 func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[40]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3850,7 +4024,7 @@ func (x *ResetTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksRequest.ProtoReflect.Descriptor instead.
 func (*ResetTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{40}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ResetTasksRequest) GetIds() []string {
@@ -3885,7 +4059,7 @@ type ResetTasksResponse struct {
 
 func (x *ResetTasksResponse) Reset() {
 	*x = ResetTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +4071,7 @@ func (x *ResetTasksResponse) String() string {
 func (*ResetTasksResponse) ProtoMessage() {}
 
 func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[41]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4084,7 @@ func (x *ResetTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTasksResponse.ProtoReflect.Descriptor instead.
 func (*ResetTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{41}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ResetTasksResponse) GetResults() []*TaskResult {
@@ -3950,7 +4124,7 @@ type ImportTasksRequest struct {
 
 func (x *ImportTasksRequest) Reset() {
 	*x = ImportTasksRequest{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3962,7 +4136,7 @@ func (x *ImportTasksRequest) String() string {
 func (*ImportTasksRequest) ProtoMessage() {}
 
 func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[42]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3975,7 +4149,7 @@ func (x *ImportTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ImportTasksRequest) GetTasks() []*Task {
@@ -4032,7 +4206,7 @@ type ImportTasksResponse struct {
 
 func (x *ImportTasksResponse) Reset() {
 	*x = ImportTasksResponse{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4044,7 +4218,7 @@ func (x *ImportTasksResponse) String() string {
 func (*ImportTasksResponse) ProtoMessage() {}
 
 func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[43]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4057,7 +4231,7 @@ func (x *ImportTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksResponse.ProtoReflect.Descriptor instead.
 func (*ImportTasksResponse) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{43}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ImportTasksResponse) GetResults() []*ImportResult {
@@ -4094,7 +4268,7 @@ type ImportResult struct {
 
 func (x *ImportResult) Reset() {
 	*x = ImportResult{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[44]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4106,7 +4280,7 @@ func (x *ImportResult) String() string {
 func (*ImportResult) ProtoMessage() {}
 
 func (x *ImportResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[44]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4119,7 +4293,7 @@ func (x *ImportResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResult.ProtoReflect.Descriptor instead.
 func (*ImportResult) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{44}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ImportResult) GetId() string {
@@ -4175,7 +4349,7 @@ type ImportTasksRequest_Parent struct {
 
 func (x *ImportTasksRequest_Parent) Reset() {
 	*x = ImportTasksRequest_Parent{}
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[49]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4361,7 @@ func (x *ImportTasksRequest_Parent) String() string {
 func (*ImportTasksRequest_Parent) ProtoMessage() {}
 
 func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
-	mi := &file_rpc_rowlockv1_task_proto_msgTypes[49]
+	mi := &file_rpc_rowlockv1_task_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4374,7 @@ func (x *ImportTasksRequest_Parent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportTasksRequest_Parent.ProtoReflect.Descriptor instead.
 func (*ImportTasksRequest_Parent) Descriptor() ([]byte, []int) {
-	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{42, 0}
+	return file_rpc_rowlockv1_task_proto_rawDescGZIP(), []int{44, 0}
 }
 
 func (x *ImportTasksRequest_Parent) GetId() string {
@@ -4222,7 +4396,7 @@ var File_rpc_rowlockv1_task_proto protoreflect.FileDescriptor
 const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"\x18rpc/rowlockv1/task.proto\x12\n" +
-	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xc9\x15\n" +
+	"rowlock.v1\x1a\x1cgoogle/protobuf/struct.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1brpc/rowlockv1/journal.proto\"\xdb\x16\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x12\n" +
@@ -4301,8 +4475,11 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\vstep_errors\x18C \x03(\v2\x15.rowlock.v1.TaskErrorR\n" +
 	"stepErrors\x12!\n" +
 	"\fmissed_steps\x18F \x03(\tR\vmissedSteps\x12>\n" +
-	"\rstep_retry_at\x18G \x01(\v2\x1a.google.protobuf.TimestampR\vstepRetryAt\x12\x1f\n" +
-	"\bredacted\x18< \x01(\bH\x03R\bredacted\x88\x01\x01\x1a9\n" +
+	"\rstep_retry_at\x18G \x01(\v2\x1a.google.protobuf.TimestampR\vstepRetryAt\x12>\n" +
+	"\n" +
+	"on_failure\x18H \x01(\v2\x1a.rowlock.v1.FailureHandlerH\x03R\tonFailure\x88\x01\x01\x125\n" +
+	"\afailure\x18I \x01(\v2\x16.rowlock.v1.FailedTaskH\x04R\afailure\x88\x01\x01\x12\x1f\n" +
+	"\bredacted\x18< \x01(\bH\x05R\bredacted\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -4320,7 +4497,10 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\vdead_letter\x10\aB\r\n" +
 	"\v_key_prefixB\x13\n" +
 	"\x11_cancel_deliveredB\x0f\n" +
-	"\r_failing_stepB\v\n" +
+	"\r_failing_stepB\r\n" +
+	"\v_on_failureB\n" +
+	"\n" +
+	"\b_failureB\v\n" +
 	"\t_redacted\"\xa4\x02\n" +
 	"\tTaskError\x12*\n" +
 	"\x02at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
@@ -4351,7 +4531,7 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\n" +
 	"multiplier\x18\x03 \x01(\x01R\n" +
 	"multiplier\x12%\n" +
-	"\x0edelays_seconds\x18\x04 \x03(\x01R\rdelaysSeconds\"\xa1\n" +
+	"\x0edelays_seconds\x18\x04 \x03(\x01R\rdelaysSeconds\"\xf0\n" +
 	"\n" +
 	"\aNewTask\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\tR\x05queue\x12\x12\n" +
@@ -4388,14 +4568,29 @@ const file_rpc_rowlockv1_task_proto_rawDesc = "" +
 	"\x03ref\x18\x1a \x01(\tR\x03ref\x12\x19\n" +
 	"\bbatch_id\x18\x1b \x01(\tR\abatchId\x12\x18\n" +
 	"\aordered\x18\x1c \x01(\bR\aordered\x122\n" +
-	"\badded_by\x18\x1d \x01(\v2\x17.rowlock.v1.BatchMemberR\aaddedBy\x1a9\n" +
+	"\badded_by\x18\x1d \x01(\v2\x17.rowlock.v1.BatchMemberR\aaddedBy\x12>\n" +
+	"\n" +
+	"on_failure\x18\x1e \x01(\v2\x1a.rowlock.v1.FailureHandlerH\x01R\tonFailure\x88\x01\x01\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fRequireEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
-	"\t_priority\"<\n" +
+	"\t_priorityB\r\n" +
+	"\v_on_failure\":\n" +
+	"\x0eFailureHandler\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\tR\x05queue\"\xc4\x01\n" +
+	"\n" +
+	"FailedTask\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05queue\x18\x03 \x01(\tR\x05queue\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12/\n" +
+	"\x11waiting_for_queue\x18\x06 \x01(\tH\x00R\x0fwaitingForQueue\x88\x01\x01B\x14\n" +
+	"\x12_waiting_for_queue\"<\n" +
 	"\vBatchMember\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x06R\x05token\"\xa4\x01\n" +
@@ -4683,7 +4878,7 @@ func file_rpc_rowlockv1_task_proto_rawDescGZIP() []byte {
 }
 
 var file_rpc_rowlockv1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_rpc_rowlockv1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(ParentFailure)(0),                 // 0: rowlock.v1.ParentFailure
 	(UniqueMode)(0),                    // 1: rowlock.v1.UniqueMode
@@ -4696,164 +4891,169 @@ var file_rpc_rowlockv1_task_proto_goTypes = []any{
 	(*Progress)(nil),                   // 8: rowlock.v1.Progress
 	(*Backoff)(nil),                    // 9: rowlock.v1.Backoff
 	(*NewTask)(nil),                    // 10: rowlock.v1.NewTask
-	(*BatchMember)(nil),                // 11: rowlock.v1.BatchMember
-	(*Dependency)(nil),                 // 12: rowlock.v1.Dependency
-	(*OpenProducerRequest)(nil),        // 13: rowlock.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),       // 14: rowlock.v1.OpenProducerResponse
-	(*EnqueueRequest)(nil),             // 15: rowlock.v1.EnqueueRequest
-	(*EnqueueResponse)(nil),            // 16: rowlock.v1.EnqueueResponse
-	(*EnqueueResult)(nil),              // 17: rowlock.v1.EnqueueResult
-	(*Status)(nil),                     // 18: rowlock.v1.Status
-	(*GetTaskRequest)(nil),             // 19: rowlock.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),            // 20: rowlock.v1.GetTaskResponse
-	(*Lag)(nil),                        // 21: rowlock.v1.Lag
-	(*ListTasksRequest)(nil),           // 22: rowlock.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),          // 23: rowlock.v1.ListTasksResponse
-	(*SearchTasksRequest)(nil),         // 24: rowlock.v1.SearchTasksRequest
-	(*SearchTasksResponse)(nil),        // 25: rowlock.v1.SearchTasksResponse
-	(*ExplainTaskRequest)(nil),         // 26: rowlock.v1.ExplainTaskRequest
-	(*ExplainTaskResponse)(nil),        // 27: rowlock.v1.ExplainTaskResponse
-	(*Reason)(nil),                     // 28: rowlock.v1.Reason
-	(*TaskResult)(nil),                 // 29: rowlock.v1.TaskResult
-	(*CancelTasksRequest)(nil),         // 30: rowlock.v1.CancelTasksRequest
-	(*CancelTasksResponse)(nil),        // 31: rowlock.v1.CancelTasksResponse
-	(*RetryTasksRequest)(nil),          // 32: rowlock.v1.RetryTasksRequest
-	(*RetryTasksResponse)(nil),         // 33: rowlock.v1.RetryTasksResponse
-	(*Correction)(nil),                 // 34: rowlock.v1.Correction
-	(*CorrectTasksRequest)(nil),        // 35: rowlock.v1.CorrectTasksRequest
-	(*CorrectTasksResponse)(nil),       // 36: rowlock.v1.CorrectTasksResponse
-	(*EditTasksRequest)(nil),           // 37: rowlock.v1.EditTasksRequest
-	(*EditTasksResponse)(nil),          // 38: rowlock.v1.EditTasksResponse
-	(*RescheduleTaskRequest)(nil),      // 39: rowlock.v1.RescheduleTaskRequest
-	(*RescheduleTaskResponse)(nil),     // 40: rowlock.v1.RescheduleTaskResponse
-	(*MoveTasksRequest)(nil),           // 41: rowlock.v1.MoveTasksRequest
-	(*MoveTasksResponse)(nil),          // 42: rowlock.v1.MoveTasksResponse
-	(*DeleteTasksRequest)(nil),         // 43: rowlock.v1.DeleteTasksRequest
-	(*DeleteTasksResponse)(nil),        // 44: rowlock.v1.DeleteTasksResponse
-	(*ResetTasksRequest)(nil),          // 45: rowlock.v1.ResetTasksRequest
-	(*ResetTasksResponse)(nil),         // 46: rowlock.v1.ResetTasksResponse
-	(*ImportTasksRequest)(nil),         // 47: rowlock.v1.ImportTasksRequest
-	(*ImportTasksResponse)(nil),        // 48: rowlock.v1.ImportTasksResponse
-	(*ImportResult)(nil),               // 49: rowlock.v1.ImportResult
-	nil,                                // 50: rowlock.v1.Task.LabelsEntry
-	nil,                                // 51: rowlock.v1.Task.RequireEntry
-	nil,                                // 52: rowlock.v1.NewTask.LabelsEntry
-	nil,                                // 53: rowlock.v1.NewTask.RequireEntry
-	(*ImportTasksRequest_Parent)(nil),  // 54: rowlock.v1.ImportTasksRequest.Parent
-	(*timestamppb.Timestamp)(nil),      // 55: google.protobuf.Timestamp
-	(*Journal)(nil),                    // 56: rowlock.v1.Journal
-	(*structpb.Value)(nil),             // 57: google.protobuf.Value
+	(*FailureHandler)(nil),             // 11: rowlock.v1.FailureHandler
+	(*FailedTask)(nil),                 // 12: rowlock.v1.FailedTask
+	(*BatchMember)(nil),                // 13: rowlock.v1.BatchMember
+	(*Dependency)(nil),                 // 14: rowlock.v1.Dependency
+	(*OpenProducerRequest)(nil),        // 15: rowlock.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),       // 16: rowlock.v1.OpenProducerResponse
+	(*EnqueueRequest)(nil),             // 17: rowlock.v1.EnqueueRequest
+	(*EnqueueResponse)(nil),            // 18: rowlock.v1.EnqueueResponse
+	(*EnqueueResult)(nil),              // 19: rowlock.v1.EnqueueResult
+	(*Status)(nil),                     // 20: rowlock.v1.Status
+	(*GetTaskRequest)(nil),             // 21: rowlock.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),            // 22: rowlock.v1.GetTaskResponse
+	(*Lag)(nil),                        // 23: rowlock.v1.Lag
+	(*ListTasksRequest)(nil),           // 24: rowlock.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),          // 25: rowlock.v1.ListTasksResponse
+	(*SearchTasksRequest)(nil),         // 26: rowlock.v1.SearchTasksRequest
+	(*SearchTasksResponse)(nil),        // 27: rowlock.v1.SearchTasksResponse
+	(*ExplainTaskRequest)(nil),         // 28: rowlock.v1.ExplainTaskRequest
+	(*ExplainTaskResponse)(nil),        // 29: rowlock.v1.ExplainTaskResponse
+	(*Reason)(nil),                     // 30: rowlock.v1.Reason
+	(*TaskResult)(nil),                 // 31: rowlock.v1.TaskResult
+	(*CancelTasksRequest)(nil),         // 32: rowlock.v1.CancelTasksRequest
+	(*CancelTasksResponse)(nil),        // 33: rowlock.v1.CancelTasksResponse
+	(*RetryTasksRequest)(nil),          // 34: rowlock.v1.RetryTasksRequest
+	(*RetryTasksResponse)(nil),         // 35: rowlock.v1.RetryTasksResponse
+	(*Correction)(nil),                 // 36: rowlock.v1.Correction
+	(*CorrectTasksRequest)(nil),        // 37: rowlock.v1.CorrectTasksRequest
+	(*CorrectTasksResponse)(nil),       // 38: rowlock.v1.CorrectTasksResponse
+	(*EditTasksRequest)(nil),           // 39: rowlock.v1.EditTasksRequest
+	(*EditTasksResponse)(nil),          // 40: rowlock.v1.EditTasksResponse
+	(*RescheduleTaskRequest)(nil),      // 41: rowlock.v1.RescheduleTaskRequest
+	(*RescheduleTaskResponse)(nil),     // 42: rowlock.v1.RescheduleTaskResponse
+	(*MoveTasksRequest)(nil),           // 43: rowlock.v1.MoveTasksRequest
+	(*MoveTasksResponse)(nil),          // 44: rowlock.v1.MoveTasksResponse
+	(*DeleteTasksRequest)(nil),         // 45: rowlock.v1.DeleteTasksRequest
+	(*DeleteTasksResponse)(nil),        // 46: rowlock.v1.DeleteTasksResponse
+	(*ResetTasksRequest)(nil),          // 47: rowlock.v1.ResetTasksRequest
+	(*ResetTasksResponse)(nil),         // 48: rowlock.v1.ResetTasksResponse
+	(*ImportTasksRequest)(nil),         // 49: rowlock.v1.ImportTasksRequest
+	(*ImportTasksResponse)(nil),        // 50: rowlock.v1.ImportTasksResponse
+	(*ImportResult)(nil),               // 51: rowlock.v1.ImportResult
+	nil,                                // 52: rowlock.v1.Task.LabelsEntry
+	nil,                                // 53: rowlock.v1.Task.RequireEntry
+	nil,                                // 54: rowlock.v1.NewTask.LabelsEntry
+	nil,                                // 55: rowlock.v1.NewTask.RequireEntry
+	(*ImportTasksRequest_Parent)(nil),  // 56: rowlock.v1.ImportTasksRequest.Parent
+	(*timestamppb.Timestamp)(nil),      // 57: google.protobuf.Timestamp
+	(*Journal)(nil),                    // 58: rowlock.v1.Journal
+	(*structpb.Value)(nil),             // 59: google.protobuf.Value
 }
 var file_rpc_rowlockv1_task_proto_depIdxs = []int32{
 	2,  // 0: rowlock.v1.Task.state:type_name -> rowlock.v1.Task.State
-	50, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
-	55, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
-	55, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
-	55, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	55, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
-	55, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
-	55, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
+	52, // 1: rowlock.v1.Task.labels:type_name -> rowlock.v1.Task.LabelsEntry
+	57, // 2: rowlock.v1.Task.enqueued_at:type_name -> google.protobuf.Timestamp
+	57, // 3: rowlock.v1.Task.run_at:type_name -> google.protobuf.Timestamp
+	57, // 4: rowlock.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	57, // 5: rowlock.v1.Task.finished_at:type_name -> google.protobuf.Timestamp
+	57, // 6: rowlock.v1.Task.expires_at:type_name -> google.protobuf.Timestamp
+	57, // 7: rowlock.v1.Task.heartbeat_at:type_name -> google.protobuf.Timestamp
 	6,  // 8: rowlock.v1.Task.errors:type_name -> rowlock.v1.TaskError
 	8,  // 9: rowlock.v1.Task.progress:type_name -> rowlock.v1.Progress
 	9,  // 10: rowlock.v1.Task.backoff:type_name -> rowlock.v1.Backoff
-	51, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
-	55, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
-	12, // 13: rowlock.v1.Task.dependencies:type_name -> rowlock.v1.Dependency
+	53, // 11: rowlock.v1.Task.require:type_name -> rowlock.v1.Task.RequireEntry
+	57, // 12: rowlock.v1.Task.nominal_at:type_name -> google.protobuf.Timestamp
+	14, // 13: rowlock.v1.Task.dependencies:type_name -> rowlock.v1.Dependency
 	0,  // 14: rowlock.v1.Task.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	56, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
+	58, // 15: rowlock.v1.Task.journal:type_name -> rowlock.v1.Journal
 	7,  // 16: rowlock.v1.Task.interruptions:type_name -> rowlock.v1.Interruption
-	55, // 17: rowlock.v1.Task.cancel_at:type_name -> google.protobuf.Timestamp
+	57, // 17: rowlock.v1.Task.cancel_at:type_name -> google.protobuf.Timestamp
 	6,  // 18: rowlock.v1.Task.failing_step:type_name -> rowlock.v1.TaskError
 	6,  // 19: rowlock.v1.Task.step_errors:type_name -> rowlock.v1.TaskError
-	55, // 20: rowlock.v1.Task.step_retry_at:type_name -> google.protobuf.Timestamp
-	55, // 21: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
-	55, // 22: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
-	55, // 23: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
-	55, // 24: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
-	57, // 25: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
-	55, // 26: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
-	1,  // 27: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
-	52, // 28: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
-	9,  // 29: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
-	53, // 30: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
-	12, // 31: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
-	0,  // 32: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
-	11, // 33: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
-	3,  // 34: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
-	10, // 35: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
-	55, // 36: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
-	17, // 37: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
-	18, // 38: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
-	5,  // 39: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
-	21, // 40: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
-	57, // 41: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
-	57, // 42: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
-	2,  // 43: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
-	5,  // 44: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 45: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
-	2,  // 46: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
-	55, // 47: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
-	55, // 48: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
-	5,  // 49: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
-	21, // 50: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
-	5,  // 51: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
-	28, // 52: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
-	55, // 53: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
-	18, // 54: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
-	29, // 55: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 56: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	57, // 57: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
-	34, // 58: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 59: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	34, // 60: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
-	29, // 61: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	55, // 62: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
-	29, // 63: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	2,  // 64: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
-	29, // 65: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	29, // 66: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
-	5,  // 67: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
-	4,  // 68: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
-	54, // 69: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
-	49, // 70: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
-	2,  // 71: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
-	18, // 72: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
-	55, // 73: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
-	13, // 74: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
-	15, // 75: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
-	19, // 76: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
-	22, // 77: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
-	24, // 78: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
-	26, // 79: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
-	30, // 80: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
-	32, // 81: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
-	35, // 82: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
-	37, // 83: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
-	39, // 84: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
-	41, // 85: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
-	43, // 86: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
-	45, // 87: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
-	47, // 88: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
-	14, // 89: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
-	16, // 90: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
-	20, // 91: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
-	23, // 92: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
-	25, // 93: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
-	27, // 94: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
-	31, // 95: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
-	33, // 96: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
-	36, // 97: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
-	38, // 98: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
-	40, // 99: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
-	42, // 100: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
-	44, // 101: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
-	46, // 102: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
-	48, // 103: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
-	89, // [89:104] is the sub-list for method output_type
-	74, // [74:89] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	57, // 20: rowlock.v1.Task.step_retry_at:type_name -> google.protobuf.Timestamp
+	11, // 21: rowlock.v1.Task.on_failure:type_name -> rowlock.v1.FailureHandler
+	12, // 22: rowlock.v1.Task.failure:type_name -> rowlock.v1.FailedTask
+	57, // 23: rowlock.v1.TaskError.at:type_name -> google.protobuf.Timestamp
+	57, // 24: rowlock.v1.Interruption.started_at:type_name -> google.protobuf.Timestamp
+	57, // 25: rowlock.v1.Interruption.ended_at:type_name -> google.protobuf.Timestamp
+	57, // 26: rowlock.v1.Progress.at:type_name -> google.protobuf.Timestamp
+	59, // 27: rowlock.v1.NewTask.payload_json:type_name -> google.protobuf.Value
+	57, // 28: rowlock.v1.NewTask.run_at:type_name -> google.protobuf.Timestamp
+	1,  // 29: rowlock.v1.NewTask.unique_mode:type_name -> rowlock.v1.UniqueMode
+	54, // 30: rowlock.v1.NewTask.labels:type_name -> rowlock.v1.NewTask.LabelsEntry
+	9,  // 31: rowlock.v1.NewTask.backoff:type_name -> rowlock.v1.Backoff
+	55, // 32: rowlock.v1.NewTask.require:type_name -> rowlock.v1.NewTask.RequireEntry
+	14, // 33: rowlock.v1.NewTask.dependencies:type_name -> rowlock.v1.Dependency
+	0,  // 34: rowlock.v1.NewTask.on_parent_failure:type_name -> rowlock.v1.ParentFailure
+	13, // 35: rowlock.v1.NewTask.added_by:type_name -> rowlock.v1.BatchMember
+	11, // 36: rowlock.v1.NewTask.on_failure:type_name -> rowlock.v1.FailureHandler
+	3,  // 37: rowlock.v1.Dependency.when:type_name -> rowlock.v1.Dependency.When
+	10, // 38: rowlock.v1.EnqueueRequest.tasks:type_name -> rowlock.v1.NewTask
+	57, // 39: rowlock.v1.EnqueueRequest.first_sent_at:type_name -> google.protobuf.Timestamp
+	19, // 40: rowlock.v1.EnqueueResponse.results:type_name -> rowlock.v1.EnqueueResult
+	20, // 41: rowlock.v1.EnqueueResult.error:type_name -> rowlock.v1.Status
+	5,  // 42: rowlock.v1.GetTaskResponse.task:type_name -> rowlock.v1.Task
+	23, // 43: rowlock.v1.GetTaskResponse.lag:type_name -> rowlock.v1.Lag
+	59, // 44: rowlock.v1.GetTaskResponse.payload_json:type_name -> google.protobuf.Value
+	59, // 45: rowlock.v1.GetTaskResponse.result_json:type_name -> google.protobuf.Value
+	2,  // 46: rowlock.v1.ListTasksRequest.states:type_name -> rowlock.v1.Task.State
+	5,  // 47: rowlock.v1.ListTasksResponse.tasks:type_name -> rowlock.v1.Task
+	23, // 48: rowlock.v1.ListTasksResponse.lag:type_name -> rowlock.v1.Lag
+	2,  // 49: rowlock.v1.SearchTasksRequest.states:type_name -> rowlock.v1.Task.State
+	57, // 50: rowlock.v1.SearchTasksRequest.since:type_name -> google.protobuf.Timestamp
+	57, // 51: rowlock.v1.SearchTasksRequest.until:type_name -> google.protobuf.Timestamp
+	5,  // 52: rowlock.v1.SearchTasksResponse.tasks:type_name -> rowlock.v1.Task
+	23, // 53: rowlock.v1.SearchTasksResponse.lag:type_name -> rowlock.v1.Lag
+	5,  // 54: rowlock.v1.ExplainTaskResponse.task:type_name -> rowlock.v1.Task
+	30, // 55: rowlock.v1.ExplainTaskResponse.reasons:type_name -> rowlock.v1.Reason
+	57, // 56: rowlock.v1.Reason.until:type_name -> google.protobuf.Timestamp
+	20, // 57: rowlock.v1.TaskResult.error:type_name -> rowlock.v1.Status
+	31, // 58: rowlock.v1.CancelTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	31, // 59: rowlock.v1.RetryTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	59, // 60: rowlock.v1.Correction.payload_json:type_name -> google.protobuf.Value
+	36, // 61: rowlock.v1.CorrectTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	31, // 62: rowlock.v1.CorrectTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	36, // 63: rowlock.v1.EditTasksRequest.corrections:type_name -> rowlock.v1.Correction
+	31, // 64: rowlock.v1.EditTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	57, // 65: rowlock.v1.RescheduleTaskRequest.run_at:type_name -> google.protobuf.Timestamp
+	31, // 66: rowlock.v1.MoveTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	2,  // 67: rowlock.v1.DeleteTasksRequest.only_state:type_name -> rowlock.v1.Task.State
+	31, // 68: rowlock.v1.DeleteTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	31, // 69: rowlock.v1.ResetTasksResponse.results:type_name -> rowlock.v1.TaskResult
+	5,  // 70: rowlock.v1.ImportTasksRequest.tasks:type_name -> rowlock.v1.Task
+	4,  // 71: rowlock.v1.ImportTasksRequest.on_conflict:type_name -> rowlock.v1.ImportTasksRequest.OnConflict
+	56, // 72: rowlock.v1.ImportTasksRequest.parents:type_name -> rowlock.v1.ImportTasksRequest.Parent
+	51, // 73: rowlock.v1.ImportTasksResponse.results:type_name -> rowlock.v1.ImportResult
+	2,  // 74: rowlock.v1.ImportResult.state:type_name -> rowlock.v1.Task.State
+	20, // 75: rowlock.v1.ImportResult.error:type_name -> rowlock.v1.Status
+	57, // 76: rowlock.v1.ImportTasksRequest.Parent.enqueued_at:type_name -> google.protobuf.Timestamp
+	15, // 77: rowlock.v1.TaskService.OpenProducer:input_type -> rowlock.v1.OpenProducerRequest
+	17, // 78: rowlock.v1.TaskService.Enqueue:input_type -> rowlock.v1.EnqueueRequest
+	21, // 79: rowlock.v1.TaskService.GetTask:input_type -> rowlock.v1.GetTaskRequest
+	24, // 80: rowlock.v1.TaskService.ListTasks:input_type -> rowlock.v1.ListTasksRequest
+	26, // 81: rowlock.v1.TaskService.SearchTasks:input_type -> rowlock.v1.SearchTasksRequest
+	28, // 82: rowlock.v1.TaskService.ExplainTask:input_type -> rowlock.v1.ExplainTaskRequest
+	32, // 83: rowlock.v1.TaskService.CancelTasks:input_type -> rowlock.v1.CancelTasksRequest
+	34, // 84: rowlock.v1.TaskService.RetryTasks:input_type -> rowlock.v1.RetryTasksRequest
+	37, // 85: rowlock.v1.TaskService.CorrectTasks:input_type -> rowlock.v1.CorrectTasksRequest
+	39, // 86: rowlock.v1.TaskService.EditTasks:input_type -> rowlock.v1.EditTasksRequest
+	41, // 87: rowlock.v1.TaskService.RescheduleTask:input_type -> rowlock.v1.RescheduleTaskRequest
+	43, // 88: rowlock.v1.TaskService.MoveTasks:input_type -> rowlock.v1.MoveTasksRequest
+	45, // 89: rowlock.v1.TaskService.DeleteTasks:input_type -> rowlock.v1.DeleteTasksRequest
+	47, // 90: rowlock.v1.TaskService.ResetTasks:input_type -> rowlock.v1.ResetTasksRequest
+	49, // 91: rowlock.v1.TaskService.ImportTasks:input_type -> rowlock.v1.ImportTasksRequest
+	16, // 92: rowlock.v1.TaskService.OpenProducer:output_type -> rowlock.v1.OpenProducerResponse
+	18, // 93: rowlock.v1.TaskService.Enqueue:output_type -> rowlock.v1.EnqueueResponse
+	22, // 94: rowlock.v1.TaskService.GetTask:output_type -> rowlock.v1.GetTaskResponse
+	25, // 95: rowlock.v1.TaskService.ListTasks:output_type -> rowlock.v1.ListTasksResponse
+	27, // 96: rowlock.v1.TaskService.SearchTasks:output_type -> rowlock.v1.SearchTasksResponse
+	29, // 97: rowlock.v1.TaskService.ExplainTask:output_type -> rowlock.v1.ExplainTaskResponse
+	33, // 98: rowlock.v1.TaskService.CancelTasks:output_type -> rowlock.v1.CancelTasksResponse
+	35, // 99: rowlock.v1.TaskService.RetryTasks:output_type -> rowlock.v1.RetryTasksResponse
+	38, // 100: rowlock.v1.TaskService.CorrectTasks:output_type -> rowlock.v1.CorrectTasksResponse
+	40, // 101: rowlock.v1.TaskService.EditTasks:output_type -> rowlock.v1.EditTasksResponse
+	42, // 102: rowlock.v1.TaskService.RescheduleTask:output_type -> rowlock.v1.RescheduleTaskResponse
+	44, // 103: rowlock.v1.TaskService.MoveTasks:output_type -> rowlock.v1.MoveTasksResponse
+	46, // 104: rowlock.v1.TaskService.DeleteTasks:output_type -> rowlock.v1.DeleteTasksResponse
+	48, // 105: rowlock.v1.TaskService.ResetTasks:output_type -> rowlock.v1.ResetTasksResponse
+	50, // 106: rowlock.v1.TaskService.ImportTasks:output_type -> rowlock.v1.ImportTasksResponse
+	92, // [92:107] is the sub-list for method output_type
+	77, // [77:92] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_task_proto_init() }
@@ -4865,25 +5065,26 @@ func file_rpc_rowlockv1_task_proto_init() {
 	file_rpc_rowlockv1_task_proto_msgTypes[0].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[1].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[5].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[11].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[26].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[7].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[13].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[28].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[29].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[30].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[31].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[33].OneofWrappers = []any{}
-	file_rpc_rowlockv1_task_proto_msgTypes[34].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[35].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[36].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[37].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[39].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[41].OneofWrappers = []any{}
 	file_rpc_rowlockv1_task_proto_msgTypes[43].OneofWrappers = []any{}
+	file_rpc_rowlockv1_task_proto_msgTypes[45].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rpc_rowlockv1_task_proto_rawDesc), len(file_rpc_rowlockv1_task_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   50,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -94,7 +94,7 @@ type WorkerInfo struct {
 	// A human-readable name. It need not be unique.
 	WorkerId string         `protobuf:"bytes,1,opt,name=worker_id,json=workerId,proto3" json:"worker_id,omitempty"`
 	Queues   []*QueueWeight `protobuf:"bytes,2,rep,name=queues,proto3" json:"queues,omitempty"`
-	// The task kinds that the worker handles. Empty means all.
+	// The task kinds that the worker handles. Empty means all, but no failure tasks; see FailureHandler.
 	Kinds         []string          `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	Pool          string            `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`
 	Labels        map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1145,7 +1145,7 @@ type LeasedTask struct {
 	TraceContext   string                 `protobuf:"bytes,12,opt,name=trace_context,json=traceContext,proto3" json:"trace_context,omitempty"`
 	FairKey        string                 `protobuf:"bytes,13,opt,name=fair_key,json=fairKey,proto3" json:"fair_key,omitempty"`
 	WorkerDeaths   uint32                 `protobuf:"varint,14,opt,name=worker_deaths,json=workerDeaths,proto3" json:"worker_deaths,omitempty"`
-	// Absent if the task has no schedule, parents or batch.
+	// Absent if the task has no schedule, parents or batch, and is not a failure task.
 	Related *Related `protobuf:"bytes,15,opt,name=related,proto3" json:"related,omitempty"`
 	// The payload again, if it is JSON. Set only by Lease over HTTP.
 	PayloadJson *structpb.Value `protobuf:"bytes,16,opt,name=payload_json,json=payloadJson,proto3" json:"payload_json,omitempty"`
@@ -1409,8 +1409,10 @@ type Related struct {
 	// The task's batch. The handler may add tasks to it; see NewTask.added_by.
 	BatchId string `protobuf:"bytes,4,opt,name=batch_id,json=batchId,proto3" json:"batch_id,omitempty"`
 	// The batch that enqueued the task as a callback, and which callback: on_success, on_death or on_complete.
-	CallbackOf    string `protobuf:"bytes,5,opt,name=callback_of,json=callbackOf,proto3" json:"callback_of,omitempty"`
-	Callback      string `protobuf:"bytes,6,opt,name=callback,proto3" json:"callback,omitempty"`
+	CallbackOf string `protobuf:"bytes,5,opt,name=callback_of,json=callbackOf,proto3" json:"callback_of,omitempty"`
+	Callback   string `protobuf:"bytes,6,opt,name=callback,proto3" json:"callback,omitempty"`
+	// For a failure task, the dead letter that it reports.
+	Failure       *FailedTask `protobuf:"bytes,7,opt,name=failure,proto3,oneof" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1485,6 +1487,13 @@ func (x *Related) GetCallback() string {
 		return x.Callback
 	}
 	return ""
+}
+
+func (x *Related) GetFailure() *FailedTask {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
 }
 
 // ParentOutcome is how a dependency ended.
@@ -3435,7 +3444,7 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\x11_attempt_baselineB\x14\n" +
 	"\x12_unreached_secondsB\x14\n" +
 	"\x12_max_worker_deathsB\x10\n" +
-	"\x0e_attempts_left\"\xed\x01\n" +
+	"\x0e_attempts_left\"\xb0\x02\n" +
 	"\aRelated\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x129\n" +
 	"\n" +
@@ -3444,7 +3453,10 @@ const file_rpc_rowlockv1_worker_proto_rawDesc = "" +
 	"\bbatch_id\x18\x04 \x01(\tR\abatchId\x12\x1f\n" +
 	"\vcallback_of\x18\x05 \x01(\tR\n" +
 	"callbackOf\x12\x1a\n" +
-	"\bcallback\x18\x06 \x01(\tR\bcallback\"\xe0\x01\n" +
+	"\bcallback\x18\x06 \x01(\tR\bcallback\x125\n" +
+	"\afailure\x18\a \x01(\v2\x16.rowlock.v1.FailedTaskH\x00R\afailure\x88\x01\x01B\n" +
+	"\n" +
+	"\b_failure\"\xe0\x01\n" +
 	"\rParentOutcome\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12,\n" +
@@ -3663,10 +3675,11 @@ var file_rpc_rowlockv1_worker_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
 	(*Journal)(nil),               // 51: rowlock.v1.Journal
 	(*Backoff)(nil),               // 52: rowlock.v1.Backoff
-	(Task_State)(0),               // 53: rowlock.v1.Task.State
-	(*Status)(nil),                // 54: rowlock.v1.Status
-	(*WorkerOutcomes)(nil),        // 55: rowlock.v1.WorkerOutcomes
-	(*Task)(nil),                  // 56: rowlock.v1.Task
+	(*FailedTask)(nil),            // 53: rowlock.v1.FailedTask
+	(Task_State)(0),               // 54: rowlock.v1.Task.State
+	(*Status)(nil),                // 55: rowlock.v1.Status
+	(*WorkerOutcomes)(nil),        // 56: rowlock.v1.WorkerOutcomes
+	(*Task)(nil),                  // 57: rowlock.v1.Task
 }
 var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	0,  // 0: rowlock.v1.WorkerInfo.queues:type_name -> rowlock.v1.QueueWeight
@@ -3697,67 +3710,68 @@ var file_rpc_rowlockv1_worker_proto_depIdxs = []int32{
 	52, // 25: rowlock.v1.LeasedTask.backoff:type_name -> rowlock.v1.Backoff
 	50, // 26: rowlock.v1.Related.nominal_at:type_name -> google.protobuf.Timestamp
 	15, // 27: rowlock.v1.Related.parents:type_name -> rowlock.v1.ParentOutcome
-	53, // 28: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
-	48, // 29: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
-	54, // 30: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
-	1,  // 31: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
-	7,  // 32: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
-	16, // 33: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
-	13, // 34: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	13, // 35: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
-	4,  // 36: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
-	6,  // 37: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
-	17, // 38: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
-	11, // 39: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
-	4,  // 40: rowlock.v1.HeartbeatResponse.cancelling:type_name -> rowlock.v1.HeldLease
-	48, // 41: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
-	9,  // 42: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
-	53, // 43: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
-	8,  // 44: rowlock.v1.SnoozeRequest.hold_key:type_name -> rowlock.v1.KeyHold
-	39, // 45: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
-	1,  // 46: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
-	50, // 47: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
-	50, // 48: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
-	50, // 49: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
-	55, // 50: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
-	50, // 51: rowlock.v1.Worker.paused_since:type_name -> google.protobuf.Timestamp
-	39, // 52: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	56, // 53: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
-	39, // 54: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	39, // 55: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
-	2,  // 56: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
-	19, // 57: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
-	21, // 58: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
-	23, // 59: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
-	25, // 60: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
-	27, // 61: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
-	29, // 62: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
-	31, // 63: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
-	33, // 64: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
-	35, // 65: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
-	37, // 66: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
-	40, // 67: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
-	42, // 68: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
-	44, // 69: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
-	10, // 70: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
-	20, // 71: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
-	22, // 72: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
-	24, // 73: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
-	26, // 74: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
-	28, // 75: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
-	30, // 76: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
-	32, // 77: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
-	34, // 78: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
-	36, // 79: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
-	38, // 80: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
-	41, // 81: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
-	43, // 82: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
-	45, // 83: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
-	70, // [70:84] is the sub-list for method output_type
-	56, // [56:70] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	53, // 28: rowlock.v1.Related.failure:type_name -> rowlock.v1.FailedTask
+	54, // 29: rowlock.v1.ParentOutcome.state:type_name -> rowlock.v1.Task.State
+	48, // 30: rowlock.v1.ParentOutcome.result_json:type_name -> google.protobuf.Value
+	55, // 31: rowlock.v1.Refusal.status:type_name -> rowlock.v1.Status
+	1,  // 32: rowlock.v1.OpenSessionRequest.worker:type_name -> rowlock.v1.WorkerInfo
+	7,  // 33: rowlock.v1.ExchangeRequest.outcomes:type_name -> rowlock.v1.Outcome
+	16, // 34: rowlock.v1.ExchangeResponse.refused:type_name -> rowlock.v1.Refusal
+	13, // 35: rowlock.v1.ExchangeResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	13, // 36: rowlock.v1.LeaseResponse.tasks:type_name -> rowlock.v1.LeasedTask
+	4,  // 37: rowlock.v1.HeartbeatRequest.held:type_name -> rowlock.v1.HeldLease
+	6,  // 38: rowlock.v1.HeartbeatRequest.progress:type_name -> rowlock.v1.LeaseProgress
+	17, // 39: rowlock.v1.HeartbeatResponse.revoked:type_name -> rowlock.v1.Revocation
+	11, // 40: rowlock.v1.HeartbeatResponse.stopping:type_name -> rowlock.v1.StopRequest
+	4,  // 41: rowlock.v1.HeartbeatResponse.cancelling:type_name -> rowlock.v1.HeldLease
+	48, // 42: rowlock.v1.CompleteRequest.result_json:type_name -> google.protobuf.Value
+	9,  // 43: rowlock.v1.FailRequest.failure:type_name -> rowlock.v1.Failure
+	54, // 44: rowlock.v1.FailResponse.state:type_name -> rowlock.v1.Task.State
+	8,  // 45: rowlock.v1.SnoozeRequest.hold_key:type_name -> rowlock.v1.KeyHold
+	39, // 46: rowlock.v1.ListWorkersResponse.workers:type_name -> rowlock.v1.Worker
+	1,  // 47: rowlock.v1.Worker.info:type_name -> rowlock.v1.WorkerInfo
+	50, // 48: rowlock.v1.Worker.opened_at:type_name -> google.protobuf.Timestamp
+	50, // 49: rowlock.v1.Worker.heartbeat_at:type_name -> google.protobuf.Timestamp
+	50, // 50: rowlock.v1.Worker.silent_since:type_name -> google.protobuf.Timestamp
+	56, // 51: rowlock.v1.Worker.outcomes:type_name -> rowlock.v1.WorkerOutcomes
+	50, // 52: rowlock.v1.Worker.paused_since:type_name -> google.protobuf.Timestamp
+	39, // 53: rowlock.v1.GetWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	57, // 54: rowlock.v1.GetWorkerResponse.tasks:type_name -> rowlock.v1.Task
+	39, // 55: rowlock.v1.DrainWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	39, // 56: rowlock.v1.EvictWorkerResponse.worker:type_name -> rowlock.v1.Worker
+	2,  // 57: rowlock.v1.WorkerService.Work:input_type -> rowlock.v1.WorkRequest
+	19, // 58: rowlock.v1.WorkerService.OpenSession:input_type -> rowlock.v1.OpenSessionRequest
+	21, // 59: rowlock.v1.WorkerService.CloseSession:input_type -> rowlock.v1.CloseSessionRequest
+	23, // 60: rowlock.v1.WorkerService.Exchange:input_type -> rowlock.v1.ExchangeRequest
+	25, // 61: rowlock.v1.WorkerService.Lease:input_type -> rowlock.v1.LeaseRequest
+	27, // 62: rowlock.v1.WorkerService.Heartbeat:input_type -> rowlock.v1.HeartbeatRequest
+	29, // 63: rowlock.v1.WorkerService.Complete:input_type -> rowlock.v1.CompleteRequest
+	31, // 64: rowlock.v1.WorkerService.Fail:input_type -> rowlock.v1.FailRequest
+	33, // 65: rowlock.v1.WorkerService.Snooze:input_type -> rowlock.v1.SnoozeRequest
+	35, // 66: rowlock.v1.WorkerService.Release:input_type -> rowlock.v1.ReleaseRequest
+	37, // 67: rowlock.v1.WorkerService.ListWorkers:input_type -> rowlock.v1.ListWorkersRequest
+	40, // 68: rowlock.v1.WorkerService.GetWorker:input_type -> rowlock.v1.GetWorkerRequest
+	42, // 69: rowlock.v1.WorkerService.DrainWorker:input_type -> rowlock.v1.DrainWorkerRequest
+	44, // 70: rowlock.v1.WorkerService.EvictWorker:input_type -> rowlock.v1.EvictWorkerRequest
+	10, // 71: rowlock.v1.WorkerService.Work:output_type -> rowlock.v1.WorkResponse
+	20, // 72: rowlock.v1.WorkerService.OpenSession:output_type -> rowlock.v1.OpenSessionResponse
+	22, // 73: rowlock.v1.WorkerService.CloseSession:output_type -> rowlock.v1.CloseSessionResponse
+	24, // 74: rowlock.v1.WorkerService.Exchange:output_type -> rowlock.v1.ExchangeResponse
+	26, // 75: rowlock.v1.WorkerService.Lease:output_type -> rowlock.v1.LeaseResponse
+	28, // 76: rowlock.v1.WorkerService.Heartbeat:output_type -> rowlock.v1.HeartbeatResponse
+	30, // 77: rowlock.v1.WorkerService.Complete:output_type -> rowlock.v1.CompleteResponse
+	32, // 78: rowlock.v1.WorkerService.Fail:output_type -> rowlock.v1.FailResponse
+	34, // 79: rowlock.v1.WorkerService.Snooze:output_type -> rowlock.v1.SnoozeResponse
+	36, // 80: rowlock.v1.WorkerService.Release:output_type -> rowlock.v1.ReleaseResponse
+	38, // 81: rowlock.v1.WorkerService.ListWorkers:output_type -> rowlock.v1.ListWorkersResponse
+	41, // 82: rowlock.v1.WorkerService.GetWorker:output_type -> rowlock.v1.GetWorkerResponse
+	43, // 83: rowlock.v1.WorkerService.DrainWorker:output_type -> rowlock.v1.DrainWorkerResponse
+	45, // 84: rowlock.v1.WorkerService.EvictWorker:output_type -> rowlock.v1.EvictWorkerResponse
+	71, // [71:85] is the sub-list for method output_type
+	57, // [57:71] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_rpc_rowlockv1_worker_proto_init() }
@@ -3779,6 +3793,7 @@ func file_rpc_rowlockv1_worker_proto_init() {
 		(*Outcome_Suspended)(nil),
 	}
 	file_rpc_rowlockv1_worker_proto_msgTypes[13].OneofWrappers = []any{}
+	file_rpc_rowlockv1_worker_proto_msgTypes[14].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[20].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[24].OneofWrappers = []any{}
 	file_rpc_rowlockv1_worker_proto_msgTypes[26].OneofWrappers = []any{}

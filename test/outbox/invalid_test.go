@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"bytes"
+	"cmp"
 	"database/sql"
 	"encoding/json"
 	"errors"
@@ -49,6 +50,8 @@ type example struct {
 	DependsOn        []string  `json:"depends_on"`
 	DependsOnEnd     []string  `json:"depends_on_end"`
 	DependsOnFailure []string  `json:"depends_on_failure"`
+	OnFailure        *string   `json:"on_failure"`
+	OnFailureQueue   *string   `json:"on_failure_queue"`
 }
 
 func examples() (all []example) {
@@ -74,6 +77,9 @@ func (e *example) task() client.NewTask {
 	}
 	if e.Queue != nil {
 		o = append(o, client.Queue(*e.Queue))
+	}
+	if none := new(""); e.OnFailure != nil || e.OnFailureQueue != nil {
+		o = append(o, client.OnFinalFailure(*cmp.Or(e.OnFailure, none), *cmp.Or(e.OnFailureQueue, none)))
 	}
 	if e.Ordered != nil {
 		o = append(o, client.Ordered(*e.Ordered))

@@ -18,4 +18,5 @@ export const taskOptions = [
   "require",
   "sticky_key",
   "ordered",
+  "on_failure",
 ] as const;

@@ -12,6 +12,8 @@
 //   - ROWLOCK_PARENTS_FILE is set for a task with dependencies. It names a temporary JSON file with their outcomes and results.
 //   - ROWLOCK_BATCH_ID is set for a batch's tasks and callbacks. Callbacks also get ROWLOCK_BATCH_CALLBACK: on_success, on_death or
 //     on_complete.
+//   - ROWLOCK_FAILED_TASK_ID, ROWLOCK_FAILED_KIND, ROWLOCK_FAILED_QUEUE, ROWLOCK_FAILED_REASON and ROWLOCK_FAILED_ERROR describe the dead
+//     letter that a failure task reports.
 //   - ROWLOCK_STEP_SOCKET is a private Unix socket through which 'rowlock step' uses the task's journal.
 //   - TRACEPARENT is the task's W3C trace context, or empty.
 //

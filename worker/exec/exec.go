@@ -228,7 +228,8 @@ func apiToken(env []string) []string {
 	return nil
 }
 
-// related returns the environment variables that identify the task's schedule and batch and, for a batch callback, its trigger.
+// related returns the environment variables that identify the task's schedule and batch, the trigger of a batch callback, and
+// the dead letter that a failure task reports.
 func related(r *worker.Related) (env []string) {
 	if r.Schedule != "" {
 		env = append(env, "ROWLOCK_SCHEDULE="+r.Schedule, "ROWLOCK_NOMINAL_TIME="+r.NominalAt.UTC().Format(time.RFC3339))
@@ -238,6 +239,10 @@ func related(r *worker.Related) (env []string) {
 		env = append(env, "ROWLOCK_BATCH_ID="+r.CallbackOf, "ROWLOCK_BATCH_CALLBACK="+r.Callback)
 	case r.BatchID != "":
 		env = append(env, "ROWLOCK_BATCH_ID="+r.BatchID)
+	}
+	if f := r.Failure; f != nil {
+		env = append(env, "ROWLOCK_FAILED_TASK_ID="+f.TaskID, "ROWLOCK_FAILED_KIND="+f.Kind, "ROWLOCK_FAILED_QUEUE="+f.Queue,
+			"ROWLOCK_FAILED_REASON="+f.Reason, "ROWLOCK_FAILED_ERROR="+strings.ReplaceAll(f.Error, "\x00", "")) // a variable cannot hold NUL
 	}
 	return env
 }

@@ -321,7 +321,7 @@ func (c Config) retryAfter(value string) time.Duration {
 	return min(c.Snooze, maxSnooze)
 }
 
-// setRelated sets the headers that identify the task's schedule and batch.
+// setRelated sets the headers that identify the task's schedule and batch, and the dead letter that a failure task reports.
 func setRelated(h http.Header, r *worker.Related) {
 	if r.Schedule != "" {
 		h.Set("X-Rowlock-Schedule", r.Schedule)
@@ -332,5 +332,25 @@ func setRelated(h http.Header, r *worker.Related) {
 	}
 	if r.Callback != "" {
 		h.Set("X-Rowlock-Batch-Callback", r.Callback)
+	}
+	if f := r.Failure; f != nil {
+		h.Set("X-Rowlock-Failed-Task-Id", f.TaskID)
+		h.Set("X-Rowlock-Failed-Kind", headerValue(f.Kind))
+		h.Set("X-Rowlock-Failed-Queue", f.Queue)
+		h.Set("X-Rowlock-Failed-Reason", f.Reason)
+		h.Set("X-Rowlock-Failed-Error", escapeError(f.Error))
+	}
+}
+
+// maxErrorHeader keeps a request within the 8 KiB of headers that common servers accept.
+const maxErrorHeader = 2 << 10
+
+// escapeError percent-encodes an error message, which may have several lines. It keeps the end of a long message, which has the cause.
+func escapeError(message string) string {
+	for escaped := url.PathEscape(message); ; escaped = url.PathEscape(message) {
+		if len(escaped) <= maxErrorHeader {
+			return escaped
+		}
+		message = strings.ToValidUTF8(message[(len(escaped)-maxErrorHeader+2)/3:], "") // a byte takes at most three
 	}
 }

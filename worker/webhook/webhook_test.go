@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rowlock/rowlock/client"
 	"github.com/rowlock/rowlock/worker"
 	"github.com/rowlock/rowlock/worker/webhook"
 	"github.com/rowlock/rowlock/worker/workertest"
@@ -139,6 +140,7 @@ func TestRequestHasPayloadAndHeaders(t *testing.T) {
 		t.TraceContext = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 		t.Related = worker.Related{
 			Schedule: "nightly", NominalAt: time.Date(2026, 3, 29, 1, 0, 0, 0, time.UTC), CallbackOf: "B", Callback: "on_success",
+			Failure: &client.FailedTask{TaskID: "D", Kind: "send", Queue: "mail", Reason: "failed", Error: strings.Repeat("x", 4000) + "\nno"},
 		}
 	}))
 	if string(r.Outcome.Result) != `{"a":1}` {
@@ -162,6 +164,12 @@ func TestRequestHasPayloadAndHeaders(t *testing.T) {
 		"X-Rowlock-Nominal-Time":   "2026-03-29T01:00:00Z",
 		"X-Rowlock-Batch-Id":       "B",
 		"X-Rowlock-Batch-Callback": "on_success",
+
+		"X-Rowlock-Failed-Task-Id": "D",
+		"X-Rowlock-Failed-Kind":    "send",
+		"X-Rowlock-Failed-Queue":   "mail",
+		"X-Rowlock-Failed-Reason":  "failed",
+		"X-Rowlock-Failed-Error":   strings.Repeat("x", 2043) + "%0Ano",
 	} {
 		if v := request.Header.Get(name); v != want {
 			t.Errorf("%s is %q, want %q", name, v, want)

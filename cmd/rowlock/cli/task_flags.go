@@ -28,6 +28,7 @@ type TaskFlags struct {
 	uniqueMode   string
 	backoff      BackoffFlags
 	dependencies dependencyFlags
+	onFailure    rowlockv1.FailureHandler
 	new          rowlockv1.NewTask
 }
 
@@ -57,6 +58,8 @@ func (t *TaskFlags) Add(flags *pflag.FlagSet) {
 	flags.StringVar(&t.new.TraceContext, "trace-context", "", "W3C traceparent to continue; 'rowlock enqueue' also reads TRACEPARENT")
 	flags.StringSliceVar(&t.new.DependsOn, "depends-on", nil, "IDs of tasks that must complete first")
 	flags.StringVar(&t.new.BatchId, "batch", "", "ID of the batch to add the task to")
+	flags.StringVar(&t.onFailure.Kind, "on-failure", "", "kind of the failure task to create if the task becomes a dead letter")
+	flags.StringVar(&t.onFailure.Queue, "on-failure-queue", "", "queue of the failure task (default: the task's)")
 	t.dependencies.add(flags)
 	t.backoff.Add(flags)
 }
@@ -124,6 +127,9 @@ func (t *TaskFlags) Changes(p *Program, flags *pflag.FlagSet) (*rowlockv1.NewTas
 	}
 	if err := t.dependencies.set(&t.new); err != nil {
 		return nil, err
+	}
+	if t.onFailure.GetKind() != "" || t.onFailure.GetQueue() != "" {
+		t.new.OnFailure = &t.onFailure
 	}
 	if flags.Changed("priority") {
 		t.new.Priority = &t.priority

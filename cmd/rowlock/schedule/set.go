@@ -23,7 +23,8 @@ func setCommand(p *cli.Program) *cobra.Command {
 Other settings and the history are preserved. The flags are the same as for 'rowlock schedule put'. QUEUE
 applies to future tasks. --label, --require and --except replace all existing values; --except none removes
 the excluded dates. A value of 0 for --ttl, --timeout, --max-attempts or --max-worker-deaths removes the option,
-so that the queue's setting applies.`,
+so that the queue's setting applies. --on-failure replaces the failure handler and its queue, and
+--on-failure none removes them.`,
 		Example: `  rowlock schedule set nightly --cron '30 3 * * *'
   rowlock schedule set poll --every 2h --max-attempts 5 --dry-run`,
 		Args: cli.Args(1, 2),
@@ -96,6 +97,7 @@ func (s *schedulePut) updateTemplate(p *cli.Program, flags *pflag.FlagSet, to *r
 		"max-attempts":      func() { t.MaxAttempts = 0 },
 		"max-worker-deaths": func() { t.MaxWorkerDeaths = 0 },
 		"require":           func() { t.Require = nil },
+		"on-failure":        func() { t.OnFailure = nil },
 		"delay":             func() { t.DelaySeconds = 0 },
 		"ordered":           func() { t.Ordered = false },
 		"debounce-max":      func() { t.DebounceMaxSeconds = 0 },
@@ -109,6 +111,9 @@ func (s *schedulePut) updateTemplate(p *cli.Program, flags *pflag.FlagSet, to *r
 		t.Backoff = nil // Fixed delays and exponential backoff are mutually exclusive.
 	}
 	proto.Merge(t, part)
+	if part.GetOnFailure().GetKind() == "none" {
+		t.OnFailure = nil
+	}
 	if len(queue) > 0 {
 		t.Queue = queue[0]
 	}

@@ -102,13 +102,14 @@ func (f *workerFlags) embedded(logger *slog.Logger) (*embeddedWorker, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &embeddedWorker{config: config, kinds: f.kinds, handler: handler, codec: codec, keys: f.keys.File()}, f.checkKeys(codec)
+	kinds := workerKinds{f.kinds, f.onFailure}
+	return &embeddedWorker{config: config, kinds: kinds, handler: handler, codec: codec, keys: f.keys.File()}, f.checkKeys(codec)
 }
 
 // embeddedWorker is a worker that runs in a server's process.
 type embeddedWorker struct {
 	config  worker.Config
-	kinds   []string
+	kinds   workerKinds
 	handler worker.HandlerFunc
 	codec   client.Codec // encrypts and decrypts payloads; may be nil
 	keys    string       // path of the codec's key file

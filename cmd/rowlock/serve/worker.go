@@ -50,6 +50,9 @@ ROWLOCK_BATCH_ID, and tasks with dependencies get ROWLOCK_PARENTS_FILE. If the p
 they use the worker's address and credentials by default. With 'rowlock step', it can record its progress and
 wait without holding the worker.
 
+With --failure-kinds, the program reads the payload of a dead letter, and gets ROWLOCK_FAILED_TASK_ID,
+ROWLOCK_FAILED_KIND, ROWLOCK_FAILED_QUEUE, ROWLOCK_FAILED_REASON and ROWLOCK_FAILED_ERROR.
+
 To set the snooze time, write seconds, a duration or a date to ROWLOCK_SNOOZE_FILE:
 
   echo 2m >"$ROWLOCK_SNOOZE_FILE"; exit 75
@@ -141,13 +144,13 @@ second.`,
 		if target, err := url.Parse(flags.url); flags.awaitHTTP && flags.url != "" && err == nil && !awaitHTTP(ctx, target, logger) {
 			return export.close()
 		}
-		return runWorker(ctx, clientConfig, config, flags.kinds, handler, export)
+		return runWorker(ctx, clientConfig, config, workerKinds{flags.kinds, flags.onFailure}, handler, export)
 	}
 	return cmd
 }
 
 // runWorker runs a worker until ctx ends. export serves its metrics, and may be nil.
-func runWorker(ctx context.Context, clientConfig client.Config, config worker.Config, kinds []string, handler worker.HandlerFunc, export *exporter) (err error) {
+func runWorker(ctx context.Context, clientConfig client.Config, config worker.Config, kinds workerKinds, handler worker.HandlerFunc, export *exporter) (err error) {
 	c, err := client.New(clientConfig)
 	if err != nil {
 		return cli.Usagef("%s", strings.TrimPrefix(err.Error(), "client: "))
@@ -157,12 +160,7 @@ func runWorker(ctx context.Context, clientConfig client.Config, config worker.Co
 	if err != nil {
 		return cli.Usagef("%s", strings.TrimPrefix(err.Error(), "worker: "))
 	}
-	if len(kinds) == 0 {
-		kinds = []string{worker.AnyKind}
-	}
-	for _, kind := range kinds {
-		w.HandleFunc(kind, handler)
-	}
+	kinds.register(w, handler)
 	stopExport, err := export.serve(w, config.Logger)
 	if err != nil {
 		return err
@@ -189,6 +187,22 @@ func runWorker(ctx context.Context, clientConfig client.Config, config worker.Co
 	return err
 }
 
+// workerKinds are the kinds that a worker runs. Without any, it runs all tasks except failure tasks.
+type workerKinds struct{ plain, failure []string }
+
+func (k workerKinds) register(w *worker.Worker, handler worker.HandlerFunc) {
+	if len(k.plain)+len(k.failure) == 0 {
+		w.HandleFunc(worker.AnyKind, handler)
+	}
+	for _, kind := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(k.plain, k.failure)))) {
+		if slices.Contains(k.failure, kind) {
+			w.HandleFailureFunc(kind, handler)
+		} else {
+			w.HandleFunc(kind, handler)
+		}
+	}
+}
+
 // workerFlags configure a standalone worker or a server's embedded worker.
 type workerFlags struct {
 	queues      []string
@@ -200,6 +214,7 @@ type workerFlags struct {
 	maxTasks    int
 	stepAsRun   bool
 	kinds       []string
+	onFailure   []string // the kinds of failure tasks
 	concurrency int
 	exec        string
 	crontab     bool
@@ -219,6 +234,7 @@ type workerFlags struct {
 
 func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.kinds, "kinds", nil, "run only these task kinds")
+	flags.StringSliceVar(&f.onFailure, "failure-kinds", nil, "run the failure tasks of these kinds, and no other tasks except --kinds")
 	flags.IntVar(&f.concurrency, "concurrency", 16, "maximum number of concurrent tasks")
 	flags.StringVar(&f.exec, "exec", "", "run this command for each task")
 	flags.StringVar(&f.url, "http", "", "call this URL for each task")
@@ -238,7 +254,7 @@ func (f *workerFlags) add(flags *pflag.FlagSet) {
 	flags.DurationVar(&f.snooze, "snooze", 30*time.Second, "default snooze time for exit code 75, or 429 and 503 without Retry-After")
 	flags.DurationVar(&f.busyFor, "busy-for", 24*time.Hour, "with --http, task age after which 429 and 503 count as failed attempts")
 	cli.Settings(flags, "kinds", "concurrency", "exec", "http", "refuse-plain-payloads", "send-output", "pool", "name", "labels", "grace-period",
-		"snooze", "busy-for", "step-as-run")
+		"snooze", "busy-for", "step-as-run", "failure-kinds")
 }
 
 const (

@@ -41,6 +41,7 @@ files and stdin are not validated.
   batch_id                                           the ID of an open batch
   dependencies                                       [{"task_id": "ID", "when": "success", "failure" or "any"}]
   on_parent_failure                                  "dead_letter" or "cancel"
+  on_failure                                         {"kind": "KIND", "queue": "QUEUE"}
   backoff                                            {"initial_seconds": 1, "maximum_seconds": 60, "multiplier": 2}
                                                      or {"delays_seconds": [1, 10]}
 

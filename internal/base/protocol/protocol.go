@@ -11,4 +11,6 @@ const (
 	LevelHolds = 9
 	// LevelByKey is the level from which all servers find tasks by their unique keys. An older server would report a missing ID.
 	LevelByKey = 9
+	// LevelFailureHandlers adds failure handlers. An older server would ignore them.
+	LevelFailureHandlers = 10
 )

@@ -148,6 +148,9 @@ func hydrate(disk *store.View, t *task.Task) error {
 		}
 		payload = f.Payload
 	}
+	if errors.Is(err, store.ErrNotFound) && t.Failure != nil { // no checkpoint has copied the payload of the dead letter yet
+		payload, err = disk.Payload(t.Failure.ID)
+	}
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,10 @@ type Examiner struct {
 	unserved map[workKind]*pb.Reason // results of noWorker for tasks that require no labels
 }
 
-type workKind struct{ queue, kind string }
+type workKind struct {
+	queue, kind string
+	failure     bool
+}
 
 // NewExaminer returns an Examiner. Only the leader's keeper knows of paused workers; other members report them as being at capacity.
 func NewExaminer(v *raftfsm.View, keeper *session.Keeper, now time.Time, reads func(queue string) bool) *Examiner {
@@ -79,7 +82,7 @@ func (e *Examiner) noWorker(t *task.Task) *pb.Reason {
 	if e.unserved == nil {
 		e.sessions, e.unserved = e.Sessions(), map[workKind]*pb.Reason{}
 	}
-	key := workKind{t.Queue, t.Kind}
+	key := workKind{t.Queue, t.Kind, t.Failure != nil}
 	if why, known := e.unserved[key]; known && len(t.Require) == 0 {
 		return why
 	}

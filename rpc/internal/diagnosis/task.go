@@ -71,6 +71,11 @@ func (v explainer) explainState(t *task.Task) []*pb.Reason {
 		}
 		return append([]*pb.Reason{r}, v.holdReasons(t)...)
 	case task.Blocked:
+		if f := t.Failure; f != nil && f.WaitingForQueue != "" {
+			return []*pb.Reason{{Code: "blocked", Message: fmt.Sprintf(
+				"reports the failure of task %s, and waits for room in queue %s, which is full, is draining or cannot be created",
+				f.ID, f.WaitingForQueue)}}
+		}
 		return append([]*pb.Reason{{Code: "blocked", Message: v.parents(t)}}, v.holdReasons(t)...)
 	case task.Running:
 		return []*pb.Reason{v.running(t)}
@@ -377,7 +382,7 @@ func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *p
 			continue
 		}
 		serving++
-		if !work.TakesKind(s.Kinds, t.Kind) {
+		if !takesKind(&s, t) {
 			continue
 		}
 		kind++
@@ -388,6 +393,10 @@ func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *p
 	switch {
 	case serving == 0:
 		return 0, &pb.Reason{Code: "no_worker", Message: fmt.Sprintf("is waiting because no worker that serves queue %s is connected", t.Queue)}
+	case kind == 0 && t.Failure != nil:
+		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: fmt.Sprintf(
+			"is waiting because %s the kind %q; workers for all kinds receive no failure tasks",
+			noneOf(serving, "of queue "+t.Queue, "names", "doesn't name"), t.Kind)}
 	case kind == 0:
 		return 0, &pb.Reason{Code: "no_worker_for_kind", Message: fmt.Sprintf(
 			"is waiting because %s the kind %q; it is kept until one does",
@@ -405,9 +414,14 @@ func fittingWorkers(sessions []task.Session, t *task.Task) (fitting int, none *p
 	return fitting, nil
 }
 
+// takesKind reports whether a session accepts the kind of t. It must name the kind of a failure task.
+func takesKind(s *task.Session, t *task.Task) bool {
+	return work.TakesKind(s.Kinds, t.Kind) && (t.Failure == nil || len(s.Kinds) > 0)
+}
+
 // canLease reports whether a session accepts tasks like t.
 func canLease(s *task.Session, t *task.Task) bool {
-	return !s.Draining && s.Serves(t.Queue) && work.TakesKind(s.Kinds, t.Kind) && s.Satisfies(t.Require)
+	return !s.Draining && s.Serves(t.Queue) && takesKind(s, t) && s.Satisfies(t.Require)
 }
 
 // pausedWorkers returns a reason if a task has workers, and all of them have paused leasing.

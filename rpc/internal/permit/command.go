@@ -93,7 +93,8 @@ func (p *Permit) collect(refs *references, command task.Command) error {
 
 	case *task.PutSchedule:
 		refs.add(p.scheduleName(c.Name))
-		for _, queue := range (&task.Schedule{Template: c.Template, Group: c.Group}).Queues() {
+		s := &task.Schedule{Template: c.Template, Group: c.Group}
+		for _, queue := range append(s.Queues(), s.FailureQueues()...) {
 			if err := p.queue(p.Method, queue); err != nil {
 				return err
 			}
@@ -184,5 +185,13 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 	if t.RetryOf != 0 {
 		refs.tasks = append(refs.tasks, t.RetryOf)
 	}
-	return p.queue(p.Produce, t.Queue)
+	return p.queuesOf(t)
+}
+
+// queuesOf authorizes the enqueue of a task, and that of its failure task.
+func (p *Permit) queuesOf(t *task.NewTask) error {
+	if err := p.queue(p.Produce, t.Queue); err != nil || t.OnFailure.Queue == "" {
+		return err
+	}
+	return p.queue(p.Produce, t.OnFailure.Queue)
 }

@@ -61,7 +61,7 @@ func (p *Permit) journalWrite(v *raftfsm.View, w *task.JournalWrite) error {
 			return err
 		}
 	}
-	return p.queue(p.Produce, w.Child.Queue)
+	return p.queuesOf(w.Child)
 }
 
 // RedactJournal removes the values and error texts from a journal, which may be nil.

@@ -56,6 +56,9 @@ func (p *Permit) redact(message proto.Message) {
 			hideError(e)
 		}
 		hideError(m.GetFailingStep())
+		if m.Failure != nil {
+			hide(&m.Failure.Error)
+		}
 		RedactJournal(m.GetJournal())
 		if m.Progress != nil {
 			hide(&m.Progress.Message)

@@ -54,6 +54,8 @@ export function TaskDetails({ task: t }: { task: Task }) {
       <Fact name="Fair key">{t.fair_key}</Fact>
       <Fact name="Singleton key">{t.ordered ? `${t.singleton_key} (ordered)` : t.singleton_key}</Fact>
       <Fact name="Sticky key">{t.sticky_key}</Fact>
+      <Fact name="On failure">{t.on_failure && [t.on_failure.kind, t.on_failure.queue].filter(Boolean).join(" in queue ")}</Fact>
+      <Fact name="Failure of">{t.failure && <a href={href(["tasks", t.failure.task_id])}>{t.failure.task_id}</a>}</Fact>
       <Fact name="Schedule">{t.schedule && <a href={href(["schedules", t.schedule])}>{t.schedule}</a>}</Fact>
       <Fact name="Workflow">{t.workflow_id && <a href={href(["workflows", t.workflow_id])}>{workflow || t.workflow_id}</a>}</Fact>
       <Fact name="Step">{t.ref}</Fact>

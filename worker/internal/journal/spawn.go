@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/rowlock/rowlock/client"
+	"github.com/rowlock/rowlock/internal/base/protocol"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 )
 
@@ -80,6 +81,9 @@ func (j *Journal) childWrite(c Child) (*pb.JournalWrite, error) {
 	task, err := c.Task.Child(j.attempt.Task.GetQueue())
 	if err != nil {
 		return nil, j.fail(permanentf("%s: %w", k, err))
+	}
+	if task.OnFailure != nil && j.attempt.Task.GetFeatureLevel() < protocol.LevelFailureHandlers {
+		return nil, j.fail(fmt.Errorf("%s: a failure handler requires feature level %d: upgrade all servers", k, protocol.LevelFailureHandlers))
 	}
 	task.TraceContext = cmp.Or(task.GetTraceContext(), *j.attempt.TraceContext)
 	task.Payload, err = j.encode(k, client.PayloadSubject(task.GetKind()), task.GetPayload())

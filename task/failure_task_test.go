@@ -1,0 +1,112 @@
+package task_test
+
+import (
+	"testing"
+
+	"github.com/rowlock/rowlock/task"
+)
+
+func newWithHandlers(t *testing.T) *direct {
+	d := newDirect(t)
+	d.do(&task.RaiseFeatureLevel{Level: task.LevelFailureHandlers})
+	return d
+}
+
+// failTask enqueues a task whose failure handler has the given queue, and makes it a dead letter.
+func (d *direct) failTask(handlerQueue string) (dead, failure task.ID) {
+	dead = d.add(task.NewTask{Queue: "q", Kind: "send", Payload: []byte("p"), OnFailure: task.FailureHandler{Kind: "failed", Queue: handlerQueue}})
+	d.runNext("q", task.OutcomeFailPermanent)
+	return dead, dead + 1
+}
+
+func (d *direct) expectPlace(id task.ID, queue string, state task.State) {
+	d.t.Helper()
+	d.checkInvariants()
+	if got, _ := d.machine().Task(id); got.Queue != queue || got.State != state {
+		d.t.Fatalf("task %v is %v in queue %q, want %v in %q", id, got.State, got.Queue, state, queue)
+	}
+}
+
+func TestEachDeathCreatesOneFailureTask(t *testing.T) {
+	d := newWithHandlers(t)
+	d.do(&task.SetQueue{
+		Queue: "q", Fields: task.FieldDeadLetterQueue | task.FieldTTL | task.FieldMaxTasks,
+		Settings: task.QueueSettings{DeadLetterQueue: "dead", TTL: hour, MaxTasks: 1},
+	})
+	dead, first := d.failTask("")
+	d.do(&task.Retry{IDs: []task.ID{dead}})
+	same(t, "the task of a worker for all kinds", d.runNext("q", task.OutcomeFailPermanent), dead)
+	d.clock += 2 * hour
+	d.settle()
+	d.checkpointAndRestart()
+	d.expectPlace(first, "q", task.Pending)
+	same(t, "demand", d.machine().Demand("q", nil, "").Runnable, uint64(2))
+	same(t, "tasks for all kinds", d.machine().PendingFor(d.session("q")), uint64(0))
+
+	named := d.created(&task.OpenSession{Worker: "w", Kinds: []string{"failed"}, Queues: []task.QueueWeight{{Queue: "q", Weight: 1}}})
+	leased := d.do(&task.Lease{Session: uint64(named), Max: 10})[0].Leased
+	same(t, "failure tasks", len(leased), 2)
+	for _, l := range leased {
+		same(t, "failure", *l.Failure, task.FailedTask{ID: dead, Kind: "send", Queue: "q", Reason: task.ReasonFailed})
+		d.do(&task.Finish{Outcomes: []task.Outcome{{ID: l.ID, Token: l.Token, Kind: task.OutcomeFailPermanent}}})
+	}
+	same(t, "tasks after the failure tasks have failed", d.machine().LiveTasks(), uint64(3))
+}
+
+func TestImportedDeadLetterCreatesNoFailureTask(t *testing.T) {
+	d := newWithHandlers(t)
+	d.do(&task.ImportTasks{Next: 1, Tasks: []task.ImportedTask{{
+		NewTask: task.NewTask{Queue: "q", OnFailure: task.FailureHandler{Kind: "failed"}}, ID: 7, State: task.DeadLetter, Reason: task.ReasonFailed,
+	}}})
+	d.expectPlace(7, "q", task.DeadLetter)
+	same(t, "tasks after the import", d.machine().LiveTasks(), uint64(1))
+	d.do(&task.Retry{IDs: []task.ID{7}})
+	d.runNext("q", task.OutcomeFailPermanent)
+	same(t, "tasks after the next death", d.machine().LiveTasks(), uint64(2))
+}
+
+func TestFailureTaskWaitsForRoom(t *testing.T) {
+	limit := func(n uint64) task.Command {
+		return &task.SetQueue{Queue: "ops", Fields: task.FieldMaxTasks | task.FieldMaxAttempts, Settings: task.QueueSettings{MaxTasks: n, MaxAttempts: uint16(n)}}
+	}
+	d := newWithHandlers(t)
+	d.do(limit(1))
+	filler := d.add(task.NewTask{Queue: "ops"})
+	_, cancelled := d.failTask("ops")
+	dead, older := d.failTask("ops")
+	_, newer := d.failTask("ops")
+	d.do(&task.Cancel{IDs: []task.ID{cancelled}}, &task.Delete{IDs: []task.ID{dead}})
+	d.clock += 30 * day
+	d.settle()
+	d.expectPlace(older, "q", task.Blocked)
+	d.checkpointAndRestart()
+
+	results := d.do(&task.Cancel{IDs: []task.ID{filler}}, &task.Enqueue{Tasks: []task.NewTask{{Queue: "ops"}}})
+	same(t, "a producer's task", results[1].Items[0].Code, task.QueueFull)
+	d.expectPlace(older, "ops", task.Pending)
+	d.expectPlace(newer, "q", task.Blocked)
+
+	d.do(&task.SetQueueMode{Queue: "ops", Mode: task.QueueDraining}, limit(7))
+	d.expectPlace(newer, "q", task.Blocked)
+	d.do(&task.SetQueueMode{Queue: "ops", Mode: task.QueueOpen})
+	d.expectPlace(newer, "ops", task.Pending)
+	got, _ := d.machine().Task(newer)
+	same(t, "attempts, and the awaited queue", []any{got.MaxAttempts, got.Failure.WaitingForQueue}, []any{uint16(7), ""})
+}
+
+func TestEveryCommandWithAFailureHandlerNeedsItsLevel(t *testing.T) {
+	for _, n := range []task.NewTask{{OnFailure: task.FailureHandler{Kind: "failed"}}, {Failure: &task.FailedTask{ID: 1}}} {
+		for i, c := range []task.Command{
+			&task.Enqueue{Tasks: []task.NewTask{n}}, &task.EnqueueGraph{Tasks: []task.NewTask{n}}, &task.Replace{Task: n}, &task.Signal{Start: &n},
+			&task.CreateBatch{Callbacks: [3]*task.NewTask{2: &n}}, &task.ImportTasks{Tasks: []task.ImportedTask{{NewTask: n}}},
+			&task.WriteJournal{Writes: []task.JournalWrite{{Child: &n}}},
+			&task.PutSchedule{Template: n, Policy: task.SchedulePolicy{Deadline: hour}},
+			&task.PutSchedule{Group: &task.TaskGroup{Tasks: []task.NewTask{n}}},
+			&task.PutSchedule{Group: &task.TaskGroup{Callbacks: [3]*task.NewTask{1: &n}}},
+		} {
+			if got := task.LevelOf(c); got != task.LevelFailureHandlers {
+				t.Errorf("command %d, %T: level %d, want %d", i, c, got, task.LevelFailureHandlers)
+			}
+		}
+	}
+}
