@@ -22,10 +22,10 @@ func levelOf(tasks []NewTask) uint32 {
 // level returns the lowest feature level that supports all of t's options. t may be nil.
 func (t *NewTask) level() uint32 {
 	switch {
-	case t.repeatsCallback():
-		return levelCallbackCopies
 	case t == nil:
 		return BaseLevel
+	case t.repeatsCallback():
+		return levelCallbackCopies
 	case t.OnFailure.Kind != "" || t.Failure != nil:
 		return LevelFailureHandlers
 	case t.outside:
