@@ -282,6 +282,7 @@ func (m *Machine) moveTo(s slot, r *record, q *queue) Code {
 	}
 	m.releaseSingleton(r, None)
 	m.clearOrigin(r)
+	m.leaveStreak(r, q)
 	m.changeQueue(r, q)
 	if m.needsNewRank(r, None, r.state) {
 		m.rerank(r, false)

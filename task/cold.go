@@ -43,6 +43,7 @@ type cold struct {
 	delayed       attemptDelay
 	lostLeases    uint16
 	unreached     Unreached
+	streak        streakRef
 	outside       bool // see MarkOutside
 }
 
@@ -96,6 +97,7 @@ const (
 	coldOutside
 	coldHandler
 	coldFailure
+	coldStreak
 )
 
 func newCold(t *NewTask, l *resolvedParents) cold {
@@ -203,6 +205,9 @@ func (c *cold) append(b []byte) []byte {
 	}
 	if c.failure != nil {
 		b = c.failure.append(append(b, coldFailure))
+	}
+	if c.streak.queue != 0 {
+		b = appendUint(appendUint(append(b, coldStreak), uint64(c.streak.queue)), c.streak.number)
 	}
 	if len(c.steps) > 0 {
 		b = appendBytes(append(b, coldSteps), c.steps)
@@ -334,6 +339,8 @@ func (c *cold) readField(r *reader, tag byte) {
 		c.handler = r.failureHandler()
 	case coldFailure:
 		c.failure = r.failedTask()
+	case coldStreak:
+		c.streak = streakRef{uint32(r.uintMax(maxQueueNumbers)), r.uint()}
 	case coldSteps:
 		c.steps = r.bytes()
 	case coldJournal:

@@ -84,6 +84,7 @@ func (m *Machine) finishOne(o *Outcome) Item {
 	case OutcomeLost:
 		m.loseLease(s, r)
 	case OutcomeSuspend:
+		m.noteRecovery(r)
 		m.suspendTask(s, r, o)
 	case OutcomeCrash:
 		m.workerDied(s, r, m.sessions.all[r.owner].worker, string(o.Data))
@@ -136,6 +137,9 @@ func (m *Machine) fail(s slot, r *record, cause Cause, text string, minDelay Dur
 	c, x := m.coldOf(r), m.tasks.extend(r)
 	c.addError(AttemptError{At: m.now, Attempt: x.attempt, Cause: cause, Message: text, Worker: worker})
 	m.detailOf(r).trim(&c)
+	if minDelay == 0 { // otherwise the handler has asked to wait, as for a rate limit
+		m.extendStreak(r, &c)
+	}
 	x.failures = increment(x.failures, m.level)
 	delay := m.delayWithinGrace(r, max(m.backoff(r, &c, x.failures), minDelay))
 	m.setCold(r, c)

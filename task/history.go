@@ -45,6 +45,7 @@ func (m *Machine) archive(r *record, to State, worker string, result []byte) {
 	q := m.queueOf(r)
 	if to == Completed {
 		q.completed++
+		m.noteCompletion(r, q)
 	} else {
 		q.cancelled++
 	}

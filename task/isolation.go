@@ -95,6 +95,9 @@ type Quarantine struct {
 func (m *Machine) quarantine(s slot, r *record, worker string) {
 	x := m.tasks.extend(r)
 	x.at, x.reason = m.now, ReasonPoison
+	c := m.coldOf(r)
+	m.extendStreak(r, &c)
+	m.setCold(r, c)
 	if m.level >= levelIsolation {
 		m.effects.Quarantined = append(m.effects.Quarantined, Quarantine{
 			ID: r.id, Queue: m.queueOf(r).name, Worker: worker, WorkerDeaths: x.deaths, LostLeases: m.coldOf(r).lostLeases,

@@ -249,4 +249,6 @@ const (
 	levelCallbackCopies = level10
 	// LevelFailureHandlers introduces NewTask.OnFailure and NewTask.Failure; see failure_task.go.
 	LevelFailureHandlers uint32 = protocol.LevelFailureHandlers
+	// levelFailureStreaks: a queue records its failures since its last success; see failure_streak.go.
+	levelFailureStreaks = level10
 )

@@ -148,6 +148,15 @@ func (l *Loader) task(loaded *LoadedTask) error {
 			return err
 		}
 		changed = changed || repaired
+		if !m.loadStreakRef(c.streak) {
+			if l.repair == nil {
+				return errCorrupt
+			}
+			c = m.coldOf(r)
+			c.streak = streakRef{}
+			m.setCold(r, c)
+			changed = true
+		}
 	}
 	m.index.put(id, s)
 	m.queueOf(r).live[r.state]++
@@ -216,6 +225,7 @@ func (l *Loader) Machine() (*Machine, error) {
 	for _, r := range l.running {
 		t := m.tasks.at(r.slot)
 		m.sessions.link(&m.tasks, r.slot, t)
+		m.queueOf(t).running.add(&m.tasks, r.slot)
 		m.occupy(t)
 		m.fairKeyOf(m.queueOf(t), m.keysOf(t)) // BusiestKeys needs even the empty key
 	}

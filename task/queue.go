@@ -50,6 +50,8 @@ type queue struct {
 
 	timings   *timings // nil until a task is leased
 	unreached unreachedIndex
+	running   runningIndex
+	streak    failureStreak
 
 	waiting      waiters // refused callbacks that wait for space
 	mayHaveSpace bool    // the queue is in batches.queuesWithSpace

@@ -177,6 +177,7 @@ const (
 	tagKeysUntil
 	tagHistoryCorrection
 	tagDeadLetterRetention
+	tagFailureStreak
 )
 
 func (s *QueueSettings) appendTags(b []byte) []byte {

@@ -548,7 +548,7 @@ func (q *queue) appendTags(b []byte) []byte {
 	if q.keysUntil != 0 {
 		b = appendInt(append(b, tagKeysUntil), q.keysUntil)
 	}
-	return q.history.appendCorrections(b)
+	return q.streak.appendTag(q.history.appendCorrections(b))
 }
 
 func (q *queue) readTag(tag byte, r *reader) {
@@ -561,6 +561,8 @@ func (q *queue) readTag(tag byte, r *reader) {
 		q.history.readErased(r)
 	case tagHistoryCorrection:
 		q.history.readCorrection(r)
+	case tagFailureStreak:
+		q.streak.read(r)
 	case tagKeysUntil:
 		q.keysUntil = r.int()
 	default:

@@ -111,7 +111,9 @@ var recordKinds = [kindEnd]recordKind{
 			return Footprint{Queues: uint64(len(m.queueNames) * queueFootprint), Weights: uint64(m.weightBytes)}
 		},
 		rewind: rewinder{phase: rewindQueues, keys: (*Machine).queueKeys, record: (*Machine).rewindQueue},
-		checks: []func(*checker){(*checker).queues, (*checker).patterns, (*checker).unreachedIndexes},
+		checks: []func(*checker){
+			(*checker).queues, (*checker).patterns, (*checker).unreachedIndexes, (*checker).runningIndexes, (*checker).failureStreaks,
+		},
 	},
 	KindSession: {
 		load:   (*Loader).session,

@@ -42,6 +42,7 @@ type extra struct {
 	started  Time   // when its last lease was granted
 	token    uint64 // of its last lease
 	timer    uint32 // position in the timer heap, from 1; 0 if it has no timer
+	running  uint32 // position in its queue's runningIndex, if it is running
 	attempt  uint16
 	failures uint16
 	deaths   uint8

@@ -16,6 +16,7 @@ func (m *Machine) rewindQueue(key uniqueKey) {
 	w, q := &m.timeRewind, m.queues[keyNumber(key)]
 	m.touchQueue(q)
 	q.keysUntil, q.limit = w.deadline(q.keysUntil), bucket(w.deadline(Time(q.limit)))
+	q.streak.since = w.past(q.streak.since)
 	m.limitQueue(q)
 	m.rewindHistory(&q.history)
 	if q.history.armed = 0; len(q.history.blocks) > 0 {

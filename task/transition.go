@@ -70,6 +70,7 @@ func (m *Machine) transit(s slot, r *record, to State) {
 		m.announce(q)
 	case Running:
 		m.sessions.link(&m.tasks, s, r)
+		q.running.add(&m.tasks, s)
 		m.occupy(r)
 	case DeadLetter:
 		m.expiry.watch(m, r)
@@ -112,6 +113,7 @@ func (m *Machine) leave(s slot, r *record) {
 			m.announce(q) // the session drops below its limit for the queue
 		}
 		m.sessions.unlink(&m.tasks, r)
+		m.queueOf(r).running.remove(&m.tasks, r)
 		m.vacate(r)
 		if r.flags&flagJournal != 0 {
 			m.settleUndone(r, false)
@@ -153,6 +155,9 @@ func (s *slab) deadline(r *record) Time {
 
 // discard removes a task from memory.
 func (m *Machine) discard(s slot, r *record) {
+	if f := m.streakOfTask(r); f != nil {
+		f.tasks--
+	}
 	m.timers.clear(r)
 	m.index.remove(r.id)
 	m.hashSum -= r.hash

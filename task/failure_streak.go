@@ -1,0 +1,157 @@
+package task
+
+// failureStreak holds a queue's failed attempts since its last success. A success is a completed task, or a task of the streak that has
+// got past its failure and suspends. It requires levelFailureStreaks.
+//
+// Each task of the streak has a streakRef. A dead letter keeps it when it moves to a dead letter queue. A success changes the streak's
+// number, which invalidates all references at once.
+//
+// Invariant: tasks is the number of live tasks that refer to this number. If it is 0, the other fields describe tasks that are gone.
+type failureStreak struct {
+	number   uint64
+	failures uint64
+	since    Time // of the first failure
+	last     ID   // the task that failed last
+
+	tasks uint64 // not stored: each member counts them on loading
+}
+
+// streakRef identifies the streak in which a task last failed.
+type streakRef struct {
+	queue  uint32 // 0 if there is none
+	number uint64
+}
+
+// end records a success.
+func (f *failureStreak) end() {
+	if f.failures > 0 {
+		*f = failureStreak{number: f.number + 1}
+	}
+}
+
+// streakOf returns the streak that ref identifies, or nil if it has ended.
+func (m *Machine) streakOf(ref streakRef) *failureStreak {
+	if ref.queue == 0 {
+		return nil
+	}
+	if f := &m.queues[ref.queue].streak; f.number == ref.number && f.failures > 0 {
+		return f
+	}
+	return nil
+}
+
+// streakOfTask returns the streak that a task belongs to, or nil.
+func (m *Machine) streakOfTask(r *record) *failureStreak {
+	if r.flags&flagErrors == 0 || m.level < levelFailureStreaks {
+		return nil
+	}
+	return m.streakOf(m.coldOf(r).streak)
+}
+
+// extendStreak counts a failed attempt, unless the task is a schedule's, which has its own health. The caller must have added an error to
+// c, and must store c.
+func (m *Machine) extendStreak(r *record, c *cold) {
+	if m.level < levelFailureStreaks || r.flags&flagScheduled != 0 {
+		return
+	}
+	q := m.queueOf(r)
+	f := &q.streak
+	if f.tasks == 0 {
+		f.failures, f.since = 0, m.now
+	}
+	if was := m.streakOf(c.streak); was != nil {
+		was.tasks--
+	}
+	c.streak = streakRef{q.number, f.number}
+	f.tasks++
+	f.failures++
+	f.last = r.id
+	m.touchQueue(q)
+}
+
+// noteCompletion ends the streak of q, unless the task only reports a failure in q. Such a task would end the streak after every death.
+func (m *Machine) noteCompletion(r *record, q *queue) {
+	if q.streak.failures == 0 {
+		return
+	}
+	if c := m.coldOf(r); c.failure == nil || c.failure.Queue != q.name {
+		q.streak.end()
+	}
+}
+
+// noteRecovery ends the streak of a task that suspends while none of its steps waits for a retry. The task may not complete for weeks.
+func (m *Machine) noteRecovery(r *record) {
+	if q := m.queueOf(r); q.streak.tasks > 0 && m.streakOfTask(r) == &q.streak && len(m.activeRetries(r)) == 0 {
+		q.streak.end()
+		m.touchQueue(q)
+	}
+}
+
+// leaveStreak removes a task from its streak when an operator moves it to another queue, q.
+func (m *Machine) leaveStreak(r *record, q *queue) {
+	if f := m.streakOfTask(r); f != nil && f != &q.streak {
+		f.tasks--
+		c := m.coldOf(r)
+		c.streak = streakRef{}
+		m.setCold(r, c)
+	}
+}
+
+// loadStreakRef counts a loaded task in its streak. It returns false if the queue's record knows no such streak.
+func (m *Machine) loadStreakRef(ref streakRef) bool {
+	if int(ref.queue) >= len(m.queues) {
+		return false
+	}
+	if f := m.streakOf(ref); f != nil {
+		f.tasks++
+		return true
+	}
+	return ref.queue == 0 || m.queues[ref.queue] == m.tombstone || ref.number < m.queues[ref.queue].streak.number
+}
+
+// appendTag encodes the streak as a tagged field of the queue's record.
+func (f *failureStreak) appendTag(b []byte) []byte {
+	if f.number == 0 && f.failures == 0 {
+		return b
+	}
+	b = appendUint(appendUint(append(b, tagFailureStreak), f.number), f.failures)
+	return appendUint(appendInt(b, f.since), uint64(f.last))
+}
+
+func (f *failureStreak) read(r *reader) {
+	if f.number, f.failures, f.since, f.last = r.uint(), r.uint(), r.int(), ID(r.uint()); f.number == 0 && f.failures == 0 {
+		r.fail()
+	}
+}
+
+// FailureStreak describes a queue's failed attempts since its last success. They include timeouts, the failures of steps and
+// quarantines, but neither the runs of schedules nor failures for which the handler has asked for a delay.
+type FailureStreak struct {
+	Failures uint64 // 0 if there is none, or if all their tasks are gone
+	Since    Time   // of the first
+	Last     ID     // the task that failed last, or 0 if it is gone
+}
+
+// FailureStreak returns a queue's failures since its last success. It returns false if the feature level does not record them.
+func (m *Machine) FailureStreak(queue string) (found FailureStreak, known bool) {
+	if q, ok := m.queueNames[queue]; ok && q.streak.tasks > 0 {
+		found = FailureStreak{Failures: q.streak.failures, Since: q.streak.since}
+		if s := m.index.get(q.streak.last); s != 0 && m.streakOfTask(m.tasks.at(s)) == &q.streak {
+			found.Last = q.streak.last
+		}
+	}
+	return found, m.level >= levelFailureStreaks
+}
+
+// failureStreaks checks the number of tasks in each queue's streak.
+func (c *checker) failureStreaks() {
+	counted := map[*failureStreak]int64{}
+	c.each(func(_ slot, r *record) {
+		if f := c.m.streakOfTask(r); f != nil {
+			counted[f]++
+		}
+	})
+	for q := range c.m.allQueues() {
+		c.expect("failure streaks", 0, "the number of tasks of queue "+q.name, int64(q.streak.tasks), counted[&q.streak])
+	}
+}

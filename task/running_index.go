@@ -1,0 +1,63 @@
+package task
+
+import "slices"
+
+// runningIndex lists the running tasks of a queue, in no particular order. It is not part of the replicated state.
+//
+// Invariant: extra.running is a running task's position in the list of its queue.
+type runningIndex []slot
+
+// maxIdleRunningIndex is the capacity that an empty runningIndex may keep.
+const maxIdleRunningIndex = 64
+
+func (x *runningIndex) add(tasks *slab, s slot) {
+	tasks.extend(tasks.at(s)).running = uint32(len(*x))
+	*x = append(*x, s)
+}
+
+func (x *runningIndex) remove(tasks *slab, r *record) {
+	at, last := tasks.extra(r).running, len(*x)-1
+	moved := (*x)[last]
+	(*x)[at], tasks.extend(tasks.at(moved)).running = moved, at
+	if *x = (*x)[:last]; last == 0 && cap(*x) > maxIdleRunningIndex {
+		*x = nil
+	}
+}
+
+// QuietTasks describes the running tasks of a queue that show no sign of life. It is the zero value if there are none.
+type QuietTasks struct {
+	ID    ID   // the task that started, reported progress or wrote to its journal last
+	Since Time // when it did
+}
+
+// QuietTasks reports whether all running tasks of a queue have no timeout, and have not started, reported progress or written to their
+// journals after the given time. It stops at the first task that has, so it costs little in a queue that works.
+func (m *Machine) QuietTasks(queue string, after Time) (found QuietTasks) {
+	q, ok := m.queueNames[queue]
+	if !ok {
+		return found
+	}
+	for _, s := range slices.Backward(q.running) { // recent leases tend to be at the end
+		r := m.tasks.at(s)
+		at := m.lastProgress(r)
+		if at > after || m.tasks.shape(r).timeout != 0 {
+			return QuietTasks{}
+		}
+		if at > found.Since || at == found.Since && r.id < found.ID {
+			found = QuietTasks{ID: r.id, Since: at}
+		}
+	}
+	return found
+}
+
+// runningIndexes checks each queue's index against its tasks.
+func (c *checker) runningIndexes() {
+	for q := range c.m.allQueues() {
+		c.expect("running tasks", 0, "their number in queue "+q.name, int64(len(q.running)), int64(q.live[Running]))
+		for i, s := range q.running {
+			r := c.m.tasks.at(s)
+			c.expect("running tasks", r.id, "the state", int64(r.state), int64(Running))
+			c.expect("running tasks", r.id, "the position", int64(c.m.tasks.extra(r).running), int64(i))
+		}
+	}
+}
