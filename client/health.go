@@ -113,6 +113,11 @@ type QueueHealth struct {
 	Unhealthy bool   `json:"unhealthy"`
 	TaskID    string `json:"task_id,omitempty"` // the task that Reason is about, if any
 	Code      string `json:"code,omitempty"`    // why that task is not running, as in Reason.Code
+
+	// FailingWarning is set if all attempts have failed for 15 minutes, and HungWarning if tasks are due and no running task has
+	// shown progress for 30 minutes. They do not affect the verdict.
+	FailingWarning string `json:"failing_warning,omitempty"`
+	HungWarning    string `json:"hung_warning,omitempty"`
 }
 
 // WorkerFailures is one worker's share of a DeadLetterGroup.

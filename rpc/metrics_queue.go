@@ -80,7 +80,7 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(c.leases, prometheus.GaugeValue, float64(running))
 }
 
-// examine adds the verdicts and due times to the samples. A queue that cannot be read gets no verdict.
+// examine adds the verdicts, symptoms and due times to the samples. A queue that cannot be read gets no verdict.
 func (c *queueCollector) examine(samples []queueSample, now time.Time) {
 	_ = c.node.Read(context.Background(), true, func(v *raftfsm.View) error {
 		exam := diagnosis.NewExaminer(v, c.node.Sessions(), now, func(string) bool { return false })
@@ -92,6 +92,7 @@ func (c *queueCollector) examine(samples []queueSample, now time.Time) {
 			}
 			h := exam.QueueHealth(&q)
 			s.verdicts = map[queueVerdict]int{{h.GetVerdict(), h.GetCode()}: 1}
+			s.symptoms = exam.QueueSymptoms(&q)
 			s.stuck = h.GetVerdict() == "stuck"
 			if h.GetVerdict() != "paused" {
 				s.dueSince = v.DueSince(s.Name)
@@ -113,10 +114,11 @@ type queueSample struct {
 	verdicts map[queueVerdict]int // the number of queues with each
 	stuck    bool
 	dueSince task.Time // 0 if no task is due
+	symptoms diagnosis.QueueSymptoms
 }
 
-// queueLabels bounds the size of a scrape. It gives stuck queues and then the busiest ones their own labels, and sums the rest under
-// otherQueues.
+// queueLabels bounds the size of a scrape. It gives stuck queues, those with a warning and then the busiest ones their own labels, and
+// sums the rest under otherQueues.
 //
 // A queue keeps its label until another is twice as busy. Counters must never decrease, so otherQueues accumulates only the increases that
 // occur while a queue has no label. Earlier counts do not move when a queue gains or loses its label.
@@ -141,6 +143,8 @@ func (l *queueLabels) apply(all []queueSample) []queueSample {
 		}
 		if q.stuck { // its alert must name it
 			n |= 1 << 63
+		} else if q.symptoms.Warns {
+			n |= 1 << 62
 		}
 		return n
 	}
@@ -176,23 +180,25 @@ func (o *queueSample) merge(q *queueSample) {
 	for verdict, n := range q.verdicts {
 		o.verdicts[verdict] += n
 	}
-	if q.dueSince != 0 && (o.dueSince == 0 || q.dueSince < o.dueSince) {
-		o.dueSince = q.dueSince
-	}
+	o.dueSince = earliest(o.dueSince, q.dueSince)
+	o.symptoms.FailingSince = earliest(o.symptoms.FailingSince, q.symptoms.FailingSince)
+	o.symptoms.HungSince = earliest(o.symptoms.HungSince, q.symptoms.HungSince)
+	o.symptoms.KnowsFailures = o.symptoms.KnowsFailures || q.symptoms.KnowsFailures
 	if q.Live[task.Pending] == q.Held {
 		return
 	}
-	if q.OldestAt != 0 && (o.OldestAt == 0 || q.OldestAt < o.OldestAt) { // 0 if all its pending tasks are held
-		o.OldestAt = q.OldestAt
-	}
+	o.OldestAt = earliest(o.OldestAt, q.OldestAt)
 	if !o.hasWorkers || q.workers < o.workers {
 		o.workers, o.hasWorkers = q.workers, true
 	}
 }
 
+// earliest returns the earlier of two times, of which 0 means none.
+func earliest(a, b task.Time) task.Time { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
 // queueDescs describes the metrics with a queue label.
 type queueDescs struct {
-	size, tasks, bytes, oldest, due, verdict, workers *prometheus.Desc
+	size, tasks, bytes, oldest, due, failing, hung, verdict, workers *prometheus.Desc
 
 	// These totals come from the replicated state, so they continue across leader changes.
 	enqueued, completed, failed *prometheus.Desc
@@ -212,6 +218,10 @@ func newQueueDescs() queueDescs {
 			"or 0 if none is pending. Leader only."),
 		due: desc("rowlock_queue_due_seconds", "Longest time for which a pending task has been due, which excludes its delay or backoff. "+
 			"Held tasks and paused queues count as 0. Leader only."),
+		failing: desc("rowlock_queue_failing_seconds", "Time since the first of three or more failed attempts without a success, or 0. "+
+			"Absent below feature level 10. Leader only."),
+		hung: desc("rowlock_queue_hung_seconds", "Time since any running task started, reported progress or recorded a step. It is 0 for the "+
+			"first minute, if no task is due, or if a running task has a timeout. Leader only."),
 		verdict: desc("rowlock_queue_verdict", "1 for the queue's current verdict and its reason code, as in `rowlock queue get`. Leader only.",
 			"verdict", "code"),
 		workers:   desc("rowlock_queue_workers", "Workers that serve the queue, by name or pattern. Leader only."),
@@ -226,7 +236,7 @@ func newQueueDescs() queueDescs {
 
 func (d *queueDescs) describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{
-		d.size, d.tasks, d.bytes, d.oldest, d.due, d.verdict, d.workers, d.enqueued, d.completed, d.failed, d.waited, d.ran,
+		d.size, d.tasks, d.bytes, d.oldest, d.due, d.failing, d.hung, d.verdict, d.workers, d.enqueued, d.completed, d.failed, d.waited, d.ran,
 	} {
 		ch <- desc
 	}
@@ -249,6 +259,10 @@ func (d *queueDescs) collect(ch chan<- prometheus.Metric, q *queueSample, now ti
 	show(d.bytes, prometheus.GaugeValue, float64(q.Bytes))
 	show(d.oldest, prometheus.GaugeValue, age(q.OldestAt))
 	show(d.due, prometheus.GaugeValue, age(q.dueSince))
+	show(d.hung, prometheus.GaugeValue, age(q.symptoms.HungSince))
+	if q.symptoms.KnowsFailures {
+		show(d.failing, prometheus.GaugeValue, age(q.symptoms.FailingSince))
+	}
 	for v, n := range q.verdicts {
 		show(d.verdict, prometheus.GaugeValue, float64(n), v.verdict, v.code)
 	}

@@ -27,6 +27,8 @@ type Doctor struct {
 	TLS *tls.Config
 	// Credentials are sent with each request. They may be nil.
 	Credentials credentials.PerRPCCredentials
+	// Dial, if set, replaces the system's network for the checks of ClientOnly, without TLS.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Own is the version of this program.
 	Own string
 	// DataDir is a local data directory to check. It may be empty.
@@ -93,6 +95,9 @@ func (d *Doctor) dial(addr string) (*grpc.ClientConn, error) {
 	options := []grpc.DialOption{grpc.WithTransportCredentials(transport)}
 	if d.Credentials != nil {
 		options = append(options, grpc.WithPerRPCCredentials(d.Credentials))
+	}
+	if d.Dial != nil {
+		options = append(options, grpc.WithContextDialer(d.Dial))
 	}
 	return grpc.NewClient(unixsocket.Target(addr), options...)
 }

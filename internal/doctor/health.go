@@ -88,13 +88,16 @@ func (d *Doctor) backupVerdict(check, subject string, h *rowlockv1.BackupHealth)
 // latest ticks created no run, for an operator who wonders why.
 func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 	var unhealthy unhealthySchedules
-	skipping := 0
+	skipping, paused := 0, 0
 	for request := (&rowlockv1.ListSchedulesRequest{Limit: 1000}); ; {
 		page, err := rowlockv1.NewScheduleServiceClient(conn).ListSchedules(ctx, request)
 		if err != nil {
 			return err
 		}
 		for _, s := range page.GetSchedules() {
+			if s.GetPaused() {
+				paused++
+			}
 			h := s.GetHealth()
 			if h == nil {
 				d.add(Unknown, "schedule", "all", "upgrade the servers", "the leader does not report the health of schedules")
@@ -113,6 +116,7 @@ func (d *Doctor) schedules(ctx context.Context, conn *grpc.ClientConn) error {
 		}
 	}
 	unhealthy.report(d)
+	d.pausedSchedules(paused)
 	return nil
 }
 
@@ -158,7 +162,9 @@ func (u *unhealthySchedules) report(d *Doctor) {
 // queues reports the unhealthy queues. They are warnings, because the cluster itself works, and workers may be scaled to zero on purpose.
 func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 	found := map[string]int{} // by verdict, so that queues without workers leave room for the stuck ones
+	var warnings queueWarnings
 	err := eachQueue(ctx, conn, false, func(q *rowlockv1.Queue) {
+		warnings.add(d, q)
 		h := q.GetHealth()
 		if !h.GetUnhealthy() {
 			return
@@ -174,6 +180,7 @@ func (d *Doctor) queues(ctx context.Context, conn *grpc.ClientConn) error {
 			d.add(Warning, "queue", "all", "list them: rowlock queue list --all", "%s: %d more queues", verdict, more)
 		}
 	}
+	warnings.reportRest(d)
 	return err
 }
 

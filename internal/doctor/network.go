@@ -58,9 +58,12 @@ func (d *Doctor) checkPort(ctx context.Context, what, addr string) bool {
 	if network == "tcp" && !d.resolve(ctx, addr) {
 		return false
 	}
-	dialer := net.Dialer{Timeout: d.timeout()}
+	dial := (&net.Dialer{Timeout: d.timeout()}).DialContext
+	if d.Dial != nil {
+		dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return d.Dial(ctx, addr) }
+	}
 	start := d.Now()
-	conn, err := dialer.DialContext(ctx, network, address)
+	conn, err := dial(ctx, network, address)
 	if err != nil {
 		fix := "check that the member is listening on this port, and that firewalls, network policies and services allow the connection"
 		if errors.Is(err, context.DeadlineExceeded) || isTimeout(err) {

@@ -29,7 +29,15 @@ func (h Health) table(t *Table) {
 // QueueHealth is the output form of a queue's health.
 type QueueHealth struct {
 	Health
-	Code string `json:"code,omitempty"`
+	Code           string `json:"code,omitempty"`
+	FailingWarning string `json:"failing_warning,omitempty"`
+	HungWarning    string `json:"hung_warning,omitempty"`
+}
+
+func (h QueueHealth) table(t *Table) {
+	h.Health.table(t)
+	t.Pair("failing", h.FailingWarning)
+	t.Pair("hung", h.HungWarning)
 }
 
 // ScheduleHealth is the output form of a schedule's health.

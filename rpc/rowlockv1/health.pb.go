@@ -411,7 +411,12 @@ type QueueHealth struct {
 	TaskId string `protobuf:"bytes,4,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	// Why that task is not running, as a Reason code of ExplainTask, such as no_worker_for_kind, no_capable_worker or singleton.
 	// It is handler_unreached if the task cannot reach its handler.
-	Code          string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
+	Code string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
+	// Text if three or more attempts have failed since the last success, and the first is over 15 minutes old. Like hung_warning,
+	// it does not affect the verdict, and its wording may change. It requires feature level 10.
+	FailingWarning string `protobuf:"bytes,6,opt,name=failing_warning,json=failingWarning,proto3" json:"failing_warning,omitempty"`
+	// Text if tasks are due, and every running task has no timeout and has run for 30 minutes without a step or progress.
+	HungWarning   string `protobuf:"bytes,7,opt,name=hung_warning,json=hungWarning,proto3" json:"hung_warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +482,20 @@ func (x *QueueHealth) GetTaskId() string {
 func (x *QueueHealth) GetCode() string {
 	if x != nil {
 		return x.Code
+	}
+	return ""
+}
+
+func (x *QueueHealth) GetFailingWarning() string {
+	if x != nil {
+		return x.FailingWarning
+	}
+	return ""
+}
+
+func (x *QueueHealth) GetHungWarning() string {
+	if x != nil {
+		return x.HungWarning
 	}
 	return ""
 }
@@ -825,13 +844,15 @@ const file_rpc_rowlockv1_health_proto_rawDesc = "" +
 	"\aretried\x18\b \x01(\bR\aretried\x12\x12\n" +
 	"\x04slow\x18\t \x01(\bR\x04slow\x12\x14\n" +
 	"\x05ticks\x18\n" +
-	" \x01(\rR\x05ticks\"\x8a\x01\n" +
+	" \x01(\rR\x05ticks\"\xd6\x01\n" +
 	"\vQueueHealth\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
 	"\tunhealthy\x18\x03 \x01(\bR\tunhealthy\x12\x17\n" +
 	"\atask_id\x18\x04 \x01(\tR\x06taskId\x12\x12\n" +
-	"\x04code\x18\x05 \x01(\tR\x04code\"\x91\x04\n" +
+	"\x04code\x18\x05 \x01(\tR\x04code\x12'\n" +
+	"\x0ffailing_warning\x18\x06 \x01(\tR\x0efailingWarning\x12!\n" +
+	"\fhung_warning\x18\a \x01(\tR\vhungWarning\"\x91\x04\n" +
 	"\fBackupHealth\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\tR\averdict\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +

@@ -182,6 +182,21 @@ var taskExamples = []example{{
 		rowlock_queue_failed_attempts_total{instance="n1", queue="idle"} 9x84
 		rowlock_queue_completed_total{instance="n1", queue="idle"} 9x84`},
 }, {
+	// The leader changes after 20 minutes, and nothing is scraped for three.
+	alert: "RowlockQueueFailing", after: 17*time.Minute + 30*time.Second, says: "All attempts of queue mail have failed for 17m 30s",
+	fires: `
+		rowlock_queue_failing_seconds{instance="n1", queue="mail"} 0+30x40 stale
+		rowlock_queue_failing_seconds{instance="n2", queue="mail"} _x47 1410+30x13`,
+	quiet: []string{`rowlock_queue_failing_seconds{instance="n1", queue="mail"} 0+30x33 0x27`},
+}, {
+	// The leader changes after 35 minutes, and nothing is scraped for three.
+	alert: "RowlockHandlersHung", after: 32*time.Minute + 30*time.Second, length: 45 * time.Minute,
+	says: "No running task of queue mail has shown progress for 32m 30s, and others wait",
+	fires: `
+		rowlock_queue_hung_seconds{instance="n1", queue="mail"} 0+30x70 stale
+		rowlock_queue_hung_seconds{instance="n2", queue="mail"} _x77 2310+30x13`,
+	quiet: []string{`rowlock_queue_hung_seconds{instance="n1", queue="mail"} 0+30x63 0x27`},
+}, {
 	// Attempts take one second on the first day, and four seconds from 24.5 hours on.
 	alert: "RowlockTasksRunLonger", after: 25*time.Hour + 27*time.Minute,
 	says: "Attempts of queue mail take three times as long as yesterday: 4s",

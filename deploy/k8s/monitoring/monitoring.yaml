@@ -205,6 +205,22 @@ spec:
           annotations:
             summary: "{{ $value | humanizePercentage }} of the attempts of queue {{ $labels.queue }} fail"
             runbook_url: https://github.com/rowlock/rowlock/blob/v0.8.0/docs/runbook/dead-letters.md
+        # In this rule and the next, the window covers a restart or a change of leader, which would otherwise resolve the alert.
+        - alert: RowlockQueueFailing
+          expr: max by (cluster, namespace, queue) (last_over_time(rowlock_queue_failing_seconds[5m])) > 15 * 60
+          for: 2m
+          labels: {severity: warning}
+          annotations:
+            summary: "All attempts of queue {{ $labels.queue }} have failed for {{ $value | humanizeDuration }}"
+            runbook_url: https://github.com/rowlock/rowlock/blob/v0.8.0/docs/runbook/dead-letters.md#all-attempts-of-a-queue-fail
+        - alert: RowlockHandlersHung
+          expr: max by (cluster, namespace, queue) (last_over_time(rowlock_queue_hung_seconds[5m])) > 30 * 60
+          for: 2m
+          labels: {severity: warning}
+          annotations:
+            summary: "No running task of queue {{ $labels.queue }} has shown progress for {{ $value | humanizeDuration }}, and others wait"
+            description: "See them with 'rowlock stuck list'. If they are meant to run this long, give them a timeout or report their progress."
+            runbook_url: https://github.com/rowlock/rowlock/blob/v0.8.0/docs/runbook/stuck-tasks.md#handlers-hang
         - record: queue:rowlock_queue_attempt_seconds:mean30m
           expr: |
             sum by (cluster, namespace, queue) (rate(rowlock_queue_attempt_seconds_sum[30m]))
