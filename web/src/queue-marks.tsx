@@ -1,6 +1,7 @@
 // Conditions of a queue that keep its tasks from starting, as the server reports them.
 
 import { count, duration, num } from "./format";
+import { warningsOf } from "./health/queue-warnings";
 import { Verdict } from "./health/verdict";
 import type { Queue, Rate } from "./schema";
 import { Tag } from "./ui/basics";
@@ -21,8 +22,10 @@ const causes: Record<string, string> = {
   cluster_suspended: "The cluster is suspended",
 };
 
-/** Unhealthy queues first. */
-export const byHealth = (a: Queue, b: Queue) => Number(b.health?.unhealthy ?? false) - Number(a.health?.unhealthy ?? false);
+const urgency = (q: Queue) => (q.health?.unhealthy ? 2 : Math.min(warningsOf(q).length, 1));
+
+/** Unhealthy queues first, and then those with a warning. */
+export const byHealth = (a: Queue, b: Queue) => urgency(b) - urgency(a);
 
 export function QueueMarks({ of: q }: { of: Queue }) {
   const waits = !q.paused && num(q.pending) > 0 && q.health?.verdict !== "ok";
@@ -35,6 +38,12 @@ export function QueueMarks({ of: q }: { of: Queue }) {
           {holds(q) && !q.health?.unhealthy ? <Tag tone="warn">{holds(q)}</Tag> : <Verdict of={q.health} />}
         </span>
       )}
+      {warningsOf(q).map((w) => (
+        <span key={w.verdict} title={w.reason}>
+          {" "}
+          <Verdict of={w} />
+        </span>
+      ))}
     </>
   );
 }

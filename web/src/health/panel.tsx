@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { count, plural } from "../format";
 import { healthOf, isKnown, useQuotas } from "../quota/limits";
 import { href } from "../route";
+import { usePausedSchedules } from "../schedule/paused";
 import { RetryButton } from "../schedule/retry";
 import { TriggerButton } from "../schedule/trigger";
 import { byCause, useUnhealthySchedules } from "../schedule/unhealthy";
@@ -11,11 +12,13 @@ import { zoneOf } from "../schedule/zone";
 import type { Queue } from "../schema";
 import { Tag, When } from "../ui/basics";
 import { useBackupHealth } from "./backups";
+import { warningsOf } from "./queue-warnings";
 import { Explanation, type Health, Verdict } from "./verdict";
 import "./panel.css";
 
 const maxSchedules = 5;
 const maxQueues = 3;
+const maxWarned = 5;
 const maxQuotas = 3;
 
 /** queues is incomplete if there are more than one request returns. */
@@ -24,6 +27,8 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
   const backups = useBackupHealth();
   const schedules = found.data?.schedules ?? [];
   const stuck = queues.filter((q) => q.health?.unhealthy);
+  const warned = queues.filter((q) => warningsOf(q).length > 0);
+  const paused = usePausedSchedules().data;
   const quotas = useQuotas();
   const limiting = (quotas.data?.quotas ?? []).map((q) => ({ pattern: q.pattern, ...healthOf(q) })).filter((q) => q.unhealthy);
   const unhealthySchedules = href("schedules", { health: "unhealthy" });
@@ -34,8 +39,15 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
         <a href={schedules.length ? unhealthySchedules : href("schedules")}>
           Schedules {!found.loading && <Amount of={schedules.length} known={Boolean(found.data?.complete) && !found.error} />}
         </a>
+        {paused && paused.paused > 0 && (
+          <a href={href("schedules", { health: "paused" })}>
+            <Tag tone="warn">{`${paused.complete ? "" : "At least "}${plural(paused.paused, "paused schedule")}`}</Tag>
+          </a>
+        )}
         <a href={href("queues")}>
-          Queues <Amount of={stuck.length} known={complete && queues.every((q) => q.health)} />
+          Queues{" "}
+          {(stuck.length > 0 || warned.length === 0) && <Amount of={stuck.length} known={complete && queues.every((q) => q.health)} />}{" "}
+          {warned.length > 0 && <Tag tone="warn">{`${count(warned.length)}${complete ? "" : "+"} with a warning`}</Tag>}
         </a>
         {!quotas.loading && (quotas.error || quotas.data?.quotas.length !== 0) && (
           <a href={href("quotas")}>
@@ -51,7 +63,7 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
           )}
         </a>
       </div>
-      {schedules.length + stuck.length + limiting.length > 0 && (
+      {schedules.length + stuck.length + warned.length + limiting.length > 0 && (
         <ul>
           {byCause(schedules, maxSchedules).map((s) => (
             <Item key={`schedule ${s.name}`} what="Schedule" name={s.name} health={s.health} zone={zoneOf(s)}>
@@ -70,6 +82,14 @@ export function HealthPanel({ queues, complete }: { queues: Queue[]; complete: b
           {stuck.length > maxQueues && (
             <li>
               <a href={href("queues")}>{plural(stuck.length - maxQueues, "more unhealthy queue")}</a>
+            </li>
+          )}
+          {warned
+            .slice(0, maxWarned)
+            .flatMap((q) => warningsOf(q).map((w) => <Item key={`${w.verdict} ${q.name}`} what="Queue" name={q.name} health={w} />))}
+          {warned.length > maxWarned && (
+            <li>
+              <a href={href("queues")}>{plural(warned.length - maxWarned, "more queue")} with a warning</a>
             </li>
           )}
           {limiting.slice(0, maxQuotas).map((q) => (

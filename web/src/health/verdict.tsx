@@ -21,6 +21,8 @@ const verdicts: Record<string, [name: string, tone: Tone]> = {
   paused: ["Paused", "warn"],
   limited: ["Limited", "warn"],
   busy: ["Workers busy", "warn"],
+  attempts_fail: ["All attempts fail", "warn"],
+  handlers_hang: ["Handlers may hang", "warn"],
   not_configured: ["Not configured", "warn"],
   nearly_used: ["Nearly used", "warn"],
   throttling: ["Throttling", "bad"],

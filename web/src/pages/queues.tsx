@@ -3,6 +3,7 @@ import { ActivitySection } from "../activity/section";
 import { del, post } from "../api";
 import { showTasks } from "../filter";
 import { brief, bytes, count, duration, num, plural } from "../format";
+import { warningsOf } from "../health/queue-warnings";
 import { Explanation, Finding, notReported } from "../health/verdict";
 import { holdTasks, useHolds } from "../keys/hold";
 import { KeysPanel } from "../keys/panel";
@@ -207,6 +208,11 @@ function One({ name, route }: { name: string; route: Route }) {
           <Explanation text={q.health?.reason ?? notReported} />
         </Finding>
       )}
+      {warningsOf(q).map((w) => (
+        <Finding key={w.verdict} bad>
+          <Explanation text={w.reason} />
+        </Finding>
+      ))}
       <QuotaFindings queue={name} quotas={quotas} />
       <div class="tiles">
         {tile(
