@@ -499,6 +499,7 @@ rules-test: $(TOOLS)/golangci-lint ## Test the alerting rules with Prometheus' r
 	cd test/rules && $(LINT)
 	@command -v promtool >/dev/null || [ -x $(TOOLS)/promtool ] || .ci/prometheus $(TOOLS)
 	cd test/rules && PATH="$$PATH:$(TOOLS)" go test -count=1 ./...
+	PATH="$$PATH:$(TOOLS)" go test -count=1 ./test/workloads
 
 .PHONY: dashboards-test
 dashboards-test: ## Test the dashboards and alerts with a Prometheus that scrapes a cluster, and Alertmanager (on Debian, gets them if missing)
