@@ -8,7 +8,7 @@ import threading
 import unittest
 from collections import defaultdict
 
-from rowlock import Client, Worker, current_task, steps, task, testing
+from rowlock import Client, RunningTask, Worker, current_task, steps, task, testing
 from tests.conformance import LONGEST, eventually
 from tests.server import Server
 
@@ -96,3 +96,7 @@ class LastAttempt(unittest.TestCase):
             answers.clear()
             testing.run(act.new(script), attempt=attempt, worker_deaths=deaths)
             self.assertEqual(answers[script], [expected], (script, attempt, deaths))
+
+    def test_it_is_estimated_if_the_lease_does_not_say(self) -> None:
+        got = [RunningTask(attempt=3, max_attempts=3, worker_deaths=deaths).is_last_attempt for deaths in (0, 1)]
+        self.assertEqual(got, [True, False])
