@@ -52,11 +52,12 @@ from rowlock.errors import (
     UnavailableError,
     UnknownOutcomeError,
 )
+from rowlock.failure_handlers import FailureTask, failure_handler
 from rowlock.hooks import after_enqueue, around_task, before_enqueue
 from rowlock.operations import Canary
 from rowlock.options import BackoffPolicy, NewTask, TaskOptions
 from rowlock.periodic import apply_schedules, schedule
-from rowlock.records import Event, SignalReceipt, StepInfo, TaskInfo
+from rowlock.records import Event, Failure, FailureHandler, SignalReceipt, StepInfo, TaskInfo
 from rowlock.running import Parent, RunningTask, current_task
 from rowlock.tasks import Task, task
 from rowlock.watch import Watch
@@ -95,6 +96,9 @@ __all__ = [
     "DeniedError",
     "DrainingError",
     "Event",
+    "Failure",
+    "FailureHandler",
+    "FailureTask",
     "Graph",
     "GraphReceipt",
     "InvalidError",
@@ -142,6 +146,7 @@ __all__ = [
     "current_task",
     "default_client",
     "discover",
+    "failure_handler",
     "hooks",
     "outbox",
     "schedule",

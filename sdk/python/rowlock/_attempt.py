@@ -19,6 +19,7 @@ from rowlock._http import Message
 from rowlock._interrupt import Handler, Interrupted, Target, signal_allowed
 from rowlock._steps.store import Store
 from rowlock._threads import AsyncThread, lent_loop
+from rowlock.failure_handlers import FailureTask
 from rowlock.keyring import UnreadableError
 from rowlock.outcome import Middleware, Outcome
 from rowlock.running import Parent, with_result
@@ -51,7 +52,7 @@ class Attempt(Handler):
         try:
             self.target = target
             try:
-                return self._prepare() or self.context.run(outcome.run, task, self.running, middleware, loop, around_await)
+                return self._prepare(task) or self.context.run(outcome.run, task, self.running, middleware, loop, around_await)
             finally:
                 target.close()
         except (errors.Stopped, Interrupted) as e:  # it arrived just as the handler returned
@@ -69,7 +70,7 @@ class Attempt(Handler):
                 self.context = copy_context()
 
         may_block = self.store.codec_may_block or any(p.result_omitted for p in self.running.parents)
-        if end := await asyncio.to_thread(self._prepare) if may_block else self._prepare():
+        if end := await asyncio.to_thread(self._prepare, task) if may_block else self._prepare(task):
             return end
         self.coroutine = coroutine = self.context.run(outcome.cancellable, self.running, handle())
         self.target = target = Target()
@@ -85,14 +86,16 @@ class Attempt(Handler):
         """Manage connections only in a worker. Elsewhere they belong to the caller, which may be in a transaction."""
         return [middleware] if _django.in_use() and not self.store.simulated else []
 
-    def _prepare(self) -> Outcome | None:
+    def _prepare(self, task: Task[..., Any, Any]) -> Outcome | None:
         """Decrypt the payload, and complete the parents' results. Return an outcome if the handler must not run."""
         running, decrypt = self.running, self.store.decrypt
         try:
             if not self.store.simulated:  # a worker may have stopped the attempt while it waited for a thread
                 running.check()
             if running.payload:
-                running.payload = decrypt(f"payload:{running.kind}", running.payload)
+                # Only a declared failure handler may open another kind's ciphertext.
+                source = running.failure if running.failure and isinstance(task, FailureTask) else running
+                running.payload = decrypt(f"payload:{source.kind}", running.payload)
             _trace.decode_baggage(running, self.store.codec)
             running.parents = [self._read_parent(p) for p in running.parents]
         except Exception as e:

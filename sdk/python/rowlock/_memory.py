@@ -359,6 +359,8 @@ class Cluster:
     def _end(self, t: Stored, state: str, reason: str = "") -> None:
         t.state, t.reason, t.holds = state, reason, False
         error = t.errors[-1]["message"] if state == "dead_letter" and t.errors else ""
+        if state == "dead_letter" and "on_failure" in t.message:
+            self._report_failure(t, "" if reason in ("expired", "dependency_failed") else error)
         told = self._journals.task_ended(t.id, t.more.get("spawned_by", ""), state, b64encode(t.result).decode(), error)
         if told and (parent := self._tasks.get(t.more["spawned_by"])):
             t.unchecked = None  # the parent handles the failure
@@ -369,6 +371,14 @@ class Cluster:
                 self._unblock(child)
         for batch in t.batches:
             self._count(batch)
+
+    def _report_failure(self, t: Stored, error: str) -> None:
+        """Create the task of a dead letter's failure handler."""
+        t.unchecked = None
+        original, handler = t.message, t.message["on_failure"]
+        failure = {"task_id": t.id, "kind": original["kind"], "queue": original["queue"], "reason": t.reason, "error": error}
+        copied = {name: original[name] for name in ("payload", "labels", "priority", "trace_context") if name in original}
+        self._add(copied | {"kind": handler["kind"], "queue": handler.get("queue") or original["queue"], "failure": failure})
 
     def _unblock(self, t: Stored) -> None:
         """Update a blocked task from the states of its parents."""
@@ -656,9 +666,7 @@ class Cluster:
             return {"error": {"code": 9, "reason": "stale_token", "message": "the task is not running"}}
         repeated = self._journals.of(t.id).repeats
         result = self._journals.write(w)
-        if (
-            self._journals.of(t.id).repeats and not repeated
-        ):  # the forgotten entries were no progress after all
+        if self._journals.of(t.id).repeats and not repeated:  # the forgotten entries were no progress after all
             t.baseline = 0
         if w.get("kind") == "checkpoint" and w.get("forget") and not result.get("existing"):
             t.attempt, t.baseline = 1, 0
@@ -831,14 +839,14 @@ class Cluster:
             raise unsupported("triggering a schedule of a workflow or batch")
         self._apply_overlap(name, s.get("overlap", "skip"))
         tick = self._now.replace(microsecond=0) + timedelta(seconds=len(self._tasks))
-        text, key = b64decode(s["task"].get("payload", "")).decode(), s["task"].get("unique_key", "")
+        text, key = b64decode(s["task"].get("payload", "")).decode(errors="surrogateescape"), s["task"].get("unique_key", "")
         zone = zones().get(s["spec"].get("time_zone", "").lower())
         for placeholder, value in {
             "nominal_time": tick.strftime("%Y-%m-%dT%H:%M:%SZ"), "nominal_unix": str(int(tick.timestamp())), "schedule": name,
             "nominal_date": str((tick.astimezone(ZoneInfo(zone)) if zone and "{{nominal_date}}" in text + key else tick).date()),
         }.items():  # fmt: skip
             text, key = (part.replace("{{" + placeholder + "}}", value) for part in (text, key))
-        expanded = {"payload": b64encode(text.encode()).decode()} | ({"unique_key": key} if key else {})
+        expanded = {"payload": b64encode(text.encode(errors="surrogateescape")).decode()} | ({"unique_key": key} if key else {})
         if holder := self._admit(message := s["task"] | expanded):
             raise _conflict(holder)
         return {"task_id": self._add(message, schedule=name, nominal_at=tick.isoformat()).id}

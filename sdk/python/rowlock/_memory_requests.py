@@ -16,11 +16,12 @@ from rowlock.errors import seconds
 # backoff are only stored.
 _NEW_TASK = """queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
     unique_key unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff dependencies
-    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by"""
+    on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure"""
 
 _NESTED = dict.fromkeys(("tasks", "start", "child", "task", *CALLBACKS), _NEW_TASK) | {
     "backoff": "initial_seconds maximum_seconds multiplier delays_seconds",
     "dependencies": "task_id ref when",
+    "on_failure": "kind queue",
     "target": "fair_key kind whole_queue",
     "keys": "fair_key max_running rate",
     "writes": """task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep

@@ -30,6 +30,7 @@ _MESSAGES = (
     "keys",
     "backoff",
     "dependencies",
+    "on_failure",
     *CALLBACKS,
 )
 
@@ -139,7 +140,10 @@ def _check_task(task: Mapping[str, Any]) -> None:
     delay, limit = task.get("delay_seconds", 0), task.get("debounce_max_seconds", 0)
     mode, window = task.get("unique_mode"), task.get("unique_window_seconds")
     backoff, parents = task.get("backoff") or {}, [d.get("task_id") or d.get("ref") for d in task.get("dependencies", ())]
+    handler = task.get("on_failure")
     enforce(
+        (handler and not handler.get("kind"), "on_failure.kind is required: the kind of the task that handles the failure"),
+        (handler and handler.get("kind") == task.get("kind"), "on_failure.kind must differ from kind"),
         (0 < backoff.get("maximum_seconds", 0) < backoff.get("initial_seconds", 0), "backoff.maximum must not be below initial"),
         (any(not 0 <= d <= _YEARS for d in backoff.get("delays_seconds", ())), "backoff.delays_seconds must be 0 to 100 years"),
         (not all(parents) or len(set(parents)) < len(parents), "dependencies must name different tasks"),
@@ -188,7 +192,7 @@ def _as_read(message: Mapping[str, Any]) -> dict[str, Any]:
     """Return a message as the servers read it: they accept numbers in strings and modes in any case, but only strings as text."""
     read = dict(message)
     for name, value in message.items():
-        if name == "backoff":
+        if name in ("backoff", "on_failure"):
             read[name] = _as_read(value)
         elif name == "unique_mode":
             read[name] = str(value).strip().lower() or "''"

@@ -277,7 +277,7 @@ class Client:
     def _task(self, message: dict[str, Any]) -> TaskInfo:
         task = records.read(TaskInfo, message)
         changed: dict[str, Any] = {}
-        for name, subject in (("payload", f"payload:{task.kind}"), ("result", f"result:{task.id}")):
+        for name, subject in (("payload", f"payload:{(task.failure or task).kind}"), ("result", f"result:{task.id}")):
             data: bytes = getattr(task, name)
             if data:
                 try:

@@ -9,7 +9,7 @@ from base64 import b64encode
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import InitVar, dataclass, field
 from datetime import datetime
-from typing import Any, Literal, TypedDict, cast
+from typing import Any, Literal, Protocol, TypedDict, cast
 
 from rowlock import _options, _values
 from rowlock._values.compare import Difference, Effect
@@ -29,6 +29,18 @@ class BackoffPolicy(TypedDict, total=False):
     maximum: Duration
     multiplier: float
     delays: Sequence[Duration]
+
+
+class NamesFailureHandler(Protocol):
+    """A function with `@failure_handler`, or a `FailureHandler`."""
+
+    @property
+    def kind(self) -> str:
+        """The kind of its tasks."""
+
+    @property
+    def queue(self) -> str:
+        """Their queue, or "" for that of the failed task."""
 
 
 class TaskOptions(TypedDict, total=False):
@@ -75,6 +87,8 @@ class TaskOptions(TypedDict, total=False):
     """Metadata that is stored and displayed with the task."""
     backoff: BackoffPolicy | Sequence[Duration]
     """The delay before a retry."""
+    on_failure: NamesFailureHandler | str
+    """The failure handler, or its kind. It runs each time that the task becomes a dead letter."""
     depends_on: str | Sequence[str]
     """Wait until these tasks have completed."""
     depends_on_failure: str | Sequence[str]
@@ -126,6 +140,15 @@ def report_ignored(kind: str, problem: str) -> None:
 
 def _names(value: str | Sequence[str]) -> list[str]:
     return [value] if isinstance(value, str) else [str(v) for v in value]
+
+
+def _failure_handler(value: Any) -> dict[str, str]:
+    """Return the option `on_failure` in the format of the API."""
+    if isinstance(value, str):
+        return {"kind": value}
+    if not (hasattr(value, "kind") and hasattr(value, "queue")):
+        raise InvalidError(f"on_failure is {value!r}: expected a function with @failure_handler, a FailureHandler or a kind")
+    return {"kind": value.kind, "queue": value.queue}
 
 
 def timestamp(value: datetime | str) -> str:
@@ -217,6 +240,8 @@ class NewTask:
                 message["run_at"] = timestamp(cast("datetime | str", value))
             elif name == "backoff":
                 message["backoff"] = _options.backoff_message(value)
+            elif name == "on_failure":
+                message[name] = _failure_handler(value)
             elif name == "cancel_on_parent_failure":
                 message["on_parent_failure"] = "cancel" if value else "dead_letter"
             else:  # labels, require

@@ -58,6 +58,30 @@ class Dependency:
 
 
 @dataclass(frozen=True)
+class FailureHandler:
+    """Names a failure handler, such as one in another program. Without a queue, it runs in that of the failed task."""
+
+    kind: str = ""
+    queue: str = ""
+
+
+@dataclass(frozen=True)
+class Failure:
+    """The dead letter for which a failure handler runs."""
+
+    task_id: str = ""
+    kind: str = ""
+    queue: str = ""
+    """The queue in which it has failed."""
+    reason: str = ""
+    """failed, attempts_exhausted, expired, poison or dependency_failed."""
+    error: str = ""
+    """The message of its last error. It is empty if the task has expired or its dependency has failed."""
+    waiting_for_queue: str = ""
+    """In a `TaskInfo`: the handler's queue, while that has no room for the task."""
+
+
+@dataclass(frozen=True)
 class TaskInfo:
     """A snapshot of a task."""
 
@@ -129,6 +153,9 @@ class TaskInfo:
     """When the failing step runs again, while the task waits for that."""
     missed_steps: list[str] = field(default_factory=list)
     """The first 10 recorded steps that the handler had not reached when it last completed or was suspended."""
+    on_failure: FailureHandler | None = None
+    failure: Failure | None = None
+    """Set if it is the task of a failure handler. Its payload is then that of the dead letter."""
 
     @property
     def ended(self) -> bool:

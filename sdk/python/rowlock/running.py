@@ -11,6 +11,7 @@ from typing import Any
 from rowlock import _values
 from rowlock._control import Control, is_last_attempt, step_limit
 from rowlock.errors import Duration, Permanent, Stopped, seconds
+from rowlock.records import Failure
 
 __all__ = ["Parent", "RunningTask", "current_task", "now"]
 
@@ -90,6 +91,8 @@ class RunningTask:
     callback_of: str = ""
     """The batch that enqueued it, and as which `callback`: on_success, on_death or on_complete."""
     callback: str = ""
+    failure: Failure | None = None
+    """In a failure handler, the dead letter. `payload` is that of the dead letter too."""
 
     def __post_init__(self) -> None:
         self._control = Control()

@@ -117,6 +117,14 @@ class Task(Generic[P, C, R]):
         return self._signature.encode_result(value)
 
 
+def define(made: Task[..., Any, Any]) -> None:
+    """Add a task to `defined`."""
+    for name in (made.kind, *made.aliases):
+        if name in defined:
+            _kinds.warn_of_collision(name, defined[name].fn, made.fn)
+        defined[name] = made
+
+
 class _Decorator(Protocol):
     @overload
     def __call__(self, fn: Callable[P, Coroutine[Any, Any, R]], /) -> Task[P, Coroutine[Any, Any, R], R]: ...
@@ -175,10 +183,7 @@ def task(
             aliases=aliases,
             supplied=supplied,
         )
-        for name in (made.kind, *made.aliases):
-            if name in defined:
-                _kinds.warn_of_collision(name, defined[name].fn, fn)
-            defined[name] = made
+        define(made)
         return made
 
     return make if fn is None else make(fn)

@@ -19,6 +19,7 @@ from rowlock._runner import Application, Hook, Hosting
 from rowlock._signals import StopSignals
 from rowlock.client import Client, default_client
 from rowlock.errors import Duration, seconds
+from rowlock.failure_handlers import FailureTask, named_by
 from rowlock.logs import context_of
 from rowlock.outcome import Middleware
 from rowlock.tasks import Task, defined
@@ -170,7 +171,8 @@ class Worker:
     def _weights(self) -> dict[str, int]:
         if self.queues is not None:
             return self.queues
-        return dict.fromkeys(sorted({t.default_options.get("queue", "default") for t in self.handlers.values()}), 1)
+        placed = [t for t in self.handlers.values() if not isinstance(t, FailureTask) or t.queue] or self.handlers.values()
+        return dict.fromkeys(sorted({t.default_options.get("queue", "default") for t in placed}), 1)
 
     def _settings(self) -> Settings:
         weights = self._weights()
@@ -181,6 +183,8 @@ class Worker:
         for setting in ("stop_timeout", "cleanup_timeout", "max_stuck", "max_tasks"):
             if not (getattr(self, setting) or 0) >= 0:
                 raise errors.InvalidError(f"{setting} must be 0 or more, not {getattr(self, setting)}")
+        if len(self.handlers) > MAX_KINDS and any(isinstance(t, FailureTask) for t in self.handlers.values()):
+            raise errors.InvalidError(f"a worker with a failure handler may have at most {MAX_KINDS} kinds: split it in two")
         info = {
             "worker_id": self.name,
             "queues": [{"queue": q, "weight": w, "max_running": self.max_running.get(q, 0)} for q, w in weights.items()],
@@ -198,14 +202,14 @@ class Worker:
 
 
 def _handlers(tasks: Iterable[Task[..., Any, Any]]) -> dict[str, Task[..., Any, Any]]:
-    """Return the handler of each kind and alias."""
+    """Return the handler of each kind and alias, including the failure handlers that share the tasks' queues."""
     found: dict[str, Task[..., Any, Any]] = {}
     for t in tasks:
         for kind in (t.kind, *t.aliases):
             if (other := found.setdefault(kind, t)).fn is not t.fn:
                 both = f"{_kinds.path_of(other.fn)} and {_kinds.path_of(t.fn)}"
                 raise errors.InvalidError(f"two tasks are of the kind {kind!r}, {both}: {_kinds.ADVICE}")
-    return found
+    return found | {kind: t for t in named_by(found.values()) for kind in (t.kind, *t.aliases) if kind not in found}
 
 
 def default_name() -> str:

@@ -37,6 +37,7 @@ OPTIONS = {
     "require": ({"gpu": "yes", "zone": None}, {"require": {"gpu": "yes"}}),
     "labels": ({"a": "b", "c": None}, {"labels": {"a": "b"}}),
     "backoff": ({"initial": "2s", "maximum": None}, {"backoff": {"initial_seconds": 2}}),
+    "on_failure": ("charge_failed", {"on_failure": {"kind": "charge_failed"}}),
     "depends_on": ("A", {"dependencies": [{"task_id": "A", "when": "success"}]}),
     "depends_on_failure": (["B"], {"dependencies": [{"task_id": "B", "when": "failure"}]}),
     "depends_on_end": ("C", {"dependencies": [{"task_id": "C", "when": "any"}]}),

@@ -16,7 +16,7 @@ from django.db import connection, transaction
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-from rowlock import Client, InvalidError, NewTask, RowlockError, outbox, task, testserver
+from rowlock import Client, FailureHandler, InvalidError, NewTask, RowlockError, outbox, task, testserver
 from tests.postgres import Postgres
 from tests.server import BINARY, ROOT, Server
 
@@ -36,6 +36,8 @@ def example_task(name, valid, kind="", payload_bytes=0, labels_count=0, require_
             options[option] = {str(i): "" for i in range(count)}
     if parents_count:
         options["depends_on"] = [f"{1_000_000 + i:013}" for i in range(parents_count)]
+    if "on_failure" in options or "on_failure_queue" in options:
+        options["on_failure"] = FailureHandler(options.get("on_failure", ""), options.pop("on_failure_queue", ""))
     return NewTask(kind, b"x" * payload_bytes, options)
 
 
@@ -83,6 +85,11 @@ class Outbox(unittest.TestCase):
             outbox.enqueue(self.connection, receipt.new(3))
         outbox.enqueue(self.connection)
         self.assertEqual(self.orders(), [1, 2])
+
+    def test_the_failure_handler_is_preserved(self):
+        handler = FailureHandler("receipt_failed", "ops")
+        outbox.enqueue(self.connection, receipt.options(on_failure=handler).new(1))
+        self.assertEqual([t.on_failure for t in self.relay()], [handler])
 
     def test_payload_and_options_are_preserved(self):
         run_at = datetime(2099, 1, 31, tzinfo=timezone.utc)

@@ -13,7 +13,16 @@ import { type Encoding, type EnqueueMiddleware, encodeReplacement, encodeTask } 
 import type { Receipt } from "./errors.js";
 import { PartialError, RowlockError, requireSupport } from "./errors.js";
 import { requireName } from "./holds.js";
-import { type ApiTask, hasEnded, rawResults, resultOf, type State, type TaskInfo, taskInfo } from "./info.js";
+import {
+  type ApiTask,
+  hasEnded,
+  payloadKind,
+  rawResults,
+  resultOf,
+  type State,
+  type TaskInfo,
+  taskInfo,
+} from "./info.js";
 import { emptyKeyring, openKeyring } from "./keyring.js";
 import { withLease } from "./lease.js";
 import { type Call, type Caller, Link, type Patience } from "./link.js";
@@ -645,7 +654,7 @@ export class Client {
         );
         reads.push(read);
         const { task } = await read;
-        encoded = await encodeReplacement(this.encoding, task.kind, splitLabels(task.labels).hints, next);
+        encoded = await encodeReplacement(this.encoding, payloadKind(task), splitLabels(task.labels).hints, next);
       }
       return {
         id,

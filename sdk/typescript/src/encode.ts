@@ -35,6 +35,8 @@ export async function encodeTask(encoding: Encoding, given: NewTask): Promise<Re
   }
   const { kind, payload: schema } = t.type;
   if (typeof kind !== "string") throw new RowlockError("invalid", "a task's kind must be a string, such as send_email");
+  if (t.type.handlesFailures)
+    throw new RowlockError("invalid", `cannot enqueue the failure handler ${kind}: name it in a task's onFailure`);
   const what = `the payload of kind ${JSON.stringify(kind)}`;
   const task = apiOptions(mergeOptions(t.type.options, t.options));
   task.kind = kind;

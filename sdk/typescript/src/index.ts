@@ -19,11 +19,12 @@ export type { Duration } from "./duration.js";
 export type { EnqueueMiddleware } from "./encode.js";
 export type { Receipt } from "./errors.js";
 export { type ErrorCode, type ErrorDetails, PartialError, RowlockError } from "./errors.js";
+export { type FailureConfig, type FailureFunction, type FailureHandler, failureHandler } from "./failure-handler.js";
 export type { Hold, HoldOptions, HoldTarget } from "./holds.js";
-export type { Progress, State, TaskError, TaskInfo } from "./info.js";
+export type { Failure, Progress, State, TaskError, TaskInfo } from "./info.js";
 export { type Keyring, keyringOf, openKeyring } from "./keyring.js";
 export type { Action, Canary, OperationCount, OperationInfo, OperationOptions, Selection } from "./operations.js";
-export type { Backoff, TaskOptions } from "./options.js";
+export type { Backoff, FailureTarget, TaskOptions } from "./options.js";
 export {
   type DrizzleTransaction,
   Outbox,

@@ -121,6 +121,22 @@ export interface TaskInfo<Result = unknown> {
   callback?: "on_success" | "on_death" | "on_complete";
   fingerprint?: string;
   originQueue?: string;
+  onFailure?: { kind: string; queue?: string };
+  /** Set if it is the task of a failure handler. Its payload is then that of the dead letter. */
+  failure?: Failure;
+}
+
+/** The dead letter for which a failure handler runs. */
+export interface Failure {
+  taskId: string;
+  kind: string;
+  /** The queue in which it has failed. */
+  queue: string;
+  reason: "failed" | "attempts_exhausted" | "expired" | "poison" | "dependency_failed";
+  /** The message of its last error. It is absent if the task has expired or its dependency has failed. */
+  error?: string;
+  /** In a `TaskInfo`: the handler's queue, while that has no room for the task. */
+  waitingForQueue?: string;
 }
 
 /** The fields of the API's task that need decoding. */
@@ -133,6 +149,12 @@ export interface ApiTask {
   labels?: Record<string, string>;
   journal?: unknown;
   redacted?: boolean;
+  failure?: { kind?: string } | null;
+}
+
+/** Returns the kind for which a task's payload is encoded. The task of a failure handler has the payload of the dead letter. */
+export function payloadKind(t: Pick<ApiTask, "kind" | "failure">): string {
+  return t.failure ? (t.failure.kind ?? "") : t.kind;
 }
 
 /** Converts the API's task. Data that the codec cannot decode is returned as bytes. `omitted` is set if the request omits values. */
@@ -147,7 +169,7 @@ export async function taskInfo(codec: Codec, t: ApiTask, omitted = false): Promi
     if (info.state === "completed") failOnRead(info, "result", error);
     return info;
   }
-  if (payload) info.payload = (await read(codec, payloadSubject(t.kind), payload, hints)).value;
+  if (payload) info.payload = (await read(codec, payloadSubject(payloadKind(t)), payload, hints)).value;
   if (result) {
     const { value, bytes } = await read(codec, resultSubject(t.id), result);
     if (isDropped(bytes)) return { ...info, resultDropped: true };

@@ -11,6 +11,16 @@ export interface Backoff {
   delays?: readonly Duration[] | undefined;
 }
 
+/** Names a failure handler. `failureHandler` returns one, and a plain object names that of another program. */
+// biome-ignore lint/suspicious/noExplicitAny: TaskOptions must stay assignable to the TaskConfig of any payload
+export interface FailureTarget<Input = any> {
+  readonly kind: string;
+  /** Default: the queue in which the task has failed. */
+  readonly queue?: string | undefined;
+  /** Only for type checking; never set. */
+  readonly accepts?: (payload: Input) => void;
+}
+
 /** A task's options. The queue's settings provide the defaults. */
 export interface TaskOptions {
   /** Default: `default`. A queue is created by its first task. */
@@ -30,6 +40,8 @@ export interface TaskOptions {
   /** The task becomes a dead letter if it has not started within this time. */
   ttl?: Duration | undefined;
   backoff?: Backoff | undefined;
+  /** The failure handler, or its kind. It runs each time that the task becomes a dead letter. */
+  onFailure?: FailureTarget | string | undefined;
 
   /** Refuses the task with `conflict` while its queue has an unfinished task with the same key. */
   unique?: string | undefined;
@@ -87,6 +99,7 @@ const KNOWN: Record<keyof TaskOptions, true> = {
   timeout: true,
   ttl: true,
   backoff: true,
+  onFailure: true,
   unique: true,
   uniqueMode: true,
   uniqueFor: true,
@@ -182,7 +195,17 @@ export function mergeOptions(defaults: TaskOptions, given: TaskOptions): TaskOpt
     const value = own[name];
     if (value !== undefined && !(value === null && name === "queue")) merged[name] = value;
   }
+  if (merged.onFailure) merged.onFailure = failureTarget(merged.onFailure); // a sandbox cannot send the handler's function
   return merged;
+}
+
+/** Returns the option `onFailure` as plain data, which is also the API's form. */
+function failureTarget(given: unknown): FailureTarget {
+  if (typeof given === "string") return { kind: given };
+  const { kind, queue, of, handlesFailures } = given as Record<string, unknown>;
+  if (typeof kind !== "string" || (of && !handlesFailures))
+    throw new RowlockError("invalid", "onFailure takes the result of failureHandler, a kind, or { kind, queue }");
+  return { kind, queue: queue as string | undefined };
 }
 
 /** Copies labels. Spreading a Map would lose its entries. */
@@ -225,6 +248,7 @@ export function apiOptions(o: TaskOptions): Record<string, unknown> {
     timeout_seconds: seconds(o.timeout, "timeout"),
     ttl_seconds: seconds(o.ttl, "ttl"),
     backoff: apiBackoff(o.backoff),
+    on_failure: (o.onFailure ?? undefined) === undefined ? undefined : failureTarget(o.onFailure),
     unique_key: o.debounce?.key ?? o.unique,
     unique_mode: o.debounce ? "debounce" : o.uniqueMode,
     unique_window_seconds: seconds(o.uniqueFor, "uniqueFor"),

@@ -1,4 +1,4 @@
-import { ownOptions, type TaskOptions } from "./options.js";
+import { type FailureTarget, ownOptions, type TaskOptions } from "./options.js";
 import { checkUnused } from "./unknown-options.js";
 import type { StandardSchema } from "./values/schema.js";
 import type { RunningTask } from "./worker/running.js";
@@ -27,6 +27,8 @@ export interface TaskType<Input, Payload, Result> {
   readonly payload: StandardSchema<Input, Payload> | undefined;
   readonly result: StandardSchema<unknown, Result> | undefined;
   readonly handler: Handler<Payload, Result> | undefined;
+  /** Set by `failureHandler`. */
+  readonly handlesFailures?: boolean;
   /** Creates a task of this kind, for methods that take several. The payload is copied when the task is enqueued. */
   of(...args: PayloadArgs<Input>): NewTask<Result>;
 }
@@ -52,6 +54,8 @@ export interface TaskConfig<Input, Payload, Result> extends TaskOptions {
   payload?: StandardSchema<Input, Payload> | undefined;
   /** Validates results when they are returned and when they are read. */
   result?: StandardSchema<unknown, Result> | undefined;
+  /** The failure handler, which must accept this kind's payload, or its kind. The index keeps it out of the inference of `Input`. */
+  onFailure?: FailureTarget<[Input][Input extends unknown ? 0 : never]> | string | undefined;
 }
 
 /** Defines a kind of task with its handler, from which the types are inferred. */

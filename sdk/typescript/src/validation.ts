@@ -32,6 +32,7 @@ interface Options {
   depends_on?: string[];
   dependencies?: { task_id?: string; ref?: string }[];
   batch_id?: string;
+  on_failure?: { kind?: string; queue?: string };
 }
 
 /** The limits in docs/limits.md. Those of texts are in bytes. */
@@ -91,6 +92,17 @@ function backoffRules(b: ApiBackoff): Rule[] {
   ];
 }
 
+function failureRules({ kind, on_failure: handler }: Options): Rule[] {
+  if (!handler) return [];
+  return [
+    [!handler.kind, "on_failure.kind is required: the kind of the task that handles the failure"],
+    ...textRules("on_failure.kind", handler.kind, TEXTS.kind),
+    [handler.kind === kind, "on_failure.kind must differ from kind: the task's own handler would run again"],
+    ...textRules("on_failure.queue", handler.queue ?? "", Number.POSITIVE_INFINITY),
+    ...(handler.queue ? [nameRule("queue", handler.queue)] : []),
+  ];
+}
+
 /** Throws if the servers would refuse a task's options. */
 export function validate(t: Options): void {
   const { delay_seconds: delay = 0, debounce_max_seconds: limit = 0 } = t;
@@ -107,6 +119,7 @@ export function validate(t: Options): void {
     ...["labels", "require"].flatMap((field) => labelRules(field, Reflect.get(t, field) ?? {})),
     ...durationRules(t),
     ...backoffRules(t.backoff ?? {}),
+    ...failureRules(t),
     [t.run_at && !/^(19[7-9]\d|[2-9]\d{3})-/.test(t.run_at), "run_at must be between the years 1970 and 9999"],
     [delay && t.run_at, "delay_seconds and run_at are mutually exclusive"],
     [!MODES.includes(mode), `unique_mode ${JSON.stringify(given)} is unknown: reject, return, replace or debounce`],

@@ -29,6 +29,7 @@ it("enqueues the tasks of committed transactions, with their values and options"
     unique: "k",
     uniqueMode: "return",
     backoff: { delays: ["1s"] },
+    onFailure: { kind: "receipt_failed", queue: "ops" },
   } as const;
   await db.query("BEGIN");
   await outbox.enqueue(db, receipt.of("rolled back"));
@@ -49,6 +50,9 @@ it("enqueues the tasks of committed transactions, with their values and options"
   assert.deepEqual(await server.deliverOutbox(dsn, { table: "public.Shop Outbox" }), { enqueued: 3, rejected: 0 });
   await assert.rejects(server.deliverOutbox(dsn), /has no table rowlock_outbox/);
   await db.end();
+  const handlers: unknown[] = [];
+  for await (const { onFailure } of server.client.list({ queue: "mail" })) if (onFailure) handlers.push(onFailure);
+  assert.deepEqual(handlers, [options.onFailure]);
   await server.client.work(receipt, { concurrency: 1, untilEmpty: true, stopOn: [] });
   assert.deepEqual(new Set(received), new Set([payload, undefined, "without parameters"]));
 });
@@ -75,7 +79,7 @@ it("enqueues the task of the guide's example", { timeout: 120_000 }, async (t) =
 /** Returns the task of an element of sdk/conformance/new-tasks.json. */
 // biome-ignore lint/suspicious/noExplicitAny: the table has invalid options on purpose
 function exampleTask({ name, valid, kind = "", payload_bytes = 0, ...given }: any): NewTask {
-  const { labels_count, require_count, parents_count, debounce_limit, ...rest } = given;
+  const { labels_count, require_count, parents_count, debounce_limit, on_failure, on_failure_queue, ...rest } = given;
   const numbers = (count: number) => Array.from({ length: count }, (_, i) => String(1_000_000 + i).padStart(13, "0"));
   const labels = (count: number) => Object.fromEntries(numbers(count).map((key) => [key, ""]));
   const converted = JSON.parse(JSON.stringify(rest), (key, value) => {
@@ -91,6 +95,8 @@ function exampleTask({ name, valid, kind = "", payload_bytes = 0, ...given }: an
     };
     for (const field of ["unique", "unique_mode", "delay"]) delete converted[field];
   }
+  if ((on_failure ?? on_failure_queue) !== undefined)
+    converted.on_failure = { kind: on_failure ?? "", queue: on_failure_queue };
   if (labels_count) converted.labels = labels(labels_count);
   if (require_count) converted.require = labels(require_count);
   if (parents_count) converted.depends_on = numbers(parents_count);

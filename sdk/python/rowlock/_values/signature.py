@@ -62,8 +62,8 @@ class _Resolved:
 class Signature:
     """The payload format of a function: an object of arguments by name, or the only argument if that is an object itself."""
 
-    def __init__(self, fn: Callable[..., Any], kind: str, supplied: Collection[str] = ()) -> None:
-        self._fn, self._kind, self._supplied = fn, kind, supplied
+    def __init__(self, fn: Callable[..., Any], kind: str, supplied: Collection[str] = (), ignores_unknown: bool = False) -> None:
+        self._fn, self._kind, self._supplied, self._ignores_unknown = fn, kind, supplied, ignores_unknown
         declared = hints.signature_of(fn)
         if unknown := [name for name in supplied if name not in declared.parameters]:
             raise InvalidError(f"task {kind} has no parameter {unknown[0]!r}, which is listed in supplied")
@@ -227,7 +227,9 @@ class Signature:
     def _read_named(self, value: dict[str, Any], resolved: _Resolved, members: Any) -> dict[str, Any]:
         types, arguments = resolved.types, {}
         if resolved.extra is None and not value.keys() <= types.keys():
-            raise UnknownArgument(f"{self._kind} has no argument {', '.join(sorted(value.keys() - types.keys()))}")
+            if not self._ignores_unknown:
+                raise UnknownArgument(f"{self._kind} has no argument {', '.join(sorted(value.keys() - types.keys()))}")
+            value = {name: item for name, item in value.items() if name in types}
         for name, item in value.items():
             try:
                 arguments[name] = typing.cast("Type", types.get(name) or resolved.extra).read(item, members.get(name, ()))

@@ -5,6 +5,7 @@ import type { Connection } from "../connection.js";
 import { sleep } from "../duration.js";
 import type { Encoding } from "../encode.js";
 import { errorOf, RowlockError } from "../errors.js";
+import { withFailureHandlers } from "../failure-handler.js";
 import { hasEnded, type State } from "../info.js";
 import type { Call, Caller } from "../link.js";
 import { JournalCache } from "../steps/cache.js";
@@ -21,7 +22,7 @@ import { Dispatch } from "./dispatch.js";
 import { HandlerErrors } from "./handler-errors.js";
 import { type ApiKeyRequest, Holds } from "./holds.js";
 import { type ApiWrite, Journals } from "./journals.js";
-import type { ApiNewTask, Stored } from "./records.js";
+import { type ApiNewTask, failureTask, type Stored } from "./records.js";
 import { checkFields, SCHEDULE, unsupported, validateQueue } from "./requests.js";
 import { type ApiSchedule, taskOfTick, validateSchedule } from "./schedules.js";
 import { type ApiWorker, Sessions, type Started } from "./sessions.js";
@@ -458,6 +459,7 @@ export class Memory implements Caller {
     Object.assign(t, { state, reason, finished_at: new Date(this.now).toISOString() });
     this.#running.get(t)?.stop.abort(new Stopped("cancelled"));
     this.#dispatch.ended(t);
+    if (state === "dead_letter" && t.on_failure) this.#add(failureTask(t, t.on_failure));
     this.#journals.ended(t);
     for (const child of this.tasks.values()) if (child.state === "blocked") this.#place(child);
     for (const b of this.#batches.values()) if (t.batch_id === b.id || b.joined.has(t)) this.#callBack(b);
@@ -836,7 +838,7 @@ export class Memory implements Caller {
       if (!result_omitted) room -= sizeOf(result);
       return { task_id: id, ref, state, result: result_omitted ? "" : result, result_omitted };
     });
-    const { schedule, nominal_at, batch_id, callback_of, callback } = t;
+    const { schedule, nominal_at, batch_id, callback_of, callback, failure = null } = t;
     const { dependencies: _, given: __, ...fields } = t;
     const given = {
       timeout_seconds: 0,
@@ -844,7 +846,7 @@ export class Memory implements Caller {
       backoff: this.#backoffOf(t) ?? {},
       ...this.#journals.lease(t),
       token: String(++this.#lastToken),
-      related: { schedule, nominal_at, batch_id, callback_of, callback, parents } as object,
+      related: { schedule, nominal_at, batch_id, callback_of, callback, failure, parents } as object,
     };
     const stop = new AbortController();
     this.#running.set(t, { given, stop });
@@ -874,11 +876,12 @@ export class Memory implements Caller {
     until?: Stored,
   ): Promise<string[]> {
     const { codec } = encoding;
-    const type = (kind: string): AnyHandledTask | undefined =>
-      types.find((t) => t.kind === kind) ?? types.find((t) => t.kind === "");
+    const all = withFailureHandlers(types);
+    const type = ({ kind, failure }: Stored): AnyHandledTask | undefined =>
+      all.find((t) => t.kind === kind) ?? all.find((t) => t.kind === "" && !failure);
     const ran: string[] = [];
     const errors = new HandlerErrors();
-    const hasHandler = (t: Stored): boolean => type(t.kind) !== undefined;
+    const hasHandler = (t: Stored): boolean => type(t) !== undefined;
     for (let t = this.#due(hasHandler, later); t && t !== until; t = this.#due(hasHandler, later)) {
       if (ran.length >= 10_000)
         throw new Error(`stopped after 10,000 attempts: is ${t.kind} enqueued or snoozed endlessly?`);
@@ -892,10 +895,11 @@ export class Memory implements Caller {
         journal: () => journal,
         progress: (percent, message) => Object.assign(t, { progress: { percent, message } }),
       };
-      const task = await runningTask(codec, given, surroundings, (id) => this.result(id));
+      const handled = type(t) as AnyHandledTask;
+      const task = await runningTask(codec, given, surroundings, (id) => this.result(id), handled.handlesFailures);
       const timeout = Math.min(task.timeout, MAX_TIMER);
       const cancel = timeout > 0 ? afterHandlerTime(timeout, () => stop.abort(new Stopped("timeout"))) : undefined;
-      const outcome = await attempt(codec, type(t.kind) as AnyHandledTask, task, middleware);
+      const outcome = await attempt(codec, handled, task, middleware);
       cancel?.();
       warnOfMissedSteps(task, outcome);
       if (outcome.kind === "failed" && t.state === "running" && isUnexpected(outcome.error))

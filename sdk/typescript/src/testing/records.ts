@@ -32,6 +32,8 @@ export interface ApiNewTask {
   nominal_at?: string;
   callback_of?: string;
   callback?: string;
+  on_failure?: { kind: string; queue?: string };
+  failure?: { task_id: string; kind: string; queue: string; reason: string; error: string };
 }
 
 /** A stored task in the API's form. */
@@ -51,10 +53,23 @@ export interface Stored extends Omit<ApiNewTask, "dependencies" | "added_by"> {
   retry_count: number;
   enqueued_at: string;
   run_at: string;
-  errors: object[];
+  errors: { at: string; attempt: number; cause: string; message: string }[];
   result: string;
   reason: string;
   dependencies: { task_id: string; when: string }[];
   /** The original request. */
   given: ApiNewTask;
+}
+
+/** Returns the task for the failure handler of a dead letter. */
+export function failureTask(t: Stored, handler: NonNullable<Stored["on_failure"]>): ApiNewTask {
+  const { id: task_id, kind, queue, reason, payload, priority, labels = {}, trace_context = "" } = t;
+  const error = reason === "expired" || reason === "dependency_failed" ? "" : (t.errors.at(-1)?.message ?? "");
+  const copied = { payload, priority, labels, trace_context };
+  return {
+    ...copied,
+    kind: handler.kind,
+    queue: handler.queue || queue,
+    failure: { task_id, kind, queue, reason, error },
+  };
 }

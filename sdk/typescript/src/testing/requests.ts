@@ -9,7 +9,7 @@ import { enforce, validate } from "../validation.js";
  */
 const NEW_TASK = `queue kind payload priority delay_seconds run_at max_attempts max_worker_deaths timeout_seconds ttl_seconds
   unique_key unique_mode unique_window_seconds debounce_max_seconds fair_key labels trace_context backoff depends_on dependencies
-  on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by`;
+  on_parent_failure singleton_key ordered require sticky_key ref batch_id added_by on_failure`;
 
 const NESTED: Record<string, string> = {
   tasks: NEW_TASK,
@@ -24,6 +24,7 @@ const NESTED: Record<string, string> = {
   settings: `max_attempts timeout_seconds ttl_seconds backoff max_running key_max_running max_worker_deaths rate key_rate
     retention_seconds retention_bytes retention_tasks sticky_wait_seconds dead_letter_retention_seconds`,
   dependencies: "task_id ref when",
+  on_failure: "kind queue",
   writes: `task_id token kind name value error error_detail reopen seconds until revision child mailbox candidates keep cancel confirm
     confirms_failures forget forget_prefix interrupt run stopped attempt backoff save_number`,
 };

@@ -115,7 +115,7 @@ export class Sessions {
     const running = (queue: string): number => [...leases.values()].filter((t) => t.queue === queue).length;
     return this.host.next(
       (t) =>
-        (kinds.length === 0 || kinds.includes(t.kind)) &&
+        ((kinds.length === 0 && !t.failure) || kinds.includes(t.kind)) &&
         queues.some((q) => isServed(t.queue, q.queue) && (!q.max_running || running(t.queue) < q.max_running)),
     );
   }

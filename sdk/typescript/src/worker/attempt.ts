@@ -32,6 +32,8 @@ export async function attempt(
   outcomeOf: (error: unknown, stopped: StopCause | undefined, timeout: number) => Settled = failed,
 ): Promise<Settled> {
   try {
+    if (type.handlesFailures && !task.failure)
+      throw new Permanent(`${type.kind} is a failure handler, but no failure has created this task`);
     let payload = decodePayload({ bytes: task.bytes, hints: hintsOf(task) });
     if (type.payload) {
       payload = await validateDecoded(type.payload, payload, "the payload", task.bytes).catch((e) => {

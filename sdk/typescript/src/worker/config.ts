@@ -125,7 +125,9 @@ const MAX_CONCURRENCY = 1000;
 export function settingsOf(c: WorkerConfig, tasks: readonly AnyHandledTask[], logger: Logger): Settings {
   checkOptions(c, logger);
   const kinds = kindsOf(tasks);
-  const weights = weightsOf(c.queues ?? [...new Set(tasks.map((t) => t.options.queue ?? "default"))]);
+  const placed = tasks.filter((t) => !t.handlesFailures || t.options.queue);
+  const queues = (placed.length > 0 ? placed : tasks).map((t) => t.options.queue ?? "default");
+  const weights = weightsOf(c.queues ?? [...new Set(queues)]);
   for (const name of Object.keys(c.maxRunning ?? {})) {
     if (!(name in weights))
       throw new RowlockError("invalid", `maxRunning limits ${JSON.stringify(name)}, which isn't among the queues`);
@@ -189,6 +191,8 @@ function kindsOf(tasks: readonly AnyHandledTask[]): string[] {
   const kinds = tasks.map((t) => t.kind);
   const duplicate = kinds.find((kind, i) => kinds.indexOf(kind) < i);
   if (duplicate !== undefined) throw new RowlockError("invalid", `kind ${JSON.stringify(duplicate)} has two handlers`);
+  if (kinds.includes("") && tasks.some((t) => t.handlesFailures))
+    throw new RowlockError("invalid", "a worker for all kinds gets no failure handler's tasks: use a second worker");
   return kinds;
 }
 

@@ -83,7 +83,7 @@ export class Executor {
     try {
       if (!type) throw new Error(`this worker has no handler for kind ${JSON.stringify(given.kind)}`);
       const fetchResult = (id: string): Promise<string | undefined> => this.#journals.writer.result(id, lease);
-      lease.task = await runningTask(this.client.codec, given, surroundings, fetchResult);
+      lease.task = await runningTask(this.client.codec, given, surroundings, fetchResult, type.handlesFailures);
     } catch (e) {
       return this.#logged(lease, surroundings, await undecodable(e, lease, surroundings));
     }

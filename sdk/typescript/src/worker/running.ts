@@ -4,6 +4,7 @@ import { fromApi } from "../api.js";
 import { type Codec, payloadSubject, resultSubject } from "../codec.js";
 import { messageOf, RowlockError } from "../errors.js";
 import type { State } from "../info.js";
+import { type Failure, payloadKind } from "../info.js";
 import type { JournalStore, Terms } from "../steps/store.js";
 import { type Hints, splitLabels } from "../values/hints.js";
 import { contentOf, droppedError, isDropped } from "../values/json.js";
@@ -65,6 +66,8 @@ export interface RunningTask {
   /** The batch whose callback it is, and which callback. */
   readonly callbackOf?: string;
   readonly callback?: "on_success" | "on_death" | "on_complete";
+  /** In a failure handler, the dead letter. */
+  readonly failure?: Failure;
   /** Aborted when the handler must stop. Its reason is a `Stopped`. */
   readonly signal: AbortSignal;
   /** Writes lines to the client's logger and to the task's output, which `rowlock task logs` shows. */
@@ -154,6 +157,7 @@ export interface LeasedTask extends Terms {
   redelivered?: boolean;
   related?: {
     parents?: { task_id: string; result?: string; result_json?: unknown; result_omitted?: boolean }[];
+    failure?: { kind?: string } | null;
   } | null;
 }
 
@@ -187,7 +191,10 @@ export async function runningTask(
   given: LeasedTask,
   surroundings: Surroundings,
   fetchResult: (id: string) => Promise<string | undefined>,
+  handlesFailures = false,
 ): Promise<RunningTask> {
+  // Only a declared failure handler may open another kind's ciphertext.
+  const kind = handlesFailures ? payloadKind({ kind: given.kind, ...given.related }) : given.kind;
   const { refusePlain = false } = surroundings;
   const { labels, hints } = splitLabels(given.labels);
   const parents: Parent[] = [];
@@ -196,7 +203,7 @@ export async function runningTask(
     queue: given.queue,
     kind: given.kind,
     bytes: given.payload
-      ? await decodeStored(codec, payloadSubject(given.kind), given.payload, "the payload", refusePlain)
+      ? await decodeStored(codec, payloadSubject(kind), given.payload, "the payload", refusePlain)
       : new Uint8Array(),
     token: given.token,
     attempt: given.attempt ?? 0,

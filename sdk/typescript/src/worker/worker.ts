@@ -3,6 +3,7 @@ import type { Client } from "../client.js";
 import { clearInterval, clearTimeout, performance, setInterval, setTimeout } from "../clock.js";
 import { sleep } from "../duration.js";
 import { RowlockError } from "../errors.js";
+import { withFailureHandlers } from "../failure-handler.js";
 import { onAbort } from "../signals.js";
 import type { AnyHandledTask } from "../task.js";
 import { type Settings, settingsOf, type WorkerConfig } from "./config.js";
@@ -113,7 +114,7 @@ export class Worker extends EventEmitter<WorkerEvents> {
     private readonly config: WorkerConfig = {},
   ) {
     super();
-    const list = (Array.isArray(tasks) ? tasks : [tasks]) as readonly AnyHandledTask[];
+    const list = withFailureHandlers(Array.isArray(tasks) ? tasks : [tasks]);
     this.#settings = settingsOf(config, list, client.link.logger);
     this.#executor = new Executor(client, list, config, {
       active: (task) => this.#notify("active", task),

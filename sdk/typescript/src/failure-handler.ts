@@ -1,0 +1,60 @@
+import type { Failure } from "./info.js";
+import type { FailureTarget } from "./options.js";
+import { type AnyHandledTask, type AnyTaskType, type HandledTask, task } from "./task.js";
+import { optionCheck } from "./unknown-options.js";
+import type { StandardSchema } from "./values/schema.js";
+import type { RunningTask } from "./worker/running.js";
+
+/** Receives the payload of the dead letter, and a task whose `failure` describes it. */
+export type FailureFunction<Payload> = (payload: Payload, task: RunningTask & { readonly failure: Failure }) => unknown;
+
+/** A failure handler, for the option `onFailure` and for a worker. Only the servers enqueue its tasks. */
+export interface FailureHandler<Input, Payload> extends HandledTask<Input, Payload, unknown>, FailureTarget<Input> {
+  readonly kind: string;
+}
+
+/** The settings of a failure handler. Its attempts, timeout and backoff are the defaults of its queue. */
+export interface FailureConfig<Input, Payload> {
+  /** Default: the queue in which the original has failed. */
+  queue?: string | undefined;
+  /** Validates the original's payload. */
+  payload?: StandardSchema<Input, Payload> | undefined;
+}
+
+const checkConfig = optionCheck<FailureConfig<unknown, unknown>>("a failure handler", { queue: true, payload: true });
+
+/** Defines a handler that runs each time that a task which names it in `onFailure` becomes a dead letter. */
+export function failureHandler<Payload = unknown>(
+  kind: string,
+  handler: FailureFunction<Payload>,
+): FailureHandler<Payload, Payload>;
+/** Defines a failure handler with a queue. */
+export function failureHandler<Payload = unknown>(
+  kind: string,
+  config: FailureConfig<Payload, Payload> & { payload?: undefined },
+  handler: FailureFunction<Payload>,
+): FailureHandler<Payload, Payload>;
+/** Defines a failure handler with a payload schema. */
+export function failureHandler<Input, Payload>(
+  kind: string,
+  config: FailureConfig<Input, Payload>,
+  handler: FailureFunction<Payload>,
+): FailureHandler<Input, Payload>;
+export function failureHandler(kind: string, first: unknown, second?: unknown): AnyTaskType & FailureTarget {
+  const [config, handler] = typeof first === "function" ? [{}, first] : [first ?? {}, second];
+  checkConfig(config, console);
+  const { queue, payload } = config as FailureConfig<unknown, unknown>;
+  const type = task(kind, { queue, payload }, handler as () => unknown);
+  return Object.assign(type, { queue, handlesFailures: true });
+}
+
+/** Adds the failure handlers of these tasks that have no queue of their own, and so arrive where the tasks do. */
+export function withFailureHandlers(tasks: readonly AnyHandledTask[]): AnyHandledTask[] {
+  const all = [...tasks];
+  for (const t of tasks) {
+    const named = t?.options?.onFailure as Partial<AnyHandledTask> | undefined;
+    const isLocal = named?.handlesFailures && !named.options?.queue;
+    if (isLocal && !all.some((other) => other?.kind === named.kind)) all.push(named as AnyHandledTask);
+  }
+  return all;
+}
