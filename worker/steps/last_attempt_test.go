@@ -74,14 +74,13 @@ func (s *script) take() []bool {
 	return answers
 }
 
-// scripts returns all sequences of n letters.
-func scripts(letters string, n int) (all []string) {
-	if n == 0 {
-		return []string{""}
-	}
-	for _, start := range scripts(letters, n-1) {
-		for _, letter := range letters {
-			all = append(all, start+string(letter))
+// scripts returns the histories of three attempts. In the first, there are no failures yet for a step or sleep to reset.
+func scripts() (all []string) {
+	for _, a := range "fk" {
+		for _, b := range "fswkr" {
+			for _, c := range "fswkr" {
+				all = append(all, string([]rune{a, b, c}))
+			}
 		}
 	}
 	return all
@@ -103,7 +102,7 @@ func (r *rig) die(queue string) {
 func TestIsLastAttemptAgreesWithTheServer(t *testing.T) {
 	r := newRig(t, client.Config{})
 	byID := map[string]*script{}
-	for i, letters := range scripts("fswkr", 3) {
+	for i, letters := range scripts() {
 		queue := fmt.Sprint(r.queue, ".", i)
 		id := r.add("job", client.Queue(queue), client.MaxAttempts(2+i%2), client.MaxWorkerDeaths(9),
 			client.Backoff(client.BackoffPolicy{Delays: []time.Duration{time.Millisecond}}))

@@ -12,7 +12,7 @@ from rowlock import Client, RunningTask, Worker, current_task, steps, task, test
 from tests.conformance import LONGEST, eventually
 from tests.server import Server
 
-SCRIPTS = {"".join(letters): 2 + i % 2 for i, letters in enumerate(itertools.product("fswkr", repeat=3))}
+SCRIPTS = {"".join(letters): 2 + i % 2 for i, letters in enumerate(itertools.product("fk", "fswkr", "fswkr"))}
 """With their limits on attempts."""
 
 answers: defaultdict[str, list[bool]] = defaultdict(list)

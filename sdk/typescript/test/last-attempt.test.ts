@@ -9,7 +9,7 @@ import { crash, serverForFile } from "./server.js";
 const { client } = await serverForFile({ config: { logger: null } });
 
 const LETTERS = [..."fswkr"];
-const SCRIPTS = LETTERS.flatMap((a) => LETTERS.flatMap((b) => LETTERS.map((c) => a + b + c)));
+const SCRIPTS = ["f", "k"].flatMap((a) => LETTERS.flatMap((b) => LETTERS.map((c) => a + b + c)));
 
 /** Runs each script until it is a dead letter, and again after a retry. Returns the values of `final` in both rounds, by script. */
 async function finals(client: Client, deaths: readonly string[]): Promise<Map<string, boolean[]>[]> {
