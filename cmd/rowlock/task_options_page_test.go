@@ -27,8 +27,8 @@ retries   backoff-maximum          Backoff.Maximum       backoff.maximum        
 retries   backoff-multiplier       Backoff.Multiplier    backoff.multiplier       backoff.multiplier    backoff.multiplier
 timeouts  timeout                  Timeout               timeout                  timeout               timeout_seconds
 deploys   max-worker-deaths        MaxWorkerDeaths       max_worker_deaths        maxWorkerDeaths       max_worker_deaths
-dead-letters on-failure            OnFinalFailure        -                        -                     on_failure.kind
-dead-letters on-failure-queue      OnFinalFailure        -                        -                     on_failure.queue
+dead-letters on-failure            OnFinalFailure        on_failure               onFailure             on_failure.kind
+dead-letters on-failure-queue      OnFinalFailure        on_failure.queue         onFailure.queue       on_failure.queue
 unique    unique-key               Unique                unique                   unique                unique_key
 unique    unique-mode              UniqueMode            unique_mode              uniqueMode            unique_mode
 unique    unique-window            UniqueFor             unique_for               uniqueFor             unique_window_seconds
@@ -73,9 +73,6 @@ func TestTaskOptionsPage(t *testing.T) {
 		}
 		var spellings []string
 		for i, language := range languages {
-			if row[2+i] == "-" {
-				continue
-			}
 			spellings = append(spellings, language+": `"+strings.ReplaceAll(row[2+i], ",", "`, `")+"`")
 			names, _, _ := strings.Cut(row[2+i], ".")
 			listed[language] = append(listed[language], strings.Split(names, ",")...)

@@ -186,6 +186,7 @@ TASK_OPTIONS = {
     "backoff": [[], *([t] for t in TIMES), *({"initial": 9, "maximum": t} for t in TIMES), *({"multiplier": n} for n in NUMBERS)],
     "unique_mode": ["reject", "return", "replace", "debounce", "ignore"],
     "cancel_on_parent_failure": [True, False],
+    "on_failure": [k for k in KEYS if k != 7],
     "queue": [*NAMES, 7],
     "run_at": DATES,
 }
