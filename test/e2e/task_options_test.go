@@ -35,7 +35,7 @@ func fillFields(t *testing.T, m protoreflect.Message, prefix string, skip []prot
 		case f.IsMap():
 			m.Mutable(f).Map().Set(protoreflect.ValueOf("key").MapKey(), protoreflect.ValueOf(text))
 		case f.Message() != nil && !f.IsList():
-			fillFields(t, m.Mutable(f).Message(), prefix, nil)
+			fillFields(t, m.Mutable(f).Message(), text, nil)
 		case !known:
 			t.Fatalf("no sample value for %s", f.FullName())
 		case f.IsList():
