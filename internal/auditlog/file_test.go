@@ -185,7 +185,7 @@ func TestFileFollowsOutsideRotation(t *testing.T) {
 	}
 }
 
-// TestFileAheadOfTheMember checks that a member that lags repeats nothing, and that the bookmark of another cluster holds nothing back.
+// TestFileAheadOfTheMember checks that a member that lags repeats nothing, and that another cluster's bookmark or file delays nothing.
 func TestFileAheadOfTheMember(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
 	m, act := history(t, "ada")
@@ -203,6 +203,10 @@ func TestFileAheadOfTheMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	m, act = historySince(t, "bob", 1000)
+	act(2)
+	wantAfterWrite(t, start(t, path, m), 1, 2)
+
+	m, act = historySince(t, "eve", 2000)
 	act(1)
 	wantAfterWrite(t, start(t, path, m), 1)
 }
