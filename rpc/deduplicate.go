@@ -35,4 +35,4 @@ func deduplicated(handler grpc.UnaryHandler) grpc.UnaryHandler {
 type requestOwner struct{ principal *access.Principal }
 
 func (o requestOwner) Owner() string                { return o.principal.Name }
-func (o requestOwner) MayEnqueue(queue string) bool { return o.principal.On(access.Produce, queue) }
+func (o requestOwner) MayEnqueue(queue string) bool { return o.principal.On(access.Enqueue, queue) }

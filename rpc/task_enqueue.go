@@ -12,6 +12,7 @@ import (
 
 	"github.com/rowlock/rowlock/raftfsm"
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/message"
 	"github.com/rowlock/rowlock/rpc/node"
 	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
@@ -44,6 +45,7 @@ func (s *taskService) Enqueue(ctx context.Context, req *pb.EnqueueRequest) (*pb.
 			return nil, err
 		}
 	}
+	hideHolders(permit.From(ctx), req.GetTasks(), reply)
 	return &pb.EnqueueResponse{Results: reply}, nil
 }
 

@@ -6,7 +6,9 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/rowlock/rowlock/rpc/fault"
+	"github.com/rowlock/rowlock/rpc/internal/permit"
 	"github.com/rowlock/rowlock/rpc/node"
+	pb "github.com/rowlock/rowlock/rpc/rowlockv1"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -25,6 +27,18 @@ func windowEnd(n node.Inspector, queue, key string, holder task.ID) (end task.Ti
 // keyTaken refuses a new task because holder has its unique key.
 func keyTaken(n node.Inspector, t *task.NewTask, holder task.ID) error {
 	return &fault.Task{ID: holder, Code: task.UniqueTaken, Until: windowEnd(n, t.Queue, t.UniqueKey, holder)}
+}
+
+// hideHolders removes the ID and the window of each task that holds a unique key in a queue that the caller may not see.
+func hideHolders(p *permit.Permit, tasks []*pb.NewTask, results []*pb.EnqueueResult) {
+	for i, r := range results {
+		if !r.GetExisting() || p.Views(tasks[i].GetQueue()) {
+			continue
+		}
+		if r.TaskId = ""; r.GetError() != nil {
+			r.Error = fault.Part(fault.New(codes.AlreadyExists, "unique_taken", "the unique key is taken by another task"))
+		}
+	}
 }
 
 // keyTakenIn refuses to let the existing task id run in a queue, by default its own, because another task has its unique key there.

@@ -69,7 +69,7 @@ func (s *accessService) CreateToken(ctx context.Context, req *pb.CreateTokenRequ
 	if err := checkCreateToken(req); err != nil {
 		return nil, err
 	}
-	grants, err := readGrants(req.GetGrants())
+	grants, err := s.readGrants(req.GetGrants())
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (s *accessService) newSecret(ctx context.Context, req interface {
 		return secret, "", err
 	}
 	secret.CreatedAt = s.now().UTC().Truncate(time.Second)
-	secret.CreatedBy, secret.CreatedVia = access.From(ctx).Name, access.From(ctx).AdminGroups()
+	secret.CreatedBy, secret.CreatedVia = cmp.Or(access.From(ctx).Name, "anonymous"), access.From(ctx).AdminGroups()
 	secret.Live(life)
 	if req.GetHash() == "" {
 		text, secret.ID = access.NewToken()
@@ -232,7 +232,7 @@ func (s *accessService) RotateToken(ctx context.Context, req *pb.RotateTokenRequ
 }
 
 func (s *accessService) SetGrants(ctx context.Context, req *pb.SetGrantsRequest) (*pb.SetGrantsResponse, error) {
-	grants, err := readGrants(req.GetGrants())
+	grants, err := s.readGrants(req.GetGrants())
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +274,8 @@ func (s *accessService) notFoundError(name string, err error) error {
 	return err
 }
 
-func readGrants(list []*pb.Grant) ([]access.Grant, error) {
+// readGrants validates grants, and refuses a role that a member may not know.
+func (s *accessService) readGrants(list []*pb.Grant) ([]access.Grant, error) {
 	grants := make([]access.Grant, len(list))
 	for i, g := range list {
 		grants[i] = access.Grant{Role: access.Role(g.GetRole()), Queues: g.GetQueues()}
@@ -282,6 +283,11 @@ func readGrants(list []*pb.Grant) ([]access.Grant, error) {
 	grants, err := access.CheckGrants(grants)
 	if err != nil {
 		return nil, fault.Invalid("%v", err)
+	}
+	for _, g := range grants {
+		if g.Role == access.Enqueuer && featureLevel(s.node) < task.LevelEnqueuer {
+			return nil, fmt.Errorf("the role %s requires feature level %d: %w", g.Role, task.LevelEnqueuer, raftfsm.ErrLevel)
+		}
 	}
 	return grants, nil
 }

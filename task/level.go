@@ -251,4 +251,6 @@ const (
 	LevelFailureHandlers uint32 = protocol.LevelFailureHandlers
 	// levelFailureStreaks: a queue records its failures since its last success; see failure_streak.go.
 	levelFailureStreaks = level10
+	// LevelEnqueuer: a token record may have the role enqueuer. Older versions would give it no rights.
+	LevelEnqueuer = level10
 )

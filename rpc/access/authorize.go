@@ -199,13 +199,16 @@ func forbidden(p *Principal, a Action, queues string) error {
 
 // permit returns the permit that confines an admitted request, or nil if the caller may access everything that the method can reach.
 func (g *Guard) permit(p *Principal, method string) *permit.Permit {
-	r := rules[method]
+	r, enqueue := rules[method], Produce
+	if r.action == Enqueue { // the enqueuer role covers only the new tasks; any other resource needs the producer role
+		r.action, enqueue = Produce, Enqueue
+	}
 	if r.scope != named && r.scope != listed && r.scope != served || p.Everywhere(r.action) && (r.action == Work || p.Everywhere(Read)) {
 		return nil
 	}
 	return &permit.Permit{
-		Caller: p.Name, Method: p.methodRight(r), View: p.right(Observe), Read: p.right(Read), Produce: p.right(Produce),
-		State: memberState{&g.cfg},
+		Caller: p.Name, Method: p.methodRight(r), View: p.right(Observe), Read: p.right(Read), Produce: p.right(enqueue),
+		Link: p.right(Produce), State: memberState{&g.cfg},
 	}
 }
 

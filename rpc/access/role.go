@@ -21,6 +21,7 @@ const (
 	Operate                  // change any task, queue or schedule
 	Administer               // manage members, backups, restores and access
 	Observe                  // see queues, schedules, workers, and tasks without their contents
+	Enqueue                  // enqueue tasks that neither change nor depend on other tasks
 
 	actionCount
 )
@@ -30,7 +31,7 @@ func (a Action) On(queues string) string {
 	if a == Administer {
 		return "administer the cluster"
 	}
-	return [...]string{"read task contents in ", "enqueue to ", "run tasks of ", "change ", Observe: "read "}[a] + queues
+	return [...]string{"read task contents in ", "enqueue to ", "run tasks of ", "change ", Observe: "read ", Enqueue: "enqueue to "}[a] + queues
 }
 
 // Role is a named set of actions.
@@ -40,6 +41,7 @@ type Role string
 const (
 	Viewer   Role = "viewer"
 	Reader   Role = "reader"
+	Enqueuer Role = "enqueuer" // requires task.LevelEnqueuer
 	Producer Role = "producer"
 	Worker   Role = "worker"
 	Operator Role = "operator"
@@ -47,16 +49,17 @@ const (
 )
 
 // Roles lists all roles, from least to most privileged.
-var Roles = []Role{Viewer, Reader, Producer, Worker, Operator, Admin}
+var Roles = []Role{Viewer, Reader, Enqueuer, Producer, Worker, Operator, Admin}
 
 // actions lists the actions of each role.
 var actions = map[Role][]Action{
 	Viewer:   {Observe},
 	Reader:   {Observe, Read},
-	Producer: {Observe, Read, Produce}, // producers also wait for results
+	Enqueuer: {Enqueue},
+	Producer: {Observe, Read, Enqueue, Produce}, // producers also wait for results
 	Worker:   {Work},
-	Operator: {Observe, Read, Produce, Operate},
-	Admin:    {Observe, Read, Produce, Work, Operate, Administer},
+	Operator: {Observe, Read, Enqueue, Produce, Operate},
+	Admin:    {Observe, Read, Enqueue, Produce, Work, Operate, Administer},
 }
 
 // Everything is the pattern that matches all queues.

@@ -54,7 +54,7 @@ func TestCheckGrants(t *testing.T) {
 		" Producer : a, b ,a":                "producer:a,b",
 		"admin:*":                            "admin:*",
 		"admin:billing.*":                    "error use operator",
-		"root:*":                             "error reader, producer, worker, operator, admin",
+		"root:*":                             "error reader, enqueuer, producer, worker, operator, admin",
 		"reader:a b":                         "error queues",
 		"reader:" + strings.Repeat("a", 200): "error queues",
 	} {
@@ -137,5 +137,24 @@ func TestRotateSetsExpiry(t *testing.T) {
 	}
 	if !r.Drop("d") || r.Drop("d") || len(r.Tokens) != 0 {
 		t.Error("a token wasn't dropped once")
+	}
+}
+
+// A member must not read a role of a later version as one that it knows.
+func TestUnknownRoleHasNoRights(t *testing.T) {
+	p := newPrincipal("p", "", []Grant{{"later", []string{Everything}}})
+	for a := range actionCount {
+		if p.Somewhere(a) {
+			t.Errorf("it may %s", a.On("a queue"))
+		}
+	}
+}
+
+func TestEnqueuerIsInTheTeamOfItsQueues(t *testing.T) {
+	team := func(role Role) string {
+		return string(newPrincipal("p", "", []Grant{{role, []string{"billing.*"}}}).Team())
+	}
+	if got, want := team(Enqueuer), team(Producer); got != want {
+		t.Errorf("got team %q, want %q", got, want)
 	}
 }

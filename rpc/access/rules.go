@@ -35,8 +35,8 @@ func (r rule) open() bool { return r.scope == public || r.scope == tokenInReques
 
 // rules has the rule of every method that can be called.
 var rules = map[string]rule{
-	pb.TaskService_OpenProducer_FullMethodName:   {Produce, somewhere},
-	pb.TaskService_Enqueue_FullMethodName:        {Produce, named},
+	pb.TaskService_OpenProducer_FullMethodName:   {Enqueue, somewhere},
+	pb.TaskService_Enqueue_FullMethodName:        {Enqueue, named},
 	pb.TaskService_GetTask_FullMethodName:        {Observe, named},
 	pb.TaskService_ListTasks_FullMethodName:      {Observe, listed},
 	pb.TaskService_SearchTasks_FullMethodName:    {Observe, listed},

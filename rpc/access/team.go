@@ -9,7 +9,7 @@ import (
 
 // teamPatterns returns the queues that the caller can change or, if there are none, those that it can see.
 func (p *Principal) teamPatterns() []string {
-	if changes := slices.Concat(p.allowed[Produce], p.allowed[Work]); len(changes) > 0 {
+	if changes := slices.Concat(p.allowed[Enqueue], p.allowed[Work]); len(changes) > 0 {
 		return changes
 	}
 	return p.allowed[Observe]

@@ -25,7 +25,7 @@ const (
 // Grant assigns a role on a set of queues. Grants are additive.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// viewer, reader, producer, worker, operator or admin.
+	// viewer, reader, enqueuer, producer, worker, operator or admin.
 	Role string `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
 	// Queue names, or patterns in which * matches any characters. Empty means all queues.
 	Queues        []string `protobuf:"bytes,2,rep,name=queues,proto3" json:"queues,omitempty"`

@@ -168,7 +168,7 @@ func TestOutboxRefusals(t *testing.T) {
 		t.Fatal(code, err, stderr)
 	}
 	n := serve(t, filepath.Join(dir, "data"), nil, "--bootstrap-token-file", admin)
-	must(t, n, "token", "create", "shop", "--role", "producer", "--queues", "mail,small", "--out", some, "--token-file", admin)
+	must(t, n, "token", "create", "shop", "--role", "enqueuer", "--queues", "mail,small", "--out", some, "--token-file", admin)
 	must(t, n, "queue", "set", "small", "--max-tasks", "1", "--token-file", admin)
 	db.Run(`CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0`)
 	shop := strings.Replace(db.DSN(), "dbname=postgres", "dbname=latin", 1)

@@ -28,6 +28,7 @@ export function may(method: Method, queue?: string): boolean {
 }
 
 const coversAll = (g: Grant) => g.queues.length === 0 || g.queues.includes("*");
+const observes = (g: Grant) => g.role !== "worker" && g.role !== "enqueuer";
 
 /** Whether the user may administer the whole cluster. */
 export const isAdmin = () => may("ListTokens", "*");
@@ -35,9 +36,9 @@ export const isAdmin = () => may("ListTokens", "*");
 /** Whether the user may see only some queues. */
 export const isScoped = () => Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some(coversAll));
 
-/** Whether the server hides workers that serve any queue outside the user's grants. The worker role cannot list workers. */
+/** Whether the server hides workers that serve any queue outside the user's grants. Enqueuers and workers cannot list workers. */
 export const hidesWorkers = () =>
-  Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some((g) => g.role !== "worker" && coversAll(g)));
+  Boolean(known?.access_control && known.grants.length > 0 && !known.grants.some((g) => observes(g) && coversAll(g)));
 
 /** The queue patterns to which the user is limited. It is empty if the user may see all queues. */
 export const scope = () => (isScoped() ? [...new Set(known?.grants.flatMap((g) => g.queues))] : []);

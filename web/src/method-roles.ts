@@ -54,7 +54,7 @@ export const methodRoles = {
   CorrectTasks: ["operator", "admin"],
   DeleteTasks: ["operator", "admin"],
   EditTasks: ["operator", "admin"],
-  Enqueue: ["producer", "operator", "admin"],
+  Enqueue: ["enqueuer", "producer", "operator", "admin"],
   ImportTasks: ["operator", "admin"],
   MoveTasks: ["operator", "admin"],
   RescheduleTask: ["producer", "operator", "admin"],

@@ -3,6 +3,7 @@
 import { Plus, X } from "lucide";
 import { useRef, useState } from "preact/hooks";
 import { get, post, put } from "./api";
+import { useStatus } from "./banners";
 import type { Grant, RotateTokenResponse } from "./schema";
 import { showStillValid } from "./still-valid";
 import { Button } from "./ui/basics";
@@ -170,6 +171,7 @@ const granted = (t: Typed): Grant => ({ role: t.role, queues: t.queues.split(/[\
 const roles: [name: string, may: string][] = [
   ["viewer", "sees tasks and queues, without payloads, results or output"],
   ["reader", "also sees payloads, results and output"],
+  ["enqueuer", "only enqueues tasks"],
   ["producer", "enqueues and cancels tasks, and sees their outcomes"],
   ["worker", "only runs tasks"],
   ["operator", "changes tasks, queues and schedules"],
@@ -177,6 +179,7 @@ const roles: [name: string, may: string][] = [
 ];
 
 function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }) {
+  const level = useStatus().data?.feature_level ?? 0;
   const set = (i: number, next: Partial<Typed>) => change(of.map((g, at) => (at === i ? { ...g, ...next } : g)));
   return (
     <fieldset class="grant-list">
@@ -184,9 +187,11 @@ function Grants({ of, change }: { of: Typed[]; change: (next: Typed[]) => void }
       {of.map((g, i) => (
         <div key={i}>
           <select aria-label="Role" value={g.role} onChange={(e) => set(i, { role: e.currentTarget.value })}>
-            {roles.map(([name]) => (
-              <option key={name}>{name}</option>
-            ))}
+            {roles
+              .filter(([name]) => name !== "enqueuer" || name === g.role || level >= 10)
+              .map(([name]) => (
+                <option key={name}>{name}</option>
+              ))}
           </select>
           <input
             aria-label={`Queues of the ${g.role}`}

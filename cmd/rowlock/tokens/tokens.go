@@ -29,6 +29,7 @@ to create a token for each program and person.
 
   viewer    read tasks, queues, schedules and metrics, without payloads, results or output
   reader    also read payloads, results and output
+  enqueuer  only enqueue tasks
   producer  read, enqueue and cancel tasks
   worker    run tasks
   operator  read and change tasks, queues and schedules

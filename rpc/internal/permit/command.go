@@ -3,6 +3,9 @@ package permit
 import (
 	"context"
 
+	"google.golang.org/grpc/codes"
+
+	"github.com/rowlock/rowlock/rpc/fault"
 	"github.com/rowlock/rowlock/task"
 )
 
@@ -185,6 +188,10 @@ func (p *Permit) newTask(refs *references, t *task.NewTask) error {
 	if t.RetryOf != 0 {
 		refs.tasks = append(refs.tasks, t.RetryOf)
 	}
+	if option := linkingOption(t); option != "" && p.Produce.covers(t.Queue) && !p.Link.covers(t.Queue) {
+		return fault.New(codes.PermissionDenied, "denied", "%s may not use %s in queue %q: that involves other tasks, and requires the producer role",
+			p.Caller, option, t.Queue)
+	}
 	return p.queuesOf(t)
 }
 
@@ -194,4 +201,19 @@ func (p *Permit) queuesOf(t *task.NewTask) error {
 		return err
 	}
 	return p.queue(p.Produce, t.OnFailure.Queue)
+}
+
+// linkingOption names an option by which a new task changes or depends on other tasks, or returns "" if it has none.
+func linkingOption(t *task.NewTask) string {
+	switch {
+	case t.UniqueMode == task.UniqueReplace:
+		return "the unique mode replace"
+	case t.UniqueMode == task.UniqueDebounce:
+		return "debouncing"
+	case len(t.DependsOn)+len(t.Edges) > 0:
+		return "parents"
+	case t.Batch != 0:
+		return "a batch"
+	}
+	return ""
 }

@@ -50,7 +50,8 @@ type Permit struct {
 	Method  Right // what the requested method does
 	View    Right // seeing tasks without their contents
 	Read    Right // seeing payloads, results, output and error messages
-	Produce Right
+	Produce Right // enqueueing with the requested method
+	Link    Right // enqueueing a task that changes or depends on other tasks
 	State   State
 
 	consulted atomic.Bool
